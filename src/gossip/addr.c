@@ -43,34 +43,34 @@ bool gossip_addr_parse(struct str text, struct gossip_addr *addr)
     struct str host, port;
     const char *why;
     struct ip ip;
-    uint64_t n;
+    uint64_t port_number;
     if (!host_port_split(text, &host, &port, &why) || !ip_parse(host, &ip) ||
-        !num_parse_u64(port, 10, &n) || n > 65535)
+        !num_parse_u64(port, 10, &port_number) || port_number > UINT16_MAX)
         return false;
-    *addr = gossip_addr_of(ip_unmap(&ip), (uint16_t)n);
+    *addr = gossip_addr_of(ip_unmap(&ip), (uint16_t)port_number);
     return true;
 }
 
-struct str gossip_addr_text(struct gossip_addr a, char text[GOSSIP_ADDR_TEXT_MAX])
+struct str gossip_addr_text(struct gossip_addr addr, char text[GOSSIP_ADDR_TEXT_MAX])
 {
-    struct ip ip = gossip_addr_ip(a);
+    struct ip ip = gossip_addr_ip(addr);
     struct buf host = { 0 }, port = { 0 }, joined = { 0 };
     if (ip.n != 0) {
         ip = ip_unmap(&ip);
         ip_write(&host, &ip);
     }
 
-    buf_u64(&port, a.port);
+    buf_u64(&port, addr.port);
     host_port_join(&joined, buf_view(&host), buf_view(&port));
 
-    size_t n = joined.n;
+    size_t length = joined.n;
 
     /* The address has at most 39 bytes, the brackets and colon 3, and the port 5. */
-    ASSERT(n < GOSSIP_ADDR_TEXT_MAX);
-    memcpy(text, joined.p, n + 1);
+    ASSERT(length < GOSSIP_ADDR_TEXT_MAX);
+    memcpy(text, joined.p, length + 1);
 
     buf_deinit(&host);
     buf_deinit(&port);
     buf_deinit(&joined);
-    return str_of(text, n);
+    return str_of(text, length);
 }

@@ -26,206 +26,210 @@
 /* Decodes a stored alive message. The result points into the buffer. */
 static struct msg_alive decode_stored(const struct buf *alive)
 {
-    struct msg_alive m;
-    bool valid = msg_alive_decode(str_from(buf_view(alive), 1), &m);
+    struct msg_alive message;
+    bool valid = msg_alive_decode(str_from(buf_view(alive), 1), &message);
     ASSERT(valid); /* This file encoded the message. */
-    return m;
+    return message;
 }
 
 /* Frees a slot and keeps its buffer for reuse. */
-static void clear_slot(struct gossip_admission *admission, struct unverified_node *s)
+static void clear_slot(struct gossip_admission *admission, struct unverified_node *slot)
 {
-    ASSERT(s->alive.n || !s->seq); /* A free slot has no outstanding ping. */
-    if (s->alive.n)
-        map64_remove(&admission->by_name, s->name);
-    buf_reset(&s->alive);
-    *s = (struct unverified_node){ .alive = s->alive };
+    ASSERT(slot->alive.n || !slot->seq); /* A free slot has no outstanding ping. */
+    if (slot->alive.n)
+        map64_remove(&admission->by_name, slot->name_hash);
+    buf_reset(&slot->alive);
+    *slot = (struct unverified_node){ .alive = slot->alive };
 }
 
 /* Returns the newest waiting node that has not been pinged, or NULL. */
 static struct unverified_node *next_to_challenge(struct gossip_admission *admission)
 {
     for (size_t i = 1; i <= GOSSIP_WAITING_MAX; i++) {
-        struct unverified_node *s =
-            &admission->waiting[(admission->next + GOSSIP_WAITING_MAX - i) % GOSSIP_WAITING_MAX];
-        if (s->alive.n && !s->seq)
-            return s;
+        struct unverified_node *slot =
+            &admission
+                 ->waiting[(admission->next_slot + GOSSIP_WAITING_MAX - i) % GOSSIP_WAITING_MAX];
+        if (slot->alive.n && !slot->seq)
+            return slot;
     }
     return NULL;
 }
 
 /* Pings one waiting node and schedules the next ping. */
-static void challenge_next(struct gossip *g, struct gtimer *t)
+static void challenge_next(struct gossip *gossip, struct gossip_timer *timer)
 {
-    struct unverified_node *s = next_to_challenge(&g->admission);
+    struct unverified_node *slot = next_to_challenge(&gossip->admission);
     struct gossip_addr addr;
-    if (!s)
+    if (!slot)
         return;
 
-    gtimer_in(&g->timers, t, g->now, CHALLENGE_INTERVAL_MS);
-    struct msg_alive m = decode_stored(&s->alive);
-    bool valid = msg_addr(m.addr, m.port, g->config.advertise.port, &addr);
+    gossip_timer_arm(&gossip->timers, timer, gossip->now, CHALLENGE_INTERVAL_MS);
+    struct msg_alive message = decode_stored(&slot->alive);
+    bool valid = msg_addr(message.addr, message.port, gossip->config.advertise.port, &addr);
     ASSERT(valid); /* The address was validated on receipt. */
-    s->seq = ping_challenge(g, m.node, addr);
-    s->pinged_at = g->now;
+    slot->seq = ping_challenge(gossip, message.node, addr);
+    slot->pinged_at = gossip->now;
 }
 
 /* Adds a node to the waiting ring, or renews its entry if its ping has timed out. */
-static void enqueue_unverified(struct gossip *g, const struct msg_alive *m)
+static void enqueue_unverified(struct gossip *gossip, const struct msg_alive *message)
 {
-    struct gossip_admission *admission = &g->admission;
-    uint64_t name = str_hash(m->node, g->hash_seed);
-    struct unverified_node *s = map64_get(&admission->by_name, name);
-    if (s && s->seq && g->now.ms - s->pinged_at.ms < CHALLENGE_TIMEOUT_MS)
+    struct gossip_admission *admission = &gossip->admission;
+    uint64_t name_hash = str_hash(message->node, gossip->hash_seed);
+    struct unverified_node *slot = map64_get(&admission->by_name, name_hash);
+    if (slot && slot->seq && gossip->now.ms - slot->pinged_at.ms < CHALLENGE_TIMEOUT_MS)
         return; /* A ping is still outstanding. */
 
-    if (!s) {
-        s = &admission->waiting[admission->next];
-        admission->next = (admission->next + 1) % GOSSIP_WAITING_MAX;
-        if (s->alive.n)
-            counter_add(&g->stats->nodes_rejected, 1);
+    if (!slot) {
+        slot = &admission->waiting[admission->next_slot];
+        admission->next_slot = (admission->next_slot + 1) % GOSSIP_WAITING_MAX;
+        if (slot->alive.n)
+            counter_add(&gossip->stats->nodes_rejected, 1);
     }
 
-    clear_slot(admission, s);
-    s->name = name;
-    map64_put(&admission->by_name, name, s);
+    clear_slot(admission, slot);
+    slot->name_hash = name_hash;
+    map64_put(&admission->by_name, name_hash, slot);
     ASSERT(admission->by_name.count <= GOSSIP_WAITING_MAX); /* W3 */
-    msg_alive_encode(&s->alive, m);
+    msg_alive_encode(&slot->alive, message);
 
     if (!timer_is_armed(&admission->timer.entry))
-        gtimer_in(&g->timers, &admission->timer, g->now, 0);
+        gossip_timer_arm(&gossip->timers, &admission->timer, gossip->now, 0);
 }
 
 /* Returns whether reports about other nodes could be forged and must be verified. */
-static bool needs_verification(const struct gossip *g)
+static bool needs_verification(const struct gossip *gossip)
 {
-    return g->config.unverified_burst != 0 && !g->seal.keyring && !g->bypass_admission;
+    return gossip->config.unverified_burst != 0 && !gossip->seal.keyring &&
+           !gossip->bypass_admission;
 }
 
-bool admission_allow_node(struct gossip *g, const struct msg_alive *m)
+bool admission_allow_node(struct gossip *gossip, const struct msg_alive *message)
 {
-    ASSERT_SLOW(!node_find(g, m->node)); /* W2 */
-    if (!needs_verification(g) ||
-        token_bucket_consume(&g->admission.unverified_bucket, g->now, UNVERIFIED_INTERVAL_MS,
-                             g->config.unverified_burst))
+    ASSERT_SLOW(!node_find(gossip, message->node)); /* W2 */
+    if (!needs_verification(gossip) ||
+        token_bucket_consume(&gossip->admission.unverified_bucket, gossip->now,
+                             UNVERIFIED_INTERVAL_MS, gossip->config.unverified_burst))
         return true;
-    enqueue_unverified(g, m);
+    enqueue_unverified(gossip, message);
     return false;
 }
 
 /* Applies a stored alive message that has passed verification. */
-static void apply_verified(struct gossip *g, const struct buf *alive)
+static void apply_verified(struct gossip *gossip, const struct buf *alive)
 {
-    ASSERT(!g->bypass_admission);
-    struct msg_alive m = decode_stored(alive);
-    g->bypass_admission = true;
-    members_alive(g, &m);
-    g->bypass_admission = false;
+    ASSERT(!gossip->bypass_admission);
+    struct msg_alive message = decode_stored(alive);
+    gossip->bypass_admission = true;
+    members_alive(gossip, &message);
+    gossip->bypass_admission = false;
 }
 
 /* ---- address changes (W5) ---- */
 
-void admission_cancel_move(struct gossip *g, struct node *n)
+void admission_cancel_move(struct gossip *gossip, struct node *node)
 {
-    struct move *move = n->extra ? n->extra->move : NULL;
+    struct move *move = node->extra ? node->extra->move : NULL;
     if (!move)
         return;
 
-    timer_disarm(&g->timers, &move->timer.entry);
-    map64_remove(&g->admission.moves, move->seq);
+    timer_disarm(&gossip->timers, &move->timer.entry);
+    map64_remove(&gossip->admission.moves, move->seq);
     buf_deinit(&move->alive);
     mem_free(move);
-    n->extra->move = NULL;
+    node->extra->move = NULL;
 }
 
 /* Pings the node's old address. After MOVE_PINGS pings without an ack, applies the address change.
  */
-static void ping_old_address(struct gossip *g, struct gtimer *t)
+static void ping_old_address(struct gossip *gossip, struct gossip_timer *timer)
 {
-    struct move *move = container_of(t, struct move, timer);
-    struct node *n = move->node;
-    ASSERT(n->extra->move == move);
+    struct move *move = container_of(timer, struct move, timer);
+    struct node *node = move->node;
+    ASSERT(node->extra->move == move);
 
     if (move->pings < MOVE_PINGS) {
         move->pings++;
-        map64_remove(&g->admission.moves, move->seq);
-        move->seq = ping_challenge(g, node_name(n), n->addr);
-        map64_put(&g->admission.moves, move->seq, move);
-        gtimer_in(&g->timers, t, g->now, g->config.probe_timeout_ms);
+        map64_remove(&gossip->admission.moves, move->seq);
+        move->seq = ping_challenge(gossip, node_name(node), node->addr);
+        map64_put(&gossip->admission.moves, move->seq, move);
+        gossip_timer_arm(&gossip->timers, timer, gossip->now, gossip->config.probe_timeout_ms);
         return;
     }
 
+    /* Applying the message frees the move, so take the message out of it first. */
     struct buf alive = move->alive;
     move->alive = (struct buf){ 0 };
-    admission_cancel_move(g, n);
-    apply_verified(g, &alive);
+    admission_cancel_move(gossip, node);
+    apply_verified(gossip, &alive);
     buf_deinit(&alive);
 }
 
-void admission_defer_move(struct gossip *g, struct node *n, const struct msg_alive *m)
+void admission_defer_move(struct gossip *gossip, struct node *node, const struct msg_alive *message)
 {
-    admission_cancel_move(g, n);
-    struct move *move = node_extra(n)->move = MEM_NEW(struct move);
-    move->node = n;
+    admission_cancel_move(gossip, node);
+    struct move *move = MEM_NEW(struct move);
+    node_extra(node)->move = move;
+    move->node = node;
     move->timer.fire = ping_old_address;
-    msg_alive_encode(&move->alive, m);
+    msg_alive_encode(&move->alive, message);
 }
 
-void admission_resume_move(struct gossip *g, struct node *n)
+void admission_resume_move(struct gossip *gossip, struct node *node)
 {
-    if (n->extra && n->extra->move)
-        gtimer_in(&g->timers, &n->extra->move->timer, g->now, 0);
+    if (node->extra && node->extra->move)
+        gossip_timer_arm(&gossip->timers, &node->extra->move->timer, gossip->now, 0);
 }
 
-bool admission_allow_move(struct gossip *g, struct node *n, const struct msg_alive *m)
+bool admission_allow_move(struct gossip *gossip, struct node *node, const struct msg_alive *message)
 {
-    ASSERT(!node_is_member(n)); /* W5 */
-    struct node_extra *extra = node_extra(n);
-    if (!needs_verification(g))
+    ASSERT(!node_is_member(node)); /* W5 */
+    struct node_extra *extra = node_extra(node);
+    if (!needs_verification(gossip))
         return true;
     if (extra->move)
         return false;
 
-    admission_defer_move(g, n, m);
-    ping_old_address(g, &extra->move->timer);
+    admission_defer_move(gossip, node, message);
+    ping_old_address(gossip, &extra->move->timer);
     return false;
 }
 
-bool admission_ack(struct gossip *g, uint32_t seq)
+bool admission_ack(struct gossip *gossip, uint32_t seq)
 {
-    struct gossip_admission *admission = &g->admission;
+    struct gossip_admission *admission = &gossip->admission;
     struct move *move = map64_get(&admission->moves, seq);
     if (move) {
-        admission_cancel_move(g, move->node);
+        admission_cancel_move(gossip, move->node);
         return true;
     }
 
     for (size_t i = 0; admission->waiting && i < GOSSIP_WAITING_MAX; i++) {
-        struct unverified_node *s = &admission->waiting[i];
-        if (!s->seq || s->seq != seq)
+        struct unverified_node *slot = &admission->waiting[i];
+        if (!slot->seq || slot->seq != seq)
             continue;
 
-        struct buf alive = s->alive;
-        map64_remove(&admission->by_name, s->name);
-        *s = (struct unverified_node){ 0 };
-        apply_verified(g, &alive);
+        struct buf alive = slot->alive;
+        map64_remove(&admission->by_name, slot->name_hash);
+        *slot = (struct unverified_node){ 0 };
+        apply_verified(gossip, &alive);
         buf_deinit(&alive);
         return true;
     }
     return false;
 }
 
-void admission_start(struct gossip *g)
+void admission_start(struct gossip *gossip)
 {
-    struct gossip_admission *admission = &g->admission;
+    struct gossip_admission *admission = &gossip->admission;
     admission->timer.fire = challenge_next;
-    if (g->config.unverified_burst)
+    if (gossip->config.unverified_burst)
         admission->waiting = mem_alloc_array(GOSSIP_WAITING_MAX, sizeof *admission->waiting);
 }
 
-void admission_deinit(struct gossip *g)
+void admission_deinit(struct gossip *gossip)
 {
-    struct gossip_admission *admission = &g->admission;
+    struct gossip_admission *admission = &gossip->admission;
     for (size_t i = 0; admission->waiting && i < GOSSIP_WAITING_MAX; i++)
         buf_deinit(&admission->waiting[i].alive);
     mem_free(admission->waiting);

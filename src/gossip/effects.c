@@ -22,47 +22,49 @@ void gossip_out_deinit(struct gossip_out *out)
     *out = (struct gossip_out){ 0 };
 }
 
-void out_begin(struct gossip *g, struct gossip_out *out)
+void effects_begin(struct gossip *gossip, struct gossip_out *out)
 {
-    g->out = out;
+    gossip->out = out;
     if (out->bytes.limit_bytes == 0) /* The caller's struct is initially zeroed. */
         arena_init(&out->bytes, ARENA_NO_LIMIT);
 }
 
-struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind)
+struct gossip_effect *effect_add(struct gossip *gossip, enum gossip_effect_kind kind)
 {
-    struct gossip_out *out = g->out;
+    struct gossip_out *out = gossip->out;
     ASSERT(out != NULL);
     MEM_RESERVE(out->effects, out->capacity, out->count + 1);
-    struct gossip_effect *e = &out->effects[out->count++];
-    *e = (struct gossip_effect){
+    struct gossip_effect *effect = &out->effects[out->count++];
+    *effect = (struct gossip_effect){
         .kind = kind, .key = STR_EMPTY, .name = STR_EMPTY, .bytes = STR_EMPTY
     };
-    return e;
+    return effect;
 }
 
-struct str effect_bytes(struct gossip *g, struct str s)
+struct str effect_bytes(struct gossip *gossip, struct str bytes)
 {
-    return arena_str(&g->out->bytes, s);
+    return arena_str(&gossip->out->bytes, bytes);
 }
 
-struct str effect_sealed(struct gossip *g)
+struct str effect_sealed(struct gossip *gossip)
 {
-    if (g->sealed.n > OUT_KEEP_BYTES)
-        return arena_str_take(&g->out->bytes, &g->sealed);
-    struct str copy = effect_bytes(g, buf_view(&g->sealed));
-    buf_reset(&g->sealed);
+    if (gossip->sealed.n > OUT_KEEP_BYTES)
+        return arena_str_take(&gossip->out->bytes, &gossip->sealed);
+    struct str copy = effect_bytes(gossip, buf_view(&gossip->sealed));
+    buf_reset(&gossip->sealed);
     return copy;
 }
 
-void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...)
+void effect_log(struct gossip *gossip, enum log_level level, const char *fmt, ...)
 {
     va_list ap;
-    if (g->logs++ >= GOSSIP_LOGS_MAX)
+    if (gossip->step.logs >= GOSSIP_LOGS_MAX)
         return;
-    struct gossip_effect *e = effect_add(g, GOSSIP_LOG);
-    e->level = level;
+    gossip->step.logs++;
+
+    struct gossip_effect *effect = effect_add(gossip, GOSSIP_LOG);
+    effect->level = level;
     va_start(ap, fmt);
-    e->bytes = str_sub(arena_vprintf(&g->out->bytes, fmt, ap), 0, LOG_BYTES_MAX);
+    effect->bytes = str_sub(arena_vprintf(&gossip->out->bytes, fmt, ap), 0, LOG_BYTES_MAX);
     va_end(ap);
 }

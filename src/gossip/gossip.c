@@ -8,9 +8,10 @@
  *   in the past only until the next step.
  * - G2: Before GOSSIP_START, all events except GOSSIP_KEYRING and GOSSIP_SET_META are ignored, and there are no
  *   effects.
- * - G3: g->out is NULL between steps, so effects can be added only during a step. */
+ * - G3: gossip->out is NULL between steps, so effects can be added only during a step. */
 #include "gossip/gossip_int.h"
 
+#include "base/minmax.h"
 #include "base/utf8.h"
 
 struct gossip_config gossip_config_default(void)
@@ -26,22 +27,22 @@ struct gossip_config gossip_config_default(void)
     };
 }
 
-static bool config_check(const struct gossip_config *c, struct err *err)
+static bool config_check(const struct gossip_config *config, struct err *err)
 {
-    if (c->name.n == 0 || c->name.n > GOSSIP_NAME_BYTES_MAX || !utf8_valid(c->name))
+    if (config->name.n == 0 || config->name.n > GOSSIP_NAME_BYTES_MAX || !utf8_valid(config->name))
         return err_set(err, ERR_INVALID, "node name must be 1 to %d bytes of UTF-8",
                        GOSSIP_NAME_BYTES_MAX);
-    if (c->meta.n > GOSSIP_META_BYTES_MAX)
+    if (config->meta.n > GOSSIP_META_BYTES_MAX)
         return err_set(err, ERR_INVALID, "node meta data is longer than %d bytes",
                        GOSSIP_META_BYTES_MAX);
-    if (c->label.n > GOSSIP_LABEL_BYTES_MAX)
+    if (config->label.n > GOSSIP_LABEL_BYTES_MAX)
         return err_set(err, ERR_INVALID, "label is longer than %d bytes", GOSSIP_LABEL_BYTES_MAX);
-    if (c->advertise.ip_bytes != 4 && c->advertise.ip_bytes != 16)
+    if (config->advertise.ip_bytes != 4 && config->advertise.ip_bytes != 16)
         return err_set(err, ERR_INVALID, "no advertise address");
-    if (c->gossip_interval_ms <= 0 || c->probe_interval_ms <= 0 || c->probe_timeout_ms <= 0 ||
-        c->tcp_timeout_ms <= 0)
+    if (config->gossip_interval_ms <= 0 || config->probe_interval_ms <= 0 ||
+        config->probe_timeout_ms <= 0 || config->tcp_timeout_ms <= 0)
         return err_set(err, ERR_INVALID, "intervals and timeouts of the cluster must be positive");
-    if (c->keyring && !c->nonce)
+    if (config->keyring && !config->nonce)
         return err_set(err, ERR_INVALID, "encryption without a source of nonces");
     return true;
 }
@@ -52,224 +53,224 @@ struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stat
     if (!config_check(config, err))
         return NULL;
 
-    struct gossip *g = MEM_NEW(struct gossip);
-    g->config = *config;
-    arena_init(&g->texts, ARENA_NO_LIMIT);
-    g->config.name = arena_str(&g->texts, config->name);
-    g->config.meta = arena_str(&g->texts, config->meta);
-    g->config.label = arena_str(&g->texts, config->label);
-    g->stats = stats;
+    struct gossip *gossip = MEM_NEW(struct gossip);
+    gossip->config = *config;
+    arena_init(&gossip->texts, ARENA_NO_LIMIT);
+    gossip->config.name = arena_str(&gossip->texts, config->name);
+    gossip->config.meta = arena_str(&gossip->texts, config->meta);
+    gossip->config.label = arena_str(&gossip->texts, config->label);
+    gossip->stats = stats;
 
-    g->seal = (struct seal){ .label = g->config.label,
-                             .keyring = config->keyring,
-                             .nonce = config->nonce,
-                             .nonce_arg = config->nonce_arg };
-    rng_seed(&g->rng, config->seed);
-    g->hash_seed = rng_u64(&g->rng);
+    gossip->seal = (struct seal){ .label = gossip->config.label,
+                                  .keyring = config->keyring,
+                                  .nonce = config->nonce,
+                                  .nonce_arg = config->nonce_arg };
+    rng_seed(&gossip->rng, config->seed);
+    gossip->hash_seed = rng_u64(&gossip->rng);
 
-    size_t half = config->peers_configured / 2;
-    g->gossip_nodes = half <= 3                      ? 3
-                      : half > GOSSIP_DIRECT_MEMBERS ? GOSSIP_DIRECT_MEMBERS
-                                                     : (unsigned)half;
-    g->next_stream = 1;
+    const size_t fanout = max_size(config->peers_configured / 2, GOSSIP_FANOUT_MIN);
+    gossip->broadcast.fanout = (unsigned)min_size(fanout, GOSSIP_DIRECT_MEMBERS);
+    gossip->tcp.next_id = 1;
 
     gauge_set(&stats->enabled, 1);
     if (stats->peer_info)
-        gauge_set(metric_vec_gauge(stats->peer_info, &g->config.name), 1);
-    return g;
+        gauge_set(metric_vec_gauge(stats->peer_info, &gossip->config.name), 1);
+    return gossip;
 }
 
-void gossip_free(struct gossip *g)
+void gossip_free(struct gossip *gossip)
 {
-    if (!g)
+    if (!gossip)
         return;
 
     /* The heap must be freed before the objects that contain its timers. */
-    timer_heap_deinit(&g->timers);
-    streams_deinit(g);
-    ping_deinit(g);
-    nodes_deinit(g);
-    admission_deinit(g);
-    broadcast_deinit(g);
+    timer_heap_deinit(&gossip->timers);
+    streams_deinit(gossip);
+    ping_deinit(gossip);
+    nodes_deinit(gossip);
+    admission_deinit(gossip);
+    broadcast_deinit(gossip);
 
-    packet_scratch_deinit(&g->scratch);
-    packet_parts_deinit(&g->parts);
-    buf_deinit(&g->message);
-    buf_deinit(&g->packet);
-    buf_deinit(&g->body);
-    buf_deinit(&g->sealed);
+    packet_scratch_deinit(&gossip->scratch);
+    packet_parts_deinit(&gossip->parts);
+    buf_deinit(&gossip->message);
+    buf_deinit(&gossip->packet);
+    buf_deinit(&gossip->body);
+    buf_deinit(&gossip->sealed);
 
-    gossip_keyring_free(g->seal.keyring);
-    arena_deinit(&g->texts);
-    mem_free(g);
+    gossip_keyring_free(gossip->seal.keyring);
+    arena_deinit(&gossip->texts);
+    mem_free(gossip);
 }
 
-static void start(struct gossip *g)
+static void start(struct gossip *gossip)
 {
-    if (g->started)
+    if (gossip->started)
         return;
-    g->started = true;
-    members_start(g);
-    broadcast_start(g);
-    probe_start(g);
-    admission_start(g);
-    streams_start(g);
+    gossip->started = true;
+    members_start(gossip);
+    broadcast_start(gossip);
+    probe_start(gossip);
+    admission_start(gossip);
+    streams_start(gossip);
 }
 
-static void replace_keyring(struct gossip *g, struct gossip_keyring *keyring)
+static void replace_keyring(struct gossip *gossip, struct gossip_keyring *keyring)
 {
-    ASSERT(keyring == NULL || g->seal.nonce != NULL);
-    gossip_keyring_free(g->seal.keyring);
-    g->seal.keyring = keyring;
+    ASSERT(keyring == NULL || gossip->seal.nonce != NULL);
+    gossip_keyring_free(gossip->seal.keyring);
+    gossip->seal.keyring = keyring;
 }
 
-static void handle_event(struct gossip *g, const struct gossip_event *ev)
+static void handle_event(struct gossip *gossip, const struct gossip_event *event)
 {
-    switch (ev->kind) {
+    switch (event->kind) {
     case GOSSIP_START:
     case GOSSIP_TIMER:
         break;
     case GOSSIP_PACKET:
-        broadcast_receive_packet(g, ev->addr, ev->bytes);
+        broadcast_receive_packet(gossip, event->addr, event->bytes);
         break;
     case GOSSIP_PACKET_FAILED:
-        probe_packet_failed(g, ev->addr);
+        probe_packet_failed(gossip, event->addr);
         break;
     case GOSSIP_STREAM_ACCEPTED:
-        stream_handle_accepted(g, ev->stream, ev->addr);
+        stream_handle_accepted(gossip, event->stream, event->addr);
         break;
     case GOSSIP_STREAM_OPENED:
-        stream_handle_opened(g, ev->stream);
+        stream_handle_opened(gossip, event->stream);
         break;
     case GOSSIP_STREAM_BYTES:
-        stream_handle_bytes(g, ev->stream, ev->bytes);
+        stream_handle_bytes(gossip, event->stream, event->bytes);
         break;
     case GOSSIP_STREAM_EOF:
-        stream_handle_eof(g, ev->stream);
+        stream_handle_eof(gossip, event->stream);
         break;
     case GOSSIP_STREAM_CLOSED:
-        stream_handle_closed(g, ev->stream, ev->bytes);
+        stream_handle_closed(gossip, event->stream, event->bytes);
         break;
     case GOSSIP_STREAM_REFUSED:
-        stream_handle_refused(g, ev->stream, ev->bytes);
+        stream_handle_refused(gossip, event->stream, event->bytes);
         break;
     case GOSSIP_BROADCAST:
-        broadcast_submit(g, ev->key, ev->bytes, ev->relay);
+        broadcast_submit(gossip, event->key, event->bytes, event->relay);
         break;
     case GOSSIP_SEND:
-        broadcast_send_direct(g, ev);
+        broadcast_send_direct(gossip, event);
         break;
     case GOSSIP_STATE:
-        stream_handle_state(g, ev->tag, ev->bytes);
+        stream_handle_state(gossip, event->tag, event->bytes);
         break;
     case GOSSIP_JOIN:
-        stream_join(g, ev->addr, ev->tag);
+        stream_join(gossip, event->addr, event->tag);
         break;
     case GOSSIP_COMPARE:
-        stream_compare_states(g, ev->tag);
+        stream_compare_states(gossip, event->tag);
         break;
     case GOSSIP_LEAVE:
-        members_leave(g);
+        members_leave(gossip);
         break;
     case GOSSIP_KEYRING:
-        replace_keyring(g, ev->keyring);
+        replace_keyring(gossip, event->keyring);
         break;
     case GOSSIP_SET_META:
-        members_set_meta(g, ev->bytes);
+        members_set_meta(gossip, event->bytes);
         break;
     }
 }
 
 #ifdef TOCSIN_ASSERT_SLOW
 /* Checks the invariants of the node table, the membership state and the probe. */
-static bool consistent(const struct gossip *g)
+static bool invariants_hold(const struct gossip *gossip)
 {
     size_t members = 0;
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        const struct node *n = g->nodes[i];
-        bool suspicion = n->extra && n->extra->suspicion;
-        members += node_is_member(n);
-        if (n->at != i || node_find(g, node_name(n)) != n ||
-            suspicion != (n->state == GOSSIP_SUSPECT))
+    for (size_t i = 0; i < gossip->nodes_count; i++) {
+        const struct node *node = gossip->nodes[i];
+        bool suspicion = node->extra && node->extra->suspicion;
+        if (node_is_member(node))
+            members++;
+        if (node->index != i || node_find(gossip, node_name(node)) != node ||
+            suspicion != (node->state == GOSSIP_SUSPECT))
             return false;
     }
-    return members == g->members_count && (g->probe.phase == PROBE_IDLE) == (g->probe.node == NULL);
+    return members == gossip->members_count &&
+           (gossip->probe.phase == PROBE_IDLE) == (gossip->probe.node == NULL);
 }
 #endif
 
-void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
+void gossip_step(struct gossip *gossip, mono_ms now, const struct gossip_event *event,
                  struct gossip_out *out)
 {
-    ASSERT(g->out == NULL);            /* G3 */
-    ASSERT(!mono_before(now, g->now)); /* G1 */
+    ASSERT(gossip->out == NULL);            /* G3 */
+    ASSERT(!mono_before(now, gossip->now)); /* G1 */
 
-    g->now = now;
-    g->logs = 0;
-    g->sliced = false;
-    out_begin(g, out);
+    gossip->now = now;
+    gossip->step.logs = 0;
+    gossip->step.decompressed = false;
+    effects_begin(gossip, out);
 
-    if (ev->kind == GOSSIP_START)
-        start(g);
-    if (g->started || ev->kind == GOSSIP_KEYRING || ev->kind == GOSSIP_SET_META)
-        handle_event(g, ev); /* G2 */
+    if (event->kind == GOSSIP_START)
+        start(gossip);
+    if (gossip->started || event->kind == GOSSIP_KEYRING || event->kind == GOSSIP_SET_META)
+        handle_event(gossip, event); /* G2 */
 
-    struct timer_entry *t;
-    while ((t = timer_pop(&g->timers, now)) != NULL) {
-        struct gtimer *timer = container_of(t, struct gtimer, entry);
-        timer->fire(g, timer);
+    struct timer_entry *due;
+    while ((due = timer_pop(&gossip->timers, now)) != NULL) {
+        struct gossip_timer *timer = container_of(due, struct gossip_timer, entry);
+        timer->fire(gossip, timer);
     }
 
-    if (g->started) {
-        members_poll_leave(g);
-        broadcast_schedule_tick(g);
+    if (gossip->started) {
+        members_poll_leave(gossip);
+        broadcast_schedule_tick(gossip);
     }
 
-    ASSERT_SLOW(consistent(g));
-    g->out = NULL;
+    ASSERT_SLOW(invariants_hold(gossip));
+    gossip->out = NULL;
 }
 
-mono_ms gossip_deadline(const struct gossip *g)
+mono_ms gossip_deadline(const struct gossip *gossip)
 {
-    return timer_next(&g->timers);
+    return timer_next(&gossip->timers);
 }
 
 /* ---- queries ------------------------------------------------------------------------------------------------------------ */
 
-size_t gossip_nodes_count(const struct gossip *g)
+size_t gossip_nodes_count(const struct gossip *gossip)
 {
-    return g->nodes_count;
+    return gossip->nodes_count;
 }
 
-size_t gossip_members_count(const struct gossip *g)
+size_t gossip_members_count(const struct gossip *gossip)
 {
-    return g->members_count;
+    return gossip->members_count;
 }
 
-uint64_t gossip_status_version(const struct gossip *g)
+uint64_t gossip_status_version(const struct gossip *gossip)
 {
-    return g->status_version;
+    return gossip->status_version;
 }
 
-bool gossip_node_find(const struct gossip *g, struct str name, struct gossip_member *m)
+bool gossip_node_find(const struct gossip *gossip, struct str name, struct gossip_member *member)
 {
-    const struct node *n = node_find(g, name);
-    if (n)
-        gossip_node_at(g, n->at, m);
-    return n != NULL;
+    const struct node *node = node_find(gossip, name);
+    if (node)
+        gossip_node_at(gossip, node->index, member);
+    return node != NULL;
 }
 
-void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m)
+void gossip_node_at(const struct gossip *gossip, size_t i, struct gossip_member *member)
 {
-    ASSERT(i < g->nodes_count);
-    const struct node *n = g->nodes[i];
-    *m = (struct gossip_member){
-        .name = node_name(n),
-        .meta = node_meta(n),
-        .addr = n->addr,
-        .state = (enum gossip_state)n->state,
-        .incarnation = n->incarnation,
-        .tocsin = n->tocsin,
-        .is_self = n == g->self,
-        .tcp_fallback = node_needs_tcp(n),
+    ASSERT(i < gossip->nodes_count);
+    const struct node *node = gossip->nodes[i];
+    *member = (struct gossip_member){
+        .name = node_name(node),
+        .meta = node_meta(node),
+        .addr = node->addr,
+        .state = (enum gossip_state)node->state,
+        .incarnation = node->incarnation,
+        .tocsin = node->tocsin,
+        .is_self = node == gossip->self,
+        .tcp_fallback = node_needs_tcp(node),
     };
 }

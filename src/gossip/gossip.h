@@ -86,8 +86,8 @@ MUST_CHECK struct gossip_keyring *gossip_keyring_parse(struct str file, struct e
 MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size_t count,
                                                     struct err *err);
 
-/* Wipes the keys and frees the keyring. k may be NULL. */
-void gossip_keyring_free(struct gossip_keyring *k);
+/* Wipes the keys and frees the keyring. keyring may be NULL. */
+void gossip_keyring_free(struct gossip_keyring *keyring);
 
 /* ---- configuration ---------------------------------------------------------------------------------------------- */
 
@@ -147,8 +147,8 @@ extern const struct metric_desc gossip_metrics[];
 extern const size_t gossip_metrics_count;
 
 /* Creates the metric vectors and the series that exist from startup. */
-void gossip_stats_init(struct gossip_stats *s);
-void gossip_stats_deinit(struct gossip_stats *s);
+void gossip_stats_init(struct gossip_stats *stats);
+void gossip_stats_deinit(struct gossip_stats *stats);
 
 /* ---- events ------------------------------------------------------------------------------------------------------ */
 
@@ -251,24 +251,21 @@ struct gossip;
  * zeroed stats, in which case the metric vectors are not updated. */
 MUST_CHECK struct gossip *gossip_new(const struct gossip_config *config, struct gossip_stats *stats,
                                      struct err *err);
-void gossip_free(struct gossip *g);
+void gossip_free(struct gossip *gossip);
 
 /* Processes one event and the timers that are due, and appends the resulting effects to `out`.
  * `now` must never decrease. The call does a bounded amount of work and never blocks. */
-void gossip_step(struct gossip *g, mono_ms now, const struct gossip_event *ev,
+void gossip_step(struct gossip *gossip, mono_ms now, const struct gossip_event *event,
                  struct gossip_out *out);
 
 /* Returns the time at which the owner must send GOSSIP_TIMER. It may be in the past. */
-mono_ms gossip_deadline(const struct gossip *g);
+mono_ms gossip_deadline(const struct gossip *gossip);
 
 /* ---- queries ------------------------------------------------------------------------------------------------------- */
 
-enum gossip_state {
-    GOSSIP_ALIVE,
-    GOSSIP_SUSPECT,
-    GOSSIP_DEAD,
-    GOSSIP_GONE /* The state of a node. GOSSIP_GONE means that it left gracefully. */
-};
+/* The state of a node. GOSSIP_GONE means that it left gracefully. */
+enum gossip_state { GOSSIP_ALIVE, GOSSIP_SUSPECT, GOSSIP_DEAD, GOSSIP_GONE };
+
 struct gossip_member {
     struct str name, meta; /* Valid until the next step. */
     struct gossip_addr addr;
@@ -279,16 +276,17 @@ struct gossip_member {
 };
 
 /* Returns the number of known nodes, including dead and departed ones that have not expired. */
-size_t gossip_nodes_count(const struct gossip *g);
+size_t gossip_nodes_count(const struct gossip *gossip);
 
 /* Returns the number of alive and suspect nodes, including the local one. */
-size_t gossip_members_count(const struct gossip *g);
+size_t gossip_members_count(const struct gossip *gossip);
 
 /* Describes node i, where i < gossip_nodes_count(). The order is arbitrary. */
-void gossip_node_at(const struct gossip *g, size_t i, struct gossip_member *m);
+void gossip_node_at(const struct gossip *gossip, size_t i, struct gossip_member *member);
 
 /* Describes the node with this name. Returns false if there is none. */
-MUST_CHECK bool gossip_node_find(const struct gossip *g, struct str name, struct gossip_member *m);
+MUST_CHECK bool gossip_node_find(const struct gossip *gossip, struct str name,
+                                 struct gossip_member *member);
 
 enum gossip_problem {
     GOSSIP_PROBLEM_LABEL,   /* A node with another label sends to the local one. */
@@ -299,10 +297,10 @@ enum gossip_problem {
 
 /* Returns the description of a misconfiguration that was observed within the last minute, or an
  * empty string. It is valid until the next step. */
-struct str gossip_problem(const struct gossip *g, enum gossip_problem kind);
+struct str gossip_problem(const struct gossip *gossip, enum gossip_problem kind);
 
 /* Returns a number that grows whenever a problem or a node's tcp_fallback changes. */
-uint64_t gossip_status_version(const struct gossip *g);
+uint64_t gossip_status_version(const struct gossip *gossip);
 
 /* ---- user state framing ---------------------------------------------------------------------------------------------- */
 

@@ -7,10 +7,12 @@
  *   admission.c  verification of new nodes     effects.c    the list of effects
  *   problems.c   misconfigured peers
  *
- * Only one step runs at a time, on the gossip thread. g->now and g->out belong to that step. */
+ * Only one step runs at a time, on the gossip thread. gossip->now and gossip->out belong to that step. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_INT_H
 #define TOCSIN_GOSSIP_GOSSIP_INT_H
 
+#include "base/minmax.h"
+#include "base/refcount.h"
 #include "gossip/gossip.h"
 #include "gossip/limits.h"
 #include "gossip/message_int.h"
@@ -26,20 +28,25 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define RETRANSMIT_MULT   4
+/* A membership message is transmitted this often for each decimal digit of the cluster size. */
+#define RETRANSMIT_MULT 4
+
+/* How long the record of a failed or departed node is kept. A failed node still receives gossip. */
 #define GOSSIP_TO_DEAD_MS 30000
-#define PUSH_PULL_SCALE   32 /* Push/pulls become less frequent above this number of nodes. */
+
+#define PUSH_PULL_SCALE 32 /* Push/pulls become less frequent above this number of nodes. */
 
 /* A timer whose callback runs inside gossip_step(). */
-struct gtimer {
+struct gossip_timer {
     struct timer_entry entry;
-    void (*fire)(struct gossip *g, struct gtimer *t);
+    void (*fire)(struct gossip *gossip, struct gossip_timer *timer);
 };
 
-/* Arms a timer to fire `ms` after now. A negative delay counts as 0. */
-static inline void gtimer_in(struct timer_heap *h, struct gtimer *t, mono_ms now, int64_t ms)
+/* Arms a timer to fire delay_ms after now. A negative delay counts as 0. */
+static inline void gossip_timer_arm(struct timer_heap *timers, struct gossip_timer *timer,
+                                    mono_ms now, int64_t delay_ms)
 {
-    timer_arm(h, &t->entry, mono_add(now, ms < 0 ? 0 : ms));
+    timer_arm(timers, &timer->entry, mono_add(now, max_i64(delay_ms, 0)));
 }
 
 /* Consumes one token from a bucket that holds `capacity` tokens and gains one every every_ms.
@@ -49,7 +56,7 @@ static inline bool token_bucket_consume(mono_ms *full_at, mono_ms now, int64_t e
                                         size_t capacity)
 {
     ASSERT(capacity > 0);
-    mono_ms from = mono_before(*full_at, now) ? now : *full_at;
+    mono_ms from = mono_max(*full_at, now);
     if (from.ms - now.ms > every_ms * (int64_t)(capacity - 1))
         return false;
     *full_at = mono_add(from, every_ms);
@@ -61,9 +68,9 @@ static inline bool token_bucket_consume(mono_ms *full_at, mono_ms now, int64_t e
 /* A suspicion is as short as it can be once this many further nodes have reported it. */
 #define SUSPICION_CONFIRMATIONS 2
 
-/* The suspicion of a node. It began at node->changed. */
+/* The suspicion of a node. It began at node->changed_at. */
 struct suspicion {
-    struct gtimer timer; /* declares the node dead */
+    struct gossip_timer timer; /* declares the node dead */
     struct node *node;
     int64_t shortest_ms;
     unsigned confirmations_wanted; /* 0 in a cluster that is too small to confirm */
@@ -74,7 +81,7 @@ struct suspicion {
 /* A pending address change. It takes effect only after the node has failed or left, and if the old
  * address does not respond to pings (admission.c). */
 struct move {
-    struct gtimer timer;
+    struct gossip_timer timer;
     struct node *node;
     struct buf alive; /* The alive message with the new address. */
     uint32_t seq;     /* The sequence number of the last ping. */
@@ -87,7 +94,7 @@ struct blob;
 struct outbox {
     struct blob **ring; /* Has GOSSIP_OUTBOX_MAX slots. */
     size_t head, count;
-    unsigned streams;
+    unsigned streams; /* The number of transfers in flight. */
 };
 
 /* State that is allocated on demand, because few nodes need it at a time. */
@@ -97,55 +104,57 @@ struct node_extra {
     struct outbox outbox;
 };
 
+/* The local record of a node of the cluster. */
 struct node {
     struct gossip_addr addr;
-    uint8_t vsn[VSN_BYTES];
-    uint8_t state; /* enum gossip_state */
+    uint8_t vsn[VSN_BYTES]; /* The protocol versions. */
+    uint8_t state;          /* enum gossip_state */
     uint8_t name_bytes;
-    bool tocsin;
+    bool tocsin; /* The metadata identifies the node as tocsin. */
 
     /* A connection was refused since the node was last seen alive, so its process has exited. A
      * suspended process would not refuse connections. */
-    bool ended;
+    bool exited;
 
     /* The number of probes that must still succeed by UDP before the fallback to TCP ends. */
     uint8_t udp_probes_missing;
     uint16_t meta_bytes;
     uint32_t incarnation;
-    uint32_t at;            /* The index in g->nodes. */
-    char *meta;             /* Owned, unless it is shared with g->self. */
-    mono_ms changed;        /* The time of the last state change. */
+    uint32_t index;         /* The index in gossip->nodes. */
+    char *meta;             /* Owned, unless it is shared with gossip->self. */
+    mono_ms changed_at;     /* The time of the last state change. */
     uint64_t sharing_group; /* See gossip_meta_sharing_group(). */
     struct node_extra *extra;
     char name[];
 };
-static inline struct str node_name(const struct node *n)
+
+static inline struct str node_name(const struct node *node)
 {
-    return str_of(n->name, n->name_bytes);
+    return str_of(node->name, node->name_bytes);
 }
-static inline struct str node_meta(const struct node *n)
+static inline struct str node_meta(const struct node *node)
 {
-    return str_of(n->meta ? n->meta : "", n->meta_bytes);
+    return str_of(node->meta ? node->meta : "", node->meta_bytes);
 }
-static inline struct str node_ip(const struct node *n)
+static inline struct str node_ip(const struct node *node)
 {
-    return str_of((const char *)n->addr.ip, n->addr.ip_bytes);
+    return str_of((const char *)node->addr.ip, node->addr.ip_bytes);
 }
-static inline bool node_is_member(const struct node *n)
+static inline bool node_is_member(const struct node *node)
 {
-    return n->state == GOSSIP_ALIVE || n->state == GOSSIP_SUSPECT;
+    return node->state == GOSSIP_ALIVE || node->state == GOSSIP_SUSPECT;
 }
 
-static inline bool node_needs_tcp(const struct node *n)
+static inline bool node_needs_tcp(const struct node *node)
 {
-    return n->udp_probes_missing > 0;
+    return node->udp_probes_missing > 0;
 }
 
 /* The versions of the membership protocol that introduced optional features. */
 enum protocol_feature { PROTOCOL_TCP_PING = 3, PROTOCOL_NACK = 4, PROTOCOL_CRC = 5 };
-static inline bool node_supports(const struct node *n, enum protocol_feature feature)
+static inline bool node_supports(const struct node *node, enum protocol_feature feature)
 {
-    return n->vsn[1] >= feature;
+    return node->vsn[VSN_NEWEST] >= feature;
 }
 
 /* ---- probe ------------------------------------------------------------------------------------------------------- */
@@ -154,14 +163,14 @@ static inline bool node_supports(const struct node *n, enum protocol_feature fea
 enum probe_phase { PROBE_IDLE, PROBE_DIRECT, PROBE_INDIRECT, PROBE_TCP_ONLY, PROBE_PHASES };
 
 struct probe {
-    struct gtimer tick;
+    struct gossip_timer tick;
     bool tick_deferred; /* a tick fell due during the current probe */
-    size_t cursor;      /* index in g->nodes of the next candidate */
+    size_t cursor;      /* index in gossip->nodes of the next candidate */
 
     /* The current probe. */
     enum probe_phase phase;
-    struct gtimer timer; /* ends the phase */
-    struct node *node;   /* the target; NULL exactly in PROBE_IDLE */
+    struct gossip_timer timer; /* ends the phase */
+    struct node *node;         /* the target; NULL exactly in PROBE_IDLE */
     uint32_t seq;
     mono_ms started, deadline;
     int nacks_requested, nacks_received;
@@ -173,7 +182,7 @@ struct probe {
 
 /* A new node that must respond to a ping before it becomes a member. */
 struct unverified_node {
-    uint64_t name;    /* The hash of the node's name. */
+    uint64_t name_hash;
     struct buf alive; /* The alive message that announced the node. It is empty in a free slot. */
     uint32_t seq;     /* The sequence number of the ping, or 0 before it is sent. */
     mono_ms pinged_at;
@@ -184,8 +193,8 @@ struct gossip_admission {
 
     /* The pending address changes, by the sequence number of their last ping. */
     struct map64 moves;
-    size_t next;
-    struct gtimer timer;
+    size_t next_slot;          /* The oldest slot of `waiting`, which is reused next. */
+    struct gossip_timer timer; /* Sends the next ping. */
     mono_ms unverified_bucket; /* The token bucket for admission without a ping. */
 };
 
@@ -202,22 +211,22 @@ struct stream {
     uint64_t id;
     enum stream_role role;
     enum stream_phase phase;
-    struct gtimer timer;
-    struct gtimer again; /* Resumes decompression. */
+    struct gossip_timer timer;        /* Aborts the stream when it times out. */
+    struct gossip_timer resume_timer; /* Resumes decompression. */
     struct gossip_addr addr;
     struct stream_reader reader;
-    bool join; /* GOSSIP_JOIN started this push/pull, and the result is reported with `tag`. */
-    bool own;  /* The push/pull includes tocsin's keys. */
-    bool accepted_push_pull; /* The stream is counted in g->push_pulls. */
-    uint64_t tag;
-    mono_ms start;
+    bool join;     /* GOSSIP_JOIN started this push/pull, and the result is reported with `tag`. */
+    bool own_keys; /* The push/pull includes tocsin's keys. */
+    bool accepted_push_pull; /* The stream is counted in tcp_state.push_pulls. */
+    uint64_t tag;            /* The owner's tag of a push/pull, or the sequence number of a ping. */
+    mono_ms started_at;
     struct blob *blob; /* The message of a STREAM_USER. */
     struct node *node; /* The recipient of a STREAM_USER, or NULL once its record has expired. */
 };
 
 /* A reference-counted TCP message that is encoded once and sent to several members. */
 struct blob {
-    unsigned refs;
+    struct refcount refs;
     struct str key;   /* Used as a metric label. */
     struct buf bytes; /* The bytes to write to each stream. */
 };
@@ -226,9 +235,7 @@ struct blob {
 
 /* The key of a Part whose data is a FullState of several messages. tocsin nodes send it over TCP.
  */
-#define BATCH_KEY                                                                                  \
-    GOSSIP_OWN_PREFIX                                                                              \
-    "batch"
+#define BATCH_KEY GOSSIP_OWN_PREFIX "batch"
 
 struct pending_message {
     struct str key, data; /* Both are stored after the struct. */
@@ -243,12 +250,49 @@ struct pending_message_list {
 /* ---- problems ---- */
 
 struct problem {
-    struct gtimer timer; /* Clears the text. */
+    struct gossip_timer timer; /* Clears the text. */
     mono_ms logged_at;
     char text[512]; /* It is empty while the problem is absent. */
 };
 
 /* ---- the instance ---- */
+
+/* The messages that wait to be disseminated (broadcast.c). */
+struct broadcast_state {
+    struct queue membership, user; /* Messages that are piggybacked and retransmitted. */
+    unsigned fanout;               /* The number of nodes that a gossip tick sends to. */
+    struct gossip_timer tick_timer, prune_timer;
+    mono_ms last_tick; /* Gossip ticks fall on whole intervals after this time. */
+
+    /* Unflushed messages under Alertmanager's keys, the keys of alerts, and tocsin's other keys. */
+    struct pending_message_list pending_records, pending_alerts, pending_own;
+    struct gossip_timer flush_timer;
+    mono_ms flushed_at;
+
+    mono_ms unknown_addr_bucket; /* The token bucket for packets to unknown addresses. */
+};
+
+/* The open streams and the resources that they hold (stream.c, outbox.c). */
+struct tcp_state {
+    struct map64 streams;  /* Indexed by ID. */
+    uint64_t next_id;      /* The ID of the next outgoing stream. It is odd. */
+    size_t accepted;       /* The number of STREAM_ACCEPTED streams. */
+    size_t push_pulls;     /* How many of those have received a push/pull. */
+    size_t user_streams;   /* The number of STREAM_USER streams. */
+    size_t buffered_bytes; /* The input that all streams hold. */
+    size_t blob_bytes;     /* The size of all blobs. */
+
+    struct gossip_timer push_pull_timer;
+    mono_ms resync_bucket; /* The token bucket for push/pulls after a recovery. */
+    bool state_size_warned;
+};
+
+/* What the current step has done so far. These values bound its work. */
+struct step_work {
+    unsigned replies;  /* The number of requests of the current packet that were served. */
+    unsigned logs;     /* The number of log messages. */
+    bool decompressed; /* One stream has decompressed a slice, so others wait for the next step. */
+};
 
 struct gossip {
     struct gossip_config config; /* Its strings are copies in `texts`. */
@@ -260,26 +304,21 @@ struct gossip {
 
     mono_ms now;            /* The time of the current step. */
     struct gossip_out *out; /* The effects of the current step, or NULL between steps. */
+    struct step_work step;
+    struct gossip_addr packet_from; /* The sender of the current packet. */
     struct timer_heap timers;
+    bool started;
 
+    /* The node table (nodes.c). */
     struct node **nodes;
     size_t nodes_count, nodes_capacity, members_count;
     struct map by_name;
     struct node *self;
-    uint32_t seq;
-    unsigned health;
-    unsigned gossip_nodes;
+    struct gossip_timer leave_timer;
 
-    struct queue membership, user;
-
-    /* Unflushed messages under Alertmanager's keys, the keys of alerts, and tocsin's other keys. */
-    struct pending_message_list pending, pending_alerts, pending_own;
-    struct gtimer flush_timer;
-    mono_ms flushed_at;
-
-    struct gtimer gossip_timer, push_pull_timer, prune_timer, leave_timer;
-    mono_ms last_tick; /* Gossip ticks fall on whole intervals after this time. */
     struct probe probe;
+    uint32_t seq;    /* The last result of ping_next_seq(). */
+    unsigned health; /* See probe_add_health(). */
 
     /* Indirect pings in progress, by the sequence number of the relayed ping. */
     struct map64 relays;
@@ -288,260 +327,257 @@ struct gossip {
     /* Admission checks are bypassed for the current message or node list (admission.c). */
     bool bypass_admission;
 
-    struct map64 streams; /* Indexed by ID. */
-    uint64_t next_stream;
-    size_t streams_accepted, push_pulls, user_streams, stream_bytes;
-    size_t blob_bytes;
+    struct broadcast_state broadcast;
+    struct tcp_state tcp;
 
     struct problem problems[GOSSIP_PROBLEMS];
-    uint64_t status_version;
+    uint64_t status_version; /* See gossip_status_version(). */
 
-    bool started;
-    bool state_warned;
-    unsigned replies; /* The number of requests of the current packet that were served. */
-    unsigned logs;    /* The number of log messages in the current step. */
-
-    /* This step has decompressed a slice of one stream, so other streams wait for the next. */
-    bool sliced;
-    struct gossip_addr packet_from;
-
-    /* Token buckets for packets to unknown addresses and for push/pulls after a recovery. */
-    mono_ms unknown_addr_bucket, resync_bucket;
-
+    /* Buffers that are reused for encoding and decoding. */
     struct packet_scratch scratch;
-    struct packet_parts parts;
-    struct buf message, packet, body, sealed; /* Scratch buffers. */
+    struct buf message;        /* One message. */
+    struct packet_parts parts; /* The messages of one packet. */
+    struct buf packet;         /* The joined parts. */
+    struct buf body;           /* The content of a stream. */
+    struct buf sealed;         /* A packet or stream in its wire format. */
 };
 
-/* Empties g->message and returns it. */
-static inline struct buf *new_message(struct gossip *g)
+/* Empties gossip->message and returns it. */
+static inline struct buf *new_message(struct gossip *gossip)
 {
-    buf_reset(&g->message);
-    return &g->message;
+    buf_reset(&gossip->message);
+    return &gossip->message;
 }
 
 /* effects.c
  *
- * Directs effects to `out` until g->out is set to NULL. */
-void out_begin(struct gossip *g, struct gossip_out *out);
+ * Directs effects to `out` until gossip->out is set to NULL. */
+void effects_begin(struct gossip *gossip, struct gossip_out *out);
 
 /* Appends an effect. The pointer is valid until the next effect is added. */
-struct gossip_effect *effect_add(struct gossip *g, enum gossip_effect_kind kind);
+struct gossip_effect *effect_add(struct gossip *gossip, enum gossip_effect_kind kind);
 
-/* Returns a copy of s that lives as long as the effects. */
-struct str effect_bytes(struct gossip *g, struct str s);
+/* Returns a copy of bytes that lives as long as the effects. */
+struct str effect_bytes(struct gossip *gossip, struct str bytes);
 
-/* Like effect_bytes() for the content of g->sealed, which is emptied. */
-struct str effect_sealed(struct gossip *g);
+/* Like effect_bytes() for the content of gossip->sealed, which is emptied. */
+struct str effect_sealed(struct gossip *gossip);
 
 /* Adds a GOSSIP_LOG effect, unless the step already has GOSSIP_LOGS_MAX of them. */
-void effect_log(struct gossip *g, enum log_level level, const char *fmt, ...) PRINTF_LIKE(3, 4);
+void effect_log(struct gossip *gossip, enum log_level level, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
 
 /* nodes.c */
 /* Returns the record with this name, in any state, or NULL. */
-struct node *node_find(const struct gossip *g, struct str name);
+struct node *node_find(const struct gossip *gossip, struct str name);
 /* Returns a member with this address, or NULL. Takes linear time. */
-struct node *node_by_addr(const struct gossip *g, struct gossip_addr addr);
-/* Returns n->extra, which is allocated on first use. */
-struct node_extra *node_extra(struct node *n);
+struct node *node_by_addr(const struct gossip *gossip, struct gossip_addr addr);
+/* Returns node->extra, which is allocated on first use. */
+struct node_extra *node_extra(struct node *node);
 /* Adds a record for a new name at a random position. It is GOSSIP_GONE until its first transition. */
-struct node *node_add(struct gossip *g, struct str name);
-/* Stores a copy of the node's metadata and derives n->tocsin and n->sharing_group from it. */
-void node_set_meta(struct gossip *g, struct node *n, struct str meta);
-/* Stores up to k distinct random nodes that pass the filter in `picked`, and returns their number. */
-typedef bool node_filter(const struct gossip *g, const struct node *n, const void *arg);
-size_t members_pick(struct gossip *g, size_t k, node_filter *accept, const void *arg,
-                    struct node **picked);
-/* Puts g->nodes into a new random order. */
-void nodes_shuffle(struct gossip *g);
+struct node *node_add(struct gossip *gossip, struct str name);
+/* Stores a copy of the node's metadata and derives node->tocsin and node->sharing_group from it. */
+void node_set_meta(struct gossip *gossip, struct node *node, struct str meta);
+typedef bool node_filter(const struct gossip *gossip, const struct node *node, const void *arg);
+/* Stores up to `wanted` distinct random nodes that pass the filter in `picked`, and returns their
+ * number. */
+size_t nodes_pick(struct gossip *gossip, size_t wanted, node_filter *accept, const void *arg,
+                  struct node **picked);
+/* Puts gossip->nodes into a new random order. */
+void nodes_shuffle(struct gossip *gossip);
 /* Frees the records of nodes that failed or left over GOSSIP_TO_DEAD_MS ago. No probe may be running. */
-void nodes_expire(struct gossip *g);
-void nodes_deinit(struct gossip *g);
+void nodes_expire(struct gossip *gossip);
+void nodes_deinit(struct gossip *gossip);
 
 /* members.c */
 /* Creates and announces the local node. */
-void members_start(struct gossip *g);
+void members_start(struct gossip *gossip);
 /* Handles GOSSIP_SET_META. It has no effect after members_leave(). */
-void members_set_meta(struct gossip *g, struct str meta);
+void members_set_meta(struct gossip *gossip, struct str meta);
 /* Apply a membership message. A malformed or outdated message is ignored. */
-void members_alive(struct gossip *g, const struct msg_alive *m);
-void members_suspect(struct gossip *g, const struct msg_failure *m);
-void members_dead(struct gossip *g, const struct msg_failure *m);
+void members_alive(struct gossip *gossip, const struct msg_alive *message);
+void members_suspect(struct gossip *gossip, const struct msg_failure *message);
+void members_dead(struct gossip *gossip, const struct msg_failure *message);
 /* Records that a connection to addr was refused, which means that the process there has exited. */
-void members_rejected(struct gossip *g, struct gossip_addr addr);
-/* Appends the node list of a push/pull, which has g->nodes_count entries. */
-void members_encode(const struct gossip *g, struct buf *out);
+void members_connection_refused(struct gossip *gossip, struct gossip_addr addr);
+/* Appends the node list of a push/pull, which has gossip->nodes_count entries. */
+void members_encode(const struct gossip *gossip, struct buf *out);
 /* Returns whether every live node, known or in the list, understands the protocol versions that all nodes use. If not, *why is a
  * static text and the list must not be merged. */
-bool members_compatible(const struct gossip *g, struct str nodes, const char **why);
+bool members_compatible(const struct gossip *gossip, struct str nodes, const char **why);
 /* Applies each entry of a peer's node list. */
-void members_merge(struct gossip *g, struct str nodes);
+void members_merge(struct gossip *gossip, struct str nodes);
 /* Announces that the local node leaves. Further calls have no effect. */
-void members_leave(struct gossip *g);
+void members_leave(struct gossip *gossip);
 /* Adds GOSSIP_LEFT once that announcement is fully transmitted or no member remains. Called after each step. */
-void members_poll_leave(struct gossip *g);
+void members_poll_leave(struct gossip *gossip);
 /* Returns the duration of a fully confirmed suspicion in a table of `nodes` records. */
-int64_t suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms);
+int64_t members_suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms);
 /* Returns the duration of a suspicion, from its beginning, that has some of the wanted confirmations. */
-int64_t suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted);
+int64_t members_suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted);
 
 /* probe.c */
-void probe_start(struct gossip *g);
+void probe_start(struct gossip *gossip);
 /* Pass an event to the current probe. An event that does not belong to it is ignored. */
-void probe_ack(struct gossip *g, uint32_t seq);
-void probe_nack(struct gossip *g, uint32_t seq);
-void probe_packet_failed(struct gossip *g, struct gossip_addr to);
+void probe_ack(struct gossip *gossip, uint32_t seq);
+void probe_nack(struct gossip *gossip, uint32_t seq);
+void probe_packet_failed(struct gossip *gossip, struct gossip_addr to);
 /* Reports the end of the current probe's TCP ping. The caller frees the stream. */
-void probe_tcp_result(struct gossip *g, uint64_t stream, bool acked);
+void probe_tcp_result(struct gossip *gossip, uint64_t stream, bool acked);
 /* Changes the local health score, within its range of 0 (healthy) to 7. */
-void health_add(struct gossip *g, int delta);
+void probe_add_health(struct gossip *gossip, int delta);
 
 /* ping.c */
 /* Returns the sequence number for a new ping. It is never 0. */
-uint32_t ping_next_seq(struct gossip *g);
-/* Encodes a ping from the local node to the node `name` into g->message, and returns a view of it. */
-struct str ping_encode(struct gossip *g, struct str name, uint32_t seq);
+uint32_t ping_next_seq(struct gossip *gossip);
+/* Encodes a ping from the local node to the node `name` into gossip->message, and returns a view of it. */
+struct str ping_encode(struct gossip *gossip, struct str name, uint32_t seq);
 
 /* Pings an unverified address and returns the sequence number, which is random so that only a host
  * that receives the ping can respond. The ack is passed to admission_ack(). */
-uint32_t ping_challenge(struct gossip *g, struct str name, struct gossip_addr to);
-/* Handle a message of the packet from g->packet_from. */
-void ping_received(struct gossip *g, const struct msg_ping *m);
-void ping_indirect_received(struct gossip *g, const struct msg_indirect_ping *m);
-void ping_ack_received(struct gossip *g, uint32_t seq);
-void ping_deinit(struct gossip *g);
+uint32_t ping_challenge(struct gossip *gossip, struct str name, struct gossip_addr to);
+/* Handle a message of the packet from gossip->packet_from. */
+void ping_received(struct gossip *gossip, const struct msg_ping *message);
+void ping_indirect_received(struct gossip *gossip, const struct msg_indirect_ping *message);
+void ping_ack_received(struct gossip *gossip, uint32_t seq);
+void ping_deinit(struct gossip *gossip);
 
 /* admission.c */
-void admission_start(struct gossip *g);
+void admission_start(struct gossip *gossip);
 
 /* Returns whether an unknown node may become a member now. Otherwise it is admitted when it
  * responds to a ping. */
-bool admission_allow_node(struct gossip *g, const struct msg_alive *m);
+bool admission_allow_node(struct gossip *gossip, const struct msg_alive *message);
 
 /* Returns whether a node that has failed or left may change its address now. Otherwise the change is applied
  * later, if the old address does not respond to pings. */
-bool admission_allow_move(struct gossip *g, struct node *n, const struct msg_alive *m);
+bool admission_allow_move(struct gossip *gossip, struct node *node,
+                          const struct msg_alive *message);
 
 /* Keeps the new address of a member until admission_resume_move(). It replaces an earlier one. */
-void admission_defer_move(struct gossip *g, struct node *n, const struct msg_alive *m);
+void admission_defer_move(struct gossip *gossip, struct node *node,
+                          const struct msg_alive *message);
 
 /* Starts to verify the deferred address change, if any, of a node that is no longer a member. */
-void admission_resume_move(struct gossip *g, struct node *n);
+void admission_resume_move(struct gossip *gossip, struct node *node);
 
 /* Discards the node's pending address change, if it has one. */
-void admission_cancel_move(struct gossip *g, struct node *n);
+void admission_cancel_move(struct gossip *gossip, struct node *node);
 
 /* Handles an ack. Returns whether it belongs to a challenge ping. */
-bool admission_ack(struct gossip *g, uint32_t seq);
-void admission_deinit(struct gossip *g);
+bool admission_ack(struct gossip *gossip, uint32_t seq);
+void admission_deinit(struct gossip *gossip);
 
 /* broadcast.c */
-void broadcast_start(struct gossip *g);
+void broadcast_start(struct gossip *gossip);
 /* Returns how often a message is transmitted in a cluster of `nodes`: mult * ceil(log10(nodes + 1)). */
-uint32_t transmit_limit(unsigned mult, size_t nodes);
+uint32_t broadcast_transmit_limit(unsigned mult, size_t nodes);
 
 /* Decodes a received datagram and handles each message in it. */
-void broadcast_receive_packet(struct gossip *g, struct gossip_addr from, struct str datagram);
+void broadcast_receive_packet(struct gossip *gossip, struct gossip_addr from, struct str datagram);
 
 /* Sends a message in a packet. If piggyback is set, queued messages fill the remaining space. */
-void broadcast_send_packet(struct gossip *g, struct gossip_addr to, struct str message,
+void broadcast_send_packet(struct gossip *gossip, struct gossip_addr to, struct str message,
                            bool piggyback);
 
-/* Sends the MessagePack message in g->message in a packet of the largest size. Decoders ignore the
+/* Sends the MessagePack message in gossip->message in a packet of the largest size. Decoders ignore the
  * padding that follows it, which is derived from seed. */
-void broadcast_send_padded(struct gossip *g, struct gossip_addr to, uint64_t seed);
+void broadcast_send_padded(struct gossip *gossip, struct gossip_addr to, uint64_t seed);
 
-/* Sends g->parts as one packet, without queued messages. */
-void broadcast_send_parts(struct gossip *g, struct gossip_addr to, bool crc);
+/* Sends gossip->parts as one packet, without queued messages. */
+void broadcast_send_parts(struct gossip *gossip, struct gossip_addr to, bool crc);
 
 /* Handle GOSSIP_BROADCAST and GOSSIP_SEND. */
-void broadcast_submit(struct gossip *g, struct str key, struct str data, bool relay);
-void broadcast_send_direct(struct gossip *g, const struct gossip_event *ev);
+void broadcast_submit(struct gossip *gossip, struct str key, struct str data, bool relay);
+void broadcast_send_direct(struct gossip *gossip, const struct gossip_event *event);
 
 /* Delivers a received user message, which is an encoded Part. */
-void broadcast_receive_user(struct gossip *g, struct gossip_addr from, struct str payload);
+void broadcast_receive_user(struct gossip *gossip, struct gossip_addr from, struct str payload);
 
 /* Schedules the next gossip tick if a message is queued. Called after each step. */
-void broadcast_schedule_tick(struct gossip *g);
+void broadcast_schedule_tick(struct gossip *gossip);
 
 /* Delivers each Part of a received FullState. */
-void broadcast_receive_state(struct gossip *g, struct gossip_addr from, struct str state);
-void broadcast_deinit(struct gossip *g);
+void broadcast_receive_state(struct gossip *gossip, struct gossip_addr from, struct str state);
+void broadcast_deinit(struct gossip *gossip);
 
 /* Applies the rate limit for packets to addresses that no member has. Returns whether one more
  * packet may be sent, and counts it. */
-bool broadcast_allow_unknown_addr(struct gossip *g);
+bool broadcast_allow_unknown_addr(struct gossip *gossip);
 
 /* stream.c */
-void streams_start(struct gossip *g);
+void streams_start(struct gossip *gossip);
 
 /* Handles GOSSIP_JOIN. */
-void stream_join(struct gossip *g, struct gossip_addr to, uint64_t tag);
+void stream_join(struct gossip *gossip, struct gossip_addr to, uint64_t tag);
 
 /* Starts a rate-limited push/pull with an alive node that may have missed updates. */
-void stream_resync_node(struct gossip *g, const struct node *n);
+void stream_resync_node(struct gossip *gossip, const struct node *node);
 
 /* Handle the corresponding events of gossip.h. Events for a stream that has ended are ignored. */
-void stream_compare_states(struct gossip *g, uint64_t tag);
-void stream_handle_accepted(struct gossip *g, uint64_t id, struct gossip_addr from);
-void stream_handle_opened(struct gossip *g, uint64_t id);
-void stream_handle_bytes(struct gossip *g, uint64_t id, struct str bytes);
-void stream_handle_eof(struct gossip *g, uint64_t id);
-void stream_handle_closed(struct gossip *g, uint64_t id, struct str why);
-void stream_handle_refused(struct gossip *g, uint64_t id, struct str why);
-void stream_handle_state(struct gossip *g, uint64_t tag, struct str state);
+void stream_compare_states(struct gossip *gossip, uint64_t tag);
+void stream_handle_accepted(struct gossip *gossip, uint64_t id, struct gossip_addr from);
+void stream_handle_opened(struct gossip *gossip, uint64_t id);
+void stream_handle_bytes(struct gossip *gossip, uint64_t id, struct str bytes);
+void stream_handle_eof(struct gossip *gossip, uint64_t id);
+void stream_handle_closed(struct gossip *gossip, uint64_t id, struct str why);
+void stream_handle_refused(struct gossip *gossip, uint64_t id, struct str why);
+void stream_handle_state(struct gossip *gossip, uint64_t tag, struct str state);
 
 /* Opens a TCP ping to the probed node and returns the stream's ID. */
-uint64_t stream_open_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline);
+uint64_t stream_open_ping(struct gossip *gossip, const struct node *node, uint32_t seq,
+                          mono_ms deadline);
 
 /* Ends a TCP ping without reporting a result. */
-void stream_abort_ping(struct gossip *g, uint64_t id);
+void stream_abort_ping(struct gossip *gossip, uint64_t id);
 
-/* Opens a stream that sends b to n, and retains b. Returns false if too many are open. */
-bool stream_open_user(struct gossip *g, struct node *n, struct blob *b);
+/* Opens a stream that sends blob to node, and retains blob. Returns false if too many are open. */
+bool stream_open_user(struct gossip *gossip, struct node *node, struct blob *blob);
 
 /* Clears all references from streams to a node whose record is about to be freed. */
-void streams_forget_node(struct gossip *g, const struct node *n);
-void streams_deinit(struct gossip *g);
+void streams_forget_node(struct gossip *gossip, const struct node *node);
+void streams_deinit(struct gossip *gossip);
 
 /* outbox.c
  *
  * Encodes a user message for TCP and returns it with one reference. Returns NULL and counts the
  * message as dropped if a size limit is exceeded. */
-struct blob *blob_new(struct gossip *g, struct str key, struct str data);
-void blob_release(struct gossip *g, struct blob *b);
+struct blob *outbox_blob_new(struct gossip *gossip, struct str key, struct str data);
+void outbox_blob_release(struct gossip *gossip, struct blob *blob);
 
-/* Retains b and queues it for a member. The message is dropped if the outbox is full. */
-void outbox_put(struct gossip *g, struct node *n, struct blob *b);
+/* Retains blob and queues it for a member. The message is dropped if the outbox is full. */
+void outbox_put(struct gossip *gossip, struct node *node, struct blob *blob);
 
-/* Records the end of a transfer that took `ms`, and starts the next one. */
-void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int64_t ms);
+/* Records the end of a transfer that took elapsed_ms, and starts the next one. */
+void outbox_sent(struct gossip *gossip, struct node *node, struct blob *blob, bool ok,
+                 int64_t elapsed_ms);
 
 /* Returns the number of messages to the node that are queued or in flight. */
-size_t outbox_backlog(const struct node *n);
+size_t outbox_backlog(const struct node *node);
 
 /* Discards the queued messages. Transfers in flight continue. */
-void outbox_drop(struct gossip *g, struct node *n);
+void outbox_drop(struct gossip *gossip, struct node *node);
 
 /* user_state.c */
 
 /* Appends the FullState for the response to a push/pull. It is `own`, without the data of each Part
  * that has the same records in `theirs`. Nodes nearly always agree, so usually only one of the two
  * states is transferred. */
-void full_state_response_encode(struct buf *out, struct str own, struct str theirs, uint64_t seed);
+void gossip_full_state_encode_response(struct buf *out, struct str own, struct str theirs,
+                                       uint64_t seed);
 
 /* problems.c */
 /* Report a packet or stream that was rejected because of its label or its encryption. */
-void problem_wrong_label(struct gossip *g, struct gossip_addr from);
-void problem_wrong_key(struct gossip *g, struct gossip_addr from);
+void problem_wrong_label(struct gossip *gossip, struct gossip_addr from);
+void problem_wrong_key(struct gossip *gossip, struct gossip_addr from);
 
 /* Reports a problem if `addr` is the local address and `name` is another node. The caller must know
  * that this node is running, because an earlier process at the local address is normal. */
-void problem_check_address(struct gossip *g, struct str name, struct gossip_addr addr);
+void problem_check_address(struct gossip *gossip, struct str name, struct gossip_addr addr);
 
 /* stats.c
  *
- * Returns the counter of v for this key, or a dummy counter if v is NULL. */
-struct counter *stats_by_key(struct metric_vec *v, struct str key);
+ * Returns the counter of vec for this key, or a dummy counter if vec is NULL. */
+struct counter *gossip_stats_by_key(struct metric_vec *vec, struct str key);
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/crypto/ids.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/url/ip.h"
 #include "gossip/limits.h"
@@ -29,26 +30,31 @@
 /* New nodes admitted without verification. A typical cluster is smaller. */
 #define UNVERIFIED_BURST 8
 
-#define S struct gossip_io_stats
+/* A warning quotes at most this much of a host name. */
+#define WARNING_HOST_BYTES_MAX 60
+
+#define STATS struct gossip_io_stats
 const struct metric_desc gossip_io_metrics[] = {
-    METRIC(COUNTER, S, tls_packet_bytes_sent, "alertmanager_tls_transport_packet_bytes_sent_total",
+    METRIC(COUNTER, STATS, tls_packet_bytes_sent,
+           "alertmanager_tls_transport_packet_bytes_sent_total",
            "Payload bytes of gossip packets written to TLS connections."),
-    METRIC(COUNTER, S, tls_packet_bytes_received,
+    METRIC(COUNTER, STATS, tls_packet_bytes_received,
            "alertmanager_tls_transport_packet_bytes_received_total",
            "Payload bytes of gossip packets read from TLS connections."),
-    METRIC(COUNTER, S, tls_streams_sent, "alertmanager_tls_transport_stream_connections_sent_total",
+    METRIC(COUNTER, STATS, tls_streams_sent,
+           "alertmanager_tls_transport_stream_connections_sent_total",
            "Gossip streams that this replica opened over TLS."),
-    METRIC(COUNTER, S, tls_streams_received,
+    METRIC(COUNTER, STATS, tls_streams_received,
            "alertmanager_tls_transport_stream_connections_received_total",
            "Gossip streams that peers opened to this replica over TLS."),
-    METRIC(COUNTER, S, tls_read_errors, "alertmanager_tls_transport_read_errors_total",
+    METRIC(COUNTER, STATS, tls_read_errors, "alertmanager_tls_transport_read_errors_total",
            "Failed reads on TLS connections from peers."),
-    METRIC(COUNTER, S, tls_write_errors_packet, "alertmanager_tls_transport_write_errors_total",
+    METRIC(COUNTER, STATS, tls_write_errors_packet, "alertmanager_tls_transport_write_errors_total",
            "Failed writes on TLS connections to peers.", "connection_type=packet"),
-    METRIC(COUNTER, S, tls_write_errors_stream, "alertmanager_tls_transport_write_errors_total",
+    METRIC(COUNTER, STATS, tls_write_errors_stream, "alertmanager_tls_transport_write_errors_total",
            "Failed writes on TLS connections to peers.", "connection_type=stream"),
 };
-#undef S
+#undef STATS
 const size_t gossip_io_metrics_count = ARRAY_LEN(gossip_io_metrics);
 
 struct io_command {
@@ -87,23 +93,23 @@ struct gossip_io {
 
 struct gossip_io_options gossip_io_options_default(void)
 {
-    struct gossip_config g = gossip_config_default();
-    struct peer_config p = peer_config_default();
+    struct gossip_config gossip = gossip_config_default();
+    struct peer_config peer = peer_config_default();
     return (struct gossip_io_options){
         .bind = STR("0.0.0.0:9094"),
         .advertise = STR_EMPTY,
         .name = STR_EMPTY,
         .label = STR_EMPTY,
         .meta = { .tocsin = true, .hostname = STR_EMPTY },
-        .gossip_interval_ms = g.gossip_interval_ms,
-        .pushpull_interval_ms = g.pushpull_interval_ms,
-        .tcp_timeout_ms = g.tcp_timeout_ms,
-        .probe_timeout_ms = g.probe_timeout_ms,
-        .probe_interval_ms = g.probe_interval_ms,
-        .resolve_timeout_ms = p.resolve_timeout_ms,
-        .settle_timeout_ms = p.settle_timeout_ms,
-        .reconnect_interval_ms = p.reconnect_interval_ms,
-        .reconnect_timeout_ms = p.reconnect_timeout_ms,
+        .gossip_interval_ms = gossip.gossip_interval_ms,
+        .pushpull_interval_ms = gossip.pushpull_interval_ms,
+        .tcp_timeout_ms = gossip.tcp_timeout_ms,
+        .probe_timeout_ms = gossip.probe_timeout_ms,
+        .probe_interval_ms = gossip.probe_interval_ms,
+        .resolve_timeout_ms = peer.resolve_timeout_ms,
+        .settle_timeout_ms = peer.settle_timeout_ms,
+        .reconnect_interval_ms = peer.reconnect_interval_ms,
+        .reconnect_timeout_ms = peer.reconnect_timeout_ms,
     };
 }
 
@@ -112,13 +118,13 @@ struct gossip_io_options gossip_io_options_default(void)
 static void arm_timer(struct gossip_io *io)
 {
     mono_ms next = gossip_node_deadline(io->node);
-    if (next.ms != INT64_MAX)
+    if (mono_before(next, MONO_NEVER))
         loop_timer_at(io->loop, &io->timer, next);
 }
 
-static void run_step(struct gossip_io *io, const struct gossip_event *ev)
+static void run_step(struct gossip_io *io, const struct gossip_event *event)
 {
-    gossip_node_step(io->node, loop_now(io->loop), ev);
+    gossip_node_step(io->node, loop_now(io->loop), event);
     arm_timer(io);
 }
 
@@ -135,36 +141,36 @@ static void log_message(void *arg, enum log_level level, struct str text)
     LOG_AT(level, line, LOG_CSTR("component", "cluster"));
 }
 
-static void perform(void *arg, const struct gossip_effect *e)
+static void perform(void *arg, const struct gossip_effect *effect)
 {
     struct gossip_io *io = arg;
-    if (e->kind == GOSSIP_SEND_PACKET)
-        transport_send(io->transport, e->addr, e->bytes);
-    else if (e->kind == GOSSIP_DIAL)
-        transport_dial(io->transport, e->stream, e->addr);
-    else if (e->kind == GOSSIP_WRITE)
-        transport_write(io->transport, e->stream, e->bytes);
-    else if (e->kind == GOSSIP_CLOSE)
-        transport_close(io->transport, e->stream);
-    else if (e->kind == GOSSIP_ABORT)
-        transport_abort(io->transport, e->stream);
+    if (effect->kind == GOSSIP_SEND_PACKET)
+        transport_send(io->transport, effect->addr, effect->bytes);
+    else if (effect->kind == GOSSIP_DIAL)
+        transport_dial(io->transport, effect->stream, effect->addr);
+    else if (effect->kind == GOSSIP_WRITE)
+        transport_write(io->transport, effect->stream, effect->bytes);
+    else if (effect->kind == GOSSIP_CLOSE)
+        transport_close(io->transport, effect->stream);
+    else if (effect->kind == GOSSIP_ABORT)
+        transport_abort(io->transport, effect->stream);
 }
 
 /* ---- names ---- */
 
 static void on_resolved(void *arg, const struct addr *addrs, size_t count, const struct err *err)
 {
-    struct lookup *l = arg;
-    struct gossip_io *io = l->io;
-    uint64_t tag = l->tag;
+    struct lookup *lookup = arg;
+    struct gossip_io *io = lookup->io;
+    uint64_t tag = lookup->tag;
     struct gossip_addr found[PEER_ADDRS_MAX];
-    size_t n = 0;
-    bool ok = err == NULL || err->code == ERR_NONE;
-    for (; ok && n < count && n < PEER_ADDRS_MAX; n++)
-        found[n] = gossip_addr_of(addrs[n].ip, addrs[n].port);
+    const bool ok = err == NULL || err->code == ERR_NONE;
+    const size_t found_count = ok ? min_size(count, PEER_ADDRS_MAX) : 0;
+    for (size_t i = 0; i < found_count; i++)
+        found[i] = gossip_addr_of(addrs[i].ip, addrs[i].port);
 
     mem_free(map64_remove(&io->lookups, tag));
-    gossip_node_resolved(io->node, loop_now(io->loop), tag, found, n,
+    gossip_node_resolved(io->node, loop_now(io->loop), tag, found, found_count,
                          ok ? STR_EMPTY : err_text(err));
     arm_timer(io);
 }
@@ -172,11 +178,12 @@ static void on_resolved(void *arg, const struct addr *addrs, size_t count, const
 static void start_lookup(void *arg, uint64_t tag, struct str host, uint16_t port)
 {
     struct gossip_io *io = arg;
-    struct lookup *l = MEM_NEW(struct lookup);
-    *l = (struct lookup){ .io = io, .tag = tag };
-    map64_put(&io->lookups, tag, l);
-    l->handle = dns_resolve(io->dns, host, port,
-                            mono_add(loop_now(io->loop), io->resolve_timeout_ms), on_resolved, l);
+    struct lookup *lookup = MEM_NEW(struct lookup);
+    *lookup = (struct lookup){ .io = io, .tag = tag };
+    map64_put(&io->lookups, tag, lookup);
+    lookup->handle =
+        dns_resolve(io->dns, host, port, mono_add(loop_now(io->loop), io->resolve_timeout_ms),
+                    on_resolved, lookup);
 }
 
 /* ---- from the transport ------------------------------------------------------------------------------------------------------ */
@@ -184,119 +191,124 @@ static void start_lookup(void *arg, uint64_t tag, struct str host, uint16_t port
 static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream,
                          struct gossip_addr addr, struct str bytes)
 {
-    struct gossip_event ev = { .kind = kind, .stream = stream, .addr = addr, .bytes = bytes };
-    run_step(arg, &ev);
+    struct gossip_event event = { .kind = kind, .stream = stream, .addr = addr, .bytes = bytes };
+    run_step(arg, &event);
 }
 
 /* ---- commands --------------------------------------------------------------------------------------------------------------------- */
 
-static void command_free(struct io_command *m)
+static void command_free(struct io_command *command)
 {
-    buf_deinit(&m->state);
-    gossip_keyring_free(m->event.keyring);
-    if (m->client) {
-        tls_client_release(m->client);
-        tls_server_release(m->server);
+    buf_deinit(&command->state);
+    gossip_keyring_free(command->event.keyring);
+    if (command->client) {
+        tls_client_release(command->client);
+        tls_server_release(command->server);
     }
-    mem_free(m);
+    mem_free(command);
 }
 
 static void on_command(void *arg, struct mailbox_message *envelope)
 {
     struct gossip_io *io = arg;
-    struct io_command *m = container_of(envelope, struct io_command, envelope);
-    if (!io->closing && m->client) {
-        transport_set_tls(io->transport, m->client, m->server);
+    struct io_command *command = container_of(envelope, struct io_command, envelope);
+    if (!io->closing && command->client) {
+        transport_set_tls(io->transport, command->client, command->server);
     } else if (!io->closing) { /* I2 */
-        run_step(io, &m->event);
-        m->event.keyring = NULL; /* The state machine now owns the keyring. */
+        run_step(io, &command->event);
+        command->event.keyring = NULL; /* The state machine now owns the keyring. */
     }
-    command_free(m);
+    command_free(command);
 }
 
 /* Allocates a message with a copy of the event and its strings. */
-static struct io_command *command_new(struct gossip_event ev)
+static struct io_command *command_new(struct gossip_event event)
 {
-    struct io_command *m = mem_alloc(sizeof *m + ev.name.n + ev.key.n + ev.bytes.n);
-    struct str *const texts[] = { &m->event.name, &m->event.key, &m->event.bytes };
-    char *p = (char *)(m + 1);
-    m->event = ev;
-    for (size_t i = 0; i < ARRAY_LEN(texts); p += texts[i++]->n)
-        texts[i]->p = texts[i]->n ? memcpy(p, texts[i]->p, texts[i]->n) : p;
-    return m;
+    struct io_command *command =
+        mem_alloc(sizeof *command + event.name.n + event.key.n + event.bytes.n);
+    struct str *const texts[] = { &command->event.name, &command->event.key,
+                                  &command->event.bytes };
+    char *storage = (char *)(command + 1);
+    command->event = event;
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
+        if (texts[i]->n > 0)
+            memcpy(storage, texts[i]->p, texts[i]->n);
+        texts[i]->p = storage;
+        storage += texts[i]->n;
+    }
+    return command;
 }
 
-static bool post(struct gossip_io *io, struct io_command *m)
+/* Queues a command for the gossip thread. Frees it and returns false if the mailbox rejects
+ * it. */
+static bool post_command(struct gossip_io *io, struct io_command *command)
 {
-    if (mailbox_post(io->mailbox, &m->envelope))
+    if (mailbox_post(io->mailbox, &command->envelope))
         return true;
-    command_free(m);
+    command_free(command);
     return false;
 }
 
-bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *ev)
+bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *event)
 {
-    ASSERT(!ev->keyring);
-    struct io_command *m = command_new(*ev);
-    if (ev->kind != GOSSIP_SET_META)
-        return post(io, m);
+    ASSERT(!event->keyring);
+    struct io_command *command = command_new(*event);
+    if (event->kind != GOSSIP_SET_META)
+        return post_command(io, command);
 
-    /* I2: nothing would repair the loss of new metadata. */
-    const bool posted = mailbox_post_response(io->mailbox, &m->envelope);
+    /* I1: nothing would repair the loss of new metadata. */
+    const bool posted = mailbox_post_response(io->mailbox, &command->envelope);
     if (!posted)
-        command_free(m);
+        command_free(command);
     return posted;
 }
 
 bool gossip_io_broadcast(struct gossip_io *io, struct str key, struct str bytes, bool relay)
 {
-    return post(io, command_new((struct gossip_event){
-                        .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes, .relay = relay }));
+    return post_command(
+        io, command_new((struct gossip_event){
+                .kind = GOSSIP_BROADCAST, .key = key, .bytes = bytes, .relay = relay }));
 }
 
 bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struct str bytes)
 {
-    return post(io, command_new((struct gossip_event){
-                        .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
+    return post_command(io, command_new((struct gossip_event){
+                                .kind = GOSSIP_SEND, .name = name, .key = key, .bytes = bytes }));
 }
 
 void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *state)
 {
-    struct io_command *m = command_new((struct gossip_event){ .kind = GOSSIP_STATE, .tag = tag });
-    m->event.bytes = buf_view(state);
-    m->state = *state;
+    struct io_command *command =
+        command_new((struct gossip_event){ .kind = GOSSIP_STATE, .tag = tag });
+    command->event.bytes = buf_view(state);
+    command->state = *state;
     *state = (struct buf){ 0 };
     if (!mailbox_post_response(io->mailbox,
-                               &m->envelope)) /* I1: this fails only during shutdown. */
-        command_free(m);
-}
-
-bool gossip_io_compare(struct gossip_io *io, uint64_t tag)
-{
-    return post(io, command_new((struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = tag }));
+                               &command->envelope)) /* I1: this fails only during shutdown. */
+        command_free(command);
 }
 
 bool gossip_io_leave(struct gossip_io *io)
 {
-    return post(io, command_new((struct gossip_event){ .kind = GOSSIP_LEAVE }));
+    return post_command(io, command_new((struct gossip_event){ .kind = GOSSIP_LEAVE }));
 }
 
 bool gossip_io_set_keyring(struct gossip_io *io, struct gossip_keyring *keyring)
 {
-    struct io_command *m =
+    struct io_command *command =
         command_new((struct gossip_event){ .kind = GOSSIP_KEYRING, .keyring = keyring });
-    if (mailbox_post(io->mailbox, &m->envelope))
+    if (mailbox_post(io->mailbox, &command->envelope))
         return true;
-    mem_free(m); /* The caller keeps ownership of the keyring. */
+    mem_free(command); /* The caller keeps ownership of the keyring. */
     return false;
 }
 
 bool gossip_io_set_tls(struct gossip_io *io, struct tls_client *client, struct tls_server *server)
 {
-    struct io_command *m = MEM_NEW(struct io_command);
-    m->client = tls_client_retain(client);
-    m->server = tls_server_retain(server);
-    return post(io, m);
+    struct io_command *command = MEM_NEW(struct io_command);
+    command->client = tls_client_retain(client);
+    command->server = tls_server_retain(server);
+    return post_command(io, command);
 }
 
 /* ---- addresses ------------------------------------------------------------------------------------------------------------------------ */
@@ -308,23 +320,23 @@ static bool parse_listen_address(struct gossip_io *io, struct str text, struct g
 {
     struct str host, port;
     const char *why;
-    uint64_t n;
+    uint64_t port_number;
     struct ip ip;
     if (!host_port_split(text, &host, &port, &why))
         return err_set(err, ERR_INVALID, "invalid listen address: address %.*s: %s", STR_ARG(text),
                        why);
-    if (!num_parse_u64(port, 10, &n) || n > 65535)
+    if (!num_parse_u64(port, 10, &port_number) || port_number > UINT16_MAX)
         return err_set(err, ERR_INVALID, "invalid listen address: wrong port \"%.*s\"",
                        STR_ARG(port));
 
-    *bind = (struct gossip_addr){ .port = (uint16_t)n };
+    *bind = (struct gossip_addr){ .port = (uint16_t)port_number };
     if (host.n == 0)
         return true;
     if (!ip_parse(host, &ip)) {
         snprintf(io->warning, sizeof io->warning,
                  "--cluster.listen-address: \"%.*s\" is not an IP address; this node listens on "
                  "all of its addresses",
-                 (int)(host.n < 60 ? host.n : 60), host.p);
+                 (int)min_size(host.n, WARNING_HOST_BYTES_MAX), host.p);
         return true;
     }
     if (!ip_is_unspecified(&ip))
@@ -338,25 +350,25 @@ static bool parse_port_only(struct str text, uint16_t *port)
 {
     struct str host, digits;
     const char *why;
-    uint64_t n;
-    if (!host_port_split(text, &host, &digits, &why) || host.n || !num_parse_u64(digits, 10, &n) ||
-        n > 65535)
+    uint64_t port_number;
+    if (!host_port_split(text, &host, &digits, &why) || host.n ||
+        !num_parse_u64(digits, 10, &port_number) || port_number > UINT16_MAX)
         return false;
-    *port = (uint16_t)n;
+    *port = (uint16_t)port_number;
     return true;
 }
 
 /* Chooses the address to advertise. In order of preference, it is the flag, the bound address, a
  * private address of the host, or a public one if that is allowed. */
-static bool choose_advertise(const struct gossip_io_options *o, struct gossip_addr bound,
+static bool choose_advertise(const struct gossip_io_options *options, struct gossip_addr bound,
                              struct gossip_addr *out, struct err *err)
 {
     struct ip ip = gossip_addr_ip(bound);
     uint16_t port = 0;
-    if (o->advertise.n > 0 && !parse_port_only(o->advertise, &port))
-        return gossip_addr_parse(o->advertise, out) ||
+    if (options->advertise.n > 0 && !parse_port_only(options->advertise, &port))
+        return gossip_addr_parse(options->advertise, out) ||
                err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"",
-                       STR_ARG(o->advertise));
+                       STR_ARG(options->advertise));
 
     if (port)
         bound.port = port;
@@ -364,7 +376,7 @@ static bool choose_advertise(const struct gossip_io_options *o, struct gossip_ad
     if (ip.n != 0 && !ip_is_unspecified(&ip))
         return true;
 
-    if (!netif_private_ip(&ip) && !(o->allow_public_advertise && netif_public_ip(&ip)))
+    if (!netif_private_ip(&ip) && !(options->allow_public_advertise && netif_public_ip(&ip)))
         return err_set(err, ERR_UNAVAILABLE,
                        "couldn't deduce an advertise address: no private IP found, explicit "
                        "advertise addr not provided "
@@ -375,17 +387,18 @@ static bool choose_advertise(const struct gossip_io_options *o, struct gossip_ad
 }
 
 /* Sets a warning if the advertised address is loopback or unspecified although a peer is remote. */
-static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_options *o)
+static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_options *options)
 {
     struct ip own = gossip_addr_ip(io->advertised);
     if (!ip_is_loopback(&own) && !ip_is_unspecified(&own))
         return;
 
-    for (size_t i = 0; i < o->peers_count; i++) {
+    for (size_t i = 0; i < options->peers_count; i++) {
         struct str host, port;
         const char *why;
         struct ip ip;
-        if (!host_port_split(o->peers[i], &host, &port, &why) || str_eq(host, STR("localhost")) ||
+        if (!host_port_split(options->peers[i], &host, &port, &why) ||
+            str_eq(host, STR("localhost")) ||
             (ip_parse(host, &ip) && (ip_is_loopback(&ip) || ip_is_unspecified(&ip))))
             continue;
 
@@ -393,8 +406,8 @@ static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_option
         snprintf(io->warning, sizeof io->warning,
                  "this node advertises itself on an unroutable address %s, at which peer %.*s will "
                  "not find it",
-                 gossip_addr_text(io->advertised, text).p, (int)(host.n < 60 ? host.n : 60),
-                 host.p);
+                 gossip_addr_text(io->advertised, text).p,
+                 (int)min_size(host.n, WARNING_HOST_BYTES_MAX), host.p);
         return;
     }
 }
@@ -426,44 +439,45 @@ static bool choose_name(struct gossip_io *io, struct str name, struct err *err)
 }
 
 /* Creates the node, which takes ownership of the keyring. */
-static bool create_node(struct gossip_io *io, const struct gossip_io_options *o, struct err *err)
+static bool create_node(struct gossip_io *io, const struct gossip_io_options *options,
+                        struct err *err)
 {
-    struct gossip_config g = gossip_config_default();
-    g.name = gossip_io_name(io);
-    g.advertise = io->advertised;
-    g.label = o->label;
-    g.peers_configured = o->peers_count;
-    g.backlog_bytes_max = o->backlog_bytes_max;
-    g.unverified_burst = o->authenticated ? 0 : UNVERIFIED_BURST;
-    g.gossip_interval_ms = o->gossip_interval_ms;
-    g.probe_interval_ms = o->probe_interval_ms;
-    g.probe_timeout_ms = o->probe_timeout_ms;
-    g.pushpull_interval_ms = o->pushpull_interval_ms;
-    g.tcp_timeout_ms = o->tcp_timeout_ms;
-    g.keyring = o->keyring;
-    g.nonce = random_nonce;
-    crypto_random(&g.seed, sizeof g.seed);
+    struct gossip_config gossip = gossip_config_default();
+    gossip.name = gossip_io_name(io);
+    gossip.advertise = io->advertised;
+    gossip.label = options->label;
+    gossip.peers_configured = options->peers_count;
+    gossip.backlog_bytes_max = options->backlog_bytes_max;
+    gossip.unverified_burst = options->authenticated ? 0 : UNVERIFIED_BURST;
+    gossip.gossip_interval_ms = options->gossip_interval_ms;
+    gossip.probe_interval_ms = options->probe_interval_ms;
+    gossip.probe_timeout_ms = options->probe_timeout_ms;
+    gossip.pushpull_interval_ms = options->pushpull_interval_ms;
+    gossip.tcp_timeout_ms = options->tcp_timeout_ms;
+    gossip.keyring = options->keyring;
+    gossip.nonce = random_nonce;
+    crypto_random(&gossip.seed, sizeof gossip.seed);
 
-    struct peer_config p = peer_config_default();
-    p.name = gossip_io_name(io);
-    p.advertise = io->advertised;
-    p.peers = o->peers;
-    p.peers_count = o->peers_count;
-    p.resolve_timeout_ms = o->resolve_timeout_ms;
-    p.gossip_interval_ms = o->gossip_interval_ms;
-    p.settle_timeout_ms = o->settle_timeout_ms;
-    p.reconnect_interval_ms = o->reconnect_interval_ms;
-    p.reconnect_timeout_ms = o->reconnect_timeout_ms;
+    struct peer_config peer = peer_config_default();
+    peer.name = gossip_io_name(io);
+    peer.advertise = io->advertised;
+    peer.peers = options->peers;
+    peer.peers_count = options->peers_count;
+    peer.resolve_timeout_ms = options->resolve_timeout_ms;
+    peer.gossip_interval_ms = options->gossip_interval_ms;
+    peer.settle_timeout_ms = options->settle_timeout_ms;
+    peer.reconnect_interval_ms = options->reconnect_interval_ms;
+    peer.reconnect_timeout_ms = options->reconnect_timeout_ms;
 
     struct buf meta = { 0 };
-    gossip_meta_encode(&meta, &o->meta);
-    g.meta = buf_view(&meta);
+    gossip_meta_encode(&meta, &options->meta);
+    gossip.meta = buf_view(&meta);
     const struct gossip_node_config config = {
-        .gossip = g,
-        .peer = p,
-        .stats = o->stats,
-        .peer_stats = o->peer_stats,
-        .events = o->events,
+        .gossip = gossip,
+        .peer = peer,
+        .stats = options->stats,
+        .peer_stats = options->peer_stats,
+        .events = options->events,
         .network = { .perform = perform, .resolve = start_lookup, .log = log_message, .arg = io },
     };
     io->node = gossip_node_new(&config, err);
@@ -471,47 +485,48 @@ static bool create_node(struct gossip_io *io, const struct gossip_io_options *o,
     return io->node != NULL;
 }
 
-struct gossip_io *gossip_io_open(const struct gossip_io_options *o, struct err *err)
+struct gossip_io *gossip_io_open(const struct gossip_io_options *options, struct err *err)
 {
     struct gossip_io *io = MEM_NEW(struct gossip_io);
-    struct gossip_keyring *keyring = o->keyring;
+    struct gossip_keyring *keyring = options->keyring;
     struct gossip_addr bind;
-    io->loop = o->loop;
-    io->resolve_timeout_ms = o->resolve_timeout_ms;
+    io->loop = options->loop;
+    io->resolve_timeout_ms = options->resolve_timeout_ms;
     io->timer = (struct loop_timer){ .fire = on_timer, .arg = io };
 
-    if (!choose_name(io, o->name, err) || !parse_listen_address(io, o->bind, &bind, err))
-        goto bad;
+    if (!choose_name(io, options->name, err) ||
+        !parse_listen_address(io, options->bind, &bind, err))
+        goto fail;
 
-    struct transport_options t = {
-        .loop = o->loop,
+    struct transport_options transport_options = {
+        .loop = options->loop,
         .bind = bind,
-        .tls_client = o->tls_client,
-        .tls_server = o->tls_server,
-        .timeout_ms = o->tcp_timeout_ms,
-        .stats = o->io_stats,
+        .tls_client = options->tls_client,
+        .tls_server = options->tls_server,
+        .timeout_ms = options->tcp_timeout_ms,
+        .stats = options->io_stats,
         .event = on_transport,
         .arg = io,
     };
-    io->transport = transport_open(&t, err);
+    io->transport = transport_open(&transport_options, err);
     if (!io->transport)
-        goto bad;
+        goto fail;
 
     bind.port = transport_address(io->transport).port;
-    if (!choose_advertise(o, bind, &io->advertised, err))
-        goto bad;
+    if (!choose_advertise(options, bind, &io->advertised, err))
+        goto fail;
     if (io->advertised.port == 0)
         io->advertised.port = bind.port;
-    warn_of_loopback(io, o);
+    warn_of_loopback(io, options);
 
-    keyring = NULL;
-    if (!create_node(io, o, err))
-        goto bad;
+    keyring = NULL; /* create_node() takes ownership, even on failure. */
+    if (!create_node(io, options, err))
+        goto fail;
 
-    io->dns = dns_new(o->loop, DNS_POOL_ALERTING);
-    io->mailbox = mailbox_new(o->loop, "gossip", COMMANDS_MAX, on_command, io);
+    io->dns = dns_new(options->loop, DNS_POOL_ALERTING);
+    io->mailbox = mailbox_new(options->loop, "gossip", COMMANDS_MAX, on_command, io);
     return io;
-bad:
+fail:
     gossip_keyring_free(keyring);
     gossip_io_free(io);
     return NULL;
@@ -535,10 +550,10 @@ void gossip_io_free(struct gossip_io *io)
         mailbox_free(io->mailbox);
     }
 
-    struct lookup *l;
-    for (size_t at = 0; (l = map64_next(&io->lookups, &at)) != NULL;) {
-        dns_cancel(l->handle);
-        mem_free(l);
+    struct lookup *lookup;
+    for (size_t at = 0; (lookup = map64_next(&io->lookups, &at)) != NULL;) {
+        dns_cancel(lookup->handle);
+        mem_free(lookup);
     }
     map64_deinit(&io->lookups);
     if (io->dns)

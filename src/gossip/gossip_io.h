@@ -95,11 +95,8 @@ bool gossip_io_send(struct gossip_io *io, struct str name, struct str key, struc
  * does not apply. */
 void gossip_io_provide_state(struct gossip_io *io, uint64_t tag, struct buf *state);
 
-/* Starts push/pulls to fetch missed updates (GOSSIP_COMPARE). */
-bool gossip_io_compare(struct gossip_io *io, uint64_t tag);
-
 /* Passes any event without a keyring to the node. */
-bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *ev);
+bool gossip_io_submit(struct gossip_io *io, const struct gossip_event *event);
 
 /* Stops reconnecting to peers and announces that the local node leaves. */
 bool gossip_io_leave(struct gossip_io *io);

@@ -34,7 +34,7 @@
 #define GOSSIP_COMPRESS_MAX      (256u << 10)
 #define GOSSIP_STATE_NODES_MAX   16384 /* Nodes in a push/pull: twice GOSSIP_NODES_MAX. */
 
-/* 60% of memberlist's limit. */
+/* The size of a full state that causes a warning, and the largest that memberlist accepts. */
 #define GOSSIP_STATE_WARN_BYTES (12u << 20)
 #define GOSSIP_STATE_BYTES_MAX  (20u << 20)
 
@@ -46,6 +46,10 @@
 /* Above this length, the most transmitted messages are pruned immediately. */
 #define GOSSIP_QUEUE_MAX       16384
 #define GOSSIP_QUEUE_BYTES_MAX (32u << 20)
+
+/* The gossip fanout and the retransmission factor of user messages are half the number of
+ * configured peers, but at least this. */
+#define GOSSIP_FANOUT_MIN 3
 
 /* Local updates are sent immediately to this many members, which in a typical cluster is all of
  * them, in at most GOSSIP_DIRECT_PACKETS packets. Larger batches go over TCP, in Parts of about
@@ -67,8 +71,9 @@
 #define GOSSIP_DIALS_MAX        512 /* Concurrent outgoing user streams to all members. */
 
 #define GOSSIP_RELAYS_MAX 256 /* Indirect pings in progress. */
-#define GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S                                                          \
-    20 /* Packets per second to addresses that no member has. */
+
+/* Packets per second to addresses that no member has. */
+#define GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S 20
 
 /* The rate limit for extra push/pulls with members that have recovered. */
 #define GOSSIP_RESYNC_BURST    3

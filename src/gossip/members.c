@@ -17,7 +17,7 @@
  * `rules`. If the report is accepted, transition() updates the record and derives all effects from
  * the old and the new state. These invariants hold between steps:
  *
- * - g->members_count is the number of ALIVE and SUSPECT records.
+ * - gossip->members_count is the number of ALIVE and SUSPECT records.
  * - A record has a struct suspicion exactly while it is SUSPECT.
  * - The local record is ALIVE until members_leave(), and GONE from then on. */
 #include "gossip/gossip_int.h"
@@ -46,44 +46,45 @@ struct report {
     const uint8_t *vsn; /* VSN_BYTES */
 };
 
-static void apply(struct gossip *g, const struct report *r);
+static void apply(struct gossip *gossip, const struct report *report);
 
 /* Returns an alive report as a message that points into the report. */
-static struct msg_alive alive_message(const struct report *r)
+static struct msg_alive alive_message(const struct report *report)
 {
-    return (struct msg_alive){ .node = r->name,
-                               .incarnation = r->incarnation,
-                               .addr = str_of((const char *)r->addr.ip, r->addr.ip_bytes),
-                               .port = r->addr.port,
-                               .meta = r->meta,
-                               .vsn = str_of((const char *)r->vsn, VSN_BYTES) };
+    return (struct msg_alive){ .node = report->name,
+                               .incarnation = report->incarnation,
+                               .addr = str_of((const char *)report->addr.ip, report->addr.ip_bytes),
+                               .port = report->addr.port,
+                               .meta = report->meta,
+                               .vsn = str_of((const char *)report->vsn, VSN_BYTES) };
 }
 
 /* Queues the report for dissemination, in place of any earlier report about the node. */
-static void broadcast(struct gossip *g, const struct report *r)
+static void broadcast(struct gossip *gossip, const struct report *report)
 {
-    if (r->state == GOSSIP_ALIVE) {
-        struct msg_alive m = alive_message(r);
-        msg_alive_encode(new_message(g), &m);
+    if (report->state == GOSSIP_ALIVE) {
+        struct msg_alive message = alive_message(report);
+        msg_alive_encode(new_message(gossip), &message);
     } else {
-        struct msg_failure m = { .node = r->name,
-                                 .from = r->reporter,
-                                 .incarnation = r->incarnation };
-        msg_failure_encode(new_message(g), r->state == GOSSIP_SUSPECT ? MSG_SUSPECT : MSG_DEAD, &m);
+        struct msg_failure message = { .node = report->name,
+                                       .from = report->reporter,
+                                       .incarnation = report->incarnation };
+        msg_failure_encode(new_message(gossip),
+                           report->state == GOSSIP_SUSPECT ? MSG_SUSPECT : MSG_DEAD, &message);
     }
-    queue_put(&g->membership, r->name, buf_view(&g->message));
+    queue_put(&gossip->broadcast.membership, report->name, buf_view(&gossip->message));
 }
 
 /* ---- suspicion ---- */
 
-int64_t suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms)
+int64_t members_suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms)
 {
     /* Alertmanager truncates the logarithm to three decimals. */
     int64_t thousandths = nodes <= 10 ? 1000 : (int64_t)(1000 * log10((double)nodes));
     return SUSPICION_INTERVALS * probe_interval_ms * thousandths / 1000;
 }
 
-int64_t suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted)
+int64_t members_suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted)
 {
     if (confirmations >= wanted)
         return shortest_ms;
@@ -94,188 +95,196 @@ int64_t suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsig
     return (int64_t)(longest_ms - (longest_ms - (double)shortest_ms) * progress);
 }
 
-static void suspicion_expired(struct gossip *g, struct gtimer *t)
+static void suspicion_expired(struct gossip *gossip, struct gossip_timer *timer)
 {
-    const struct suspicion *s = container_of(t, struct suspicion, timer);
-    const struct node *n = s->node;
-    effect_log(g, LOG_INFO,
+    const struct suspicion *suspicion = container_of(timer, struct suspicion, timer);
+    const struct node *node = suspicion->node;
+    effect_log(gossip, LOG_INFO,
                "Peer %.*s did not respond in time and is considered down (reporters: %u)",
-               STR_ARG(node_name(n)), s->reporters_count);
-    apply(g, &(struct report){ .state = GOSSIP_DEAD,
-                               .name = node_name(n),
-                               .incarnation = n->incarnation,
-                               .reporter = g->config.name });
+               STR_ARG(node_name(node)), suspicion->reporters_count);
+    apply(gossip, &(struct report){ .state = GOSSIP_DEAD,
+                                    .name = node_name(node),
+                                    .incarnation = node->incarnation,
+                                    .reporter = gossip->config.name });
 }
 
 /* Counts a reporter of the suspicion and moves the deadline accordingly. Returns false, and changes
  * nothing, if this reporter is already counted or no further confirmation is wanted. */
-static bool suspicion_add_reporter(struct gossip *g, struct suspicion *s, struct str reporter)
+static bool suspicion_add_reporter(struct gossip *gossip, struct suspicion *suspicion,
+                                   struct str reporter)
 {
-    if (s->reporters_count > s->confirmations_wanted)
+    if (suspicion->reporters_count > suspicion->confirmations_wanted)
         return false;
 
-    const uint64_t hash = str_hash(reporter, g->hash_seed);
-    for (unsigned i = 0; i < s->reporters_count; i++)
-        if (s->reporters[i] == hash)
+    const uint64_t hash = str_hash(reporter, gossip->hash_seed);
+    for (unsigned i = 0; i < suspicion->reporters_count; i++)
+        if (suspicion->reporters[i] == hash)
             return false;
 
-    const unsigned confirmations = s->reporters_count; /* The first reporter confirms nothing. */
-    s->reporters[s->reporters_count++] = hash;
-    int64_t duration_ms =
-        suspicion_duration_ms(s->shortest_ms, confirmations, s->confirmations_wanted);
-    timer_arm(&g->timers, &s->timer.entry, mono_add(s->node->changed, duration_ms));
+    const unsigned confirmations =
+        suspicion->reporters_count; /* The first reporter confirms nothing. */
+    suspicion->reporters[suspicion->reporters_count++] = hash;
+    int64_t duration_ms = members_suspicion_duration_ms(suspicion->shortest_ms, confirmations,
+                                                        suspicion->confirmations_wanted);
+    timer_arm(&gossip->timers, &suspicion->timer.entry,
+              mono_add(suspicion->node->changed_at, duration_ms));
     return true;
 }
 
-static void suspicion_begin(struct gossip *g, struct node *n, struct str reporter)
+static void suspicion_begin(struct gossip *gossip, struct node *node, struct str reporter)
 {
     /* Confirmations can come from all nodes except the suspect and the first reporter. */
-    const bool confirmable = g->nodes_count >= 2 + SUSPICION_CONFIRMATIONS;
+    const bool confirmable = gossip->nodes_count >= 2 + SUSPICION_CONFIRMATIONS;
 
-    struct suspicion *s = node_extra(n)->suspicion = MEM_NEW(struct suspicion);
-    s->timer.fire = suspicion_expired;
-    s->node = n;
-    s->shortest_ms = suspicion_timeout_ms(g->nodes_count, g->config.probe_interval_ms);
-    s->confirmations_wanted = confirmable ? SUSPICION_CONFIRMATIONS : 0;
-    suspicion_add_reporter(g, s, reporter);
+    struct suspicion *suspicion = MEM_NEW(struct suspicion);
+    node_extra(node)->suspicion = suspicion;
+    suspicion->timer.fire = suspicion_expired;
+    suspicion->node = node;
+    suspicion->shortest_ms =
+        members_suspicion_timeout_ms(gossip->nodes_count, gossip->config.probe_interval_ms);
+    suspicion->confirmations_wanted = confirmable ? SUSPICION_CONFIRMATIONS : 0;
+    suspicion_add_reporter(gossip, suspicion, reporter);
 }
 
-static void suspicion_end(struct gossip *g, struct node *n)
+static void suspicion_end(struct gossip *gossip, struct node *node)
 {
-    timer_disarm(&g->timers, &n->extra->suspicion->timer.entry);
-    mem_free(n->extra->suspicion);
-    n->extra->suspicion = NULL;
+    timer_disarm(&gossip->timers, &node->extra->suspicion->timer.entry);
+    mem_free(node->extra->suspicion);
+    node->extra->suspicion = NULL;
 }
 
 /* ---- actions ---- */
 
-static struct gossip_effect *notify_owner(struct gossip *g, enum gossip_effect_kind kind,
-                                          const struct node *n)
+static struct gossip_effect *notify_owner(struct gossip *gossip, enum gossip_effect_kind kind,
+                                          const struct node *node)
 {
-    struct gossip_effect *e = effect_add(g, kind);
-    e->name = effect_bytes(g, node_name(n));
-    e->bytes = effect_bytes(g, node_meta(n));
-    e->addr = n->addr;
-    e->tocsin = n->tocsin;
-    e->is_self = n == g->self;
-    return e;
+    struct gossip_effect *effect = effect_add(gossip, kind);
+    effect->name = effect_bytes(gossip, node_name(node));
+    effect->bytes = effect_bytes(gossip, node_meta(node));
+    effect->addr = node->addr;
+    effect->tocsin = node->tocsin;
+    effect->is_self = node == gossip->self;
+    return effect;
 }
 
 /* Makes the record agree with the report and passes the report on. No other function changes the
  * state of a record. */
-static void transition(struct gossip *g, struct node *n, const struct report *r)
+static void transition(struct gossip *gossip, struct node *node, const struct report *report)
 {
-    const enum gossip_state from = (enum gossip_state)n->state, to = r->state;
-    const bool was_member = node_is_member(n);
-    const bool moved = to == GOSSIP_ALIVE && !gossip_addr_eq(r->addr, n->addr);
-    const bool meta_differs = to == GOSSIP_ALIVE && !str_eq(r->meta, node_meta(n));
+    const enum gossip_state from = (enum gossip_state)node->state, to = report->state;
+    const bool was_member = node_is_member(node);
+    const bool moved = to == GOSSIP_ALIVE && !gossip_addr_eq(report->addr, node->addr);
+    const bool meta_differs = to == GOSSIP_ALIVE && !str_eq(report->meta, node_meta(node));
 
-    n->state = (uint8_t)to;
-    n->incarnation = r->incarnation;
+    node->state = (uint8_t)to;
+    node->incarnation = report->incarnation;
     if (to != from)
-        n->changed = g->now;
+        node->changed_at = gossip->now;
     if (meta_differs)
-        node_set_meta(g, n, r->meta);
+        node_set_meta(gossip, node, report->meta);
     if (to == GOSSIP_ALIVE) {
-        n->addr = r->addr;
-        memcpy(n->vsn, r->vsn, VSN_BYTES);
-        n->ended = false;
-        admission_cancel_move(g, n);
+        node->addr = report->addr;
+        memcpy(node->vsn, report->vsn, VSN_BYTES);
+        node->exited = false;
+        admission_cancel_move(gossip, node);
     }
-    broadcast(g, r);
+    broadcast(gossip, report);
 
     if (from == GOSSIP_SUSPECT)
-        suspicion_end(g, n);
+        suspicion_end(gossip, node);
     if (to == GOSSIP_SUSPECT)
-        suspicion_begin(g, n, r->reporter);
+        suspicion_begin(gossip, node, report->reporter);
 
-    if (!was_member && node_is_member(n)) {
-        g->members_count++;
-        notify_owner(g, GOSSIP_MEMBER_JOINED, n);
-    } else if (was_member && !node_is_member(n)) {
-        g->members_count--;
-        outbox_drop(g, n);
-        admission_resume_move(g, n);
-        notify_owner(g, GOSSIP_MEMBER_LEFT, n)->dead = to == GOSSIP_DEAD && !n->ended;
+    if (!was_member && node_is_member(node)) {
+        gossip->members_count++;
+        notify_owner(gossip, GOSSIP_MEMBER_JOINED, node);
+    } else if (was_member && !node_is_member(node)) {
+        gossip->members_count--;
+        outbox_drop(gossip, node);
+        admission_resume_move(gossip, node);
+        struct gossip_effect *left = notify_owner(gossip, GOSSIP_MEMBER_LEFT, node);
+        left->dead = to == GOSSIP_DEAD && !node->exited;
     } else if (meta_differs) {
-        notify_owner(g, GOSSIP_MEMBER_UPDATED, n);
+        notify_owner(gossip, GOSSIP_MEMBER_UPDATED, node);
     }
-    gauge_set(&g->stats->members, (double)g->members_count);
+    gauge_set(&gossip->stats->members, (double)gossip->members_count);
 
     /* Either side may have missed updates while the node was unreachable. */
     if (to == GOSSIP_ALIVE && (from == GOSSIP_SUSPECT || from == GOSSIP_DEAD)) {
-        stream_resync_node(g, n);
+        stream_resync_node(gossip, node);
         if (!moved) /* Only a running node refutes its failure. */
-            problem_check_address(g, r->name, r->addr);
+            problem_check_address(gossip, report->name, report->addr);
     }
 }
 
 /* Adds a node that has no record, unless the table is full or the node must be verified first. */
-static void admit(struct gossip *g, struct node *none, const struct report *r)
+static void admit(struct gossip *gossip, struct node *none, const struct report *report)
 {
     (void)none;
-    const struct msg_alive m = alive_message(r);
-    if (g->nodes_count >= GOSSIP_NODES_MAX)
-        counter_add(&g->stats->nodes_rejected, 1);
-    else if (admission_allow_node(g, &m))
-        transition(g, node_add(g, r->name), r);
+    const struct msg_alive message = alive_message(report);
+    if (gossip->nodes_count >= GOSSIP_NODES_MAX)
+        counter_add(&gossip->stats->nodes_rejected, 1);
+    else if (admission_allow_node(gossip, &message))
+        transition(gossip, node_add(gossip, report->name), report);
 }
 
 /* Gives the name of a node that has failed or left to a new address, unless that must be verified first. */
-static void relocate(struct gossip *g, struct node *n, const struct report *r)
+static void relocate(struct gossip *gossip, struct node *node, const struct report *report)
 {
-    const struct msg_alive m = alive_message(r);
-    if (admission_allow_move(g, n, &m))
-        transition(g, n, r);
+    const struct msg_alive message = alive_message(report);
+    if (admission_allow_move(gossip, node, &message))
+        transition(gossip, node, report);
 }
 
-static void confirm(struct gossip *g, struct node *n, const struct report *r)
+/* Counts another report about a suspect, and passes it on if it shortened the suspicion. */
+static void confirm(struct gossip *gossip, struct node *node, const struct report *report)
 {
-    if (suspicion_add_reporter(g, n->extra->suspicion, r->reporter))
-        broadcast(g, r);
+    if (suspicion_add_reporter(gossip, node->extra->suspicion, report->reporter))
+        broadcast(gossip, report);
 }
 
-static void conflict(struct gossip *g, struct node *n, const struct report *r)
+/* Counts and logs a report that claims a known name for another address. */
+static void conflict(struct gossip *gossip, struct node *node, const struct report *report)
 {
     char known[GOSSIP_ADDR_TEXT_MAX], reported[GOSSIP_ADDR_TEXT_MAX];
-    const struct str known_text = gossip_addr_text(n->addr, known);
-    const struct str reported_text = gossip_addr_text(r->addr, reported);
-    counter_add(&g->stats->name_conflicts, 1);
-    effect_log(g, LOG_WARN, "Peer name %.*s is in use at %.*s, ignoring the node at %.*s",
-               STR_ARG(r->name), STR_ARG(known_text), STR_ARG(reported_text));
+    const struct str known_text = gossip_addr_text(node->addr, known);
+    const struct str reported_text = gossip_addr_text(report->addr, reported);
+    counter_add(&gossip->stats->name_conflicts, 1);
+    effect_log(gossip, LOG_WARN, "Peer name %.*s is in use at %.*s, ignoring the node at %.*s",
+               STR_ARG(report->name), STR_ARG(known_text), STR_ARG(reported_text));
 }
 
 /* Handles a member's name at another address. Either two nodes have that name, or the member has
  * restarted there and its failure will be detected shortly. */
-static void contest(struct gossip *g, struct node *n, const struct report *r)
+static void contest(struct gossip *gossip, struct node *node, const struct report *report)
 {
-    const struct msg_alive m = alive_message(r);
-    conflict(g, n, r);
-    admission_defer_move(g, n, &m);
+    const struct msg_alive message = alive_message(report);
+    conflict(gossip, node, report);
+    admission_defer_move(gossip, node, &message);
 }
 
 /* Announces the local node with an incarnation above `previous`. The number saturates, because peers
  * ignore a node that announces incarnation 0. */
-static void announce_self(struct gossip *g, uint32_t previous, struct str meta)
+static void announce_self(struct gossip *gossip, uint32_t previous, struct str meta)
 {
-    transition(g, g->self,
+    transition(gossip, gossip->self,
                &(struct report){ .state = GOSSIP_ALIVE,
-                                 .name = g->config.name,
+                                 .name = gossip->config.name,
                                  .incarnation = previous < UINT32_MAX ? previous + 1 : UINT32_MAX,
-                                 .addr = g->config.advertise,
+                                 .addr = gossip->config.advertise,
                                  .meta = meta,
-                                 .vsn = vsn_own });
+                                 .vsn = msg_local_vsn });
 }
 
 /* Overrides a report about the local node, unless it only repeats the node's own announcement. */
-static void refute(struct gossip *g, struct node *self, const struct report *r)
+static void refute(struct gossip *gossip, struct node *self, const struct report *report)
 {
-    if (r->state == GOSSIP_ALIVE && r->incarnation == self->incarnation &&
-        str_eq(r->meta, node_meta(self)) && memcmp(r->vsn, self->vsn, VSN_BYTES) == 0)
+    if (report->state == GOSSIP_ALIVE && report->incarnation == self->incarnation &&
+        str_eq(report->meta, node_meta(self)) && memcmp(report->vsn, self->vsn, VSN_BYTES) == 0)
         return;
 
-    announce_self(g, r->incarnation, node_meta(self));
-    health_add(g, 1);
+    announce_self(gossip, report->incarnation, node_meta(self));
+    probe_add_health(gossip, 1);
 }
 
 /* ---- rules ---- */
@@ -307,7 +316,7 @@ enum freshness { ANY, SAME_OR_NEWER, NEWER };
 /* A combination without an entry is ignored. */
 static const struct rule {
     enum freshness needs;
-    void (*action)(struct gossip *g, struct node *n, const struct report *r);
+    void (*action)(struct gossip *gossip, struct node *node, const struct report *report);
 } rules[RECORD_KINDS][REPORT_KINDS] = {
     [RECORD_NONE][REPORT_ALIVE] = { NEWER, admit },
 
@@ -333,44 +342,42 @@ static const struct rule {
     [RECORD_SELF][REPORT_DOWN] = { SAME_OR_NEWER, refute },
 };
 
-static enum record_kind record_kind_of(const struct gossip *g, const struct node *n)
+static enum record_kind record_kind_of(const struct gossip *gossip, const struct node *node)
 {
-    if (!n)
+    if (!node)
         return RECORD_NONE;
-    if (n == g->self)
-        return n->state == GOSSIP_GONE ? RECORD_SELF_GONE : RECORD_SELF;
-    return (enum record_kind)n->state;
+    if (node == gossip->self)
+        return node->state == GOSSIP_GONE ? RECORD_SELF_GONE : RECORD_SELF;
+    return (enum record_kind)node->state;
 }
 
-static enum report_kind report_kind_of(const struct report *r, const struct node *n)
+static enum report_kind report_kind_of(const struct report *report, const struct node *node)
 {
-    if (r->state == GOSSIP_ALIVE)
-        return n && !gossip_addr_eq(r->addr, n->addr) ? REPORT_ELSEWHERE : REPORT_ALIVE;
-    return r->state == GOSSIP_SUSPECT ? REPORT_SUSPECT : REPORT_DOWN;
+    if (report->state == GOSSIP_ALIVE)
+        return node && !gossip_addr_eq(report->addr, node->addr) ? REPORT_ELSEWHERE : REPORT_ALIVE;
+    return report->state == GOSSIP_SUSPECT ? REPORT_SUSPECT : REPORT_DOWN;
 }
 
-static void apply(struct gossip *g, const struct report *r)
+static void apply(struct gossip *gossip, const struct report *report)
 {
-    struct node *n = node_find(g, r->name);
-    const struct rule *rule = &rules[record_kind_of(g, n)][report_kind_of(r, n)];
-    const int64_t lead = (int64_t)r->incarnation - (n ? n->incarnation : 0);
+    struct node *node = node_find(gossip, report->name);
+    const struct rule *rule = &rules[record_kind_of(gossip, node)][report_kind_of(report, node)];
+    const int64_t lead = (int64_t)report->incarnation - (node ? node->incarnation : 0);
 
     /* A report that is far ahead is forged. It could use up the node's incarnation numbers, and the
      * node would be unable to refute it. */
-    if (n && lead > GOSSIP_INCARNATIONS_MAX)
+    if (node && lead > GOSSIP_INCARNATIONS_MAX)
         return;
 
-    if (rule->action && (rule->needs == ANY || lead >= (rule->needs == NEWER ? 1 : 0)))
-        rule->action(g, n, r);
+    const bool fresh =
+        rule->needs == ANY || lead > 0 || (rule->needs == SAME_OR_NEWER && lead == 0);
+    if (rule->action && fresh)
+        rule->action(gossip, node, report);
 }
 
 /* ---- protocol versions ---- */
 
-/* A Vsn field holds two triples (oldest understood, newest understood, in use): one for the
- * membership protocol and one for the messages of the application. */
-enum { VSN_OLDEST, VSN_NEWEST, VSN_IN_USE, VSN_TRIPLE };
-
-/* What a set of nodes understands in common and what it uses, for each of the two triples. */
+/* What a set of nodes understands in common and what it uses, for each triple of a Vsn field. */
 struct versions {
     struct version_range {
         uint8_t low, high;
@@ -381,10 +388,10 @@ struct versions {
                         .used = { { UINT8_MAX, 0 }, { UINT8_MAX, 0 } } })
 
 /* Adds a node to the set. Only nodes that are alive restrict the understood range. */
-static void versions_add(struct versions *v, const uint8_t *vsn, int64_t state)
+static void versions_add(struct versions *versions, const uint8_t *vsn, int64_t state)
 {
     for (size_t i = 0; i < 2; i++, vsn += VSN_TRIPLE) {
-        struct version_range *understood = &v->understood[i], *used = &v->used[i];
+        struct version_range *understood = &versions->understood[i], *used = &versions->used[i];
         if (vsn[VSN_IN_USE] < used->low)
             used->low = vsn[VSN_IN_USE];
         if (vsn[VSN_IN_USE] > used->high)
@@ -397,10 +404,11 @@ static void versions_add(struct versions *v, const uint8_t *vsn, int64_t state)
     }
 }
 
-static bool versions_agree(const struct versions *v)
+static bool versions_agree(const struct versions *versions)
 {
     for (size_t i = 0; i < 2; i++)
-        if (v->used[i].low < v->understood[i].low || v->used[i].high > v->understood[i].high)
+        if (versions->used[i].low < versions->understood[i].low ||
+            versions->used[i].high > versions->understood[i].high)
             return false;
     return true;
 }
@@ -408,79 +416,83 @@ static bool versions_agree(const struct versions *v)
 /* ---- messages ---- */
 
 /* Counts only nodes that have a record, which bounds the number of series. */
-static void count_alive_message(struct gossip *g, struct str name)
+static void count_alive_message(struct gossip *gossip, struct str name)
 {
-    if (g->stats->alive_messages && node_find(g, name))
-        counter_add(metric_vec_counter(g->stats->alive_messages, &name), 1);
+    if (gossip->stats->alive_messages && node_find(gossip, name))
+        counter_add(metric_vec_counter(gossip->stats->alive_messages, &name), 1);
 }
 
-void members_alive(struct gossip *g, const struct msg_alive *m)
+void members_alive(struct gossip *gossip, const struct msg_alive *message)
 {
-    struct report r = { .state = GOSSIP_ALIVE,
-                        .name = m->node,
-                        .incarnation = m->incarnation,
-                        .meta = m->meta,
-                        .vsn = (const uint8_t *)m->vsn.p };
-    if (m->node.n == 0 || m->node.n > GOSSIP_NAME_BYTES_MAX || !utf8_valid(m->node) ||
-        m->meta.n > GOSSIP_META_BYTES_MAX || m->vsn.n < VSN_BYTES ||
-        !msg_addr(m->addr, m->port, g->config.advertise.port, &r.addr))
+    struct report report = { .state = GOSSIP_ALIVE,
+                             .name = message->node,
+                             .incarnation = message->incarnation,
+                             .meta = message->meta,
+                             .vsn = (const uint8_t *)message->vsn.p };
+    if (message->node.n == 0 || message->node.n > GOSSIP_NAME_BYTES_MAX ||
+        !utf8_valid(message->node) || message->meta.n > GOSSIP_META_BYTES_MAX ||
+        message->vsn.n < VSN_BYTES ||
+        !msg_addr(message->addr, message->port, gossip->config.advertise.port, &report.addr))
         return;
 
     /* A record with incompatible versions would make peers reject every push/pull that lists it. */
     struct versions pair = VERSIONS_EMPTY;
-    versions_add(&pair, vsn_own, GOSSIP_ALIVE);
-    versions_add(&pair, r.vsn, GOSSIP_ALIVE);
+    versions_add(&pair, msg_local_vsn, GOSSIP_ALIVE);
+    versions_add(&pair, report.vsn, GOSSIP_ALIVE);
     if (!versions_agree(&pair))
         return;
 
-    apply(g, &r);
-    count_alive_message(g, m->node);
+    apply(gossip, &report);
+    count_alive_message(gossip, message->node);
 }
 
-static void apply_message(struct gossip *g, enum gossip_state state, const struct msg_failure *m)
+static void apply_message(struct gossip *gossip, enum gossip_state state,
+                          const struct msg_failure *message)
 {
-    if (m->from.n <= GOSSIP_NAME_BYTES_MAX)
-        apply(g, &(struct report){ .state = state,
-                                   .name = m->node,
-                                   .incarnation = m->incarnation,
-                                   .reporter = m->from });
+    if (message->from.n <= GOSSIP_NAME_BYTES_MAX)
+        apply(gossip, &(struct report){ .state = state,
+                                        .name = message->node,
+                                        .incarnation = message->incarnation,
+                                        .reporter = message->from });
 }
 
-void members_suspect(struct gossip *g, const struct msg_failure *m)
+void members_suspect(struct gossip *gossip, const struct msg_failure *message)
 {
-    apply_message(g, GOSSIP_SUSPECT, m);
+    apply_message(gossip, GOSSIP_SUSPECT, message);
 }
 
-void members_dead(struct gossip *g, const struct msg_failure *m)
+void members_dead(struct gossip *gossip, const struct msg_failure *message)
 {
     /* The protocol has no leave message. A node that leaves reports itself as dead. */
-    apply_message(g, str_eq(m->from, m->node) ? GOSSIP_GONE : GOSSIP_DEAD, m);
+    apply_message(gossip, str_eq(message->from, message->node) ? GOSSIP_GONE : GOSSIP_DEAD,
+                  message);
 }
 
-void members_rejected(struct gossip *g, struct gossip_addr addr)
+void members_connection_refused(struct gossip *gossip, struct gossip_addr addr)
 {
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        struct node *n = g->nodes[i];
+    for (size_t i = 0; i < gossip->nodes_count; i++) {
+        struct node *node = gossip->nodes[i];
 
         /* The owner learns this later from the GOSSIP_MEMBER_LEFT effect. */
-        if (n != g->self && gossip_addr_eq(n->addr, addr))
-            n->ended = true;
+        if (node != gossip->self && gossip_addr_eq(node->addr, addr))
+            node->exited = true;
     }
 }
 
 /* ---- push/pull ---- */
 
-void members_encode(const struct gossip *g, struct buf *out)
+void members_encode(const struct gossip *gossip, struct buf *out)
 {
-    for (size_t i = 0; i < g->nodes_count; i++) {
-        const struct node *n = g->nodes[i];
-        msg_node_encode(out, &(struct msg_node){ .name = node_name(n),
-                                                 .state = n->state,
-                                                 .incarnation = n->incarnation,
-                                                 .addr = node_ip(n),
-                                                 .port = n->addr.port,
-                                                 .meta = node_meta(n),
-                                                 .vsn = str_of((const char *)n->vsn, VSN_BYTES) });
+    for (size_t i = 0; i < gossip->nodes_count; i++) {
+        const struct node *node = gossip->nodes[i];
+        msg_node_encode(out,
+                        &(struct msg_node){ .name = node_name(node),
+                                            .state = node->state,
+                                            .incarnation = node->incarnation,
+                                            .addr = node_ip(node),
+                                            .port = node->addr.port,
+                                            .meta = node_meta(node),
+                                            .vsn = str_of((const char *)node->vsn, VSN_BYTES) });
     }
 }
 
@@ -494,13 +506,14 @@ static bool next_entry(struct str *list, struct msg_node *entry)
     return true;
 }
 
-bool members_compatible(const struct gossip *g, struct str nodes, const char **why)
+bool members_compatible(const struct gossip *gossip, struct str nodes, const char **why)
 {
     struct versions all = VERSIONS_EMPTY;
-    for (size_t i = 0; i < g->nodes_count; i++)
-        versions_add(&all, g->nodes[i]->vsn, g->nodes[i]->state);
+    for (size_t i = 0; i < gossip->nodes_count; i++)
+        versions_add(&all, gossip->nodes[i]->vsn, gossip->nodes[i]->state);
 
-    for (struct msg_node entry; next_entry(&nodes, &entry);) {
+    struct msg_node entry;
+    while (next_entry(&nodes, &entry)) {
         if (entry.vsn.n < VSN_BYTES) {
             *why = "a node has no protocol version";
             return false;
@@ -512,86 +525,88 @@ bool members_compatible(const struct gossip *g, struct str nodes, const char **w
     return versions_agree(&all);
 }
 
-void members_merge(struct gossip *g, struct str nodes)
+void members_merge(struct gossip *gossip, struct str nodes)
 {
-    for (struct msg_node entry; next_entry(&nodes, &entry);) {
-        struct report r = { .name = entry.name, .incarnation = entry.incarnation };
+    struct msg_node entry;
+    while (next_entry(&nodes, &entry)) {
+        struct report report = { .name = entry.name, .incarnation = entry.incarnation };
         switch (entry.state) {
         case GOSSIP_ALIVE:
-            members_alive(g, &(struct msg_alive){ .node = entry.name,
-                                                  .incarnation = entry.incarnation,
-                                                  .addr = entry.addr,
-                                                  .port = entry.port,
-                                                  .meta = entry.meta,
-                                                  .vsn = entry.vsn });
+            members_alive(gossip, &(struct msg_alive){ .node = entry.name,
+                                                       .incarnation = entry.incarnation,
+                                                       .addr = entry.addr,
+                                                       .port = entry.port,
+                                                       .meta = entry.meta,
+                                                       .vsn = entry.vsn });
             continue;
         case GOSSIP_SUSPECT:
         case GOSSIP_DEAD:
             /* The peer may have been partitioned from the node, so the node gets time to refute. */
-            r.state = GOSSIP_SUSPECT;
-            r.reporter = g->config.name;
+            report.state = GOSSIP_SUSPECT;
+            report.reporter = gossip->config.name;
             break;
         case GOSSIP_GONE:
-            r.state = GOSSIP_GONE;
-            r.reporter = entry.name;
+            report.state = GOSSIP_GONE;
+            report.reporter = entry.name;
             break;
         default:
             continue;
         }
-        apply(g, &r);
+        apply(gossip, &report);
     }
 }
 
 /* ---- joining and leaving ---- */
 
-void members_start(struct gossip *g)
+void members_start(struct gossip *gossip)
 {
-    g->self = node_add(g, g->config.name);
-    announce_self(g, 0, g->config.meta);
-    count_alive_message(g, g->config.name);
+    gossip->self = node_add(gossip, gossip->config.name);
+    announce_self(gossip, 0, gossip->config.meta);
+    count_alive_message(gossip, gossip->config.name);
 }
 
-void members_set_meta(struct gossip *g, struct str meta)
+void members_set_meta(struct gossip *gossip, struct str meta)
 {
     ASSERT(meta.n <= GOSSIP_META_BYTES_MAX);
-    if (!g->started) {
-        g->config.meta = arena_str(&g->texts, meta);
+    if (!gossip->started) {
+        gossip->config.meta = arena_str(&gossip->texts, meta);
         return;
     }
 
-    if (g->self->state == GOSSIP_GONE || str_eq(meta, node_meta(g->self)))
+    if (gossip->self->state == GOSSIP_GONE || str_eq(meta, node_meta(gossip->self)))
         return;
-    announce_self(g, g->self->incarnation, meta);
+    announce_self(gossip, gossip->self->incarnation, meta);
 
-    /* The announcement travels by UDP. */
-    for (size_t i = 0; i < g->nodes_count; i++)
-        if (g->nodes[i]->state == GOSSIP_ALIVE && node_needs_tcp(g->nodes[i]))
-            stream_resync_node(g, g->nodes[i]);
+    /* The announcement travels by UDP, so nodes that do not receive UDP need a push/pull. */
+    for (size_t i = 0; i < gossip->nodes_count; i++)
+        if (gossip->nodes[i]->state == GOSSIP_ALIVE && node_needs_tcp(gossip->nodes[i]))
+            stream_resync_node(gossip, gossip->nodes[i]);
 }
 
-static void finish_leave(struct gossip *g, struct gtimer *t)
+static void finish_leave(struct gossip *gossip, struct gossip_timer *timer)
 {
-    timer_disarm(&g->timers, &t->entry);
-    effect_add(g, GOSSIP_LEFT);
+    timer_disarm(&gossip->timers, &timer->entry);
+    effect_add(gossip, GOSSIP_LEFT);
 }
 
-void members_leave(struct gossip *g)
+void members_leave(struct gossip *gossip)
 {
-    if (g->self->state == GOSSIP_GONE)
+    if (gossip->self->state == GOSSIP_GONE)
         return;
 
-    transition(g, g->self,
+    transition(gossip, gossip->self,
                &(struct report){ .state = GOSSIP_GONE,
-                                 .name = g->config.name,
-                                 .incarnation = g->self->incarnation,
-                                 .reporter = g->config.name });
-    g->leave_timer.fire = finish_leave;
-    gtimer_in(&g->timers, &g->leave_timer, g->now, LEAVE_TIMEOUT_MS);
+                                 .name = gossip->config.name,
+                                 .incarnation = gossip->self->incarnation,
+                                 .reporter = gossip->config.name });
+    gossip->leave_timer.fire = finish_leave;
+    gossip_timer_arm(&gossip->timers, &gossip->leave_timer, gossip->now, LEAVE_TIMEOUT_MS);
 }
 
-void members_poll_leave(struct gossip *g)
+void members_poll_leave(struct gossip *gossip)
 {
-    if (timer_is_armed(&g->leave_timer.entry) &&
-        (g->members_count == 0 || !queue_has(&g->membership, g->config.name)))
-        finish_leave(g, &g->leave_timer);
+    if (timer_is_armed(&gossip->leave_timer.entry) &&
+        (gossip->members_count == 0 ||
+         !queue_has(&gossip->broadcast.membership, gossip->config.name)))
+        finish_leave(gossip, &gossip->leave_timer);
 }

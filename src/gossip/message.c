@@ -10,106 +10,119 @@
 #include "base/bytes.h"
 #include "base/wire/msgpack.h"
 
-const uint8_t vsn_own[VSN_BYTES] = { 1, 5, 2, 0, 0, 0 };
+const uint8_t msg_local_vsn[VSN_BYTES] = { 1, 5, 2, 0, 0, 0 };
 
 /* ---- writing --------------------------------------------------------------------------------------------------- */
 
-static void begin_message(struct buf *b, enum message_type type, uint32_t pairs)
+/* Appends the type byte and the header of a map with this many fields. */
+static void begin_message(struct buf *out, enum message_type type, uint32_t fields_count)
 {
-    buf_byte(b, (char)(uint8_t)type);
-    msgpack_write_map(b, pairs);
+    buf_byte(out, (char)(uint8_t)type);
+    msgpack_write_map(out, fields_count);
 }
-static void write_str_field(struct buf *b, struct str key, struct str v)
+static void write_str_field(struct buf *out, struct str key, struct str value)
 {
-    msgpack_write_str(b, key);
-    msgpack_write_str(b, v);
+    msgpack_write_str(out, key);
+    msgpack_write_str(out, value);
 }
-static void write_bin_field(struct buf *b, struct str key, struct str v, bool nil)
+static void write_bin_field(struct buf *out, struct str key, struct str value, bool nil)
 {
-    msgpack_write_str(b, key);
-    if (nil && v.n == 0)
-        msgpack_write_nil(b);
+    msgpack_write_str(out, key);
+    if (nil && value.n == 0)
+        msgpack_write_nil(out);
     else
-        msgpack_write_str(b, v);
+        msgpack_write_str(out, value);
 }
-static void write_u64_field(struct buf *b, struct str key, uint64_t v)
+static void write_u64_field(struct buf *out, struct str key, uint64_t value)
 {
-    msgpack_write_str(b, key);
-    msgpack_write_u64(b, v);
+    msgpack_write_str(out, key);
+    msgpack_write_u64(out, value);
 }
-static void write_bool_field(struct buf *b, struct str key, bool v)
+static void write_bool_field(struct buf *out, struct str key, bool value)
 {
-    msgpack_write_str(b, key);
-    msgpack_write_bool(b, v);
+    msgpack_write_str(out, key);
+    msgpack_write_bool(out, value);
 }
 
-static uint32_t source_pairs(struct str addr, struct str node, uint16_t port)
+/* Returns the number of fields that write_source_fields() writes. */
+static uint32_t count_source_fields(struct str addr, struct str node, uint16_t port)
 {
-    return (addr.n != 0 ? 1u : 0u) + (node.n != 0 ? 1u : 0u) + (port != 0 ? 1u : 0u);
+    uint32_t count = 0;
+    if (addr.n != 0)
+        count++;
+    if (node.n != 0)
+        count++;
+    if (port != 0)
+        count++;
+    return count;
 }
-static void write_source_fields(struct buf *b, struct str addr, struct str node, uint16_t port)
+
+static void write_source_fields(struct buf *out, struct str addr, struct str node, uint16_t port)
 {
     if (addr.n != 0)
-        write_str_field(b, STR("SourceAddr"), addr);
+        write_str_field(out, STR("SourceAddr"), addr);
     if (node.n != 0)
-        write_str_field(b, STR("SourceNode"), node);
+        write_str_field(out, STR("SourceNode"), node);
     if (port != 0)
-        write_u64_field(b, STR("SourcePort"), port);
+        write_u64_field(out, STR("SourcePort"), port);
 }
 
-void msg_ping_encode(struct buf *out, const struct msg_ping *m)
+void msg_ping_encode(struct buf *out, const struct msg_ping *message)
 {
-    begin_message(out, MSG_PING, 2 + source_pairs(m->source_addr, m->source_node, m->source_port));
-    write_str_field(out, STR("Node"), m->node);
-    write_u64_field(out, STR("SeqNo"), m->seq);
-    write_source_fields(out, m->source_addr, m->source_node, m->source_port);
+    begin_message(
+        out, MSG_PING,
+        2 + count_source_fields(message->source_addr, message->source_node, message->source_port));
+    write_str_field(out, STR("Node"), message->node);
+    write_u64_field(out, STR("SeqNo"), message->seq);
+    write_source_fields(out, message->source_addr, message->source_node, message->source_port);
 }
 
-void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *m)
+void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *message)
 {
-    begin_message(out, MSG_INDIRECT_PING,
-                  5 + source_pairs(m->source_addr, m->source_node, m->source_port));
-    write_bool_field(out, STR("Nack"), m->nack);
-    write_str_field(out, STR("Node"), m->node);
-    write_u64_field(out, STR("Port"), m->port);
-    write_u64_field(out, STR("SeqNo"), m->seq);
-    write_source_fields(out, m->source_addr, m->source_node, m->source_port);
-    write_str_field(out, STR("Target"), m->target);
+    begin_message(
+        out, MSG_INDIRECT_PING,
+        5 + count_source_fields(message->source_addr, message->source_node, message->source_port));
+    write_bool_field(out, STR("Nack"), message->nack);
+    write_str_field(out, STR("Node"), message->node);
+    write_u64_field(out, STR("Port"), message->port);
+    write_u64_field(out, STR("SeqNo"), message->seq);
+    write_source_fields(out, message->source_addr, message->source_node, message->source_port);
+    write_str_field(out, STR("Target"), message->target);
 }
 
-void msg_ack_encode(struct buf *out, const struct msg_ack *m)
+void msg_ack_encode(struct buf *out, const struct msg_ack *message)
 {
     begin_message(out, MSG_ACK, 2);
-    write_bin_field(out, STR("Payload"), m->payload, m->payload_nil);
-    write_u64_field(out, STR("SeqNo"), m->seq);
+    write_bin_field(out, STR("Payload"), message->payload, message->payload_nil);
+    write_u64_field(out, STR("SeqNo"), message->seq);
 }
 
-void msg_nack_encode(struct buf *out, const struct msg_nack *m)
+void msg_nack_encode(struct buf *out, const struct msg_nack *message)
 {
     begin_message(out, MSG_NACK, 1);
-    write_u64_field(out, STR("SeqNo"), m->seq);
+    write_u64_field(out, STR("SeqNo"), message->seq);
 }
 
-void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *m)
+void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *message)
 {
     ASSERT(type == MSG_SUSPECT || type == MSG_DEAD);
     begin_message(out, type, 3);
-    write_str_field(out, STR("From"), m->from);
-    write_u64_field(out, STR("Incarnation"), m->incarnation);
-    write_str_field(out, STR("Node"), m->node);
+    write_str_field(out, STR("From"), message->from);
+    write_u64_field(out, STR("Incarnation"), message->incarnation);
+    write_str_field(out, STR("Node"), message->node);
 }
 
-void msg_alive_encode(struct buf *out, const struct msg_alive *m)
+void msg_alive_encode(struct buf *out, const struct msg_alive *message)
 {
     /* A shorter Vsn crashes memberlist peers. A received message may have a longer one. */
-    ASSERT(m->vsn.n >= VSN_BYTES);
+    ASSERT(message->vsn.n >= VSN_BYTES);
     begin_message(out, MSG_ALIVE, 6);
-    write_str_field(out, STR("Addr"), m->addr);
-    write_u64_field(out, STR("Incarnation"), m->incarnation);
-    write_bin_field(out, STR("Meta"), m->meta, m->meta_nil);
-    write_str_field(out, STR("Node"), m->node);
-    write_u64_field(out, STR("Port"), m->port);
-    write_str_field(out, STR("Vsn"), str_sub(m->vsn, 0, VSN_BYTES));
+    write_str_field(out, STR("Addr"), message->addr);
+    write_u64_field(out, STR("Incarnation"), message->incarnation);
+    write_bin_field(out, STR("Meta"), message->meta, message->meta_nil);
+    write_str_field(out, STR("Node"), message->node);
+    write_u64_field(out, STR("Port"), message->port);
+    write_str_field(out, STR("Vsn"), str_sub(message->vsn, 0, VSN_BYTES));
 }
 
 void msg_err_encode(struct buf *out, struct str text)
@@ -118,27 +131,27 @@ void msg_err_encode(struct buf *out, struct str text)
     write_str_field(out, STR("Error"), text);
 }
 
-void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *m)
+void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *message)
 {
-    ASSERT(m->nodes >= 0 && m->user_state_bytes >= 0);
+    ASSERT(message->nodes >= 0 && message->user_state_bytes >= 0);
     begin_message(out, MSG_PUSH_PULL, 3);
-    write_bool_field(out, STR("Join"), m->join);
-    write_u64_field(out, STR("Nodes"), (uint64_t)m->nodes);
-    write_u64_field(out, STR("UserStateLen"), (uint64_t)m->user_state_bytes);
+    write_bool_field(out, STR("Join"), message->join);
+    write_u64_field(out, STR("Nodes"), (uint64_t)message->nodes);
+    write_u64_field(out, STR("UserStateLen"), (uint64_t)message->user_state_bytes);
 }
 
-void msg_node_encode(struct buf *out, const struct msg_node *m)
+void msg_node_encode(struct buf *out, const struct msg_node *message)
 {
-    ASSERT(m->vsn.n == VSN_BYTES);
-    ASSERT(m->state >= 0);
+    ASSERT(message->vsn.n == VSN_BYTES);
+    ASSERT(message->state >= 0);
     msgpack_write_map(out, 7);
-    write_str_field(out, STR("Addr"), m->addr);
-    write_u64_field(out, STR("Incarnation"), m->incarnation);
-    write_bin_field(out, STR("Meta"), m->meta, m->meta_nil);
-    write_str_field(out, STR("Name"), m->name);
-    write_u64_field(out, STR("Port"), m->port);
-    write_u64_field(out, STR("State"), (uint64_t)m->state);
-    write_str_field(out, STR("Vsn"), m->vsn);
+    write_str_field(out, STR("Addr"), message->addr);
+    write_u64_field(out, STR("Incarnation"), message->incarnation);
+    write_bin_field(out, STR("Meta"), message->meta, message->meta_nil);
+    write_str_field(out, STR("Name"), message->name);
+    write_u64_field(out, STR("Port"), message->port);
+    write_u64_field(out, STR("State"), (uint64_t)message->state);
+    write_str_field(out, STR("Vsn"), message->vsn);
 }
 
 void msg_user_header_encode(struct buf *out, size_t bytes)
@@ -171,37 +184,41 @@ struct field {
 #define FIELD_OR_NIL(type, member, key_, nil)                                                      \
     { (key_), FIELD_STR, offsetof(type, member), offsetof(type, nil) }
 
-static void read_value(struct msgpack_reader *r, const struct field *f, void *out)
+/* Decodes one value into its member of the struct `out`. The reader records a failure. */
+static void read_value(struct msgpack_reader *reader, const struct field *field, void *out)
 {
-    char *at = (char *)out + f->offset;
-    uint64_t u = 0;
-    switch (f->kind) {
-    case FIELD_STR:
-        if (msgpack_str(r, (struct str *)(void *)at)) {
-            if (f->nil_offset != 0)
-                *(bool *)(void *)((char *)out + f->nil_offset) =
-                    ((struct str *)(void *)at)->p == NULL;
-            if (((struct str *)(void *)at)->p == NULL)
-                *(struct str *)(void *)at = STR_EMPTY;
-        }
+    void *member = (char *)out + field->offset;
+    uint64_t number = 0;
+    switch (field->kind) {
+    case FIELD_STR: {
+        struct str *text = member;
+        if (!msgpack_str(reader, text))
+            break;
+
+        const bool is_nil = text->p == NULL;
+        if (field->nil_offset != 0)
+            *(bool *)((char *)out + field->nil_offset) = is_nil;
+        if (is_nil)
+            *text = STR_EMPTY;
         break;
+    }
     case FIELD_U16:
-        if (msgpack_u64(r, UINT16_MAX, &u))
-            *(uint16_t *)(void *)at = (uint16_t)u;
+        if (msgpack_u64(reader, UINT16_MAX, &number))
+            *(uint16_t *)member = (uint16_t)number;
         break;
     case FIELD_U32:
-        if (msgpack_u64(r, UINT32_MAX, &u))
-            *(uint32_t *)(void *)at = (uint32_t)u;
+        if (msgpack_u64(reader, UINT32_MAX, &number))
+            *(uint32_t *)member = (uint32_t)number;
         break;
     case FIELD_U64:
-        if (msgpack_u64(r, UINT64_MAX, &u))
-            *(uint64_t *)(void *)at = u;
+        if (msgpack_u64(reader, UINT64_MAX, &number))
+            *(uint64_t *)member = number;
         break;
     case FIELD_I64:
-        (void)msgpack_i64(r, (int64_t *)(void *)at);
+        (void)msgpack_i64(reader, (int64_t *)member);
         break;
     case FIELD_BOOL:
-        (void)msgpack_bool(r, (bool *)(void *)at);
+        (void)msgpack_bool(reader, (bool *)member);
         break;
     }
 }
@@ -209,92 +226,105 @@ static void read_value(struct msgpack_reader *r, const struct field *f, void *ou
 /* Decodes the map at the start of `body` into *out, which the caller has zeroed. */
 static bool read_map(struct str body, const struct field *fields, size_t fields_count, void *out)
 {
-    struct msgpack_reader r;
+    struct msgpack_reader reader;
     struct str key;
-    msgpack_reader_init(&r, body);
+    msgpack_reader_init(&reader, body);
 
-    size_t pairs = msgpack_map(&r);
-    for (; pairs > 0 && msgpack_str(&r, &key); pairs--) {
+    size_t pairs = msgpack_map(&reader);
+    for (; pairs > 0 && msgpack_str(&reader, &key); pairs--) {
         size_t i = 0;
         while (i < fields_count && !str_eq(key, str_c(fields[i].key)))
             i++;
         if (i < fields_count)
-            read_value(&r, &fields[i], out);
+            read_value(&reader, &fields[i], out);
         else
-            msgpack_skip(&r);
+            msgpack_skip(&reader);
     }
-    return !r.failed;
+    return !reader.failed;
 }
 
 /* The maximum number of values in one map of a stream, including nested ones. Real maps have at
  * most seven pairs. The limit bounds the cost of rescanning an endless map whenever more of it
  * arrives. */
-#define SPAN_VALUES_MAX 4096
+#define MAP_VALUES_MAX 4096
 
-/* Sets *used to the length of the MessagePack value at the start of `s`, without decoding it. */
-static enum msg_result measure_value(struct str s, size_t *used)
+/* The extent of a MessagePack value, as far as its first byte determines it. */
+struct value_layout {
+    size_t length_bytes; /* The size of the length field that follows, or 0 if there is none. */
+    size_t length;       /* The number of payload bytes, or the number of items of a container. */
+    size_t values_per_item; /* 1 for an array, 2 for a map, and 0 for any other value. */
+};
+
+/* Interprets the first byte of a value according to the format table of the MessagePack
+ * specification. Returns false for ext 8, ext 16, ext 32 and the reserved byte, which memberlist
+ * never sends. */
+static bool layout_of(uint8_t format, struct value_layout *layout)
 {
-    uint64_t values = 1; /* The number of values that remain. A map of n pairs has 2n values. */
-    size_t at = 0, passed = 0;
-    while (values > 0) {
-        if (at >= s.n)
+    *layout = (struct value_layout){ 0 };
+    if (format <= 0x7f || format >= 0xe0 || format == 0xc0 || format == 0xc2 || format == 0xc3)
+        return true; /* fixint, nil, false, true */
+
+    if (format <= 0x8f) { /* fixmap */
+        layout->length = format & 0x0f;
+        layout->values_per_item = 2;
+    } else if (format <= 0x9f) { /* fixarray */
+        layout->length = format & 0x0f;
+        layout->values_per_item = 1;
+    } else if (format <= 0xbf) { /* fixstr */
+        layout->length = format & 0x1f;
+    } else if (format >= 0xc4 && format <= 0xc6) { /* bin 8 to bin 32 */
+        layout->length_bytes = (size_t)1 << (format - 0xc4);
+    } else if (format == 0xca || format == 0xcb) { /* float 32, float 64 */
+        layout->length = format == 0xca ? 4 : 8;
+    } else if (format >= 0xcc && format <= 0xcf) { /* uint 8 to uint 64 */
+        layout->length = (size_t)1 << (format - 0xcc);
+    } else if (format >= 0xd0 && format <= 0xd3) { /* int 8 to int 64 */
+        layout->length = (size_t)1 << (format - 0xd0);
+    } else if (format >= 0xd4 && format <= 0xd8) { /* fixext 1 to fixext 16, with a type byte */
+        layout->length = 1 + ((size_t)1 << (format - 0xd4));
+    } else if (format >= 0xd9 && format <= 0xdb) { /* str 8 to str 32 */
+        layout->length_bytes = (size_t)1 << (format - 0xd9);
+    } else if (format == 0xdc || format == 0xdd) { /* array 16, array 32 */
+        layout->length_bytes = format == 0xdc ? 2 : 4;
+        layout->values_per_item = 1;
+    } else if (format == 0xde || format == 0xdf) { /* map 16, map 32 */
+        layout->length_bytes = format == 0xde ? 2 : 4;
+        layout->values_per_item = 2;
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Sets *used to the length of the MessagePack value at the start of `input`, without decoding it. */
+static enum msg_result measure_value(struct str input, size_t *used)
+{
+    uint64_t values_left = 1;
+    size_t at = 0, values_seen = 0;
+    while (values_left > 0) {
+        struct value_layout layout;
+        if (at >= input.n)
             return MSG_SHORT;
-        uint8_t c = (uint8_t)s.p[at++];
+        if (!layout_of((uint8_t)input.p[at], &layout))
+            return MSG_BAD;
+        at++;
 
-        /* `per` is the number of values for each counted item of a container. */
-        size_t length_bytes = 0, body = 0, per = 0;
-        uint64_t count = 0;
-        if (c <= 0x7f || c >= 0xe0 || c == 0xc0 || c == 0xc2 || c == 0xc3) {
-            body = 0;
-        } else if (c <= 0x8f) {
-            count = (uint64_t)(c & 0x0f) * 2;
-        } else if (c <= 0x9f) {
-            count = c & 0x0f;
-        } else if (c <= 0xbf) {
-            body = c & 0x1f;
-        } else if (c >= 0xc4 && c <= 0xc6) {
-            length_bytes = (size_t)1 << (c - 0xc4);
-        } else if (c >= 0xd9 && c <= 0xdb) {
-            length_bytes = (size_t)1 << (c - 0xd9);
-        } else if (c == 0xca || c == 0xce || c == 0xd2) {
-            body = 4;
-        } else if (c == 0xcb || c == 0xcf || c == 0xd3) {
-            body = 8;
-        } else if (c == 0xcc || c == 0xd0) {
-            body = 1;
-        } else if (c == 0xcd || c == 0xd1) {
-            body = 2;
-        } else if (c >= 0xd4 && c <= 0xd8) {
-            body = 1 + ((size_t)1 << (c - 0xd4));
-        } else if (c == 0xdc || c == 0xdd) {
-            length_bytes = c == 0xdc ? 2 : 4;
-            per = 1;
-        } else if (c == 0xde || c == 0xdf) {
-            length_bytes = c == 0xde ? 2 : 4;
-            per = 2;
-        } else {
-            return MSG_BAD; /* memberlist never sends ext8, ext16, ext32 or the reserved byte. */
-        }
-
-        if (length_bytes != 0) {
-            if (s.n - at < length_bytes)
-                return MSG_SHORT;
-            uint64_t length = length_bytes == 1   ? (uint8_t)s.p[at]
-                              : length_bytes == 2 ? get_be16(s.p + at)
-                                                  : get_be32(s.p + at);
-            at += length_bytes;
-            if (per != 0)
-                count = length * per;
-            else
-                body = (size_t)length;
-        }
-
-        if (s.n - at < body)
+        if (input.n - at < layout.length_bytes)
             return MSG_SHORT;
-        at += body;
-        values += count;
-        values--;
-        if (values > SPAN_VALUES_MAX || ++passed > SPAN_VALUES_MAX)
+        for (size_t i = 0; i < layout.length_bytes; i++)
+            layout.length = layout.length << 8 | (uint8_t)input.p[at + i];
+        at += layout.length_bytes;
+
+        if (layout.values_per_item > 0)
+            values_left += (uint64_t)layout.length * layout.values_per_item;
+        else if (input.n - at < layout.length)
+            return MSG_SHORT;
+        else
+            at += layout.length;
+
+        values_left--;
+        values_seen++;
+        if (values_left > MAP_VALUES_MAX || values_seen > MAP_VALUES_MAX)
             return MSG_BAD;
     }
     *used = at;
@@ -314,7 +344,7 @@ static enum msg_result read_map_prefix(struct str body, const struct field *fiel
     return read_map(str_sub(body, 0, *used), fields, fields_count, out) ? MSG_OK : MSG_BAD;
 }
 
-bool msg_ping_decode(struct str body, struct msg_ping *m)
+bool msg_ping_decode(struct str body, struct msg_ping *message)
 {
     static const struct field fields[] = {
         FIELD(struct msg_ping, node, "Node", FIELD_STR),
@@ -323,11 +353,11 @@ bool msg_ping_decode(struct str body, struct msg_ping *m)
         FIELD(struct msg_ping, source_node, "SourceNode", FIELD_STR),
         FIELD(struct msg_ping, source_port, "SourcePort", FIELD_U16),
     };
-    *m = (struct msg_ping){ 0 };
-    return read_map(body, fields, ARRAY_LEN(fields), m);
+    *message = (struct msg_ping){ 0 };
+    return read_map(body, fields, ARRAY_LEN(fields), message);
 }
 
-bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *m)
+bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *message)
 {
     static const struct field fields[] = {
         FIELD(struct msg_indirect_ping, nack, "Nack", FIELD_BOOL),
@@ -339,39 +369,39 @@ bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *m)
         FIELD(struct msg_indirect_ping, source_port, "SourcePort", FIELD_U16),
         FIELD(struct msg_indirect_ping, target, "Target", FIELD_STR),
     };
-    *m = (struct msg_indirect_ping){ 0 };
-    return read_map(body, fields, ARRAY_LEN(fields), m);
+    *message = (struct msg_indirect_ping){ 0 };
+    return read_map(body, fields, ARRAY_LEN(fields), message);
 }
 
-bool msg_ack_decode(struct str body, struct msg_ack *m)
+bool msg_ack_decode(struct str body, struct msg_ack *message)
 {
     static const struct field fields[] = {
         FIELD_OR_NIL(struct msg_ack, payload, "Payload", payload_nil),
         FIELD(struct msg_ack, seq, "SeqNo", FIELD_U32),
     };
-    *m = (struct msg_ack){ 0 };
-    return read_map(body, fields, ARRAY_LEN(fields), m);
+    *message = (struct msg_ack){ 0 };
+    return read_map(body, fields, ARRAY_LEN(fields), message);
 }
 
-bool msg_nack_decode(struct str body, struct msg_nack *m)
+bool msg_nack_decode(struct str body, struct msg_nack *message)
 {
     static const struct field fields[] = { FIELD(struct msg_nack, seq, "SeqNo", FIELD_U32) };
-    *m = (struct msg_nack){ 0 };
-    return read_map(body, fields, ARRAY_LEN(fields), m);
+    *message = (struct msg_nack){ 0 };
+    return read_map(body, fields, ARRAY_LEN(fields), message);
 }
 
-bool msg_failure_decode(struct str body, struct msg_failure *m)
+bool msg_failure_decode(struct str body, struct msg_failure *message)
 {
     static const struct field fields[] = {
         FIELD(struct msg_failure, from, "From", FIELD_STR),
         FIELD(struct msg_failure, incarnation, "Incarnation", FIELD_U32),
         FIELD(struct msg_failure, node, "Node", FIELD_STR),
     };
-    *m = (struct msg_failure){ 0 };
-    return read_map(body, fields, ARRAY_LEN(fields), m);
+    *message = (struct msg_failure){ 0 };
+    return read_map(body, fields, ARRAY_LEN(fields), message);
 }
 
-bool msg_alive_decode(struct str body, struct msg_alive *m)
+bool msg_alive_decode(struct str body, struct msg_alive *message)
 {
     static const struct field fields[] = {
         FIELD(struct msg_alive, addr, "Addr", FIELD_STR),
@@ -381,22 +411,22 @@ bool msg_alive_decode(struct str body, struct msg_alive *m)
         FIELD(struct msg_alive, port, "Port", FIELD_U16),
         FIELD(struct msg_alive, vsn, "Vsn", FIELD_STR),
     };
-    *m = (struct msg_alive){ 0 };
-    return read_map(body, fields, ARRAY_LEN(fields), m);
+    *message = (struct msg_alive){ 0 };
+    return read_map(body, fields, ARRAY_LEN(fields), message);
 }
 
-enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, size_t *used)
+enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *message, size_t *used)
 {
     static const struct field fields[] = {
         FIELD(struct msg_push_pull, join, "Join", FIELD_BOOL),
         FIELD(struct msg_push_pull, nodes, "Nodes", FIELD_I64),
         FIELD(struct msg_push_pull, user_state_bytes, "UserStateLen", FIELD_I64),
     };
-    *m = (struct msg_push_pull){ 0 };
-    return read_map_prefix(body, fields, ARRAY_LEN(fields), m, used);
+    *message = (struct msg_push_pull){ 0 };
+    return read_map_prefix(body, fields, ARRAY_LEN(fields), message, used);
 }
 
-enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *used)
+enum msg_result msg_node_decode(struct str body, struct msg_node *message, size_t *used)
 {
     static const struct field fields[] = {
         FIELD(struct msg_node, addr, "Addr", FIELD_STR),
@@ -407,8 +437,8 @@ enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *use
         FIELD(struct msg_node, state, "State", FIELD_I64),
         FIELD(struct msg_node, vsn, "Vsn", FIELD_STR),
     };
-    *m = (struct msg_node){ 0 };
-    return read_map_prefix(body, fields, ARRAY_LEN(fields), m, used);
+    *message = (struct msg_node){ 0 };
+    return read_map_prefix(body, fields, ARRAY_LEN(fields), message, used);
 }
 
 enum msg_result msg_user_header_decode(struct str body, int64_t *bytes, size_t *used)
@@ -431,14 +461,14 @@ enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str 
     struct compress_body {
         uint64_t algo;
         struct str packed;
-    } m = { 0 };
+    } message = { 0 };
     static const struct field fields[] = {
         FIELD(struct compress_body, algo, "Algo", FIELD_U64),
         FIELD(struct compress_body, packed, "Buf", FIELD_STR),
     };
-    enum msg_result result = read_map_prefix(body, fields, ARRAY_LEN(fields), &m, used);
-    *algo = m.algo;
-    *packed = m.packed;
+    enum msg_result result = read_map_prefix(body, fields, ARRAY_LEN(fields), &message, used);
+    *algo = message.algo;
+    *packed = message.packed;
     return result;
 }
 

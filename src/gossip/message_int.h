@@ -27,9 +27,13 @@ enum message_type {
     MSG_LABEL = 244,
 };
 
-/* The minimum, maximum and current version of the protocol, then of the delegate. */
+/* A Vsn field holds two triples of versions (oldest understood, newest understood, in use): one for
+ * the membership protocol and one for the messages of the application. */
+enum { VSN_OLDEST, VSN_NEWEST, VSN_IN_USE, VSN_TRIPLE };
 #define VSN_BYTES 6
-extern const uint8_t vsn_own[VSN_BYTES];
+
+/* The Vsn field of the local node. */
+extern const uint8_t msg_local_vsn[VSN_BYTES];
 
 struct msg_ping {
     struct str node, source_addr, source_node;
@@ -72,19 +76,19 @@ struct msg_push_pull {
     int64_t nodes, user_state_bytes;
 };
 
-void msg_ping_encode(struct buf *out, const struct msg_ping *m);
-void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *m);
-void msg_ack_encode(struct buf *out, const struct msg_ack *m);
-void msg_nack_encode(struct buf *out, const struct msg_nack *m);
-void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *m);
-void msg_alive_encode(struct buf *out, const struct msg_alive *m);
+void msg_ping_encode(struct buf *out, const struct msg_ping *message);
+void msg_indirect_ping_encode(struct buf *out, const struct msg_indirect_ping *message);
+void msg_ack_encode(struct buf *out, const struct msg_ack *message);
+void msg_nack_encode(struct buf *out, const struct msg_nack *message);
+void msg_failure_encode(struct buf *out, enum message_type type, const struct msg_failure *message);
+void msg_alive_encode(struct buf *out, const struct msg_alive *message);
 void msg_err_encode(struct buf *out, struct str text);
 
 /* Appends the type byte and the header. The caller appends the nodes and the user state. */
-void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *m);
+void msg_push_pull_encode(struct buf *out, const struct msg_push_pull *message);
 
 /* Appends an entry of a node list, which has no type byte. */
-void msg_node_encode(struct buf *out, const struct msg_node *m);
+void msg_node_encode(struct buf *out, const struct msg_node *message);
 
 /* Appends the type byte and the header of a user message on a stream. The caller appends the
  * payload. */
@@ -94,18 +98,18 @@ void msg_user_header_encode(struct buf *out, size_t bytes);
 void msg_compress_encode(struct buf *out, struct str packed);
 
 /* Decode a complete message. They return false if it is malformed or truncated. */
-MUST_CHECK bool msg_ping_decode(struct str body, struct msg_ping *m);
-MUST_CHECK bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *m);
-MUST_CHECK bool msg_ack_decode(struct str body, struct msg_ack *m);
-MUST_CHECK bool msg_nack_decode(struct str body, struct msg_nack *m);
-MUST_CHECK bool msg_failure_decode(struct str body, struct msg_failure *m);
-MUST_CHECK bool msg_alive_decode(struct str body, struct msg_alive *m);
+MUST_CHECK bool msg_ping_decode(struct str body, struct msg_ping *message);
+MUST_CHECK bool msg_indirect_ping_decode(struct str body, struct msg_indirect_ping *message);
+MUST_CHECK bool msg_ack_decode(struct str body, struct msg_ack *message);
+MUST_CHECK bool msg_nack_decode(struct str body, struct msg_nack *message);
+MUST_CHECK bool msg_failure_decode(struct str body, struct msg_failure *message);
+MUST_CHECK bool msg_alive_decode(struct str body, struct msg_alive *message);
 
 /* The following decoders read one map from the start of a stream and set *used to its length.
  * MSG_SHORT means that more bytes may complete the map. */
 enum msg_result { MSG_OK, MSG_SHORT, MSG_BAD };
-enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *m, size_t *used);
-enum msg_result msg_node_decode(struct str body, struct msg_node *m, size_t *used);
+enum msg_result msg_push_pull_decode(struct str body, struct msg_push_pull *message, size_t *used);
+enum msg_result msg_node_decode(struct str body, struct msg_node *message, size_t *used);
 enum msg_result msg_user_header_decode(struct str body, int64_t *bytes, size_t *used);
 enum msg_result msg_err_decode(struct str body, struct str *text, size_t *used);
 enum msg_result msg_compress_decode(struct str body, uint64_t *algo, struct str *packed,

@@ -24,46 +24,46 @@ const char *gossip_sharing_name(enum gossip_sharing sharing)
     return names[sharing];
 }
 
-void gossip_meta_encode(struct buf *out, const struct gossip_meta *m)
+void gossip_meta_encode(struct buf *out, const struct gossip_meta *meta)
 {
-    if (!m->tocsin)
+    if (!meta->tocsin)
         return;
 
-    const struct str hostname = str_sub(m->hostname, 0, GOSSIP_META_HOSTNAME_BYTES_MAX);
+    const struct str hostname = str_sub(meta->hostname, 0, GOSSIP_META_HOSTNAME_BYTES_MAX);
     buf_str(out, STR(GOSSIP_META));
     buf_str(out, str_sub(hostname, 0, str_find_byte(hostname, '\n')));
     buf_byte(out, '\n');
 
-    if (m->capabilities)
-        pb_write_u64(out, FIELD_CAPABILITIES, m->capabilities);
-    if (m->delivery_hash)
-        pb_write_fixed64(out, FIELD_DELIVERY_HASH, m->delivery_hash);
-    if (m->sharing_disabled)
+    if (meta->capabilities)
+        pb_write_u64(out, FIELD_CAPABILITIES, meta->capabilities);
+    if (meta->delivery_hash)
+        pb_write_fixed64(out, FIELD_DELIVERY_HASH, meta->delivery_hash);
+    if (meta->sharing_disabled)
         pb_write_bool(out, FIELD_SHARING_DISABLED, true);
 }
 
 struct gossip_meta gossip_meta_decode(struct str bytes)
 {
-    struct gossip_meta m = { .hostname = STR_EMPTY };
+    struct gossip_meta meta = { .hostname = STR_EMPTY };
 
     /* Every version from 1 on is recognized. */
     const size_t version_at = GOSSIP_META_BYTES - 1;
-    m.tocsin = bytes.n > version_at && str_starts(bytes, str_of(GOSSIP_META, version_at)) &&
-               bytes.p[version_at] != 0;
-    if (!m.tocsin)
-        return m;
+    meta.tocsin = bytes.n > version_at && str_starts(bytes, str_of(GOSSIP_META, version_at)) &&
+                  bytes.p[version_at] != 0;
+    if (!meta.tocsin)
+        return meta;
 
     const struct str rest = str_from(bytes, GOSSIP_META_BYTES);
     const size_t newline = str_find_byte(rest, '\n');
-    m.hostname = str_sub(rest, 0, newline);
+    meta.hostname = str_sub(rest, 0, newline);
 
     struct pb_field fields[FIELDS];
     if (newline == STR_NPOS || !pb_last_fields(str_from(rest, newline + 1), fields, FIELDS))
-        return m;
-    m.capabilities = pb_u64(&fields[FIELD_CAPABILITIES]);
-    m.delivery_hash = pb_u64(&fields[FIELD_DELIVERY_HASH]);
-    m.sharing_disabled = pb_bool(&fields[FIELD_SHARING_DISABLED]);
-    return m;
+        return meta;
+    meta.capabilities = pb_u64(&fields[FIELD_CAPABILITIES]);
+    meta.delivery_hash = pb_u64(&fields[FIELD_DELIVERY_HASH]);
+    meta.sharing_disabled = pb_bool(&fields[FIELD_SHARING_DISABLED]);
+    return meta;
 }
 
 enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struct gossip_meta *b)
@@ -77,9 +77,9 @@ enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struc
     return GOSSIP_SHARING_ACTIVE;
 }
 
-uint64_t gossip_meta_sharing_group(const struct gossip_meta *m)
+uint64_t gossip_meta_sharing_group(const struct gossip_meta *meta)
 {
-    return gossip_meta_sharing(m, m) == GOSSIP_SHARING_ACTIVE ? m->delivery_hash : 0;
+    return gossip_meta_sharing(meta, meta) == GOSSIP_SHARING_ACTIVE ? meta->delivery_hash : 0;
 }
 
 bool gossip_meta_differs(const struct gossip_meta *a, const struct gossip_meta *b)

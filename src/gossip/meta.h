@@ -49,9 +49,9 @@ struct gossip_meta {
     bool sharing_disabled; /* The operator has turned alert sharing off on this node. */
 };
 
-/* Appends the encoding of m, which is empty unless m->tocsin is set. The host name is cut at a
+/* Appends the encoding of meta, which is empty unless meta->tocsin is set. The host name is cut at a
  * newline and after GOSSIP_META_HOSTNAME_BYTES_MAX bytes. */
-void gossip_meta_encode(struct buf *out, const struct gossip_meta *m);
+void gossip_meta_encode(struct buf *out, const struct gossip_meta *meta);
 
 /* Decodes any bytes. The host name points into them. If the fields after the host name are
  * malformed, the result has none of them. */
@@ -73,7 +73,7 @@ const char *gossip_sharing_name(enum gossip_sharing sharing);
 enum gossip_sharing gossip_meta_sharing(const struct gossip_meta *a, const struct gossip_meta *b);
 
 /* Returns a value that is equal for nodes that share alerts, or 0 for a node that shares none. */
-uint64_t gossip_meta_sharing_group(const struct gossip_meta *m);
+uint64_t gossip_meta_sharing_group(const struct gossip_meta *meta);
 
 /* Returns whether two nodes are known to deliver alerts differently. */
 bool gossip_meta_differs(const struct gossip_meta *a, const struct gossip_meta *b);

@@ -9,6 +9,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "gossip/limits.h"
 
 #include <stdio.h>
@@ -16,12 +17,14 @@
 /* Marks the tags of joins for PEER_JOIN_NAME. The peer layer's own tags are small. */
 #define NAME_JOIN_TAG (UINT64_C(1) << 63)
 
+#define JOIN_ERROR_BYTES_MAX 150
+
 /* The joins for one PEER_JOIN_NAME. It succeeds if any of them does. */
 struct name_join {
     uint64_t peer_tag;
-    size_t waiting;
+    size_t waiting; /* The number of joins that have not ended. */
     bool ok;
-    char why[200]; /* The error of the last failed join. */
+    char why[JOIN_ERROR_BYTES_MAX + 1]; /* The error of the last failed join. */
 };
 
 struct gossip_node {
@@ -42,8 +45,8 @@ struct gossip_node {
 
 /* ---- steps ---- */
 
-static void run_gossip_step(struct gossip_node *node, const struct gossip_event *ev);
-static void run_peer_step(struct gossip_node *node, const struct peer_event *ev);
+static void run_gossip_step(struct gossip_node *node, const struct gossip_event *event);
+static void run_peer_step(struct gossip_node *node, const struct peer_event *event);
 
 /* Adds what only the protocol layer knows to a view. */
 static void complete_view(const struct gossip_node *node, struct peer_view *view)
@@ -66,7 +69,8 @@ static void end_event(struct gossip_node *node)
 {
     struct peer_view view;
     ASSERT(node->depth > 0);
-    if (--node->depth > 0 || !node->view_due)
+    node->depth--;
+    if (node->depth > 0 || !node->view_due)
         return;
     node->view_due = false;
     peer_view_get(node->peer, &view);
@@ -74,89 +78,98 @@ static void end_event(struct gossip_node *node)
     node->events.view(node->events.arg, &view);
 }
 
-static void report_member(struct gossip_node *node, const struct gossip_effect *e)
+static enum peer_event_kind member_event_kind(enum gossip_effect_kind kind)
 {
-    const struct gossip_meta meta = gossip_meta_decode(e->bytes);
-    struct peer_event ev = { .kind = e->kind == GOSSIP_MEMBER_JOINED ? PEER_MEMBER_JOINED
-                                     : e->kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT
-                                                                     : PEER_MEMBER_UPDATED,
-                             .name = e->name,
-                             .hostname = meta.hostname,
-                             .addr = e->addr,
-                             .dead = e->dead };
+    if (kind == GOSSIP_MEMBER_JOINED)
+        return PEER_MEMBER_JOINED;
+    return kind == GOSSIP_MEMBER_LEFT ? PEER_MEMBER_LEFT : PEER_MEMBER_UPDATED;
+}
+
+/* Passes a change of membership to the owner and to the peer layer. */
+static void report_member(struct gossip_node *node, const struct gossip_effect *effect)
+{
+    const struct gossip_meta meta = gossip_meta_decode(effect->bytes);
+    struct peer_event event = { .kind = member_event_kind(effect->kind),
+                                .name = effect->name,
+                                .hostname = meta.hostname,
+                                .addr = effect->addr,
+                                .dead = effect->dead };
     if (node->events.member) /* The member is reported before the view that contains it. */
-        node->events.member(node->events.arg, e->name, e->kind != GOSSIP_MEMBER_LEFT, &meta,
-                            e->is_self);
-    run_peer_step(node, &ev);
-    if (e->is_self)
+        node->events.member(node->events.arg, effect->name, effect->kind != GOSSIP_MEMBER_LEFT,
+                            &meta, effect->is_self);
+    run_peer_step(node, &event);
+    if (effect->is_self)
         return;
 
     char line[GOSSIP_NAME_BYTES_MAX + 32];
-    snprintf(line, sizeof line, "Member %.*s %s", STR_ARG(e->name),
-             e->kind == GOSSIP_MEMBER_LEFT ? "left" : "joined");
+    snprintf(line, sizeof line, "Member %.*s %s", STR_ARG(effect->name),
+             effect->kind == GOSSIP_MEMBER_LEFT ? "left" : "joined");
     node->network.log(node->network.arg, LOG_DEBUG, str_c(line));
 }
 
 /* Passes a join result to the peer layer. The results for one name are combined into one. */
 static void report_join_result(struct gossip_node *node, uint64_t tag, bool ok, struct str why)
 {
-    struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = tag, .ok = ok, .bytes = why };
-    struct name_join *j = map64_remove(&node->name_joins, tag);
-    if (j) {
-        j->ok = j->ok || ok;
+    struct peer_event event = { .kind = PEER_JOIN_RESULT, .tag = tag, .ok = ok, .bytes = why };
+    struct name_join *join = map64_remove(&node->name_joins, tag);
+    if (join) {
+        join->ok = join->ok || ok;
         if (!ok)
-            snprintf(j->why, sizeof j->why, "%.*s", (int)(why.n < 150 ? why.n : 150), why.p);
-        if (--j->waiting > 0)
+            snprintf(join->why, sizeof join->why, "%.*s",
+                     (int)min_size(why.n, JOIN_ERROR_BYTES_MAX), why.p);
+        join->waiting--;
+        if (join->waiting > 0)
             return;
-        ev = (struct peer_event){
-            .kind = PEER_JOIN_RESULT, .tag = j->peer_tag, .ok = j->ok, .bytes = str_c(j->why)
-        };
+        event = (struct peer_event){ .kind = PEER_JOIN_RESULT,
+                                     .tag = join->peer_tag,
+                                     .ok = join->ok,
+                                     .bytes = str_c(join->why) };
     }
 
-    run_peer_step(node, &ev);
-    mem_free(j);
+    run_peer_step(node, &event);
+    mem_free(join);
 }
 
-static void perform(struct gossip_node *node, const struct gossip_effect *e)
+static void perform_gossip_effect(struct gossip_node *node, const struct gossip_effect *effect)
 {
-    switch (e->kind) {
+    switch (effect->kind) {
     case GOSSIP_SEND_PACKET:
     case GOSSIP_DIAL:
     case GOSSIP_WRITE:
     case GOSSIP_CLOSE:
     case GOSSIP_ABORT:
-        node->network.perform(node->network.arg, e);
+        node->network.perform(node->network.arg, effect);
         break;
     case GOSSIP_DELIVER:
-        node->events.deliver(node->events.arg, e->key, e->bytes, e->full);
+        node->events.deliver(node->events.arg, effect->key, effect->bytes, effect->full);
         break;
     case GOSSIP_NEED_STATE:
-        node->events.need_state(node->events.arg, e->tag, e->own);
+        node->events.need_state(node->events.arg, effect->tag, effect->own);
         break;
     case GOSSIP_MEMBER_JOINED:
     case GOSSIP_MEMBER_LEFT:
     case GOSSIP_MEMBER_UPDATED:
-        report_member(node, e);
+        report_member(node, effect);
         break;
     case GOSSIP_JOINED:
-        report_join_result(node, e->tag, e->ok, e->bytes);
+        report_join_result(node, effect->tag, effect->ok, effect->bytes);
         break;
     case GOSSIP_COMPARED:
-        node->events.compared(node->events.arg, e->tag);
+        node->events.compared(node->events.arg, effect->tag);
         break;
     case GOSSIP_LEFT:
         if (node->events.left)
             node->events.left(node->events.arg);
         break;
     case GOSSIP_LOG:
-        node->network.log(node->network.arg, e->level, e->bytes);
+        node->network.log(node->network.arg, effect->level, effect->bytes);
         break;
     }
 }
 
 /* Runs one gossip step and performs its effects. The list is detached from node meanwhile, because
  * steps can nest. */
-static void run_gossip_step(struct gossip_node *node, const struct gossip_event *ev)
+static void run_gossip_step(struct gossip_node *node, const struct gossip_event *event)
 {
     struct gossip_out out = node->out; /* N1 */
     node->depth++;
@@ -164,11 +177,11 @@ static void run_gossip_step(struct gossip_node *node, const struct gossip_event 
     gossip_out_reset(&out);
 
     const uint64_t status_version = gossip_status_version(node->gossip);
-    gossip_step(node->gossip, node->now, ev, &out);
+    gossip_step(node->gossip, node->now, event, &out);
     if (gossip_status_version(node->gossip) != status_version)
         node->view_due = true;
     for (size_t i = 0; i < out.count; i++)
-        perform(node, &out.effects[i]);
+        perform_gossip_effect(node, &out.effects[i]);
 
     gossip_out_deinit(&node->out);
     node->out = out;
@@ -182,32 +195,32 @@ static void join_all(struct gossip_node *node, uint64_t peer_tag, const struct g
                      size_t count, struct str why)
 {
     if (count == 0) {
-        struct peer_event ev = { .kind = PEER_JOIN_RESULT, .tag = peer_tag, .bytes = why };
-        run_peer_step(node, &ev);
+        struct peer_event event = { .kind = PEER_JOIN_RESULT, .tag = peer_tag, .bytes = why };
+        run_peer_step(node, &event);
         return;
     }
 
-    struct name_join *j = MEM_NEW(struct name_join);
-    j->peer_tag = peer_tag;
-    j->waiting = count;
+    struct name_join *join = MEM_NEW(struct name_join);
+    join->peer_tag = peer_tag;
+    join->waiting = count;
     uint64_t first = node->next_name_join;
     node->next_name_join += count;
     for (size_t i = 0; i < count; i++)
-        map64_put(&node->name_joins, NAME_JOIN_TAG | (first + i), j);
+        map64_put(&node->name_joins, NAME_JOIN_TAG | (first + i), join);
 
     for (size_t i = 0; i < count; i++) {
-        struct gossip_event ev = { .kind = GOSSIP_JOIN,
-                                   .addr = addrs[i],
-                                   .tag = NAME_JOIN_TAG | (first + i) };
-        run_gossip_step(node, &ev);
+        struct gossip_event event = { .kind = GOSSIP_JOIN,
+                                      .addr = addrs[i],
+                                      .tag = NAME_JOIN_TAG | (first + i) };
+        run_gossip_step(node, &event);
     }
 }
 
-static void start_lookup(struct gossip_node *node, const struct peer_effect *e)
+static void start_lookup(struct gossip_node *node, const struct peer_effect *effect)
 {
-    if (e->kind == PEER_JOIN_NAME)
-        map64_put(&node->join_lookups, e->tag, node);
-    node->network.resolve(node->network.arg, e->tag, e->host, e->port);
+    if (effect->kind == PEER_JOIN_NAME)
+        map64_put(&node->join_lookups, effect->tag, node);
+    node->network.resolve(node->network.arg, effect->tag, effect->host, effect->port);
 }
 
 /* Reports the outcome of startup once. `fatal` is the error, or empty on success. */
@@ -223,43 +236,45 @@ static void report_started(struct gossip_node *node, struct str fatal)
         node->events.started(node->events.arg, &err);
 }
 
-static void perform_peer(struct gossip_node *node, const struct peer_effect *e)
+static void perform_peer_effect(struct gossip_node *node, const struct peer_effect *effect)
 {
-    switch (e->kind) {
+    switch (effect->kind) {
     case PEER_RESOLVE:
     case PEER_JOIN_NAME:
-        start_lookup(node, e);
+        start_lookup(node, effect);
         break;
     case PEER_JOIN: {
-        struct gossip_event ev = { .kind = GOSSIP_JOIN, .addr = e->addr, .tag = e->tag };
-        run_gossip_step(node, &ev);
+        struct gossip_event event = { .kind = GOSSIP_JOIN,
+                                      .addr = effect->addr,
+                                      .tag = effect->tag };
+        run_gossip_step(node, &event);
         break;
     }
     case PEER_STARTED:
     case PEER_FATAL:
-        report_started(node, e->bytes);
+        report_started(node, effect->bytes);
         break;
     case PEER_READY:
     case PEER_CHANGED:
         node->view_due = true; /* N2 */
         break;
     case PEER_LOG:
-        node->network.log(node->network.arg, e->level, e->bytes);
+        node->network.log(node->network.arg, effect->level, effect->bytes);
         break;
     }
 }
 
 /* Runs one step of the peer layer and performs its effects. Steps can nest. */
-static void run_peer_step(struct gossip_node *node, const struct peer_event *ev)
+static void run_peer_step(struct gossip_node *node, const struct peer_event *event)
 {
     struct peer_out out = node->peer_out; /* N1 */
     node->depth++;
     node->peer_out = (struct peer_out){ 0 };
     peer_out_reset(&out);
 
-    peer_step(node->peer, node->now, ev, &out);
+    peer_step(node->peer, node->now, event, &out);
     for (size_t i = 0; i < out.count; i++)
-        perform_peer(node, &out.effects[i]);
+        perform_peer_effect(node, &out.effects[i]);
 
     peer_out_deinit(&node->peer_out);
     node->peer_out = out;
@@ -268,16 +283,16 @@ static void run_peer_step(struct gossip_node *node, const struct peer_event *ev)
 
 /* ---- interface ---- */
 
-void gossip_node_step(struct gossip_node *node, mono_ms now, const struct gossip_event *ev)
+void gossip_node_step(struct gossip_node *node, mono_ms now, const struct gossip_event *event)
 {
     node->now = now;
-    if (ev->kind == GOSSIP_LEAVE)
+    if (event->kind == GOSSIP_LEAVE)
         run_peer_step(node, &(struct peer_event){ .kind = PEER_STOP });
-    run_gossip_step(node, ev);
+    run_gossip_step(node, event);
 
-    if (ev->kind == GOSSIP_START)
+    if (event->kind == GOSSIP_START)
         run_peer_step(node, &(struct peer_event){ .kind = PEER_START });
-    else if (ev->kind == GOSSIP_TIMER && !mono_before(now, peer_deadline(node->peer)))
+    else if (event->kind == GOSSIP_TIMER && !mono_before(now, peer_deadline(node->peer)))
         run_peer_step(node, &(struct peer_event){ .kind = PEER_TIMER });
 }
 
@@ -302,11 +317,6 @@ mono_ms gossip_node_deadline(const struct gossip_node *node)
     return mono_min(gossip_deadline(node->gossip), peer_deadline(node->peer));
 }
 
-const struct gossip *gossip_node_protocol(const struct gossip_node *node)
-{
-    return node->gossip;
-}
-
 struct gossip_node *gossip_node_new(const struct gossip_node_config *config, struct err *err)
 {
     struct gossip_node *node = MEM_NEW(struct gossip_node);
@@ -316,20 +326,27 @@ struct gossip_node *gossip_node_new(const struct gossip_node_config *config, str
     node->gossip = gossip_new(&config->gossip, config->stats, err);
     if (!node->gossip)
         gossip_keyring_free(config->gossip.keyring);
-    else if ((node->peer = peer_new(&config->peer, config->peer_stats, err)) != NULL)
-        return node;
-    gossip_node_free(node);
-    return NULL;
+    else
+        node->peer = peer_new(&config->peer, config->peer_stats, err);
+
+    if (!node->peer) {
+        gossip_node_free(node);
+        return NULL;
+    }
+    return node;
 }
 
 void gossip_node_free(struct gossip_node *node)
 {
     if (!node)
         return;
-    struct name_join *j;
-    for (size_t at = 0; (j = map64_next(&node->name_joins, &at)) != NULL;)
-        if (--j->waiting == 0)
-            mem_free(j);
+    struct name_join *join;
+    for (size_t at = 0; (join = map64_next(&node->name_joins, &at)) != NULL;) {
+        /* The joins of one name share a record. */
+        join->waiting--;
+        if (join->waiting == 0)
+            mem_free(join);
+    }
     map64_deinit(&node->name_joins);
     map64_deinit(&node->join_lookups);
 

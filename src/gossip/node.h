@@ -75,7 +75,7 @@ void gossip_node_free(struct gossip_node *node);
 
 /* Processes one event of gossip.h. GOSSIP_START, GOSSIP_TIMER and GOSSIP_LEAVE also drive the peer
  * layer, which starts all joins. `now` must never decrease. */
-void gossip_node_step(struct gossip_node *node, mono_ms now, const struct gossip_event *ev);
+void gossip_node_step(struct gossip_node *node, mono_ms now, const struct gossip_event *event);
 
 /* Reports the result of the lookup `tag`: `count` addresses, or a description of the failure in
  * `error`, which is empty on success. */
@@ -84,8 +84,5 @@ void gossip_node_resolved(struct gossip_node *node, mono_ms now, uint64_t tag,
 
 /* Returns the time at which the owner must send GOSSIP_TIMER. It may be in the past. */
 mono_ms gossip_node_deadline(const struct gossip_node *node);
-
-/* Returns the protocol instance, for the queries of gossip.h. */
-const struct gossip *gossip_node_protocol(const struct gossip_node *node);
 
 #endif

@@ -16,18 +16,18 @@
  */
 #include "gossip/gossip_int.h"
 
-static void count_dropped(struct gossip *g, struct str key)
+static void count_dropped(struct gossip *gossip, struct str key)
 {
-    counter_add(gossip_key_is_own(key) ? &g->stats->outbox_dropped
-                                       : stats_by_key(g->stats->oversized_dropped, key),
+    counter_add(gossip_key_is_own(key) ? &gossip->stats->outbox_dropped
+                                       : gossip_stats_by_key(gossip->stats->oversized_dropped, key),
                 1);
 }
 
-struct blob *blob_new(struct gossip *g, struct str key, struct str data)
+struct blob *outbox_blob_new(struct gossip *gossip, struct str key, struct str data)
 {
-    size_t n = key.n + data.n;
-    if (n > GOSSIP_STATE_BYTES_MAX || g->blob_bytes + n > GOSSIP_OUTBOX_BYTES_MAX) {
-        count_dropped(g, key);
+    size_t size = key.n + data.n;
+    if (size > GOSSIP_STATE_BYTES_MAX || gossip->tcp.blob_bytes + size > GOSSIP_OUTBOX_BYTES_MAX) {
+        count_dropped(gossip, key);
         return NULL;
     }
 
@@ -37,111 +37,114 @@ struct blob *blob_new(struct gossip *g, struct str key, struct str data)
     buf_str(&plain, buf_view(&part));
     buf_deinit(&part);
 
-    struct blob *b = mem_alloc(sizeof *b + key.n);
-    char *p = (char *)(b + 1);
-    memcpy(p, key.p, key.n);
-    b->key = str_of(p, key.n);
-    b->refs = 1;
-    stream_seal(&g->seal, &g->scratch, &b->bytes, buf_view(&plain), true);
+    struct blob *blob = mem_alloc(sizeof *blob + key.n);
+    char *key_copy = (char *)(blob + 1);
+    memcpy(key_copy, key.p, key.n);
+    blob->key = str_of(key_copy, key.n);
+    refcount_init(&blob->refs);
+    packet_seal_stream(&gossip->seal, &gossip->scratch, &blob->bytes, buf_view(&plain), true);
     buf_deinit(&plain);
-    g->blob_bytes += b->bytes.n;
-    return b;
+    gossip->tcp.blob_bytes += blob->bytes.n;
+    return blob;
 }
 
-void blob_release(struct gossip *g, struct blob *b)
+void outbox_blob_release(struct gossip *gossip, struct blob *blob)
 {
-    ASSERT(b->refs > 0);
-    if (--b->refs > 0)
+    if (!refcount_release(&blob->refs))
         return;
-    ASSERT(g->blob_bytes >= b->bytes.n);
-    g->blob_bytes -= b->bytes.n;
-    buf_deinit(&b->bytes);
-    mem_free(b);
+    ASSERT(gossip->tcp.blob_bytes >= blob->bytes.n);
+    gossip->tcp.blob_bytes -= blob->bytes.n;
+    buf_deinit(&blob->bytes);
+    mem_free(blob);
 }
 
-size_t outbox_backlog(const struct node *n)
+size_t outbox_backlog(const struct node *node)
 {
-    return n->extra ? n->extra->outbox.count + n->extra->outbox.streams : 0;
+    return node->extra ? node->extra->outbox.count + node->extra->outbox.streams : 0;
 }
 
-static void drop_first(struct gossip *g, struct outbox *o)
+static void drop_first(struct gossip *gossip, struct outbox *outbox)
 {
-    ASSERT(o->count > 0);
-    blob_release(g, o->ring[o->head]);
-    o->head = (o->head + 1) % GOSSIP_OUTBOX_MAX;
-    o->count--;
+    ASSERT(outbox->count > 0);
+    outbox_blob_release(gossip, outbox->ring[outbox->head]);
+    outbox->head = (outbox->head + 1) % GOSSIP_OUTBOX_MAX;
+    outbox->count--;
 }
 
 /* Starts transfers of queued messages until a stream limit is reached. */
-static void drain(struct gossip *g, struct node *n)
+static void drain(struct gossip *gossip, struct node *node)
 {
-    struct outbox *o = &n->extra->outbox;
-    while (o->count > 0 && o->streams < GOSSIP_OUTBOX_STREAMS) {
-        if (!stream_open_user(g, n, o->ring[o->head]))
+    struct outbox *outbox = &node->extra->outbox;
+    while (outbox->count > 0 && outbox->streams < GOSSIP_OUTBOX_STREAMS) {
+        if (!stream_open_user(gossip, node, outbox->ring[outbox->head]))
             return; /* Too many streams are open. Draining resumes when one ends. */
-        o->streams++;
-        drop_first(g, o);
+        outbox->streams++;
+        drop_first(gossip, outbox);
     }
 }
 
-static bool exceeds_backlog(const struct gossip *g, const struct outbox *o, const struct blob *b)
+static bool exceeds_backlog(const struct gossip *gossip, const struct outbox *outbox,
+                            const struct blob *blob)
 {
-    if (!g->config.backlog_bytes_max || !gossip_key_is_own(b->key))
+    if (!gossip->config.backlog_bytes_max || !gossip_key_is_own(blob->key))
         return false;
 
     size_t bytes = 0;
-    for (size_t i = 0; i < o->count; i++)
-        bytes += o->ring[(o->head + i) % GOSSIP_OUTBOX_MAX]->bytes.n;
-    return bytes > g->config.backlog_bytes_max;
+    for (size_t i = 0; i < outbox->count; i++)
+        bytes += outbox->ring[(outbox->head + i) % GOSSIP_OUTBOX_MAX]->bytes.n;
+    return bytes > gossip->config.backlog_bytes_max;
 }
 
-void outbox_put(struct gossip *g, struct node *n, struct blob *b)
+void outbox_put(struct gossip *gossip, struct node *node, struct blob *blob)
 {
-    ASSERT(n != g->self && node_is_member(n));
-    struct outbox *o = &node_extra(n)->outbox;
-    if (o->count == GOSSIP_OUTBOX_MAX || exceeds_backlog(g, o, b)) {
-        count_dropped(g, b->key);
+    ASSERT(node != gossip->self && node_is_member(node));
+    struct outbox *outbox = &node_extra(node)->outbox;
+    if (outbox->count == GOSSIP_OUTBOX_MAX || exceeds_backlog(gossip, outbox, blob)) {
+        count_dropped(gossip, blob->key);
         return;
     }
 
-    if (!o->ring)
-        o->ring = mem_alloc_array(GOSSIP_OUTBOX_MAX, sizeof(struct blob *));
-    ASSERT(b->refs > 0); /* O1: the caller holds a reference. */
-    o->ring[(o->head + o->count++) % GOSSIP_OUTBOX_MAX] = b;
-    b->refs++;
-    drain(g, n);
+    if (!outbox->ring)
+        outbox->ring = mem_alloc_array(GOSSIP_OUTBOX_MAX, sizeof(struct blob *));
+    refcount_retain(&blob->refs); /* O1 */
+    outbox->ring[(outbox->head + outbox->count) % GOSSIP_OUTBOX_MAX] = blob;
+    outbox->count++;
+    drain(gossip, node);
 }
 
-void outbox_sent(struct gossip *g, struct node *n, struct blob *b, bool ok, int64_t ms)
+void outbox_sent(struct gossip *gossip, struct node *node, struct blob *blob, bool ok,
+                 int64_t elapsed_ms)
 {
-    struct outbox *o = &n->extra->outbox;
-    ASSERT(o->streams > 0 && o->streams <= GOSSIP_OUTBOX_STREAMS);
-    o->streams--;
+    struct outbox *outbox = &node->extra->outbox;
+    ASSERT(outbox->streams > 0 && outbox->streams <= GOSSIP_OUTBOX_STREAMS);
+    outbox->streams--;
 
-    if (!gossip_key_is_own(b->key)) {
-        counter_add(
-            stats_by_key(ok ? g->stats->oversized_sent : g->stats->oversized_failed, b->key), 1);
-        if (ok && g->stats->oversize_seconds)
-            histogram_observe(metric_vec_histogram(g->stats->oversize_seconds, &b->key),
-                              (double)ms / 1000.0);
+    if (!gossip_key_is_own(blob->key)) {
+        counter_add(gossip_stats_by_key(ok ? gossip->stats->oversized_sent
+                                           : gossip->stats->oversized_failed,
+                                        blob->key),
+                    1);
+        if (ok && gossip->stats->oversize_seconds)
+            histogram_observe(metric_vec_histogram(gossip->stats->oversize_seconds, &blob->key),
+                              (double)elapsed_ms / 1000.0);
     }
 
-    drain(g, n);
+    drain(gossip, node);
 
     /* Other members may have been blocked by the global stream limit. */
-    if (g->user_streams + 1 >= GOSSIP_DIALS_MAX)
-        for (size_t i = 0; i < g->nodes_count; i++)
-            if (g->nodes[i]->extra && g->nodes[i]->extra->outbox.count > 0)
-                drain(g, g->nodes[i]);
+    if (gossip->tcp.user_streams + 1 >= GOSSIP_DIALS_MAX)
+        for (size_t i = 0; i < gossip->nodes_count; i++)
+            if (gossip->nodes[i]->extra && gossip->nodes[i]->extra->outbox.count > 0)
+                drain(gossip, gossip->nodes[i]);
 }
 
-void outbox_drop(struct gossip *g, struct node *n)
+void outbox_drop(struct gossip *gossip, struct node *node)
 {
-    if (!n->extra)
+    if (!node->extra)
         return;
-    struct outbox *o = &n->extra->outbox;
-    while (o->count > 0)
-        drop_first(g, o);
-    mem_free(o->ring);
-    o->ring = NULL;
+    struct outbox *outbox = &node->extra->outbox;
+    while (outbox->count > 0)
+        drop_first(gossip, outbox);
+    mem_free(outbox->ring);
+    outbox->ring = NULL;
 }

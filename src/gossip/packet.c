@@ -13,58 +13,60 @@
 #include "base/wire/crc.h"
 #include "base/wire/lzw.h"
 
-#define CRC_HEADER 5
+#define CRC_HEADER 5 /* MSG_HAS_CRC and a 32-bit checksum. */
 
-void packet_scratch_deinit(struct packet_scratch *s)
+void packet_scratch_deinit(struct packet_scratch *scratch)
 {
-    buf_deinit(&s->plain);
+    buf_deinit(&scratch->plain);
     for (size_t i = 0; i < GOSSIP_NEST_MAX; i++)
-        buf_deinit(&s->inflated[i]);
-    buf_deinit(&s->packed);
-    buf_deinit(&s->work);
-    buf_deinit(&s->sealed);
+        buf_deinit(&scratch->inflated[i]);
+    buf_deinit(&scratch->packed);
+    buf_deinit(&scratch->work);
+    buf_deinit(&scratch->sealed);
 }
 
-size_t seal_overhead(const struct seal *s)
+size_t packet_seal_overhead(const struct seal *seal)
 {
-    return (s->label.n != 0 ? 2 + s->label.n : 0) + (s->keyring ? CRYPT_OVERHEAD : 0);
+    const size_t label_bytes = seal->label.n != 0 ? LABEL_HEADER + seal->label.n : 0;
+    return label_bytes + (seal->keyring ? CRYPT_OVERHEAD : 0);
 }
 
 /* ---- encryption -------------------------------------------------------------------------------------------------- */
 
 #define CRYPT_BLOCK 16 /* Encryption version 0 pads to this size with PKCS#7. */
 
-void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12],
-                struct str plain, struct str aad)
+void packet_encrypt(struct buf *out, struct gossip_keyring *keyring, const uint8_t nonce[12],
+                    struct str plain, struct str aad)
 {
-    ASSERT(k->count > 0);
+    ASSERT(keyring->count > 0);
     buf_byte(out, 1); /* The encryption version. Version 0 is accepted but never sent. */
     buf_append(out, nonce, AEAD_NONCE_BYTES);
-    aead_seal(k->aeads[0], nonce, aad, plain, out);
+    aead_seal(keyring->aeads[0], nonce, aad, plain, out);
 }
 
-bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, struct str aad)
+bool packet_decrypt(struct buf *out, struct gossip_keyring *keyring, struct str encrypted,
+                    struct str aad)
 {
-    if (unit.n < CRYPT_OVERHEAD)
+    if (encrypted.n < CRYPT_OVERHEAD)
         return false;
-    uint8_t version = (uint8_t)unit.p[0];
+    uint8_t version = (uint8_t)encrypted.p[0];
     if (version > 1)
         return false;
 
-    const uint8_t *nonce = (const uint8_t *)unit.p + 1;
-    struct str sealed = str_from(unit, 1 + AEAD_NONCE_BYTES);
+    const uint8_t *nonce = (const uint8_t *)encrypted.p + 1;
+    struct str sealed = str_from(encrypted, 1 + AEAD_NONCE_BYTES);
     size_t before = out->n;
-    for (size_t i = 0; i < k->count; i++) {
-        if (!aead_open(k->aeads[i], nonce, aad, sealed, out))
+    for (size_t i = 0; i < keyring->count; i++) {
+        if (!aead_open(keyring->aeads[i], nonce, aad, sealed, out))
             continue;
         if (version == 0) {
-            size_t n = out->n - before;
-            size_t pad = n > 0 ? (uint8_t)out->p[out->n - 1] : 0;
-            if (pad == 0 || pad > CRYPT_BLOCK || pad > n) {
+            size_t padded_bytes = out->n - before;
+            size_t padding = padded_bytes > 0 ? (uint8_t)out->p[out->n - 1] : 0;
+            if (padding == 0 || padding > CRYPT_BLOCK || padding > padded_bytes) {
                 buf_truncate(out, before);
                 return false;
             }
-            buf_truncate(out, out->n - pad);
+            buf_truncate(out, out->n - padding);
         }
         return true;
     }
@@ -73,34 +75,34 @@ bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit, stru
 
 /* ---- receiving ---------------------------------------------------------------------------------------------------- */
 
-enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram,
-                        struct str *plain)
+enum unseal packet_open(const struct seal *seal, struct packet_scratch *scratch,
+                        struct str datagram, struct str *plain)
 {
     struct str rest = datagram, label = STR_EMPTY;
     if (rest.n > 0 && (uint8_t)rest.p[0] == MSG_LABEL) {
-        if (rest.n < 2)
+        if (rest.n < LABEL_HEADER)
             return UNSEAL_LABEL;
-        size_t n = (uint8_t)rest.p[1];
-        if (n == 0 || rest.n < 2 + n)
+        size_t label_bytes = (uint8_t)rest.p[1];
+        if (label_bytes == 0 || rest.n < LABEL_HEADER + label_bytes)
             return UNSEAL_LABEL;
-        label = str_sub(rest, 2, n);
-        rest = str_from(rest, 2 + n);
+        label = str_sub(rest, LABEL_HEADER, label_bytes);
+        rest = str_from(rest, LABEL_HEADER + label_bytes);
     }
 
-    if (!str_eq(label, s->label))
+    if (!str_eq(label, seal->label))
         return UNSEAL_LABEL;
 
-    if (s->keyring) {
+    if (seal->keyring) {
         buf_reset(&scratch->plain);
-        if (!crypt_open(&scratch->plain, s->keyring, rest, s->label))
+        if (!packet_decrypt(&scratch->plain, seal->keyring, rest, seal->label))
             return UNSEAL_CRYPT;
         rest = buf_view(&scratch->plain);
     }
 
     if (rest.n >= CRC_HEADER && rest.p[0] == MSG_HAS_CRC) {
-        uint32_t want = get_be32(rest.p + 1);
+        uint32_t expected_crc = get_be32(rest.p + 1);
         rest = str_from(rest, CRC_HEADER);
-        if (crc32_802_3(0, rest.p, rest.n) != want)
+        if (crc32_802_3(0, rest.p, rest.n) != expected_crc)
             return UNSEAL_BAD;
     }
 
@@ -110,83 +112,83 @@ enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, st
     return UNSEAL_OK;
 }
 
-static void walk(struct packet_walk *w, struct str message, unsigned depth);
+static void walk_message(struct packet_walk *walk, struct str message, unsigned depth);
 
 /* Visits the parts of a compound, which is a count byte, a 16-bit length for each part, and the
  * parts. */
-static void walk_compound(struct packet_walk *w, struct str body, unsigned depth)
+static void walk_compound(struct packet_walk *walk, struct str body, unsigned depth)
 {
-    size_t n = body.n > 0 ? (uint8_t)body.p[0] : 0;
-    if (body.n < 1 || body.n - 1 < 2 * n) {
-        w->bad = true;
+    size_t parts_count = body.n > 0 ? (uint8_t)body.p[0] : 0;
+    if (body.n < 1 || body.n - 1 < 2 * parts_count) {
+        walk->bad = true;
         return;
     }
 
-    size_t at = 1 + 2 * n;
-    for (size_t i = 0; i < n; i++) {
+    size_t at = 1 + 2 * parts_count;
+    for (size_t i = 0; i < parts_count; i++) {
         size_t len = get_be16(body.p + 1 + 2 * i);
         ASSERT(at <= body.n);
         if (body.n - at < len) {
-            w->bad = true; /* This part and all later ones are truncated. */
+            walk->bad = true; /* This part and all later ones are truncated. */
             return;
         }
-        walk(w, str_sub(body, at, len), depth + 1);
+        walk_message(walk, str_sub(body, at, len), depth + 1);
         at += len;
     }
 }
 
-static void walk_compress(struct packet_walk *w, struct str body, unsigned depth)
+static void walk_compress(struct packet_walk *walk, struct str body, unsigned depth)
 {
     ASSERT(depth < GOSSIP_NEST_MAX); /* P2 */
     uint64_t algo;
     struct str packed;
     size_t used;
     struct err err;
-    struct buf *out = &w->scratch->inflated[depth];
+    struct buf *out = &walk->scratch->inflated[depth];
     buf_reset(out);
     if (msg_compress_decode(body, &algo, &packed, &used) != MSG_OK || algo != 0 ||
-        !lzw_decode(packed, GOSSIP_INFLATED_MAX - w->inflated_bytes, out, &err)) {
-        w->bad = true;
+        !lzw_decode(packed, GOSSIP_INFLATED_MAX - walk->inflated_bytes, out, &err)) {
+        walk->bad = true;
         return;
     }
 
-    w->inflated_bytes += out->n;
-    ASSERT(w->inflated_bytes <= GOSSIP_INFLATED_MAX); /* P2 */
-    walk(w, buf_view(out), depth + 1);
+    walk->inflated_bytes += out->n;
+    ASSERT(walk->inflated_bytes <= GOSSIP_INFLATED_MAX); /* P2 */
+    walk_message(walk, buf_view(out), depth + 1);
 }
 
-static void walk(struct packet_walk *w, struct str message, unsigned depth)
+static void walk_message(struct packet_walk *walk, struct str message, unsigned depth)
 {
     if (message.n == 0 || depth >= GOSSIP_NEST_MAX) {
-        w->bad = true;
+        walk->bad = true;
         return;
     }
 
     uint8_t type = (uint8_t)message.p[0];
     struct str body = str_from(message, 1);
     if (type == MSG_COMPOUND)
-        walk_compound(w, body, depth);
+        walk_compound(walk, body, depth);
     else if (type == MSG_COMPRESS)
-        walk_compress(w, body, depth);
+        walk_compress(walk, body, depth);
     else
-        w->visit(w->arg, type, body);
+        walk->visit(walk->arg, type, body);
 }
 
-void packet_walk(struct packet_walk *w, struct str plain)
+void packet_walk(struct packet_walk *walk, struct str plain)
 {
-    walk(w, plain, 0);
+    walk_message(walk, plain, 0);
 }
 
 /* ---- sending ------------------------------------------------------------------------------------------------------ */
 
-static void write_label(const struct seal *s, struct buf *out)
+static void write_label(const struct seal *seal, struct buf *out)
 {
-    if (s->label.n == 0)
+    if (seal->label.n == 0)
         return;
-    ASSERT(s->label.n <= GOSSIP_LABEL_BYTES_MAX);
+    ASSERT(seal->label.n <= GOSSIP_LABEL_BYTES_MAX);
     buf_byte(out, (char)(uint8_t)MSG_LABEL);
-    buf_byte(out, (char)(uint8_t)s->label.n);
-    buf_str(out, s->label);
+    buf_byte(out, (char)(uint8_t)seal->label.n);
+    buf_str(out, seal->label);
 }
 
 /* Compression rarely shortens a smaller packet, such as a probe or a sender status. */
@@ -202,81 +204,83 @@ static struct str compress_message(struct packet_scratch *scratch, struct str pl
     return buf_view(&scratch->packed);
 }
 
-static void encrypt_unit(const struct seal *s, struct buf *out, struct str plain, struct str aad)
+static void encrypt_with_new_nonce(const struct seal *seal, struct buf *out, struct str plain,
+                                   struct str aad)
 {
     uint8_t nonce[AEAD_NONCE_BYTES];
-    s->nonce(s->nonce_arg, nonce);
-    crypt_seal(out, s->keyring, nonce, plain, aad);
+    seal->nonce(seal->nonce_arg, nonce);
+    packet_encrypt(out, seal->keyring, nonce, plain, aad);
 }
 
-void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
+void packet_seal(const struct seal *seal, struct packet_scratch *scratch, struct buf *out,
                  struct str plain, bool crc)
 {
     ASSERT(plain.n > 0); /* P1 */
     const struct str packed =
         plain.n >= COMPRESS_BYTES_MIN ? compress_message(scratch, plain) : plain;
     const struct str inner = packed.n < plain.n ? packed : plain;
-    struct buf *body = s->keyring ? &scratch->sealed : out;
+    /* Without encryption, the body is written directly after the label. */
+    struct buf *body = seal->keyring ? &scratch->sealed : out;
     buf_reset(&scratch->sealed);
 
-    write_label(s, out);
+    write_label(seal, out);
     if (crc) {
         buf_byte(body, MSG_HAS_CRC);
         buf_be32(body, crc32_802_3(0, inner.p, inner.n));
     }
     buf_str(body, inner);
 
-    if (s->keyring)
-        encrypt_unit(s, out, buf_view(body), s->label);
+    if (seal->keyring)
+        encrypt_with_new_nonce(seal, out, buf_view(body), seal->label);
 }
 
-void packet_parts_reset(struct packet_parts *p)
+void packet_parts_reset(struct packet_parts *parts)
 {
-    p->count = 0;
-    buf_reset(&p->bytes);
+    parts->count = 0;
+    buf_reset(&parts->bytes);
 }
 
-void packet_parts_deinit(struct packet_parts *p)
+void packet_parts_deinit(struct packet_parts *parts)
 {
-    buf_deinit(&p->bytes);
+    buf_deinit(&parts->bytes);
 }
 
-void packet_parts_add(struct packet_parts *p, int type, struct str body)
+void packet_parts_add(struct packet_parts *parts, int type, struct str body)
 {
-    ASSERT(p->count < GOSSIP_PARTS_MAX);
-    size_t at = p->bytes.n;
-    if (type >= 0)
-        buf_byte(&p->bytes, (char)type);
-    buf_str(&p->bytes, body);
-    ASSERT(p->bytes.n > at); /* P1 */
-    p->lengths[p->count++] = u16_from_size(p->bytes.n - at);
+    ASSERT(parts->count < GOSSIP_PARTS_MAX);
+    size_t start = parts->bytes.n;
+    if (type != PART_HAS_TYPE)
+        buf_byte(&parts->bytes, (char)type);
+    buf_str(&parts->bytes, body);
+    ASSERT(parts->bytes.n > start); /* P1 */
+    parts->lengths[parts->count++] = u16_from_size(parts->bytes.n - start);
 }
 
-struct str packet_parts_join(const struct packet_parts *p, struct buf *out)
+struct str packet_parts_join(const struct packet_parts *parts, struct buf *out)
 {
     buf_reset(out);
-    if (p->count > 1) {
+    if (parts->count > 1) {
         buf_byte(out, MSG_COMPOUND);
-        buf_byte(out, (char)(uint8_t)p->count);
-        for (size_t i = 0; i < p->count; i++)
-            buf_be16(out, p->lengths[i]);
+        buf_byte(out, (char)(uint8_t)parts->count);
+        for (size_t i = 0; i < parts->count; i++)
+            buf_be16(out, parts->lengths[i]);
     }
-    buf_str(out, buf_view(&p->bytes));
+    buf_str(out, buf_view(&parts->bytes));
     return buf_view(out);
 }
 
 /* ---- streams ------------------------------------------------------------------------------------------------------ */
 
-void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
-                 struct str plain, bool opening)
+void packet_seal_stream(const struct seal *seal, struct packet_scratch *scratch, struct buf *out,
+                        struct str plain, bool opening)
 {
     ASSERT(plain.n > 0); /* P1 */
     if (opening)
-        write_label(s, out);
+        write_label(seal, out);
 
     const struct str inner =
         plain.n <= GOSSIP_COMPRESS_MAX ? compress_message(scratch, plain) : plain;
-    if (!s->keyring) {
+    if (!seal->keyring) {
         buf_str(out, inner);
         return;
     }
@@ -286,7 +290,7 @@ void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct bu
     buf_byte(&aad, MSG_ENCRYPT);
     buf_be32(&aad, u32_from_size(inner.n + CRYPT_OVERHEAD));
     buf_str(out, buf_view(&aad));
-    buf_str(&aad, s->label);
-    encrypt_unit(s, out, inner, buf_view(&aad));
+    buf_str(&aad, seal->label);
+    encrypt_with_new_nonce(seal, out, inner, buf_view(&aad));
     buf_deinit(&aad);
 }

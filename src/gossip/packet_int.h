@@ -28,21 +28,28 @@ struct seal {
 };
 
 /* Returns the number of bytes that the label and encryption add to a packet. */
-size_t seal_overhead(const struct seal *s);
+size_t packet_seal_overhead(const struct seal *seal);
 
-enum unseal { UNSEAL_OK, UNSEAL_LABEL, UNSEAL_CRYPT, UNSEAL_BAD };
+enum unseal {
+    UNSEAL_OK,
+    UNSEAL_LABEL, /* The label does not match. */
+    UNSEAL_CRYPT, /* Decryption failed. */
+    UNSEAL_BAD,   /* The checksum is wrong, or the packet is empty. */
+};
+
+#define LABEL_HEADER 2 /* A label is preceded by MSG_LABEL and its length. */
 
 /* ---- encryption ---- */
 
 #define CRYPT_OVERHEAD 29 /* The size of the version, nonce and authentication tag. */
 
 /* Encrypts `plain` with the primary key and appends the version, nonce, ciphertext and tag. */
-void crypt_seal(struct buf *out, struct gossip_keyring *k, const uint8_t nonce[12],
-                struct str plain, struct str aad);
+void packet_encrypt(struct buf *out, struct gossip_keyring *keyring, const uint8_t nonce[12],
+                    struct str plain, struct str aad);
 
 /* Tries each key and appends the plaintext to out. Returns false if decryption fails. */
-MUST_CHECK bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str unit,
-                           struct str aad);
+MUST_CHECK bool packet_decrypt(struct buf *out, struct gossip_keyring *keyring,
+                               struct str encrypted, struct str aad);
 
 /* ---- packets ---- */
 
@@ -50,11 +57,11 @@ MUST_CHECK bool crypt_open(struct buf *out, struct gossip_keyring *k, struct str
 struct packet_scratch {
     struct buf plain, inflated[GOSSIP_NEST_MAX], packed, work, sealed;
 };
-void packet_scratch_deinit(struct packet_scratch *s);
+void packet_scratch_deinit(struct packet_scratch *scratch);
 
 /* Verifies and removes the label, encryption and CRC of a datagram. Sets *plain on UNSEAL_OK. */
-enum unseal packet_open(const struct seal *s, struct packet_scratch *scratch, struct str datagram,
-                        struct str *plain);
+enum unseal packet_open(const struct seal *seal, struct packet_scratch *scratch,
+                        struct str datagram, struct str *plain);
 
 struct packet_walk {
     struct packet_scratch *scratch;
@@ -67,11 +74,11 @@ struct packet_walk {
 };
 
 /* Unpacks compound and compressed messages recursively and visits each contained message. */
-void packet_walk(struct packet_walk *w, struct str plain);
+void packet_walk(struct packet_walk *walk, struct str plain);
 
 /* Appends the datagram for a non-empty message or compound. It is compressed if that makes it
  * shorter, and has a checksum if `crc` is set. */
-void packet_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
+void packet_seal(const struct seal *seal, struct packet_scratch *scratch, struct buf *out,
                  struct str plain, bool crc);
 
 /* Collects the messages for one packet. */
@@ -80,22 +87,23 @@ struct packet_parts {
     size_t count;
     struct buf bytes; /* The concatenated messages. */
 };
-void packet_parts_reset(struct packet_parts *p);
-void packet_parts_deinit(struct packet_parts *p);
+void packet_parts_reset(struct packet_parts *parts);
+void packet_parts_deinit(struct packet_parts *parts);
 
-/* Adds a message. A negative type means that body already starts with its type byte. */
-void packet_parts_add(struct packet_parts *p, int type, struct str body);
+/* Adds a message. type is an enum message_type, or PART_HAS_TYPE if body starts with that byte. */
+#define PART_HAS_TYPE (-1)
+void packet_parts_add(struct packet_parts *parts, int type, struct str body);
 
 /* Replaces the content of `out` with the single message, or with a compound of several, and returns
  * a view of it. */
-struct str packet_parts_join(const struct packet_parts *p, struct buf *out);
+struct str packet_parts_join(const struct packet_parts *parts, struct buf *out);
 
 /* ---- streams ---- */
 
 /* Appends the stream encoding of `plain`, which starts with its type byte. `opening` is set on the
  * side that opened the connection, which sends the label first. */
-void stream_seal(const struct seal *s, struct packet_scratch *scratch, struct buf *out,
-                 struct str plain, bool opening);
+void packet_seal_stream(const struct seal *seal, struct packet_scratch *scratch, struct buf *out,
+                        struct str plain, bool opening);
 
 enum stream_result {
     STREAM_MORE,  /* More input is needed. */
@@ -113,7 +121,7 @@ struct stream_reader {
     struct buf raw;   /* The received bytes, which the owner appends. */
     struct buf plain; /* The output of decryption or decompression. */
     bool accepted;    /* The peer opened the stream, so a label is expected. */
-    bool label_done, crypt_done, outer_done, header_done;
+    bool label_done, crypt_done, compression_done, header_done; /* The layers that are decoded. */
     struct lzw_decoder *inflating; /* Not NULL while decompression into `plain` is in progress. */
     bool unwrapped;  /* `raw` has been replaced by its decoded content and is complete. */
     size_t at;       /* The offset in `raw` of the first unconsumed byte. */
@@ -130,9 +138,9 @@ struct stream_reader {
     const char *why; /* The error text after a failure. */
     char why_text[64];
 };
-void stream_reader_deinit(struct stream_reader *r);
+void stream_reader_deinit(struct stream_reader *reader);
 
-/* Decodes as much of r->raw as possible. */
-enum stream_result stream_read(struct stream_reader *r, const struct seal *s);
+/* Decodes as much of reader->raw as possible. */
+enum stream_result stream_read(struct stream_reader *reader, const struct seal *seal);
 
 #endif

@@ -13,12 +13,13 @@
  *   the next round of their task.
  * - L4: At most FAILED_MAX failed peers are kept, and the oldest is evicted first. This prevents a
  *   large DNS answer from causing six hours of connection attempts.
- * - L6: Every failed address is in the last answer for a target. Any other address may have passed to
+ * - L5: Every failed address is in the last answer for a target. Any other address may have passed to
  *   another cluster, which a reconnection would merge with this one. */
 #include "gossip/peer.h"
 
 #include "base/crypto/ids.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/url/ip.h"
 #include "gossip/gossip_int.h"
@@ -27,7 +28,7 @@
 
 #define RESOLVE_RETRY_MS 2000
 #define FORGET_EVERY_MS  (5 * 60 * 1000)
-#define SETTLE_OKAY      3
+#define SETTLE_POLLS     3  /* Polls without a change after which the cluster has settled. */
 #define SETTLE_INTERVALS 10 /* Gossip intervals between two settle polls. */
 #define JOINS_MAX        256
 #define FAILED_MAX       1024
@@ -68,6 +69,18 @@ struct failed_peer {
     bool was_member; /* Otherwise it is a configured address that has not been reached yet. */
 };
 
+/* The wait for a stable number of members after startup. See settle(). */
+struct settling {
+    mono_ms started_at, next_poll, deadline;
+    size_t members_count;  /* The result of the last poll. */
+    unsigned stable_polls; /* The number of consecutive polls with that result. */
+};
+
+/* When each periodic task runs next, or MONO_NEVER. */
+struct task_times {
+    mono_ms retry_lookups, reconnect, forget, refresh;
+};
+
 struct peer {
     struct peer_config config;
     struct peer_stats *stats;
@@ -76,25 +89,26 @@ struct peer {
     enum phase phase;
     struct target *targets;
     size_t targets_count;
-    uint64_t next_tag;
+    uint64_t last_tag;
     struct join joins[JOINS_MAX];
     size_t joins_count;
 
     struct member **members;
     size_t members_count, members_capacity, position;
     struct failed_peer *failed;
-    size_t failed_count, failed_capacity, reconnect_at;
+    size_t failed_count, failed_capacity, reconnect_cursor;
 
-    mono_ms now, started_at, settle_start;
-    mono_ms retry_at, reconnect_next, forget_next, refresh_next, settle_next, settle_end;
-    size_t settle_peers;
-    unsigned settle_okay;
-    bool started, ready;
+    mono_ms now, started_at;
+    struct task_times next;
+    struct settling settling;
+    bool started, ready; /* PEER_STARTED and PEER_READY have been reported. */
 
+    /* Storage for the result of peer_view_get(). */
     struct peer_member *view;
     struct str *display_names;
     size_t view_capacity, display_names_capacity;
-    struct peer_out *out;
+
+    struct peer_out *out; /* The effects of the current step, or NULL between steps. */
 };
 
 struct peer_config peer_config_default(void)
@@ -124,168 +138,170 @@ void peer_out_deinit(struct peer_out *out)
     *out = (struct peer_out){ 0 };
 }
 
-static struct peer_effect *add_effect(struct peer *p, enum peer_effect_kind kind)
+static struct peer_effect *add_effect(struct peer *peer, enum peer_effect_kind kind)
 {
-    struct peer_out *out = p->out;
+    struct peer_out *out = peer->out;
     MEM_RESERVE(out->effects, out->capacity, out->count + 1);
-    struct peer_effect *e = &out->effects[out->count++];
-    *e = (struct peer_effect){ .kind = kind, .host = STR_EMPTY, .bytes = STR_EMPTY };
-    return e;
+    struct peer_effect *effect = &out->effects[out->count++];
+    *effect = (struct peer_effect){ .kind = kind, .host = STR_EMPTY, .bytes = STR_EMPTY };
+    return effect;
 }
 
 /* Adds an effect with a formatted message. */
-static void PRINTF_LIKE(4, 5) add_message(struct peer *p, enum peer_effect_kind kind,
+static void PRINTF_LIKE(4, 5) add_message(struct peer *peer, enum peer_effect_kind kind,
                                           enum log_level level, const char *fmt, ...)
 {
-    struct peer_effect *e = add_effect(p, kind);
+    struct peer_effect *effect = add_effect(peer, kind);
     va_list ap;
-    if (p->out->texts.limit_bytes == 0) /* The caller's struct is initially zeroed. */
-        arena_init(&p->out->texts, ARENA_NO_LIMIT);
+    if (peer->out->texts.limit_bytes == 0) /* The caller's struct is initially zeroed. */
+        arena_init(&peer->out->texts, ARENA_NO_LIMIT);
     va_start(ap, fmt);
-    e->level = level;
-    e->bytes = arena_vprintf(&p->out->texts, fmt, ap);
+    effect->level = level;
+    effect->bytes = arena_vprintf(&peer->out->texts, fmt, ap);
     va_end(ap);
 }
 
 /* ---- life cycle ------------------------------------------------------------------------------------------------------ */
 
-static bool target_init(struct target *t, struct str text, struct err *err)
+static bool target_init(struct target *target, struct str text, struct err *err)
 {
     const char *why;
     struct str port;
-    uint64_t n;
-    t->text = text;
-    if (!host_port_split(text, &t->host, &port, &why))
+    uint64_t port_number;
+    target->text = text;
+    if (!host_port_split(text, &target->host, &port, &why))
         return err_set(err, ERR_INVALID, "split host/port for peer %.*s: address %.*s: %s",
                        STR_ARG(text), STR_ARG(text), why);
-    if (!num_parse_u64(port, 10, &n) || n == 0 || n > 65535)
+    if (!num_parse_u64(port, 10, &port_number) || port_number == 0 || port_number > UINT16_MAX)
         return err_set(err, ERR_INVALID, "peer %.*s: invalid port \"%.*s\"", STR_ARG(text),
                        STR_ARG(port));
-    t->port = (uint16_t)n;
+    target->port = (uint16_t)port_number;
     return true;
 }
 
 struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats, struct err *err)
 {
-    struct peer *p = MEM_NEW(struct peer);
-    arena_init(&p->arena, ARENA_NO_LIMIT);
-    p->config = *config;
-    p->config.peers = NULL;
-    p->stats = stats;
-    p->name = arena_str(&p->arena, config->name);
+    struct peer *peer = MEM_NEW(struct peer);
+    arena_init(&peer->arena, ARENA_NO_LIMIT);
+    peer->config = *config;
+    peer->config.peers = NULL;
+    peer->stats = stats;
+    peer->name = arena_str(&peer->arena, config->name);
 
-    p->targets = arena_alloc_array(&p->arena, config->peers_count, sizeof *p->targets);
-    p->targets_count = config->peers_count;
+    peer->targets = arena_alloc_array(&peer->arena, config->peers_count, sizeof *peer->targets);
+    peer->targets_count = config->peers_count;
     for (size_t i = 0; i < config->peers_count; i++) {
-        if (!target_init(&p->targets[i], arena_str(&p->arena, config->peers[i]), err)) {
-            peer_free(p);
+        if (!target_init(&peer->targets[i], arena_str(&peer->arena, config->peers[i]), err)) {
+            peer_free(peer);
             return NULL;
         }
     }
 
-    p->retry_at = p->reconnect_next = p->forget_next = p->refresh_next = p->settle_next =
-        p->settle_end = MONO_NEVER;
-    return p;
+    peer->next = (struct task_times){ MONO_NEVER, MONO_NEVER, MONO_NEVER, MONO_NEVER };
+    peer->settling = (struct settling){ .next_poll = MONO_NEVER, .deadline = MONO_NEVER };
+    return peer;
 }
 
-void peer_free(struct peer *p)
+void peer_free(struct peer *peer)
 {
-    if (!p)
+    if (!peer)
         return;
-    for (size_t i = 0; i < p->members_count; i++)
-        mem_free(p->members[i]);
+    for (size_t i = 0; i < peer->members_count; i++)
+        mem_free(peer->members[i]);
 
-    for (size_t i = 0; i < p->targets_count; i++)
-        mem_free(p->targets[i].addrs);
+    for (size_t i = 0; i < peer->targets_count; i++)
+        mem_free(peer->targets[i].addrs);
 
-    arena_deinit(&p->arena);
-    mem_free(p->members);
-    mem_free(p->failed);
-    mem_free(p->view);
-    mem_free(p->display_names);
-    mem_free(p);
+    arena_deinit(&peer->arena);
+    mem_free(peer->members);
+    mem_free(peer->failed);
+    mem_free(peer->view);
+    mem_free(peer->display_names);
+    mem_free(peer);
 }
 
 /* ---- members and failed peers ------------------------------------------------------------------------------------------ */
 
 /* Returns the index at which `name` is, or would be inserted, in the sorted members. */
-static size_t member_search(const struct peer *p, struct str name, bool *found)
+static size_t member_search(const struct peer *peer, struct str name, bool *found)
 {
-    size_t lo = 0, hi = p->members_count;
+    size_t lo = 0, hi = peer->members_count;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        if (str_cmp(p->members[mid]->name, name) < 0)
+        if (str_cmp(peer->members[mid]->name, name) < 0)
             lo = mid + 1;
         else
             hi = mid;
     }
-    *found = lo < p->members_count && str_eq(p->members[lo]->name, name);
+    *found = lo < peer->members_count && str_eq(peer->members[lo]->name, name);
     return lo;
 }
 
-static bool has_member_at(const struct peer *p, struct gossip_addr addr)
+static bool has_member_at(const struct peer *peer, struct gossip_addr addr)
 {
-    for (size_t i = 0; i < p->members_count; i++)
-        if (gossip_addr_eq(p->members[i]->addr, addr))
+    for (size_t i = 0; i < peer->members_count; i++)
+        if (gossip_addr_eq(peer->members[i]->addr, addr))
             return true;
     return false;
 }
 
-static bool is_configured(const struct peer *p, struct gossip_addr addr)
+static bool is_configured(const struct peer *peer, struct gossip_addr addr)
 {
-    for (size_t i = 0; i < p->targets_count; i++)
-        for (size_t k = 0; k < p->targets[i].addrs_count; k++)
-            if (gossip_addr_eq(p->targets[i].addrs[k], addr))
+    for (size_t i = 0; i < peer->targets_count; i++)
+        for (size_t k = 0; k < peer->targets[i].addrs_count; k++)
+            if (gossip_addr_eq(peer->targets[i].addrs[k], addr))
                 return true;
     return false;
 }
 
-static void failed_remove_at(struct peer *p, size_t i)
+static void failed_remove_at(struct peer *peer, size_t i)
 {
-    ASSERT(i < p->failed_count);
-    memmove(p->failed + i, p->failed + i + 1, (p->failed_count - i - 1) * sizeof *p->failed);
-    p->failed_count--;
-    gauge_set(&p->stats->failed_peers, (double)p->failed_count);
+    ASSERT(i < peer->failed_count);
+    memmove(peer->failed + i, peer->failed + i + 1,
+            (peer->failed_count - i - 1) * sizeof *peer->failed);
+    peer->failed_count--;
+    gauge_set(&peer->stats->failed_peers, (double)peer->failed_count);
 }
 
 /* Removes an address from the failed peers. Returns whether a member used to have it. */
-static bool failed_remove(struct peer *p, struct gossip_addr addr)
+static bool failed_remove(struct peer *peer, struct gossip_addr addr)
 {
-    for (size_t i = 0; i < p->failed_count; i++)
-        if (gossip_addr_eq(p->failed[i].addr, addr)) {
-            bool was_member = p->failed[i].was_member;
-            failed_remove_at(p, i);
+    for (size_t i = 0; i < peer->failed_count; i++)
+        if (gossip_addr_eq(peer->failed[i].addr, addr)) {
+            bool was_member = peer->failed[i].was_member;
+            failed_remove_at(peer, i);
             return was_member;
         }
     return false;
 }
 
 /* Adds an address to reconnect to. `former` is the member that had it, or NULL. */
-static void failed_add(struct peer *p, struct gossip_addr addr, const struct member *former)
+static void failed_add(struct peer *peer, struct gossip_addr addr, const struct member *former)
 {
-    if (gossip_addr_eq(addr, p->config.advertise) || has_member_at(p, addr))
+    if (gossip_addr_eq(addr, peer->config.advertise) || has_member_at(peer, addr))
         return; /* L2 */
-    if (!is_configured(p, addr))
-        return; /* L6 */
-    (void)failed_remove(p, addr);
-    if (p->failed_count == FAILED_MAX)
-        failed_remove_at(p, 0); /* L4 */
-    MEM_RESERVE(p->failed, p->failed_capacity, p->failed_count + 1);
-    p->failed[p->failed_count++] = (struct failed_peer){ addr, p->now, former != NULL };
-    ASSERT(p->failed_count <= FAILED_MAX); /* L4 */
-    gauge_set(&p->stats->failed_peers, (double)p->failed_count);
+    if (!is_configured(peer, addr))
+        return; /* L5 */
+    (void)failed_remove(peer, addr);
+    if (peer->failed_count == FAILED_MAX)
+        failed_remove_at(peer, 0); /* L4 */
+    MEM_RESERVE(peer->failed, peer->failed_capacity, peer->failed_count + 1);
+    peer->failed[peer->failed_count++] =
+        (struct failed_peer){ .addr = addr, .since = peer->now, .was_member = former != NULL };
+    ASSERT(peer->failed_count <= FAILED_MAX); /* L4 */
+    gauge_set(&peer->stats->failed_peers, (double)peer->failed_count);
 }
 
 /* Recomputes the local position and reports a changed view. */
-static void view_changed(struct peer *p)
+static void view_changed(struct peer *peer)
 {
     bool found;
-    size_t at = member_search(p, p->name, &found);
-    p->position = found ? at : 0; /* L1 */
-    for (size_t i = 1; i < p->members_count; i++)
-        ASSERT_SLOW(str_cmp(p->members[i - 1]->name, p->members[i]->name) < 0); /* L1 */
-    gauge_set(&p->stats->position, (double)p->position);
-    add_effect(p, PEER_CHANGED);
+    size_t at = member_search(peer, peer->name, &found);
+    peer->position = found ? at : 0; /* L1 */
+    for (size_t i = 1; i < peer->members_count; i++)
+        ASSERT_SLOW(str_cmp(peer->members[i - 1]->name, peer->members[i]->name) < 0); /* L1 */
+    gauge_set(&peer->stats->position, (double)peer->position);
+    add_effect(peer, PEER_CHANGED);
 }
 
 /* Returns whether a host name that a peer sent is safe to show. */
@@ -298,503 +314,521 @@ static bool hostname_is_valid(struct str hostname)
 }
 
 /* A generated name is a ULID, which means nothing to a reader, so the host is shown instead. */
-static struct str display_name(const struct member *m)
+static struct str display_name(const struct member *member)
 {
-    bool generated = m->name.n == ULID_TEXT_BYTES;
-    for (size_t i = 0; generated && i < m->name.n; i++)
-        generated = ascii_is_digit(m->name.p[i]) || (m->name.p[i] >= 'A' && m->name.p[i] <= 'Z');
-    return generated ? str_c(m->host) : m->name;
+    bool generated = member->name.n == ULID_TEXT_BYTES;
+    for (size_t i = 0; generated && i < member->name.n; i++)
+        generated = ascii_is_digit(member->name.p[i]) ||
+                    (member->name.p[i] >= 'A' && member->name.p[i] <= 'Z');
+    return generated ? str_c(member->host) : member->name;
 }
 
-static void member_joined(struct peer *p, struct str name, struct str hostname,
+/* Adds a member, or updates the address and host name of a known one. */
+static void member_joined(struct peer *peer, struct str name, struct str hostname,
                           struct gossip_addr addr)
 {
     bool found;
-    size_t at = member_search(p, name, &found);
+    size_t at = member_search(peer, name, &found);
     if (!found) {
-        struct member *m = mem_alloc(sizeof *m + name.n);
-        memcpy(m + 1, name.p, name.n);
-        m->name = str_of((const char *)(m + 1), name.n);
-        MEM_RESERVE(p->members, p->members_capacity, p->members_count + 1);
-        memmove(p->members + at + 1, p->members + at,
-                (p->members_count - at) * sizeof(struct member *));
-        p->members[at] = m;
-        p->members_count++;
+        struct member *member = mem_alloc(sizeof *member + name.n);
+        memcpy(member + 1, name.p, name.n);
+        member->name = str_of((const char *)(member + 1), name.n);
+        MEM_RESERVE(peer->members, peer->members_capacity, peer->members_count + 1);
+        memmove(peer->members + at + 1, peer->members + at,
+                (peer->members_count - at) * sizeof(struct member *));
+        peer->members[at] = member;
+        peer->members_count++;
     }
 
-    struct member *m = p->members[at];
-    m->addr = addr;
-    (void)gossip_addr_text(addr, m->address);
+    struct member *member = peer->members[at];
+    member->addr = addr;
+    (void)gossip_addr_text(addr, member->address);
     if (hostname_is_valid(hostname))
-        snprintf(m->host, sizeof m->host, "%.*s (%s)", STR_ARG(hostname), m->address);
+        snprintf(member->host, sizeof member->host, "%.*s (%s)", STR_ARG(hostname),
+                 member->address);
     else
-        snprintf(m->host, sizeof m->host, "%s", m->address);
+        snprintf(member->host, sizeof member->host, "%s", member->address);
 
-    if (failed_remove(p, addr))
-        add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has rejoined the cluster",
-                    STR_ARG(display_name(m)));
-    else if (!found && !str_eq(name, p->name))
-        add_message(p, PEER_LOG, LOG_INFO, "Peer %.*s has joined the cluster",
-                    STR_ARG(display_name(m)));
-    view_changed(p);
+    if (failed_remove(peer, addr))
+        add_message(peer, PEER_LOG, LOG_INFO, "Peer %.*s has rejoined the cluster",
+                    STR_ARG(display_name(member)));
+    else if (!found && !str_eq(name, peer->name))
+        add_message(peer, PEER_LOG, LOG_INFO, "Peer %.*s has joined the cluster",
+                    STR_ARG(display_name(member)));
+    view_changed(peer);
 }
 
-static void member_left(struct peer *p, struct str name, bool dead)
+static void member_left(struct peer *peer, struct str name, bool dead)
 {
     bool found;
-    size_t at = member_search(p, name, &found);
+    size_t at = member_search(peer, name, &found);
     if (!found)
         return;
 
-    struct member *m = p->members[at];
-    memmove(p->members + at, p->members + at + 1,
-            (p->members_count - at - 1) * sizeof(struct member *));
-    p->members_count--;
+    struct member *member = peer->members[at];
+    memmove(peer->members + at, peer->members + at + 1,
+            (peer->members_count - at - 1) * sizeof(struct member *));
+    peer->members_count--;
 
-    add_message(p, PEER_LOG, dead ? LOG_WARN : LOG_INFO,
+    add_message(peer, PEER_LOG, dead ? LOG_WARN : LOG_INFO,
                 dead ? "Peer %.*s is missing: it stopped responding"
                      : "Peer %.*s has left the cluster",
-                STR_ARG(display_name(m)));
-    failed_add(p, m->addr, m);
+                STR_ARG(display_name(member)));
+    failed_add(peer, member->addr, member);
 
-    mem_free(m);
-    view_changed(p);
+    mem_free(member);
+    view_changed(peer);
 }
 
 /* ---- joins -------------------------------------------------------------------------------------------------------------- */
 
-static bool joining(const struct peer *p, struct gossip_addr addr)
+static bool is_joining(const struct peer *peer, struct gossip_addr addr)
 {
-    for (size_t i = 0; i < p->joins_count; i++)
-        if (p->joins[i].addr.ip_bytes != 0 && gossip_addr_eq(p->joins[i].addr, addr))
+    for (size_t i = 0; i < peer->joins_count; i++)
+        if (peer->joins[i].addr.ip_bytes != 0 && gossip_addr_eq(peer->joins[i].addr, addr))
             return true;
     return false;
 }
 
 /* Registers a join and adds its effect. Returns NULL if too many joins are in progress. */
-static struct peer_effect *join_begin(struct peer *p, enum peer_effect_kind effect,
+static struct peer_effect *join_begin(struct peer *peer, enum peer_effect_kind effect_kind,
                                       enum join_kind kind, struct gossip_addr addr)
 {
-    if (p->joins_count == JOINS_MAX)
+    if (peer->joins_count == JOINS_MAX)
         return NULL; /* L3 */
-    ASSERT(p->phase == (kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
-    p->joins[p->joins_count++] = (struct join){ .tag = ++p->next_tag, .kind = kind, .addr = addr };
-    struct peer_effect *e = add_effect(p, effect);
-    e->tag = p->next_tag;
-    e->addr = addr;
-    return e;
+    ASSERT(peer->phase == (kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
+    peer->last_tag++;
+    peer->joins[peer->joins_count++] =
+        (struct join){ .tag = peer->last_tag, .kind = kind, .addr = addr };
+    struct peer_effect *effect = add_effect(peer, effect_kind);
+    effect->tag = peer->last_tag;
+    effect->addr = addr;
+    return effect;
 }
 
-static void join_addr(struct peer *p, enum join_kind kind, struct gossip_addr addr)
+static void join_addr(struct peer *peer, enum join_kind kind, struct gossip_addr addr)
 {
-    if (!joining(p, addr))
-        (void)join_begin(p, PEER_JOIN, kind, addr);
+    if (!is_joining(peer, addr))
+        (void)join_begin(peer, PEER_JOIN, kind, addr);
 }
 
-static void join_name(struct peer *p, enum join_kind kind, const struct target *t)
+static void join_name(struct peer *peer, enum join_kind kind, const struct target *target)
 {
-    struct peer_effect *e = join_begin(p, PEER_JOIN_NAME, kind, (struct gossip_addr){ 0 });
-    if (e) {
-        e->host = t->host;
-        e->port = t->port;
+    struct peer_effect *effect = join_begin(peer, PEER_JOIN_NAME, kind, (struct gossip_addr){ 0 });
+    if (effect) {
+        effect->host = target->host;
+        effect->port = target->port;
     }
 }
 
 /* Starts the settle timers, unless they are running. Settling begins at the first successful join,
  * because a join to an unreachable host takes ten seconds and no notification is sent before
  * settling ends. */
-static void begin_settling(struct peer *p)
+static void begin_settling(struct peer *peer)
 {
-    if (mono_before(p->settle_next, MONO_NEVER))
+    if (mono_before(peer->settling.next_poll, MONO_NEVER))
         return;
-    p->settle_start = p->now;
-    p->settle_next = mono_add(p->now, SETTLE_INTERVALS * p->config.gossip_interval_ms);
-    p->settle_end = mono_add(p->now, p->config.settle_timeout_ms);
+    peer->settling.started_at = peer->now;
+    peer->settling.next_poll =
+        mono_add(peer->now, SETTLE_INTERVALS * peer->config.gossip_interval_ms);
+    peer->settling.deadline = mono_add(peer->now, peer->config.settle_timeout_ms);
 }
 
-static void report_started(struct peer *p)
+static void report_started(struct peer *peer)
 {
-    if (!p->started)
-        add_effect(p, PEER_STARTED);
-    p->started = true;
+    if (!peer->started)
+        add_effect(peer, PEER_STARTED);
+    peer->started = true;
 }
 
 /* Enters RUNNING and schedules the periodic tasks. */
-static void enter_running(struct peer *p)
+static void enter_running(struct peer *peer)
 {
-    ASSERT(p->phase == PEER_JOINING && p->joins_count == 0);
-    p->phase = PEER_RUNNING;
-    if (p->config.reconnect_interval_ms > 0)
-        p->reconnect_next = mono_add(p->now, p->config.reconnect_interval_ms);
-    if (p->config.reconnect_timeout_ms > 0)
-        p->forget_next = mono_add(p->now, FORGET_EVERY_MS);
-    if (p->config.refresh_interval_ms > 0)
-        p->refresh_next = mono_add(p->now, p->config.refresh_interval_ms);
+    ASSERT(peer->phase == PEER_JOINING && peer->joins_count == 0);
+    peer->phase = PEER_RUNNING;
+    if (peer->config.reconnect_interval_ms > 0)
+        peer->next.reconnect = mono_add(peer->now, peer->config.reconnect_interval_ms);
+    if (peer->config.reconnect_timeout_ms > 0)
+        peer->next.forget = mono_add(peer->now, FORGET_EVERY_MS);
+    if (peer->config.refresh_interval_ms > 0)
+        peer->next.refresh = mono_add(peer->now, peer->config.refresh_interval_ms);
 
-    begin_settling(p);
-    report_started(p);
-    add_message(p, PEER_LOG, LOG_INFO, "Waiting for gossip to settle...");
+    begin_settling(peer);
+    report_started(peer);
+    add_message(peer, PEER_LOG, LOG_INFO, "Waiting for gossip to settle...");
 }
 
-static void join_result(struct peer *p, uint64_t tag, bool ok, struct str why)
+/* Ends the join with this tag. The initial joins also advance the startup. */
+static void handle_join_result(struct peer *peer, uint64_t tag, bool ok, struct str why)
 {
     size_t i = 0;
-    while (i < p->joins_count && p->joins[i].tag != tag)
+    while (i < peer->joins_count && peer->joins[i].tag != tag)
         i++;
-    if (i == p->joins_count)
+    if (i == peer->joins_count)
         return;
 
-    struct join j = p->joins[i];
-    ASSERT(p->phase == PEER_STOPPED ||
-           p->phase == (j.kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
-    p->joins[i] = p->joins[--p->joins_count];
+    struct join join = peer->joins[i];
+    ASSERT(peer->phase == PEER_STOPPED ||
+           peer->phase == (join.kind == JOIN_FIRST ? PEER_JOINING : PEER_RUNNING));
+    peer->joins[i] = peer->joins[--peer->joins_count];
 
     char text[GOSSIP_ADDR_TEXT_MAX] = "";
-    if (j.addr.ip_bytes != 0)
-        (void)gossip_addr_text(j.addr, text);
-    const char *peer = text[0] ? text : "a configured peer";
-    switch (j.kind) {
+    if (join.addr.ip_bytes != 0)
+        (void)gossip_addr_text(join.addr, text);
+    const char *address = text[0] ? text : "a configured peer";
+    switch (join.kind) {
     case JOIN_FIRST:
         if (!ok)
-            add_message(p, PEER_LOG, LOG_WARN, "Failed to join the cluster through %s: %.*s", peer,
-                        STR_ARG(why));
+            add_message(peer, PEER_LOG, LOG_WARN, "Failed to join the cluster through %s: %.*s",
+                        address, STR_ARG(why));
         else
-            begin_settling(p);
+            begin_settling(peer);
 
         /* A join with the local node's own address succeeds too, but fetches no state. */
-        if (ok && p->members_count > 1)
-            report_started(p);
-        if (p->phase == PEER_JOINING && p->joins_count == 0)
-            enter_running(p);
+        if (ok && peer->members_count > 1)
+            report_started(peer);
+        if (peer->phase == PEER_JOINING && peer->joins_count == 0)
+            enter_running(peer);
         break;
     case JOIN_RECONNECT:
-        counter_add(ok ? &p->stats->reconnections : &p->stats->reconnections_failed, 1);
+        counter_add(ok ? &peer->stats->reconnections : &peer->stats->reconnections_failed, 1);
         if (ok)
-            add_message(p, PEER_LOG, LOG_DEBUG, "Reconnected to peer %s", peer);
+            add_message(peer, PEER_LOG, LOG_DEBUG, "Reconnected to peer %s", address);
         else
-            add_message(p, PEER_LOG, LOG_DEBUG, "Failed to reconnect to peer %s: %.*s", peer,
+            add_message(peer, PEER_LOG, LOG_DEBUG, "Failed to reconnect to peer %s: %.*s", address,
                         STR_ARG(why));
         break;
     case JOIN_REFRESH:
-        counter_add(ok ? &p->stats->refresh_join : &p->stats->refresh_join_failed, 1);
+        counter_add(ok ? &peer->stats->refresh_join : &peer->stats->refresh_join_failed, 1);
         if (ok)
-            add_message(p, PEER_LOG, LOG_DEBUG, "Joined the cluster through %s", peer);
+            add_message(peer, PEER_LOG, LOG_DEBUG, "Joined the cluster through %s", address);
         else
-            add_message(p, PEER_LOG, LOG_WARN, "Failed to join the cluster through %s: %.*s", peer,
-                        STR_ARG(why));
+            add_message(peer, PEER_LOG, LOG_WARN, "Failed to join the cluster through %s: %.*s",
+                        address, STR_ARG(why));
         break;
     }
 }
 
 /* ---- resolution ------------------------------------------------------------------------------------------------------------ */
 
-static void resolve(struct peer *p, struct target *t)
+static void resolve(struct peer *peer, struct target *target)
 {
-    ASSERT(t->tag == 0); /* A target has one lookup at a time. */
-    t->tag = ++p->next_tag;
-    struct peer_effect *e = add_effect(p, PEER_RESOLVE);
-    e->tag = t->tag;
-    e->host = t->host;
-    e->port = t->port;
+    ASSERT(target->tag == 0); /* A target has one lookup at a time. */
+    target->tag = ++peer->last_tag;
+    struct peer_effect *effect = add_effect(peer, PEER_RESOLVE);
+    effect->tag = target->tag;
+    effect->host = target->host;
+    effect->port = target->port;
 }
 
 /* Starts the initial joins after all lookups have finished or timed out. Each address counts as
  * failed until a member has it, so that it is retried. */
-static void first_joins(struct peer *p)
+static void start_first_joins(struct peer *peer)
 {
-    ASSERT(p->phase == PEER_RESOLVING && p->joins_count == 0);
-    p->phase = PEER_JOINING;
+    ASSERT(peer->phase == PEER_RESOLVING && peer->joins_count == 0);
+    peer->phase = PEER_JOINING;
 
-    for (size_t i = 0; i < p->targets_count; i++) {
-        struct target *t = &p->targets[i];
-        for (size_t k = 0; k < t->addrs_count; k++)
-            failed_add(p, t->addrs[k], NULL);
+    for (size_t i = 0; i < peer->targets_count; i++) {
+        struct target *target = &peer->targets[i];
+        for (size_t k = 0; k < target->addrs_count; k++)
+            failed_add(peer, target->addrs[k], NULL);
     }
 
-    for (size_t i = 0; i < p->targets_count; i++) {
-        struct target *t = &p->targets[i];
-        if (t->join_by_name)
-            join_name(p, JOIN_FIRST, t);
-        for (size_t k = 0; k < t->addrs_count; k++)
-            join_addr(p, JOIN_FIRST, t->addrs[k]);
+    for (size_t i = 0; i < peer->targets_count; i++) {
+        struct target *target = &peer->targets[i];
+        if (target->join_by_name)
+            join_name(peer, JOIN_FIRST, target);
+        for (size_t k = 0; k < target->addrs_count; k++)
+            join_addr(peer, JOIN_FIRST, target->addrs[k]);
     }
 
-    if (p->joins_count == 0)
-        enter_running(p);
+    if (peer->joins_count == 0)
+        enter_running(peer);
 }
 
 /* Ends the resolving phase. A name without addresses is fatal, and a name whose lookup is still
  * pending is joined by name. */
-static void resolve_timeout(struct peer *p)
+static void resolve_timeout(struct peer *peer)
 {
-    for (size_t i = 0; i < p->targets_count; i++) {
-        struct target *t = &p->targets[i];
-        if (t->lookup_done)
+    for (size_t i = 0; i < peer->targets_count; i++) {
+        struct target *target = &peer->targets[i];
+        if (target->lookup_done)
             continue;
-        if (t->empty) {
-            p->phase = PEER_STOPPED;
-            add_message(p, PEER_FATAL, LOG_ERROR,
+        if (target->empty) {
+            peer->phase = PEER_STOPPED;
+            add_message(peer, PEER_FATAL, LOG_ERROR,
                         "unable to initialize gossip mesh: no address for peer %.*s",
-                        STR_ARG(t->text));
+                        STR_ARG(target->text));
             return;
         }
-        t->join_by_name = t->lookup_done = true;
-        t->tag = 0;
+        target->join_by_name = target->lookup_done = true;
+        target->tag = 0;
     }
 
-    first_joins(p);
+    start_first_joins(peer);
 }
 
 /* Replaces the target's addresses with those of a successful lookup. */
-static void store_answer(struct peer *p, struct target *t, const struct peer_event *ev)
+static void store_answer(struct peer *peer, struct target *target, const struct peer_event *event)
 {
-    const size_t count = ev->addrs_count < PEER_ADDRS_MAX ? ev->addrs_count : PEER_ADDRS_MAX;
-    mem_free(t->addrs);
-    t->addrs = mem_alloc_array(count, sizeof *t->addrs);
-    t->addrs_count = 0;
+    const size_t count = min_size(event->addrs_count, PEER_ADDRS_MAX);
+    mem_free(target->addrs);
+    target->addrs = mem_alloc_array(count, sizeof *target->addrs);
+    target->addrs_count = 0;
 
     for (size_t i = 0; i < count; i++) {
-        struct gossip_addr a = ev->addrs[i];
-        a.port = t->port;
+        struct gossip_addr addr = event->addrs[i];
+        addr.port = target->port;
 
         /* Like Alertmanager, skip the local address only after an empty result at startup. */
-        if (!t->empty || !gossip_addr_eq(a, p->config.advertise))
-            t->addrs[t->addrs_count++] = a;
+        if (!target->empty || !gossip_addr_eq(addr, peer->config.advertise))
+            target->addrs[target->addrs_count++] = addr;
     }
 }
 
-/* Removes the failed peers whose address no target resolves to any more (L6). */
-static void forget_unconfigured(struct peer *p)
+/* Removes the failed peers whose address no target resolves to any more (L5). */
+static void forget_unconfigured(struct peer *peer)
 {
-    const size_t before = p->failed_count;
-    for (size_t i = p->failed_count; i-- > 0;)
-        if (!is_configured(p, p->failed[i].addr))
-            failed_remove_at(p, i);
-    if (p->failed_count < before)
-        view_changed(p);
+    const size_t before = peer->failed_count;
+    for (size_t i = peer->failed_count; i-- > 0;)
+        if (!is_configured(peer, peer->failed[i].addr))
+            failed_remove_at(peer, i);
+    if (peer->failed_count < before)
+        view_changed(peer);
 }
 
-static void resolved_at_start(struct peer *p, struct target *t, const struct peer_event *ev)
+static void handle_first_lookup_result(struct peer *peer, struct target *target,
+                                       const struct peer_event *event)
 {
-    ASSERT(t->addrs_count == 0); /* Only a target without addresses is resolved again. */
-    if (!ev->ok) {
-        t->join_by_name = t->lookup_done = true;
+    ASSERT(target->addrs_count == 0); /* Only a target without addresses is resolved again. */
+    if (!event->ok) {
+        target->join_by_name = target->lookup_done = true;
     } else {
-        store_answer(p, t, ev);
-        t->lookup_done = t->addrs_count > 0;
-        t->empty = !t->lookup_done;
+        store_answer(peer, target, event);
+        target->lookup_done = target->addrs_count > 0;
+        target->empty = !target->lookup_done;
     }
 
-    bool all = true;
-    for (size_t i = 0; i < p->targets_count; i++)
-        all = all && p->targets[i].lookup_done;
-    if (all)
-        first_joins(p);
-    else if (t->empty)
-        p->retry_at = mono_min(p->retry_at, mono_add(p->now, RESOLVE_RETRY_MS));
+    bool all_done = true;
+    for (size_t i = 0; i < peer->targets_count; i++)
+        all_done = all_done && peer->targets[i].lookup_done;
+    if (all_done)
+        start_first_joins(peer);
+    else if (target->empty)
+        peer->next.retry_lookups =
+            mono_min(peer->next.retry_lookups, mono_add(peer->now, RESOLVE_RETRY_MS));
 }
 
 /* Handles a lookup result. After startup, it joins the addresses that no member has. */
-static void resolved(struct peer *p, const struct peer_event *ev)
+static void handle_lookup_result(struct peer *peer, const struct peer_event *event)
 {
-    struct target *t = NULL;
-    for (size_t i = 0; i < p->targets_count; i++)
-        if (p->targets[i].tag == ev->tag && ev->tag != 0)
-            t = &p->targets[i];
-    if (!t)
+    struct target *target = NULL;
+    for (size_t i = 0; i < peer->targets_count; i++)
+        if (peer->targets[i].tag == event->tag && event->tag != 0)
+            target = &peer->targets[i];
+    if (!target)
         return;
 
-    t->tag = 0;
-    if (p->phase == PEER_RESOLVING) {
-        resolved_at_start(p, t, ev);
+    target->tag = 0;
+    if (peer->phase == PEER_RESOLVING) {
+        handle_first_lookup_result(peer, target, event);
         return;
     }
 
-    if (p->phase != PEER_RUNNING)
+    if (peer->phase != PEER_RUNNING)
         return;
-    if (!ev->ok) {
-        join_name(p, JOIN_REFRESH, t);
+    if (!event->ok) {
+        join_name(peer, JOIN_REFRESH, target);
         return;
     }
 
-    store_answer(p, t, ev);
-    forget_unconfigured(p);
-    for (size_t i = 0; i < t->addrs_count; i++)
-        if (!has_member_at(p, t->addrs[i]))
-            join_addr(p, JOIN_REFRESH, t->addrs[i]);
+    store_answer(peer, target, event);
+    forget_unconfigured(peer);
+    for (size_t i = 0; i < target->addrs_count; i++)
+        if (!has_member_at(peer, target->addrs[i]))
+            join_addr(peer, JOIN_REFRESH, target->addrs[i]);
 }
 
 /* ---- tasks --------------------------------------------------------------------------------------------------------------------- */
 
 /* Returns whether a task is due, and if so reschedules it. An interval of 0 disables it. */
-static bool due(struct peer *p, mono_ms *next, int64_t interval_ms)
+static bool claim_due_task(struct peer *peer, mono_ms *next, int64_t interval_ms)
 {
-    if (mono_before(p->now, *next))
+    if (mono_before(peer->now, *next))
         return false;
-    *next = interval_ms > 0 ? mono_add(p->now, interval_ms) : MONO_NEVER;
+    *next = interval_ms > 0 ? mono_add(peer->now, interval_ms) : MONO_NEVER;
     return true;
 }
 
-static void reconnect(struct peer *p)
+/* Tries to join failed peers. If there are too many, the next round continues with the rest. */
+static void reconnect(struct peer *peer)
 {
-    size_t n = p->failed_count < RECONNECTS_MAX ? p->failed_count : RECONNECTS_MAX;
-    for (size_t i = 0; i < n; i++)
-        join_addr(p, JOIN_RECONNECT, p->failed[p->reconnect_at++ % p->failed_count].addr);
+    const size_t count = min_size(peer->failed_count, RECONNECTS_MAX);
+    for (size_t i = 0; i < count; i++) {
+        join_addr(peer, JOIN_RECONNECT,
+                  peer->failed[peer->reconnect_cursor % peer->failed_count].addr);
+        peer->reconnect_cursor++;
+    }
 }
 
-static void expire_failed(struct peer *p)
+static void expire_failed(struct peer *peer)
 {
-    for (size_t i = p->failed_count; i-- > 0;)
-        if (p->now.ms - p->failed[i].since.ms >= p->config.reconnect_timeout_ms) {
+    for (size_t i = peer->failed_count; i-- > 0;)
+        if (peer->now.ms - peer->failed[i].since.ms >= peer->config.reconnect_timeout_ms) {
             char text[GOSSIP_ADDR_TEXT_MAX];
-            add_message(p, PEER_LOG, LOG_DEBUG, "failed peer has timed out: %.*s",
-                        STR_ARG(gossip_addr_text(p->failed[i].addr, text)));
-            failed_remove_at(p, i);
+            add_message(peer, PEER_LOG, LOG_DEBUG, "failed peer has timed out: %.*s",
+                        STR_ARG(gossip_addr_text(peer->failed[i].addr, text)));
+            failed_remove_at(peer, i);
         }
 }
 
-static void become_ready(struct peer *p, const char *how)
+static void become_ready(struct peer *peer, const char *message)
 {
-    ASSERT(!p->ready); /* Readiness is reported once. */
-    p->ready = true;
-    add_message(p, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", how,
-                (double)(p->now.ms - p->settle_start.ms) / 1000.0);
-    add_effect(p, PEER_READY);
+    ASSERT(!peer->ready); /* Readiness is reported once. */
+    peer->ready = true;
+    add_message(peer, PEER_LOG, LOG_INFO, "%s elapsed=%.3fs", message,
+                (double)(peer->now.ms - peer->settling.started_at.ms) / 1000.0);
+    add_effect(peer, PEER_READY);
 }
 
-/* Declares the cluster settled after SETTLE_OKAY consecutive polls with the same number of members,
+/* Declares the cluster settled after SETTLE_POLLS consecutive polls with the same number of members,
  * or at the settle timeout. */
-static void settle(struct peer *p)
+static void settle(struct peer *peer)
 {
-    bool joined = p->phase == PEER_RUNNING;
-    if (joined && !mono_before(p->now, p->settle_end)) {
-        become_ready(p, "gossip not settled but continuing anyway");
+    bool joined = peer->phase == PEER_RUNNING;
+    if (joined && !mono_before(peer->now, peer->settling.deadline)) {
+        become_ready(peer, "gossip not settled but continuing anyway");
         return;
     }
 
-    if (!due(p, &p->settle_next, SETTLE_INTERVALS * p->config.gossip_interval_ms))
+    if (!claim_due_task(peer, &peer->settling.next_poll,
+                        SETTLE_INTERVALS * peer->config.gossip_interval_ms))
         return;
-    if (joined && p->settle_okay >= SETTLE_OKAY) {
-        become_ready(p, "gossip settled; proceeding");
+    if (joined && peer->settling.stable_polls >= SETTLE_POLLS) {
+        become_ready(peer, "gossip settled; proceeding");
         return;
     }
 
-    p->settle_okay = p->members_count == p->settle_peers ? p->settle_okay + 1 : 0;
-    p->settle_peers = p->members_count;
+    peer->settling.stable_polls =
+        peer->members_count == peer->settling.members_count ? peer->settling.stable_polls + 1 : 0;
+    peer->settling.members_count = peer->members_count;
 }
 
-static void run_tasks(struct peer *p)
+/* Runs the tasks of the current phase that are due. A task may enter the next phase. */
+static void run_tasks(struct peer *peer)
 {
-    if (p->phase == PEER_RESOLVING) {
-        if (p->now.ms - p->started_at.ms >= p->config.resolve_timeout_ms) {
-            resolve_timeout(p);
-        } else if (due(p, &p->retry_at, 0)) {
-            for (size_t i = 0; i < p->targets_count; i++)
-                if (p->targets[i].empty && p->targets[i].tag == 0)
-                    resolve(p, &p->targets[i]);
+    if (peer->phase == PEER_RESOLVING) {
+        if (peer->now.ms - peer->started_at.ms >= peer->config.resolve_timeout_ms) {
+            resolve_timeout(peer);
+        } else if (claim_due_task(peer, &peer->next.retry_lookups, 0)) {
+            for (size_t i = 0; i < peer->targets_count; i++)
+                if (peer->targets[i].empty && peer->targets[i].tag == 0)
+                    resolve(peer, &peer->targets[i]);
         }
     }
 
-    if (p->phase == PEER_JOINING)
-        settle(p);
-    if (p->phase != PEER_RUNNING)
+    if (peer->phase == PEER_JOINING)
+        settle(peer);
+    if (peer->phase != PEER_RUNNING)
         return;
 
-    if (due(p, &p->reconnect_next, p->config.reconnect_interval_ms))
-        reconnect(p);
-    if (due(p, &p->forget_next, FORGET_EVERY_MS))
-        expire_failed(p);
-    if (due(p, &p->refresh_next, p->config.refresh_interval_ms))
-        for (size_t i = 0; i < p->targets_count; i++)
-            if (p->targets[i].tag == 0)
-                resolve(p, &p->targets[i]);
-    if (!p->ready)
-        settle(p);
+    if (claim_due_task(peer, &peer->next.reconnect, peer->config.reconnect_interval_ms))
+        reconnect(peer);
+    if (claim_due_task(peer, &peer->next.forget, FORGET_EVERY_MS))
+        expire_failed(peer);
+    if (claim_due_task(peer, &peer->next.refresh, peer->config.refresh_interval_ms))
+        for (size_t i = 0; i < peer->targets_count; i++)
+            if (peer->targets[i].tag == 0)
+                resolve(peer, &peer->targets[i]);
+    if (!peer->ready)
+        settle(peer);
 }
 
-static void start(struct peer *p)
+static void start(struct peer *peer)
 {
-    if (p->phase != PEER_NEW)
+    if (peer->phase != PEER_NEW)
         return;
-    p->phase = PEER_RESOLVING;
-    p->started_at = p->now;
-    for (size_t i = 0; i < p->targets_count; i++)
-        resolve(p, &p->targets[i]);
-    if (p->targets_count == 0)
-        first_joins(p);
+    peer->phase = PEER_RESOLVING;
+    peer->started_at = peer->now;
+    for (size_t i = 0; i < peer->targets_count; i++)
+        resolve(peer, &peer->targets[i]);
+    if (peer->targets_count == 0)
+        start_first_joins(peer);
 }
 
-void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct peer_out *out)
+void peer_step(struct peer *peer, mono_ms now, const struct peer_event *event, struct peer_out *out)
 {
-    ASSERT(!mono_before(now, p->now));
-    ASSERT(p->out == NULL);
-    p->now = now;
-    p->out = out;
+    ASSERT(!mono_before(now, peer->now));
+    ASSERT(peer->out == NULL);
+    peer->now = now;
+    peer->out = out;
 
-    switch (ev->kind) {
+    switch (event->kind) {
     case PEER_START:
-        start(p);
+        start(peer);
         break;
     case PEER_TIMER:
         break;
     case PEER_RESOLVED:
-        resolved(p, ev);
+        handle_lookup_result(peer, event);
         break;
     case PEER_JOIN_RESULT:
-        join_result(p, ev->tag, ev->ok, ev->bytes);
+        handle_join_result(peer, event->tag, event->ok, event->bytes);
         break;
     case PEER_MEMBER_JOINED:
     case PEER_MEMBER_UPDATED:
-        counter_add(ev->kind == PEER_MEMBER_JOINED ? &p->stats->joined : &p->stats->updated, 1);
-        member_joined(p, ev->name, ev->hostname, ev->addr);
+        counter_add(
+            event->kind == PEER_MEMBER_JOINED ? &peer->stats->joined : &peer->stats->updated, 1);
+        member_joined(peer, event->name, event->hostname, event->addr);
         break;
     case PEER_MEMBER_LEFT:
-        counter_add(&p->stats->left, 1);
-        member_left(p, ev->name, ev->dead);
+        counter_add(&peer->stats->left, 1);
+        member_left(peer, event->name, event->dead);
         break;
     case PEER_STOP:
-        p->phase = PEER_STOPPED;
+        peer->phase = PEER_STOPPED;
         break;
     }
 
-    run_tasks(p);
-    p->out = NULL;
+    run_tasks(peer);
+    peer->out = NULL;
 }
 
-mono_ms peer_deadline(const struct peer *p)
+mono_ms peer_deadline(const struct peer *peer)
 {
-    mono_ms next = MONO_NEVER;
+    if (peer->phase == PEER_RESOLVING)
+        return mono_min(peer->next.retry_lookups,
+                        mono_add(peer->started_at, peer->config.resolve_timeout_ms));
+    if (peer->phase == PEER_JOINING)
+        return peer->settling.next_poll;
+    if (peer->phase != PEER_RUNNING)
+        return MONO_NEVER;
 
-    if (p->phase == PEER_RESOLVING)
-        next = mono_min(
-            next, mono_min(p->retry_at, mono_add(p->started_at, p->config.resolve_timeout_ms)));
-    if (p->phase == PEER_JOINING)
-        next = mono_min(next, p->settle_next);
-
-    if (p->phase != PEER_RUNNING)
-        return next;
-    next = mono_min(next, mono_min(mono_min(p->reconnect_next, p->forget_next), p->refresh_next));
-    return p->ready ? next : mono_min(next, mono_min(p->settle_next, p->settle_end));
+    const mono_ms next =
+        mono_min(mono_min(peer->next.reconnect, peer->next.forget), peer->next.refresh);
+    return peer->ready
+               ? next
+               : mono_min(next, mono_min(peer->settling.next_poll, peer->settling.deadline));
 }
 
-void peer_view_get(struct peer *p, struct peer_view *view)
+void peer_view_get(struct peer *peer, struct peer_view *view)
 {
-    MEM_RESERVE(p->view, p->view_capacity, p->members_count);
-    for (size_t i = 0; i < p->members_count; i++)
-        p->view[i] = (struct peer_member){ .name = p->members[i]->name,
-                                           .address = str_c(p->members[i]->address) };
+    MEM_RESERVE(peer->view, peer->view_capacity, peer->members_count);
+    for (size_t i = 0; i < peer->members_count; i++)
+        peer->view[i] = (struct peer_member){ .name = peer->members[i]->name,
+                                              .address = str_c(peer->members[i]->address) };
 
-    MEM_RESERVE(p->display_names, p->display_names_capacity, p->members_count);
-    for (size_t i = 0; i < p->members_count; i++)
-        p->display_names[i] = display_name(p->members[i]);
+    MEM_RESERVE(peer->display_names, peer->display_names_capacity, peer->members_count);
+    for (size_t i = 0; i < peer->members_count; i++)
+        peer->display_names[i] = display_name(peer->members[i]);
 
     *view = (struct peer_view){
-        .name = p->name,
-        .ready = p->ready,
-        .position = p->position,
-        .members = p->view,
-        .members_count = p->members_count,
-        .failed_count = p->failed_count,
+        .name = peer->name,
+        .ready = peer->ready,
+        .position = peer->position,
+        .members = peer->view,
+        .members_count = peer->members_count,
+        .failed_count = peer->failed_count,
+        .display_names = peer->display_names,
     };
-    view->display_names = p->display_names;
 }

@@ -98,14 +98,15 @@ struct peer;
  * port. */
 MUST_CHECK struct peer *peer_new(const struct peer_config *config, struct peer_stats *stats,
                                  struct err *err);
-void peer_free(struct peer *p);
+void peer_free(struct peer *peer);
 
 /* Processes one event and the tasks that are due, and appends the effects to `out`. `now` must
  * never decrease. */
-void peer_step(struct peer *p, mono_ms now, const struct peer_event *ev, struct peer_out *out);
+void peer_step(struct peer *peer, mono_ms now, const struct peer_event *event,
+               struct peer_out *out);
 
 /* Returns the time at which the owner must send PEER_TIMER, or MONO_NEVER. */
-mono_ms peer_deadline(const struct peer *p);
+mono_ms peer_deadline(const struct peer *peer);
 
 /* ---- the cluster view ---- */
 
@@ -131,6 +132,6 @@ struct peer_view {
 };
 
 /* Fills in the current view, which is valid until the next step. */
-void peer_view_get(struct peer *p, struct peer_view *view);
+void peer_view_get(struct peer *peer, struct peer_view *view);
 
 #endif

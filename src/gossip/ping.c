@@ -17,147 +17,152 @@ struct destination {
 
 /* A ping that was sent on behalf of another node and is waiting for its ack. */
 struct relay {
-    struct gtimer timer;
+    struct gossip_timer timer;
     uint32_t seq;
     struct destination requester;
     uint32_t requester_seq;
     bool wants_nack;
 };
 
-uint32_t ping_next_seq(struct gossip *g)
+uint32_t ping_next_seq(struct gossip *gossip)
 {
-    g->seq = g->seq % (SEQ_RANDOM - 1) + 1;
-    return g->seq;
+    gossip->seq = gossip->seq % (SEQ_RANDOM - 1) + 1;
+    return gossip->seq;
 }
 
-struct str ping_encode(struct gossip *g, struct str name, uint32_t seq)
+struct str ping_encode(struct gossip *gossip, struct str name, uint32_t seq)
 {
-    msg_ping_encode(new_message(g), &(struct msg_ping){ .seq = seq,
-                                                        .node = name,
-                                                        .source_node = g->config.name,
-                                                        .source_addr = node_ip(g->self),
-                                                        .source_port = g->self->addr.port });
-    return buf_view(&g->message);
+    msg_ping_encode(new_message(gossip),
+                    &(struct msg_ping){ .seq = seq,
+                                        .node = name,
+                                        .source_node = gossip->config.name,
+                                        .source_addr = node_ip(gossip->self),
+                                        .source_port = gossip->self->addr.port });
+    return buf_view(&gossip->message);
 }
 
-uint32_t ping_challenge(struct gossip *g, struct str name, struct gossip_addr to)
+uint32_t ping_challenge(struct gossip *gossip, struct str name, struct gossip_addr to)
 {
-    const uint32_t seq = (uint32_t)rng_u64(&g->rng) | SEQ_RANDOM;
-    broadcast_send_packet(g, to, ping_encode(g, name, seq), false);
+    const uint32_t seq = (uint32_t)rng_u64(&gossip->rng) | SEQ_RANDOM;
+    broadcast_send_packet(gossip, to, ping_encode(gossip, name, seq), false);
     return seq;
 }
 
 /* Resolves an address that the current packet names. Returns false if the address is malformed or
  * its rate limit is exceeded. */
-static bool resolve(struct gossip *g, struct str ip, uint16_t port, struct destination *to)
+static bool resolve_destination(struct gossip *gossip, struct str ip, uint16_t port,
+                                struct destination *to)
 {
-    if (!msg_addr(ip, port, g->config.advertise.port, &to->addr))
+    if (!msg_addr(ip, port, gossip->config.advertise.port, &to->addr))
         return false;
-    to->trusted = gossip_addr_same_host(to->addr, g->packet_from) || node_by_addr(g, to->addr);
-    return to->trusted || broadcast_allow_unknown_addr(g);
+    to->trusted =
+        gossip_addr_same_host(to->addr, gossip->packet_from) || node_by_addr(gossip, to->addr);
+    return to->trusted || broadcast_allow_unknown_addr(gossip);
 }
 
 /* Decides whether a request of the current packet is served, and where its response goes. */
-static bool accept_request(struct gossip *g, struct str source_ip, uint16_t source_port,
+static bool accept_request(struct gossip *gossip, struct str source_ip, uint16_t source_port,
                            struct destination *requester)
 {
-    if (g->replies >= GOSSIP_REPLIES_MAX)
+    if (gossip->step.replies >= GOSSIP_REPLIES_MAX)
         return false;
-    g->replies++;
+    gossip->step.replies++;
 
     if (source_ip.n > 0 && source_port != 0)
-        return resolve(g, source_ip, source_port, requester);
-    *requester = (struct destination){ .addr = g->packet_from, .trusted = true };
+        return resolve_destination(gossip, source_ip, source_port, requester);
+    *requester = (struct destination){ .addr = gossip->packet_from, .trusted = true };
     return true;
 }
 
-/* Sends the message in g->message. */
-static void send_message(struct gossip *g, const struct destination *to)
+/* Sends the message in gossip->message. */
+static void send_message(struct gossip *gossip, const struct destination *to)
 {
-    broadcast_send_packet(g, to->addr, buf_view(&g->message), to->trusted);
+    broadcast_send_packet(gossip, to->addr, buf_view(&gossip->message), to->trusted);
 }
 
-void ping_received(struct gossip *g, const struct msg_ping *m)
+void ping_received(struct gossip *gossip, const struct msg_ping *message)
 {
     struct gossip_addr source;
-    if (msg_addr(m->source_addr, m->source_port, g->config.advertise.port, &source))
-        problem_check_address(g, m->source_node, source);
+    if (msg_addr(message->source_addr, message->source_port, gossip->config.advertise.port,
+                 &source))
+        problem_check_address(gossip, message->source_node, source);
 
     /* A ping for another name is meant for an earlier process at this address. Ignoring it lets the
      * sender detect that this process is gone. */
-    if (m->node.n > 0 && !str_eq(m->node, g->config.name))
+    if (message->node.n > 0 && !str_eq(message->node, gossip->config.name))
         return;
 
     struct destination requester;
-    if (accept_request(g, m->source_addr, m->source_port, &requester)) {
-        msg_ack_encode(new_message(g), &(struct msg_ack){ .seq = m->seq, .payload = STR_EMPTY });
-        send_message(g, &requester);
+    if (accept_request(gossip, message->source_addr, message->source_port, &requester)) {
+        msg_ack_encode(new_message(gossip),
+                       &(struct msg_ack){ .seq = message->seq, .payload = STR_EMPTY });
+        send_message(gossip, &requester);
     }
 }
 
 /* ---- indirect pings ---- */
 
-static void relay_free(struct gossip *g, struct relay *r)
+static void relay_free(struct gossip *gossip, struct relay *relay)
 {
-    timer_disarm(&g->timers, &r->timer.entry);
-    map64_remove(&g->relays, r->seq);
-    mem_free(r);
+    timer_disarm(&gossip->timers, &relay->timer.entry);
+    map64_remove(&gossip->relays, relay->seq);
+    mem_free(relay);
 }
 
-static void relay_timed_out(struct gossip *g, struct gtimer *t)
+static void relay_timed_out(struct gossip *gossip, struct gossip_timer *timer)
 {
-    struct relay *r = container_of(t, struct relay, timer);
-    if (r->wants_nack) {
-        msg_nack_encode(new_message(g), &(struct msg_nack){ .seq = r->requester_seq });
-        send_message(g, &r->requester);
+    struct relay *relay = container_of(timer, struct relay, timer);
+    if (relay->wants_nack) {
+        msg_nack_encode(new_message(gossip), &(struct msg_nack){ .seq = relay->requester_seq });
+        send_message(gossip, &relay->requester);
     }
-    relay_free(g, r);
+    relay_free(gossip, relay);
 }
 
-void ping_indirect_received(struct gossip *g, const struct msg_indirect_ping *m)
+void ping_indirect_received(struct gossip *gossip, const struct msg_indirect_ping *message)
 {
     struct destination requester, target;
-    if (m->node.n > GOSSIP_NAME_BYTES_MAX || g->relays.count >= GOSSIP_RELAYS_MAX ||
-        !accept_request(g, m->source_addr, m->source_port, &requester) ||
-        !resolve(g, m->target, m->port, &target))
+    if (message->node.n > GOSSIP_NAME_BYTES_MAX || gossip->relays.count >= GOSSIP_RELAYS_MAX ||
+        !accept_request(gossip, message->source_addr, message->source_port, &requester) ||
+        !resolve_destination(gossip, message->target, message->port, &target))
         return;
 
-    struct relay *r = MEM_NEW(struct relay);
-    *r = (struct relay){ .timer.fire = relay_timed_out,
-                         .seq = ping_next_seq(g),
-                         .requester = requester,
-                         .requester_seq = m->seq,
-                         .wants_nack = m->nack };
-    map64_put(&g->relays, r->seq, r);
-    gtimer_in(&g->timers, &r->timer, g->now, g->config.probe_timeout_ms);
+    struct relay *relay = MEM_NEW(struct relay);
+    *relay = (struct relay){ .timer.fire = relay_timed_out,
+                             .seq = ping_next_seq(gossip),
+                             .requester = requester,
+                             .requester_seq = message->seq,
+                             .wants_nack = message->nack };
+    map64_put(&gossip->relays, relay->seq, relay);
+    gossip_timer_arm(&gossip->timers, &relay->timer, gossip->now, gossip->config.probe_timeout_ms);
 
-    ping_encode(g, m->node, r->seq);
-    send_message(g, &target);
+    ping_encode(gossip, message->node, relay->seq);
+    send_message(gossip, &target);
 }
 
-void ping_ack_received(struct gossip *g, uint32_t seq)
+void ping_ack_received(struct gossip *gossip, uint32_t seq)
 {
     if (seq & SEQ_RANDOM) {
-        admission_ack(g, seq);
+        admission_ack(gossip, seq);
         return;
     }
 
-    struct relay *r = map64_get(&g->relays, seq);
-    if (!r) {
-        probe_ack(g, seq);
+    struct relay *relay = map64_get(&gossip->relays, seq);
+    if (!relay) {
+        probe_ack(gossip, seq);
         return;
     }
 
-    msg_ack_encode(new_message(g),
-                   &(struct msg_ack){ .seq = r->requester_seq, .payload_nil = true });
-    send_message(g, &r->requester);
-    relay_free(g, r);
+    msg_ack_encode(new_message(gossip),
+                   &(struct msg_ack){ .seq = relay->requester_seq, .payload_nil = true });
+    send_message(gossip, &relay->requester);
+    relay_free(gossip, relay);
 }
 
-void ping_deinit(struct gossip *g)
+void ping_deinit(struct gossip *gossip)
 {
-    struct relay *r;
-    for (size_t at = 0; (r = map64_next(&g->relays, &at)) != NULL;)
-        mem_free(r);
-    map64_deinit(&g->relays);
+    struct relay *relay;
+    for (size_t at = 0; (relay = map64_next(&gossip->relays, &at)) != NULL;)
+        mem_free(relay);
+    map64_deinit(&gossip->relays);
 }

@@ -33,31 +33,31 @@ struct queue {
 };
 
 /* Frees all messages and leaves the queue empty. */
-void queue_deinit(struct queue *q);
+void queue_deinit(struct queue *queue);
 
 /* Queues a copy of a message, in place of any message with the same non-empty subject. The returned
  * item is valid until it leaves the queue. */
-struct queue_item *queue_put(struct queue *q, struct str subject, struct str bytes);
+struct queue_item *queue_put(struct queue *queue, struct str subject, struct str bytes);
 
 /* Returns whether a message with this subject is queued. */
-bool queue_has(const struct queue *q, struct str subject);
+bool queue_has(const struct queue *queue, struct str subject);
 
 /* Removes the message with this subject, if there is one. */
-void queue_cancel(struct queue *q, struct str subject);
+void queue_cancel(struct queue *queue, struct str subject);
 
 /* Selects up to `max` messages for one packet, in order of rank, and returns their number.
  *
  * Each message needs its length plus overhead_bytes, which is subtracted from *room_bytes. A
  * message that does not fit is passed over. The queue does not change: the caller reports each
  * transmission with queue_sent(). */
-size_t queue_select(const struct queue *q, size_t *room_bytes, size_t overhead_bytes,
+size_t queue_select(const struct queue *queue, size_t *room_bytes, size_t overhead_bytes,
                     struct queue_item **selected, size_t max);
 
 /* Counts one transmission of a queued item. Frees the item if it has now been transmitted `limit`
  * times. Other items stay valid. */
-void queue_sent(struct queue *q, struct queue_item *item, uint32_t limit);
+void queue_sent(struct queue *queue, struct queue_item *item, uint32_t limit);
 
 /* Removes all but the `keep` messages of highest rank, and returns the number removed. */
-size_t queue_prune(struct queue *q, size_t keep);
+size_t queue_prune(struct queue *queue, size_t keep);
 
 #endif

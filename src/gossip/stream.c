@@ -15,190 +15,198 @@
  *   reading the message. */
 #include "gossip/gossip_int.h"
 
+#include "base/minmax.h"
+
 #include <math.h>
 
 #define SLICE_PAUSE_MS 1 /* The pause between decompression slices, which lets other events run. */
 
-static void timeout(struct gossip *g, struct gtimer *t);
-static void resume_decoding(struct gossip *g, struct gtimer *t);
+#define REMOTE_ERROR_BYTES_MAX 200 /* A peer's error message is cut to this length. */
+
+static void stream_timed_out(struct gossip *gossip, struct gossip_timer *timer);
+static void resume_decoding(struct gossip *gossip, struct gossip_timer *timer);
 
 /* ---- life cycle ---- */
 
-static struct stream *stream_new(struct gossip *g, uint64_t id, enum stream_role role,
+static struct stream *stream_new(struct gossip *gossip, uint64_t id, enum stream_role role,
                                  struct gossip_addr addr)
 {
-    struct stream *s = MEM_NEW(struct stream);
-    s->id = id;
-    s->role = role;
-    s->addr = addr;
-    s->start = g->now;
-    s->timer.fire = timeout;
-    s->again.fire = resume_decoding;
-    s->reader.accepted = role == STREAM_ACCEPTED;
-    s->phase = role == STREAM_ACCEPTED ? STREAM_READING : STREAM_DIALLING;
+    struct stream *stream = MEM_NEW(struct stream);
+    stream->id = id;
+    stream->role = role;
+    stream->addr = addr;
+    stream->started_at = gossip->now;
+    stream->timer.fire = stream_timed_out;
+    stream->resume_timer.fire = resume_decoding;
+    stream->reader.accepted = role == STREAM_ACCEPTED;
+    stream->phase = role == STREAM_ACCEPTED ? STREAM_READING : STREAM_DIALLING;
 
     if (role == STREAM_ACCEPTED)
-        g->streams_accepted++;
-    ASSERT(g->streams_accepted <= GOSSIP_STREAMS_MAX); /* E3 */
+        gossip->tcp.accepted++;
+    ASSERT(gossip->tcp.accepted <= GOSSIP_STREAMS_MAX); /* E3 */
     if (role == STREAM_USER)
-        g->user_streams++;
+        gossip->tcp.user_streams++;
 
-    void *before = map64_put(&g->streams, id, s);
+    void *before = map64_put(&gossip->tcp.streams, id, stream);
     ASSERT(before == NULL);
-    gtimer_in(&g->timers, &s->timer, g->now, g->config.tcp_timeout_ms);
-    return s;
+    gossip_timer_arm(&gossip->timers, &stream->timer, gossip->now, gossip->config.tcp_timeout_ms);
+    return stream;
 }
 
-static struct stream *dial(struct gossip *g, enum stream_role role, struct gossip_addr to)
+static struct stream *dial(struct gossip *gossip, enum stream_role role, struct gossip_addr to)
 {
-    struct stream *s = stream_new(g, g->next_stream, role, to);
-    g->next_stream += 2;
-    ASSERT(s->id % 2 == 1);
-    struct gossip_effect *e = effect_add(g, GOSSIP_DIAL);
-    e->stream = s->id;
-    e->addr = to;
-    return s;
+    struct stream *stream = stream_new(gossip, gossip->tcp.next_id, role, to);
+    gossip->tcp.next_id += 2;
+    ASSERT(stream->id % 2 == 1);
+    struct gossip_effect *effect = effect_add(gossip, GOSSIP_DIAL);
+    effect->stream = stream->id;
+    effect->addr = to;
+    return stream;
 }
 
-static size_t buffered_bytes(const struct stream *s)
+static size_t buffered_bytes(const struct stream *stream)
 {
-    return s->reader.raw.n + s->reader.plain.n;
+    return stream->reader.raw.n + stream->reader.plain.n;
 }
 
-static void stream_free(struct gossip *g, struct stream *s)
+static void stream_free(struct gossip *gossip, struct stream *stream)
 {
-    timer_disarm(&g->timers, &s->timer.entry);
-    timer_disarm(&g->timers, &s->again.entry);
+    timer_disarm(&gossip->timers, &stream->timer.entry);
+    timer_disarm(&gossip->timers, &stream->resume_timer.entry);
 
-    ASSERT(g->stream_bytes >= buffered_bytes(s));
-    g->stream_bytes -= buffered_bytes(s);
-    if (s->role == STREAM_ACCEPTED)
-        g->streams_accepted--;
-    if (s->role == STREAM_USER)
-        g->user_streams--;
-    if (s->accepted_push_pull)
-        g->push_pulls--;
-    ASSERT(g->push_pulls <= g->streams_accepted);
+    ASSERT(gossip->tcp.buffered_bytes >= buffered_bytes(stream));
+    gossip->tcp.buffered_bytes -= buffered_bytes(stream);
+    if (stream->role == STREAM_ACCEPTED)
+        gossip->tcp.accepted--;
+    if (stream->role == STREAM_USER)
+        gossip->tcp.user_streams--;
+    if (stream->accepted_push_pull)
+        gossip->tcp.push_pulls--;
+    ASSERT(gossip->tcp.push_pulls <= gossip->tcp.accepted);
 
-    map64_remove(&g->streams, s->id);
+    map64_remove(&gossip->tcp.streams, stream->id);
 
     /* All counts are zero when the last stream is gone. */
-    ASSERT(g->streams.count > 0 || g->stream_bytes + g->streams_accepted + g->user_streams == 0);
-    stream_reader_deinit(&s->reader);
-    mem_free(s);
+    ASSERT(gossip->tcp.streams.count > 0 ||
+           gossip->tcp.buffered_bytes + gossip->tcp.accepted + gossip->tcp.user_streams == 0);
+    stream_reader_deinit(&stream->reader);
+    mem_free(stream);
 }
 
-void streams_deinit(struct gossip *g)
+void streams_deinit(struct gossip *gossip)
 {
-    struct stream *s;
-    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;) {
-        if (s->blob)
-            blob_release(g, s->blob);
-        stream_reader_deinit(&s->reader);
-        mem_free(s);
+    struct stream *stream;
+    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;) {
+        if (stream->blob)
+            outbox_blob_release(gossip, stream->blob);
+        stream_reader_deinit(&stream->reader);
+        mem_free(stream);
     }
-    map64_deinit(&g->streams);
+    map64_deinit(&gossip->tcp.streams);
 }
 
 /* Reports GOSSIP_COMPARED if no push/pull with this tag remains. */
-static void report_if_compared(struct gossip *g, uint64_t tag)
+static void report_if_compared(struct gossip *gossip, uint64_t tag)
 {
-    const struct stream *s;
+    const struct stream *stream;
     if (!tag)
         return;
-    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;)
-        if (s->role == STREAM_PUSH_PULL && !s->join && s->tag == tag)
+    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;)
+        if (stream->role == STREAM_PUSH_PULL && !stream->join && stream->tag == tag)
             return;
-    effect_add(g, GOSSIP_COMPARED)->tag = tag;
+    effect_add(gossip, GOSSIP_COMPARED)->tag = tag;
 }
 
 /* Reports the result of a stream according to its role, and frees it. `why` may point into the
  * stream. */
-static void finish_stream(struct gossip *g, struct stream *s, bool ok, struct str why)
+static void finish_stream(struct gossip *gossip, struct stream *stream, bool ok, struct str why)
 {
-    ASSERT((s->blob != NULL) == (s->role == STREAM_USER)); /* O1 */
+    ASSERT((stream->blob != NULL) == (stream->role == STREAM_USER)); /* O1 in outbox.c */
     char text[GOSSIP_ADDR_TEXT_MAX];
-    struct node *n = s->node;
-    struct blob *b = s->blob;
-    int64_t ms = g->now.ms - s->start.ms;
-    uint64_t compare = s->role == STREAM_PUSH_PULL && !s->join ? s->tag : 0;
+    /* These values are needed after the stream has been freed. */
+    struct node *node = stream->node;
+    struct blob *blob = stream->blob;
+    int64_t elapsed_ms = gossip->now.ms - stream->started_at.ms;
+    uint64_t compare_tag = stream->role == STREAM_PUSH_PULL && !stream->join ? stream->tag : 0;
 
-    if (s->role == STREAM_PING) {
-        probe_tcp_result(g, s->id, ok);
-    } else if (s->role == STREAM_PUSH_PULL && s->join) {
-        struct gossip_effect *e = effect_add(g, GOSSIP_JOINED);
-        e->tag = s->tag;
-        e->ok = ok;
-        e->addr = s->addr;
-        e->bytes = effect_bytes(g, why);
-    } else if (s->role == STREAM_PUSH_PULL && !ok) {
-        effect_log(g, LOG_DEBUG, "Full state exchange with peer %.*s failed: %.*s",
-                   STR_ARG(gossip_addr_text(s->addr, text)), STR_ARG(why));
+    if (stream->role == STREAM_PING) {
+        probe_tcp_result(gossip, stream->id, ok);
+    } else if (stream->role == STREAM_PUSH_PULL && stream->join) {
+        struct gossip_effect *effect = effect_add(gossip, GOSSIP_JOINED);
+        effect->tag = stream->tag;
+        effect->ok = ok;
+        effect->addr = stream->addr;
+        effect->bytes = effect_bytes(gossip, why);
+    } else if (stream->role == STREAM_PUSH_PULL && !ok) {
+        effect_log(gossip, LOG_DEBUG, "Full state exchange with peer %.*s failed: %.*s",
+                   STR_ARG(gossip_addr_text(stream->addr, text)), STR_ARG(why));
     }
 
-    stream_free(g, s);
-    report_if_compared(g, compare);
-    if (n)
-        outbox_sent(g, n, b, ok, ms); /* This may open the next stream. */
-    if (b)
-        blob_release(g, b);
+    stream_free(gossip, stream);
+    report_if_compared(gossip, compare_tag);
+    if (node)
+        outbox_sent(gossip, node, blob, ok, elapsed_ms); /* This may open the next stream. */
+    if (blob)
+        outbox_blob_release(gossip, blob);
 }
 
 /* Closes a stream successfully, after its pending writes. */
-static void close_stream(struct gossip *g, struct stream *s)
+static void close_stream(struct gossip *gossip, struct stream *stream)
 {
-    effect_add(g, GOSSIP_CLOSE)->stream = s->id;
-    finish_stream(g, s, true, STR_EMPTY);
+    effect_add(gossip, GOSSIP_CLOSE)->stream = stream->id;
+    finish_stream(gossip, stream, true, STR_EMPTY);
 }
 
-static void fail_stream(struct gossip *g, struct stream *s, struct str why)
+static void fail_stream(struct gossip *gossip, struct stream *stream, struct str why)
 {
-    effect_add(g, GOSSIP_ABORT)->stream = s->id;
-    finish_stream(g, s, false, why);
+    effect_add(gossip, GOSSIP_ABORT)->stream = stream->id;
+    finish_stream(gossip, stream, false, why);
 }
 
 /* Aborts a stream because of a resource limit (E3). */
-static void reject_stream(struct gossip *g, struct stream *s, struct str why)
+static void reject_stream(struct gossip *gossip, struct stream *stream, struct str why)
 {
-    counter_add(&g->stats->streams_rejected, 1);
-    fail_stream(g, s, why);
+    counter_add(&gossip->stats->streams_rejected, 1);
+    fail_stream(gossip, stream, why);
 }
 
-static void timeout(struct gossip *g, struct gtimer *t)
+static void stream_timed_out(struct gossip *gossip, struct gossip_timer *timer)
 {
-    fail_stream(g, container_of(t, struct stream, timer), STR("i/o timeout"));
+    fail_stream(gossip, container_of(timer, struct stream, timer), STR("i/o timeout"));
 }
 
-static void renew_timeout(struct gossip *g, struct stream *s)
+static void renew_timeout(struct gossip *gossip, struct stream *stream)
 {
-    gtimer_in(&g->timers, &s->timer, g->now, g->config.tcp_timeout_ms);
+    gossip_timer_arm(&gossip->timers, &stream->timer, gossip->now, gossip->config.tcp_timeout_ms);
 }
 
-void stream_abort_ping(struct gossip *g, uint64_t id)
+void stream_abort_ping(struct gossip *gossip, uint64_t id)
 {
-    struct stream *s = map64_get(&g->streams, id);
+    struct stream *stream = map64_get(&gossip->tcp.streams, id);
 
     /* Streams in other roles hold a blob or must report their result. */
-    ASSERT(s != NULL && s->role == STREAM_PING);
-    effect_add(g, GOSSIP_ABORT)->stream = s->id;
-    stream_free(g, s);
+    ASSERT(stream != NULL && stream->role == STREAM_PING);
+    effect_add(gossip, GOSSIP_ABORT)->stream = stream->id;
+    stream_free(gossip, stream);
 }
 
-void streams_forget_node(struct gossip *g, const struct node *n)
+void streams_forget_node(struct gossip *gossip, const struct node *node)
 {
-    struct stream *s;
-    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;)
-        if (s->node == n)
-            s->node = NULL;
+    struct stream *stream;
+    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;)
+        if (stream->node == node)
+            stream->node = NULL;
 }
 
-static void write_plain(struct gossip *g, struct stream *s, struct str plain)
+/* Applies the label, compression and encryption to a message, and writes it. */
+static void write_message(struct gossip *gossip, struct stream *stream, struct str plain)
 {
-    ASSERT(s->phase != STREAM_DIALLING);
-    struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
-    stream_seal(&g->seal, &g->scratch, &g->sealed, plain, s->role != STREAM_ACCEPTED);
-    e->stream = s->id;
-    e->bytes = effect_sealed(g);
+    ASSERT(stream->phase != STREAM_DIALLING);
+    struct gossip_effect *effect = effect_add(gossip, GOSSIP_WRITE);
+    packet_seal_stream(&gossip->seal, &gossip->scratch, &gossip->sealed, plain,
+                       stream->role != STREAM_ACCEPTED);
+    effect->stream = stream->id;
+    effect->bytes = effect_sealed(gossip);
 }
 
 /* ---- push/pull ---------------------------------------------------------------------------------------------------------- */
@@ -213,226 +221,233 @@ static bool state_has_own_keys(struct str state)
     return false;
 }
 
-static void need_state(struct gossip *g, struct stream *s)
+/* Asks the owner for its state, which arrives in stream_handle_state(). */
+static void request_state(struct gossip *gossip, struct stream *stream)
 {
-    ASSERT(s->role == STREAM_ACCEPTED || s->role == STREAM_PUSH_PULL);
-    s->phase = STREAM_STATE;
-    renew_timeout(g, s);
-    struct gossip_effect *e = effect_add(g, GOSSIP_NEED_STATE);
-    e->tag = s->id;
-    e->own = s->own;
+    ASSERT(stream->role == STREAM_ACCEPTED || stream->role == STREAM_PUSH_PULL);
+    stream->phase = STREAM_STATE;
+    renew_timeout(gossip, stream);
+    struct gossip_effect *effect = effect_add(gossip, GOSSIP_NEED_STATE);
+    effect->tag = stream->id;
+    effect->own = stream->own_keys;
 }
 
 /* Warns once when the state approaches Alertmanager's size limit, and every time it exceeds the
  * limit. */
-static void warn_of_size(struct gossip *g, const struct stream *s, size_t n)
+static void warn_of_size(struct gossip *gossip, const struct stream *stream, size_t state_bytes)
 {
-    if (n < GOSSIP_STATE_WARN_BYTES) {
-        g->state_warned = false;
+    if (state_bytes < GOSSIP_STATE_WARN_BYTES) {
+        gossip->tcp.state_size_warned = false;
         return;
     }
-    if (n <= GOSSIP_STATE_BYTES_MAX && g->state_warned)
+    if (state_bytes <= GOSSIP_STATE_BYTES_MAX && gossip->tcp.state_size_warned)
         return;
 
-    g->state_warned = true;
+    gossip->tcp.state_size_warned = true;
     char text[GOSSIP_ADDR_TEXT_MAX];
-    if (n <= GOSSIP_STATE_BYTES_MAX)
-        effect_log(g, LOG_WARN,
-                   "Full state of %zu bytes is approaching Alertmanager's limit of %u bytes", n,
-                   (unsigned)GOSSIP_STATE_BYTES_MAX);
+    if (state_bytes <= GOSSIP_STATE_BYTES_MAX)
+        effect_log(gossip, LOG_WARN,
+                   "Full state of %zu bytes is approaching Alertmanager's limit of %u bytes",
+                   state_bytes, (unsigned)GOSSIP_STATE_BYTES_MAX);
     else
         effect_log(
-            g, LOG_WARN,
-            "Full state of %zu bytes exceeds Alertmanager's limit, peer may fall behind: %.*s", n,
-            STR_ARG(gossip_addr_text(s->addr, text)));
+            gossip, LOG_WARN,
+            "Full state of %zu bytes exceeds Alertmanager's limit, peer may fall behind: %.*s",
+            state_bytes, STR_ARG(gossip_addr_text(stream->addr, text)));
 }
 
 /* Writes a push/pull message with the node list and the owner's state. */
-static void write_state(struct gossip *g, struct stream *s, bool join, struct str state)
+static void write_state(struct gossip *gossip, struct stream *stream, bool join, struct str state)
 {
-    ASSERT(s->phase == STREAM_STATE);
+    ASSERT(stream->phase == STREAM_STATE);
     struct msg_push_pull header = { .join = join,
-                                    .nodes = (int64_t)g->nodes_count,
+                                    .nodes = (int64_t)gossip->nodes_count,
                                     .user_state_bytes = (int64_t)state.n };
-    warn_of_size(g, s, state.n);
+    warn_of_size(gossip, stream, state.n);
 
-    buf_reset(&g->body);
-    msg_push_pull_encode(&g->body, &header);
-    members_encode(g, &g->body);
-    buf_str(&g->body, state);
-    write_plain(g, s, buf_view(&g->body));
-    if (g->body.capacity > GOSSIP_BULK_BYTES * 4)
-        buf_deinit(&g->body);
+    buf_reset(&gossip->body);
+    msg_push_pull_encode(&gossip->body, &header);
+    members_encode(gossip, &gossip->body);
+    buf_str(&gossip->body, state);
+    write_message(gossip, stream, buf_view(&gossip->body));
+    /* Do not keep the memory of a large state. */
+    if (gossip->body.capacity > GOSSIP_BULK_BYTES * 4)
+        buf_deinit(&gossip->body);
 
-    counter_add(&g->stats->sent_full, 1);
-    counter_add(&g->stats->sent_size_full, state.n);
+    counter_add(&gossip->stats->sent_full, 1);
+    counter_add(&gossip->stats->sent_size_full, state.n);
 }
 
 /* Merges a received push/pull. Returns false and sets *why if the protocol versions are
  * incompatible. */
-static bool merge(struct gossip *g, struct stream *s, const char **why)
+static bool merge_push_pull(struct gossip *gossip, struct stream *stream, const char **why)
 {
-    const struct stream_reader *r = &s->reader;
-    ASSERT(r->body.n > 0 && r->body.p[0] == MSG_PUSH_PULL); /* The message is complete. */
-    if (!members_compatible(g, r->nodes, why)) {
-        counter_add(&g->stats->merges_rejected, 1);
-        effect_log(g, LOG_WARN, "Ignoring full state received from peer: %s", *why);
+    const struct stream_reader *reader = &stream->reader;
+    ASSERT(reader->body.n > 0 && reader->body.p[0] == MSG_PUSH_PULL); /* The message is complete. */
+    if (!members_compatible(gossip, reader->nodes, why)) {
+        counter_add(&gossip->stats->merges_rejected, 1);
+        effect_log(gossip, LOG_WARN, "Ignoring full state received from peer: %s", *why);
         return false;
     }
-    members_merge(g, r->nodes);
-    if (r->tail.n > 0)
-        broadcast_receive_state(g, s->addr, r->tail);
+    members_merge(gossip, reader->nodes);
+    if (reader->tail.n > 0)
+        broadcast_receive_state(gossip, stream->addr, reader->tail);
     return true;
 }
 
-void stream_handle_state(struct gossip *g, uint64_t tag, struct str state)
+void stream_handle_state(struct gossip *gossip, uint64_t tag, struct str state)
 {
-    struct stream *s = map64_get(&g->streams, tag);
+    struct stream *stream = map64_get(&gossip->tcp.streams, tag);
     const char *why;
-    if (!s || s->phase != STREAM_STATE)
+    if (!stream || stream->phase != STREAM_STATE)
         return; /* The stream has timed out in the meantime. */
 
-    renew_timeout(g, s);
-    if (s->role == STREAM_PUSH_PULL) {
-        write_state(g, s, s->join, state);
-        s->phase = STREAM_READING;
+    renew_timeout(gossip, stream);
+    if (stream->role == STREAM_PUSH_PULL) {
+        write_state(gossip, stream, stream->join, state);
+        stream->phase = STREAM_READING;
         return;
     }
 
     struct buf response = { 0 };
-    full_state_response_encode(&response, state, s->reader.tail, g->hash_seed);
-    write_state(g, s, s->reader.header.join, buf_view(&response)); /* E2 */
+    gossip_full_state_encode_response(&response, state, stream->reader.tail, gossip->hash_seed);
+    write_state(gossip, stream, stream->reader.header.join, buf_view(&response)); /* E2 */
     buf_deinit(&response);
-    (void)merge(g, s, &why);
-    close_stream(g, s);
+    (void)merge_push_pull(gossip, stream, &why);
+    close_stream(gossip, stream);
 }
 
-static void push_pull_with(struct gossip *g, struct gossip_addr to, bool join, uint64_t tag)
+static void push_pull_with(struct gossip *gossip, struct gossip_addr to, bool join, uint64_t tag)
 {
-    struct stream *s = dial(g, STREAM_PUSH_PULL, to);
-    const struct node *n = node_by_addr(g, to);
-    s->join = join;
-    s->tag = tag;
-    s->own = n != NULL && n->tocsin;
+    struct stream *stream = dial(gossip, STREAM_PUSH_PULL, to);
+    const struct node *node = node_by_addr(gossip, to);
+    stream->join = join;
+    stream->tag = tag;
+    stream->own_keys = node != NULL && node->tocsin;
 }
 
-void stream_join(struct gossip *g, struct gossip_addr to, uint64_t tag)
+void stream_join(struct gossip *gossip, struct gossip_addr to, uint64_t tag)
 {
-    push_pull_with(g, to, true, tag);
+    push_pull_with(gossip, to, true, tag);
 }
 
 /* Alertmanager repairs missed updates only at the next random push/pull, which can take minutes in
  * a small cluster and cause duplicate notifications. The rate limit keeps a flapping network from
  * causing a storm of full state transfers. */
-void stream_resync_node(struct gossip *g, const struct node *n)
+void stream_resync_node(struct gossip *gossip, const struct node *node)
 {
-    ASSERT(n != g->self && n->state == GOSSIP_ALIVE);
-    if (token_bucket_consume(&g->resync_bucket, g->now, GOSSIP_RESYNC_EVERY_MS,
+    ASSERT(node != gossip->self && node->state == GOSSIP_ALIVE);
+    if (token_bucket_consume(&gossip->tcp.resync_bucket, gossip->now, GOSSIP_RESYNC_EVERY_MS,
                              GOSSIP_RESYNC_BURST))
-        push_pull_with(g, n->addr, false, 0);
+        push_pull_with(gossip, node->addr, false, 0);
 }
 
 /* Accepts other alive nodes whose tocsin flag equals *tocsin, or all of them if tocsin is NULL. */
-static bool kind_alive(const struct gossip *g, const struct node *n, const void *tocsin)
+static bool is_alive_of_kind(const struct gossip *gossip, const struct node *node,
+                             const void *tocsin)
 {
-    return n != g->self && n->state == GOSSIP_ALIVE &&
-           (!tocsin || n->tocsin == *(const bool *)tocsin);
+    return node != gossip->self && node->state == GOSSIP_ALIVE &&
+           (!tocsin || node->tocsin == *(const bool *)tocsin);
 }
 
-/* Returns whether a recently started push/pull with this address is in progress. */
-static bool comparing_with(const struct gossip *g, struct gossip_addr to)
+/* Returns whether a recently started push/pull with this address is in progress. Older ones do
+ * not count, because they may be waiting for a host that is gone. */
+static bool comparing_with(const struct gossip *gossip, struct gossip_addr to)
 {
-    const struct stream *s;
-    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;)
-        if (s->role == STREAM_PUSH_PULL && gossip_addr_eq(s->addr, to) &&
-            g->now.ms - s->start.ms < GOSSIP_COMPARE_MS)
-            /* Older streams do not count, because they may be waiting for a host that is gone. */
+    const struct stream *stream;
+    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;)
+        if (stream->role == STREAM_PUSH_PULL && gossip_addr_eq(stream->addr, to) &&
+            gossip->now.ms - stream->started_at.ms < GOSSIP_COMPARE_MS)
+
             return true;
     return false;
 }
 
-void stream_compare_states(struct gossip *g, uint64_t tag)
+void stream_compare_states(struct gossip *gossip, uint64_t tag)
 {
     static const bool upstream = false, tocsin = true;
     struct node *picked[GOSSIP_COMPARES_UPSTREAM + GOSSIP_COMPARES_TOCSIN];
-    size_t count = members_pick(g, GOSSIP_COMPARES_UPSTREAM, kind_alive, &upstream, picked);
-    count += members_pick(g, GOSSIP_COMPARES_TOCSIN, kind_alive, &tocsin, picked + count);
+    size_t count =
+        nodes_pick(gossip, GOSSIP_COMPARES_UPSTREAM, is_alive_of_kind, &upstream, picked);
+    count += nodes_pick(gossip, GOSSIP_COMPARES_TOCSIN, is_alive_of_kind, &tocsin, picked + count);
     for (size_t i = 0; i < count; i++)
-        if (tag || !comparing_with(g, picked[i]->addr))
-            push_pull_with(g, picked[i]->addr, false, tag);
-    report_if_compared(g, tag); /* This completes the request if no member was picked. */
+        if (tag || !comparing_with(gossip, picked[i]->addr))
+            push_pull_with(gossip, picked[i]->addr, false, tag);
+    report_if_compared(gossip, tag); /* This completes the request if no member was picked. */
 }
 
 /* Returns the push/pull interval, which grows logarithmically above PUSH_PULL_SCALE nodes. */
-static int64_t push_pull_interval(const struct gossip *g)
+static int64_t push_pull_interval(const struct gossip *gossip)
 {
     int64_t mult = 1;
-    if (g->nodes_count > PUSH_PULL_SCALE)
-        mult = (int64_t)ceil(log2((double)g->nodes_count) - log2((double)PUSH_PULL_SCALE)) + 1;
-    return g->config.pushpull_interval_ms * mult;
+    if (gossip->nodes_count > PUSH_PULL_SCALE)
+        mult = (int64_t)ceil(log2((double)gossip->nodes_count) - log2((double)PUSH_PULL_SCALE)) + 1;
+    return gossip->config.pushpull_interval_ms * mult;
 }
 
-static void push_pull_tick(struct gossip *g, struct gtimer *t)
+static void push_pull_tick(struct gossip *gossip, struct gossip_timer *timer)
 {
-    struct node *n;
-    gtimer_in(&g->timers, t, g->now, push_pull_interval(g));
-    if (members_pick(g, 1, kind_alive, NULL, &n) == 1)
-        push_pull_with(g, n->addr, false, 0);
+    struct node *node;
+    gossip_timer_arm(&gossip->timers, timer, gossip->now, push_pull_interval(gossip));
+    if (nodes_pick(gossip, 1, is_alive_of_kind, NULL, &node) == 1)
+        push_pull_with(gossip, node->addr, false, 0);
 }
 
-void streams_start(struct gossip *g)
+void streams_start(struct gossip *gossip)
 {
-    g->push_pull_timer.fire = push_pull_tick;
-    int64_t interval = g->config.pushpull_interval_ms;
+    gossip->tcp.push_pull_timer.fire = push_pull_tick;
+    int64_t interval = gossip->config.pushpull_interval_ms;
     if (interval > 0)
-        gtimer_in(&g->timers, &g->push_pull_timer, g->now,
-                  interval + (int64_t)rng_below(&g->rng, (uint64_t)interval));
+        gossip_timer_arm(&gossip->timers, &gossip->tcp.push_pull_timer, gossip->now,
+                         interval + (int64_t)rng_below(&gossip->rng, (uint64_t)interval));
 }
 
 /* ---- pings and user messages -------------------------------------------------------------------------------------------- */
 
-uint64_t stream_open_ping(struct gossip *g, const struct node *n, uint32_t seq, mono_ms deadline)
+uint64_t stream_open_ping(struct gossip *gossip, const struct node *node, uint32_t seq,
+                          mono_ms deadline)
 {
-    ASSERT(n == g->probe.node);
-    struct stream *s = dial(g, STREAM_PING, n->addr);
-    s->tag = seq;
-    timer_arm(&g->timers, &s->timer.entry, deadline);
-    return s->id;
+    ASSERT(node == gossip->probe.node);
+    struct stream *stream = dial(gossip, STREAM_PING, node->addr);
+    stream->tag = seq;
+    timer_arm(&gossip->timers, &stream->timer.entry, deadline);
+    return stream->id;
 }
 
-bool stream_open_user(struct gossip *g, struct node *n, struct blob *b)
+bool stream_open_user(struct gossip *gossip, struct node *node, struct blob *blob)
 {
-    ASSERT(node_is_member(n)); /* The outbox of a former member has been emptied. */
-    if (g->user_streams >= GOSSIP_DIALS_MAX)
+    ASSERT(node_is_member(node)); /* The outbox of a former member has been emptied. */
+    if (gossip->tcp.user_streams >= GOSSIP_DIALS_MAX)
         return false;
-    struct stream *s = dial(g, STREAM_USER, n->addr);
-    s->node = n;
-    s->blob = b;
-    b->refs++;
+    struct stream *stream = dial(gossip, STREAM_USER, node->addr);
+    stream->node = node;
+    stream->blob = blob;
+    refcount_retain(&blob->refs);
     return true;
 }
 
-void stream_handle_opened(struct gossip *g, uint64_t id)
+void stream_handle_opened(struct gossip *gossip, uint64_t id)
 {
-    struct stream *s = map64_get(&g->streams, id);
-    if (!s || s->phase != STREAM_DIALLING)
+    struct stream *stream = map64_get(&gossip->tcp.streams, id);
+    if (!stream || stream->phase != STREAM_DIALLING)
         return;
-    s->phase = STREAM_READING;
-    switch (s->role) {
+    stream->phase = STREAM_READING;
+    switch (stream->role) {
     case STREAM_ACCEPTED: /* An accepted stream is never in STREAM_DIALLING. */
         break;
     case STREAM_PUSH_PULL:
-        need_state(g, s);
+        request_state(gossip, stream);
         break;
     case STREAM_PING:
-        ASSERT(g->probe.stream == id); /* The stream is aborted when the probe ends. */
-        write_plain(g, s, ping_encode(g, node_name(g->probe.node), (uint32_t)s->tag));
+        ASSERT(gossip->probe.stream == id); /* The stream is aborted when the probe ends. */
+        write_message(gossip, stream,
+                      ping_encode(gossip, node_name(gossip->probe.node), (uint32_t)stream->tag));
         break;
     case STREAM_USER: {
-        struct gossip_effect *e = effect_add(g, GOSSIP_WRITE);
-        e->stream = s->id;
-        e->bytes = effect_bytes(g, buf_view(&s->blob->bytes));
-        renew_timeout(g, s);
+        struct gossip_effect *effect = effect_add(gossip, GOSSIP_WRITE);
+        effect->stream = stream->id;
+        effect->bytes = effect_bytes(gossip, buf_view(&stream->blob->bytes));
+        renew_timeout(gossip, stream);
         break;
     }
     }
@@ -443,263 +458,272 @@ void stream_handle_opened(struct gossip *g, uint64_t id)
 /* Selects an accepted stream to evict, so that idle connections cannot lock out other peers. Among
  * the streams without a complete request, it returns the oldest one of the host that has the most
  * streams, or NULL if there is none. */
-static struct stream *pick_stream_to_evict(struct gossip *g)
+static struct stream *pick_stream_to_evict(struct gossip *gossip)
 {
-    struct stream *s, *best = NULL;
-    size_t most = 0;
-    for (size_t at = 0; (s = map64_next(&g->streams, &at)) != NULL;) {
+    struct stream *stream, *best = NULL;
+    size_t best_host_streams = 0;
+    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;) {
         const struct stream *other;
-        size_t same = 0;
-        if (s->role != STREAM_ACCEPTED || s->phase != STREAM_READING || s->reader.inflating)
+        size_t host_streams = 0;
+        if (stream->role != STREAM_ACCEPTED || stream->phase != STREAM_READING ||
+            stream->reader.inflating)
             continue;
 
-        for (size_t k = 0; (other = map64_next(&g->streams, &k)) != NULL;)
-            same += other->role == STREAM_ACCEPTED && gossip_addr_same_host(other->addr, s->addr);
-        if (same > most || (same == most && s->id < best->id)) {
-            most = same;
-            best = s;
+        for (size_t k = 0; (other = map64_next(&gossip->tcp.streams, &k)) != NULL;)
+            if (other->role == STREAM_ACCEPTED && gossip_addr_same_host(other->addr, stream->addr))
+                host_streams++;
+
+        /* The count includes the stream itself, so the first candidate always sets `best`. */
+
+        if (host_streams > best_host_streams ||
+            (host_streams == best_host_streams && stream->id < best->id)) {
+            best_host_streams = host_streams;
+            best = stream;
         }
     }
     return best;
 }
 
-void stream_handle_accepted(struct gossip *g, uint64_t id, struct gossip_addr from)
+void stream_handle_accepted(struct gossip *gossip, uint64_t id, struct gossip_addr from)
 {
     ASSERT(id % 2 == 0);
-    struct stream *old = g->streams_accepted >= GOSSIP_STREAMS_MAX ? pick_stream_to_evict(g) : NULL;
-    if (old)
-        reject_stream(g, old, STR("too many streams"));
+    struct stream *evicted =
+        gossip->tcp.accepted >= GOSSIP_STREAMS_MAX ? pick_stream_to_evict(gossip) : NULL;
+    if (evicted)
+        reject_stream(gossip, evicted, STR("too many streams"));
 
-    if (g->streams_accepted >= GOSSIP_STREAMS_MAX || map64_get(&g->streams, id)) {
-        counter_add(&g->stats->streams_rejected, 1);
-        effect_add(g, GOSSIP_ABORT)->stream = id;
+    if (gossip->tcp.accepted >= GOSSIP_STREAMS_MAX || map64_get(&gossip->tcp.streams, id)) {
+        counter_add(&gossip->stats->streams_rejected, 1);
+        effect_add(gossip, GOSSIP_ABORT)->stream = id;
         return;
     }
-    (void)stream_new(g, id, STREAM_ACCEPTED, from);
+    (void)stream_new(gossip, id, STREAM_ACCEPTED, from);
 }
 
-static void respond_to_ping(struct gossip *g, struct stream *s)
+static void respond_to_ping(struct gossip *gossip, struct stream *stream)
 {
     struct msg_ping ping;
-    if (!msg_ping_decode(str_from(s->reader.body, 1), &ping) ||
-        (ping.node.n != 0 && !str_eq(ping.node, g->config.name)))
+    if (!msg_ping_decode(str_from(stream->reader.body, 1), &ping) ||
+        (ping.node.n != 0 && !str_eq(ping.node, gossip->config.name)))
         return;
     struct msg_ack ack = { .seq = ping.seq, .payload_nil = true };
-    msg_ack_encode(new_message(g), &ack);
-    write_plain(g, s, buf_view(&g->message));
+    msg_ack_encode(new_message(gossip), &ack);
+    write_message(gossip, stream, buf_view(&gossip->message));
 }
 
 /* Handles the complete request of an accepted stream. */
-static void accepted_done(struct gossip *g, struct stream *s)
+static void handle_request(struct gossip *gossip, struct stream *stream)
 {
-    ASSERT(!s->accepted_push_pull); /* A stream carries only one request. */
-    switch ((uint8_t)s->reader.body.p[0]) {
+    ASSERT(!stream->accepted_push_pull); /* A stream carries only one request. */
+    switch ((uint8_t)stream->reader.body.p[0]) {
     case MSG_PUSH_PULL:
-        if (g->push_pulls + 1 >= GOSSIP_STREAMS_MAX) {
-            counter_add(&g->stats->streams_rejected, 1);
+        if (gossip->tcp.push_pulls + 1 >= GOSSIP_STREAMS_MAX) {
+            counter_add(&gossip->stats->streams_rejected, 1);
             break;
         }
-        g->push_pulls++;
-        s->accepted_push_pull = true;
-        s->own = state_has_own_keys(s->reader.tail);
-        need_state(g, s);
+        gossip->tcp.push_pulls++;
+        stream->accepted_push_pull = true;
+        stream->own_keys = state_has_own_keys(stream->reader.tail);
+        request_state(gossip, stream);
         return;
     case MSG_USER:
-        if (s->reader.tail.n > 0)
-            broadcast_receive_user(g, s->addr, s->reader.tail);
+        if (stream->reader.tail.n > 0)
+            broadcast_receive_user(gossip, stream->addr, stream->reader.tail);
         break;
     case MSG_PING:
-        respond_to_ping(g, s);
+        respond_to_ping(gossip, stream);
         break;
     default:
         break;
     }
-    close_stream(g, s);
+    close_stream(gossip, stream);
 }
 
 /* Handles the response to an outgoing push/pull. */
-static void push_pull_done(struct gossip *g, struct stream *s)
+static void handle_push_pull_response(struct gossip *gossip, struct stream *stream)
 {
-    ASSERT(!g->bypass_admission); /* Admission is bypassed for one node list at a time. */
+    ASSERT(!gossip->bypass_admission); /* Admission is bypassed for one node list at a time. */
     const char *why;
     struct str text;
     size_t used;
-    uint8_t type = (uint8_t)s->reader.body.p[0];
+    uint8_t type = (uint8_t)stream->reader.body.p[0];
 
     if (type == MSG_ERR) {
-        char line[300];
-        int n = msg_err_decode(str_from(s->reader.body, 1), &text, &used) == MSG_OK
-                    ? snprintf(line, sizeof line, "remote error: %.*s",
-                               (int)(text.n < 200 ? text.n : 200), text.p)
-                    : 0;
-        fail_stream(g, s, str_of(line, (size_t)n));
+        char line[sizeof "remote error: " + REMOTE_ERROR_BYTES_MAX] = "";
+        if (msg_err_decode(str_from(stream->reader.body, 1), &text, &used) == MSG_OK)
+            snprintf(line, sizeof line, "remote error: %.*s",
+                     (int)min_size(text.n, REMOTE_ERROR_BYTES_MAX), text.p);
+        fail_stream(gossip, stream, str_c(line));
     } else if (type != MSG_PUSH_PULL) {
-        fail_stream(g, s, STR("received invalid msgType, expected pushPullMsg"));
+        fail_stream(gossip, stream, STR("received invalid msgType, expected pushPullMsg"));
     } else {
-        g->bypass_admission = s->join && g->members_count <= 1;
-        bool merged = merge(g, s, &why);
-        g->bypass_admission = false;
+        /* A node without peers trusts the member that it joins (W4 in admission.c). */
+        gossip->bypass_admission = stream->join && gossip->members_count <= 1;
+        bool merged = merge_push_pull(gossip, stream, &why);
+        gossip->bypass_admission = false;
         if (merged)
-            close_stream(g, s);
+            close_stream(gossip, stream);
         else
-            fail_stream(g, s, str_c(why));
+            fail_stream(gossip, stream, str_c(why));
     }
 }
 
-static void ping_done(struct gossip *g, struct stream *s)
+static void handle_ping_response(struct gossip *gossip, struct stream *stream)
 {
-    ASSERT(s->role == STREAM_PING); /* The stream of a user message is never decoded. */
+    ASSERT(stream->role == STREAM_PING); /* The stream of a user message is never decoded. */
     struct msg_ack ack;
-    if (s->reader.body.p[0] == MSG_ACK && msg_ack_decode(str_from(s->reader.body, 1), &ack) &&
-        ack.seq == (uint32_t)s->tag)
-        close_stream(g, s);
+    if (stream->reader.body.p[0] == MSG_ACK &&
+        msg_ack_decode(str_from(stream->reader.body, 1), &ack) && ack.seq == (uint32_t)stream->tag)
+        close_stream(gossip, stream);
     else
-        fail_stream(g, s, STR("response is not an ack for this ping"));
+        fail_stream(gossip, stream, STR("response is not an ack for this ping"));
 }
 
-static void respond_with_error(struct gossip *g, struct stream *s, const char *why)
+static void respond_with_error(struct gossip *gossip, struct stream *stream, const char *why)
 {
-    msg_err_encode(new_message(g), str_c(why));
-    write_plain(g, s, buf_view(&g->message));
+    msg_err_encode(new_message(gossip), str_c(why));
+    write_message(gossip, stream, buf_view(&gossip->message));
 }
 
-static void read_failed(struct gossip *g, struct stream *s, enum stream_result result)
+/* Counts and ends a stream whose input cannot be decoded. */
+static void read_failed(struct gossip *gossip, struct stream *stream, enum stream_result result)
 {
-    ASSERT(s->reader.why != NULL);
-    bool crypt = result == STREAM_OUTER && !s->reader.crypt_done;
-    counter_add(result == STREAM_LABEL ? &g->stats->streams_dropped_label
-                : crypt                ? &g->stats->streams_dropped_crypt
-                                       : &g->stats->streams_dropped_bad,
-                1);
-    if (result == STREAM_LABEL)
-        problem_wrong_label(g, s->addr);
-    else if (crypt)
-        problem_wrong_key(g, s->addr);
+    ASSERT(stream->reader.why != NULL);
+    if (result == STREAM_LABEL) {
+        counter_add(&gossip->stats->streams_dropped_label, 1);
+        problem_wrong_label(gossip, stream->addr);
+    } else if (result == STREAM_OUTER && !stream->reader.crypt_done) {
+        counter_add(&gossip->stats->streams_dropped_crypt, 1);
+        problem_wrong_key(gossip, stream->addr);
+    } else {
+        counter_add(&gossip->stats->streams_dropped_bad, 1);
+    }
 
-    if (s->role != STREAM_ACCEPTED) {
-        fail_stream(g, s, str_c(s->reader.why));
+    if (stream->role != STREAM_ACCEPTED) {
+        fail_stream(gossip, stream, str_c(stream->reader.why));
         return;
     }
     if (result == STREAM_OUTER)
-        respond_with_error(g, s, s->reader.why);
-    close_stream(g, s);
+        respond_with_error(gossip, stream, stream->reader.why);
+    close_stream(gossip, stream);
 }
 
 /* Decodes the buffered input of a stream and acts on the result. The stream may be freed. */
-static void decode_input(struct gossip *g, struct stream *s)
+static void decode_input(struct gossip *gossip, struct stream *stream)
 {
     /* Decoding again would invalidate the strings of a complete message. */
-    ASSERT(s->phase == STREAM_READING);
-    size_t before = buffered_bytes(s);
-    enum stream_result result = stream_read(&s->reader, &g->seal);
-    g->stream_bytes += buffered_bytes(s);
-    g->stream_bytes -= before;
+    ASSERT(stream->phase == STREAM_READING);
+    size_t before = buffered_bytes(stream);
+    enum stream_result result = stream_read(&stream->reader, &gossip->seal);
+    gossip->tcp.buffered_bytes += buffered_bytes(stream);
+    gossip->tcp.buffered_bytes -= before;
 
     /* E3: decompression can greatly increase the size. */
-    if (g->stream_bytes > GOSSIP_STREAMS_BYTES_MAX) {
-        reject_stream(g, s, STR("too many bytes in all streams"));
+    if (gossip->tcp.buffered_bytes > GOSSIP_STREAMS_BYTES_MAX) {
+        reject_stream(gossip, stream, STR("too many bytes in all streams"));
         return;
     }
-    ASSERT((result == STREAM_BUSY) == (s->reader.inflating != NULL) ||
+    ASSERT((result == STREAM_BUSY) == (stream->reader.inflating != NULL) ||
            result == STREAM_BAD); /* See S3 in stream_reader.c. */
 
     switch (result) {
     case STREAM_MORE:
         return;
     case STREAM_BUSY:
-        g->sliced = true;
-        gtimer_in(&g->timers, &s->again, g->now, SLICE_PAUSE_MS);
+        gossip->step.decompressed = true;
+        gossip_timer_arm(&gossip->timers, &stream->resume_timer, gossip->now, SLICE_PAUSE_MS);
         return;
     case STREAM_DONE:
-        if (s->role == STREAM_ACCEPTED)
-            accepted_done(g, s);
-        else if (s->role == STREAM_PUSH_PULL)
-            push_pull_done(g, s);
+        if (stream->role == STREAM_ACCEPTED)
+            handle_request(gossip, stream);
+        else if (stream->role == STREAM_PUSH_PULL)
+            handle_push_pull_response(gossip, stream);
         else
-            ping_done(g, s);
+            handle_ping_response(gossip, stream);
         return;
     case STREAM_LABEL:
     case STREAM_OUTER:
     case STREAM_BAD:
-        read_failed(g, s, result);
+        read_failed(gossip, stream, result);
         return;
     }
 }
 
-static void resume_decoding(struct gossip *g, struct gtimer *t)
+static void resume_decoding(struct gossip *gossip, struct gossip_timer *timer)
 {
-    if (g->sliced)
-        gtimer_in(&g->timers, t, g->now, SLICE_PAUSE_MS);
+    if (gossip->step.decompressed)
+        gossip_timer_arm(&gossip->timers, timer, gossip->now, SLICE_PAUSE_MS);
     else
-        decode_input(g, container_of(t, struct stream, again));
+        decode_input(gossip, container_of(timer, struct stream, resume_timer));
 }
 
-void stream_handle_bytes(struct gossip *g, uint64_t id, struct str bytes)
+void stream_handle_bytes(struct gossip *gossip, uint64_t id, struct str bytes)
 {
-    struct stream *s = map64_get(&g->streams, id);
-    if (!s || s->phase != STREAM_READING || bytes.n == 0)
+    struct stream *stream = map64_get(&gossip->tcp.streams, id);
+    if (!stream || stream->phase != STREAM_READING || bytes.n == 0)
         return; /* Bytes after a complete request are ignored. */
-    if (s->role == STREAM_USER) {
-        fail_stream(g, s, STR("the peer failed to decode the message"));
+    if (stream->role == STREAM_USER) {
+        fail_stream(gossip, stream, STR("the peer failed to decode the message"));
         return;
     }
 
-    if (g->stream_bytes + bytes.n > GOSSIP_STREAMS_BYTES_MAX) {
-        reject_stream(g, s, STR("too many bytes in all streams"));
+    if (gossip->tcp.buffered_bytes + bytes.n > GOSSIP_STREAMS_BYTES_MAX) {
+        reject_stream(gossip, stream, STR("too many bytes in all streams"));
         return;
     }
 
-    buf_str(&s->reader.raw, bytes);
-    g->stream_bytes += bytes.n;
-    if (!s->reader.inflating)
-        decode_input(g, s);
+    buf_str(&stream->reader.raw, bytes);
+    gossip->tcp.buffered_bytes += bytes.n;
+    if (!stream->reader.inflating)
+        decode_input(gossip, stream);
 }
 
-void stream_handle_eof(struct gossip *g, uint64_t id)
+void stream_handle_eof(struct gossip *gossip, uint64_t id)
 {
-    struct stream *s = map64_get(&g->streams, id);
-    if (!s)
+    struct stream *stream = map64_get(&gossip->tcp.streams, id);
+    if (!stream)
         return;
-    if (s->reader.inflating)
+    if (stream->reader.inflating)
         return; /* The message has been received completely. */
-    if (s->phase == STREAM_STATE && s->role == STREAM_ACCEPTED)
+    if (stream->phase == STREAM_STATE && stream->role == STREAM_ACCEPTED)
         return; /* A half-closed connection still receives its response. */
 
-    if (s->phase == STREAM_READING && s->role == STREAM_USER) {
-        close_stream(g, s); /* E4 */
+    if (stream->phase == STREAM_READING && stream->role == STREAM_USER) {
+        close_stream(gossip, stream); /* E4 */
         return;
     }
 
-    if (s->role == STREAM_ACCEPTED) {
-        if (s->reader.raw.n > 0) {
-            counter_add(&g->stats->streams_dropped_bad, 1);
-            if (s->reader.label_done && !s->reader.outer_done)
-                respond_with_error(g, s, "unexpected EOF");
+    if (stream->role == STREAM_ACCEPTED) {
+        if (stream->reader.raw.n > 0) {
+            counter_add(&gossip->stats->streams_dropped_bad, 1);
+            if (stream->reader.label_done && !stream->reader.compression_done)
+                respond_with_error(gossip, stream, "unexpected EOF");
         }
-        close_stream(g, s);
+        close_stream(gossip, stream);
         return;
     }
-    fail_stream(g, s, STR("EOF"));
+    fail_stream(gossip, stream, STR("EOF"));
 }
 
-void stream_handle_closed(struct gossip *g, uint64_t id, struct str why)
+void stream_handle_closed(struct gossip *gossip, uint64_t id, struct str why)
 {
-    struct stream *s = map64_get(&g->streams, id);
-    if (!s)
+    struct stream *stream = map64_get(&gossip->tcp.streams, id);
+    if (!stream)
         return;
-    if (s->reader.inflating && why.n == 0)
+    if (stream->reader.inflating && why.n == 0)
         /* The message has been received completely. Later writes to the stream are discarded. */
         return;
-    bool sent = s->role == STREAM_USER && s->phase == STREAM_READING && why.n == 0; /* E4 */
-    finish_stream(g, s, sent, why.n != 0 ? why : STR("EOF"));
+    bool sent =
+        stream->role == STREAM_USER && stream->phase == STREAM_READING && why.n == 0; /* E4 */
+    finish_stream(gossip, stream, sent, why.n != 0 ? why : STR("EOF"));
 }
 
-void stream_handle_refused(struct gossip *g, uint64_t id, struct str why)
+void stream_handle_refused(struct gossip *gossip, uint64_t id, struct str why)
 {
-    const struct stream *s = map64_get(&g->streams, id);
-    if (!s)
+    const struct stream *stream = map64_get(&gossip->tcp.streams, id);
+    if (!stream)
         return;
-    struct gossip_addr addr = s->addr;
-    stream_handle_closed(g, id, why);
-    members_rejected(g, addr);
+    struct gossip_addr addr = stream->addr;
+    stream_handle_closed(gossip, id, why);
+    members_connection_refused(gossip, addr);
 }

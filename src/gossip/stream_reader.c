@@ -18,115 +18,119 @@
 
 #include <stdio.h>
 
-#define CRYPT_HEADER 5
+#define CRYPT_HEADER 5 /* MSG_ENCRYPT and a 32-bit length. */
 
 /* A slice takes about 2 ms. */
 #define INFLATE_SLICE_BYTES (512u << 10)
-#define SMALL_BYTES_MAX     4096
 
-void stream_reader_deinit(struct stream_reader *r)
+#define PING_BYTES_MAX    4096  /* The size limit of a ping or an ack. */
+#define FRAMING_BYTES_MAX 65536 /* Room for the headers around the largest message. */
+
+void stream_reader_deinit(struct stream_reader *reader)
 {
-    buf_deinit(&r->raw);
-    buf_deinit(&r->plain);
-    lzw_decoder_free(r->inflating);
-    *r = (struct stream_reader){ 0 };
+    buf_deinit(&reader->raw);
+    buf_deinit(&reader->plain);
+    lzw_decoder_free(reader->inflating);
+    *reader = (struct stream_reader){ 0 };
 }
 
-static enum stream_result fail_with(struct stream_reader *r, enum stream_result result,
+static enum stream_result fail_with(struct stream_reader *reader, enum stream_result result,
                                     const char *why)
 {
-    r->why = why;
+    reader->why = why;
     return result;
 }
 
-static enum stream_result read_label(struct stream_reader *r, const struct seal *s)
+/* Consumes the label, if there is one, and compares it with the local label. */
+static enum stream_result read_label(struct stream_reader *reader, const struct seal *seal)
 {
-    ASSERT(r->at == 0); /* S1 */
-    struct str raw = buf_view(&r->raw);
+    ASSERT(reader->at == 0); /* S1 */
+    struct str raw = buf_view(&reader->raw);
     struct str label = STR_EMPTY;
     if (raw.n == 0)
         return STREAM_MORE;
 
     if ((uint8_t)raw.p[0] == MSG_LABEL) {
-        if (raw.n < 2)
+        if (raw.n < LABEL_HEADER)
             return STREAM_MORE;
-        size_t n = (uint8_t)raw.p[1];
-        if (n == 0)
-            return fail_with(r, STREAM_LABEL, "empty label");
-        if (raw.n < 2 + n)
+        size_t label_bytes = (uint8_t)raw.p[1];
+        if (label_bytes == 0)
+            return fail_with(reader, STREAM_LABEL, "empty label");
+        if (raw.n < LABEL_HEADER + label_bytes)
             return STREAM_MORE;
-        label = str_sub(raw, 2, n);
-        r->at = 2 + n;
+        label = str_sub(raw, LABEL_HEADER, label_bytes);
+        reader->at = LABEL_HEADER + label_bytes;
     }
-    if (!str_eq(label, s->label))
-        return fail_with(r, STREAM_LABEL, "label mismatch");
-    r->label_done = true;
+    if (!str_eq(label, seal->label))
+        return fail_with(reader, STREAM_LABEL, "label mismatch");
+    reader->label_done = true;
     return STREAM_DONE;
 }
 
 /* Replaces `raw` with the output of the layer that was just decoded. */
-static void unwrap(struct stream_reader *r)
+static void unwrap(struct stream_reader *reader)
 {
-    ASSERT(r->plain.n <= GOSSIP_STREAM_BYTES_MAX); /* S2 */
-    buf_deinit(&r->raw);
-    r->raw = r->plain;
-    r->plain = (struct buf){ 0 };
-    r->at = r->retry_at = 0;
-    r->unwrapped = true;
+    ASSERT(reader->plain.n <= GOSSIP_STREAM_BYTES_MAX); /* S2 */
+    buf_deinit(&reader->raw);
+    reader->raw = reader->plain;
+    reader->plain = (struct buf){ 0 };
+    reader->at = reader->retry_at = 0;
+    reader->unwrapped = true;
 }
 
 /* Decrypts the message if it is encrypted. Fails if that does not match the local configuration. */
-static enum stream_result read_crypt(struct stream_reader *r, const struct seal *s)
+static enum stream_result read_crypt(struct stream_reader *reader, const struct seal *seal)
 {
     /* Encryption is the outermost layer that transforms the bytes. */
-    ASSERT(r->plain.n == 0 && !r->unwrapped);
-    struct str rest = str_from(buf_view(&r->raw), r->at);
+    ASSERT(reader->plain.n == 0 && !reader->unwrapped);
+    struct str rest = str_from(buf_view(&reader->raw), reader->at);
     if (rest.n == 0)
         return STREAM_MORE;
 
     if (rest.p[0] != MSG_ENCRYPT) {
-        if (s->keyring)
-            return fail_with(r, STREAM_OUTER,
+        if (seal->keyring)
+            return fail_with(reader, STREAM_OUTER,
                              "Encryption is configured but remote state is not encrypted");
-        r->crypt_done = true;
+        reader->crypt_done = true;
         return STREAM_DONE;
     }
 
-    if (!s->keyring)
-        return fail_with(r, STREAM_OUTER,
+    if (!seal->keyring)
+        return fail_with(reader, STREAM_OUTER,
                          "Remote state is encrypted and encryption is not configured");
     if (rest.n < CRYPT_HEADER)
         return STREAM_MORE;
-    size_t n = get_be32(rest.p + 1);
-    if (n > GOSSIP_STREAM_BYTES_MAX)
-        return fail_with(r, STREAM_OUTER, "Remote node state is larger than limit");
-    if (rest.n - CRYPT_HEADER < n) {
-        r->retry_at = r->at + CRYPT_HEADER + n;
+    size_t encrypted_bytes = get_be32(rest.p + 1);
+    if (encrypted_bytes > GOSSIP_STREAM_BYTES_MAX)
+        return fail_with(reader, STREAM_OUTER, "Remote node state is larger than limit");
+    if (rest.n - CRYPT_HEADER < encrypted_bytes) {
+        reader->retry_at = reader->at + CRYPT_HEADER + encrypted_bytes;
         return STREAM_MORE;
     }
 
     struct buf aad = { 0 };
     buf_append(&aad, rest.p, CRYPT_HEADER);
-    buf_str(&aad, s->label);
-    bool ok = crypt_open(&r->plain, s->keyring, str_sub(rest, CRYPT_HEADER, n), buf_view(&aad));
+    buf_str(&aad, seal->label);
+    bool ok = packet_decrypt(&reader->plain, seal->keyring,
+                             str_sub(rest, CRYPT_HEADER, encrypted_bytes), buf_view(&aad));
     buf_deinit(&aad);
     if (!ok)
-        return fail_with(r, STREAM_OUTER, "No installed keys could decrypt the message");
+        return fail_with(reader, STREAM_OUTER, "No installed keys could decrypt the message");
 
-    unwrap(r);
-    r->crypt_done = true;
+    unwrap(reader);
+    reader->crypt_done = true;
     return STREAM_DONE;
 }
 
 /* Decompresses one slice of the message, if it is compressed. */
-static enum stream_result read_compressed(struct stream_reader *r)
+static enum stream_result read_compressed(struct stream_reader *reader)
 {
-    ASSERT(r->inflating || r->plain.n == 0);
-    struct str rest = str_from(buf_view(&r->raw), r->at);
+    ASSERT(reader->inflating || reader->plain.n == 0);
+    struct str rest = str_from(buf_view(&reader->raw), reader->at);
     if (rest.n == 0)
         return STREAM_MORE;
     if (rest.p[0] != MSG_COMPRESS) {
-        r->outer_done = true;
+        reader->compression_done = true;
         return STREAM_DONE;
     }
 
@@ -137,105 +141,112 @@ static enum stream_result read_compressed(struct stream_reader *r)
     case MSG_SHORT:
         return STREAM_MORE;
     case MSG_BAD:
-        return fail_with(r, STREAM_OUTER, "msgpack decode error");
+        return fail_with(reader, STREAM_OUTER, "msgpack decode error");
     case MSG_OK:
         break;
     }
     if (algo != 0) {
-        snprintf(r->why_text, sizeof r->why_text, "Cannot decompress unknown algorithm %llu",
-                 (unsigned long long)algo);
-        return fail_with(r, STREAM_OUTER, r->why_text);
+        snprintf(reader->why_text, sizeof reader->why_text,
+                 "Cannot decompress unknown algorithm %llu", (unsigned long long)algo);
+        return fail_with(reader, STREAM_OUTER, reader->why_text);
     }
 
     struct err err;
-    if (!r->inflating)
-        r->inflating = lzw_decoder_new(GOSSIP_STREAM_BYTES_MAX);
+    if (!reader->inflating)
+        reader->inflating = lzw_decoder_new(GOSSIP_STREAM_BYTES_MAX);
     enum lzw_result inflated =
-        lzw_decoder_step(r->inflating, packed, INFLATE_SLICE_BYTES, &r->plain, &err);
+        lzw_decoder_step(reader->inflating, packed, INFLATE_SLICE_BYTES, &reader->plain, &err);
     if (inflated == LZW_MORE)
         return STREAM_BUSY;
 
-    lzw_decoder_free(r->inflating);
-    r->inflating = NULL;
+    lzw_decoder_free(reader->inflating);
+    reader->inflating = NULL;
     if (inflated == LZW_FAILED)
-        return fail_with(r, STREAM_OUTER, "lzw: invalid code");
-    unwrap(r);
-    r->outer_done = true;
-    if (r->raw.n == 0)
-        return fail_with(r, STREAM_BAD, "empty message");
+        return fail_with(reader, STREAM_OUTER, "lzw: invalid code");
+    unwrap(reader);
+    reader->compression_done = true;
+    if (reader->raw.n == 0)
+        return fail_with(reader, STREAM_BAD, "empty message");
     return STREAM_DONE;
 }
 
-static enum stream_result finish(struct stream_reader *r, struct str body, size_t end)
+static enum stream_result complete_body(struct stream_reader *reader, struct str body, size_t end)
 {
     ASSERT(end > 0 && end <= body.n);
-    r->body = str_sub(body, 0, end);
+    reader->body = str_sub(body, 0, end);
     return STREAM_DONE;
 }
 
 /* Waits for the tail_bytes of payload that follow the maps, and completes the message. */
-static enum stream_result read_tail(struct stream_reader *r, struct str body)
+static enum stream_result read_tail(struct stream_reader *reader, struct str body)
 {
-    ASSERT(r->body_at <= body.n);                                                    /* S1 */
-    ASSERT(r->tail_bytes >= 0 && r->tail_bytes <= (int64_t)GOSSIP_STREAM_BYTES_MAX); /* S2 */
-    if (body.n - r->body_at < (size_t)r->tail_bytes) {
-        r->retry_at = r->at + r->body_at + (size_t)r->tail_bytes;
+    ASSERT(reader->body_at <= body.n); /* S1 */
+    ASSERT(reader->tail_bytes >= 0 &&
+           reader->tail_bytes <= (int64_t)GOSSIP_STREAM_BYTES_MAX); /* S2 */
+    if (body.n - reader->body_at < (size_t)reader->tail_bytes) {
+        reader->retry_at = reader->at + reader->body_at + (size_t)reader->tail_bytes;
         return STREAM_MORE;
     }
-    r->tail = str_sub(body, r->body_at, (size_t)r->tail_bytes);
-    return finish(r, body, r->body_at + (size_t)r->tail_bytes);
+    reader->tail = str_sub(body, reader->body_at, (size_t)reader->tail_bytes);
+    return complete_body(reader, body, reader->body_at + (size_t)reader->tail_bytes);
 }
 
-static enum stream_result map_failure(struct stream_reader *r, enum msg_result result)
+/* Returns the result of a stream whose next map is incomplete or malformed. */
+static enum stream_result map_failure(struct stream_reader *reader, enum msg_result result)
 {
     ASSERT(result != MSG_OK);
-    return result == MSG_SHORT ? STREAM_MORE : fail_with(r, STREAM_BAD, "msgpack decode error");
+    return result == MSG_SHORT ? STREAM_MORE
+                               : fail_with(reader, STREAM_BAD, "msgpack decode error");
 }
 
-static enum stream_result read_push_pull(struct stream_reader *r, struct str body)
+/* Validates the header and the node list of a push/pull, continuing where the last call
+ * stopped, and then waits for the user state. */
+static enum stream_result read_push_pull(struct stream_reader *reader, struct str body)
 {
     size_t used;
-    if (!r->header_done) {
-        enum msg_result result = msg_push_pull_decode(str_from(body, 1), &r->header, &used);
+    if (!reader->header_done) {
+        enum msg_result result = msg_push_pull_decode(str_from(body, 1), &reader->header, &used);
         if (result != MSG_OK)
-            return map_failure(r, result);
-        if (r->header.nodes < 0 || r->header.nodes > GOSSIP_STATE_NODES_MAX ||
-            r->header.user_state_bytes < 0 ||
-            r->header.user_state_bytes > (int64_t)GOSSIP_STREAM_BYTES_MAX)
-            return fail_with(r, STREAM_BAD, "push/pull header has an invalid size");
-        r->header_done = true;
-        r->nodes_at = r->body_at = 1 + used;
-        r->nodes_left = r->header.nodes;
-        r->tail_bytes = r->header.user_state_bytes;
+            return map_failure(reader, result);
+        if (reader->header.nodes < 0 || reader->header.nodes > GOSSIP_STATE_NODES_MAX ||
+            reader->header.user_state_bytes < 0 ||
+            reader->header.user_state_bytes > (int64_t)GOSSIP_STREAM_BYTES_MAX)
+            return fail_with(reader, STREAM_BAD, "push/pull header has an invalid size");
+        reader->header_done = true;
+        reader->nodes_at = reader->body_at = 1 + used;
+        reader->nodes_left = reader->header.nodes;
+        reader->tail_bytes = reader->header.user_state_bytes;
     }
 
-    while (r->nodes_left > 0) {
+    while (reader->nodes_left > 0) {
         struct msg_node node;
-        enum msg_result result = msg_node_decode(str_from(body, r->body_at), &node, &used);
+        enum msg_result result = msg_node_decode(str_from(body, reader->body_at), &node, &used);
         if (result != MSG_OK)
-            return map_failure(r, result);
-        r->body_at += used;
-        r->nodes_left--;
+            return map_failure(reader, result);
+        reader->body_at += used;
+        reader->nodes_left--;
     }
 
-    r->nodes = str_sub(body, r->nodes_at, r->body_at - r->nodes_at);
-    return read_tail(r, body);
+    reader->nodes = str_sub(body, reader->nodes_at, reader->body_at - reader->nodes_at);
+    return read_tail(reader, body);
 }
 
-/* Completes a ping or an ack. If it does not decode, it counts as incomplete up to SMALL_BYTES_MAX
+/* Completes a ping or an ack. If it does not decode, it counts as incomplete up to PING_BYTES_MAX
  * and as invalid beyond that. */
-static enum stream_result read_small(struct stream_reader *r, struct str body, bool decoded)
+static enum stream_result read_ping_or_ack(struct stream_reader *reader, struct str body,
+                                           bool decoded)
 {
     if (decoded)
-        return finish(r, body, body.n);
-    return body.n > SMALL_BYTES_MAX ? fail_with(r, STREAM_BAD, "msgpack decode error")
-                                    : STREAM_MORE;
+        return complete_body(reader, body, body.n);
+    return body.n > PING_BYTES_MAX ? fail_with(reader, STREAM_BAD, "msgpack decode error")
+                                   : STREAM_MORE;
 }
 
-static enum stream_result read_body(struct stream_reader *r)
+/* Checks whether the message inside the outer layers is complete. Its first byte is its type. */
+static enum stream_result read_body(struct stream_reader *reader)
 {
-    ASSERT(r->at <= r->raw.n); /* S1 */
-    struct str body = str_from(buf_view(&r->raw), r->at);
+    ASSERT(reader->at <= reader->raw.n); /* S1 */
+    struct str body = str_from(buf_view(&reader->raw), reader->at);
     if (body.n == 0)
         return STREAM_MORE;
 
@@ -243,56 +254,58 @@ static enum stream_result read_body(struct stream_reader *r)
     enum msg_result result;
     switch ((uint8_t)body.p[0]) {
     case MSG_PUSH_PULL:
-        return read_push_pull(r, body);
+        return read_push_pull(reader, body);
     case MSG_USER:
-        if (!r->header_done) {
-            result = msg_user_header_decode(str_from(body, 1), &r->tail_bytes, &used);
+        if (!reader->header_done) {
+            result = msg_user_header_decode(str_from(body, 1), &reader->tail_bytes, &used);
             if (result != MSG_OK)
-                return map_failure(r, result);
-            if (r->tail_bytes < 0 || r->tail_bytes > (int64_t)GOSSIP_STREAM_BYTES_MAX)
-                return fail_with(r, STREAM_BAD, "user message header has an invalid size");
-            r->header_done = true;
-            r->body_at = 1 + used;
+                return map_failure(reader, result);
+            if (reader->tail_bytes < 0 || reader->tail_bytes > (int64_t)GOSSIP_STREAM_BYTES_MAX)
+                return fail_with(reader, STREAM_BAD, "user message header has an invalid size");
+            reader->header_done = true;
+            reader->body_at = 1 + used;
         }
-        return read_tail(r, body);
+        return read_tail(reader, body);
     case MSG_PING: {
         struct msg_ping ping;
-        return read_small(r, body, msg_ping_decode(str_from(body, 1), &ping));
+        return read_ping_or_ack(reader, body, msg_ping_decode(str_from(body, 1), &ping));
     }
     case MSG_ACK: {
         struct msg_ack ack;
-        return read_small(r, body, msg_ack_decode(str_from(body, 1), &ack));
+        return read_ping_or_ack(reader, body, msg_ack_decode(str_from(body, 1), &ack));
     }
     case MSG_ERR: {
         struct str text;
         result = msg_err_decode(str_from(body, 1), &text, &used);
-        return result == MSG_OK ? finish(r, body, 1 + used) : map_failure(r, result);
+        return result == MSG_OK ? complete_body(reader, body, 1 + used)
+                                : map_failure(reader, result);
     }
     default:
-        return fail_with(r, STREAM_BAD, "unknown message type");
+        return fail_with(reader, STREAM_BAD, "unknown message type");
     }
 }
 
-enum stream_result stream_read(struct stream_reader *r, const struct seal *s)
+enum stream_result stream_read(struct stream_reader *reader, const struct seal *seal)
 {
-    if (r->raw.n > GOSSIP_STREAM_BYTES_MAX + 65536)
-        return fail_with(r, STREAM_BAD, "too long");
-    if (r->raw.n < r->retry_at)
+    if (reader->raw.n > GOSSIP_STREAM_BYTES_MAX + FRAMING_BYTES_MAX)
+        return fail_with(reader, STREAM_BAD, "too long");
+    if (reader->raw.n < reader->retry_at)
         return STREAM_MORE;
 
     enum stream_result result = STREAM_DONE;
-    r->label_done |= !r->accepted; /* Responses have no label. */
-    if (!r->label_done)
-        result = read_label(r, s);
-    if (result == STREAM_DONE && !r->crypt_done)
-        result = read_crypt(r, s);
-    if (result == STREAM_DONE && !r->outer_done)
-        result = read_compressed(r);
+    if (!reader->accepted)
+        reader->label_done = true; /* Responses have no label. */
+    if (!reader->label_done)
+        result = read_label(reader, seal);
+    if (result == STREAM_DONE && !reader->crypt_done)
+        result = read_crypt(reader, seal);
+    if (result == STREAM_DONE && !reader->compression_done)
+        result = read_compressed(reader);
     if (result == STREAM_DONE)
-        result = read_body(r);
+        result = read_body(reader);
 
-    if (result == STREAM_MORE && r->unwrapped)
+    if (result == STREAM_MORE && reader->unwrapped)
         /* Decrypted or decompressed content cannot grow. */
-        return fail_with(r, STREAM_BAD, "message is truncated");
+        return fail_with(reader, STREAM_BAD, "message is truncated");
     return result;
 }

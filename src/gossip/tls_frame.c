@@ -12,28 +12,28 @@ enum { KIND_STREAM = 0, KIND_PACKET = 1 };
 #define VERSION      "v0.1.0"
 #define LENGTH_BYTES 4
 
-enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size_t *used,
+enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *frame, size_t *used,
                                      const char **why)
 {
     if (bytes.n < LENGTH_BYTES)
         return TLS_FRAME_MORE;
-    size_t n = get_le32(bytes.p);
-    if (n > TLS_FRAME_BYTES_MAX) {
+    size_t length = get_le32(bytes.p);
+    if (length > TLS_FRAME_BYTES_MAX) {
         *why = "frame is too long";
         return TLS_FRAME_BAD;
     }
-    if (bytes.n - LENGTH_BYTES < n)
+    if (bytes.n - LENGTH_BYTES < length)
         return TLS_FRAME_MORE;
-    *used = LENGTH_BYTES + n;
+    *used = LENGTH_BYTES + length;
 
-    struct pb_reader r;
+    struct pb_reader reader;
     struct pb_field field;
     struct str version = STR_EMPTY;
     uint64_t kind = KIND_STREAM;
-    *f = (struct tls_frame){ .from = STR_EMPTY, .msg = STR_EMPTY };
+    *frame = (struct tls_frame){ .from = STR_EMPTY, .msg = STR_EMPTY };
     *why = "frame does not decode";
-    pb_reader_init(&r, str_sub(bytes, LENGTH_BYTES, n));
-    while (pb_next(&r, &field)) {
+    pb_reader_init(&reader, str_sub(bytes, LENGTH_BYTES, length));
+    while (pb_next(&reader, &field)) {
         if (field.number > FRAME_MSG)
             continue;
         if (field.type != (field.number == FRAME_KIND ? PB_VARINT : PB_LEN))
@@ -43,11 +43,11 @@ enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size
         else if (field.number == FRAME_KIND)
             kind = field.value;
         else if (field.number == FRAME_FROM)
-            f->from = field.bytes;
+            frame->from = field.bytes;
         else
-            f->msg = field.bytes;
+            frame->msg = field.bytes;
     }
-    if (r.failed)
+    if (reader.failed)
         return TLS_FRAME_BAD;
 
     if (!str_eq(version, STR(VERSION))) {
@@ -64,7 +64,7 @@ enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size
 /* Appends a packet frame, or the frame that opens a stream if msg is empty. */
 static void write_frame(struct buf *out, struct str from, struct str msg)
 {
-    size_t at = out->n;
+    size_t start = out->n;
     buf_fill(out, 0, LENGTH_BYTES);
     pb_write_str(out, FRAME_VERSION, STR(VERSION));
     if (msg.n > 0) {
@@ -72,7 +72,7 @@ static void write_frame(struct buf *out, struct str from, struct str msg)
         pb_write_str(out, FRAME_FROM, from);
         pb_write_str(out, FRAME_MSG, msg);
     }
-    put_le32(out->p + at, u32_from_size(out->n - at - LENGTH_BYTES));
+    put_le32(out->p + start, u32_from_size(out->n - start - LENGTH_BYTES));
 }
 
 void tls_frame_write_stream(struct buf *out)

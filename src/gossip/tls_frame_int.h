@@ -28,9 +28,9 @@ struct tls_frame {
     struct str from, msg;
 };
 
-/* Decodes the frame at the start of `bytes` and sets *used to its length. The strings in *f point
+/* Decodes the frame at the start of `bytes` and sets *used to its length. The strings in *frame point
  * into `bytes`. For TLS_FRAME_BAD, *why is a static error text. */
-enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *f, size_t *used,
+enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *frame, size_t *used,
                                      const char **why);
 
 /* Appends the frame that opens a stream. */

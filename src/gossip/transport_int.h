@@ -30,27 +30,28 @@ struct transport_options {
 
 /* Binds the sockets and retains the TLS contexts. Returns NULL and sets err if binding fails. */
 struct transport *transport_open(const struct transport_options *options, struct err *err);
-void transport_free(struct transport *t);
+void transport_free(struct transport *transport);
 
 /* Returns the bound address, with the actual port. */
-struct gossip_addr transport_address(const struct transport *t);
+struct gossip_addr transport_address(const struct transport *transport);
 
 /* Retains new TLS contexts for future connections. Has no effect if TLS is not enabled. */
-void transport_set_tls(struct transport *t, struct tls_client *client, struct tls_server *server);
+void transport_set_tls(struct transport *transport, struct tls_client *client,
+                       struct tls_server *server);
 
 /* Sends a packet without any guarantee of delivery. */
-void transport_send(struct transport *t, struct gossip_addr to, struct str packet);
+void transport_send(struct transport *transport, struct gossip_addr to, struct str packet);
 
 /* Connects a new stream, whose ID must be odd. The result is reported as an event. */
-void transport_dial(struct transport *t, uint64_t stream, struct gossip_addr to);
+void transport_dial(struct transport *transport, uint64_t stream, struct gossip_addr to);
 
 /* Queues a copy of the bytes. This and the following functions ignore unknown streams. */
-void transport_write(struct transport *t, uint64_t stream, struct str bytes);
+void transport_write(struct transport *transport, uint64_t stream, struct str bytes);
 
 /* Closes the stream after its pending writes. */
-void transport_close(struct transport *t, uint64_t stream);
+void transport_close(struct transport *transport, uint64_t stream);
 
 /* Closes the stream immediately. */
-void transport_abort(struct transport *t, uint64_t stream);
+void transport_abort(struct transport *transport, uint64_t stream);
 
 #endif

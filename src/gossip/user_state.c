@@ -18,18 +18,21 @@ void gossip_part_encode(struct buf *out, struct str key, struct str data)
 
 bool gossip_part_decode(struct str part, struct str *key, struct str *data)
 {
-    struct pb_reader r;
-    struct pb_field f;
+    struct pb_reader reader;
+    struct pb_field field;
     *key = *data = STR_EMPTY;
-    pb_reader_init(&r, part);
-    while (pb_next(&r, &f)) {
-        if (f.number != PART_KEY && f.number != PART_DATA)
+    pb_reader_init(&reader, part);
+    while (pb_next(&reader, &field)) {
+        if (field.number != PART_KEY && field.number != PART_DATA)
             continue;
-        if (f.type != PB_LEN)
+        if (field.type != PB_LEN)
             return false;
-        *(f.number == PART_KEY ? key : data) = f.bytes;
+        if (field.number == PART_KEY)
+            *key = field.bytes;
+        else
+            *data = field.bytes;
     }
-    return !r.failed;
+    return !reader.failed;
 }
 
 void gossip_full_state_add(struct buf *out, struct str key, struct str data)
@@ -41,20 +44,20 @@ void gossip_full_state_add(struct buf *out, struct str key, struct str data)
 
 bool gossip_full_state_next(struct str *rest, struct str *key, struct str *data, bool *bad)
 {
-    struct pb_reader r;
-    struct pb_field f;
-    pb_reader_init(&r, *rest);
-    while (pb_next(&r, &f)) {
-        if (f.number != STATE_PARTS)
+    struct pb_reader reader;
+    struct pb_field field;
+    pb_reader_init(&reader, *rest);
+    while (pb_next(&reader, &field)) {
+        if (field.number != STATE_PARTS)
             continue;
-        *rest = r.rest;
-        if (f.type == PB_LEN && gossip_part_decode(f.bytes, key, data))
+        *rest = reader.rest;
+        if (field.type == PB_LEN && gossip_part_decode(field.bytes, key, data))
             return true;
         *bad = true;
         return false;
     }
 
-    if (r.failed)
+    if (reader.failed)
         *bad = true;
     rest->n = 0;
     return false;
@@ -84,15 +87,16 @@ static bool find_part(struct str state, struct str wanted, struct str *data)
     return false;
 }
 
-void full_state_response_encode(struct buf *out, struct str own, struct str theirs, uint64_t seed)
+void gossip_full_state_encode_response(struct buf *out, struct str own, struct str theirs,
+                                       uint64_t seed)
 {
-    struct str rest = own, key, data, other;
+    struct str rest = own, key, data, their_data;
     bool bad = false;
     size_t begin = out->n;
     while (gossip_full_state_next(&rest, &key, &data, &bad)) {
-        uint64_t a, b;
-        bool same = find_part(theirs, key, &other) && records_hash(data, seed, &a) &&
-                    records_hash(other, seed, &b) && a == b;
+        uint64_t own_hash, their_hash;
+        bool same = find_part(theirs, key, &their_data) && records_hash(data, seed, &own_hash) &&
+                    records_hash(their_data, seed, &their_hash) && own_hash == their_hash;
         gossip_full_state_add(out, key, same ? STR_EMPTY : data);
     }
 

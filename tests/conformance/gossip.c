@@ -508,7 +508,7 @@ static bool check_stream(struct str bytes, const json_t *want, bool accepted)
              wrong("not read in steps of %zu", steps[i]);
         if (ok && i == 0 && r.unwrapped) {
             struct buf again = { 0 };
-            stream_seal(&plain_seal, &scratch, &again, r.body, accepted);
+            packet_seal_stream(&plain_seal, &scratch, &again, r.body, accepted);
             ok = !reencode || same_bytes("stream", &again, bytes);
             buf_deinit(&again);
         }
@@ -614,7 +614,7 @@ static void run_large_state(void)
         enum stream_result result = read_stream(&r, &plain_seal, buf_view(&response), 1460, false);
         (void)((result == STREAM_DONE && str_eq(r.body, buf_view(&plain))) ||
                wrong("plain bytes differ"));
-        stream_seal(&plain_seal, &scratch, &again, buf_view(&plain), false);
+        packet_seal_stream(&plain_seal, &scratch, &again, buf_view(&plain), false);
         (void)same_bytes("large push/pull", &again, buf_view(&response));
         outcome("pushpull-large");
         buf_deinit(&again);
@@ -720,13 +720,13 @@ static void check_crypt(const json_t *e, struct str key, unsigned version, struc
 
     /* Encryption must reproduce the bytes for the version that tocsin writes. */
     size_t header = label.n ? 2 + label.n : 0;
-    crypt_seal(&unit, ring, nonce_now, plain, label);
+    packet_encrypt(&unit, ring, nonce_now, plain, label);
     (void)(version == 0 || str_eq(buf_view(&unit), str_from(packet, header)) ||
            wrong("packet seals to other bytes"));
     buf_append(&aad, stream.p + header, 5);
     buf_str(&aad, label);
     buf_reset(&unit);
-    crypt_seal(&unit, ring, nonce_now, plain, buf_view(&aad));
+    packet_encrypt(&unit, ring, nonce_now, plain, buf_view(&aad));
     (void)(version == 0 || str_eq(buf_view(&unit), str_from(stream, header + 5)) ||
            wrong("stream seals to other bytes"));
 

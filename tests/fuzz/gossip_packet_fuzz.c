@@ -47,7 +47,7 @@ static void know(struct gossip *g, const char *name, unsigned n, struct str meta
                            .port = 9094,
                            .incarnation = 1,
                            .meta = meta,
-                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                           .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     msg_alive_encode(&b, &m);
     struct gossip_event ev = { .kind = GOSSIP_PACKET, .addr = a, .bytes = buf_view(&b) };
     step(g, (mono_ms){ 10 }, &ev, out);

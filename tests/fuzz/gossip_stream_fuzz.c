@@ -88,7 +88,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         step(g, &ev);
         feed(g, 1, bytes, piece);
     }
-    if (g->streams.count != 0)
+    if (g->tcp.streams.count != 0)
         abort();
     gossip_free(g);
     if (size < 2000) /* Single-byte fragments are slow for large inputs. */

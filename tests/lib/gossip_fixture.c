@@ -820,7 +820,7 @@ void gossip_sim_prefill(struct gossip_sim *w)
         if (!g)
             continue;
         struct gossip_out out = { 0 };
-        out_begin(g, &out);
+        effects_begin(g, &out);
         for (size_t k = 0; k < w->config.nodes; k++) {
             struct gossip_addr a = addr_of(k);
             struct msg_alive m = { .node = gossip_sim_name(w, k),
@@ -829,14 +829,14 @@ void gossip_sim_prefill(struct gossip_sim *w)
                                    .meta =
                                        gossip_sim_is_upstream(w, k) ? STR_EMPTY : STR(TOCSIN_META),
                                    .incarnation = 1,
-                                   .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                                   .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
             if (k == i || !w->nodes[k].up)
                 continue;
             members_alive(g, &m);
-            (void)queue_prune(&g->membership, 0);
+            (void)queue_prune(&g->broadcast.membership, 0);
             gossip_out_reset(&out);
         }
-        (void)queue_prune(&g->membership, 0);
+        (void)queue_prune(&g->broadcast.membership, 0);
         g->out = NULL;
         gossip_out_deinit(&out);
     }

@@ -223,7 +223,7 @@ static void first_join_trusts_the_node_list(void **state)
                                     .name = { (char[]){ (char)('a' + round), (char)('a' + i) }, 2 },
                                     .addr = STR("\1\2\3\4"),
                                     .incarnation = 1,
-                                    .vsn = { (const char *)vsn_own, VSN_BYTES } });
+                                    .vsn = { (const char *)msg_local_vsn, VSN_BYTES } });
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
         assert_int_equal(gossip_nodes_count(o.g), 11 + round * UNVERIFIED_BURST);
     }
@@ -261,7 +261,8 @@ static void keyring_disables_verification(void **state)
 {
     (void)state;
     struct gossip_keyring any = { 0 };
-    const struct msg_alive m = { .node = STR("a"), .vsn = { (const char *)vsn_own, VSN_BYTES } };
+    const struct msg_alive m = { .node = STR("a"),
+                                 .vsn = { (const char *)msg_local_vsn, VSN_BYTES } };
     flood("f", UNVERIFIED_BURST);
     o.g->seal.keyring = &any;
     const bool admitted = admission_allow_node(o.g, &m);
@@ -292,10 +293,11 @@ static void later_join_verifies_the_node_list(void **state)
     one_state(&o, 1, STR_EMPTY);
     msg_push_pull_encode(&b, &(struct msg_push_pull){ .nodes = UNVERIFIED_BURST });
     for (size_t i = 0; i < UNVERIFIED_BURST; i++)
-        msg_node_encode(&b, &(struct msg_node){ .name = { "xxx", 1 + i },
-                                                .addr = STR("\1\2\3\4"),
-                                                .incarnation = 1,
-                                                .vsn = { (const char *)vsn_own, VSN_BYTES } });
+        msg_node_encode(&b,
+                        &(struct msg_node){ .name = { "xxx", 1 + i },
+                                            .addr = STR("\1\2\3\4"),
+                                            .incarnation = 1,
+                                            .vsn = { (const char *)msg_local_vsn, VSN_BYTES } });
     one_stream(&o, GOSSIP_STREAM_BYTES, 1, buf_view(&b));
     assert_int_equal(gossip_nodes_count(o.g), 1 + UNVERIFIED_BURST);
     buf_deinit(&b);

@@ -8,7 +8,7 @@ static struct one o;
 /* Returns the number of user messages that wait for a flush or the gossip tick. */
 static size_t queued(void)
 {
-    return o.g->user.count + o.g->pending.count;
+    return o.g->broadcast.user.count + o.g->broadcast.pending_records.count;
 }
 
 static int start(void **state)
@@ -110,7 +110,7 @@ static void relayed_update_is_sent_in_same_step(void **state)
     one_forget(&o);
     one_pass(&o, 1000);
     assert_int_equal(one_sent(&o, MSG_USER), 0);
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
     ev.bytes = record('r', 698); /* The data is small enough, but its Part exceeds 700 bytes. */
     one_step(&o, &ev);
     assert_int_equal(one_effects(&o, GOSSIP_DIAL), 3);
@@ -146,8 +146,8 @@ static void part_over_700_bytes_goes_by_tcp(void **state)
     assert_int_equal(counter_get(metric_vec_counter(o.stats.oversized_sent, &sil)), 1);
     one_pass(&o, 11000);
     assert_int_equal(counter_get(metric_vec_counter(o.stats.oversized_failed, &sil)), 2);
-    assert_int_equal(o.g->streams.count, 0);
-    assert_int_equal(o.g->blob_bytes, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
+    assert_int_equal(o.g->tcp.blob_bytes, 0);
 }
 
 static void part_of_700_bytes_goes_by_packet(void **state)
@@ -178,7 +178,7 @@ static void small_burst_uses_several_packets(void **state)
     for (unsigned n = 2; n <= 4; n++)
         assert_int_equal(sent_to(n, MSG_USER), 40);
     assert_true(o.packets_count <= 3 * (1 + GOSSIP_DIRECT_PACKETS));
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 
     /* The 40 queued messages are sent in several packets per tick. */
     one_pass(&o, 1000);
@@ -193,7 +193,7 @@ static void drain_streams(struct buf *records, size_t *parts)
         struct gossip_addr addrs[64];
         size_t count = 0, at = 0;
         struct stream *s;
-        while (count < ARRAY_LEN(ids) && (s = map64_next(&o.g->streams, &at)) != NULL) {
+        while (count < ARRAY_LEN(ids) && (s = map64_next(&o.g->tcp.streams, &at)) != NULL) {
             size_t k = count++;
 
             /* Sort the streams in the order in which they were opened. */
@@ -247,8 +247,8 @@ static void large_burst_goes_by_tcp_in_large_parts(void **state)
     drain_streams(&got, &parts);
     assert_true(str_eq(buf_view(&got), buf_view(&want)));
     assert_in_range(parts, 1, 10);
-    assert_int_equal(o.g->streams.count, 0);
-    assert_int_equal(o.g->blob_bytes, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
+    assert_int_equal(o.g->tcp.blob_bytes, 0);
     one_forget(&o);
     one_pass(&o, 3000);
     assert_true(one_sent(&o, MSG_USER) <= 3); /* none of the bulk is gossiped */
@@ -265,7 +265,7 @@ static void stalled_member_does_not_delay_others(void **state)
         broadcast(STR("sil"), record((char)('a' + i % 20), 4000));
         one_pass(&o, GOSSIP_FLUSH_GAP_MS);
         struct stream *s;
-        for (size_t at = 0; (s = map64_next(&o.g->streams, &at)) != NULL;) {
+        for (size_t at = 0; (s = map64_next(&o.g->tcp.streams, &at)) != NULL;) {
             uint64_t id = s->id;
             if (gossip_addr_eq(s->addr, one_addr(3)))
                 continue; /* b accepts the connection and never responds. */
@@ -278,14 +278,14 @@ static void stalled_member_does_not_delay_others(void **state)
     assert_int_equal(b->extra->outbox.streams, GOSSIP_OUTBOX_STREAMS);
     assert_true(outbox_backlog(b) <= GOSSIP_OUTBOX_MAX + GOSSIP_OUTBOX_STREAMS);
     assert_int_equal(outbox_backlog(node_find(o.g, STR("a"))), 0);
-    assert_true(o.g->blob_bytes <= GOSSIP_OUTBOX_BYTES_MAX);
+    assert_true(o.g->tcp.blob_bytes <= GOSSIP_OUTBOX_BYTES_MAX);
     assert_true(counter_get(metric_vec_counter(o.stats.oversized_sent, &sil)) > 0);
 
     /* When b is declared dead, its queued messages are dropped. */
     one_failure(&o, MSG_DEAD, "b", "a", 1);
     one_pass(&o, 11000);
-    assert_int_equal(o.g->blob_bytes, 0);
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.blob_bytes, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
 static void tocsin_keys_go_to_tocsin_members_only(void **state)
@@ -301,7 +301,7 @@ static void tocsin_keys_go_to_tocsin_members_only(void **state)
     one_pass(&o, GOSSIP_FLUSH_GAP_MS);
     struct stream *s;
     size_t count = 0;
-    for (size_t at = 0; (s = map64_next(&o.g->streams, &at)) != NULL; count++)
+    for (size_t at = 0; (s = map64_next(&o.g->tcp.streams, &at)) != NULL; count++)
         assert_true(gossip_addr_eq(s->addr, one_addr(4)));
     assert_int_equal(count, 1);
 }
@@ -335,10 +335,10 @@ static void burst_of_own_messages_is_batched_and_unpacked(void **state)
     for (unsigned i = 0; i < 500; i++)
         broadcast(STR("tocsin.burst"), record((char)('a' + i % 20), 100));
     one_pass(&o, GOSSIP_FLUSH_GAP_MS);
-    assert_int_equal(o.g->streams.count, 1);
+    assert_int_equal(o.g->tcp.streams.count, 1);
     struct stream *s;
     size_t at = 0;
-    s = map64_next(&o.g->streams, &at);
+    s = map64_next(&o.g->tcp.streams, &at);
     uint64_t id = s->id;
     one_stream(&o, GOSSIP_STREAM_OPENED, id, STR_EMPTY);
     struct buf written = { 0 };
@@ -434,7 +434,7 @@ static void label_and_encryption_reduce_packet_budget(void **state)
                            .addr = str_of("\x0a\x00\x00\x02", 4),
                            .port = 9094,
                            .incarnation = 1,
-                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                           .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     struct buf plain = { 0 };
     msg_alive_encode(&plain, &m);
     packet_seal(&o.seal, &o.scratch, &b, buf_view(&plain), true);
@@ -641,7 +641,7 @@ static void bulk_splits_at_256_kib_without_small_remainder(void **state)
     one_pass(&o, GOSSIP_FLUSH_GAP_MS);
     assert_int_equal(next_part(&id, STR(BATCH_KEY)), GOSSIP_BULK_BYTES);
     assert_int_equal(next_part(&id, STR(BATCH_KEY)), 2016);
-    assert_int_equal(o.g->streams.count + by_key(o.stats.oversized_sent), 3);
+    assert_int_equal(o.g->tcp.streams.count + by_key(o.stats.oversized_sent), 3);
 }
 
 static void own_message_uses_packet_if_it_fits(void **state)
@@ -723,7 +723,7 @@ static void backlog_holds_200_messages_and_slows_flushes(void **state)
                 by_key(o.stats.oversized_dropped) == 1);
     for (size_t i = 0; i < GOSSIP_OUTBOX_STREAMS + GOSSIP_OUTBOX_MAX; i++)
         assert_int_equal(next_part(&id, STR("tocsin.x")), 2000 + i);
-    assert_int_equal(o.g->streams.count + o.g->blob_bytes, 0);
+    assert_int_equal(o.g->tcp.streams.count + o.g->tcp.blob_bytes, 0);
 }
 
 static void blocked_member_gets_next_free_stream(void **state)
@@ -783,7 +783,7 @@ static void piggyback_fills_response_with_membership_first(void **state)
     for (size_t more = 0; more < 2; more++, stop(NULL), start(NULL)) {
         /* The compound's header, the ack, this node's alive, and two Parts of 8 bytes around their data. */
         const size_t data =
-            GOSSIP_PACKET_BUDGET - 2 - ack.n - (2 + o.g->membership.bytes) - 2 * (3 + 8);
+            GOSSIP_PACKET_BUDGET - 2 - ack.n - (2 + o.g->broadcast.membership.bytes) - 2 * (3 + 8);
         relay(record('r', 690));
         relay(record('r', data - 690 + more));
         one_packet(&o, one_addr(2), buf_view(&ping));

@@ -73,12 +73,13 @@ static void logs_per_event_are_limited_in_count_and_length(void **state)
     struct packet_parts parts = { 0 };
     one_new(&o);
     assert_true(gauge_get(metric_vec_gauge(o.stats.peer_info, &(struct str){ "self", 4 })) == 1);
-    msg_alive_encode(&alive, &(struct msg_alive){ .node = STR("self"),
-                                                  .addr = STR("\1\2\3\4"),
-                                                  .incarnation = 1,
-                                                  .vsn = { (const char *)vsn_own, VSN_BYTES } });
+    msg_alive_encode(&alive,
+                     &(struct msg_alive){ .node = STR("self"),
+                                          .addr = STR("\1\2\3\4"),
+                                          .incarnation = 1,
+                                          .vsn = { (const char *)msg_local_vsn, VSN_BYTES } });
     for (int i = 0; i <= GOSSIP_LOGS_MAX; i++)
-        packet_parts_add(&parts, -1, buf_view(&alive));
+        packet_parts_add(&parts, PART_HAS_TYPE, buf_view(&alive));
     for (int i = 0; i < 2; i++) {
         one_packet(&o, one_addr(2), packet_parts_join(&parts, &packet));
         assert_int_equal(one_effects(&o, GOSSIP_LOG), GOSSIP_LOGS_MAX);

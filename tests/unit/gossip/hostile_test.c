@@ -190,7 +190,7 @@ static void throw_stream(struct str bytes)
     if (need) {
         one_state(&o, need->tag, STR_EMPTY);
         watch();
-    } else if (map64_get(&o.g->streams, id)) {
+    } else if (map64_get(&o.g->tcp.streams, id)) {
         one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
         watch();
     }
@@ -248,7 +248,7 @@ static void put_alive(struct buf *b, const char *name, struct str addr, struct s
                            .port = 9094,
                            .incarnation = 3,
                            .meta = meta,
-                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                           .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     buf_reset(b);
     msg_alive_encode(b, &m);
     buf_truncate(b, b->n - 1 - VSN_BYTES);
@@ -266,7 +266,7 @@ static void malformed_nodes_are_not_propagated(void **state)
     struct buf b = { 0 };
     char big[2000];
     memset(big, 'x', sizeof big);
-    struct str good_vsn = str_of((const char *)vsn_own, VSN_BYTES),
+    struct str good_vsn = str_of((const char *)msg_local_vsn, VSN_BYTES),
                ip = str_of("\x0a\x00\x00\x09", 4);
     for (size_t n = 0; n < 6; n++) {
         put_alive(&b, "short", ip, STR_EMPTY, str_of((const char *)vsn, n));
@@ -300,7 +300,7 @@ static void malformed_push_pulls_are_neither_merged_nor_repeated(void **state)
                           .addr = STR("\x0a\x01\x01\x01"),
                           .port = 1,
                           .incarnation = 1,
-                          .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                          .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     for (size_t n = 0; n <= 6; n++)
         for (int64_t s = 0; s < 6; s++) {
             struct msg_push_pull h = { .join = true, .nodes = 1 };
@@ -310,7 +310,7 @@ static void malformed_push_pulls_are_neither_merged_nor_repeated(void **state)
             msg_node_encode(&b, &m);
             buf_truncate(&b, b.n - 1 - VSN_BYTES);
             buf_byte(&b, (char)(0xa0 | n));
-            buf_append(&b, vsn_own, n);
+            buf_append(&b, msg_local_vsn, n);
             throw_stream(buf_view(&b));
             if (n < 6)
                 assert_int_equal(one_node_state(&o, "x"), -1);
@@ -339,7 +339,8 @@ static void forged_dead_messages_get_bounded_refutations(void **state)
         watch();
     }
     assert_int_equal(one_node_state(&o, "self"), GOSSIP_ALIVE);
-    assert_int_equal(o.g->membership.count, 1); /* the last refutation replaces the others */
+    assert_int_equal(o.g->broadcast.membership.count,
+                     1); /* the last refutation replaces the others */
     live(2000);
 }
 
@@ -362,14 +363,14 @@ static void mutated_traffic_does_no_harm(void **state)
                              .addr = STR("\x0a\x00\x00\x02"),
                              .port = 9094,
                              .incarnation = 4,
-                             .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                             .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     struct msg_push_pull h = { .join = true, .nodes = 1, .user_state_bytes = 0 };
     msg_ping_encode(&samples[0], &ping);
     msg_indirect_ping_encode(&samples[1], &ind);
     msg_failure_encode(&samples[2], MSG_SUSPECT, &suspect);
     msg_failure_encode(&samples[3], MSG_DEAD, &suspect);
     put_alive(&samples[4], "a", STR("\x0a\x00\x00\x02"), STR(GOSSIP_META),
-              str_of((const char *)vsn_own, 6));
+              str_of((const char *)msg_local_vsn, 6));
     msg_push_pull_encode(&samples[5], &h);
     msg_node_encode(&samples[5], &node);
     packet_seal(&o.seal, &o.scratch, &samples[6], buf_view(&samples[5]), true);
@@ -470,7 +471,7 @@ static struct gossip_event any_event(struct str message)
     static const char record[1500];
     struct gossip_event ev = { .kind = ANY(kinds), .addr = one_addr(2), .bytes = message };
     const struct stream *s;
-    for (size_t at = 0, seen = 0; (s = map64_next(&o.g->streams, &at)) != NULL;)
+    for (size_t at = 0, seen = 0; (s = map64_next(&o.g->tcp.streams, &at)) != NULL;)
         if (rng_below(&dice, ++seen) == 0)
             ev.stream = ev.tag = s->id;
     if (ev.kind == GOSSIP_STREAM_ACCEPTED)

@@ -53,7 +53,7 @@ static void stream_completes_at_last_byte_with_any_layers(void **state)
         struct stream_reader r = { .accepted = i & 4 };
         buf_reset(&wire);
         if (i & 8 || s.keyring) {
-            stream_seal(&s, &scratch, &wire, buf_view(&plain), r.accepted);
+            packet_seal_stream(&s, &scratch, &wire, buf_view(&plain), r.accepted);
         } else { /* not compressed */
             buf_c(&wire, s.label.n && r.accepted ? "\xf4\x04mesh" : "");
             buf_str(&wire, buf_view(&plain));
@@ -61,7 +61,7 @@ static void stream_completes_at_last_byte_with_any_layers(void **state)
         assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_DONE);
         assert_true(str_eq(r.body, buf_view(&plain)) && str_eq(r.nodes, buf_view(&nodes)) &&
                     str_eq(r.tail, STR("state")));
-        assert_int_equal(seal_overhead(&s), (i & 1 ? 6 : 0) + (i & 2 ? 29 : 0));
+        assert_int_equal(packet_seal_overhead(&s), (i & 1 ? 6 : 0) + (i & 2 ? 29 : 0));
         stream_reader_deinit(&r);
         gossip_keyring_free(s.keyring);
     }
@@ -252,12 +252,12 @@ static void state_response_omits_parts_with_equal_records(void **state)
         gossip_full_state_add(&theirs, STR("sil"), str_c(cases[i].theirs));
         gossip_full_state_add(&want, STR("sil"), str_c(cases[i].same ? "" : cases[i].own));
         gossip_full_state_add(&want, STR("new"), STR("\x01n"));
-        full_state_response_encode(&got, buf_view(&own), buf_view(&theirs), 7);
+        gossip_full_state_encode_response(&got, buf_view(&own), buf_view(&theirs), 7);
         assert_true(str_eq(buf_view(&got), buf_view(&want)));
 
         /* A state that does not decode is sent unchanged. */
         buf_c(&own, i % 2 ? "\x08\x01" : "\x0a\x7f");
-        full_state_response_encode(&got, buf_view(&own), buf_view(&theirs), 7);
+        gossip_full_state_encode_response(&got, buf_view(&own), buf_view(&theirs), 7);
         assert_true(str_eq(str_from(buf_view(&got), want.n), buf_view(&own)));
         buf_deinit(&own);
         buf_deinit(&theirs);
@@ -352,8 +352,8 @@ static void fragmented_encrypted_stream_is_decompressed(void **state)
     buf_be32(&wire, (uint32_t)plain.n + CRYPT_OVERHEAD);
     char head[5];
     memcpy(head, wire.p, sizeof head);
-    crypt_seal(&wire, s.keyring, (const uint8_t[12]){ 7 }, buf_view(&plain),
-               str_of(head, sizeof head));
+    packet_encrypt(&wire, s.keyring, (const uint8_t[12]){ 7 }, buf_view(&plain),
+                   str_of(head, sizeof head));
     assert_int_equal(trickle(&r, &s, buf_view(&wire)), STREAM_BUSY);
     assert_int_equal(stream_read(&r, &s), STREAM_DONE);
     assert_int_equal(r.tail.n, BYTES);

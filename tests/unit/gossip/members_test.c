@@ -264,15 +264,15 @@ static void incarnation_far_ahead_is_ignored(void **state)
 static void suspicion_timeouts_match_memberlist(void **state)
 {
     (void)state;
-    assert_int_equal(suspicion_timeout_ms(3, 1000), 4000);
-    assert_int_equal(suspicion_timeout_ms(10, 1000), 4000);
-    assert_int_equal(suspicion_timeout_ms(100, 1000), 8000);
-    assert_int_equal(suspicion_timeout_ms(50, 1000),
+    assert_int_equal(members_suspicion_timeout_ms(3, 1000), 4000);
+    assert_int_equal(members_suspicion_timeout_ms(10, 1000), 4000);
+    assert_int_equal(members_suspicion_timeout_ms(100, 1000), 8000);
+    assert_int_equal(members_suspicion_timeout_ms(50, 1000),
                      4 * 1698); /* the factor is cut to thousandths */
-    assert_int_equal(suspicion_duration_ms(4000, 0, 0), 4000);
-    assert_int_equal(suspicion_duration_ms(4000, 0, 2), 24000);
-    assert_int_equal(suspicion_duration_ms(4000, 1, 2), 11381);
-    assert_int_equal(suspicion_duration_ms(4000, 2, 2), 4000);
+    assert_int_equal(members_suspicion_duration_ms(4000, 0, 0), 4000);
+    assert_int_equal(members_suspicion_duration_ms(4000, 0, 2), 24000);
+    assert_int_equal(members_suspicion_duration_ms(4000, 1, 2), 11381);
+    assert_int_equal(members_suspicion_duration_ms(4000, 2, 2), 4000);
 }
 
 static void suspicion_in_three_node_cluster_lasts_4s(void **state)
@@ -450,11 +450,11 @@ static void leave_times_out_after_10s(void **state)
 static void transmit_limits_match_memberlist(void **state)
 {
     (void)state;
-    assert_int_equal(transmit_limit(4, 1), 4);
-    assert_int_equal(transmit_limit(4, 9), 4);
-    assert_int_equal(transmit_limit(4, 10), 8);
-    assert_int_equal(transmit_limit(3, 9), 3);
-    assert_int_equal(transmit_limit(3, 100), 9);
+    assert_int_equal(broadcast_transmit_limit(4, 1), 4);
+    assert_int_equal(broadcast_transmit_limit(4, 9), 4);
+    assert_int_equal(broadcast_transmit_limit(4, 10), 8);
+    assert_int_equal(broadcast_transmit_limit(3, 9), 3);
+    assert_int_equal(broadcast_transmit_limit(3, 100), 9);
 }
 
 static void membership_message_is_transmitted_four_times(void **state)
@@ -615,8 +615,8 @@ static void address_lookup_finds_members_and_self_never_ends(void **state)
     assert_non_null(node_by_addr(o.g, one_addr(2)));
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_null(node_by_addr(o.g, one_addr(2)));
-    members_rejected(o.g, one_addr(1));
-    assert_false(o.g->self->ended);
+    members_connection_refused(o.g, one_addr(1));
+    assert_false(o.g->self->exited);
 }
 
 static void departed_self_never_expires_and_ignores_alive(void **state)
@@ -642,9 +642,9 @@ static void expired_node_leaves_no_queued_message(void **state)
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_failure(&o, MSG_DEAD, "a", "a", 1);
-    assert_true(queue_has(&o.g->membership, STR("a")));
+    assert_true(queue_has(&o.g->broadcast.membership, STR("a")));
     one_pass(&o, GOSSIP_TO_DEAD_MS + 2000);
-    assert_false(queue_has(&o.g->membership, STR("a")));
+    assert_false(queue_has(&o.g->broadcast.membership, STR("a")));
 }
 
 #define T(f) cmocka_unit_test_setup_teardown(f, start, stop)

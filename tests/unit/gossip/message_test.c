@@ -106,7 +106,7 @@ static void truncated_message_is_short_and_invalid_one_is_bad(void **state)
                           .port = 9094,
                           .incarnation = 200,
                           .state = 3,
-                          .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                          .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     size_t used;
     msg_node_encode(&out, &m);
     for (size_t n = 0; n < out.n; n++)

@@ -149,7 +149,7 @@ UNUSED static void one_alive_full(struct one *o, struct str name, struct gossip_
                            .port = addr.port,
                            .incarnation = inc,
                            .meta = meta,
-                           .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                           .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
     msg_alive_encode(&b, &m);
     if (vsn.p) { /* any bytes for Vsn: it is the last field */
         buf_truncate(&b, b.n - 1 - VSN_BYTES);

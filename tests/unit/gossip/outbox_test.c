@@ -35,7 +35,7 @@ static void node_selection_is_uniform_without_duplicates(void **state)
         one_add_members(&o, 0, others, false);
         for (unsigned round = 0; round < 1000 * others / 2; round++) {
             struct node *picked[2];
-            assert_int_equal(members_pick(o.g, 2, is_other, NULL, picked), 2);
+            assert_int_equal(nodes_pick(o.g, 2, is_other, NULL, picked), 2);
             assert_true(picked[0] != picked[1]);
             times[picked[0]->addr.ip[3] - 100]++;
             times[picked[1]->addr.ip[3] - 100]++;
@@ -53,7 +53,7 @@ static void shuffle_is_uniform(void **state)
     for (unsigned round = 0; round < 6000; round++) {
         struct node *first = o.g->nodes[0], *second = o.g->nodes[1];
         nodes_shuffle(o.g);
-        times[first->at][second->at]++;
+        times[first->index][second->index]++;
     }
     for (size_t i = 0; i < 9; i++)
         assert_in_range(times[i / 3][i % 3], i % 4 ? 890 : 0, i % 4 ? 1110 : 0);
@@ -128,7 +128,7 @@ static void ping_to_suspect_has_crc_if_supported(void **state)
                        old ? STR("\1\4\2\0\0\0") : STR("\1\5\2\0\0\0"));
         one_pass(&o, 800);
         one_failure(&o, MSG_SUSPECT, "a", "b", 1);
-        timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
+        timer_disarm(&o.g->timers, &o.g->broadcast.tick_timer.entry);
         one_forget(&o);
         one_pass(&o, 200);
         assert_true(one_sent(&o, MSG_PING) == 1 && checksums() == (old ? 4 : 1));
@@ -161,7 +161,7 @@ static void full_pending_list_is_flushed_immediately(void **state)
         one_command(&o, GOSSIP_BROADCAST, STR("tocsin.x"), record);
         assert_int_equal(o.out.count > 0, i % GOSSIP_QUEUE_MAX == 0);
     }
-    assert_false(timer_is_armed(&o.g->flush_timer.entry));
+    assert_false(timer_is_armed(&o.g->broadcast.flush_timer.entry));
 }
 
 static void send_long(unsigned number)
@@ -203,7 +203,7 @@ static void outbox_keeps_order_and_resets_after_member_leaves(void **state)
     one_failure(&o, MSG_DEAD, "t", "t", 1);
     for (unsigned i = SENT; i < SENT + GOSSIP_OUTBOX_STREAMS; i++)
         assert_int_equal(receive_long(1 + 2 * i), i);
-    assert_int_equal(o.g->blob_bytes, 0);
+    assert_int_equal(o.g->tcp.blob_bytes, 0);
     one_alive_full(&o, STR("t"), one_addr(2), 2, STR(GOSSIP_META), (struct str){ NULL, 0 });
     send_long(7);
     assert_int_equal(receive_long(one_effect(&o, GOSSIP_DIAL)->stream), 7);
@@ -213,18 +213,18 @@ static void dropped_message_is_counted_under_its_key(void **state)
 {
     (void)state;
     const struct str sil = STR("sil");
-    o.g->blob_bytes = GOSSIP_OUTBOX_BYTES_MAX - 10;
-    blob_release(o.g, blob_new(o.g, sil, STR("1234567")));
-    assert_null(blob_new(o.g, sil, STR("12345678")));
-    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
+    o.g->tcp.blob_bytes = GOSSIP_OUTBOX_BYTES_MAX - 10;
+    outbox_blob_release(o.g, outbox_blob_new(o.g, sil, STR("1234567")));
+    assert_null(outbox_blob_new(o.g, sil, STR("12345678")));
+    assert_true(counter_get(gossip_stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
                 counter_get(&o.stats.outbox_dropped) == 0);
-    assert_null(blob_new(o.g, STR("tocsin.x"), STR("123")));
-    assert_true(counter_get(stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
+    assert_null(outbox_blob_new(o.g, STR("tocsin.x"), STR("123")));
+    assert_true(counter_get(gossip_stats_by_key(o.stats.oversized_dropped, sil)) == 1 &&
                 counter_get(&o.stats.outbox_dropped) == 1);
-    o.g->blob_bytes = 0;
+    o.g->tcp.blob_bytes = 0;
 
     /* The data is never read. */
-    assert_null(blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2)));
+    assert_null(outbox_blob_new(o.g, sil, str_of("", GOSSIP_STATE_BYTES_MAX - 2)));
 }
 
 static void backlog_limit_drops_only_own_messages(void **state)
@@ -232,9 +232,9 @@ static void backlog_limit_drops_only_own_messages(void **state)
     (void)state;
     one_alive_full(&o, STR("t"), one_addr(2), 1, STR(GOSSIP_META), (struct str){ NULL, 0 });
     struct node *n;
-    assert_int_equal(members_pick(o.g, 1, is_other, NULL, &n), 1);
-    struct blob *own = blob_new(o.g, STR("tocsin.x"), STR("data")),
-                *silences = blob_new(o.g, STR("sil"), STR("data"));
+    assert_int_equal(nodes_pick(o.g, 1, is_other, NULL, &n), 1);
+    struct blob *own = outbox_blob_new(o.g, STR("tocsin.x"), STR("data")),
+                *silences = outbox_blob_new(o.g, STR("sil"), STR("data"));
     o.g->config.backlog_bytes_max = own->bytes.n;
     node_extra(n)->outbox.streams = GOSSIP_OUTBOX_STREAMS; /* All connections are stalled. */
 
@@ -245,8 +245,8 @@ static void backlog_limit_drops_only_own_messages(void **state)
     assert_int_equal(outbox_backlog(n), GOSSIP_OUTBOX_STREAMS + 3);
 
     node_extra(n)->outbox.streams = 0;
-    blob_release(o.g, own);
-    blob_release(o.g, silences);
+    outbox_blob_release(o.g, own);
+    outbox_blob_release(o.g, silences);
 }
 
 static void count_series(void *arg, const struct metric_sample *m)

@@ -50,7 +50,7 @@ static void compound_yields_parts_in_order(void **state)
 
     /* A single message is sent without a compound. */
     assert_true(str_eq(packet_parts_join(&p, &b), STR("\x08one")));
-    packet_parts_add(&p, -1, STR("\x0b\x80"));
+    packet_parts_add(&p, PART_HAS_TYPE, STR("\x0b\x80"));
     struct str joined = packet_parts_join(&p, &b);
     assert_true(str_eq(joined, str_of("\x07\x02\x00\x04\x00\x02\x08one\x0b\x80", 12)));
     struct seen s = walk_all(joined);
@@ -226,9 +226,9 @@ static void encrypted_packets_open_with_any_key_of_the_ring(void **state)
                          .nonce = nonce_of_sevens };
     struct buf b = { 0 };
     struct str plain;
-    assert_int_equal(seal_overhead(&old), 29 + 3);
+    assert_int_equal(packet_seal_overhead(&old), 29 + 3);
     packet_seal(&old, &scratch, &b, STR("\x0b\x80"), true);
-    assert_int_equal(b.n, 2 + 5 + seal_overhead(&old));
+    assert_int_equal(b.n, 2 + 5 + packet_seal_overhead(&old));
     assert_int_equal(packet_open(&next, &scratch, buf_view(&b), &plain), UNSEAL_OK);
     assert_true(str_eq(plain, STR("\x0b\x80")));
     buf_reset(&b);
@@ -257,10 +257,10 @@ static void version_zero_with_bad_padding_is_rejected(void **state)
         buf_c(&padded, "0123456789abcde");
         buf_append(&padded, tails[i], 1);
         buf_reset(&unit);
-        crypt_seal(&unit, ring, nonce, buf_view(&padded), STR_EMPTY);
+        packet_encrypt(&unit, ring, nonce, buf_view(&padded), STR_EMPTY);
         unit.p[0] = 0; /* Version 0 implies padding. */
         buf_reset(&out);
-        assert_false(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY));
+        assert_false(packet_decrypt(&out, ring, buf_view(&unit), STR_EMPTY));
         assert_int_equal(out.n, 0);
         buf_deinit(&padded);
     }
@@ -316,10 +316,11 @@ static void version_zero_is_padded_by_one_to_sixteen_bytes(void **state)
     const uint8_t nonce[12] = { 1 };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct buf unit = { 0 }, out = { 0 };
-        crypt_seal(&unit, ring, nonce, cases[i].sealed, STR_EMPTY);
+        packet_encrypt(&unit, ring, nonce, cases[i].sealed, STR_EMPTY);
         unit.p[0] = cases[i].version;
         buf_c(&out, "\1\1"); /* Existing content of the buffer must be preserved. */
-        assert_int_equal(crypt_open(&out, ring, buf_view(&unit), STR_EMPTY), cases[i].left >= 0);
+        assert_int_equal(packet_decrypt(&out, ring, buf_view(&unit), STR_EMPTY),
+                         cases[i].left >= 0);
         assert_int_equal(out.n, 2 + (cases[i].left > 0 ? cases[i].left : 0));
         buf_deinit(&unit);
         buf_deinit(&out);
@@ -377,11 +378,11 @@ static void streams_are_compressed_up_to_256_kib(void **state)
     (void)state;
     struct buf plain = { 0 }, wire = { 0 };
     buf_fill(&plain, MSG_USER, GOSSIP_COMPRESS_MAX);
-    stream_seal(&plain_seal, &scratch, &wire, buf_view(&plain), true);
+    packet_seal_stream(&plain_seal, &scratch, &wire, buf_view(&plain), true);
     assert_int_equal(wire.p[0], MSG_COMPRESS);
     buf_reset(&wire);
     buf_byte(&plain, 0);
-    stream_seal(&plain_seal, &scratch, &wire, buf_view(&plain), true);
+    packet_seal_stream(&plain_seal, &scratch, &wire, buf_view(&plain), true);
     assert_true(str_eq(buf_view(&wire), buf_view(&plain)));
     buf_deinit(&plain);
     buf_deinit(&wire);

@@ -167,9 +167,9 @@ static void tcp_ping_is_aborted_at_probe_end(void **state)
     one_forget(&o);
     (void)until_ping();
     one_pass(&o, 501);
-    assert_true(o.g->streams.count == 1);
+    assert_true(o.g->tcp.streams.count == 1);
     one_pass(&o, 600);
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
 }
 
@@ -203,16 +203,16 @@ static void health_score_extends_probe_deadline(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    health_add(o.g, 2);
+    probe_add_health(o.g, 2);
     one_forget(&o);
     (void)until_ping();
     one_pass(&o, 2999);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_ALIVE);
     one_pass(&o, 1);
     assert_int_equal(one_node_state(&o, "a"), GOSSIP_SUSPECT);
-    health_add(o.g, 100);
+    probe_add_health(o.g, 100);
     assert_int_equal(o.g->health, 7);
-    health_add(o.g, -100);
+    probe_add_health(o.g, -100);
     assert_int_equal(o.g->health, 0);
 }
 
@@ -364,7 +364,7 @@ static void one_missed_tick_runs_after_probe(void **state)
     (void)state;
     one_alive(&o, "a", 2, 1);
     one_alive(&o, "b", 3, 1);
-    health_add(o.g, 1); /* A failing probe now takes 2 s, so a tick falls due during it. */
+    probe_add_health(o.g, 1); /* A failing probe now takes 2 s, so a tick falls due during it. */
     one_forget(&o);
     (void)until_ping();
     one_pass(&o, 1999);
@@ -414,7 +414,7 @@ static void ack_improves_health_unless_send_failed(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    health_add(o.g, 3);
+    probe_add_health(o.g, 3);
     for (unsigned round = 0; round < 3; round++) {
         one_forget(&o);
         const uint32_t seq = until_ping();
@@ -560,7 +560,7 @@ static void direct_and_indirect_pings_name_target_and_piggyback(void **state)
     one_alive(&o, "a", 2, 1);
     one_pass(&o, 999);
     one_alive(&o, "a", 2, 2);
-    timer_disarm(&o.g->timers, &o.g->gossip_timer.entry);
+    timer_disarm(&o.g->timers, &o.g->broadcast.tick_timer.entry);
     one_forget(&o);
     one_pass(&o, 1);
     assert_true(o.packets_count == 1 && one_sent(&o, MSG_PING) == 1 &&
@@ -649,7 +649,7 @@ static void ack_cancels_an_earlier_refused_connection(void **state)
 {
     (void)state;
     one_alive(&o, "a", 2, 1);
-    members_rejected(o.g, one_addr(2));
+    members_connection_refused(o.g, one_addr(2));
     ack(until_ping());
     one_failure(&o, MSG_DEAD, "a", "b", 1);
     assert_true(one_effect(&o, GOSSIP_MEMBER_LEFT)->dead);

@@ -42,7 +42,7 @@ static struct msg_node node(const char *name, unsigned n, enum gossip_state s)
                               .port = 9094,
                               .incarnation = 1,
                               .state = s,
-                              .vsn = str_of((const char *)vsn_own, VSN_BYTES) };
+                              .vsn = str_of((const char *)msg_local_vsn, VSN_BYTES) };
 }
 
 /* The body of what the node wrote on a stream in the last step. */
@@ -91,7 +91,7 @@ static void response_has_node_list_from_before_merge(void **state)
     assert_non_null(d);
     assert_true(d->full && str_eq(d->key, STR("sil")) && str_eq(d->bytes, STR("data")));
     assert_non_null(one_effect(&o, GOSSIP_CLOSE));
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
 /* Records that both sides have are not sent back, regardless of their order. */
@@ -207,7 +207,7 @@ static void joins_fail_with_a_reason(void **state)
     ev.kind = GOSSIP_TIMER;
     one_step(&o, &ev);
     assert_true(str_eq(one_effect(&o, GOSSIP_JOINED)->bytes, STR("i/o timeout")));
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
 /* ---- refused connections, which show that a process has exited ---- */
@@ -325,7 +325,7 @@ static void dead_node_without_version_rejects_merge(void **state)
         msg_node_encode(&b, &dead);
         buf_truncate(&b, b.n - 1 - VSN_BYTES);
         buf_byte(&b, (char)(0xa0 | n[i]));
-        buf_append(&b, vsn_own, n[i]);
+        buf_append(&b, msg_local_vsn, n[i]);
         uint64_t id = join();
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
         assert_false(one_effect(&o, GOSSIP_JOINED)->ok);
@@ -377,7 +377,7 @@ static void invalid_content_is_closed_without_response(void **state)
     uint64_t id = one_accept(&o, 2); /* EOF before the first byte gets no response. */
     one_stream(&o, GOSSIP_STREAM_EOF, id, STR_EMPTY);
     assert_null(one_effect(&o, GOSSIP_WRITE));
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
 static void invalid_sizes_are_rejected_from_header(void **state)
@@ -392,11 +392,11 @@ static void invalid_sizes_are_rejected_from_header(void **state)
         msg_push_pull_encode(&b, &h);
         uint64_t id = one_accept(&o, 2);
         one_stream(&o, GOSSIP_STREAM_BYTES, id, buf_view(&b));
-        assert_int_equal(o.g->streams.count, 0);
+        assert_int_equal(o.g->tcp.streams.count, 0);
     }
     uint64_t id = one_accept(&o, 2);
     one_stream(&o, GOSSIP_STREAM_BYTES, id, STR("\x06\x81\xa5Nodes\xff"));
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
 static void an_empty_compressed_body_does_no_harm(void **state)
@@ -408,7 +408,7 @@ static void an_empty_compressed_body_does_no_harm(void **state)
                       "Algo\x00\xa3"
                       "Buf\xa3\x00\x03\x02",
                       16)); /* clear, eof */
-    assert_int_equal(o.g->streams.count, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
 }
 
 static void tcp_ping_is_acked_only_for_own_name(void **state)
@@ -457,14 +457,14 @@ static void accepted_streams_are_bounded_in_number_and_time(void **state)
     const struct gossip_effect *e = one_effect(&o, GOSSIP_ABORT);
     assert_non_null(e);
     assert_true(e->stream < new_stream);
-    assert_non_null(map64_get(&o.g->streams, new_stream));
+    assert_non_null(map64_get(&o.g->tcp.streams, new_stream));
     assert_int_equal(counter_get(&o.stats.streams_rejected), 1);
     o.now.ms += 10000;
     struct gossip_event ev = { .kind = GOSSIP_TIMER };
     one_step(&o, &ev);
     assert_int_equal(one_effects(&o, GOSSIP_ABORT), GOSSIP_STREAMS_MAX);
-    assert_int_equal(o.g->streams.count, 0);
-    assert_int_equal(o.g->streams_accepted, 0);
+    assert_int_equal(o.g->tcp.streams.count, 0);
+    assert_int_equal(o.g->tcp.accepted, 0);
 }
 
 static void total_stream_memory_is_bounded(void **state)
@@ -480,7 +480,7 @@ static void total_stream_memory_is_bounded(void **state)
         cut += one_effects(&o, GOSSIP_ABORT);
     }
     assert_int_equal(cut, 4);
-    assert_true(o.g->stream_bytes <= GOSSIP_STREAMS_BYTES_MAX);
+    assert_true(o.g->tcp.buffered_bytes <= GOSSIP_STREAMS_BYTES_MAX);
     buf_deinit(&b);
 }
 
@@ -771,7 +771,7 @@ static void message_is_decoded_bytewise_through_all_layers(void **state)
         msg_user_header_encode(&plain, part.n);
         buf_str(&plain, buf_view(&part));
         buf_reset(&b);
-        stream_seal(&o.seal, &o.scratch, &b, buf_view(&plain), true);
+        packet_seal_stream(&o.seal, &o.scratch, &b, buf_view(&plain), true);
         const uint64_t id = one_accept(&o, 2);
         for (size_t i = 0; i < b.n; i++) {
             one_stream(&o, GOSSIP_STREAM_BYTES, id, str_of(b.p + i, 1));
@@ -779,7 +779,7 @@ static void message_is_decoded_bytewise_through_all_layers(void **state)
         }
         assert_true(str_eq(one_effect(&o, GOSSIP_DELIVER)->bytes, data) &&
                     one_effect(&o, GOSSIP_CLOSE));
-        assert_int_equal(o.g->stream_bytes, 0);
+        assert_int_equal(o.g->tcp.buffered_bytes, 0);
         buf_deinit(&part);
         buf_deinit(&plain);
     }
@@ -885,7 +885,7 @@ static void step_decompresses_one_slice_across_streams(void **state)
     one_stream(&o, GOSSIP_STREAM_BYTES, ids[0], STR("more is no reason to go on"));
     one_stream(&o, GOSSIP_STREAM_CLOSED, ids[1], STR_EMPTY);
     one_stream(&o, GOSSIP_STREAM_CLOSED, ids[2], STR("reset"));
-    assert_int_equal(o.g->streams.count, 2);
+    assert_int_equal(o.g->tcp.streams.count, 2);
     static const size_t delivered[] = {
         0, 1, 1
     }; /* the last slice of one is short, and the next may follow it */
@@ -914,15 +914,16 @@ static void stream_exceeding_total_byte_limit_is_aborted(void **state)
     (void)one_accept(&o, 3);
     put_inflating(&b);
     const size_t of_others = GOSSIP_STREAMS_BYTES_MAX - b.n;
-    o.g->stream_bytes = GOSSIP_STREAMS_BYTES_MAX - 2;
+    o.g->tcp.buffered_bytes = GOSSIP_STREAMS_BYTES_MAX - 2;
     one_stream(&o, GOSSIP_STREAM_BYTES, id, STR("\x06\x81"));
     assert_int_equal(o.out.count, 0);
     one_stream(&o, GOSSIP_STREAM_BYTES, id, STR("\xa1"));
     assert_int_equal(one_effect(&o, GOSSIP_ABORT)->stream, id);
-    o.g->stream_bytes = of_others;
+    o.g->tcp.buffered_bytes = of_others;
     one_stream(&o, GOSSIP_STREAM_BYTES, inflated, buf_view(&b));
     assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == inflated);
-    assert_true(o.g->stream_bytes == of_others && counter_get(&o.stats.streams_rejected) == 2);
+    assert_true(o.g->tcp.buffered_bytes == of_others &&
+                counter_get(&o.stats.streams_rejected) == 2);
 }
 
 static void stream_is_rejected_if_full_or_id_is_in_use(void **state)
@@ -940,7 +941,7 @@ static void stream_is_rejected_if_full_or_id_is_in_use(void **state)
     one_stream(&o, GOSSIP_STREAM_BYTES, first, buf_view(&b));
     const uint64_t late = one_accept(&o, 3);
     assert_true(o.out.count == 1 && one_effect(&o, GOSSIP_ABORT)->stream == late);
-    assert_true(o.g->streams.count == 1 + GOSSIP_STREAMS_MAX &&
+    assert_true(o.g->tcp.streams.count == 1 + GOSSIP_STREAMS_MAX &&
                 counter_get(&o.stats.streams_rejected) == 2);
 }
 
@@ -959,8 +960,8 @@ static void message_may_outlive_member_and_instance(void **state)
     one_pass(&o, GOSSIP_TO_DEAD_MS + 5000);
     assert_int_equal(gossip_nodes_count(o.g), 1);
     one_stream(&o, GOSSIP_STREAM_CLOSED, 1, STR("reset"));
-    assert_true(o.g->blob_bytes > 0 &&
-                counter_get(stats_by_key(o.stats.oversized_failed, sil)) == 0);
+    assert_true(o.g->tcp.blob_bytes > 0 &&
+                counter_get(gossip_stats_by_key(o.stats.oversized_failed, sil)) == 0);
 }
 
 static void events_for_closed_streams_are_ignored(void **state)
@@ -1050,7 +1051,7 @@ static void zero_interval_disables_push_pulls(void **state)
         one_new_with(&o, &config);
         one_alive(&o, "a", 2, 1);
         one_pass(&o, 100);
-        assert_int_equal(o.g->streams.count, 100 * interval_ms);
+        assert_int_equal(o.g->tcp.streams.count, 100 * interval_ms);
     }
 }
 
