@@ -14,6 +14,7 @@
 #include "scrape/append_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "model/sample.h"
 #include "model/storage/start.h"
 #include "scrape/series_int.h"
@@ -29,145 +30,156 @@
 static uint64_t default_sample_limit(size_t budget_bytes)
 {
     const uint64_t affordable = budget_bytes / (PENDING_SAMPLE_BYTES + REORDERED_LINE_BYTES);
-    return affordable > DEFAULT_SAMPLE_LIMIT_MIN ? affordable : DEFAULT_SAMPLE_LIMIT_MIN;
+    return max_u64(affordable, DEFAULT_SAMPLE_LIMIT_MIN);
 }
 
-void scrape_append_init(struct scrape_appender *in, uint64_t seed)
+void scrape_append_init(struct scrape_appender *scrape, uint64_t seed)
 {
-    *in = (struct scrape_appender){ .seed = seed };
-    expfmt_starts_init(&in->starts);
-    arena_init(&in->memory, ARENA_NO_LIMIT);
+    *scrape = (struct scrape_appender){ .seed = seed };
+    expfmt_starts_init(&scrape->starts);
+    arena_init(&scrape->memory, ARENA_NO_LIMIT);
 }
 
-void scrape_append_deinit(struct scrape_appender *in)
+void scrape_append_deinit(struct scrape_appender *scrape)
 {
-    expfmt_parser_deinit(&in->parser);
-    expfmt_starts_deinit(&in->starts);
-    cache_walk_deinit(&in->walk);
-    arena_deinit(&in->memory);
-    mem_free(in->exemplars);
+    expfmt_parser_deinit(&scrape->parser);
+    expfmt_starts_deinit(&scrape->starts);
+    scrape_cache_walk_deinit(&scrape->walk);
+    arena_deinit(&scrape->memory);
+    mem_free(scrape->exemplars);
 }
 
 static bool has_more_lines(struct str text, size_t limit)
 {
     size_t lines = 0;
-    for (size_t end;
-         lines <= limit && text.n > limit - lines && (end = str_find_byte(text, '\n')) != STR_NPOS;
-         lines++)
+
+    /* Each line has at least one byte, so a short text need not be searched. */
+    while (lines <= limit && text.n > limit - lines) {
+        const size_t end = str_find_byte(text, '\n');
+        if (end == STR_NPOS)
+            break;
         text = str_from(text, end + 1);
+        lines++;
+    }
     return lines > limit;
 }
 
-void scrape_append_begin(struct scrape_appender *in, const struct scrape_append_input *input)
+void scrape_append_begin(struct scrape_appender *scrape, const struct scrape_append_input *input)
 {
-    const struct scrape_append_rules *r = input->rules;
-    ASSERT(histogram_schema_is_exponential(r->schema_max));
-    in->input = *input;
-    in->counts = (struct scrape_append_counts){ 0 };
-    in->appended = 0;
+    const struct scrape_append_rules *rules = input->rules;
+    ASSERT(histogram_schema_is_exponential(rules->schema_max));
+    scrape->input = *input;
+    scrape->counts = (struct scrape_append_counts){ 0 };
+    scrape->appended = 0;
 
-    bool own_limits = r->config->limits.body_size_bytes || r->config->limits.series;
-    in->appended_max = r->config->limits.samples ? r->config->limits.samples
-                       : own_limits              ? UINT64_MAX
-                                                 : default_sample_limit(input->budget_bytes);
-    in->bucket_limit_hit = false;
-    in->sample_limit_hit = !r->config->limits.samples && input->syntax != EXPFMT_SYNTAX_PROTOBUF &&
-                           has_more_lines(input->body, in->appended_max);
+    const struct scrape_limits *limits = &rules->config->limits;
+    if (limits->samples)
+        scrape->appended_max = limits->samples;
+    else if (limits->body_size_bytes || limits->series)
+        scrape->appended_max = UINT64_MAX;
+    else
+        scrape->appended_max = default_sample_limit(input->budget_bytes); /* I3 */
+    scrape->bucket_limit_hit = false;
+    scrape->sample_limit_hit = !limits->samples && input->syntax != EXPFMT_SYNTAX_PROTOBUF &&
+                               has_more_lines(input->body, scrape->appended_max);
 
-    expfmt_parser_init(&in->parser, input->syntax, input->body);
-    in->parser.seed = in->seed;
-    in->parser.keep_empty = true;
-    in->parser.type_and_unit = r->type_and_unit;
-    expfmt_parser_native(&in->parser, r->native_histograms, r->always_classic_histograms);
-    if (r->classic_to_nhcb)
-        expfmt_parser_nhcb(&in->parser, r->always_classic_histograms);
+    expfmt_parser_init(&scrape->parser, input->syntax, input->body);
+    scrape->parser.seed = scrape->seed;
+    scrape->parser.keep_empty = true;
+    scrape->parser.type_and_unit = rules->type_and_unit;
+    expfmt_parser_native(&scrape->parser, rules->native_histograms,
+                         rules->always_classic_histograms);
+    if (rules->classic_to_nhcb)
+        expfmt_parser_nhcb(&scrape->parser, rules->always_classic_histograms);
 
-    in->start = 0;
-    in->start_zeros = r->config->settings.start_zeros;
-    if (in->start_zeros)
-        expfmt_starts_begin(&in->starts, &in->parser);
-    cache_walk_begin(&in->walk, input->cache);
+    scrape->start = 0;
+    scrape->start_zeros = rules->config->settings.start_zeros;
+    if (scrape->start_zeros)
+        expfmt_starts_begin(&scrape->starts, &scrape->parser);
+    scrape_cache_walk_begin(&scrape->walk, input->cache);
 }
 
 /* ---- Appending ---- */
 
 /* Appends the parser's current sample or histogram, preceded by its start sample if there is one.
  */
-static enum append_status append_value(struct scrape_appender *in, series_ref *ref,
-                                       const struct labels *ls, int64_t t)
+static enum append_status append_value(struct scrape_appender *scrape, series_ref *ref,
+                                       const struct labels *labels, int64_t t)
 {
-    const struct expfmt_parser *p = &in->parser;
-    append_start(in->input.appender, ref, ls, in->start, t, p->h, p->fh);
-    if (p->h || p->fh)
-        return append_histogram(in->input.appender, ref, ls, t, p->h, p->fh);
-    return append_sample(in->input.appender, ref, ls, t, p->value);
+    const struct expfmt_parser *parser = &scrape->parser;
+    append_start(scrape->input.appender, ref, labels, scrape->start, t, parser->h, parser->fh);
+    if (parser->h || parser->fh)
+        return append_histogram(scrape->input.appender, ref, labels, t, parser->h, parser->fh);
+    return append_sample(scrape->input.appender, ref, labels, t, parser->value);
 }
 
-static size_t buckets_of(const struct expfmt_parser *p)
+static size_t count_buckets(const struct expfmt_parser *parser)
 {
-    return p->h ? p->h->positive.deltas_count + p->h->negative.deltas_count
-                : p->fh->positive.buckets_count + p->fh->negative.buckets_count;
+    return parser->h ? parser->h->positive.deltas_count + parser->h->negative.deltas_count
+                     : parser->fh->positive.buckets_count + parser->fh->negative.buckets_count;
 }
 
-/* Reduces the parser's histogram to the given schema and removes empty buckets. *h or *fh receives
- * the result. */
-static void reduce_histogram(struct scrape_appender *in, struct int_histogram *h,
-                             struct float_histogram *fh, int32_t schema)
+/* Reduces the parser's histogram to the given schema and removes empty buckets. The result is
+ * stored in *reduced_int or *reduced_float, and the parser then points to it. */
+static void reduce_histogram(struct scrape_appender *scrape, struct int_histogram *reduced_int,
+                             struct float_histogram *reduced_float, int32_t schema)
 {
-    struct expfmt_parser *p = &in->parser;
+    struct expfmt_parser *parser = &scrape->parser;
     ASSERT(histogram_schema_is_exponential(schema));
-    if (p->h) {
-        *h = *p->h;
-        int_histogram_reduce(&in->memory, h, schema);
-        int_histogram_compact(&in->memory, h);
-        p->h = h;
+    if (parser->h) {
+        *reduced_int = *parser->h;
+        int_histogram_reduce(&scrape->memory, reduced_int, schema);
+        int_histogram_compact(&scrape->memory, reduced_int);
+        parser->h = reduced_int;
     } else {
-        *fh = *p->fh;
-        float_histogram_reduce(&in->memory, fh, schema);
-        float_histogram_compact(&in->memory, fh);
-        p->fh = fh;
+        *reduced_float = *parser->fh;
+        float_histogram_reduce(&scrape->memory, reduced_float, schema);
+        float_histogram_compact(&scrape->memory, reduced_float);
+        parser->fh = reduced_float;
     }
 }
 
 /* Reduces the histogram to the job's resolution and bucket limit. Returns false if no schema makes
  * it fit. */
-static bool fit_histogram(struct scrape_appender *in, struct int_histogram *h,
-                          struct float_histogram *fh)
+static bool fit_histogram(struct scrape_appender *scrape, struct int_histogram *reduced_int,
+                          struct float_histogram *reduced_float)
 {
-    struct expfmt_parser *p = &in->parser;
-    uint64_t limit = in->input.rules->config->limits.native_histogram_buckets;
-    int32_t schema = p->h ? p->h->schema : p->fh->schema;
+    struct expfmt_parser *parser = &scrape->parser;
+    uint64_t limit = scrape->input.rules->config->limits.native_histogram_buckets;
+    int32_t schema = parser->h ? parser->h->schema : parser->fh->schema;
     bool exponential = histogram_schema_is_exponential(schema) ||
                        (schema > HISTOGRAM_SCHEMA_MAX && schema <= HISTOGRAM_SCHEMA_STORED_MAX);
 
-    if (exponential && schema > in->input.rules->schema_max) {
-        schema = in->input.rules->schema_max;
-        reduce_histogram(in, h, fh, schema);
+    if (exponential && schema > scrape->input.rules->schema_max) {
+        schema = scrape->input.rules->schema_max;
+        reduce_histogram(scrape, reduced_int, reduced_float, schema);
     }
 
     /* Clients fill short gaps with empty buckets, which should not count. */
-    if (exponential && limit && buckets_of(p) > limit)
-        reduce_histogram(in, h, fh, schema);
-    while (limit && buckets_of(p) > limit) {
+    if (exponential && limit && count_buckets(parser) > limit)
+        reduce_histogram(scrape, reduced_int, reduced_float, schema);
+    while (limit && count_buckets(parser) > limit) {
         if (!exponential || schema <= HISTOGRAM_SCHEMA_MIN)
             return false;
-        reduce_histogram(in, h, fh, --schema);
+        schema--;
+        reduce_histogram(scrape, reduced_int, reduced_float, schema);
     }
     return true;
 }
 
 /* Counts the sample against the job's limits. Returns false and records the reason if one is
  * exceeded. */
-static bool within_limits(struct scrape_appender *in, struct int_histogram *h,
-                          struct float_histogram *fh)
+static bool within_limits(struct scrape_appender *scrape, struct int_histogram *reduced_int,
+                          struct float_histogram *reduced_float)
 {
-    const struct expfmt_parser *p = &in->parser;
-    if ((p->h || p->fh) && !fit_histogram(in, h, fh)) {
-        in->bucket_limit_hit = true;
+    const struct expfmt_parser *parser = &scrape->parser;
+    if ((parser->h || parser->fh) && !fit_histogram(scrape, reduced_int, reduced_float)) {
+        scrape->bucket_limit_hit = true;
         return false;
     }
-    if (++in->appended > in->appended_max) {
-        in->sample_limit_hit = true;
+    scrape->appended++;
+    if (scrape->appended > scrape->appended_max) {
+        scrape->sample_limit_hit = true;
         return false;
     }
     return true;
@@ -183,74 +195,81 @@ static int by_time(const void *x, const void *y)
     return a->value < b->value ? -1 : a->value > b->value;
 }
 
-static void append_exemplars(struct scrape_appender *in, series_ref ref, int64_t t, bool native)
+/* Appends the exemplars of the current sample, oldest first. One without a timestamp gets the
+ * sample's timestamp t, except that a native histogram skips it. */
+static void append_exemplars(struct scrape_appender *scrape, series_ref ref, int64_t t,
+                             bool is_native_histogram)
 {
-    struct expfmt_parser *p = &in->parser;
-    size_t n = 0, rejected = 0;
+    struct expfmt_parser *parser = &scrape->parser;
+    size_t count = 0, rejected = 0;
     struct err ignored;
-    for (bool more = p->has_exemplar; more; more = expfmt_next_exemplar(p)) {
-        if (native && !p->exemplar_has_t)
+    for (bool more = parser->has_exemplar; more; more = expfmt_next_exemplar(parser)) {
+        if (is_native_histogram && !parser->exemplar_has_t)
             continue;
-        MEM_RESERVE(in->exemplars, in->exemplars_capacity, n + 1);
-        struct exemplar *e = &in->exemplars[n];
-        *e = (struct exemplar){ .value = p->exemplar_value,
-                                .t = p->exemplar_has_t ? p->exemplar_t : t,
-                                .has_t = p->exemplar_has_t };
-        n += expfmt_exemplar(p, &in->memory, &e->labels, &ignored);
+        MEM_RESERVE(scrape->exemplars, scrape->exemplars_capacity, count + 1);
+        struct exemplar *exemplar = &scrape->exemplars[count];
+        *exemplar = (struct exemplar){ .value = parser->exemplar_value,
+                                       .t = parser->exemplar_has_t ? parser->exemplar_t : t,
+                                       .has_t = parser->exemplar_has_t };
+        if (expfmt_exemplar(parser, &scrape->memory, &exemplar->labels, &ignored))
+            count++;
     }
 
-    mem_sort(in->exemplars, n, sizeof *in->exemplars, by_time);
-    for (size_t i = 0; i < n; i++)
-        rejected += append_exemplar(in->input.appender, ref, &in->exemplars[i]) ==
-                    APPEND_EXEMPLAR_OUT_OF_ORDER;
+    mem_sort(scrape->exemplars, count, sizeof *scrape->exemplars, by_time);
+    for (size_t i = 0; i < count; i++)
+        if (append_exemplar(scrape->input.appender, ref, &scrape->exemplars[i]) ==
+            APPEND_EXEMPLAR_OUT_OF_ORDER)
+            rejected++;
 
     /* It is normal for only some to be rejected, because they were already in the previous scrape.
      */
-    if (rejected && rejected == n) {
-        in->counts.exemplars_out_of_order += rejected;
-        counter_add_shared(&in->input.stats->exemplars_out_of_order, rejected);
+    if (rejected && rejected == count) {
+        scrape->counts.exemplars_out_of_order += rejected;
+        counter_add_shared(&scrape->input.stats->exemplars_out_of_order, rejected);
     }
 }
 
 /* ---- Lines ---- */
 
-static enum series_outcome labels_for_entry(struct scrape_appender *in, struct labels *ls,
+/* Decodes the labels of the parser's current series and converts them to the stored labels. */
+static enum series_outcome labels_for_entry(struct scrape_appender *scrape, struct labels *labels,
                                             struct err *err)
 {
     bool duplicate;
     struct labels exposed;
-    const struct scrape_append_rules *r = in->input.rules;
-    if (!expfmt_labels(&in->parser, &in->memory, &exposed, &duplicate, err))
+    const struct scrape_append_rules *rules = scrape->input.rules;
+    if (!expfmt_labels(&scrape->parser, &scrape->memory, &exposed, &duplicate, err))
         return SERIES_REJECTED;
-    enum series_outcome outcome =
-        series_for(r->config, r->target, exposed, duplicate, &in->memory, ls, err);
+    enum series_outcome outcome = scrape_series_labels(rules->config, rules->target, exposed,
+                                                       duplicate, &scrape->memory, labels, err);
     if (outcome == SERIES_LABEL_LIMIT_EXCEEDED)
-        counter_add_shared(&in->input.stats->exceeded_label_limits, 1);
+        counter_add_shared(&scrape->input.stats->exceeded_label_limits, 1);
     return outcome;
 }
 
 /* Counts a rejected sample. Returns false if the status fails the whole scrape. */
-static bool count_rejection(struct scrape_appender *in, enum append_status status, struct err *err)
+static bool count_rejection(struct scrape_appender *scrape, enum append_status status,
+                            struct err *err)
 {
-    struct scrape_stats *st = in->input.stats;
+    struct scrape_stats *stats = scrape->input.stats;
     switch (status) {
     case APPEND_OK:
         return true;
     case APPEND_MEMORY_BUSY:
     case APPEND_SERIES_CAPPED: /* I4 */
-        in->counts.capped++;
+        scrape->counts.capped++;
         return true;
     case APPEND_OUT_OF_ORDER:
-        in->counts.out_of_order++;
-        counter_add_shared(&st->out_of_order, 1);
+        scrape->counts.out_of_order++;
+        counter_add_shared(&stats->out_of_order, 1);
         return true;
     case APPEND_DUPLICATE:
-        in->counts.duplicates++;
-        counter_add_shared(&st->duplicates, 1);
+        scrape->counts.duplicates++;
+        counter_add_shared(&stats->duplicates, 1);
         return true;
     case APPEND_OUT_OF_BOUNDS:
-        in->counts.out_of_bounds++;
-        counter_add_shared(&st->out_of_bounds, 1);
+        scrape->counts.out_of_bounds++;
+        counter_add_shared(&stats->out_of_bounds, 1);
         return true;
     case APPEND_TOO_OLD:
     case APPEND_UNKNOWN_SERIES:
@@ -262,296 +281,312 @@ static bool count_rejection(struct scrape_appender *in, enum append_status statu
     case APPEND_STORAGE_FULL:
         break;
     }
-    struct str why = in->input.appender->detail.code ? err_text(&in->input.appender->detail)
-                                                     : append_status_text(status);
+    struct str why = scrape->input.appender->detail.code ? err_text(&scrape->input.appender->detail)
+                                                         : append_status_text(status);
     return err_set(err, ERR_INVALID, "%.*s", STR_ARG(why));
 }
 
 /* Records in the cache that relabeling drops this series. */
-static void cache_as_dropped(struct scrape_appender *in, struct scrape_cache_entry *cached,
+static void cache_as_dropped(struct scrape_appender *scrape, struct scrape_cache_entry *cached,
                              struct expfmt_mark mark)
 {
     if (cached) {
         cached->kind = CACHE_ENTRY_DROPPED;
-        cached->seen = in->input.cache->round;
-        cache_advance(&in->walk, cached);
+        cached->seen_round = scrape->input.cache->round;
+        scrape_cache_advance(&scrape->walk, cached);
     } else {
-        cache_add(&in->walk, mark, CACHE_ENTRY_DROPPED);
+        scrape_cache_add(&scrape->walk, mark, CACHE_ENTRY_DROPPED);
     }
 }
 
 /* Updates the cache after a sample. A new series is cached only if its sample was accepted, because
  * otherwise there is nothing to mark stale later. */
-static void cache_series(struct scrape_appender *in, struct scrape_cache_entry *cached,
+static void cache_series(struct scrape_appender *scrape, struct scrape_cache_entry *cached,
                          struct expfmt_mark mark, series_ref ref, bool accepted, bool tracked)
 {
-    uint32_t round = in->input.cache->round;
+    uint32_t round = scrape->input.cache->round;
     if (cached) {
-        cached->seen = round;
-        cache_advance(&in->walk, cached);
+        cached->seen_round = round;
+        scrape_cache_advance(&scrape->walk, cached);
     } else if (accepted) {
-        cached = cache_add(&in->walk, mark, CACHE_ENTRY_SERIES);
-        in->counts.added += !in->sample_limit_hit && !in->bucket_limit_hit;
+        cached = scrape_cache_add(&scrape->walk, mark, CACHE_ENTRY_SERIES);
+        if (!scrape->sample_limit_hit && !scrape->bucket_limit_hit)
+            scrape->counts.added++;
     } else {
         return;
     }
     cached->ref = ref;
-    if (cached->tracked != round)
-        cache_track(&in->walk, cached, accepted && tracked);
+    if (cached->tracked_round != round)
+        scrape_cache_track(&scrape->walk, cached, accepted && tracked);
 }
 
 /* Processes the parser's current sample. cached is its cache entry, or NULL for a new line. Returns
  * false if the scrape fails. */
-static bool process_sample(struct scrape_appender *in, struct scrape_cache_entry *cached,
+static bool process_sample(struct scrape_appender *scrape, struct scrape_cache_entry *cached,
                            struct expfmt_mark mark, struct err *err)
 {
-    const struct expfmt_parser *p = &in->parser;
-    const struct scrape_config *config = in->input.rules->config;
-    bool has_timestamp = p->has_t && config->honor_timestamps, native = p->h || p->fh,
-         limited = false;
-    bool repeated = cached && cached->seen == in->input.cache->round && !has_timestamp;
-    int64_t t = has_timestamp ? p->t : in->input.t;
+    const struct expfmt_parser *parser = &scrape->parser;
+    const struct scrape_config *config = scrape->input.rules->config;
+    bool has_timestamp = parser->has_t && config->honor_timestamps;
+    bool is_native_histogram = parser->h || parser->fh;
+    bool over_limit = false;
+    bool repeated = cached && cached->seen_round == scrape->input.cache->round && !has_timestamp;
+    int64_t t = has_timestamp ? parser->t : scrape->input.t;
     series_ref ref = cached ? cached->ref : 0;
-    enum append_status status = APPEND_DUPLICATE;
+    enum append_status status = APPEND_DUPLICATE; /* A repeated line keeps this status. */
     enum series_outcome outcome = SERIES_KEPT;
-    struct labels ls;
-    struct int_histogram h;
-    struct float_histogram fh;
+    struct labels labels;
 
-    if (in->start_zeros && !expfmt_start_of(&in->starts, &in->parser, &in->start))
+    /* The parser points to one of these if the limits make its histogram smaller. */
+    struct int_histogram reduced_int;
+    struct float_histogram reduced_float;
+
+    if (scrape->start_zeros && !expfmt_start_of(&scrape->starts, &scrape->parser, &scrape->start))
         return true;
-    in->counts.scraped++;
+    scrape->counts.scraped++;
     if (cached && cached->kind == CACHE_ENTRY_DROPPED) {
-        cache_as_dropped(in, cached, mark);
+        cache_as_dropped(scrape, cached, mark);
         return true;
     }
 
-    if (!cached &&
-        UNLIKELY(config->limits.series && in->input.cache->series >= config->limits.series)) {
+    if (!cached && UNLIKELY(config->limits.series &&
+                            scrape->input.cache->series_count >= config->limits.series)) {
         /* The next scrape tries again, because other series may have disappeared by then. */
-        in->counts.series_limit_dropped++;
+        scrape->counts.series_limit_dropped++;
         return true;
     }
 
-    if (in->memory.used_bytes)
-        arena_reset(&in->memory);
+    if (scrape->memory.used_bytes)
+        arena_reset(&scrape->memory);
     if (!cached)
-        outcome = labels_for_entry(in, &ls, err);
+        outcome = labels_for_entry(scrape, &labels, err);
     if (outcome == SERIES_KEPT && !repeated) {
-        limited = !within_limits(in, &h, &fh);
-        status = limited               ? APPEND_OK
-                 : t > in->input.t_max ? APPEND_OUT_OF_BOUNDS
-                                       : append_value(in, &ref, cached ? NULL : &ls, t);
+        over_limit = !within_limits(scrape, &reduced_int, &reduced_float);
+        if (over_limit)
+            status = APPEND_OK; /* I2: the scrape fails at the end of the response. */
+        else if (t > scrape->input.t_max)
+            status = APPEND_OUT_OF_BOUNDS;
+        else
+            status = append_value(scrape, &ref, cached ? NULL : &labels, t);
 
         /* Storage no longer knows the reference, so append with labels. */
         if (UNLIKELY(status == APPEND_UNKNOWN_SERIES) && cached) {
-            outcome = labels_for_entry(in, &ls, err);
+            outcome = labels_for_entry(scrape, &labels, err);
             if (outcome == SERIES_KEPT)
-                status = append_value(in, &ref, &ls, t);
+                status = append_value(scrape, &ref, &labels, t);
         }
     }
 
     if (outcome == SERIES_DROPPED) {
-        cache_as_dropped(in, cached, mark);
+        cache_as_dropped(scrape, cached, mark);
         return true;
     }
-    if (outcome != SERIES_KEPT || !count_rejection(in, status, err))
+    if (outcome != SERIES_KEPT || !count_rejection(scrape, status, err))
         return false;
 
-    bool accepted = status == APPEND_OK && !limited;
-    cache_series(in, cached, mark, ref, accepted,
+    bool accepted = status == APPEND_OK && !over_limit;
+    cache_series(scrape, cached, mark, ref, accepted,
                  !has_timestamp || config->track_timestamps_staleness);
-    in->counts.kept++;
-    if (UNLIKELY(p->has_exemplar) && accepted)
-        append_exemplars(in, ref, t, native);
+    scrape->counts.kept++;
+    if (UNLIKELY(parser->has_exemplar) && accepted)
+        append_exemplars(scrape, ref, t, is_native_histogram);
     return true;
 }
 
 /* Appends the plain sample of an expected series. Returns false if process_sample() must handle it. */
-static inline bool append_plain_sample(struct scrape_appender *in,
+static inline bool append_plain_sample(struct scrape_appender *scrape,
                                        struct scrape_cache_entry *cached,
                                        const struct expfmt_plain_sample *sample)
 {
-    const struct scrape_config *config = in->input.rules->config;
+    const struct scrape_config *config = scrape->input.rules->config;
     const bool has_timestamp = sample->has_t && config->honor_timestamps;
-    const int64_t t = has_timestamp ? sample->t : in->input.t;
-    if (t > in->input.t_max ||
-        append_sample(in->input.appender, &cached->ref, NULL, t, sample->value) != APPEND_OK)
+    const int64_t t = has_timestamp ? sample->t : scrape->input.t;
+    if (t > scrape->input.t_max ||
+        append_sample(scrape->input.appender, &cached->ref, NULL, t, sample->value) != APPEND_OK)
         return false;
 
-    cache_track(&in->walk, cached, !has_timestamp || config->track_timestamps_staleness);
+    scrape_cache_track(&scrape->walk, cached, !has_timestamp || config->track_timestamps_staleness);
     return true;
 }
 
 /* Handles the common case of expected series with plain float values, which relabeling drops or
  * storage accepts. Returns the number of lines processed, at most limit. A rejected sample is left
  * for process_sample() to retry and count. */
-static size_t append_fast_path(struct scrape_appender *in, size_t limit)
+static size_t append_fast_path(struct scrape_appender *scrape, size_t limit)
 {
-    struct expfmt_parser *p = &in->parser;
-    struct appender *a = in->input.appender;
-    const uint32_t round = in->input.cache->round;
-    size_t n = 0, kept = 0;
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->nhcb || in->start_zeros ||
-        in->appended >= in->appended_max)
+    struct expfmt_parser *parser = &scrape->parser;
+    struct appender *appender = scrape->input.appender;
+    const uint32_t round = scrape->input.cache->round;
+    size_t lines = 0, kept = 0;
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF || parser->nhcb || scrape->start_zeros ||
+        scrape->appended >= scrape->appended_max)
         return 0;
 
-    limit =
-        limit < in->appended_max - in->appended ? limit : (size_t)(in->appended_max - in->appended);
-    a->options.may_be_rejected = true;
-    for (struct scrape_cache_entry *cached;
-         n < limit && (cached = cache_expected(&in->walk)) && cached->kind != CACHE_ENTRY_COMMENT &&
-         cached->seen != round;
-         n++) {
-        const size_t at = p->at;
+    limit = (size_t)min_u64(limit, scrape->appended_max - scrape->appended);
+    appender->options.may_be_rejected = true;
+    for (; lines < limit; lines++) {
+        struct scrape_cache_entry *cached = scrape_cache_expected(&scrape->walk);
+        if (!cached || cached->kind == CACHE_ENTRY_COMMENT || cached->seen_round == round)
+            break;
+
+        const size_t line_start = parser->at;
         const bool is_kept = cached->kind == CACHE_ENTRY_SERIES;
         struct expfmt_plain_sample sample;
-        if (!expfmt_skip_plain(p, (struct expfmt_mark){ cached->hash, cached->n }, &sample) ||
-            (is_kept && !append_plain_sample(in, cached, &sample))) {
-            p->at = at;
+        if (!expfmt_skip_plain(parser, (struct expfmt_mark){ cached->hash, cached->length },
+                               &sample) ||
+            (is_kept && !append_plain_sample(scrape, cached, &sample))) {
+            parser->at = line_start;
             break;
         }
-        kept += is_kept;
-        cached->seen = round;
-        cache_advance(&in->walk, cached);
+        if (is_kept)
+            kept++;
+        cached->seen_round = round;
+        scrape_cache_advance(&scrape->walk, cached);
     }
 
-    a->options.may_be_rejected = false;
-    in->counts.scraped += n;
-    in->counts.kept += kept;
-    in->appended += kept;
-    return n;
+    appender->options.may_be_rejected = false;
+    scrape->counts.scraped += lines;
+    scrape->counts.kept += kept;
+    scrape->appended += kept;
+    return lines;
 }
 
 /* Returns the cache entry for a line, trying the expected one first. Returns NULL for a new line.
  */
-static struct scrape_cache_entry *lookup_line(struct scrape_appender *in, struct expfmt_mark mark,
-                                              bool comment)
+static struct scrape_cache_entry *lookup_line(struct scrape_appender *scrape,
+                                              struct expfmt_mark mark, bool comment)
 {
-    struct scrape_cache_entry *cached = cache_expected(&in->walk);
-    if (cached && cached->hash == mark.hash && cached->n == mark.n &&
+    struct scrape_cache_entry *cached = scrape_cache_expected(&scrape->walk);
+    if (cached && cached->hash == mark.hash && cached->length == mark.n &&
         (cached->kind == CACHE_ENTRY_COMMENT) == comment)
         return cached;
-    return cache_find(&in->walk, mark, comment);
+    return scrape_cache_find(&scrape->walk, mark, comment);
 }
 
-static void process_comment(struct scrape_appender *in, enum expfmt_entry entry)
+/* Stores the metadata of a comment line, and caches the line so that the next scrape can skip
+ * it. */
+static void process_comment(struct scrape_appender *scrape, enum expfmt_entry entry)
 {
-    struct scrape_cache *c = in->input.cache;
-    struct expfmt_mark mark = expfmt_mark(&in->parser, entry);
-    size_t family = entry == EXPFMT_COMMENT || in->parser.family.n == 0
-                        ? 0
-                        : 1 + cache_set_metadata(c, entry, &in->parser);
+    struct scrape_cache *cache = scrape->input.cache;
+    struct expfmt_mark mark = expfmt_mark(&scrape->parser, entry);
+    size_t family_ref = 0;
+    if (entry != EXPFMT_COMMENT && scrape->parser.family.n > 0)
+        family_ref = 1 + scrape_cache_set_metadata(cache, entry, &scrape->parser);
 
     if (mark.n == 0)
         return;
-    struct scrape_cache_entry *cached = lookup_line(in, mark, true);
+    struct scrape_cache_entry *cached = lookup_line(scrape, mark, true);
     if (cached)
-        cache_advance(&in->walk, cached);
+        scrape_cache_advance(&scrape->walk, cached);
     else
-        cached = cache_add(&in->walk, mark, CACHE_ENTRY_COMMENT);
+        cached = scrape_cache_add(&scrape->walk, mark, CACHE_ENTRY_COMMENT);
 
-    cached->seen = c->round;
-    cached->ref = family;
-    cached->type = entry == EXPFMT_TYPE ? (uint8_t)(1 + in->parser.type) : 0;
+    cached->seen_round = cache->round;
+    cached->ref = family_ref;
+    cached->type = entry == EXPFMT_TYPE ? (uint8_t)(1 + scrape->parser.type) : 0;
 }
 
 /* Appends a staleness marker for a series that has disappeared. */
 static void append_stale_marker(void *arg, series_ref ref)
 {
-    struct scrape_appender *in = arg;
-    struct appender *a = in->input.appender;
-    a->options.discard_out_of_order = true;
+    struct scrape_appender *scrape = arg;
+    struct appender *appender = scrape->input.appender;
+    appender->options.discard_out_of_order = true;
 
     /* Storage rejects the marker if the target has returned and written newer samples. */
-    append_sample(a, &ref, NULL, in->input.t, stale_nan());
-    a->options.discard_out_of_order = false;
+    append_sample(appender, &ref, NULL, scrape->input.t, stale_nan());
+    appender->options.discard_out_of_order = false;
 }
 
-static enum scrape_append_state finish_response(struct scrape_appender *in, struct err *err)
+/* Fails the scrape if it exceeded a limit. Otherwise writes staleness markers and ends the
+ * round. */
+static enum scrape_append_state finish_response(struct scrape_appender *scrape, struct err *err)
 {
-    if (in->sample_limit_hit) {
-        counter_add_shared(&in->input.stats->exceeded_samples, 1);
+    if (scrape->sample_limit_hit) {
+        counter_add_shared(&scrape->input.stats->exceeded_samples, 1);
         err_set(err, ERR_LIMIT, "sample limit exceeded");
     }
-    if (in->bucket_limit_hit) {
-        counter_add_shared(&in->input.stats->exceeded_buckets, 1);
-        if (!in->sample_limit_hit)
+    if (scrape->bucket_limit_hit) {
+        counter_add_shared(&scrape->input.stats->exceeded_buckets, 1);
+        if (!scrape->sample_limit_hit)
             err_set(err, ERR_LIMIT, "histogram bucket limit exceeded");
     }
 
-    if (in->sample_limit_hit || in->bucket_limit_hit)
+    if (scrape->sample_limit_hit || scrape->bucket_limit_hit)
         return SCRAPE_APPEND_FAILED;
-    ASSERT(in->appended <= in->appended_max); /* I2 */
-    ASSERT(in->counts.added <= in->counts.kept &&
-           in->counts.kept + in->counts.series_limit_dropped <= in->counts.scraped);
+    ASSERT(scrape->appended <= scrape->appended_max); /* I2 */
+    ASSERT(scrape->counts.added <= scrape->counts.kept &&
+           scrape->counts.kept + scrape->counts.series_limit_dropped <= scrape->counts.scraped);
 
-    cache_each_stale(&in->walk, append_stale_marker, in);
-    cache_round_end(&in->walk, true);
+    scrape_cache_each_stale(&scrape->walk, append_stale_marker, scrape);
+    scrape_cache_round_end(&scrape->walk, true);
     return SCRAPE_APPEND_DONE;
 }
 
-enum scrape_append_state scrape_append_step(struct scrape_appender *in, size_t lines,
+enum scrape_append_state scrape_append_step(struct scrape_appender *scrape, size_t lines,
                                             struct err *err)
 {
-    struct expfmt_parser *p = &in->parser;
+    struct expfmt_parser *parser = &scrape->parser;
     enum expfmt_entry entry;
-    if (in->sample_limit_hit && !in->input.rules->config->limits.samples) /* I3 */
-        return finish_response(in, err);
+    if (scrape->sample_limit_hit && !scrape->input.rules->config->limits.samples) /* I3 */
+        return finish_response(scrape, err);
 
     for (; lines; lines--) {
-        lines -= append_fast_path(in, lines - 1);
+        lines -= append_fast_path(scrape, lines - 1);
 
-        struct scrape_cache_entry *cached = cache_expected(&in->walk);
+        /* The fast path stopped at this line. An expected comment is skipped, and the labels of an
+ * expected series are not parsed. */
+        struct scrape_cache_entry *cached = scrape_cache_expected(&scrape->walk);
         struct expfmt_mark mark = { 0 };
-        bool hit = false;
+        bool is_expected = false;
         if (cached && cached->kind == CACHE_ENTRY_COMMENT) {
-            if (expfmt_skip_known(p, (struct expfmt_mark){ cached->hash, cached->n })) {
+            if (expfmt_skip_known(parser, (struct expfmt_mark){ cached->hash, cached->length })) {
                 if (cached->type)
-                    p->type = (enum expfmt_type)(cached->type - 1);
-                cached->seen = in->input.cache->round;
-                cache_advance(&in->walk, cached);
+                    parser->type = (enum expfmt_type)(cached->type - 1);
+                cached->seen_round = scrape->input.cache->round;
+                scrape_cache_advance(&scrape->walk, cached);
                 continue;
             }
             cached = NULL;
         } else if (cached) {
-            mark = (struct expfmt_mark){ cached->hash, cached->n };
+            mark = (struct expfmt_mark){ cached->hash, cached->length };
         }
 
-        if (!expfmt_next_known(p, mark, &hit, &entry, err))
+        if (!expfmt_next_known(parser, mark, &is_expected, &entry, err))
             return SCRAPE_APPEND_FAILED;
         if (entry == EXPFMT_END)
-            return finish_response(in, err);
+            return finish_response(scrape, err);
         if (entry != EXPFMT_SERIES && entry != EXPFMT_HISTOGRAM) {
-            process_comment(in, entry);
+            process_comment(scrape, entry);
             continue;
         }
 
-        if (!hit) {
-            mark = expfmt_mark(p, entry);
-            cached = lookup_line(in, mark, false);
+        if (!is_expected) {
+            mark = expfmt_mark(parser, entry);
+            cached = lookup_line(scrape, mark, false);
         }
-        if (!process_sample(in, cached, mark, err))
+        if (!process_sample(scrape, cached, mark, err))
             return SCRAPE_APPEND_FAILED;
     }
     return SCRAPE_APPEND_MORE;
 }
 
-size_t scrape_append_bytes(const struct scrape_appender *in)
+size_t scrape_append_bytes(const struct scrape_appender *scrape)
 {
-    const size_t pending = (size_t)(in->appended - in->counts.capped) * PENDING_SAMPLE_BYTES;
-    if (!in->walk.differs)
+    const size_t pending =
+        (size_t)(scrape->appended - scrape->counts.capped) * PENDING_SAMPLE_BYTES;
+    if (!scrape->walk.differs)
         return pending;
-    return pending + in->input.cache->n * REORDERED_LINE_BYTES +
-           in->walk.order_n * sizeof *in->walk.order;
+    return pending + scrape->input.cache->count * REORDERED_LINE_BYTES +
+           scrape->walk.order_count * sizeof *scrape->walk.order;
 }
 
-void scrape_append_mark_all_stale(struct scrape_appender *in,
+void scrape_append_mark_all_stale(struct scrape_appender *scrape,
                                   const struct scrape_append_input *input)
 {
-    in->input = *input;
-    cache_walk_begin(&in->walk, input->cache);
-    cache_each_stale(&in->walk, append_stale_marker, in);
-    if (cache_round_end(&in->walk, false))
+    scrape->input = *input;
+    scrape_cache_walk_begin(&scrape->walk, input->cache);
+    scrape_cache_each_stale(&scrape->walk, append_stale_marker, scrape);
+    if (scrape_cache_round_end(&scrape->walk, false))
         counter_add_shared(&input->stats->cache_flushed, 1);
 }

@@ -3,8 +3,8 @@
  * series that have disappeared. It keeps its memory between responses, so a response with the same
  * series as the previous one causes no allocation.
  *
- *   scrape_append_begin(&in, &input);
- *   while (scrape_append_step(&in, lines, &err) == SCRAPE_APPEND_MORE)
+ *   scrape_append_begin(&scrape, &input);
+ *   while (scrape_append_step(&scrape, lines, &err) == SCRAPE_APPEND_MORE)
  *       ...
  *
  * The caller owns the storage appender. It commits after SCRAPE_APPEND_DONE and rolls back after
@@ -44,7 +44,9 @@ struct scrape_append_input {
 
 /* Counts for the report series (scrape_samples_scraped and others) and for log messages. */
 struct scrape_append_counts {
-    uint64_t scraped, kept, added;
+    uint64_t scraped; /* All samples of the response. */
+    uint64_t kept;    /* Those that remained after metric relabeling. */
+    uint64_t added;   /* Those that belong to a new series. */
 
     /* Samples of new series that were dropped because of series_limit. */
     uint64_t series_limit_dropped;
@@ -54,12 +56,13 @@ struct scrape_append_counts {
 
 enum scrape_append_state { SCRAPE_APPEND_MORE, SCRAPE_APPEND_DONE, SCRAPE_APPEND_FAILED };
 
+/* The state of the scrape whose response is being written. */
 struct scrape_appender {
     struct scrape_append_input input;
     struct scrape_append_counts counts;
     struct expfmt_parser parser;
     struct expfmt_starts starts;
-    bool start_zeros;
+    bool start_zeros; /* A zero sample is appended at the start timestamp of each series. */
 
     /* The start timestamp of the current series if start_zeros is set, otherwise 0. */
     int64_t start;
@@ -74,24 +77,24 @@ struct scrape_appender {
 
 /* Initializes an appender. seed is used to hash lines and must be the same for all appenders that
  * share a cache. */
-void scrape_append_init(struct scrape_appender *in, uint64_t seed);
-void scrape_append_deinit(struct scrape_appender *in);
+void scrape_append_init(struct scrape_appender *scrape, uint64_t seed);
+void scrape_append_deinit(struct scrape_appender *scrape);
 
 /* Starts processing a response. */
-void scrape_append_begin(struct scrape_appender *in, const struct scrape_append_input *input);
+void scrape_append_begin(struct scrape_appender *scrape, const struct scrape_append_input *input);
 
 /* Processes about the given number of lines. After SCRAPE_APPEND_FAILED, err holds the reason, and
  * the caller must roll back and call scrape_append_mark_all_stale(). */
-enum scrape_append_state scrape_append_step(struct scrape_appender *in, size_t lines,
+enum scrape_append_state scrape_append_step(struct scrape_appender *scrape, size_t lines,
                                             struct err *err);
 
 /* Estimates the temporary memory that the steps so far hold until the commit, in the scrape
  * appender and in the storage appender. It excludes the body and the cache. */
-size_t scrape_append_bytes(const struct scrape_appender *in);
+size_t scrape_append_bytes(const struct scrape_appender *scrape);
 
 /* Records a failed or empty scrape by writing staleness markers for the series of the previous one.
  */
-void scrape_append_mark_all_stale(struct scrape_appender *in,
+void scrape_append_mark_all_stale(struct scrape_appender *scrape,
                                   const struct scrape_append_input *input);
 
 #endif

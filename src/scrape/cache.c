@@ -5,6 +5,7 @@
 #include "scrape/cache_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* Allows for a target whose first scrapes all fail. The value is the same as in Prometheus. */
 #define GROWTH_ALLOWED 1000
@@ -12,154 +13,162 @@
 /* In a response with repeated lines, how far to search ahead for the current position. */
 #define LOOK_AHEAD 16
 
+#define INDEX_SIZE_MIN 64
+
 /* The memory of a family without its text: the struct, its map entry and allocator overhead. */
 #define FAMILY_BYTES 128
 
-void cache_init(struct scrape_cache *c)
+void scrape_cache_init(struct scrape_cache *cache)
 {
-    *c = (struct scrape_cache){ .round = 2 };
-    mutex_init(&c->families_lock);
+    *cache = (struct scrape_cache){ .round = 2 };
+    mutex_init(&cache->families_lock);
 }
 
-static void family_free(struct scrape_cache *c, struct family *f)
+static void family_free(struct scrape_cache *cache, struct family *family)
 {
-    c->families_text_bytes -= f->name.n + f->help.n + f->unit.n;
-    mem_free((void *)(uintptr_t)f->name.p);
-    mem_free((void *)(uintptr_t)f->help.p);
-    mem_free((void *)(uintptr_t)f->unit.p);
-    *f = (struct family){ 0 };
+    cache->families_text_bytes -= family->name.n + family->help.n + family->unit.n;
+    mem_free((void *)(uintptr_t)family->name.p);
+    mem_free((void *)(uintptr_t)family->help.p);
+    mem_free((void *)(uintptr_t)family->unit.p);
+    *family = (struct family){ 0 };
 }
 
-void cache_clear(struct scrape_cache *c)
+void scrape_cache_clear(struct scrape_cache *cache)
 {
-    mutex_lock(&c->families_lock);
-    for (size_t i = 0; i < c->families_count; i++)
-        family_free(c, &c->families[i]);
-    mem_free(c->families);
-    map_deinit(&c->families_by_name);
-    c->families = NULL;
-    c->families_count = c->families_capacity = c->families_first_free = 0;
-    mutex_unlock(&c->families_lock);
+    mutex_lock(&cache->families_lock);
+    for (size_t i = 0; i < cache->families_count; i++)
+        family_free(cache, &cache->families[i]);
+    mem_free(cache->families);
+    map_deinit(&cache->families_by_name);
+    cache->families = NULL;
+    cache->families_count = cache->families_capacity = cache->families_first_free = 0;
+    mutex_unlock(&cache->families_lock);
 
-    mem_free(c->v);
-    mem_free(c->order);
-    c->v = NULL;
-    c->order = NULL;
-    c->n = c->capacity = c->order_n = c->series = c->good_count = 0;
+    mem_free(cache->entries);
+    mem_free(cache->order);
+    cache->entries = NULL;
+    cache->order = NULL;
+    cache->count = cache->capacity = cache->order_count = cache->series_count = cache->good_count =
+        0;
 }
 
-void cache_deinit(struct scrape_cache *c)
+void scrape_cache_deinit(struct scrape_cache *cache)
 {
-    cache_clear(c);
-    mutex_deinit(&c->families_lock);
+    scrape_cache_clear(cache);
+    mutex_deinit(&cache->families_lock);
 }
 
-size_t cache_bytes(const struct scrape_cache *c)
+size_t scrape_cache_bytes(const struct scrape_cache *cache)
 {
-    return (c->n - c->series) * sizeof *c->v + (c->order ? c->order_n * sizeof *c->order : 0) +
-           c->families_by_name.count * FAMILY_BYTES + c->families_text_bytes;
+    return (cache->count - cache->series_count) * sizeof *cache->entries +
+           (cache->order ? cache->order_count * sizeof *cache->order : 0) +
+           cache->families_by_name.count * FAMILY_BYTES + cache->families_text_bytes;
 }
 
 /* ---- Metadata ---- */
 
-static void set_text(struct scrape_cache *c, struct str *to, struct str s)
+static void set_text(struct scrape_cache *cache, struct str *to, struct str text)
 {
-    if (str_eq(*to, s))
+    if (str_eq(*to, text))
         return;
-    c->families_text_bytes = c->families_text_bytes - to->n + s.n;
+    cache->families_text_bytes = cache->families_text_bytes - to->n + text.n;
     mem_free((void *)(uintptr_t)to->p);
-    *to = str_of(mem_dup(s.p, s.n), s.n);
+    *to = str_of(mem_dup(text.p, text.n), text.n);
 }
 
 /* Returns the index of a family, and creates the family if necessary. */
-static size_t family_slot(struct scrape_cache *c, struct str name)
+static size_t family_slot(struct scrape_cache *cache, struct str name)
 {
-    uintptr_t known = (uintptr_t)map_get(&c->families_by_name, name);
-    size_t i = c->families_first_free;
+    uintptr_t known = (uintptr_t)map_get(&cache->families_by_name, name);
+    size_t i = cache->families_first_free;
     ASSERT(name.n > 0); /* An empty name marks a free slot. */
-    ASSERT(i <= c->families_count);
+    ASSERT(i <= cache->families_count);
     if (known)
         return known - 1;
 
-    while (i < c->families_count && c->families[i].name.n)
+    while (i < cache->families_count && cache->families[i].name.n)
         i++;
-    if (i == c->families_count) {
-        MEM_RESERVE(c->families, c->families_capacity, i + 1);
-        c->families_count++;
+    if (i == cache->families_count) {
+        MEM_RESERVE(cache->families, cache->families_capacity, i + 1);
+        cache->families_count++;
     }
 
-    c->families_first_free = i + 1;
-    c->families_text_bytes += name.n;
-    c->families[i] = (struct family){ .name = { mem_dup(name.p, name.n), name.n } };
-    map_put(&c->families_by_name, c->families[i].name, (void *)(uintptr_t)(i + 1));
+    cache->families_first_free = i + 1;
+    cache->families_text_bytes += name.n;
+    cache->families[i] = (struct family){ .name = { mem_dup(name.p, name.n), name.n } };
+    map_put(&cache->families_by_name, cache->families[i].name, (void *)(uintptr_t)(i + 1));
     return i;
 }
 
-size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry,
-                          const struct expfmt_parser *p)
+size_t scrape_cache_set_metadata(struct scrape_cache *cache, enum expfmt_entry kind,
+                                 const struct expfmt_parser *parser)
 {
-    mutex_lock(&c->families_lock);
-    size_t position = family_slot(c, p->family);
-    ASSERT(entry == EXPFMT_TYPE || entry == EXPFMT_HELP || entry == EXPFMT_UNIT);
-    struct family *f = &c->families[position];
-    if (entry == EXPFMT_TYPE)
-        f->type = p->type;
-    if (entry == EXPFMT_HELP)
-        set_text(c, &f->help, p->meta);
-    if (entry == EXPFMT_UNIT)
-        set_text(c, &f->unit, p->meta);
-    f->seen = c->round;
-    mutex_unlock(&c->families_lock);
+    mutex_lock(&cache->families_lock);
+    size_t position = family_slot(cache, parser->family);
+    ASSERT(kind == EXPFMT_TYPE || kind == EXPFMT_HELP || kind == EXPFMT_UNIT);
+    struct family *family = &cache->families[position];
+    if (kind == EXPFMT_TYPE)
+        family->type = parser->type;
+    if (kind == EXPFMT_HELP)
+        set_text(cache, &family->help, parser->meta);
+    if (kind == EXPFMT_UNIT)
+        set_text(cache, &family->unit, parser->meta);
+    family->seen_round = cache->round;
+    mutex_unlock(&cache->families_lock);
 
     return position;
 }
 
-void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit,
-                         void *arg)
+void scrape_cache_read_metadata(struct scrape_cache *cache, struct str only,
+                                target_metadata_visit *visit, void *arg)
 {
-    mutex_lock(&c->families_lock);
-    for (size_t i = 0; i < c->families_count; i++) {
-        const struct family *f = &c->families[i];
-        if (f->name.n == 0 || (only.n && !str_eq(only, f->name)))
+    mutex_lock(&cache->families_lock);
+    for (size_t i = 0; i < cache->families_count; i++) {
+        const struct family *family = &cache->families[i];
+        if (family->name.n == 0 || (only.n && !str_eq(only, family->name)))
             continue;
-        const struct target_metadata m = {
-            .family = f->name, .help = f->help, .unit = f->unit, .type = (enum series_type)f->type
+        const struct target_metadata metadata = {
+            .family = family->name,
+            .help = family->help,
+            .unit = family->unit,
+            .type = (enum series_type)family->type
         }; /* The two type enums have the same values. */
-        visit(arg, &m);
+        visit(arg, &metadata);
     }
-    mutex_unlock(&c->families_lock);
+    mutex_unlock(&cache->families_lock);
 }
 
 /* Copies the last-seen round from cached metadata lines to their families. The fast path does not
  * update the families. */
-static void families_update_seen(struct scrape_cache *c)
+static void families_update_seen(struct scrape_cache *cache)
 {
-    for (size_t i = 0; i < c->n; i++) {
-        const struct scrape_cache_entry *k = &c->v[i];
-        ASSERT_SLOW(k->kind != CACHE_ENTRY_COMMENT || k->ref <= c->families_count);
-        if (k->kind == CACHE_ENTRY_COMMENT && k->ref && c->families[k->ref - 1].seen < k->seen)
-            c->families[k->ref - 1].seen = k->seen;
+    for (size_t i = 0; i < cache->count; i++) {
+        const struct scrape_cache_entry *entry = &cache->entries[i];
+        ASSERT_SLOW(entry->kind != CACHE_ENTRY_COMMENT || entry->ref <= cache->families_count);
+        if (entry->kind == CACHE_ENTRY_COMMENT && entry->ref &&
+            cache->families[entry->ref - 1].seen_round < entry->seen_round)
+            cache->families[entry->ref - 1].seen_round = entry->seen_round;
     }
 }
 
 /* Removes the families that have been missing for more than FAMILY_ROUNDS. */
-static void families_expire(struct scrape_cache *c)
+static void families_expire(struct scrape_cache *cache)
 {
-    c->families_expiring = false;
-    mutex_lock(&c->families_lock);
-    for (size_t i = 0; i < c->families_count; i++) {
-        struct family *f = &c->families[i];
-        if (f->name.n == 0 || f->seen == c->round)
+    cache->families_expiring = false;
+    mutex_lock(&cache->families_lock);
+    for (size_t i = 0; i < cache->families_count; i++) {
+        struct family *family = &cache->families[i];
+        if (family->name.n == 0 || family->seen_round == cache->round)
             continue;
-        if (c->round - f->seen > FAMILY_ROUNDS) {
-            map_remove(&c->families_by_name, f->name);
-            family_free(c, f);
-            c->families_first_free = i < c->families_first_free ? i : c->families_first_free;
+        if (cache->round - family->seen_round > FAMILY_ROUNDS) {
+            map_remove(&cache->families_by_name, family->name);
+            family_free(cache, family);
+            cache->families_first_free = min_size(i, cache->families_first_free);
         } else {
-            c->families_expiring = true;
+            cache->families_expiring = true;
         }
     }
-    mutex_unlock(&c->families_lock);
+    mutex_unlock(&cache->families_lock);
 }
 
 /* ---- Hash index ---- */
@@ -171,21 +180,22 @@ static size_t index_bucket(const struct cache_walk *walk, uint64_t hash)
 
 static void index_put(struct cache_walk *walk, size_t position)
 {
-    size_t i = index_bucket(walk, walk->c->v[position].hash);
+    size_t i = index_bucket(walk, walk->cache->entries[position].hash);
     while (walk->index[i])
         i = (i + 1) & (walk->index_size - 1);
     walk->index[i] = u32_from_size(position + 1);
 }
 
+/* Indexes all entries in a table whose size is a power of two and that is at most half full. */
 static void index_build(struct cache_walk *walk)
 {
-    size_t size = 64;
-    while (size < 2 * (walk->c->n + 1))
+    size_t size = INDEX_SIZE_MIN;
+    while (size < 2 * (walk->cache->count + 1))
         size *= 2;
     MEM_RESERVE(walk->index, walk->index_capacity, size);
     memset(walk->index, 0, size * sizeof *walk->index);
     walk->index_size = size;
-    for (size_t i = 0; i < walk->c->n; i++)
+    for (size_t i = 0; i < walk->cache->count; i++)
         index_put(walk, i);
 }
 
@@ -194,223 +204,238 @@ static struct scrape_cache_entry *index_get(const struct cache_walk *walk, struc
 {
     for (size_t i = index_bucket(walk, mark.hash); walk->index[i];
          i = (i + 1) & (walk->index_size - 1)) {
-        struct scrape_cache_entry *k = &walk->c->v[walk->index[i] - 1];
-        if (k->hash == mark.hash && k->n == mark.n && (k->kind == CACHE_ENTRY_COMMENT) == comment)
-            return k;
+        struct scrape_cache_entry *entry = &walk->cache->entries[walk->index[i] - 1];
+        if (entry->hash == mark.hash && entry->length == mark.n &&
+            (entry->kind == CACHE_ENTRY_COMMENT) == comment)
+            return entry;
     }
     return NULL;
 }
 
 /* ---- Reading a response ---- */
 
-void cache_walk_begin(struct cache_walk *walk, struct scrape_cache *c)
+void scrape_cache_walk_begin(struct cache_walk *walk, struct scrape_cache *cache)
 {
-    walk->c = c;
-    walk->at = walk->order_n = 0;
+    walk->cache = cache;
+    walk->at = walk->order_count = 0;
     walk->differs = walk->check_stale = false;
 }
 
-void cache_walk_deinit(struct cache_walk *walk)
+void scrape_cache_walk_deinit(struct cache_walk *walk)
 {
     mem_free(walk->order);
     mem_free(walk->index);
     mem_free(walk->moved);
     mem_free(walk->new_positions);
-    map64_deinit(&walk->ended);
+    map64_deinit(&walk->stale_refs);
     *walk = (struct cache_walk){ 0 };
 }
 
 static void push_order(struct cache_walk *walk, uint32_t position)
 {
-    MEM_RESERVE(walk->order, walk->order_capacity, walk->order_n + 1);
-    walk->order[walk->order_n++] = position;
+    MEM_RESERVE(walk->order, walk->order_capacity, walk->order_count + 1);
+    walk->order[walk->order_count++] = position;
 }
 
+/* Starts to record the order of the lines, and builds the index for looking them up. */
 static void leave_fast_path(struct cache_walk *walk)
 {
-    const struct scrape_cache *c = walk->c;
+    const struct scrape_cache *cache = walk->cache;
 
     /* C1: so far the response has matched the previous one. */
-    ASSERT(walk->order_n == 0 && walk->at <= c->order_n);
+    ASSERT(walk->order_count == 0 && walk->at <= cache->order_count);
     walk->differs = true;
     for (size_t i = 0; i < walk->at; i++)
-        push_order(walk, c->order ? c->order[i] : u32_from_size(i));
+        push_order(walk, cache->order ? cache->order[i] : u32_from_size(i));
     index_build(walk);
 }
 
-void cache_record_order(struct cache_walk *walk, const struct scrape_cache_entry *k)
+void scrape_cache_record_order(struct cache_walk *walk, const struct scrape_cache_entry *entry)
 {
-    const struct scrape_cache *c = walk->c;
-    uint32_t position = u32_from_size((size_t)(k - c->v));
-    ASSERT_SLOW(walk->differs && position < c->n);
+    const struct scrape_cache *cache = walk->cache;
+    uint32_t position = u32_from_size((size_t)(entry - cache->entries));
+    ASSERT_SLOW(walk->differs && position < cache->count);
     push_order(walk, position);
 
     /* Expect the line that followed this one last time. */
-    if (!c->order) {
+    if (!cache->order) {
         walk->at = position + 1;
         return;
     }
-    for (size_t i = walk->at; i < c->order_n && i < walk->at + LOOK_AHEAD; i++) {
-        if (c->order[i] == position) {
+    for (size_t i = walk->at; i < cache->order_count && i < walk->at + LOOK_AHEAD; i++) {
+        if (cache->order[i] == position) {
             walk->at = i + 1;
             return;
         }
     }
 }
 
-struct scrape_cache_entry *cache_find(struct cache_walk *walk, struct expfmt_mark mark,
-                                      bool comment)
+struct scrape_cache_entry *scrape_cache_find(struct cache_walk *walk, struct expfmt_mark mark,
+                                             bool comment)
 {
     if (!walk->differs)
         leave_fast_path(walk);
     return index_get(walk, mark, comment);
 }
 
-struct scrape_cache_entry *cache_add(struct cache_walk *walk, struct expfmt_mark mark,
-                                     enum scrape_cache_entry_kind kind)
+struct scrape_cache_entry *scrape_cache_add(struct cache_walk *walk, struct expfmt_mark mark,
+                                            enum scrape_cache_entry_kind kind)
 {
-    struct scrape_cache *c = walk->c;
+    struct scrape_cache *cache = walk->cache;
     ASSERT(walk->differs);
-    MEM_RESERVE(c->v, c->capacity, c->n + 1);
-    struct scrape_cache_entry *k = &c->v[c->n++];
-    c->series += kind == CACHE_ENTRY_SERIES;
-    *k = (struct scrape_cache_entry){
-        .hash = mark.hash, .n = mark.n, .kind = (uint8_t)kind, .seen = c->round
+    MEM_RESERVE(cache->entries, cache->capacity, cache->count + 1);
+    struct scrape_cache_entry *entry = &cache->entries[cache->count++];
+    if (kind == CACHE_ENTRY_SERIES)
+        cache->series_count++;
+    *entry = (struct scrape_cache_entry){
+        .hash = mark.hash, .length = mark.n, .kind = (uint8_t)kind, .seen_round = cache->round
     };
-    push_order(walk, u32_from_size(c->n - 1));
-    if (walk->index_size < 2 * c->n)
+    push_order(walk, u32_from_size(cache->count - 1));
+    if (walk->index_size < 2 * cache->count)
         index_build(walk); /* This doubles the index and includes the new entry. */
     else
-        index_put(walk, c->n - 1);
-    return k;
+        index_put(walk, cache->count - 1);
+    return entry;
 }
 
 /* ---- End of a round ---- */
 
+static bool is_tracked_in(const struct scrape_cache_entry *entry, uint32_t round)
+{
+    return entry->kind == CACHE_ENTRY_SERIES && entry->tracked_round == round;
+}
+
 /* Two lines can be the same series, because of label order or relabeling. The series is stale only
  * if neither has a sample. */
-void cache_each_stale(struct cache_walk *walk, cache_stale_visit *ended, void *arg)
+void scrape_cache_each_stale(struct cache_walk *walk, cache_stale_visit *visit, void *arg)
 {
-    struct scrape_cache *c = walk->c;
-    if (!walk->differs && !walk->check_stale && walk->at == c->order_n)
+    struct scrape_cache *cache = walk->cache;
+    if (!walk->differs && !walk->check_stale && walk->at == cache->order_count)
         return;
 
-    map64_reset(&walk->ended);
-    for (size_t i = 0; i < c->n; i++) {
-        if (c->v[i].kind == CACHE_ENTRY_SERIES && c->v[i].tracked + 1 == c->round)
-            map64_put(&walk->ended, c->v[i].ref, walk);
+    /* Collect the series of the previous round, and remove those of this round. */
+    map64_reset(&walk->stale_refs);
+    for (size_t i = 0; i < cache->count; i++) {
+        if (is_tracked_in(&cache->entries[i], cache->round - 1))
+            map64_put(&walk->stale_refs, cache->entries[i].ref, walk);
     }
-    for (size_t i = 0; i < c->n && walk->ended.count; i++) {
-        if (c->v[i].kind == CACHE_ENTRY_SERIES && c->v[i].tracked == c->round)
-            map64_remove(&walk->ended, c->v[i].ref);
+    for (size_t i = 0; i < cache->count && walk->stale_refs.count; i++) {
+        if (is_tracked_in(&cache->entries[i], cache->round))
+            map64_remove(&walk->stale_refs, cache->entries[i].ref);
     }
 
     /* Report each series once, in response order. */
-    for (size_t i = 0; i < c->n && walk->ended.count; i++) {
-        if (c->v[i].kind == CACHE_ENTRY_SERIES && c->v[i].tracked + 1 == c->round &&
-            map64_remove(&walk->ended, c->v[i].ref))
-            ended(arg, c->v[i].ref);
+    for (size_t i = 0; i < cache->count && walk->stale_refs.count; i++) {
+        if (is_tracked_in(&cache->entries[i], cache->round - 1) &&
+            map64_remove(&walk->stale_refs, cache->entries[i].ref))
+            visit(arg, cache->entries[i].ref);
     }
-    ASSERT(walk->ended.count == 0); /* C2 */
+    ASSERT(walk->stale_refs.count == 0); /* C2 */
 }
 
-static void count_series(struct scrape_cache *c)
+static void count_series(struct scrape_cache *cache)
 {
-    c->series = 0;
-    for (size_t i = 0; i < c->n; i++)
-        c->series += c->v[i].kind == CACHE_ENTRY_SERIES;
+    cache->series_count = 0;
+    for (size_t i = 0; i < cache->count; i++)
+        if (cache->entries[i].kind == CACHE_ENTRY_SERIES)
+            cache->series_count++;
 }
 
-static void keep_order(struct scrape_cache *c, const uint32_t *order, size_t n)
+/* Stores the order of the response's lines, unless it equals the order of the entries. */
+static void keep_order(struct scrape_cache *cache, const uint32_t *order, size_t lines)
 {
     /* C1: every remaining entry occurs in the response, and entries are in order of first
      * occurrence. */
-    ASSERT(n >= c->n);
-    mem_free(c->order);
-    c->order = n == c->n ? NULL : mem_dup(order, n * sizeof *order);
-    c->order_n = n;
+    ASSERT(lines >= cache->count);
+    mem_free(cache->order);
+    cache->order = lines == cache->count ? NULL : mem_dup(order, lines * sizeof *order);
+    cache->order_count = lines;
 }
 
 /* Keeps only the entries of this round, sorted into response order. */
 static void reorder_entries(struct cache_walk *walk)
 {
-    struct scrape_cache *c = walk->c;
-    size_t n = 0;
+    struct scrape_cache *cache = walk->cache;
+    size_t kept = 0;
     ASSERT(walk->differs); /* Otherwise no order was recorded. */
-    MEM_RESERVE(walk->new_positions, walk->new_positions_capacity, c->n);
-    MEM_RESERVE(walk->moved, walk->moved_capacity, c->n);
-    if (c->n)
-        memset(walk->new_positions, 0, c->n * sizeof *walk->new_positions);
+    MEM_RESERVE(walk->new_positions, walk->new_positions_capacity, cache->count);
+    MEM_RESERVE(walk->moved, walk->moved_capacity, cache->count);
+    if (cache->count)
+        memset(walk->new_positions, 0, cache->count * sizeof *walk->new_positions);
 
-    for (size_t i = 0; i < walk->order_n; i++) {
+    for (size_t i = 0; i < walk->order_count; i++) {
         uint32_t from = walk->order[i];
         if (walk->new_positions[from] == 0) {
-            walk->moved[n++] = c->v[from];
-            walk->new_positions[from] = u32_from_size(n);
+            walk->moved[kept++] = cache->entries[from];
+            walk->new_positions[from] = u32_from_size(kept);
         }
         walk->order[i] = walk->new_positions[from] - 1;
     }
 
-    if (n)
-        memcpy(c->v, walk->moved, n * sizeof *c->v);
-    c->n = n;
-    if (c->capacity > n + n / 8 + 8) {
-        c->capacity = n ? n : 1;
-        c->v = mem_realloc_array(c->v, c->capacity, sizeof *c->v);
+    if (kept)
+        memcpy(cache->entries, walk->moved, kept * sizeof *cache->entries);
+    cache->count = kept;
+
+    /* The number of lines is usually stable, so release spare capacity above about an eighth. */
+    if (cache->capacity > kept + kept / 8 + 8) {
+        cache->capacity = max_size(kept, 1);
+        cache->entries = mem_realloc_array(cache->entries, cache->capacity, sizeof *cache->entries);
     }
 
-    keep_order(c, walk->order, walk->order_n);
-    count_series(c);
+    keep_order(cache, walk->order, walk->order_count);
+    count_series(cache);
 }
 
 /* Removes the entries that did not appear in this round. */
-static void prune_unseen(struct scrape_cache *c)
+static void prune_unseen(struct scrape_cache *cache)
 {
-    size_t n = 0;
-    for (size_t i = 0; i < c->n; i++) {
-        if (c->v[i].seen == c->round)
-            c->v[n++] = c->v[i];
+    size_t kept = 0;
+    for (size_t i = 0; i < cache->count; i++) {
+        if (cache->entries[i].seen_round == cache->round)
+            cache->entries[kept++] = cache->entries[i];
     }
-    c->n = n;
-    count_series(c);
+    cache->count = kept;
+    count_series(cache);
 }
 
-bool cache_round_end(struct cache_walk *walk, bool complete)
+bool scrape_cache_round_end(struct cache_walk *walk, bool complete)
 {
-    struct scrape_cache *c = walk->c;
-    bool unchanged = !walk->differs && walk->at == c->order_n, forced = false;
+    struct scrape_cache *cache = walk->cache;
+    bool unchanged = !walk->differs && walk->at == cache->order_count, pruned = false;
 
     if (complete && !unchanged) {
         if (!walk->differs)
             leave_fast_path(walk); /* The response ended earlier than the previous one. */
-        families_update_seen(c);
+        families_update_seen(cache);
         reorder_entries(walk);
-        c->families_expiring = true;
+        cache->families_expiring = true;
     }
 
-    if (complete && c->families_expiring) {
-        families_update_seen(c);
-        families_expire(c);
+    if (complete && cache->families_expiring) {
+        families_update_seen(cache);
+        families_expire(cache);
     }
 
-    size_t count = c->n + c->families_by_name.count;
+    /* C3: failed scrapes only add lines, so their growth needs a bound. */
+    size_t count = cache->count + cache->families_by_name.count;
     if (complete) {
-        c->good_count = count;
-    } else if (count > 2 * c->good_count + GROWTH_ALLOWED) {
-        forced = true;
-        families_update_seen(c);
-        prune_unseen(c);
-        families_expire(c);
+        cache->good_count = count;
+    } else if (count > 2 * cache->good_count + GROWTH_ALLOWED) {
+        pruned = true;
+        families_update_seen(cache);
+        prune_unseen(cache);
+        families_expire(cache);
     }
 
     if (!complete &&
-        (forced ||
-         c->order_n < c->n)) { /* Lines that a failed scrape added are expected after the others. */
-        mem_free(c->order);
-        c->order = NULL;
-        c->order_n = c->n;
+        (pruned ||
+         cache->order_count <
+             cache->count)) { /* Lines that a failed scrape added are expected after the others. */
+        mem_free(cache->order);
+        cache->order = NULL;
+        cache->order_count = cache->count;
     }
 
-    c->round++;
-    return forced;
+    cache->round++;
+    return pruned;
 }

@@ -4,11 +4,11 @@
  * unknown line is decoded, relabeled and looked up in storage. The cache stores the length and a
  * 64-bit hash of each line instead of its text, and needs 32 bytes per series.
  *
- * - C1: order lists the lines of the response as indexes into v. NULL stands for 0, 1, ... n-1,
+ * - C1: order lists the lines of the response as indexes into entries. NULL stands for 0, 1, 2, ...,
  *   which is the case unless lines are repeated.
- * - C2: A round is one scrape, successful or not. seen is the last round in which a line appeared.
- *   tracked is the last round in which its series had a sample that is subject to staleness
- *   tracking. A series that was tracked in the previous round but not in this one is stale.
+ * - C2: A round is one scrape, successful or not. seen_round is the last round in which a line
+ *   appeared. tracked_round is the last round in which its series had a sample that is subject to
+ *   staleness tracking. A series that was tracked in the previous round but not in this one is stale.
  * - C3: The lines of a failed response stay cached until a response is read completely or until
  *   there are too many of them.
  *
@@ -32,11 +32,11 @@ enum scrape_cache_entry_kind {
 /* One cached line. */
 struct scrape_cache_entry {
     uint64_t hash;
-    series_ref ref; /* For a comment, 1 + the index of its metric family, or 0 if it has none. */
-    uint32_t n;     /* The length of the series text, or of the whole comment. */
-    uint32_t seen, tracked;
-    uint8_t kind; /* One of the CACHE_ENTRY_ values. */
-    uint8_t type; /* For a TYPE line, 1 + enum expfmt_type. Otherwise 0. */
+    series_ref ref;  /* For a comment, 1 + the index of its metric family, or 0 if it has none. */
+    uint32_t length; /* The length of the series text, or of the whole comment. */
+    uint32_t seen_round, tracked_round; /* C2 */
+    uint8_t kind;                       /* One of the CACHE_ENTRY_ values. */
+    uint8_t type;                       /* For a TYPE line, 1 + enum expfmt_type. Otherwise 0. */
 };
 _Static_assert(sizeof(struct scrape_cache_entry) == 32, "cache entries must stay small");
 
@@ -48,17 +48,17 @@ struct family {
     enum expfmt_type type;
 
     /* The last round with this family. It is updated lazily, after a response has changed. */
-    uint32_t seen;
+    uint32_t seen_round;
 };
 
 struct scrape_cache {
-    struct scrape_cache_entry *v;
-    size_t n, capacity;
-    uint32_t *order;
-    size_t order_n;
-    uint32_t round;    /* Starts at 2, so that 0 is never the previous round. */
-    size_t series;     /* The number of entries that are series. */
-    size_t good_count; /* The number of lines and families after the last complete response. */
+    struct scrape_cache_entry *entries;
+    size_t count, capacity;
+    uint32_t *order; /* C1 */
+    size_t order_count;
+    uint32_t round;      /* Starts at 2, so that 0 is never the previous round. */
+    size_t series_count; /* The number of entries that are series. */
+    size_t good_count;   /* The number of lines and families after the last complete response. */
 
     /* Protects the families against readers on other threads. The scraping thread acquires it only
      * to write. No other lock is acquired under it. */
@@ -70,96 +70,102 @@ struct scrape_cache {
     bool families_expiring;      /* Some families were missing from the last response. */
     size_t families_text_bytes;  /* The length of all names, help texts and units. */
 };
-void cache_init(struct scrape_cache *c);
-void cache_deinit(struct scrape_cache *c);
+void scrape_cache_init(struct scrape_cache *cache);
+void scrape_cache_deinit(struct scrape_cache *cache);
 
 /* Forgets all lines and metadata and frees their memory. No series becomes stale through this. */
-void cache_clear(struct scrape_cache *c);
+void scrape_cache_clear(struct scrape_cache *cache);
 
 /* Estimates the memory of the cache without the entries of stored series, which the storage counts.
  */
-size_t cache_bytes(const struct scrape_cache *c);
+size_t scrape_cache_bytes(const struct scrape_cache *cache);
 
 /* Calls visit for the family named only, or for all if only is empty. May be called on any thread.
  */
-void cache_read_metadata(struct scrape_cache *c, struct str only, target_metadata_visit *visit,
-                         void *arg);
+void scrape_cache_read_metadata(struct scrape_cache *cache, struct str only,
+                                target_metadata_visit *visit, void *arg);
 
 /* Copies the TYPE, HELP or UNIT that the parser has just read. The family name must not be empty.
  * Returns the family's index. */
-size_t cache_set_metadata(struct scrape_cache *c, enum expfmt_entry entry,
-                          const struct expfmt_parser *p);
+size_t scrape_cache_set_metadata(struct scrape_cache *cache, enum expfmt_entry kind,
+                                 const struct expfmt_parser *parser);
 
 /* The state of one pass over a response. A thread reuses its memory for different targets. */
 struct cache_walk {
-    struct scrape_cache *c;
+    struct scrape_cache *cache;
     size_t at;    /* The position of the next expected line in the previous response. */
     bool differs; /* The response differs from the previous one, so order and index are in use. */
     bool check_stale; /* A previously tracked series appeared without a tracked sample. */
-    uint32_t *order;
-    size_t order_n, order_capacity;
+    uint32_t *order;  /* The lines so far, as indexes into cache->entries. */
+    size_t order_count, order_capacity;
 
-    /* An open-addressing hash table of 1 + the index into c->v. 0 marks a free slot. */
+    /* An open-addressing hash table of 1 + the index into cache->entries. 0 marks a free slot. */
     uint32_t *index;
     size_t index_size, index_capacity;
-    struct scrape_cache_entry *moved; /* Scratch space for sorting c->v into response order. */
-    uint32_t *new_positions;
+
+    /* Scratch space for sorting the entries into response order. */
+    struct scrape_cache_entry *moved;
+    uint32_t *new_positions; /* 1 + the new index of each entry, or 0 if it has none yet. */
     size_t moved_capacity, new_positions_capacity;
-    struct map64 ended;
+
+    struct map64 stale_refs; /* The set of series that became stale in this round. */
 };
 
-/* Starts a round. *w is zeroed or was used before. */
-void cache_walk_begin(struct cache_walk *w, struct scrape_cache *c);
-void cache_walk_deinit(struct cache_walk *w);
+/* Starts a round. *walk is zeroed or was used before. */
+void scrape_cache_walk_begin(struct cache_walk *walk, struct scrape_cache *cache);
+void scrape_cache_walk_deinit(struct cache_walk *walk);
 
 /* Returns the line that is expected next, or NULL. */
-static inline struct scrape_cache_entry *cache_expected(const struct cache_walk *w)
+static inline struct scrape_cache_entry *scrape_cache_expected(const struct cache_walk *walk)
 {
-    const struct scrape_cache *c = w->c;
-    if (UNLIKELY(w->at >= c->order_n))
+    const struct scrape_cache *cache = walk->cache;
+    if (UNLIKELY(walk->at >= cache->order_count))
         return NULL;
-    return &c->v[c->order ? c->order[w->at] : w->at];
+    return &cache->entries[cache->order ? cache->order[walk->at] : walk->at];
 }
 
-/* The slow path of cache_advance(), used once the response differs from the previous one. */
-void cache_record_order(struct cache_walk *w, const struct scrape_cache_entry *k);
+/* The slow path of scrape_cache_advance(), used once the response differs from the previous one. */
+void scrape_cache_record_order(struct cache_walk *walk, const struct scrape_cache_entry *entry);
 
-/* Records that k is the next line of the response. */
-static inline void cache_advance(struct cache_walk *w, const struct scrape_cache_entry *k)
+/* Records that entry is the next line of the response. */
+static inline void scrape_cache_advance(struct cache_walk *walk,
+                                        const struct scrape_cache_entry *entry)
 {
-    if (UNLIKELY(w->differs))
-        cache_record_order(w, k);
+    if (UNLIKELY(walk->differs))
+        scrape_cache_record_order(walk, entry);
     else
-        w->at++;
+        walk->at++;
 }
 
 /* Looks up an unexpected line and returns NULL if it is unknown. The caller advances past the entry
  * if it uses it. */
-struct scrape_cache_entry *cache_find(struct cache_walk *w, struct expfmt_mark mark, bool comment);
+struct scrape_cache_entry *scrape_cache_find(struct cache_walk *walk, struct expfmt_mark mark,
+                                             bool comment);
 
-/* Adds the next line of the response after cache_find() has not found it. The result is valid until
+/* Adds the next line of the response after scrape_cache_find() has not found it. The result is valid until
  * another line is added. */
-struct scrape_cache_entry *cache_add(struct cache_walk *w, struct expfmt_mark mark,
-                                     enum scrape_cache_entry_kind kind);
+struct scrape_cache_entry *scrape_cache_add(struct cache_walk *walk, struct expfmt_mark mark,
+                                            enum scrape_cache_entry_kind kind);
 
 /* Records whether the series has a sample in this round that is subject to staleness tracking. */
-static inline void cache_track(struct cache_walk *w, struct scrape_cache_entry *k, bool tracked)
+static inline void scrape_cache_track(struct cache_walk *walk, struct scrape_cache_entry *entry,
+                                      bool tracked)
 {
     if (tracked)
-        k->tracked = w->c->round;
-    else if (UNLIKELY(k->tracked + 1 == w->c->round))
-        w->check_stale = true;
+        entry->tracked_round = walk->cache->round;
+    else if (UNLIKELY(entry->tracked_round + 1 == walk->cache->round))
+        walk->check_stale = true;
 }
 
-/* The callback of cache_each_stale(). */
+/* The callback of scrape_cache_each_stale(). */
 typedef void cache_stale_visit(void *arg, series_ref ref);
 
 /* Calls the callback once for each series that became stale in this round. */
-void cache_each_stale(struct cache_walk *w, cache_stale_visit *ended, void *arg);
+void scrape_cache_each_stale(struct cache_walk *walk, cache_stale_visit *visit, void *arg);
 
 /* Ends the round. If the response was read completely, lines that it did not contain are removed.
  * Returns true if failed scrapes had grown the cache so much that it was pruned to the lines of
  * this round. */
-bool cache_round_end(struct cache_walk *w, bool complete);
+bool scrape_cache_round_end(struct cache_walk *walk, bool complete);
 
 #endif

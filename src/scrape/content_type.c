@@ -24,20 +24,21 @@ static bool syntax_of(struct str media_type, enum expfmt_syntax *syntax)
     return false;
 }
 
-static enum expfmt_syntax syntax_of_protocol(enum scrape_protocol p)
+static enum expfmt_syntax syntax_of_protocol(enum scrape_protocol protocol)
 {
-    return p == SCRAPE_PROTO ? EXPFMT_SYNTAX_PROTOBUF
-           : p == SCRAPE_OPENMETRICS_1_0_0 || p == SCRAPE_OPENMETRICS_0_0_1
-               ? EXPFMT_SYNTAX_OPENMETRICS
-               : EXPFMT_SYNTAX_TEXT;
+    if (protocol == SCRAPE_PROTO)
+        return EXPFMT_SYNTAX_PROTOBUF;
+    if (protocol == SCRAPE_OPENMETRICS_1_0_0 || protocol == SCRAPE_OPENMETRICS_0_0_1)
+        return EXPFMT_SYNTAX_OPENMETRICS;
+    return EXPFMT_SYNTAX_TEXT;
 }
 
-bool content_syntax(const struct scrape_config *config, struct str content_type, struct arena *a,
-                    enum expfmt_syntax *syntax, struct err *err)
+bool content_type_syntax(const struct scrape_config *config, struct str content_type,
+                         struct arena *arena, enum expfmt_syntax *syntax, struct err *err)
 {
     struct http_media_type media;
     struct err why = { 0 };
-    bool parsed = content_type.n && http_media_type_parse(a, content_type, &media, &why);
+    bool parsed = content_type.n && http_media_type_parse(arena, content_type, &media, &why);
     if (parsed && syntax_of(media.type, syntax))
         return true;
 
@@ -46,7 +47,7 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
         return true;
     }
 
-    struct str shown = go_quote_in(a, content_type);
+    struct str quoted = go_quote_in(arena, content_type);
     if (content_type.n == 0)
         err_set(err, ERR_INVALID,
                 "non-compliant scrape target sending blank Content-Type and no "
@@ -55,11 +56,11 @@ bool content_syntax(const struct scrape_config *config, struct str content_type,
     else if (!parsed)
         err_set(err, ERR_INVALID,
                 "cannot parse Content-Type %.*s and no fallback_scrape_protocol for target\n%.*s",
-                STR_ARG(shown), STR_ARG(err_text(&why)));
+                STR_ARG(quoted), STR_ARG(err_text(&why)));
     else
         err_set(err, ERR_INVALID,
                 "received unsupported Content-Type %.*s and no fallback_scrape_protocol specified "
                 "for target",
-                STR_ARG(shown));
+                STR_ARG(quoted));
     return false;
 }

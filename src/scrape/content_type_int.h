@@ -9,7 +9,8 @@
 /* Sets *syntax from the Content-Type, or else from the job's fallback_scrape_protocol. Fails with
  * ERR_INVALID if neither applies. The arena provides scratch memory. May be called on any thread.
  */
-MUST_CHECK bool content_syntax(const struct scrape_config *config, struct str content_type,
-                               struct arena *a, enum expfmt_syntax *syntax, struct err *err);
+MUST_CHECK bool content_type_syntax(const struct scrape_config *config, struct str content_type,
+                                    struct arena *arena, enum expfmt_syntax *syntax,
+                                    struct err *err);
 
 #endif

@@ -29,7 +29,7 @@ static void write_accept(const struct scrape_config *config, struct buf *out)
         enum scrape_protocol protocol = config->protocols[i];
         buf_c(out, media_ranges[protocol].range);
         if (media_ranges[protocol].has_escaping)
-            buf_printf(out, ";escaping=%.*s", STR_ARG(name_escaping_text(config->escaping)));
+            buf_printf(out, ";escaping=%.*s", STR_ARG(scrape_escaping_text(config->escaping)));
         buf_printf(out, ";q=%s,", qualities[i]);
     }
     buf_printf(out, "*/*;q=%s", qualities[config->protocols_count]);
@@ -38,34 +38,34 @@ static void write_accept(const struct scrape_config *config, struct buf *out)
 struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owner,
                                   void (*release)(void *owner))
 {
-    struct scrape_job *j = MEM_NEW(struct scrape_job);
+    struct scrape_job *job = MEM_NEW(struct scrape_job);
     struct buf accept = { 0 };
 
-    atomic_init(&j->refs, 1);
-    j->config = config;
-    j->owner = owner;
-    j->release = release;
+    refcount_init(&job->refs);
+    job->config = config;
+    job->owner = owner;
+    job->release = release;
 
-    arena_init(&j->memory, ARENA_NO_LIMIT);
+    arena_init(&job->memory, ARENA_NO_LIMIT);
     write_accept(config, &accept);
-    j->accept = arena_str_take(&j->memory, &accept);
-    return j;
+    job->accept = arena_str_take(&job->memory, &accept);
+    return job;
 }
 
-struct scrape_job *scrape_job_retain(struct scrape_job *j)
+struct scrape_job *scrape_job_retain(struct scrape_job *job)
 {
-    atomic_fetch_add_explicit(&j->refs, 1, memory_order_relaxed);
-    return j;
+    refcount_retain(&job->refs);
+    return job;
 }
 
-void scrape_job_release(struct scrape_job *j)
+void scrape_job_release(struct scrape_job *job)
 {
-    if (!j || atomic_fetch_sub_explicit(&j->refs, 1, memory_order_acq_rel) != 1)
+    if (!job || !refcount_release(&job->refs))
         return;
-    if (j->release)
-        j->release(j->owner);
-    arena_deinit(&j->memory);
-    mem_free(j);
+    if (job->release)
+        job->release(job->owner);
+    arena_deinit(&job->memory);
+    mem_free(job);
 }
 
 /* ---- Comparison ---- */
@@ -81,7 +81,7 @@ static bool rules_equal(const struct relabel_rule *a, const struct relabel_rule 
     return same;
 }
 
-bool job_gives_same_series(const struct scrape_config *a, const struct scrape_config *b)
+bool scrape_job_gives_same_series(const struct scrape_config *a, const struct scrape_config *b)
 {
     bool same = a->honor_labels == b->honor_labels && a->validation == b->validation &&
                 a->extra_metrics == b->extra_metrics && a->limits.labels == b->limits.labels &&

@@ -7,6 +7,6 @@
 /* Returns whether a response yields the same series under both configurations, so that the scrape
  * cache stays valid. Prometheus (reusableCache) compares nearly all settings, and therefore
  * recreates series more often. */
-bool job_gives_same_series(const struct scrape_config *a, const struct scrape_config *b);
+bool scrape_job_gives_same_series(const struct scrape_config *a, const struct scrape_config *b);
 
 #endif

@@ -25,26 +25,26 @@ struct pool {
     size_t active_count;
     struct target_position *dropped;
     size_t dropped_count, dropped_total;
-    bool gone;
+    bool removed; /* During scrape_pools_apply(): the new configuration lacks this job. */
 };
 struct scrape_pools {
-    struct scrape_pools_options o;
+    struct scrape_pools_options options;
 
     /* Protects the pools and their lists against readers. It is acquired before a target's lock. */
     struct mutex lock;
-    struct pool **v; /* Sorted by name. */
-    size_t n;
+    struct pool **items; /* Sorted by name. */
+    size_t count;
 };
 
 struct scrape_pools *scrape_pools_new(const struct scrape_pools_options *options)
 {
-    struct scrape_pools *p = MEM_NEW(struct scrape_pools);
-    p->o = *options;
-    mutex_init(&p->lock);
-    return p;
+    struct scrape_pools *pools = MEM_NEW(struct scrape_pools);
+    pools->options = *options;
+    mutex_init(&pools->lock);
+    return pools;
 }
 
-static void pool_free(struct pool *pool)
+static void free_pool(struct pool *pool)
 {
     for (size_t i = 0; i < pool->active_count; i++)
         target_release(pool->active[i].target);
@@ -56,15 +56,15 @@ static void pool_free(struct pool *pool)
     mem_free(pool);
 }
 
-void scrape_pools_free(struct scrape_pools *p)
+void scrape_pools_free(struct scrape_pools *pools)
 {
-    if (!p)
+    if (!pools)
         return;
-    for (size_t i = 0; i < p->n; i++)
-        pool_free(p->v[i]);
-    mem_free(p->v);
-    mutex_deinit(&p->lock);
-    mem_free(p);
+    for (size_t i = 0; i < pools->count; i++)
+        free_pool(pools->items[i]);
+    mem_free(pools->items);
+    mutex_deinit(&pools->lock);
+    mem_free(pools);
 }
 
 static struct str pool_name(const struct pool *pool)
@@ -74,6 +74,7 @@ static struct str pool_name(const struct pool *pool)
 
 /* ---- Syncing targets ---- */
 
+/* The new target lists of a pool while they are being built. */
 struct sync {
     const struct scrape_config *config;
     struct map64 old;       /* Maps a hash to its struct pool_target in the running list. */
@@ -86,87 +87,93 @@ struct sync {
     struct arena memory; /* Scratch memory for one target. */
 };
 
-static void add_target(struct sync *s, struct labels ls, struct target_position position)
+/* Adds a target to the active list. A running target with the same hash is reused. */
+static void add_target(struct sync *sync, struct labels labels, struct target_position position)
 {
-    uint64_t hash = target_hash(s->config, ls, &s->memory);
-    uintptr_t existing = (uintptr_t)map64_get(&s->positions, hash);
+    uint64_t hash = target_hash(sync->config, labels, &sync->memory);
+    uintptr_t existing = (uintptr_t)map64_get(&sync->positions, hash);
     if (existing) {
-        s->active[existing - 1].position = position;
+        sync->active[existing - 1].position = position;
         return;
     }
 
-    struct pool_target *running = map64_get(&s->old, hash);
-    struct target *t = running ? target_retain(running->target) : target_new(s->config, ls);
-    ASSERT(t->hash == hash); /* P1 */
-    MEM_RESERVE(s->active, s->active_capacity, s->active_count + 1);
-    s->active[s->active_count++] = (struct pool_target){ t, position };
-    map64_put(&s->positions, hash, (void *)(uintptr_t)s->active_count);
+    struct pool_target *running = map64_get(&sync->old, hash);
+    struct target *target =
+        running ? target_retain(running->target) : target_new(sync->config, labels);
+    ASSERT(target->hash == hash); /* P1 */
+    MEM_RESERVE(sync->active, sync->active_capacity, sync->active_count + 1);
+    sync->active[sync->active_count++] = (struct pool_target){ target, position };
+    map64_put(&sync->positions, hash, (void *)(uintptr_t)sync->active_count);
 }
 
-static void drop_target(struct sync *s, struct target_position position)
+static void drop_target(struct sync *sync, struct target_position position)
 {
-    uint64_t limit = s->config->limits.keep_dropped_targets;
-    s->dropped_total++;
-    if (limit && s->dropped_count >= limit)
+    uint64_t limit = sync->config->limits.keep_dropped_targets;
+    sync->dropped_total++;
+    if (limit && sync->dropped_count >= limit)
         return;
-    MEM_RESERVE(s->dropped, s->dropped_capacity, s->dropped_count + 1);
-    s->dropped[s->dropped_count++] = position;
+    MEM_RESERVE(sync->dropped, sync->dropped_capacity, sync->dropped_count + 1);
+    sync->dropped[sync->dropped_count++] = position;
 }
 
-static void sync_target(struct sync *s, const struct target_set *set,
+/* Relabels one discovered target, and records it as active, dropped or failed. */
+static void sync_target(struct sync *sync, const struct target_set *set,
                         struct target_position position)
 {
-    const struct target_group *g = set->groups[position.group];
-    struct labels ls;
+    const struct target_group *group = set->groups[position.group];
+    struct labels labels;
     struct err err = { 0 };
     bool dropped;
 
-    arena_reset(&s->memory);
-    struct labels discovered = target_discovered(s->config, g, position.at, &s->memory);
-    if (!target_labels(s->config, discovered, &s->memory, &ls, &dropped, &err)) {
-        s->failed++;
-        err_wrap(&err, "instance %u in group %.*s", position.at, STR_ARG(g->source));
+    arena_reset(&sync->memory);
+    struct labels discovered = target_discovered(sync->config, group, position.at, &sync->memory);
+    if (!target_labels(sync->config, discovered, &sync->memory, &labels, &dropped, &err)) {
+        sync->failed++;
+        err_wrap(&err, "instance %u in group %.*s", position.at, STR_ARG(group->source));
         log_error("Failed to create scrape target from discovered labels",
-                  LOG_STR("scrape_pool", s->config->job_name), LOG_ERR(&err));
+                  LOG_STR("scrape_pool", sync->config->job_name), LOG_ERR(&err));
     } else if (dropped) {
-        drop_target(s, position);
+        drop_target(sync, position);
     } else {
-        add_target(s, ls, position);
+        add_target(sync, labels, position);
     }
 }
 
-static void sync_groups(struct sync *s, struct pool *pool, const struct target_set *set,
+/* Sorts all targets of the set into the new lists, and updates pool->all_dropped. */
+static void sync_groups(struct sync *sync, struct pool *pool, const struct target_set *set,
                         bool job_changed)
 {
     /* P3: groups are keyed by address, which is safe because the old set still holds them. */
     struct map64 unwanted = { 0 };
-    for (size_t g = 0; pool->set && !job_changed && g < pool->set->groups_count; g++)
-        if (pool->all_dropped[g])
-            map64_put(&unwanted, (uintptr_t)pool->set->groups[g], pool);
+    for (size_t i = 0; pool->set && !job_changed && i < pool->set->groups_count; i++)
+        if (pool->all_dropped[i])
+            map64_put(&unwanted, (uintptr_t)pool->set->groups[i], pool);
 
     pool->all_dropped =
         mem_realloc_array(pool->all_dropped, set->groups_count, sizeof *pool->all_dropped);
-    for (size_t g = 0; g < set->groups_count; g++) {
-        const size_t n = set->groups[g]->targets_count, dropped_before = s->dropped_total;
-        const bool known = map64_get(&unwanted, (uintptr_t)set->groups[g]) != NULL;
-        for (struct target_position position = { u32_from_size(g), 0 }; position.at < n;
+    for (size_t i = 0; i < set->groups_count; i++) {
+        const size_t targets_count = set->groups[i]->targets_count,
+                     dropped_before = sync->dropped_total;
+        const bool is_unwanted = map64_get(&unwanted, (uintptr_t)set->groups[i]) != NULL;
+        for (struct target_position position = { u32_from_size(i), 0 }; position.at < targets_count;
              position.at++) {
-            if (known)
-                drop_target(s, position);
+            if (is_unwanted)
+                drop_target(sync, position);
             else
-                sync_target(s, set, position);
+                sync_target(sync, set, position);
         }
-        pool->all_dropped[g] = s->dropped_total - dropped_before == n;
+        pool->all_dropped[i] = sync->dropped_total - dropped_before == targets_count;
     }
     map64_deinit(&unwanted);
 }
 
-static void check_target_limit(struct scrape_pools *p, const struct pool *pool)
+/* Makes all scrapes of the pool fail while it exceeds its target_limit. */
+static void check_target_limit(struct scrape_pools *pools, const struct pool *pool)
 {
     uint64_t limit = pool->job->config->limits.targets;
     struct buf why = { 0 };
     if (limit && pool->active_count > limit) {
-        counter_add_shared(&p->o.stats->exceeded_target_limit, 1);
+        counter_add_shared(&pools->options.stats->exceeded_target_limit, 1);
         buf_printf(&why, "target_limit exceeded (number of targets: %zu, limit: %llu)",
                    pool->active_count, (unsigned long long)limit);
     }
@@ -175,86 +182,90 @@ static void check_target_limit(struct scrape_pools *p, const struct pool *pool)
     buf_deinit(&why);
 }
 
-static void count_sync(struct scrape_pools *p, const struct pool *pool, size_t failed,
+static void count_sync(struct scrape_pools *pools, const struct pool *pool, size_t failed,
                        struct stopwatch watch)
 {
     const struct str name = pool_name(pool);
-    struct scrape_stats *st = p->o.stats;
-    gauge_set(metric_vec_gauge(st->targets, &name), (double)pool->active_count);
-    gauge_set(metric_vec_gauge(st->target_limit, &name), (double)pool->job->config->limits.targets);
-    counter_add(metric_vec_counter(st->syncs, &name), 1);
-    counter_add(metric_vec_counter(st->sync_failed, &name), failed);
-    histogram_observe(metric_vec_histogram(st->sync_length, &name), stopwatch_seconds(watch));
+    struct scrape_stats *stats = pools->options.stats;
+    gauge_set(metric_vec_gauge(stats->targets, &name), (double)pool->active_count);
+    gauge_set(metric_vec_gauge(stats->target_limit, &name),
+              (double)pool->job->config->limits.targets);
+    counter_add(metric_vec_counter(stats->syncs, &name), 1);
+    counter_add(metric_vec_counter(stats->sync_failed, &name), failed);
+    histogram_observe(metric_vec_histogram(stats->sync_length, &name), stopwatch_seconds(watch));
 }
 
-/* Makes set the pool's target set, and starts, changes and stops targets accordingly. before is the
+/* Makes set the pool's target set, and starts, changes and stops targets accordingly. old_config is the
  * job's previous configuration if it has changed, otherwise NULL. */
-static void sync_pool(struct scrape_pools *p, struct pool *pool, const struct target_set *set,
-                      const struct scrape_config *before)
+static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struct target_set *set,
+                      const struct scrape_config *old_config)
 {
     struct stopwatch watch = stopwatch_start();
-    struct sync s = { .config = pool->job->config };
-    arena_init(&s.memory, ARENA_NO_LIMIT);
+    struct sync sync = { .config = pool->job->config };
+    arena_init(&sync.memory, ARENA_NO_LIMIT);
 
     for (size_t i = 0; i < pool->active_count; i++)
-        map64_put(&s.old, pool->active[i].target->hash, &pool->active[i]);
+        map64_put(&sync.old, pool->active[i].target->hash, &pool->active[i]);
     if (set)
-        sync_groups(&s, pool, set, before != NULL);
-    ASSERT(s.old.count == pool->active_count && s.positions.count == s.active_count); /* P1 */
-    ASSERT(s.dropped_count <= s.dropped_total);
+        sync_groups(&sync, pool, set, old_config != NULL);
+    ASSERT(sync.old.count == pool->active_count &&
+           sync.positions.count == sync.active_count); /* P1 */
+    ASSERT(sync.dropped_count <= sync.dropped_total);
 
-    struct pool_target *old = pool->active;
+    struct pool_target *old_active = pool->active;
     struct target_position *old_dropped = pool->dropped;
     size_t old_count = pool->active_count;
-    mutex_lock(&p->lock);
+    mutex_lock(&pools->lock);
     pool->set = set;
-    pool->active = s.active;
-    pool->active_count = s.active_count;
-    pool->dropped = s.dropped;
-    pool->dropped_count = s.dropped_count;
-    pool->dropped_total = s.dropped_total;
-    mutex_unlock(&p->lock);
+    pool->active = sync.active;
+    pool->active_count = sync.active_count;
+    pool->dropped = sync.dropped;
+    pool->dropped_count = sync.dropped_count;
+    pool->dropped_total = sync.dropped_total;
+    mutex_unlock(&pools->lock);
 
     for (size_t i = 0; i < old_count; i++) {
-        if (!map64_get(&s.positions, old[i].target->hash))
-            p->o.stop(p->o.arg, old[i].target, true);
+        if (!map64_get(&sync.positions, old_active[i].target->hash))
+            pools->options.stop(pools->options.arg, old_active[i].target, true);
     }
 
-    check_target_limit(p, pool);
-    bool keep = before && job_gives_same_series(before, s.config);
-    for (size_t i = 0; i < s.active_count; i++) {
-        if (!map64_get(&s.old, s.active[i].target->hash))
-            p->o.start(p->o.arg, s.active[i].target, pool->job);
-        else if (before)
-            p->o.change(p->o.arg, s.active[i].target, pool->job, keep);
+    check_target_limit(pools, pool);
+    bool keep_series = old_config && scrape_job_gives_same_series(old_config, sync.config);
+    for (size_t i = 0; i < sync.active_count; i++) {
+        if (!map64_get(&sync.old, sync.active[i].target->hash))
+            pools->options.start(pools->options.arg, sync.active[i].target, pool->job);
+        else if (old_config)
+            pools->options.change(pools->options.arg, sync.active[i].target, pool->job,
+                                  keep_series);
     }
 
     for (size_t i = 0; i < old_count; i++)
-        target_release(old[i].target);
-    count_sync(p, pool, s.failed, watch);
-    mem_free(old);
+        target_release(old_active[i].target);
+    count_sync(pools, pool, sync.failed, watch);
+    mem_free(old_active);
     mem_free(old_dropped);
-    map64_deinit(&s.old);
-    map64_deinit(&s.positions);
-    arena_deinit(&s.memory);
+    map64_deinit(&sync.old);
+    map64_deinit(&sync.positions);
+    arena_deinit(&sync.memory);
 }
 
 /* ---- Jobs ---- */
 
-static struct pool *find_pool(const struct scrape_pools *p, struct str name)
+static struct pool *find_pool(const struct scrape_pools *pools, struct str name)
 {
-    for (size_t i = 0; i < p->n; i++) {
-        if (str_eq(pool_name(p->v[i]), name))
-            return p->v[i];
+    for (size_t i = 0; i < pools->count; i++) {
+        if (str_eq(pool_name(pools->items[i]), name))
+            return pools->items[i];
     }
     return NULL;
 }
 
-static void remove_metrics(struct scrape_pools *p, struct str name)
+static void remove_metrics(struct scrape_pools *pools, struct str name)
 {
-    struct scrape_stats *st = p->o.stats;
-    struct metric_vec *const vecs[] = { st->targets,     st->target_limit, st->syncs,
-                                        st->sync_failed, st->sync_length,  st->left_out };
+    struct scrape_stats *stats = pools->options.stats;
+    struct metric_vec *const vecs[] = { stats->targets,     stats->target_limit,
+                                        stats->syncs,       stats->sync_failed,
+                                        stats->sync_length, stats->series_limit_dropped };
     for (size_t i = 0; i < ARRAY_LEN(vecs); i++)
         metric_vec_remove(vecs[i], &name);
 }
@@ -264,73 +275,75 @@ static int by_name(const void *a, const void *b)
     return str_cmp(pool_name(*(struct pool *const *)a), pool_name(*(struct pool *const *)b));
 }
 
-void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, size_t n)
+void scrape_pools_apply(struct scrape_pools *pools, struct scrape_job *const *jobs,
+                        size_t jobs_count)
 {
-    struct pool **now = mem_alloc_array(n, sizeof(struct pool *)), **old = p->v;
-    struct scrape_job **before = mem_alloc_array(n, sizeof(struct scrape_job *));
-    size_t old_count = p->n;
+    struct pool **new_pools = mem_alloc_array(jobs_count, sizeof(struct pool *)),
+                **old_pools = pools->items;
+    struct scrape_job **old_jobs = mem_alloc_array(jobs_count, sizeof(struct scrape_job *));
+    size_t old_count = pools->count;
     for (size_t i = 0; i < old_count; i++)
-        old[i]->gone = true;
+        old_pools[i]->removed = true;
 
-    mutex_lock(&p->lock);
-    for (size_t i = 0; i < n; i++) {
-        now[i] = find_pool(p, jobs[i]->config->job_name);
-        if (now[i]) {
-            before[i] = now[i]->job;
+    mutex_lock(&pools->lock);
+    for (size_t i = 0; i < jobs_count; i++) {
+        new_pools[i] = find_pool(pools, jobs[i]->config->job_name);
+        if (new_pools[i]) {
+            old_jobs[i] = new_pools[i]->job;
         } else {
-            now[i] = MEM_NEW(struct pool);
-            counter_add_shared(&p->o.stats->pools, 1);
+            new_pools[i] = MEM_NEW(struct pool);
+            counter_add_shared(&pools->options.stats->pools, 1);
         }
-        now[i]->gone = false;
+        new_pools[i]->removed = false;
     }
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < jobs_count; i++)
         /* This must follow the last lookup, because a pool gets its name from its job. */
-        now[i]->job = jobs[i];
-    p->v = mem_dup(now, n * sizeof(struct pool *));
-    p->n = n;
-    mem_sort(p->v, n, sizeof(struct pool *), by_name);
-    mutex_unlock(&p->lock);
+        new_pools[i]->job = jobs[i];
+    pools->items = mem_dup(new_pools, jobs_count * sizeof(struct pool *));
+    pools->count = jobs_count;
+    mem_sort(pools->items, jobs_count, sizeof(struct pool *), by_name);
+    mutex_unlock(&pools->lock);
 
     for (size_t i = 0; i < old_count; i++) {
-        if (!old[i]->gone)
+        if (!old_pools[i]->removed)
             continue;
-        for (size_t k = 0; k < old[i]->active_count; k++)
+        for (size_t k = 0; k < old_pools[i]->active_count; k++)
             /* As in Prometheus, a job that a reload removes gets no staleness markers. */
-            p->o.stop(p->o.arg, old[i]->active[k].target, false);
-        remove_metrics(p, pool_name(old[i]));
-        pool_free(old[i]);
+            pools->options.stop(pools->options.arg, old_pools[i]->active[k].target, false);
+        remove_metrics(pools, pool_name(old_pools[i]));
+        free_pool(old_pools[i]);
     }
 
-    for (size_t i = 0; i < n; i++) {
-        if (!before[i])
+    for (size_t i = 0; i < jobs_count; i++) {
+        if (!old_jobs[i])
             continue;
-        counter_add_shared(&p->o.stats->pool_reloads, 1);
-        sync_pool(p, now[i], now[i]->set, before[i]->config);
-        scrape_job_release(before[i]);
+        counter_add_shared(&pools->options.stats->pool_reloads, 1);
+        sync_pool(pools, new_pools[i], new_pools[i]->set, old_jobs[i]->config);
+        scrape_job_release(old_jobs[i]);
     }
 
-    mem_free(now);
-    mem_free(before);
-    mem_free(old);
+    mem_free(new_pools);
+    mem_free(old_jobs);
+    mem_free(old_pools);
 }
 
-void scrape_pools_update(struct scrape_pools *p, struct str job, const struct target_set *set)
+void scrape_pools_update(struct scrape_pools *pools, struct str job, const struct target_set *set)
 {
-    struct pool *pool = find_pool(p, job);
+    struct pool *pool = find_pool(pools, job);
     if (!pool)
         return;
     const struct target_set *old = pool->set;
-    sync_pool(p, pool, target_set_retain(set), NULL);
+    sync_pool(pools, pool, target_set_retain(set), NULL);
     target_set_release(old);
 }
 
 /* ---- Reading ---- */
 
-void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *arg)
+void scrape_pools_read(struct scrape_pools *pools, scrape_pool_visit *visit, void *arg)
 {
-    mutex_lock(&p->lock);
-    for (size_t i = 0; i < p->n; i++) {
-        const struct pool *pool = p->v[i];
+    mutex_lock(&pools->lock);
+    for (size_t i = 0; i < pools->count; i++) {
+        const struct pool *pool = pools->items[i];
         const struct scrape_pool_view view = {
             .name = pool_name(pool),
             .config = pool->job->config,
@@ -343,42 +356,43 @@ void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *a
         };
         visit(arg, &view);
     }
-    mutex_unlock(&p->lock);
+    mutex_unlock(&pools->lock);
 }
 
-void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit,
-                          void *arg)
+void scrape_target_metadata_read(struct target *target, struct str only,
+                                 target_metadata_visit *visit, void *arg)
 {
-    mutex_lock(&t->lock); /* The cache is detached only under this lock. */
-    if (t->cache)
-        cache_read_metadata(t->cache, only, visit, arg);
-    mutex_unlock(&t->lock);
+    mutex_lock(&target->lock); /* The cache is detached only under this lock. */
+    if (target->cache)
+        scrape_cache_read_metadata(target->cache, only, visit, arg);
+    mutex_unlock(&target->lock);
 }
 
 struct metadata_size {
     double entries, bytes;
 };
 
-static void add_size(void *arg, const struct target_metadata *m)
+static void add_size(void *arg, const struct target_metadata *metadata)
 {
     struct metadata_size *size = arg;
     size->entries++;
-    size->bytes += (double)(series_type_text(m->type).n + m->help.n + m->unit.n);
+    size->bytes +=
+        (double)(series_type_text(metadata->type).n + metadata->help.n + metadata->unit.n);
 }
 
-static void collect_pool(void *arg, const struct scrape_pool_view *v)
+static void collect_pool(void *arg, const struct scrape_pool_view *view)
 {
-    struct scrape_stats *st = arg;
+    struct scrape_stats *stats = arg;
     struct metadata_size size = { 0 };
-    for (size_t i = 0; i < v->active_count; i++)
-        target_metadata_read(v->active[i].target, STR_EMPTY, add_size, &size);
-    gauge_set(metric_vec_gauge(st->metadata_entries, &v->name), size.entries);
-    gauge_set(metric_vec_gauge(st->metadata_bytes, &v->name), size.bytes);
+    for (size_t i = 0; i < view->active_count; i++)
+        scrape_target_metadata_read(view->active[i].target, STR_EMPTY, add_size, &size);
+    gauge_set(metric_vec_gauge(stats->metadata_entries, &view->name), size.entries);
+    gauge_set(metric_vec_gauge(stats->metadata_bytes, &view->name), size.bytes);
 }
 
-void scrape_pools_collect(struct scrape_pools *p, struct scrape_stats *stats)
+void scrape_pools_collect(struct scrape_pools *pools, struct scrape_stats *stats)
 {
     metric_vec_clear(stats->metadata_entries);
     metric_vec_clear(stats->metadata_bytes);
-    scrape_pools_read(p, collect_pool, stats);
+    scrape_pools_read(pools, collect_pool, stats);
 }

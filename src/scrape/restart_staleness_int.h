@@ -9,7 +9,7 @@
 /* Marks as stale the series that were in the target's last scrape before started but are missing
  * now. Call it on the scraping thread after committing the target's first scrape, whose timestamp
  * is t. Errors are ignored. */
-void restart_staleness_mark(struct storage *st, const struct scrape_append_rules *rules,
+void restart_staleness_mark(struct storage *storage, const struct scrape_append_rules *rules,
                             wall_ms started, wall_ms t);
 
 #endif

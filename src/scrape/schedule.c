@@ -2,6 +2,7 @@
 #include "scrape/schedule_int.h"
 
 #include "base/compiler.h"
+#include "base/minmax.h"
 
 #include <stdlib.h>
 
@@ -10,71 +11,81 @@
 
 size_t schedule_time_slot(int64_t interval_ms, uint64_t hash)
 {
-    return (interval_ms % 1000 ? hash : (hash % 1000 + TIME_SLOT_MS / 2) / TIME_SLOT_MS) %
-           TIME_SLOTS;
+    if (interval_ms % 1000 != 0)
+        return hash % TIME_SLOTS;
+
+    const uint64_t offset_in_second_ms = hash % 1000;
+    return (offset_in_second_ms + TIME_SLOT_MS / 2) / TIME_SLOT_MS % TIME_SLOTS;
 }
 
-static int64_t scrapes_a_day(const struct schedule *s)
+static int64_t scrapes_per_day(const struct schedule *schedule)
 {
-    return DAY_S * 1000 / s->interval_ms;
+    return DAY_S * 1000 / schedule->interval_ms;
 }
 
-void schedule_begin(struct schedule *s, struct time_slots *slots, mono_ms now, wall_ms wall,
+void schedule_begin(struct schedule *schedule, struct time_slots *slots, mono_ms now, wall_ms wall,
                     int64_t interval_ms, uint64_t hash)
 {
     ASSERT(interval_ms > 0);
-    int64_t offset = (int64_t)(hash % (uint64_t)interval_ms),
-            *slot_load = &slots->scrapes_a_day[schedule_time_slot(interval_ms, hash)];
-    *s = (struct schedule){ .interval_ms = interval_ms };
+    int64_t offset_ms = (int64_t)(hash % (uint64_t)interval_ms);
+    int64_t *slot_load = &slots->scrapes_per_day[schedule_time_slot(interval_ms, hash)];
+    *schedule = (struct schedule){ .interval_ms = interval_ms };
     if (interval_ms % 1000 == 0 && *slot_load < TIME_SLOT_SCRAPES_MAX * DAY_S) {
-        s->slot_load = slot_load;
-        *slot_load += scrapes_a_day(s);
-        offset = (offset + TIME_SLOT_MS / 2) / TIME_SLOT_MS * TIME_SLOT_MS;
+        schedule->slot_load = slot_load;
+        *slot_load += scrapes_per_day(schedule);
+        offset_ms = (offset_ms + TIME_SLOT_MS / 2) / TIME_SLOT_MS * TIME_SLOT_MS;
     }
 
-    int64_t wait = interval_ms - wall % interval_ms + offset;
-    s->due = mono_add(now, wait > interval_ms ? wait - interval_ms : wait);
-    if (llabs(wall - now.ms - slots->clock_offset_ms) >
-        1) /* Ignore a difference of 1 ms, because the two clocks do not tick together. */
+    /* The first scrape is at the next wall time that has this offset within an interval. */
+    int64_t wait_ms = interval_ms - wall % interval_ms + offset_ms;
+    schedule->due = mono_add(now, wait_ms > interval_ms ? wait_ms - interval_ms : wait_ms);
+
+    /* Use the shared clock offset, so that the targets of a slot are due in the same millisecond.
+ * Ignore a difference of 1 ms, because the two clocks do not tick together. */
+    if (llabs(wall - now.ms - slots->clock_offset_ms) > 1)
         slots->clock_offset_ms = wall - now.ms;
-    s->due.ms += wall - now.ms - slots->clock_offset_ms;
+    schedule->due.ms += wall - now.ms - slots->clock_offset_ms;
 }
 
-void schedule_end(struct schedule *s)
+void schedule_end(struct schedule *schedule)
 {
-    if (s->slot_load)
-        *s->slot_load -= scrapes_a_day(s);
-    ASSERT(!s->slot_load || *s->slot_load >= 0);
-    s->slot_load = NULL;
+    if (schedule->slot_load)
+        *schedule->slot_load -= scrapes_per_day(schedule);
+    ASSERT(!schedule->slot_load || *schedule->slot_load >= 0);
+    schedule->slot_load = NULL;
 }
 
-wall_ms schedule_start_scrape(struct schedule *s, mono_ms now, wall_ms wall, int64_t tolerance_ms)
+wall_ms schedule_start_scrape(struct schedule *schedule, mono_ms now, wall_ms wall,
+                              int64_t tolerance_ms)
 {
-    int64_t tolerance = s->interval_ms / 100 < tolerance_ms ? s->interval_ms / 100 : tolerance_ms;
+    int64_t late_max_ms = min_i64(schedule->interval_ms / 100, tolerance_ms);
 
     /* Allow an early start, because the two clocks do not tick together. */
-    int64_t early = tolerance > 0 ? tolerance : 0;
+    int64_t early_max_ms = max_i64(late_max_ms, 0);
 
     /* Subtract the delay. Otherwise a late first scrape would misalign all later ones. */
-    if (s->aligned == 0 ||
-        wall + early < s->aligned) /* This is the first scrape, or the clock was set back. */
-        s->aligned = wall - (now.ms - s->due.ms);
-    s->aligned += (wall + early - s->aligned) / s->interval_ms * s->interval_ms;
+    if (schedule->aligned == 0 ||
+        wall + early_max_ms <
+            schedule->aligned) /* This is the first scrape, or the clock was set back. */
+        schedule->aligned = wall - (now.ms - schedule->due.ms);
+    schedule->aligned +=
+        (wall + early_max_ms - schedule->aligned) / schedule->interval_ms * schedule->interval_ms;
 
-    s->due = mono_add(s->due, s->interval_ms);
+    schedule->due = mono_add(schedule->due, schedule->interval_ms);
 
     /* Skip the scrapes that were missed while the process was suspended. */
-    if (s->due.ms + s->interval_ms <= now.ms)
-        s->due.ms += (now.ms - s->due.ms) / s->interval_ms * s->interval_ms;
-    ASSERT(now.ms - s->due.ms < s->interval_ms); /* At most one scrape is overdue. */
-    return wall - s->aligned <= tolerance ? s->aligned : wall;
+    if (schedule->due.ms + schedule->interval_ms <= now.ms)
+        schedule->due.ms +=
+            (now.ms - schedule->due.ms) / schedule->interval_ms * schedule->interval_ms;
+    ASSERT(now.ms - schedule->due.ms < schedule->interval_ms); /* At most one scrape is overdue. */
+    return wall - schedule->aligned <= late_max_ms ? schedule->aligned : wall;
 }
 
-mono_ms schedule_next(struct schedule *s, mono_ms now)
+mono_ms schedule_next(struct schedule *schedule, mono_ms now)
 {
-    int64_t late = now.ms - s->due.ms;
-    if (late >= s->interval_ms)
+    int64_t late_ms = now.ms - schedule->due.ms;
+    if (late_ms >= schedule->interval_ms)
         /* Advance to the most recent missed scrape. */
-        s->due.ms += late / s->interval_ms * s->interval_ms;
-    return s->due; /* An overdue scrape starts immediately. */
+        schedule->due.ms += late_ms / schedule->interval_ms * schedule->interval_ms;
+    return schedule->due; /* An overdue scrape starts immediately. */
 }

@@ -22,7 +22,7 @@
 #define TIME_SLOT_SCRAPES_MAX 8
 
 struct time_slots { /* The load on one thread's time slots. A zeroed struct is empty. */
-    int64_t scrapes_a_day[TIME_SLOTS];
+    int64_t scrapes_per_day[TIME_SLOTS];
 
     /* Wall time minus monotonic time. All targets share it, so that one wake-up serves a whole
      * slot. */
@@ -39,20 +39,21 @@ struct schedule {
  * target's hash mixed with a per-replica seed, so that replicas scrape at different times. */
 size_t schedule_time_slot(int64_t interval_ms, uint64_t hash);
 
-/* Initializes *s, joins a time slot if possible, and sets s->due to the first scrape. */
-void schedule_begin(struct schedule *s, struct time_slots *slots, mono_ms now, wall_ms wall,
+/* Initializes *schedule, joins a time slot if possible, and sets schedule->due to the first scrape. */
+void schedule_begin(struct schedule *schedule, struct time_slots *slots, mono_ms now, wall_ms wall,
                     int64_t interval_ms, uint64_t hash);
 
 /* Leaves the time slot. */
-void schedule_end(struct schedule *s);
+void schedule_end(struct schedule *schedule);
 
-/* Advances s->due and returns the timestamp for the scrape that starts now. This is the ideal time
+/* Advances schedule->due and returns the timestamp for the scrape that starts now. This is the ideal time
  * if the delay is within tolerance_ms and within 1% of the interval, because evenly spaced
  * timestamps compress better. Otherwise it is wall. A negative tolerance disables alignment. */
-wall_ms schedule_start_scrape(struct schedule *s, mono_ms now, wall_ms wall, int64_t tolerance_ms);
+wall_ms schedule_start_scrape(struct schedule *schedule, mono_ms now, wall_ms wall,
+                              int64_t tolerance_ms);
 
 /* Returns when the next scrape should start, after the current one has ended. The time may be in
  * the past. */
-mono_ms schedule_next(struct schedule *s, mono_ms now);
+mono_ms schedule_next(struct schedule *schedule, mono_ms now);
 
 #endif

@@ -10,6 +10,7 @@
 #ifndef TOCSIN_SCRAPE_SCRAPE_H
 #define TOCSIN_SCRAPE_SCRAPE_H
 
+#include "base/refcount.h"
 #include "model/storage/storage.h"
 #include "scrape/scrape_config.h"
 #include "scrape/stats.h"
@@ -18,7 +19,7 @@
 /* One version of a job's configuration. It is reference-counted because a running scrape can
  * outlive a reload. */
 struct scrape_job {
-    atomic_uint refs;
+    struct refcount refs;
     const struct scrape_config *config;
     void (*release)(void *owner); /* Releases the owner of the configuration. May be NULL. */
     void *owner;
@@ -30,10 +31,10 @@ struct scrape_job {
  */
 struct scrape_job *scrape_job_new(const struct scrape_config *config, void *owner,
                                   void (*release)(void *owner));
-struct scrape_job *scrape_job_retain(struct scrape_job *j);
+struct scrape_job *scrape_job_retain(struct scrape_job *job);
 
 /* Drops a reference. Accepts NULL and may be called on any thread. */
-void scrape_job_release(struct scrape_job *j);
+void scrape_job_release(struct scrape_job *job);
 
 struct scrape_pools;
 struct scrape_pools_options {
@@ -41,28 +42,29 @@ struct scrape_pools_options {
     void *arg;
 
     /* Starts scraping a target. Each callback must retain the arguments that it keeps. */
-    void (*start)(void *arg, struct target *t, struct scrape_job *job);
+    void (*start)(void *arg, struct target *target, struct scrape_job *job);
 
     /* Applies a new job to a running target. keep_series is true if a response yields the same
      * series as before. */
-    void (*change)(void *arg, struct target *t, struct scrape_job *job, bool keep_series);
+    void (*change)(void *arg, struct target *target, struct scrape_job *job, bool keep_series);
 
     /* Stops scraping a target. The flag requests staleness markers for its series unless the target
      * returns. */
-    void (*stop)(void *arg, struct target *t, bool mark_stale);
+    void (*stop)(void *arg, struct target *target, bool mark_stale);
 };
 struct scrape_pools *scrape_pools_new(const struct scrape_pools_options *options);
 
 /* Frees the pools without calling the stop callback. Accepts NULL. */
-void scrape_pools_free(struct scrape_pools *p);
+void scrape_pools_free(struct scrape_pools *pools);
 
 /* Replaces the set of jobs and takes over their references. The targets of removed jobs are
  * stopped. */
-void scrape_pools_apply(struct scrape_pools *p, struct scrape_job *const *jobs, size_t n);
+void scrape_pools_apply(struct scrape_pools *pools, struct scrape_job *const *jobs,
+                        size_t jobs_count);
 
 /* Replaces a job's discovered targets and retains set. An unknown job is ignored, because a reload
  * may have removed it. */
-void scrape_pools_update(struct scrape_pools *p, struct str job, const struct target_set *set);
+void scrape_pools_update(struct scrape_pools *pools, struct str job, const struct target_set *set);
 
 /* ---- Reading ---- */
 
@@ -85,23 +87,23 @@ struct scrape_pool_view {
 };
 
 /* The view is valid only during the callback, which runs under the lock of the pools. */
-typedef void scrape_pool_visit(void *arg, const struct scrape_pool_view *v);
+typedef void scrape_pool_visit(void *arg, const struct scrape_pool_view *view);
 
 /* Calls visit for each pool, in name order. */
-void scrape_pools_read(struct scrape_pools *p, scrape_pool_visit *visit, void *arg);
+void scrape_pools_read(struct scrape_pools *pools, scrape_pool_visit *visit, void *arg);
 
 /* Updates the metadata cache metrics, which requires visiting every target. */
-void scrape_pools_collect(struct scrape_pools *p, struct scrape_stats *stats);
+void scrape_pools_collect(struct scrape_pools *pools, struct scrape_stats *stats);
 
 /* The metadata of one metric family. The strings are valid only during the callback. */
 struct target_metadata {
     struct str family, help, unit;
     enum series_type type;
 };
-typedef void target_metadata_visit(void *arg, const struct target_metadata *m);
+typedef void target_metadata_visit(void *arg, const struct target_metadata *metadata);
 
 /* Calls visit for the target's metric family named only, or for all of them if only is empty. */
-void target_metadata_read(struct target *t, struct str only, target_metadata_visit *visit,
-                          void *arg);
+void scrape_target_metadata_read(struct target *target, struct str only,
+                                 target_metadata_visit *visit, void *arg);
 
 #endif

@@ -22,7 +22,7 @@ static const struct str escaping_texts[] = {
     [ESCAPE_VALUES] = STR_INIT("values"),
 };
 
-struct str name_escaping_text(enum name_escaping e)
+struct str scrape_escaping_text(enum name_escaping e)
 {
     ASSERT((size_t)e < ARRAY_LEN(escaping_texts));
     return escaping_texts[e];

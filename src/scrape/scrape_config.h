@@ -71,7 +71,7 @@ struct scrape_config {
 extern const struct bind_type scrape_config_bind;
 
 /* Returns the name of an escaping scheme as it appears in configuration files. */
-struct str name_escaping_text(enum name_escaping e);
+struct str scrape_escaping_text(enum name_escaping e);
 
 /* Returns the names of best and of all less preferred protocols, in static storage. */
 struct str_list scrape_protocols_from(enum scrape_protocol best);
@@ -80,9 +80,10 @@ struct str_list scrape_protocols_from(enum scrape_protocol best);
 MUST_CHECK bool scrape_protocols_check(struct str_list protocols, struct err *err);
 
 /* Completes a job: inherits settings from global, validates the result, compiles the relabeling
- * rules and resolves paths against base. The interval and timeout in global must be set. a is the
- * configuration's arena. Errors have the same text and order as in Prometheus. */
-MUST_CHECK bool scrape_config_finish(struct scrape_config *c, const struct scrape_settings *global,
-                                     struct str base, struct arena *a, struct err *err);
+ * rules and resolves paths against base. The interval and timeout in global must be set. The arena
+ * is that of the configuration. Errors have the same text and order as in Prometheus. */
+MUST_CHECK bool scrape_config_finish(struct scrape_config *config,
+                                     const struct scrape_settings *global, struct str base,
+                                     struct arena *arena, struct err *err);
 
 #endif

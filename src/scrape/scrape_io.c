@@ -23,6 +23,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
@@ -42,6 +43,7 @@
 
 #include <malloc.h>
 #include <math.h>
+#include <sys/queue.h>
 #include <unistd.h>
 
 #define THREADS_MAX 4
@@ -65,6 +67,9 @@
 #define CLIENTS       16
 #define MAILBOX_LIMIT ((size_t)1 << 20)
 
+#define GZIP_HEADER_BYTES 10
+
+/* The report series. Those from REPORTS_ALWAYS on require extra_scrape_metrics. */
 enum report {
     UP,
     DURATION,
@@ -91,7 +96,8 @@ static const struct str report_names[REPORTS] = {
 /* The buffers and the scrape appender for one response in progress. */
 struct response_state {
     struct response_state *next; /* Links the free list. */
-    struct buf body, plain, content_type;
+    struct buf body, plain;      /* The body as received, and after decompression. */
+    struct buf content_type;
     struct unpacker *unpacker;
     enum packing packing;
     struct scrape_appender scrape_appender;
@@ -99,64 +105,77 @@ struct response_state {
 
 enum stage { WAITING, FETCHING, READING, ENDING };
 
+/* How a target is requested. */
+struct scrape_request {
+    struct http_call call;
+    struct http_header headers[4];
+    char timeout_text[24]; /* The value of the timeout header. */
+    struct http_client *client;
+    struct keepalive_client *keepalive; /* NULL if the target needs the full HTTP client. */
+    bool unreachable;                   /* The keep-alive client recently failed to connect. */
+    unsigned files_share;               /* L6 */
+    size_t body_max; /* Receiving and decompressing stop at this number of bytes. */
+};
+
+/* The current or last scrape of a target. */
+struct scrape_run {
+    wall_ms timestamp; /* The timestamp of the samples, or 0 before the first scrape. */
+    struct wire_time started_wall;
+    mono_ms due, started_at;
+    struct stopwatch watch;
+    struct response_state *response;       /* NULL until body bytes arrive. */
+    bool too_long;                         /* The body exceeds body_max. */
+    bool over_budget;                      /* The reservation could not grow. */
+    struct memory_reservation reservation; /* L7 */
+    struct appender *appender;             /* The open batch, or NULL. */
+    struct err err;                        /* The reason if the scrape failed. */
+    int64_t body_bytes;                    /* The value of scrape_body_size_bytes. */
+};
+
 /* The scrape loop of one target. */
 struct scrape {
     struct shard *shard;
     struct target *target;
     struct scrape_job *job, *next_job; /* next_job takes effect after the current scrape (L2). */
     enum stage stage;
-    bool stopping, mark_stale, has_stored;
+    bool stopping;
+    bool mark_stale;      /* Stopping writes staleness markers. */
+    bool restart_checked; /* restart_staleness_mark() has run. */
     struct schedule schedule;
     struct loop_timer timer;
     struct scrape_cache cache;
     struct scrape_append_rules rules;
     series_ref reports[REPORTS];
 
-    /* The remaining fields describe the current or last scrape. */
-    struct http_call call;
-    struct http_header headers[4];
-    char timeout_text[24];
-    struct http_client *client;
-    struct keepalive_client *keepalive; /* NULL if the target needs the full HTTP client. */
-    bool unreachable;                   /* The keep-alive client recently failed to connect. */
-    unsigned files_share;               /* L6 */
-    wall_ms t; /* The timestamp of the samples, or 0 before the first scrape. */
-    struct wire_time began;
-    struct stopwatch watch;
-    mono_ms due, started_at;
-    struct response_state *reading; /* NULL until body bytes arrive. */
-    size_t body_max;
-    bool too_long, over_budget;
-    struct memory_reservation reservation; /* L7 */
-    struct appender *appender;
-    struct err err; /* The reason if the scrape failed. */
-    int64_t body_bytes;
+    struct scrape_request request;
+    struct scrape_run run;
 
     /* The sizes of the previous response before and after decompression. */
     size_t previous_received_bytes, previous_plain_bytes;
-    struct scrape *prev, *next; /* Links all scrapes of the shard. */
+    LIST_ENTRY(scrape) link; /* Links all scrapes of the shard. */
 };
 
+/* One scraper thread and its targets. */
 struct shard {
     struct scraper *scraper;
     struct loop *loop;
     struct thread thread;
     struct mailbox *mailbox;
     struct http_client *clients[CLIENTS]; /* Created on first use. */
-    struct map64 running; /* Maps a target's address in memory to its struct scrape. */
-    struct scrape *all;
+    struct map64 running;        /* Maps a target's address in memory to its struct scrape. */
+    LIST_HEAD(, scrape) scrapes; /* Also holds those that are stopping. */
     struct time_slots time_slots;
     struct response_state *spare;
 
     /* spare_idle counts the spares that were unused since the last trim. */
     size_t spare_count, spare_idle;
-    struct loop_timer tidy;
+    struct loop_timer trim_timer;
     struct arena memory; /* Scratch memory, valid within one callback. */
     struct buf scratch;  /* A scratch buffer, valid within one callback. */
-    struct loop_call end;
+    struct loop_call stop_call;
 };
 struct scraper {
-    struct scraper_options o;
+    struct scraper_options options;
     struct scrape_pools *pools;
     struct shard shards[THREADS_MAX];
     size_t shards_count;
@@ -164,346 +183,367 @@ struct scraper {
 
 /* ---- Response buffers ---- */
 
-static struct response_state *response_state_acquire(struct shard *sh)
+static struct response_state *response_state_acquire(struct shard *shard)
 {
-    struct response_state *r = sh->spare;
-    if (r) {
-        ASSERT(sh->spare_count > 0);
-        sh->spare = r->next;
-        sh->spare_count--;
-        sh->spare_idle = sh->spare_count < sh->spare_idle ? sh->spare_count : sh->spare_idle;
-        return r;
+    struct response_state *response = shard->spare;
+    if (response) {
+        ASSERT(shard->spare_count > 0);
+        shard->spare = response->next;
+        shard->spare_count--;
+        shard->spare_idle = min_size(shard->spare_count, shard->spare_idle);
+        return response;
     }
 
-    r = MEM_NEW(struct response_state);
-    r->unpacker = unpacker_new_sliced();
-    scrape_append_init(&r->scrape_appender, sh->scraper->o.seed);
-    return r;
+    response = MEM_NEW(struct response_state);
+    response->unpacker = unpacker_new_sliced();
+    scrape_append_init(&response->scrape_appender, shard->scraper->options.seed);
+    return response;
 }
 
-static void response_state_free(struct response_state *r)
+static void response_state_free(struct response_state *response)
 {
-    scrape_append_deinit(&r->scrape_appender);
-    buf_deinit(&r->body);
-    buf_deinit(&r->plain);
-    buf_deinit(&r->content_type);
-    unpacker_free(r->unpacker);
-    mem_free(r);
+    scrape_append_deinit(&response->scrape_appender);
+    buf_deinit(&response->body);
+    buf_deinit(&response->plain);
+    buf_deinit(&response->content_type);
+    unpacker_free(response->unpacker);
+    mem_free(response);
 }
 
 /* Returns unused buffers to the operating system. First scrapes are slow, so many are in progress
  * at once and leave many spares. */
 static void trim_spares(void *arg)
 {
-    struct shard *sh = arg;
-    const size_t before = sh->spare_count;
-    for (size_t n = sh->spare_idle; n > 0 && sh->spare_count > 1; n--)
-        response_state_free(response_state_acquire(sh));
-    sh->spare_idle = sh->spare_count;
-    if (sh->spare_count < before)
+    struct shard *shard = arg;
+    const size_t before = shard->spare_count;
+    for (size_t idle = shard->spare_idle; idle > 0 && shard->spare_count > 1; idle--)
+        response_state_free(response_state_acquire(shard));
+    shard->spare_idle = shard->spare_count;
+    if (shard->spare_count < before)
         malloc_trim(0);
-    if (sh->spare_count > 1)
-        loop_timer_in(sh->loop, &sh->tidy, TRIM_INTERVAL_MS);
+    if (shard->spare_count > 1)
+        loop_timer_in(shard->loop, &shard->trim_timer, TRIM_INTERVAL_MS);
 }
 
-static void response_state_release(struct shard *sh, struct response_state *r)
+static void response_state_release(struct shard *shard, struct response_state *response)
 {
-    buf_reset(&r->body);
-    buf_reset(&r->plain);
-    if (r->body.capacity > KEEP_BODY_BYTES)
-        buf_deinit(&r->body);
+    buf_reset(&response->body);
+    buf_reset(&response->plain);
+    if (response->body.capacity > KEEP_BODY_BYTES)
+        buf_deinit(&response->body);
 
     /* The zstd window may be equally large, so free the decompressor too. */
-    if (sh->spare_count == SPARES_MAX || r->plain.capacity > KEEP_PLAIN_BYTES ||
-        r->scrape_appender.walk.order_capacity > KEEP_LINES) {
-        response_state_free(r);
+    if (shard->spare_count == SPARES_MAX || response->plain.capacity > KEEP_PLAIN_BYTES ||
+        response->scrape_appender.walk.order_capacity > KEEP_LINES) {
+        response_state_free(response);
         return;
     }
 
-    r->next = sh->spare;
-    sh->spare = r;
-    if (++sh->spare_count > 1 && !timer_is_armed(&sh->tidy.entry))
-        loop_timer_in(sh->loop, &sh->tidy, TRIM_INTERVAL_MS);
+    response->next = shard->spare;
+    shard->spare = response;
+    shard->spare_count++;
+    if (shard->spare_count > 1 && !timer_is_armed(&shard->trim_timer.entry))
+        loop_timer_in(shard->loop, &shard->trim_timer, TRIM_INTERVAL_MS);
 }
 
 /* Prepares an empty buffer for a response that is slightly larger than the previous one. */
-static void expect_size(struct buf *b, size_t previous_bytes)
+static void expect_size(struct buf *buffer, size_t previous_bytes)
 {
-    if (previous_bytes >= b->capacity)
-        buf_expect(b, previous_bytes + previous_bytes / 8);
+    if (previous_bytes >= buffer->capacity)
+        buf_expect(buffer, previous_bytes + previous_bytes / 8);
 }
 
 /* ---- Memory (L7) ---- */
 
-static size_t scrape_bytes_max(const struct scrape *s)
+static size_t scrape_bytes_max(const struct scrape *scrape)
 {
-    return memory_size_max(MEMORY_SCRAPES, memory_limit_bytes(s->shard->scraper->o.memory));
+    return memory_size_max(MEMORY_SCRAPES,
+                           memory_limit_bytes(scrape->shard->scraper->options.memory));
 }
 
 /* Reserves the response buffers, the growth of the target's cache, and more_bytes. Returns false if
  * the memory has no room for them. */
-static bool reserve_memory(struct scrape *s, size_t more_bytes)
+static bool reserve_memory(struct scrape *scrape, size_t more_bytes)
 {
-    const size_t cached_bytes = cache_bytes(&s->cache);
-    size_t bytes = s->reading->body.n + s->reading->plain.n + more_bytes;
-    if (cached_bytes > s->reservation.kept_bytes)
-        bytes += cached_bytes - s->reservation.kept_bytes;
-    if (!memory_reserve(&s->reservation, bytes))
-        s->over_budget = true;
-    return !s->over_budget;
+    const size_t cached_bytes = scrape_cache_bytes(&scrape->cache);
+    size_t bytes = scrape->run.response->body.n + scrape->run.response->plain.n + more_bytes;
+    if (cached_bytes > scrape->run.reservation.kept_bytes)
+        bytes += cached_bytes - scrape->run.reservation.kept_bytes;
+    if (!memory_reserve(&scrape->run.reservation, bytes))
+        scrape->run.over_budget = true;
+    return !scrape->run.over_budget;
 }
 
-static bool fail_budget(struct scrape *s)
+static bool fail_budget(struct scrape *scrape)
 {
-    return memory_reject(&s->reservation, "the response", &s->err);
+    return memory_reject(&scrape->run.reservation, "the response", &scrape->run.err);
 }
 
 /* ---- Storage ---- */
 
-static struct appender *open_batch(struct scrape *s)
+static struct appender *open_batch(struct scrape *scrape)
 {
     struct err err = { 0 };
-    struct appender *a = NULL;
-    const struct append_options options = { .source = s->target->hash };
-    if (!storage_appender(s->shard->scraper->o.storage, &options, &a, &err)) {
+    struct appender *appender = NULL;
+    const struct append_options options = { .source = scrape->target->hash };
+    if (!storage_appender(scrape->shard->scraper->options.storage, &options, &appender, &err)) {
         log_warn("Failed to open a storage appender for the scrape",
-                 LOG_STR("target", s->target->url), LOG_ERR(&err));
+                 LOG_STR("target", scrape->target->url), LOG_ERR(&err));
         return NULL;
     }
-    return a;
+    return appender;
 }
 
-static void append_report(struct scrape *s, enum report which, wall_ms t, double v)
+/* Appends a sample of a report series, by its cached reference if storage still knows that. */
+static void append_report(struct scrape *scrape, enum report which, wall_ms t, double value)
 {
-    struct shard *sh = s->shard;
-    struct labels ls;
+    struct shard *shard = scrape->shard;
+    struct labels labels;
     enum append_status status = APPEND_UNKNOWN_SERIES;
-    if (s->reports[which])
-        status = append_sample(s->appender, &s->reports[which], NULL, t, v);
+    if (scrape->reports[which])
+        status = append_sample(scrape->run.appender, &scrape->reports[which], NULL, t, value);
     if (status == APPEND_UNKNOWN_SERIES) {
-        arena_reset(&sh->memory);
-        ls = series_of_report(s->target->visible, report_names[which], &sh->memory);
+        arena_reset(&shard->memory);
+        labels = scrape_series_report_labels(scrape->target->visible, report_names[which],
+                                             &shard->memory);
 
         /* Report series come last in the batch, so the options affect no other samples. As a
          * source of their own, they are accepted even if the target's series are not. */
-        s->appender->options.is_essential = true;
-        s->appender->options.source = ~s->target->hash;
+        scrape->run.appender->options.is_essential = true;
+        scrape->run.appender->options.source = ~scrape->target->hash;
 
         /* Storage rejects the sample if the target has returned and written newer ones. */
-        append_sample(s->appender, &s->reports[which], &ls, t, v);
+        append_sample(scrape->run.appender, &scrape->reports[which], &labels, t, value);
     }
 }
 
-static bool commit(struct scrape *s)
+static bool commit_batch(struct scrape *scrape)
 {
     struct err err = { 0 };
-    bool ok = append_commit(s->appender, &err);
+    bool ok = append_commit(scrape->run.appender, &err);
     if (!ok)
-        log_error("Failed to commit scraped samples to storage", LOG_STR("target", s->target->url),
-                  LOG_ERR(&err));
-    s->appender = NULL;
+        log_error("Failed to commit scraped samples to storage",
+                  LOG_STR("target", scrape->target->url), LOG_ERR(&err));
+    scrape->run.appender = NULL;
     return ok;
 }
 
-static struct scrape_append_input append_input_of(const struct scrape *s)
+static struct scrape_append_input append_input_of(struct scrape *scrape)
 {
-    return (struct scrape_append_input){ .rules = &s->rules,
-                                         .cache = (struct scrape_cache *)(uintptr_t)&s->cache,
-                                         .appender = s->appender,
-                                         .stats = s->shard->scraper->o.stats,
-                                         .budget_bytes = scrape_bytes_max(s),
-                                         .t = s->t,
+    return (struct scrape_append_input){ .rules = &scrape->rules,
+                                         .cache = &scrape->cache,
+                                         .appender = scrape->run.appender,
+                                         .stats = scrape->shard->scraper->options.stats,
+                                         .budget_bytes = scrape_bytes_max(scrape),
+                                         .t = scrape->run.timestamp,
                                          .t_max = clock_wall_ms() + FUTURE_LIMIT_MS };
 }
 
 /* Writes staleness markers for all series of the previous scrape. */
-static void mark_all_stale(struct scrape *s)
+static void mark_all_stale(struct scrape *scrape)
 {
-    struct scrape_append_input input = append_input_of(s);
-    struct response_state *r = s->reading ? s->reading : response_state_acquire(s->shard);
-    scrape_append_mark_all_stale(&r->scrape_appender, &input);
-    if (r != s->reading)
-        response_state_release(s->shard, r);
+    struct scrape_append_input input = append_input_of(scrape);
+    struct response_state *response =
+        scrape->run.response ? scrape->run.response : response_state_acquire(scrape->shard);
+    scrape_append_mark_all_stale(&response->scrape_appender, &input);
+    if (response != scrape->run.response)
+        response_state_release(scrape->shard, response);
 }
 
 /* ---- Scheduling ---- */
 
 static void begin_scrape(void *arg);
-static void scrape_free(struct scrape *s);
-static void set_job(struct scrape *s, struct scrape_job *job);
+static void scrape_free(struct scrape *scrape);
+static void set_job(struct scrape *scrape, struct scrape_job *job);
 
+/* Marks all series of a stopped target as stale, including its report series, and frees the
+ * scrape. */
 static void write_final_markers(void *arg)
 {
-    struct scrape *s = arg;
-    bool extra = s->job->config->extra_metrics;
-    s->appender = open_batch(s);
-    if (s->appender) {
-        mark_all_stale(s);
-        s->appender->options.discard_out_of_order = true;
-        for (int i = 0; i < (extra ? REPORTS : REPORTS_ALWAYS); i++)
-            append_report(s, (enum report)i, s->t, stale_nan());
-        commit(s);
+    struct scrape *scrape = arg;
+    const int reports_count = scrape->job->config->extra_metrics ? REPORTS : REPORTS_ALWAYS;
+    scrape->run.appender = open_batch(scrape);
+    if (scrape->run.appender) {
+        mark_all_stale(scrape);
+        scrape->run.appender->options.discard_out_of_order = true;
+        for (int i = 0; i < reports_count; i++)
+            append_report(scrape, (enum report)i, scrape->run.timestamp, stale_nan());
+        commit_batch(scrape);
     }
-    scrape_free(s);
+    scrape_free(scrape);
 }
 
-/* Staleness markers carry the time of the first missed scrape. They are written only after a returning target would have
- * been scraped, so that in that case they are out of order and have no effect. */
+/* Staleness markers carry the time of the first missed scrape. They are written only after a
+ * returning target would have been scraped, so that in that case they are out of order and
+ * have no effect. */
 static void on_first_missed_scrape(void *arg)
 {
-    struct scrape *s = arg;
-    s->t = clock_wall_ms();
-    s->timer.fire = write_final_markers;
-    loop_timer_in(s->shard->loop, &s->timer,
-                  s->schedule.interval_ms + s->schedule.interval_ms / 10);
+    struct scrape *scrape = arg;
+    scrape->run.timestamp = clock_wall_ms();
+    scrape->timer.fire = write_final_markers;
+    loop_timer_in(scrape->shard->loop, &scrape->timer,
+                  scrape->schedule.interval_ms + scrape->schedule.interval_ms / 10);
 }
 
-static void begin_ending(struct scrape *s)
+static void begin_ending(struct scrape *scrape)
 {
-    ASSERT(s->stopping && s->stage == WAITING); /* L1 */
-    if (!s->mark_stale || s->t == 0) {
-        scrape_free(s);
+    ASSERT(scrape->stopping && scrape->stage == WAITING); /* L1 */
+    if (!scrape->mark_stale || scrape->run.timestamp == 0) {
+        scrape_free(scrape);
         return;
     }
-    s->stage = ENDING;
-    s->timer.fire = on_first_missed_scrape;
-    loop_timer_at(s->shard->loop, &s->timer, s->schedule.due);
+    scrape->stage = ENDING;
+    scrape->timer.fire = on_first_missed_scrape;
+    loop_timer_at(scrape->shard->loop, &scrape->timer, scrape->schedule.due);
 }
 
-static void schedule_next_scrape(struct scrape *s)
+static void schedule_next_scrape(struct scrape *scrape)
 {
-    s->stage = WAITING;
-    s->timer.fire = begin_scrape;
-    if (s->stopping) {
-        begin_ending(s);
+    scrape->stage = WAITING;
+    scrape->timer.fire = begin_scrape;
+    if (scrape->stopping) {
+        begin_ending(scrape);
         return;
     }
-    if (s->next_job) {
-        set_job(s, s->next_job);
-        s->next_job = NULL;
+    if (scrape->next_job) {
+        set_job(scrape, scrape->next_job);
+        scrape->next_job = NULL;
     }
-    loop_timer_at(s->shard->loop, &s->timer, schedule_next(&s->schedule, clock_mono()));
+    loop_timer_at(scrape->shard->loop, &scrape->timer,
+                  schedule_next(&scrape->schedule, clock_mono()));
 }
 
 /* ---- Responses ---- */
 
-static void report(struct scrape *s, const struct scrape_append_counts *n)
+/* Publishes the outcome of the scrape in the target's status and in the report series. */
+static void report_outcome(struct scrape *scrape, const struct scrape_append_counts *counts)
 {
-    const struct scrape_config *config = s->job->config;
-    double seconds = stopwatch_seconds(s->watch);
-    target_report(s->target, s->began, seconds, n->series_limit_dropped, &s->err);
-    append_report(s, UP, s->t, s->err.code == ERR_NONE);
-    append_report(s, DURATION, s->t, seconds);
-    append_report(s, SCRAPED, s->t, (double)n->scraped);
-    append_report(s, KEPT, s->t, (double)n->kept);
-    append_report(s, ADDED, s->t, (double)n->added);
+    const struct scrape_config *config = scrape->job->config;
+    double seconds = stopwatch_seconds(scrape->run.watch);
+    target_report(scrape->target, scrape->run.started_wall, seconds, counts->series_limit_dropped,
+                  &scrape->run.err);
+    append_report(scrape, UP, scrape->run.timestamp, scrape->run.err.code == ERR_NONE ? 1 : 0);
+    append_report(scrape, DURATION, scrape->run.timestamp, seconds);
+    append_report(scrape, SCRAPED, scrape->run.timestamp, (double)counts->scraped);
+    append_report(scrape, KEPT, scrape->run.timestamp, (double)counts->kept);
+    append_report(scrape, ADDED, scrape->run.timestamp, (double)counts->added);
     if (config->extra_metrics) {
-        append_report(s, TIMEOUT, s->t, (double)s->target->timeout_ms / 1000);
-        append_report(s, SAMPLE_LIMIT, s->t, (double)config->limits.samples);
-        append_report(s, BODY_BYTES, s->t, (double)s->body_bytes);
+        append_report(scrape, TIMEOUT, scrape->run.timestamp,
+                      (double)scrape->target->timeout_ms / 1000);
+        append_report(scrape, SAMPLE_LIMIT, scrape->run.timestamp, (double)config->limits.samples);
+        append_report(scrape, BODY_BYTES, scrape->run.timestamp, (double)scrape->run.body_bytes);
     }
 }
 
-static void log_rejected_samples(const struct scrape *s, const struct scrape_append_counts *n)
+static void log_rejected_samples(const struct scrape *scrape,
+                                 const struct scrape_append_counts *counts)
 {
     const struct {
-        uint64_t n;
+        uint64_t count;
         const char *text;
     } rejections[] = {
-        { n->out_of_order, "Error on ingesting out-of-order samples" },
-        { n->duplicates, "Error on ingesting samples with different value but same timestamp" },
-        { n->out_of_bounds,
+        { counts->out_of_order, "Error on ingesting out-of-order samples" },
+        { counts->duplicates,
+          "Error on ingesting samples with different value but same timestamp" },
+        { counts->out_of_bounds,
           "Error on ingesting samples that are too old or are too far into the future" },
-        { n->exemplars_out_of_order, "Error on ingesting out-of-order exemplars" },
-        { n->capped, "Dropped new series because of the memory budget" },
-        { n->series_limit_dropped,
+        { counts->exemplars_out_of_order, "Error on ingesting out-of-order exemplars" },
+        { counts->capped, "Dropped new series because of the memory budget" },
+        { counts->series_limit_dropped,
           "Dropped new series because the target has reached series_limit" },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(rejections); i++) {
-        if (rejections[i].n)
-            log_warn(rejections[i].text, LOG_STR("scrape_pool", s->job->config->job_name),
-                     LOG_STR("target", s->target->url), LOG_INT("num_dropped", rejections[i].n));
+        if (rejections[i].count)
+            log_warn(rejections[i].text, LOG_STR("scrape_pool", scrape->job->config->job_name),
+                     LOG_STR("target", scrape->target->url),
+                     LOG_INT("num_dropped", rejections[i].count));
     }
 }
 
 /* Appends the report series, commits the batch and schedules the next scrape. */
-static void finish_scrape(struct scrape *s, const struct scrape_append_counts *n)
+static void finish_scrape(struct scrape *scrape, const struct scrape_append_counts *counts)
 {
-    struct shard *sh = s->shard;
-    ASSERT(s->stage == READING);
-    if (s->appender) {
-        report(s, n);
-        if (commit(s) && !s->has_stored && sh->scraper->o.replica_since) {
-            s->has_stored = true;
-            restart_staleness_mark(sh->scraper->o.storage, &s->rules, sh->scraper->o.replica_since,
-                                   s->t);
+    struct shard *shard = scrape->shard;
+    ASSERT(scrape->stage == READING);
+    if (scrape->run.appender) {
+        report_outcome(scrape, counts);
+        const bool committed = commit_batch(scrape);
+        if (committed && !scrape->restart_checked && shard->scraper->options.replica_since) {
+            scrape->restart_checked = true;
+            restart_staleness_mark(shard->scraper->options.storage, &scrape->rules,
+                                   shard->scraper->options.replica_since, scrape->run.timestamp);
         }
     } else {
-        target_report(s->target, s->began, stopwatch_seconds(s->watch), n->series_limit_dropped,
-                      &s->err);
+        target_report(scrape->target, scrape->run.started_wall,
+                      stopwatch_seconds(scrape->run.watch), counts->series_limit_dropped,
+                      &scrape->run.err);
     }
 
-    log_rejected_samples(s, n);
-    if (n->series_limit_dropped)
-        counter_add_shared(
-            metric_vec_counter(sh->scraper->o.stats->left_out, &s->job->config->job_name),
-            n->series_limit_dropped);
-    if (s->job->config->extra_metrics)
-        histogram_observe(&sh->scraper->o.stats->duration, stopwatch_seconds(s->watch));
+    log_rejected_samples(scrape, counts);
+    if (counts->series_limit_dropped)
+        counter_add_shared(metric_vec_counter(shard->scraper->options.stats->series_limit_dropped,
+                                              &scrape->job->config->job_name),
+                           counts->series_limit_dropped);
+    if (scrape->job->config->extra_metrics)
+        histogram_observe(&shard->scraper->options.stats->duration,
+                          stopwatch_seconds(scrape->run.watch));
 
-    const bool is_up = s->reading && s->err.code == ERR_NONE;
-    s->previous_received_bytes = is_up ? s->reading->body.n : 0;
-    s->previous_plain_bytes = is_up ? s->reading->plain.n : 0;
-    if (s->reading)
-        response_state_release(sh, s->reading);
-    s->reading = NULL;
-    if (s->over_budget)
-        cache_clear(&s->cache);
-    memory_release(&s->reservation, 0);
-    schedule_next_scrape(s);
+    const bool is_up = scrape->run.response && scrape->run.err.code == ERR_NONE;
+    scrape->previous_received_bytes = is_up ? scrape->run.response->body.n : 0;
+    scrape->previous_plain_bytes = is_up ? scrape->run.response->plain.n : 0;
+    if (scrape->run.response)
+        response_state_release(shard, scrape->run.response);
+    scrape->run.response = NULL;
+    if (scrape->run.over_budget)
+        scrape_cache_clear(&scrape->cache);
+    memory_release(&scrape->run.reservation, 0);
+    schedule_next_scrape(scrape);
 }
 
-static void fail_scrape(struct scrape *s, const struct scrape_append_counts *n)
+static void fail_scrape(struct scrape *scrape, const struct scrape_append_counts *counts)
 {
-    log_debug("Scrape failed", LOG_STR("scrape_pool", s->job->config->job_name),
-              LOG_STR("target", s->target->url), LOG_ERR(&s->err));
-    if (s->appender)
-        mark_all_stale(s);
-    finish_scrape(s, n);
+    log_debug("Scrape failed", LOG_STR("scrape_pool", scrape->job->config->job_name),
+              LOG_STR("target", scrape->target->url), LOG_ERR(&scrape->run.err));
+    if (scrape->run.appender)
+        mark_all_stale(scrape);
+    finish_scrape(scrape, counts);
 }
 
+/* Appends the next LINES_PER_SLICE lines, and then ends the scrape or yields to the event
+ * loop. */
 static void parse_next_slice(void *arg)
 {
-    struct scrape *s = arg;
-    struct scrape_appender *in = &s->reading->scrape_appender;
+    struct scrape *scrape = arg;
+    struct scrape_appender *appender = &scrape->run.response->scrape_appender;
 
     /* L3: no other scrape shares this appender. */
-    ASSERT(s->stage == READING && in->input.appender == s->appender);
-    enum scrape_append_state state = scrape_append_step(in, LINES_PER_SLICE, &s->err);
-    if (state == SCRAPE_APPEND_MORE && !reserve_memory(s, scrape_append_bytes(in))) {
-        fail_budget(s);
+    ASSERT(scrape->stage == READING && appender->input.appender == scrape->run.appender);
+    enum scrape_append_state state =
+        scrape_append_step(appender, LINES_PER_SLICE, &scrape->run.err);
+    if (state == SCRAPE_APPEND_MORE && !reserve_memory(scrape, scrape_append_bytes(appender))) {
+        fail_budget(scrape);
         state = SCRAPE_APPEND_FAILED;
     }
 
     switch (state) {
     case SCRAPE_APPEND_MORE:
-        s->timer.fire = parse_next_slice;
-        loop_timer_in(s->shard->loop, &s->timer, 0);
+        scrape->timer.fire = parse_next_slice;
+        loop_timer_in(scrape->shard->loop, &scrape->timer, 0);
         return;
     case SCRAPE_APPEND_DONE:
-        if (in->counts.capped)
-            err_set(&s->err, ERR_LIMIT,
+        if (appender->counts.capped)
+            err_set(&scrape->run.err, ERR_LIMIT,
                     "not enough memory: %llu series were rejected because the target creates "
                     "too many (limited by --memory.limit); its other series are stored",
-                    (unsigned long long)in->counts.capped);
-        finish_scrape(s, &in->counts);
+                    (unsigned long long)appender->counts.capped);
+        finish_scrape(scrape, &appender->counts);
         return;
     case SCRAPE_APPEND_FAILED: {
-        struct scrape_append_counts counts = in->counts;
-        append_rollback(s->appender);
-        s->appender = open_batch(s);
-        fail_scrape(s, &counts);
+        struct scrape_append_counts counts = appender->counts;
+        append_rollback(scrape->run.appender);
+        scrape->run.appender = open_batch(scrape);
+        fail_scrape(scrape, &counts);
         return;
     }
     }
@@ -519,323 +559,352 @@ struct fetch_result {
 
 /* Returns the job's body size limit, or 0 if it has none. A job disables the global limit with a
  * negative size. */
-static size_t body_limit(const struct scrape_config *c)
+static size_t body_limit(const struct scrape_config *config)
 {
-    return c->limits.body_size_bytes > 0 ? size_from_i64(c->limits.body_size_bytes) : 0;
+    return config->limits.body_size_bytes > 0 ? size_from_i64(config->limits.body_size_bytes) : 0;
 }
 
-static bool fail_body_size_limit(struct scrape *s)
+static bool fail_body_size_limit(struct scrape *scrape)
 {
-    counter_add_shared(&s->shard->scraper->o.stats->exceeded_body_size, 1);
-    s->body_bytes = -1;
-    return err_set(&s->err, ERR_LIMIT, "body size limit exceeded");
+    counter_add_shared(&scrape->shard->scraper->options.stats->exceeded_body_size, 1);
+    scrape->run.body_bytes = -1;
+    return err_set(&scrape->run.err, ERR_LIMIT, "body size limit exceeded");
 }
 
 /* Sets the error that Go reports for an invalid gzip body. */
-static bool gzip_error(struct scrape *s, struct str body, const struct err *err)
+static bool gzip_error(struct scrape *scrape, struct str body, const struct err *err)
 {
     static const char magic[2] = { '\x1f', '\x8b' };
     bool is_gzip = body.n >= sizeof magic && memcmp(body.p, magic, sizeof magic) == 0;
-    if (body.n < 10 || (is_gzip && str_ends(err_text(err), STR("unexpected EOF"))))
-        return err_set(&s->err, ERR_INVALID, body.n ? "unexpected EOF" : "EOF");
-    return err_set(&s->err, ERR_INVALID, "%s", is_gzip ? err->text : "gzip: invalid header");
+    if (body.n < GZIP_HEADER_BYTES || (is_gzip && str_ends(err_text(err), STR("unexpected EOF"))))
+        return err_set(&scrape->run.err, ERR_INVALID, body.n ? "unexpected EOF" : "EOF");
+    return err_set(&scrape->run.err, ERR_INVALID, "%s",
+                   is_gzip ? err->text : "gzip: invalid header");
 }
 
-/* Returns true for a complete response with status 200. Otherwise sets s->err. */
-static bool check_response(struct scrape *s, const struct fetch_result *o)
+/* Returns true for a complete response with status 200. Otherwise sets the error. */
+static bool check_response(struct scrape *scrape, const struct fetch_result *result)
 {
-    if (o->status == 0) {
-        s->err = *o->err;
+    if (result->status == 0) {
+        scrape->run.err = *result->err;
         return false;
     }
-    if (o->status != 200)
-        return err_set(&s->err, ERR_IO, "server returned HTTP status %.*s",
-                       STR_ARG(o->status_text));
-    if (s->too_long)
-        return fail_body_size_limit(s);
-    if (s->over_budget)
-        return fail_budget(s);
-    return !o->err->code || err_set(&s->err, o->err->code, "%.*s", STR_ARG(o->cause));
+    if (result->status != 200)
+        return err_set(&scrape->run.err, ERR_IO, "server returned HTTP status %.*s",
+                       STR_ARG(result->status_text));
+    if (scrape->run.too_long)
+        return fail_body_size_limit(scrape);
+    if (scrape->run.over_budget)
+        return fail_budget(scrape);
+    if (result->err->code)
+        return err_set(&scrape->run.err, result->err->code, "%.*s", STR_ARG(result->cause));
+    return true;
 }
 
-/* Fails a scrape that produced no body to parse. s->err holds the reason. */
-static void fail_fetch(struct scrape *s)
+/* Fails a scrape that produced no body to parse. scrape->run.err holds the reason. */
+static void fail_fetch(struct scrape *scrape)
 {
-    const struct scraper_options *o = &s->shard->scraper->o;
-    if (o->failed)
-        o->failed(o->arg, s->job->config, s->target, err_text(&s->err));
-    fail_scrape(s, &(struct scrape_append_counts){ 0 });
+    const struct scraper_options *options = &scrape->shard->scraper->options;
+    if (options->failed)
+        options->failed(options->arg, scrape->job->config, scrape->target,
+                        err_text(&scrape->run.err));
+    fail_scrape(scrape, &(struct scrape_append_counts){ 0 });
 }
 
-static void begin_reading(struct scrape *s, struct str body, struct str content_type)
+/* Checks the size and type of a complete, decompressed body, and starts to parse it. */
+static void begin_reading(struct scrape *scrape, struct str body, struct str content_type)
 {
-    struct shard *sh = s->shard;
-    struct scrape_append_counts none = { 0 };
+    struct shard *shard = scrape->shard;
+    struct scrape_append_counts no_samples = { 0 };
     enum expfmt_syntax syntax = EXPFMT_SYNTAX_TEXT;
-    size_t limit = body_limit(s->job->config);
+    size_t limit = body_limit(scrape->job->config);
     if (limit && body.n >= limit) {
-        fail_body_size_limit(s);
-        fail_fetch(s);
+        fail_body_size_limit(scrape);
+        fail_fetch(scrape);
         return;
     }
 
-    s->body_bytes = (int64_t)body.n;
-    arena_reset(&sh->memory);
-    if ((body.n && !content_syntax(s->job->config, content_type, &sh->memory, &syntax, &s->err)) ||
-        !s->appender) {
-        fail_scrape(s, &none);
+    scrape->run.body_bytes = (int64_t)body.n;
+    arena_reset(&shard->memory);
+    if ((body.n && !content_type_syntax(scrape->job->config, content_type, &shard->memory, &syntax,
+                                        &scrape->run.err)) ||
+        !scrape->run.appender) {
+        fail_scrape(scrape, &no_samples);
         return;
     }
 
     if (body.n == 0) {
-        mark_all_stale(s);
-        finish_scrape(s, &none);
+        mark_all_stale(scrape);
+        finish_scrape(scrape, &no_samples);
         return;
     }
 
-    struct scrape_append_input input = append_input_of(s);
+    struct scrape_append_input input = append_input_of(scrape);
     input.syntax = syntax;
     input.body = body;
-    scrape_append_begin(&s->reading->scrape_appender, &input);
-    parse_next_slice(s);
+    scrape_append_begin(&scrape->run.response->scrape_appender, &input);
+    parse_next_slice(scrape);
 }
 
+/* Decompresses the next UNPACK_BYTES, and then starts parsing or yields to the event loop. */
 static void decompress_next_slice(void *arg)
 {
-    struct scrape *s = arg;
-    struct shard *sh = s->shard;
-    struct response_state *r = s->reading;
+    struct scrape *scrape = arg;
+    struct shard *shard = scrape->shard;
+    struct response_state *response = scrape->run.response;
     struct err err = { 0 };
-    enum unpack_state state = unpacker_step(r->unpacker, UNPACK_BYTES, &r->plain, &err);
+    enum unpack_state state =
+        unpacker_step(response->unpacker, UNPACK_BYTES, &response->plain, &err);
 
-    if (!reserve_memory(s, 0)) {
-        fail_budget(s);
-        fail_fetch(s);
+    if (!reserve_memory(scrape, 0)) {
+        fail_budget(scrape);
+        fail_fetch(scrape);
     } else if (state == UNPACK_DONE) {
-        begin_reading(s, buf_view(&r->plain), buf_view(&r->content_type));
+        begin_reading(scrape, buf_view(&response->plain), buf_view(&response->content_type));
     } else if (state == UNPACK_MORE) {
-        s->timer.fire = decompress_next_slice;
-        loop_timer_in(sh->loop, &s->timer, 0);
+        scrape->timer.fire = decompress_next_slice;
+        loop_timer_in(shard->loop, &scrape->timer, 0);
     } else {
         if (err.code != ERR_INVALID)
-            fail_body_size_limit(s);
-        else if (r->packing == PACKING_GZIP)
-            gzip_error(s, buf_view(&r->body), &err);
+            fail_body_size_limit(scrape);
+        else if (response->packing == PACKING_GZIP)
+            gzip_error(scrape, buf_view(&response->body), &err);
         else
-            s->err = err;
-        fail_fetch(s);
+            scrape->run.err = err;
+        fail_fetch(scrape);
     }
 }
 
-static void on_fetch_done(struct scrape *s, const struct fetch_result *o)
+/* Continues a scrape whose request has ended: it fails, or decompresses and parses the body. */
+static void on_fetch_done(struct scrape *scrape, const struct fetch_result *result)
 {
-    bool gzip = str_eq(o->encoding, STR("gzip"));
-    ASSERT(s->stage == FETCHING && !s->appender);
-    s->stage = READING;
-    s->appender = open_batch(s);
+    bool gzip = str_eq(result->encoding, STR("gzip"));
+    ASSERT(scrape->stage == FETCHING && !scrape->run.appender);
+    scrape->stage = READING;
+    scrape->run.appender = open_batch(scrape);
 
-    if (o->err->code != ERR_LIMIT) /* L6 */
-        s->files_share = o->err->code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
-    else if (s->files_share < FILES_SHARE_UNPROVEN)
-        s->files_share++;
+    /* L6: a request that was denied a file descriptor fails with ERR_LIMIT. */
+    if (result->err->code != ERR_LIMIT)
+        scrape->request.files_share = result->err->code ? FILES_SHARE_KEPT : FILES_SHARE_MAX;
+    else if (scrape->request.files_share < FILES_SHARE_UNPROVEN)
+        scrape->request.files_share++;
 
-    if (!check_response(s, o)) {
-        fail_fetch(s);
+    if (!check_response(scrape, result)) {
+        fail_fetch(scrape);
         return;
     }
 
-    struct response_state *r = s->reading =
-        s->reading ? s->reading : response_state_acquire(s->shard);
-    if (!gzip && !str_eq(o->encoding, STR("zstd"))) {
-        begin_reading(s, buf_view(&r->body), o->type);
+    if (!scrape->run.response) /* The body is empty. */
+        scrape->run.response = response_state_acquire(scrape->shard);
+    struct response_state *response = scrape->run.response;
+    if (!gzip && !str_eq(result->encoding, STR("zstd"))) {
+        begin_reading(scrape, buf_view(&response->body), result->type);
         return;
     }
 
-    buf_reset(&r->content_type);
-    buf_str(&r->content_type, o->type);
-    r->packing = gzip ? PACKING_GZIP : PACKING_ZSTD;
-    expect_size(&r->plain, s->previous_plain_bytes);
-    unpacker_begin(r->unpacker, r->packing, buf_view(&r->body), s->body_max);
-    decompress_next_slice(s);
+    buf_reset(&response->content_type);
+    buf_str(&response->content_type, result->type);
+    response->packing = gzip ? PACKING_GZIP : PACKING_ZSTD;
+    expect_size(&response->plain, scrape->previous_plain_bytes);
+    unpacker_begin(response->unpacker, response->packing, buf_view(&response->body),
+                   scrape->request.body_max);
+    decompress_next_slice(scrape);
 }
 
-static void client_done(void *arg, const struct http_result *r)
+static void client_done(void *arg, const struct http_result *response)
 {
-    struct scrape *s = arg;
-    const struct fetch_result o = {
-        .status = r->err.code ? r->head_status : r->status,
-        .status_text = r->status_text,
-        .type = http_header_get(r->headers, r->headers_count, STR("Content-Type")),
-        .encoding = http_header_get(r->headers, r->headers_count, STR("Content-Encoding")),
-        .err = &r->err,
-        .cause = r->cause
+    struct scrape *scrape = arg;
+    const struct fetch_result result = {
+        .status = response->err.code ? response->head_status : response->status,
+        .status_text = response->status_text,
+        .type = http_header_get(response->headers, response->headers_count, STR("Content-Type")),
+        .encoding =
+            http_header_get(response->headers, response->headers_count, STR("Content-Encoding")),
+        .err = &response->err,
+        .cause = response->cause
     };
-    s->unreachable = s->unreachable && o.status == 0;
-    on_fetch_done(s, &o);
+    scrape->request.unreachable = scrape->request.unreachable && result.status == 0;
+    on_fetch_done(scrape, &result);
 }
 
+/* Buffers a piece of the body. Returns false, which aborts the request, if a limit is
+ * exceeded. */
 static bool on_body_chunk(void *arg, struct str bytes)
 {
-    struct scrape *s = arg;
-    struct shard *sh = s->shard;
-    if (!s->reading) {
-        s->reading = response_state_acquire(sh);
-        expect_size(&s->reading->body, s->previous_received_bytes);
+    struct scrape *scrape = arg;
+    struct shard *shard = scrape->shard;
+    if (!scrape->run.response) {
+        scrape->run.response = response_state_acquire(shard);
+        expect_size(&scrape->run.response->body, scrape->previous_received_bytes);
     }
 
-    s->too_long = s->reading->body.n + bytes.n > s->body_max;
-    if (s->too_long || !reserve_memory(s, bytes.n))
+    scrape->run.too_long = scrape->run.response->body.n + bytes.n > scrape->request.body_max;
+    if (scrape->run.too_long || !reserve_memory(scrape, bytes.n))
         return false;
 
-    buf_str(&s->reading->body, bytes);
+    buf_str(&scrape->run.response->body, bytes);
     return true;
 }
 
 /* ---- Requests ---- */
 
-static void observe_interval(struct scrape *s, struct wire_time now)
+static void observe_interval(struct scrape *scrape, struct wire_time now)
 {
-    struct buf *text = &s->shard->scratch;
-    if (s->t == 0)
+    struct buf *text = &scrape->shard->scratch;
+    if (scrape->run.timestamp == 0)
         return;
     buf_reset(text);
-    duration_write(text, s->schedule.interval_ms);
+    duration_write(text, scrape->schedule.interval_ms);
     struct str interval = buf_view(text);
-    histogram_observe(metric_vec_histogram(s->shard->scraper->o.stats->interval_length, &interval),
-                      (double)wire_time_sub_ns(now, s->began) / 1e9);
+    histogram_observe(
+        metric_vec_histogram(scrape->shard->scraper->options.stats->interval_length, &interval),
+        (double)wire_time_sub_ns(now, scrape->run.started_wall) / 1e9);
 }
 
-static bool forced_error(struct scrape *s)
+/* Sets the scrape's error and returns true if target_force_error() is in effect. */
+static bool apply_forced_error(struct scrape *scrape)
 {
-    struct target *t = s->target;
-    mutex_lock(&t->lock);
-    if (t->forced_error.n)
-        err_set(&s->err, ERR_LIMIT, "%.*s", STR_ARG(t->forced_error));
-    mutex_unlock(&t->lock);
-    return s->err.code != ERR_NONE;
+    struct target *target = scrape->target;
+    mutex_lock(&target->lock);
+    if (target->forced_error.n)
+        err_set(&scrape->run.err, ERR_LIMIT, "%.*s", STR_ARG(target->forced_error));
+    mutex_unlock(&target->lock);
+    return scrape->run.err.code != ERR_NONE;
 }
 
 /* Records the delay between the scheduled time and the start of the request. */
 static void on_request_started(void *arg)
 {
-    struct scrape *s = arg;
-    histogram_observe(&s->shard->scraper->o.stats->start_delay,
-                      (double)(clock_mono().ms - s->due.ms) / 1000);
+    struct scrape *scrape = arg;
+    histogram_observe(&scrape->shard->scraper->options.stats->start_delay,
+                      (double)(clock_mono().ms - scrape->run.due.ms) / 1000);
 }
 
-static void fetch_with_client(struct scrape *s, struct str redirected_to, int status)
+/* Sends the request with the full HTTP client. redirected_to is empty, unless the client
+ * continues a redirect that the keep-alive client received. */
+static void fetch_with_client(struct scrape *scrape, struct str redirected_to, int redirect_status)
 {
-    s->call = (struct http_call){
+    scrape->request.call = (struct http_call){
         .method = STR("GET"),
-        .url = s->target->url,
-        .headers = s->headers,
-        .headers_count = ARRAY_LEN(s->headers),
-        .config = &s->job->config->http,
+        .url = scrape->target->url,
+        .headers = scrape->request.headers,
+        .headers_count = ARRAY_LEN(scrape->request.headers),
+        .config = &scrape->job->config->http,
         .redirected_to = redirected_to,
-        .redirect_status = status,
+        .redirect_status = redirect_status,
         .on_body_chunk = on_body_chunk,
         .started = redirected_to.n ? NULL : on_request_started,
         .done = client_done,
-        .arg = s,
-        .files_share = s->files_share,
-        .timeout_ms = s->target->timeout_ms - (clock_mono().ms - s->started_at.ms),
+        .arg = scrape,
+        .files_share = scrape->request.files_share,
+        .timeout_ms = scrape->target->timeout_ms - (clock_mono().ms - scrape->run.started_at.ms),
     };
-    if (s->call.timeout_ms <= 0)
-        s->call.timeout_ms = 1;
-    http_client_send(s->client, &s->call);
+    if (scrape->request.call.timeout_ms <= 0)
+        scrape->request.call.timeout_ms = 1;
+    http_client_send(scrape->request.client, &scrape->request.call);
 }
 
-static void fetch_with_keepalive(struct scrape *s)
+static void fetch_with_keepalive(struct scrape *scrape)
 {
-    struct buf *b = &s->shard->scratch;
-    keepalive_client_write_headers(b, STR("GET"), s->target->url, s->headers,
-                                   ARRAY_LEN(s->headers));
-    keepalive_client_send(s->keepalive, buf_view(b),
-                          s->target->timeout_ms - (clock_mono().ms - s->started_at.ms));
+    struct buf *request = &scrape->shard->scratch;
+    keepalive_client_write_headers(request, STR("GET"), scrape->target->url,
+                                   scrape->request.headers, ARRAY_LEN(scrape->request.headers));
+    keepalive_client_send(scrape->request.keepalive, buf_view(request),
+                          scrape->target->timeout_ms -
+                              (clock_mono().ms - scrape->run.started_at.ms));
 }
 
 /* Prefixes an error with the method and URL, as Go does for failures before the response. */
-static void add_request_context(const struct scrape *s, struct err *err)
+static void add_request_context(const struct scrape *scrape, struct err *err)
 {
-    err_wrap(err, "Get %s", go_quoted(s->target->url).text);
+    err_wrap(err, "Get %s", go_quoted(scrape->target->url).text);
 }
 
-static void keepalive_done(void *arg, enum keepalive_result end,
-                           const struct http_response_parser *a, const struct err *why)
+/* Handles the end of a keep-alive request. The request is repeated if its connection was
+ * stale, and passes to the full HTTP client after a connection failure or a redirect (L4). */
+static void keepalive_done(void *arg, enum keepalive_result outcome,
+                           const struct http_response_parser *response, const struct err *why)
 {
-    struct scrape *s = arg;
-    struct err err = end != KEEPALIVE_OK ? *why : (struct err){ 0 };
-    struct fetch_result o = { .status = a->status, .err = &err, .cause = err_text(why) };
+    struct scrape *scrape = arg;
+    struct err err = outcome != KEEPALIVE_OK ? *why : (struct err){ 0 };
+    struct fetch_result result = { .status = response->status,
+                                   .err = &err,
+                                   .cause = err_text(why) };
 
-    if (end == KEEPALIVE_STALE) {
-        fetch_with_keepalive(s);
+    if (outcome == KEEPALIVE_STALE) {
+        fetch_with_keepalive(scrape);
         return;
     }
-    if (end == KEEPALIVE_UNREACHABLE) {
-        s->unreachable = true;
-        fetch_with_client(s, STR_EMPTY, 0);
+    if (outcome == KEEPALIVE_UNREACHABLE) {
+        scrape->request.unreachable = true;
+        fetch_with_client(scrape, STR_EMPTY, 0);
         return;
     }
 
-    if (a->status) {
-        struct str where = http_parser_header(a, STR("Location"));
-        bool moved = a->status == 301 || a->status == 302 || a->status == 303 || a->status == 307 ||
-                     a->status == 308;
-        if (moved && where.n && s->job->config->http.follow_redirects) {
-            if (s->reading)
-                response_state_release(s->shard, s->reading);
-            s->reading = NULL;
-            fetch_with_client(s, where, a->status);
+    if (response->status) {
+        struct str location = http_parser_header(response, STR("Location"));
+        bool is_redirect = response->status == 301 || response->status == 302 ||
+                           response->status == 303 || response->status == 307 ||
+                           response->status == 308;
+        if (is_redirect && location.n && scrape->job->config->http.follow_redirects) {
+            if (scrape->run.response)
+                response_state_release(scrape->shard, scrape->run.response);
+            scrape->run.response = NULL;
+            fetch_with_client(scrape, location, response->status);
             return;
         }
-        o.status_text = http_parser_status_text(buf_view(&a->headers));
-        o.type = http_parser_header(a, STR("Content-Type"));
-        o.encoding = http_parser_header(a, STR("Content-Encoding"));
+        result.status_text = http_parser_status_text(buf_view(&response->headers));
+        result.type = http_parser_header(response, STR("Content-Type"));
+        result.encoding = http_parser_header(response, STR("Content-Encoding"));
     } else {
-        add_request_context(s, &err);
+        add_request_context(scrape, &err);
     }
-    on_fetch_done(s, &o);
+    on_fetch_done(scrape, &result);
 }
 
 static const struct keepalive_client_events keepalive_events = { .on_body_chunk = on_body_chunk,
                                                                  .done = keepalive_done };
 
+/* Starts a scrape that is due. */
 static void begin_scrape(void *arg)
 {
-    struct scrape *s = arg;
-    struct scrape_append_counts none = { 0 };
+    struct scrape *scrape = arg;
+    struct scrape_append_counts no_samples = { 0 };
     struct wire_time now = clock_wall();
-    ASSERT(s->stage == WAITING && !s->stopping); /* L1 */
-    ASSERT(!s->next_job);                        /* L2 */
+    ASSERT(scrape->stage == WAITING && !scrape->stopping); /* L1 */
+    ASSERT(!scrape->next_job);                             /* L2 */
 
-    observe_interval(s, now);
-    s->due = s->schedule.due;
-    s->started_at = clock_mono();
-    s->t = schedule_start_scrape(&s->schedule, s->started_at, wire_time_to_ms(now),
-                                 s->shard->scraper->o.tolerance_ms);
-    s->began = now;
-    s->watch = stopwatch_start();
-    s->err.code = ERR_NONE;
-    s->too_long = s->over_budget = false;
-    s->reservation = (struct memory_reservation){ .policy = s->shard->scraper->o.memory,
-                                                  .class = MEMORY_SCRAPES,
-                                                  .kept_bytes = cache_bytes(&s->cache) };
-    s->body_bytes = 0;
+    observe_interval(scrape, now);
+    scrape->run.due = scrape->schedule.due;
+    scrape->run.started_at = clock_mono();
+    scrape->run.timestamp =
+        schedule_start_scrape(&scrape->schedule, scrape->run.started_at, wire_time_to_ms(now),
+                              scrape->shard->scraper->options.tolerance_ms);
+    scrape->run.started_wall = now;
+    scrape->run.watch = stopwatch_start();
+    scrape->run.err.code = ERR_NONE;
+    scrape->run.too_long = scrape->run.over_budget = false;
+    scrape->run.reservation =
+        (struct memory_reservation){ .policy = scrape->shard->scraper->options.memory,
+                                     .class = MEMORY_SCRAPES,
+                                     .kept_bytes = scrape_cache_bytes(&scrape->cache) };
+    scrape->run.body_bytes = 0;
 
-    if (forced_error(s)) {
-        s->stage = READING;
-        s->appender = open_batch(s);
-        fail_scrape(s, &none);
+    if (apply_forced_error(scrape)) {
+        scrape->stage = READING;
+        scrape->run.appender = open_batch(scrape);
+        fail_scrape(scrape, &no_samples);
         return;
     }
 
-    s->stage = FETCHING;
-    if (s->keepalive && !s->unreachable &&
-        (keepalive_client_is_open(s->keepalive) || fd_limit_has_room(1, FILES_SHARE_KEPT))) {
-        on_request_started(s);
-        fetch_with_keepalive(s);
+    scrape->stage = FETCHING;
+    if (scrape->request.keepalive && !scrape->request.unreachable &&
+        (keepalive_client_is_open(scrape->request.keepalive) ||
+         fd_limit_has_room(1, FILES_SHARE_KEPT))) {
+        on_request_started(scrape);
+        fetch_with_keepalive(scrape);
     } else {
-        fetch_with_client(s, STR_EMPTY, 0);
+        fetch_with_client(scrape, STR_EMPTY, 0);
     }
 }
 
@@ -844,154 +913,161 @@ static void begin_scrape(void *arg)
 /* Converts native_histogram_min_bucket_factor to the finest allowed schema. */
 static int32_t schema_for(double factor)
 {
-    double floor_ = floor(-log2(log2(factor > 1 ? factor : 1.00271)));
-    return floor_ >= HISTOGRAM_SCHEMA_MAX   ? HISTOGRAM_SCHEMA_MAX
-           : floor_ <= HISTOGRAM_SCHEMA_MIN ? HISTOGRAM_SCHEMA_MIN
-                                            : (int32_t)floor_;
+    if (!(factor > 1))
+        return HISTOGRAM_SCHEMA_MAX;
+
+    /* The buckets of a schema grow by the factor 2^(2^-schema). */
+    const double schema = floor(-log2(log2(factor)));
+    if (schema >= HISTOGRAM_SCHEMA_MAX)
+        return HISTOGRAM_SCHEMA_MAX;
+    return schema <= HISTOGRAM_SCHEMA_MIN ? HISTOGRAM_SCHEMA_MIN : (int32_t)schema;
 }
 
 /* Applies a job's settings to the scrape and takes over the reference to job. */
-static void set_job(struct scrape *s, struct scrape_job *job)
+static void set_job(struct scrape *scrape, struct scrape_job *job)
 {
-    const struct scrape_config *c = job->config;
-    const struct target *t = s->target;
-    ASSERT(s->stage == WAITING); /* L2 */
-    scrape_job_release(s->job);
-    s->job = job;
+    const struct scrape_config *config = job->config;
+    const struct target *target = scrape->target;
+    ASSERT(scrape->stage == WAITING); /* L2 */
+    scrape_job_release(scrape->job);
+    scrape->job = job;
 
-    s->rules = (struct scrape_append_rules){
-        .config = c,
-        .target = t->visible,
-        .native_histograms = t->native_histograms,
-        .always_classic_histograms = t->always_classic_histograms,
-        .classic_to_nhcb = t->classic_to_nhcb,
-        .type_and_unit = s->shard->scraper->o.type_and_unit,
-        .schema_max = schema_for(c->limits.native_histogram_min_bucket_factor),
+    scrape->rules = (struct scrape_append_rules){
+        .config = config,
+        .target = target->visible,
+        .native_histograms = target->native_histograms,
+        .always_classic_histograms = target->always_classic_histograms,
+        .classic_to_nhcb = target->classic_to_nhcb,
+        .type_and_unit = scrape->shard->scraper->options.type_and_unit,
+        .schema_max = schema_for(config->limits.native_histogram_min_bucket_factor),
     };
 
     struct buf seconds = { 0 };
-    num_write_f64(&seconds, (double)t->timeout_ms / 1000, 'f', -1);
-    struct str text = str_sub(buf_view(&seconds), 0, sizeof s->timeout_text);
-    memcpy(s->timeout_text, text.p, text.n);
-    s->headers[0] = (struct http_header){ STR("Accept"), job->accept };
-    s->headers[1] = (struct http_header){ STR("Accept-Encoding"),
-                                          c->enable_compression ? STR("gzip") : STR("identity") };
-    s->headers[2] = (struct http_header){ STR("User-Agent"), s->shard->scraper->o.user_agent };
-    s->headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"),
-                                          { s->timeout_text, text.n } };
+    num_write_f64(&seconds, (double)target->timeout_ms / 1000, 'f', -1);
+    struct str text = str_sub(buf_view(&seconds), 0, sizeof scrape->request.timeout_text);
+    memcpy(scrape->request.timeout_text, text.p, text.n);
+    scrape->request.headers[0] = (struct http_header){ STR("Accept"), job->accept };
+    scrape->request.headers[1] =
+        (struct http_header){ STR("Accept-Encoding"),
+                              config->enable_compression ? STR("gzip") : STR("identity") };
+    scrape->request.headers[2] =
+        (struct http_header){ STR("User-Agent"), scrape->shard->scraper->options.user_agent };
+    scrape->request.headers[3] = (struct http_header){ STR("X-Prometheus-Scrape-Timeout-Seconds"),
+                                                       { scrape->request.timeout_text, text.n } };
     buf_deinit(&seconds);
 
-    size_t limit = body_limit(c);
-    struct addr to;
-    bool plain = keepalive_client_supports(t->url, &c->http) &&
-                 addr_parse(&to, keepalive_client_host(t->url));
-    if (plain && !s->keepalive)
-        s->keepalive = keepalive_client_new(s->shard->loop, &to, &keepalive_events, s);
-    if (!plain) {
-        keepalive_client_free(s->keepalive);
-        s->keepalive = NULL;
+    size_t limit = body_limit(config);
+    struct addr address;
+    bool use_keepalive = keepalive_client_supports(target->url, &config->http) &&
+                         addr_parse(&address, keepalive_client_host(target->url));
+    if (use_keepalive && !scrape->request.keepalive)
+        scrape->request.keepalive =
+            keepalive_client_new(scrape->shard->loop, &address, &keepalive_events, scrape);
+    if (!use_keepalive) {
+        keepalive_client_free(scrape->request.keepalive);
+        scrape->request.keepalive = NULL;
     }
 
     /* A compressed body can be slightly larger than the uncompressed one. A job without a limit
      * fails when it exceeds the memory budget, which is checked after each piece. */
-    s->body_max = limit ? limit + limit / 64 + 1024 : 2 * scrape_bytes_max(s);
+    scrape->request.body_max = limit ? limit + limit / 64 + 1024 : 2 * scrape_bytes_max(scrape);
 }
 
-static void set_metadata_source(struct target *t, struct scrape_cache *c, bool shown)
+/* Lets other threads read the target's metadata from the cache. */
+static void attach_cache(struct target *target, struct scrape_cache *cache)
 {
-    mutex_lock(&t->lock);
-    if (shown)
-        t->cache = c;
-    else if (t->cache == c)
-        t->cache = NULL;
-    mutex_unlock(&t->lock);
+    mutex_lock(&target->lock);
+    target->cache = cache;
+    mutex_unlock(&target->lock);
 }
 
-static struct http_client *client_for(struct shard *sh, const struct target *t)
+/* Reverses attach_cache(), unless the target was restarted and already has a newer cache. */
+static void detach_cache(struct target *target, const struct scrape_cache *cache)
 {
-    struct http_client **c = &sh->clients[t->hash / THREADS_MAX % CLIENTS];
-    const struct http_client_options options = { .user_agent = sh->scraper->o.user_agent,
+    mutex_lock(&target->lock);
+    if (target->cache == cache)
+        target->cache = NULL;
+    mutex_unlock(&target->lock);
+}
+
+static struct http_client *client_for(struct shard *shard, const struct target *target)
+{
+    struct http_client **client = &shard->clients[target->hash / THREADS_MAX % CLIENTS];
+    const struct http_client_options options = { .user_agent = shard->scraper->options.user_agent,
                                                  .dns_pool = DNS_POOL_SCRAPING,
                                                  .many_hosts = true };
-    if (!*c)
-        *c = http_client_new(sh->loop, &options);
-    return *c;
+    if (!*client)
+        *client = http_client_new(shard->loop, &options);
+    return *client;
 }
 
-static void scrape_start(struct shard *sh, struct target *t, struct scrape_job *job)
+/* Creates the scrape loop of a target. It takes over the references to the target and the job. */
+static void scrape_start(struct shard *shard, struct target *target, struct scrape_job *job)
 {
-    struct scrape *s = MEM_NEW(struct scrape);
-    s->shard = sh;
-    s->target = t;
-    s->client = client_for(sh, t);
-    s->files_share = FILES_SHARE_UNPROVEN;
-    cache_init(&s->cache);
-    set_job(s, job);
-    s->timer = (struct loop_timer){ .fire = begin_scrape, .arg = s };
+    struct scrape *scrape = MEM_NEW(struct scrape);
+    scrape->shard = shard;
+    scrape->target = target;
+    scrape->request.client = client_for(shard, target);
+    scrape->request.files_share = FILES_SHARE_UNPROVEN;
+    scrape_cache_init(&scrape->cache);
+    set_job(scrape, job);
+    scrape->timer = (struct loop_timer){ .fire = begin_scrape, .arg = scrape };
 
-    s->next = sh->all;
-    if (s->next)
-        s->next->prev = s;
-    sh->all = s;
-    map64_put(&sh->running, (uintptr_t)t, s);
-    set_metadata_source(t, &s->cache, true);
+    LIST_INSERT_HEAD(&shard->scrapes, scrape, link);
+    map64_put(&shard->running, (uintptr_t)target, scrape);
+    attach_cache(target, &scrape->cache);
 
-    schedule_begin(&s->schedule, &sh->time_slots, clock_mono(), clock_wall_ms(), t->interval_ms,
-                   t->hash ^ sh->scraper->o.offset_seed);
-    loop_timer_at(sh->loop, &s->timer, s->schedule.due);
+    schedule_begin(&scrape->schedule, &shard->time_slots, clock_mono(), clock_wall_ms(),
+                   target->interval_ms, target->hash ^ shard->scraper->options.offset_seed);
+    loop_timer_at(shard->loop, &scrape->timer, scrape->schedule.due);
 }
 
-static void scrape_free(struct scrape *s)
+static void scrape_free(struct scrape *scrape)
 {
-    struct shard *sh = s->shard;
-    if (s->prev)
-        s->prev->next = s->next;
-    else
-        sh->all = s->next;
-    if (s->next)
-        s->next->prev = s->prev;
+    struct shard *shard = scrape->shard;
+    LIST_REMOVE(scrape, link);
 
-    loop_timer_stop(sh->loop, &s->timer);
-    schedule_end(&s->schedule);
-    http_client_cancel(s->client, &s->call);
-    keepalive_client_free(s->keepalive);
-    if (s->appender)
-        append_rollback(s->appender);
-    if (s->reading)
-        response_state_release(sh, s->reading);
+    loop_timer_stop(shard->loop, &scrape->timer);
+    schedule_end(&scrape->schedule);
+    http_client_cancel(scrape->request.client, &scrape->request.call);
+    keepalive_client_free(scrape->request.keepalive);
+    if (scrape->run.appender)
+        append_rollback(scrape->run.appender);
+    if (scrape->run.response)
+        response_state_release(shard, scrape->run.response);
 
-    set_metadata_source(s->target, &s->cache, false);
-    cache_deinit(&s->cache);
-    memory_release(&s->reservation, 0);
-    scrape_job_release(s->job);
-    scrape_job_release(s->next_job);
-    target_release(s->target);
-    mem_free(s);
+    detach_cache(scrape->target, &scrape->cache);
+    scrape_cache_deinit(&scrape->cache);
+    memory_release(&scrape->run.reservation, 0);
+    scrape_job_release(scrape->job);
+    scrape_job_release(scrape->next_job);
+    target_release(scrape->target);
+    mem_free(scrape);
 }
 
-static void scrape_stop(struct shard *sh, struct target *t, bool mark_stale)
+static void scrape_stop(struct shard *shard, struct target *target, bool mark_stale)
 {
-    struct scrape *s = map64_remove(&sh->running, (uintptr_t)t);
-    if (!s)
+    struct scrape *scrape = map64_remove(&shard->running, (uintptr_t)target);
+    if (!scrape)
         return;
-    s->stopping = true;
-    s->mark_stale = mark_stale;
-    if (s->stage == WAITING) {
-        loop_timer_stop(sh->loop, &s->timer);
-        begin_ending(s);
+    scrape->stopping = true;
+    scrape->mark_stale = mark_stale;
+    if (scrape->stage == WAITING) {
+        loop_timer_stop(shard->loop, &scrape->timer);
+        begin_ending(scrape);
     }
 }
 
-static void scrape_change(struct shard *sh, struct target *t, struct scrape_job *job)
+static void scrape_change(struct shard *shard, struct target *target, struct scrape_job *job)
 {
-    struct scrape *s = map64_get(&sh->running, (uintptr_t)t);
-    if (!s) {
+    struct scrape *scrape = map64_get(&shard->running, (uintptr_t)target);
+    if (!scrape) {
         scrape_job_release(job);
-    } else if (s->stage == WAITING) {
-        set_job(s, job);
+    } else if (scrape->stage == WAITING) {
+        set_job(scrape, job);
     } else {
-        scrape_job_release(s->next_job);
-        s->next_job = job;
+        scrape_job_release(scrape->next_job);
+        scrape->next_job = job;
     }
 }
 
@@ -1000,91 +1076,94 @@ static void scrape_change(struct shard *sh, struct target *t, struct scrape_job 
 enum shard_command { COMMAND_START, COMMAND_CHANGE, COMMAND_STOP };
 struct command_message {
     struct mailbox_message envelope;
-    enum shard_command order;
+    enum shard_command command;
     struct target *target;  /* The message owns a reference. */
     struct scrape_job *job; /* The message owns a reference. May be NULL. */
-    bool mark;
+    bool mark_stale;
 };
 
-static void deliver(void *arg, struct mailbox_message *m)
+static void on_command(void *arg, struct mailbox_message *envelope)
 {
-    struct shard *sh = arg;
-    struct command_message *o = container_of(m, struct command_message, envelope);
-    switch (o->order) {
+    struct shard *shard = arg;
+    struct command_message *message = container_of(envelope, struct command_message, envelope);
+    switch (message->command) {
     case COMMAND_START:
-        scrape_start(sh, target_retain(o->target), o->job);
+        scrape_start(shard, target_retain(message->target), message->job);
         break;
     case COMMAND_CHANGE:
-        scrape_change(sh, o->target, o->job);
+        scrape_change(shard, message->target, message->job);
         break;
     case COMMAND_STOP:
-        scrape_stop(sh, o->target, o->mark);
+        scrape_stop(shard, message->target, message->mark_stale);
         break;
     }
-    target_release(o->target);
-    mem_free(o);
+    target_release(message->target);
+    mem_free(message);
 }
 
-static void post(struct scraper *sc, enum shard_command command, struct target *t,
-                 struct scrape_job *job, bool mark_stale)
+/* Sends a command to the thread that owns the target. */
+static void post_command(struct scraper *scraper, enum shard_command command, struct target *target,
+                         struct scrape_job *job, bool mark_stale)
 {
-    struct shard *sh = &sc->shards[schedule_time_slot(t->interval_ms, t->hash ^ sc->o.offset_seed) %
-                                   sc->shards_count];
-    struct command_message *o = MEM_NEW(struct command_message);
-    *o = (struct command_message){ .order = command,
-                                   .target = target_retain(t),
-                                   .job = job ? scrape_job_retain(job) : NULL,
-                                   .mark = mark_stale };
+    struct shard *shard =
+        &scraper->shards[schedule_time_slot(target->interval_ms,
+                                            target->hash ^ scraper->options.offset_seed) %
+                         scraper->shards_count];
+    struct command_message *message = MEM_NEW(struct command_message);
+    *message = (struct command_message){ .command = command,
+                                         .target = target_retain(target),
+                                         .job = job ? scrape_job_retain(job) : NULL,
+                                         .mark_stale = mark_stale };
 
     /* The mailbox is closed because the process is shutting down. */
-    if (!mailbox_post_response(sh->mailbox, &o->envelope)) {
-        target_release(o->target);
-        scrape_job_release(o->job);
-        mem_free(o);
+    if (!mailbox_post_response(shard->mailbox, &message->envelope)) {
+        target_release(message->target);
+        scrape_job_release(message->job);
+        mem_free(message);
     }
 }
 
-static void on_start(void *arg, struct target *t, struct scrape_job *job)
+static void on_start(void *arg, struct target *target, struct scrape_job *job)
 {
-    post(arg, COMMAND_START, t, job, false);
+    post_command(arg, COMMAND_START, target, job, false);
 }
 
-static void on_change(void *arg, struct target *t, struct scrape_job *job, bool keep_series)
+static void on_change(void *arg, struct target *target, struct scrape_job *job, bool keep_series)
 {
     if (keep_series) {
-        post(arg, COMMAND_CHANGE, t, job, false);
+        post_command(arg, COMMAND_CHANGE, target, job, false);
         return;
     }
 
     /* Restart the target, so that series that the new configuration no longer produces become
      * stale. */
-    post(arg, COMMAND_STOP, t, NULL, true);
-    post(arg, COMMAND_START, t, job, false);
+    post_command(arg, COMMAND_STOP, target, NULL, true);
+    post_command(arg, COMMAND_START, target, job, false);
 }
 
-static void on_stop(void *arg, struct target *t, bool mark_stale)
+static void on_stop(void *arg, struct target *target, bool mark_stale)
 {
-    post(arg, COMMAND_STOP, t, NULL, mark_stale);
+    post_command(arg, COMMAND_STOP, target, NULL, mark_stale);
 }
 
 /* ---- Threads ---- */
 
 static void shard_main(void *arg)
 {
-    struct shard *sh = arg;
-    loop_run(sh->loop);
+    struct shard *shard = arg;
+    loop_run(shard->loop);
 
-    mailbox_close(sh->mailbox);
-    while (sh->all)
-        scrape_free(sh->all);
+    mailbox_close(shard->mailbox);
+    while (!LIST_EMPTY(&shard->scrapes))
+        scrape_free(LIST_FIRST(&shard->scrapes));
     for (size_t i = 0; i < CLIENTS; i++)
-        http_client_free(sh->clients[i]);
+        http_client_free(shard->clients[i]);
 
-    loop_timer_stop(sh->loop, &sh->tidy);
-    while (sh->spare)
-        response_state_free(response_state_acquire(sh));
-    map64_deinit(&sh->running);
-    buf_deinit(&sh->scratch);
+    loop_timer_stop(shard->loop, &shard->trim_timer);
+    while (shard->spare)
+        response_state_free(response_state_acquire(shard));
+    map64_deinit(&shard->running);
+    buf_deinit(&shard->scratch);
 }
 
 static void end_loop(void *arg)
@@ -1092,62 +1171,65 @@ static void end_loop(void *arg)
     loop_stop(((struct shard *)arg)->loop);
 }
 
-static bool shard_start(struct scraper *sc, struct shard *sh, struct err *err)
+static bool shard_start(struct scraper *scraper, struct shard *shard, struct err *err)
 {
-    sh->scraper = sc;
-    sh->loop = sc->o.monitored ? loop_new_monitored("scrape") : loop_new_timed("scrape");
-    sh->mailbox = mailbox_new(sh->loop, "scrape", MAILBOX_LIMIT, deliver, sh);
-    sh->tidy = (struct loop_timer){ .fire = trim_spares, .arg = sh };
-    sh->end = (struct loop_call){ .run = end_loop, .arg = sh };
-    arena_init(&sh->memory, ARENA_NO_LIMIT);
-    return thread_start(&sh->thread, "scrape", shard_main, sh, err);
+    shard->scraper = scraper;
+    shard->loop =
+        scraper->options.monitored ? loop_new_monitored("scrape") : loop_new_timed("scrape");
+    shard->mailbox = mailbox_new(shard->loop, "scrape", MAILBOX_LIMIT, on_command, shard);
+    shard->trim_timer = (struct loop_timer){ .fire = trim_spares, .arg = shard };
+    shard->stop_call = (struct loop_call){ .run = end_loop, .arg = shard };
+    arena_init(&shard->memory, ARENA_NO_LIMIT);
+    return thread_start(&shard->thread, "scrape", shard_main, shard, err);
 }
 
 bool scraper_start(const struct scraper_options *options, struct scraper **out, struct err *err)
 {
-    struct scraper *sc = MEM_NEW(struct scraper);
+    struct scraper *scraper = MEM_NEW(struct scraper);
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    unsigned threads = options->threads ? options->threads : cpus > 0 ? (unsigned)cpus : 1;
-    sc->o = *options;
+    unsigned threads = options->threads ? options->threads : (unsigned)max_i64(cpus, 1);
+    scraper->options = *options;
 
-    const struct scrape_pools_options pools = {
-        .stats = options->stats, .arg = sc, .start = on_start, .change = on_change, .stop = on_stop
-    };
-    sc->pools = scrape_pools_new(&pools);
+    const struct scrape_pools_options pools = { .stats = options->stats,
+                                                .arg = scraper,
+                                                .start = on_start,
+                                                .change = on_change,
+                                                .stop = on_stop };
+    scraper->pools = scrape_pools_new(&pools);
 
     for (size_t i = 0; i < THREADS_MAX && i < threads; i++) {
-        sc->shards_count++;
-        if (!shard_start(sc, &sc->shards[i], err)) {
-            scraper_stop(sc);
+        scraper->shards_count++;
+        if (!shard_start(scraper, &scraper->shards[i], err)) {
+            scraper_stop(scraper);
             return false;
         }
     }
-    *out = sc;
+    *out = scraper;
     return true;
 }
 
-struct scrape_pools *scraper_pools(struct scraper *s)
+struct scrape_pools *scraper_pools(struct scraper *scraper)
 {
-    return s->pools;
+    return scraper->pools;
 }
 
-void scraper_stop(struct scraper *s)
+void scraper_stop(struct scraper *scraper)
 {
-    if (!s)
+    if (!scraper)
         return;
-    for (size_t i = 0; i < s->shards_count; i++) {
-        if (s->shards[i].thread.started)
-            loop_post(s->shards[i].loop, &s->shards[i].end);
+    for (size_t i = 0; i < scraper->shards_count; i++) {
+        if (scraper->shards[i].thread.started)
+            loop_post(scraper->shards[i].loop, &scraper->shards[i].stop_call);
     }
 
-    for (size_t i = 0; i < s->shards_count; i++) {
-        struct shard *sh = &s->shards[i];
-        thread_join(&sh->thread);
-        mailbox_free(sh->mailbox);
-        loop_free(sh->loop);
-        arena_deinit(&sh->memory);
+    for (size_t i = 0; i < scraper->shards_count; i++) {
+        struct shard *shard = &scraper->shards[i];
+        thread_join(&shard->thread);
+        mailbox_free(shard->mailbox);
+        loop_free(shard->loop);
+        arena_deinit(&shard->memory);
     }
 
-    scrape_pools_free(s->pools);
-    mem_free(s);
+    scrape_pools_free(scraper->pools);
+    mem_free(scraper);
 }

@@ -37,7 +37,7 @@ struct scraper_options {
 
     /* Called on a scraper thread when fetching a response fails, for scrape_failure_log_file. May
      * be NULL. */
-    void (*failed)(void *arg, const struct scrape_config *job, const struct target *t,
+    void (*failed)(void *arg, const struct scrape_config *job, const struct target *target,
                    struct str why);
     void *arg;
 };
@@ -48,10 +48,10 @@ MUST_CHECK bool scraper_start(const struct scraper_options *options, struct scra
                               struct err *err);
 
 /* Returns the scraper's pools. Applying jobs and targets to them starts and stops scrapes. */
-struct scrape_pools *scraper_pools(struct scraper *s);
+struct scrape_pools *scraper_pools(struct scraper *scraper);
 
 /* Cancels running scrapes without writing staleness markers, and frees the scraper. Accepts NULL.
  */
-void scraper_stop(struct scraper *s);
+void scraper_stop(struct scraper *scraper);
 
 #endif

@@ -18,11 +18,12 @@ enum series_outcome {
  * is true if it contains a name twice. target holds the target's public labels. *out is allocated
  * in the arena and borrows strings from the inputs. Sets err for the outcomes that fail the scrape.
  */
-enum series_outcome series_for(const struct scrape_config *config, struct labels target,
-                               struct labels exposed, bool duplicate, struct arena *a,
-                               struct labels *out, struct err *err);
+enum series_outcome scrape_series_labels(const struct scrape_config *config, struct labels target,
+                                         struct labels exposed, bool duplicate, struct arena *arena,
+                                         struct labels *out, struct err *err);
 
 /* Returns the labels of a report series such as "up": the target's labels and the metric name. */
-struct labels series_of_report(struct labels target, struct str name, struct arena *a);
+struct labels scrape_series_report_labels(struct labels target, struct str name,
+                                          struct arena *arena);
 
 #endif

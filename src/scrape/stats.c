@@ -70,7 +70,7 @@ const struct metric_desc scrape_metrics[] = {
         struct scrape_stats, interval_length, "prometheus_target_interval_length_seconds",
         "Measured time from one scrape of a target to the next, by configured interval.",
         "interval", quantiles),
-    METRIC_VEC(COUNTER, struct scrape_stats, left_out,
+    METRIC_VEC(COUNTER, struct scrape_stats, series_limit_dropped,
                "tocsin_target_series_limit_dropped_samples_total",
                "Samples of new series discarded because their target had reached series_limit.",
                "scrape_job"),

@@ -11,7 +11,7 @@ struct scrape_stats {
     struct counter exceeded_body_size, exceeded_samples, exceeded_buckets, cache_flushed;
     struct counter duplicates, out_of_order, out_of_bounds, exemplars_out_of_order;
     struct metric_vec *target_limit, *targets, *syncs, *sync_failed, *sync_length, *interval_length;
-    struct metric_vec *left_out;
+    struct metric_vec *series_limit_dropped;
     struct metric_vec *metadata_entries, *metadata_bytes;
     struct histogram duration, start_delay;
 };

@@ -8,10 +8,9 @@
 
 #include "base/clock.h"
 #include "base/lock.h"
+#include "base/refcount.h"
 #include "model/target_group.h"
 #include "scrape/scrape_config.h"
-
-#include <stdatomic.h>
 
 enum target_health { TARGET_UNKNOWN, TARGET_UP, TARGET_DOWN };
 struct str target_health_text(enum target_health h);
@@ -19,7 +18,7 @@ struct str target_health_text(enum target_health h);
 struct scrape_cache;
 
 struct target {
-    atomic_uint refs;
+    struct refcount refs;
 
     /* All labels after relabeling, including internal ones such as __address__. */
     struct labels labels;
@@ -49,28 +48,29 @@ struct target {
 /* Returns the sorted labels of target i of a group before relabeling. They are allocated in the
  * arena and borrow strings from config and group. */
 struct labels target_discovered(const struct scrape_config *config,
-                                const struct target_group *group, size_t i, struct arena *a);
+                                const struct target_group *group, size_t i, struct arena *arena);
 
 /* Relabels and validates discovered labels. If relabeling drops the target, sets *dropped and
  * leaves *out unset. Returns false if the target is invalid. */
 MUST_CHECK bool target_labels(const struct scrape_config *config, struct labels discovered,
-                              struct arena *a, struct labels *out, bool *dropped, struct err *err);
+                              struct arena *arena, struct labels *out, bool *dropped,
+                              struct err *err);
 
 /* Returns the hash that target_new() would give a target with these labels. */
-uint64_t target_hash(const struct scrape_config *config, struct labels labels, struct arena *a);
+uint64_t target_hash(const struct scrape_config *config, struct labels labels, struct arena *arena);
 
 /* Creates a target with one reference. It copies labels, which must come from target_labels(). */
 struct target *target_new(const struct scrape_config *config, struct labels labels);
 
 /* Makes scrapes fail with the given text, which is copied. An empty text restores scraping. */
-void target_force_error(struct target *t, struct str why);
+void target_force_error(struct target *target, struct str why);
 
 /* Records the result of a scrape. The target is up if err has no error code. */
-void target_report(struct target *t, struct wire_time at, double duration_s,
+void target_report(struct target *target, struct wire_time at, double duration_s,
                    uint64_t series_limit_dropped, const struct err *err);
-struct target *target_retain(struct target *t);
+struct target *target_retain(struct target *target);
 
 /* Drops a reference. Accepts NULL. */
-void target_release(struct target *t);
+void target_release(struct target *target);
 
 #endif

@@ -83,7 +83,7 @@ static int set_up(void **state)
     w->rules = (struct scrape_append_rules){ .config = &w->config,
                                              .target = { &w->job, 1 },
                                              .schema_max = 8 };
-    cache_init(&w->cache);
+    scrape_cache_init(&w->cache);
     scrape_append_init(&w->scrape_append, 7);
     *state = w;
     return 0;
@@ -95,7 +95,7 @@ static int tear_down(void **state)
     for (size_t i = 0; i < w->store.n; i++)
         mem_free((void *)(uintptr_t)w->store.names[i].p);
     buf_deinit(&w->store.text);
-    cache_deinit(&w->cache);
+    scrape_cache_deinit(&w->cache);
     scrape_append_deinit(&w->scrape_append);
     mem_free(w);
     return 0;
@@ -402,12 +402,12 @@ static void moved_help_and_type_lines_keep_their_metric_families(void **state)
     scrape(w, "# TYPE h histogram\n# any\n# HELP g text\n");
     for (int i = 0; i <= FAMILY_ROUNDS + 1; i++) {
         assert_true(scrape(w, "# HELP g text\n# any\n# TYPE h histogram\n# unended"));
-        assert_true(w->cache.n == 3 && w->scrape_append.walk.differs == (i == 0));
+        assert_true(w->cache.count == 3 && w->scrape_append.walk.differs == (i == 0));
     }
     scrape(w, "# HELP g text\n# any\n# TYPE h histogram\nh_bucket{le=\"1\"} 1\n");
     assert_int_equal(w->cache.families_by_name.count, 2);
-    assert_true(w->cache.v[0].ref == 2 && w->cache.v[1].ref == 0 && w->cache.v[2].ref == 1 &&
-                w->cache.v[0].type == 0);
+    assert_true(w->cache.entries[0].ref == 2 && w->cache.entries[1].ref == 0 &&
+                w->cache.entries[2].ref == 1 && w->cache.entries[0].type == 0);
     expect(w, "{__name__=\"h_bucket\", job=\"j\", le=\"1.0\"} 1@14\n");
 }
 
@@ -437,14 +437,14 @@ static void scrape_line_dropped_by_relabeling_survives_cache_flush(void **state)
     w->config.metric_relabel = &rule;
     w->config.metric_relabel_count = 1;
     scrape(w, "# old\n# any\na 1\nb 1\n");
-    assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series == 0 &&
+    assert_true(scrape(w, "# old\n# any\na 1\nb 1\n") && w->cache.series_count == 0 &&
                 !w->scrape_append.walk.differs);
     buf_c(&page, "# any\nb 1\n");
     for (int i = 0; i < 1005; i++)
         buf_printf(&page, "m%d 1\n", i);
     buf_c(&page, "broken\n");
     assert_false(scrape_text(w, buf_view(&page)));
-    assert_true(counter_get(&w->stats.cache_flushed) == 1 && w->cache.n == 2 + 1005);
+    assert_true(counter_get(&w->stats.cache_flushed) == 1 && w->cache.count == 2 + 1005);
     buf_deinit(&page);
     relabel_rule_deinit(&rule);
 }

@@ -19,15 +19,15 @@ static struct {
 static int set_up(void **state)
 {
     (void)state;
-    cache_init(&w.cache);
+    scrape_cache_init(&w.cache);
     return 0;
 }
 
 static int tear_down(void **state)
 {
     (void)state;
-    cache_deinit(&w.cache);
-    cache_walk_deinit(&w.walk);
+    scrape_cache_deinit(&w.cache);
+    scrape_cache_walk_deinit(&w.walk);
     assert_null(w.walk.order);
     buf_deinit(&w.trace);
 
@@ -44,16 +44,16 @@ static struct scrape_cache_entry *line(uint32_t id, enum scrape_cache_entry_kind
 {
     const struct expfmt_mark mark = { ~(uint64_t)(id / 2 * 40), 1 + id % 2 };
     const bool comment = kind == CACHE_ENTRY_COMMENT;
-    struct scrape_cache_entry *k = cache_expected(&w.walk);
-    const bool expected =
-        k && k->hash == mark.hash && k->n == mark.n && (k->kind == CACHE_ENTRY_COMMENT) == comment;
-    k = expected ? k : cache_find(&w.walk, mark, comment);
+    struct scrape_cache_entry *k = scrape_cache_expected(&w.walk);
+    const bool expected = k && k->hash == mark.hash && k->length == mark.n &&
+                          (k->kind == CACHE_ENTRY_COMMENT) == comment;
+    k = expected ? k : scrape_cache_find(&w.walk, mark, comment);
     buf_byte(&w.trace, expected ? '=' : k ? '?' : '+');
     if (k)
-        cache_advance(&w.walk, k);
+        scrape_cache_advance(&w.walk, k);
     else
-        k = cache_add(&w.walk, mark, kind);
-    k->seen = w.cache.round;
+        k = scrape_cache_add(&w.walk, mark, kind);
+    k->seen_round = w.cache.round;
     return k;
 }
 
@@ -70,7 +70,7 @@ static const char *run_round(const char *lines)
 {
     const bool whole = !strchr(lines, '!');
     buf_reset(&w.trace);
-    cache_walk_begin(&w.walk, &w.cache);
+    scrape_cache_walk_begin(&w.walk, &w.cache);
     for (const char *c = lines; *c && *c != '!'; c++) {
         const char how = ascii_is_alpha(*c) ? ' ' : *c++;
         struct scrape_cache_entry *k = line((uint32_t)*c, how == '#'   ? CACHE_ENTRY_COMMENT
@@ -79,12 +79,12 @@ static const char *run_round(const char *lines)
         if (k->kind != CACHE_ENTRY_SERIES)
             continue;
         k->ref = (series_ref)ascii_lower(*c);
-        cache_track(&w.walk, k, how != '.');
+        scrape_cache_track(&w.walk, k, how != '.');
     }
     if (!whole)
-        cache_walk_begin(&w.walk, &w.cache);
-    cache_each_stale(&w.walk, note_end, NULL);
-    buf_c(&w.trace, cache_round_end(&w.walk, whole) ? "*" : "");
+        scrape_cache_walk_begin(&w.walk, &w.cache);
+    scrape_cache_each_stale(&w.walk, note_end, NULL);
+    buf_c(&w.trace, scrape_cache_round_end(&w.walk, whole) ? "*" : "");
     return buf_view(&w.trace).p;
 }
 
@@ -139,7 +139,7 @@ static void scrape_cache_predicts_every_line_of_repeated_response(void **state)
             before[i] = now[i];
         }
         assert_true(added == 0 && w.trace.n == n + ended);
-        assert_true(w.cache.n == distinct && w.cache.series == distinct &&
+        assert_true(w.cache.count == distinct && w.cache.series_count == distinct &&
                     !w.cache.order == (distinct == n));
         assert_true(w.cache.capacity <= distinct + distinct / 8 + 8);
         assert_true(strspn(run_round(lines), "=") == n && w.trace.n == n && !w.walk.differs);
@@ -149,11 +149,11 @@ static void scrape_cache_predicts_every_line_of_repeated_response(void **state)
 static void many_lines(uint32_t from, uint32_t n, enum scrape_cache_entry_kind kind)
 {
     buf_reset(&w.trace);
-    cache_walk_begin(&w.walk, &w.cache);
+    scrape_cache_walk_begin(&w.walk, &w.cache);
     for (uint32_t i = 0; i < n; i++) {
         line(from + i, kind);
-        assert_true(!w.walk.differs || (w.walk.index_size >= 2 * w.cache.n &&
-                                        w.walk.index_size <= 4 * w.cache.n + 64));
+        assert_true(!w.walk.differs || (w.walk.index_size >= 2 * w.cache.count &&
+                                        w.walk.index_size <= 4 * w.cache.count + 64));
     }
 }
 
@@ -161,15 +161,15 @@ static void scrape_cache_memory_shrinks_with_a_much_smaller_response(void **stat
 {
     (void)state;
     many_lines(0, 200, CACHE_ENTRY_SERIES);
-    cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, true);
     many_lines(0, 80, CACHE_ENTRY_SERIES);
-    cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, true);
     assert_int_equal(w.cache.capacity, 80);
     many_lines(0, 64, CACHE_ENTRY_SERIES);
-    cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, true);
     assert_int_equal(w.cache.capacity, 80);
     many_lines(0, 63, CACHE_ENTRY_SERIES);
-    cache_round_end(&w.walk, true);
+    scrape_cache_round_end(&w.walk, true);
     assert_int_equal(w.cache.capacity, 63);
 }
 
@@ -178,7 +178,7 @@ static void scrape_cache_memory_shrinks_with_a_much_smaller_response(void **stat
 static size_t emit(enum expfmt_entry entry, const char *family, enum expfmt_type type,
                    const char *text)
 {
-    return cache_set_metadata(
+    return scrape_cache_set_metadata(
         &w.cache, entry,
         &(struct expfmt_parser){ .family = str_c(family), .type = type, .meta = str_c(text) });
 }
@@ -192,7 +192,7 @@ static void note_family(void *arg, const struct target_metadata *m)
 static const char *families(void)
 {
     buf_reset(&w.trace);
-    cache_read_metadata(&w.cache, STR_EMPTY, note_family, &w.trace);
+    scrape_cache_read_metadata(&w.cache, STR_EMPTY, note_family, &w.trace);
     return buf_view(&w.trace).p;
 }
 
@@ -225,7 +225,7 @@ static void scrape_cache_keeps_metadata_while_seen_and_reuses_slot(void **state)
         emit(EXPFMT_HELP, name, EXPFMT_UNKNOWN, "");
     run_round("#a#b#c#d");
     for (size_t i = 0; i < 4; i++)
-        w.cache.v[i].ref = 1 + i;
+        w.cache.entries[i].ref = 1 + i;
     for (int i = 0; i < FAMILY_ROUNDS; i++)
         run_round("#b#d");
     assert_string_equal(families(), "a:0,, b:0,, c:0,, d:0,, ");
@@ -251,14 +251,14 @@ static void failed_scrapes_grow_scrape_cache_to_double_plus_1000(void **state)
     emit(EXPFMT_HELP, "old", EXPFMT_UNKNOWN, "");
     emit(EXPFMT_HELP, "passed", EXPFMT_UNKNOWN, "");
     run_round("a#b");
-    w.cache.v[1].ref = 2;
+    w.cache.entries[1].ref = 2;
     for (int i = 0; i < FAMILY_ROUNDS; i++)
         run_round("a#b!");
     many_lines(1000, 1004, CACHE_ENTRY_DROPPED);
     assert_string_equal(run_round("!"), "a");
-    assert_int_equal(w.cache.series, 1);
+    assert_int_equal(w.cache.series_count, 1);
     assert_string_equal(run_round("x-y!"), "++*");
-    assert_true(w.cache.n == 2 && w.cache.series == 1);
+    assert_true(w.cache.count == 2 && w.cache.series_count == 1);
     assert_string_equal(families(), "passed:0,, ");
     assert_string_equal(run_round("x-y"), "==");
 }

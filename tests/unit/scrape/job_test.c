@@ -126,7 +126,7 @@ static void content_type(void)
 {
     enum expfmt_syntax syntax;
     struct err err = { 0 };
-    if (content_syntax(job(), scenario_word(1), scenario_arena(), &syntax, &err))
+    if (content_type_syntax(job(), scenario_word(1), scenario_arena(), &syntax, &err))
         scenario_print("%s", syntax == EXPFMT_SYNTAX_TEXT          ? "text"
                              : syntax == EXPFMT_SYNTAX_OPENMETRICS ? "OpenMetrics"
                                                                    : "protobuf");
@@ -220,13 +220,13 @@ static void print_family(void *arg, const struct target_metadata *m)
 
 static void metadata(void)
 {
-    target_metadata_read(w.target, scenario_word(1), print_family, NULL);
+    scrape_target_metadata_read(w.target, scenario_word(1), print_family, NULL);
 }
 
 static void report_series(void)
 {
-    scenario_print("%s",
-                   scenario_show(series_of_report(w.target->visible, STR("up"), scenario_arena())));
+    scenario_print("%s", scenario_show(scrape_series_report_labels(w.target->visible, STR("up"),
+                                                                   scenario_arena())));
 }
 
 static void begin(void)
@@ -238,14 +238,14 @@ static void begin(void)
     metric_registry_add(w.registry, scrape_metrics, scrape_metrics_count, &w.stats, NULL, NULL);
     w.pools = scrape_pools_new(&(struct scrape_pools_options){
         .stats = &w.stats, .start = on_start, .change = on_change, .stop = on_stop });
-    cache_init(&w.cache);
+    scrape_cache_init(&w.cache);
     scrape_append_init(&w.scrape_append, 7);
 }
 
 static void end(void)
 {
     scrape_append_deinit(&w.scrape_append);
-    cache_deinit(&w.cache);
+    scrape_cache_deinit(&w.cache);
     target_release(w.target);
     scrape_pools_free(w.pools);
     metric_registry_free(w.registry);

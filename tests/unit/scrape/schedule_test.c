@@ -93,7 +93,7 @@ static void target_joins_nearest_scrape_time_slot_and_is_counted(void **state)
         int64_t interval_ms;
         uint64_t hash;
         size_t beat;
-        int64_t due_ms, scrapes_a_day;
+        int64_t due_ms, scrapes_per_day;
     } cases[] = {
         { 10000, 3062, 0, 3000, 8640 },  { 10000, 3063, 1, 3125, 8640 },
         { 10000, 13937, 7, 3875, 8640 }, { 1000, 938, 0, 1000, 86400 },
@@ -105,10 +105,10 @@ static void target_joins_nearest_scrape_time_slot_and_is_counted(void **state)
         assert_int_equal(schedule_time_slot(cases[i].interval_ms, cases[i].hash), cases[i].beat);
         schedule_begin(&s, &beats, at(50), 7000000, cases[i].interval_ms, cases[i].hash);
         assert_int_equal(s.due.ms, 50 + cases[i].due_ms);
-        assert_int_equal(beats.scrapes_a_day[cases[i].beat], cases[i].scrapes_a_day);
+        assert_int_equal(beats.scrapes_per_day[cases[i].beat], cases[i].scrapes_per_day);
         schedule_end(&s);
         schedule_end(&s);
-        assert_int_equal(beats.scrapes_a_day[cases[i].beat], 0);
+        assert_int_equal(beats.scrapes_per_day[cases[i].beat], 0);
     }
 }
 

@@ -24,7 +24,7 @@ static void show_job(struct buf *b, const struct scrape_config *c)
     for (size_t i = 0; i < c->protocols_count; i++)
         buf_byte(b, "POoTt"[c->protocols[i]]);
     buf_printf(b, " %s %s", c->validation == NAMES_LEGACY ? "legacy" : "utf8",
-               name_escaping_text(c->escaping).p);
+               scrape_escaping_text(c->escaping).p);
     for (size_t i = 0; i < ARRAY_LEN(limits); i++)
         if (limits[i])
             buf_printf(b, " %llu", (unsigned long long)limits[i]);

@@ -33,8 +33,8 @@ static void expect(struct scrape_config config, const char *target, const char *
     struct err err = { 0 };
     struct buf b = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    const enum series_outcome outcome =
-        series_for(&config, labels_of(target), labels_of(exposed), true, &arena, &ls, &err);
+    const enum series_outcome outcome = scrape_series_labels(
+        &config, labels_of(target), labels_of(exposed), true, &arena, &ls, &err);
     buf_printf(&b, "%s%s", fates[outcome], err.text);
     for (size_t i = 0; outcome == SERIES_KEPT && i < ls.n; i++)
         buf_printf(&b, "%s%.*s=%.*s", i ? "," : "", STR_ARG(ls.v[i].name), STR_ARG(ls.v[i].value));
