@@ -194,25 +194,18 @@ static void matcher_add(struct parser *p, struct matcher_list *list, struct matc
 bool parse_regex(struct parser *p, struct str text, unsigned flags, uint32_t at, struct regex **re,
                  struct err *why)
 {
-<<<<<<< ours
     struct promql_expr *expr = p->expr;
-    MEM_RESERVE(expr->regexes, expr->regexes_capacity, expr->regexes_count + 1);
-    *re = regex_compile(text, REGEX_ANCHORED | REGEX_DOTALL | flags, why);
-    expr->regexes[expr->regexes_count++] = *re;
-=======
-    struct promql_expr *e = p->e;
 
     /* A full DFA cache takes megabytes, so only the first few patterns of a request get one. */
     enum { FULL_CACHES_MAX = 4 };
-    if (e->regexes_count == FULL_CACHES_MAX)
+    if (expr->regexes_count == FULL_CACHES_MAX)
         p->compact_regexes = true;
     flags |= REGEX_ANCHORED | REGEX_DOTALL;
     *re = p->compact_regexes ? regex_compile_compact(text, flags, why)
                              : regex_compile(text, flags, why);
 
-    MEM_RESERVE(e->regexes, e->regexes_capacity, e->regexes_count + 1);
-    e->regexes[e->regexes_count++] = *re;
->>>>>>> theirs
+    MEM_RESERVE(expr->regexes, expr->regexes_capacity, expr->regexes_count + 1);
+    expr->regexes[expr->regexes_count++] = *re;
     return regex_spend_attempt(&p->regex_effort, *re, why) || parse_fail(p, at, "%s", why->text);
 }
 
