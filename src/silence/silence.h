@@ -262,6 +262,10 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
 size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
                       struct str *ids, size_t ids_max);
 
+/* Returns true if silencer_query() could spend more than about a millisecond on complex silences. It
+ * runs no regular expression. */
+bool silencer_query_is_costly(struct silencer *sl, const struct alert_slot *s);
+
 /* Returns true if an active silence matches the labels of an alert that is not stored. It
  * returns false if the matching takes more than one slice. */
 bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels);

@@ -18,6 +18,7 @@
  * - M7: Matching through an index cannot be resumed, so it stops after MATCHER_SLICE_STEPS. A query then scans
  *   all entries in slices, and M2 holds for its list only at the end of the scan. */
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "silence/ack.h"
 #include "silence/store_int.h"
 
@@ -27,6 +28,8 @@ static const size_t CANDIDATES_MAX = 4096;
 /* With more queued entries than this, a query uses the index instead of testing each. */
 static const size_t FRESH_TESTED_MAX = 8;
 static const size_t SLOTS_PER_CANDIDATE = 4; /* The cost of one candidate, in scanned slots. */
+
+static const uint64_t COSTLY_QUERY_STEPS = 40000; /* At most a millisecond (base/regex/effort.h). */
 
 struct silence_cache {
     uint16_t n, capacity;
@@ -413,6 +416,43 @@ size_t silencer_query_cached(struct wire_time now, struct alert_slot *s, struct 
                              size_t ids_max)
 {
     return cache_of(s) ? collect_active(cache_of(s), now, ids, ids_max) : 0;
+}
+
+struct cost_estimate {
+    struct labels labels;
+    bool queued_only; /* The other entries have been matched already (M2). */
+    uint64_t steps;
+};
+
+static void add_cost(void *arg, struct entry *entry, size_t set)
+{
+    struct cost_estimate *estimate = arg;
+    const struct silence *silence = entry->value;
+    if (silence->match_steps <= SILENCE_COMPLEX_STEPS || !needs_matching(entry) ||
+        (estimate->queued_only && !entry->queued))
+        return;
+
+    size_t longest = 0;
+    for (size_t i = 0; i < silence->sets[set].n; i++) {
+        const struct matcher *matcher = &silence->sets[set].v[i];
+        if (matcher->re)
+            longest = max_size(longest, labels_get(estimate->labels, matcher->name).n);
+    }
+    estimate->steps += silence->match_steps * longest / REGEX_COST_VALUE_BYTES;
+}
+
+bool silencer_query_is_costly(struct silencer *sl, const struct alert_slot *s)
+{
+    const bool is_cached = s->listed && silencer_has_cached(s);
+    if (sl->silences->by_id.count == 0 || (is_cached && !silencer_pending(sl)))
+        return false;
+
+    struct cost_estimate estimate = {
+        .labels = labels_of(sl, s),
+        .queued_only = is_cached && sl->silences->fresh_count <= FRESH_TESTED_MAX,
+    };
+    silence_index_visit(&sl->silences->index, estimate.labels, add_cost, &estimate);
+    return estimate.steps > COSTLY_QUERY_STEPS;
 }
 
 struct prediction {

@@ -179,6 +179,27 @@ def test_costly_silences_spare_other_alerts_and_still_mute():
     assert wait_for("the unmuted alert", notified, DEADLINE) == {pods[1]}
 
 
+def test_groups_with_costly_matching_do_not_hold_up_other_groups():
+    target = Target("2GiB")
+    for i in range(8):
+        matchers = [{"name": "id", "value": f"{ALLOWED_PATTERN}{i}", "isRegex": True}]
+        target.post("silence", "/api/v2/silences", {**silence({}), "matchers": matchers})
+
+    # Matching these groups takes minutes.
+    flood = [alert(f"Flood{i}", {"id": f"{i:0100}"}) for i in range(3000)]
+    target.check_alerting(*flood)
+    target.check_alerting()
+
+    # An alert for another receiver does not wait either, although it needs the same matching.
+    target.post("send", "/api/v2/alerts", [alert("Costly", {"page": "1", "id": "x" * 20})])
+    wait_for(
+        "the notification",
+        lambda: any(b["groupLabels"]["alertname"] == "Costly" for b in target.sink.bodies()),
+        PATIENCE,
+    )
+    target.kill()
+
+
 def test_unfinished_matching_does_not_mute_a_retry():
     target = Target("2GiB")
     accepting, accepted = threading.Event(), threading.Event()

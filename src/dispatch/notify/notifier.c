@@ -172,6 +172,7 @@ struct notifier *notifier_new(const struct notify_options *options, struct alert
         nt->options.failover_timeout_ms = SENDER_FAILOVER_TIMEOUT_MS;
     nt->order.regular_at = nt->order.extra_at = MONO_NEVER;
     nt->done_last = &nt->done;
+    notify_costly_init(&nt->costly);
     arena_init(&nt->scratch, ARENA_NO_LIMIT);
     metric_stats_init(nt->options.receiver_names_in_metrics ? notify_metrics_named : notify_metrics,
                       notify_metrics_count, &nt->stats);
@@ -218,6 +219,7 @@ void notify_flush_free(struct notifier *nt, struct notify_flush *f)
     mem_free(f->deliveries);
 
     work_remove(&nt->flushes, &f->work);
+    notify_costly_remove(&nt->costly, f);
     timer_disarm(&nt->flush_timers, &f->timer);
     *(f->prev ? &f->prev->next : &nt->all) = f->next;
     if (f->next)
@@ -287,6 +289,7 @@ static void flush_finish(struct notify_flush *f, bool ok)
 
     f->over = true;
     f->ok = ok;
+    notify_costly_remove(&nt->costly, f);
     timer_disarm(&nt->flush_timers, &f->timer);
 
     if (f->abandoned) {
@@ -841,6 +844,21 @@ static void run_queue(struct stage_call *c, struct work_queue *q)
     }
 }
 
+/* Runs the flushes that wait for costly matching, with a budget of their own. */
+static void run_costly_flushes(struct stage_call call, size_t budget)
+{
+    struct notifier *nt = call.nt;
+    call.budget = &budget;
+    nt->costly.has_turn = true;
+    while (budget > 0 && nt->costly.count > 0) {
+        struct notify_flush *flush = notify_costly_pop(&nt->costly);
+        work_remove(&nt->flushes, &flush->work); /* Its timer or an event may have woken it. */
+        arena_reset(&nt->scratch);
+        flush_step(&call, flush);
+    }
+    nt->costly.has_turn = false;
+}
+
 void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
                    struct notify_out *out)
 {
@@ -854,7 +872,9 @@ void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size
     while ((t = timer_pop(&nt->flush_timers, now)) != NULL)
         notify_work_push(&nt->flushes, &container_of(t, struct notify_flush, timer)->work);
 
-    /* Deliveries run first: they are closer to completion, and finishing them frees memory. */
+    run_costly_flushes(c, budget);
+
+    /* Deliveries run before flushes: they are closer to completion, and finishing them frees memory. */
     run_queue(&c, &nt->deliveries);
     run_queue(&c, &nt->flushes);
     run_queue(&c, &nt->deliveries);
@@ -873,7 +893,7 @@ mono_ms notifier_next_dedup_time(const struct notifier *nt)
 
 mono_ms notifier_deadline(const struct notifier *nt)
 {
-    if (nt->deliveries.first || nt->flushes.first)
+    if (nt->deliveries.first || nt->flushes.first || nt->costly.count > 0)
         return (mono_ms){ 0 };
     const mono_ms status_at = mono_min(nt->order.regular_at, nt->order.extra_at);
     return mono_min(mono_min(status_at, timer_next(&nt->stall_timers)),

@@ -201,7 +201,28 @@ struct notify_flush {
     struct delivery *deliveries;
     size_t deliveries_count, deliveries_open;
     struct buf errors; /* Errors of the deliveries, one per line. */
+
+    bool waits_as_costly; /* It is in a queue of struct costly_flushes. */
+    TAILQ_ENTRY(notify_flush) costly_link;
 };
+
+/* The flushes that wait for costly matching against silences (costly.c). */
+TAILQ_HEAD(costly_queue, notify_flush);
+struct costly_flushes {
+    struct costly_queue queues[64];
+    size_t count, next_queue;
+    bool has_turn; /* The running flush came from these queues and may do costly matching. */
+};
+
+/* Initializes a zeroed struct. */
+void notify_costly_init(struct costly_flushes *costly);
+
+/* Add and remove a flush. A repeated call has no effect. */
+void notify_costly_add(struct costly_flushes *costly, struct notify_flush *flush);
+void notify_costly_remove(struct costly_flushes *costly, struct notify_flush *flush);
+
+/* Removes and returns the flush whose turn it is. At least one must be waiting. */
+struct notify_flush *notify_costly_pop(struct costly_flushes *costly);
 
 struct notifier {
     struct notify_options options;
@@ -213,6 +234,7 @@ struct notifier {
     bool settled, held;
     mono_ms held_from, held_until; /* The last hold. */
     struct work_queue flushes, deliveries;
+    struct costly_flushes costly;
 
     /* stall_timers holds the deliveries that have an attempt in flight. */
     struct timer_heap delivery_timers, flush_timers, stall_timers;

@@ -140,7 +140,7 @@ static void mute_alert(struct notify_flush *f, struct notify_alert *a, struct co
 enum mute_result { NOT_MUTED, MUTED, MUTE_UNFINISHED };
 
 /* Mutes the remaining alerts that is_muted selects. Returns STAGE_MORE if the budget runs
- * out and STAGE_END if no alert remains. */
+ * out, STAGE_WAIT if the flush must wait for costly matching, and STAGE_END if no alert remains. */
 static enum stage_result filter_alerts(struct stage_call *c, struct notify_flush *f,
                                        struct counter *suppressed,
                                        enum mute_result (*is_muted)(struct stage_call *c,
@@ -157,8 +157,10 @@ static enum stage_result filter_alerts(struct stage_call *c, struct notify_flush
         if (a->muted)
             continue;
         const enum mute_result result = is_muted(c, f, a->slot);
-        if (result == MUTE_UNFINISHED)
-            return STAGE_MORE;
+        if (result == MUTE_UNFINISHED) {
+            notify_costly_add(&c->nt->costly, f);
+            return STAGE_WAIT;
+        }
         if (result == MUTED)
             mute_alert(f, a, suppressed);
         else
@@ -203,9 +205,19 @@ static enum mute_result is_silenced(struct stage_call *c, struct notify_flush *f
     return n > 0 ? MUTED : NOT_MUTED;
 }
 
+/* Like is_silenced(), but leaves costly matching to the turn of the flush (costly.c). */
+static enum mute_result is_silenced_in_turn(struct stage_call *c, struct notify_flush *f,
+                                            struct alert_slot *slot)
+{
+    if (!c->nt->costly.has_turn && silencer_query_is_costly(c->nt->silencer, slot))
+        return MUTE_UNFINISHED;
+    notify_costly_remove(&c->nt->costly, f);
+    return is_silenced(c, f, slot);
+}
+
 static enum stage_result stage_silence(struct stage_call *c, struct notify_flush *f)
 {
-    return filter_alerts(c, f, &c->nt->stats.suppressed_silence, is_silenced);
+    return filter_alerts(c, f, &c->nt->stats.suppressed_silence, is_silenced_in_turn);
 }
 
 static size_t items_containing(const struct notify_window *w, struct wire_time t)
