@@ -68,6 +68,7 @@ struct silence_spec ack_encode(struct arena *arena, const struct ack_spec *spec)
         .created_by = spec->created_by,
         .comment = spec->comment,
         .annotations = { pairs, 3 },
+        .uses_reserve = true,
     };
 }
 

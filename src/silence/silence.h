@@ -126,6 +126,10 @@ struct silence_spec {
     struct str created_by, comment;
     struct labels annotations;
     bool compiled; /* Set by silence_spec_compile(). */
+
+    /* Set by ack_encode(). An acknowledgement may exceed silences_max, and memory_bytes_max by a
+     * quarter, so that silences cannot use up its room. */
+    bool uses_reserve;
 };
 
 /* Validates and compiles the matchers, whose `re` must be NULL. This is the expensive part of

@@ -554,15 +554,25 @@ static size_t free_text_bytes(const struct silence *s)
     return bytes;
 }
 
+/* Returns how much memory the store may use together with this silence, or 0 for no limit. */
+static size_t memory_limit_for(const struct silence_store *st, const struct silence_spec *spec,
+                               const struct silence *s)
+{
+    const size_t bytes_max = st->options.memory_bytes_max;
+    if (spec->uses_reserve)
+        return bytes_max + bytes_max / 4;
+    return s->bytes > SMALL_SILENCE_BYTES ? bytes_max / 2 : bytes_max;
+}
+
 /* Checks that a client's silence fits beside the others. prev is the one that it updates or replaces,
  * or NULL. */
 static bool check_room(const struct silence_store *st, struct wire_time now,
-                       const struct silence *s, const struct silence *prev, struct err *err)
+                       const struct silence_spec *spec, const struct silence *s,
+                       const struct silence *prev, struct err *err)
 {
     const bool is_update = prev && str_eq(prev->id, s->id);
     const bool grows = !is_update || free_text_bytes(s) > free_text_bytes(prev);
-    const size_t bytes_max =
-        st->options.memory_bytes_max / (s->bytes > SMALL_SILENCE_BYTES ? 2 : 1);
+    const size_t bytes_max = memory_limit_for(st, spec, s);
     if (grows && bytes_max && st->bytes + s->bytes > bytes_max)
         return err_set(err, ERR_LIMIT,
                        "no memory for a silence of %zu bytes: the stored silences use %zu bytes "
@@ -625,7 +635,8 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
         memcpy(id_out, prev->id.p, prev->id.n < SILENCE_ID_TEXT ? prev->id.n : SILENCE_ID_TEXT);
     } else {
         size_t count = silence_store_count(st) + st->planned_count;
-        if (st->options.silences_max > 0 && count + 1 > (uint64_t)st->options.silences_max)
+        if (!spec->uses_reserve && st->options.silences_max > 0 &&
+            count + 1 > (uint64_t)st->options.silences_max)
             return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
                            count, (long long)st->options.silences_max);
         uuid_v4(rng, id_out);
@@ -635,7 +646,7 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
     }
 
     struct silence *s = build(st, &p, true, err);
-    if (!s || !can_be_expired(s, err) || !check_room(st, now, s, prev, err)) {
+    if (!s || !can_be_expired(s, err) || !check_room(st, now, spec, s, prev, err)) {
         silence_release(s);
         return false;
     }

@@ -151,9 +151,47 @@ static void silence_that_stores_an_acknowledgement_mutes_no_alert(void **state)
     }
 }
 
+/* Stores copies of a silence until the store rejects one, and returns their number. */
+static size_t fill_store(struct silence_spec spec)
+{
+    struct silence_changes changes;
+    struct err err;
+    char id[SILENCE_ID_TEXT];
+    size_t count = 0;
+    for (; silence_store_set(fixture.store, at(0), &spec, &fixture.rng, id, &changes, &err);
+         count++) {
+        silence_store_apply(fixture.store, &changes);
+        silence_changes_deinit(&changes);
+        assert_true(count < 10000);
+    }
+    assert_int_equal(err.code, ERR_LIMIT);
+    return count;
+}
+
+static void store_full_of_silences_accepts_acknowledgements(void **state)
+{
+    (void)state;
+    struct matcher matcher = { .name = STR("a"), .value = STR("b") };
+    const struct silence_spec ordinary = { .sets = &(struct matchers){ &matcher, 1 },
+                                           .sets_count = 1,
+                                           .starts_at = at(0),
+                                           .ends_at = at(60),
+                                           .created_by = STR("ann"),
+                                           .comment = STR("test") };
+    for (int64_t silences_max = 0; silences_max < 2; silences_max++) {
+        silence_store_free(fixture.store);
+        fixture.store = silence_store_new(
+            &(struct silence_options){ .silences_max = silences_max, .memory_bytes_max = 1 << 20 });
+        assert_true(fill_store(ordinary) > 0);
+        assert_true(fill_store(ack_of(1000, 0, 60)) > 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(store_full_of_silences_accepts_acknowledgements, setup,
+                                        teardown),
         cmocka_unit_test_setup_teardown(acknowledgement_covers_only_listed_alerts, setup, teardown),
         cmocka_unit_test_setup_teardown(acknowledgement_covers_only_alerts_that_already_fired,
                                         setup, teardown),
