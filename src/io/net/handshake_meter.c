@@ -9,11 +9,22 @@ enum { TOTAL_FACTOR = 2, ADDRESS_FACTOR = 100 };
 static const int64_t TOTAL_DEBT_NS = 1000 * MILLISECOND_NS, ADDRESS_DEBT_NS = 50 * MILLISECOND_NS;
 
 /* An IPv6 client can use a whole /64, so only that prefix is hashed. */
-static size_t slot_of(const struct handshake_meter *meter, const struct ip *client)
+static uint64_t hash_address(const struct ip *client)
 {
     const struct ip ip = ip_unmap(client);
     const struct str prefix = str_sub(str_of((const char *)ip.b, ip.n), 0, 8);
-    return str_hash(prefix, 0) % ARRAY_LEN(meter->by_address_ns);
+    return str_hash(prefix, 0);
+}
+
+static bool is_known(const struct handshake_meter *meter, uint64_t hash)
+{
+    return meter->known_hashes[hash % ARRAY_LEN(meter->known_hashes)] == hash;
+}
+
+void handshake_meter_trust(struct handshake_meter *meter, const struct ip *client)
+{
+    const uint64_t hash = hash_address(client);
+    meter->known_hashes[hash % ARRAY_LEN(meter->known_hashes)] = hash;
 }
 
 static void postpone(_Atomic int64_t *paid_off_ns, int64_t by_ns, int64_t now_ns, int64_t latest_ns)
@@ -29,17 +40,26 @@ static void postpone(_Atomic int64_t *paid_off_ns, int64_t by_ns, int64_t now_ns
 void handshake_meter_charge(struct handshake_meter *meter, const struct ip *client,
                             int64_t spent_ns, int64_t now_ns)
 {
+    const uint64_t hash = hash_address(client);
+    struct handshake_account *account = is_known(meter, hash) ? &meter->known : &meter->unknown;
+    const size_t slot = hash % ARRAY_LEN(account->by_address_ns);
+
     /* The caps let a debt end within seconds, even if the process was suspended in a handshake. */
-    postpone(&meter->total_ns, spent_ns * TOTAL_FACTOR, now_ns,
+    postpone(&account->total_ns, spent_ns * TOTAL_FACTOR, now_ns,
              now_ns + 3 * TOTAL_DEBT_NS * TOTAL_FACTOR);
-    postpone(&meter->by_address_ns[slot_of(meter, client)], spent_ns * ADDRESS_FACTOR, now_ns,
+    postpone(&account->by_address_ns[slot], spent_ns * ADDRESS_FACTOR, now_ns,
              now_ns + 2 * ADDRESS_DEBT_NS * ADDRESS_FACTOR);
 }
 
 bool handshake_meter_allows(const struct handshake_meter *meter, const struct ip *client,
                             int64_t now_ns)
 {
-    const int64_t total_ns = (meter->total_ns - now_ns) / TOTAL_FACTOR;
-    const int64_t own_ns = (meter->by_address_ns[slot_of(meter, client)] - now_ns) / ADDRESS_FACTOR;
+    const uint64_t hash = hash_address(client);
+    const struct handshake_account *account =
+        is_known(meter, hash) ? &meter->known : &meter->unknown;
+    const size_t slot = hash % ARRAY_LEN(account->by_address_ns);
+
+    const int64_t total_ns = (account->total_ns - now_ns) / TOTAL_FACTOR;
+    const int64_t own_ns = (account->by_address_ns[slot] - now_ns) / ADDRESS_FACTOR;
     return total_ns < TOTAL_DEBT_NS || (total_ns < 2 * TOTAL_DEBT_NS && own_ns < ADDRESS_DEBT_NS);
 }

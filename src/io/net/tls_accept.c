@@ -26,6 +26,9 @@ enum {
     /* GnuTLS processes a received message after the hook has returned, so that time is estimated. */
     MESSAGE_NS = 200 * 1000,
     MESSAGE_BYTE_NS = 500,
+
+    /* A thread that reaches a message this soon after accepting the connection is not overloaded. */
+    PROMPT_NS = 100 * 1000 * 1000,
 };
 
 static struct counter shed;
@@ -38,6 +41,8 @@ struct tls_accept {
     struct ip client;
     int64_t measured_ns; /* The monotonic time of the last measurement. */
     int64_t charged_ns;
+    int64_t accepted_ns;  /* The monotonic time at which the connection was accepted. */
+    bool uses_spare_time; /* See may_proceed(). */
     bool finished;
 
     struct arena arena;
@@ -198,14 +203,28 @@ static int64_t measure(struct tls_accept *a)
 
 static void charge(struct tls_accept *a, int64_t spent_ns)
 {
+    if (a->uses_spare_time)
+        return;
     a->charged_ns += spent_ns;
     handshake_meter_charge(&a->server->handshakes, &a->client, spent_ns, clock_mono_ns());
 }
 
 void tls_accept_refund(struct tls_accept *a)
 {
+    a->uses_spare_time = false;
     if (a->charged_ns)
         charge(a, -a->charged_ns);
+    handshake_meter_trust(&a->server->handshakes, &a->client);
+}
+
+/* Decides whether the next flight of the handshake is processed. Beyond the meter's limit, it still is
+ * while the thread keeps up. That delays other connections by at most PROMPT_NS per loop iteration.
+ * Such time is not charged, so that the meter keeps its room for other addresses. */
+static bool may_proceed(struct tls_accept *a)
+{
+    const int64_t now_ns = clock_mono_ns();
+    a->uses_spare_time = !handshake_meter_allows(&a->server->handshakes, &a->client, now_ns);
+    return !a->uses_spare_time || now_ns - a->accepted_ns < PROMPT_NS;
 }
 
 /* Returns 0 to process a message of the client, or the error that ends the handshake. */
@@ -225,8 +244,7 @@ static int before_received_message(struct tls_accept *a, gnutls_session_t sessio
     const bool is_unverified = is_certificate && !verifies_clients(a->server);
     const bool is_too_large =
         message.n > (is_unverified ? UNVERIFIED_CHAIN_BYTES_MAX : MESSAGE_BYTES_MAX);
-    if (is_too_large || (starts_flight && !handshake_meter_allows(&a->server->handshakes,
-                                                                  &a->client, clock_mono_ns()))) {
+    if (is_too_large || (starts_flight && !may_proceed(a))) {
         counter_add_shared(&shed, 1);
         return is_too_large ? GNUTLS_E_HANDSHAKE_TOO_LARGE : GNUTLS_E_USER_ERROR;
     }
@@ -274,6 +292,7 @@ struct tls_accept *tls_accept_new(struct tls_server *s, struct gnutls_session_in
     struct tls_accept *a = MEM_NEW(struct tls_accept);
     a->server = tls_server_retain(s);
     a->leaf = STR_EMPTY;
+    a->accepted_ns = clock_mono_ns();
     arena_init(&a->arena, ARENA_NO_LIMIT);
 
     struct sockaddr_storage from;

@@ -43,9 +43,28 @@ static void refunded_handshakes_are_not_limited(void **state)
     }
 }
 
+static void flood_from_many_addresses_spares_a_known_sender(void **state)
+{
+    (void)state;
+    const struct ip sender = { .b = { 192, 168, 0, 1 }, .n = 4 };
+    struct handshake_meter meter = { 0 };
+    handshake_meter_trust(&meter, &sender);
+    for (unsigned i = 0; i < 5000; i++) {
+        const struct ip stranger = { .b = { 10, 1, (uint8_t)(i >> 8), (uint8_t)i }, .n = 4 };
+        handshake_meter_charge(&meter, &stranger, 10 * MS, 0);
+    }
+    assert_false(handshake_meter_allows(&meter, &flooder, 0));
+    assert_true(handshake_meter_allows(&meter, &sender, 0));
+
+    /* A known address has a limit too, because it may be a proxy. */
+    handshake_meter_charge(&meter, &sender, 2000 * MS, 0);
+    assert_false(handshake_meter_allows(&meter, &sender, 0));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(flood_from_many_addresses_spares_a_known_sender),
         cmocka_unit_test(flood_gets_half_of_the_time_and_spares_others),
         cmocka_unit_test(refunded_handshakes_are_not_limited),
     };
