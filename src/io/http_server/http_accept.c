@@ -17,6 +17,7 @@
  *   suspended machine does not look like a hung worker. */
 #include "base/log.h"
 #include "base/log_output.h"
+#include "base/mem.h"
 #include "base/metric_global.h"
 #include "io/http_server/http_server_int.h"
 #include "io/os/clock_io.h"
@@ -200,16 +201,17 @@ static struct worker *least_loaded_worker(struct http_server *s)
     return best;
 }
 
-/* Passes fd to a worker, which closes it on failure. libmicrohttpd copies the address argument
- * without interpreting it, so that argument carries the whole of *a. */
+/* Records the connection and passes fd to a worker, which closes it on failure. */
 static void pass_to_worker(struct worker *w, int fd, struct accepted_conn *a)
 {
     mutex_lock(&w->server->lock);
     a->number = ++w->given;
     if (a->is_probe)
         w->last_probe = a->number;
+    MEM_RESERVE(w->server->accepted, w->server->accepted_capacity, (size_t)fd + 1);
+    w->server->accepted[fd] = *a;
     mutex_unlock(&w->server->lock);
-    MHD_add_connection(w->daemon, fd, (struct sockaddr *)&a->from, sizeof *a);
+    MHD_add_connection(w->daemon, fd, (struct sockaddr *)&a->from, sizeof a->from);
 }
 
 static void send_probe(struct worker *w)

@@ -183,33 +183,31 @@ void exchange_free_all(struct http_server *s)
 
 /* ---- Connections ---- */
 
-/* Records that the worker has picked up a connection. Connections arrive in order, so skipped
- * sequence numbers were lost. */
-static void record_pickup(struct worker *w, const struct accepted_conn *a)
+/* Records that the worker has picked up the connection on fd, and returns what is known about it. Connections arrive in order, so skipped sequence numbers were lost. */
+static struct accepted_conn record_pickup(struct worker *w, int fd)
 {
     mutex_lock(&w->server->lock);
-    ASSERT(a->number > w->taken);
-    w->left += a->number - w->taken - 1;
-    w->taken = a->number;
-    w->probes_open += a->is_probe;
+    const struct accepted_conn accepted = w->server->accepted[fd];
+    ASSERT(accepted.number > w->taken);
+    w->left += accepted.number - w->taken - 1;
+    w->taken = accepted.number;
+    if (accepted.is_probe)
+        w->probes_open++;
     w->thread = pthread_self();
     mutex_unlock(&w->server->lock);
+    return accepted;
 }
 
 static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **context)
 {
     struct http_server *s = w->server;
-    struct accepted_conn arrival;
-    const union MHD_ConnectionInfo *info =
-        MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CLIENT_ADDRESS);
-    memcpy(&arrival, info->client_addr, sizeof arrival);
-    record_pickup(w, &arrival);
+    const int fd = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    struct accepted_conn arrival = record_pickup(w, fd);
     if (arrival.is_probe)
         return; /* A probe is already closed at the other end and sends no request. */
 
     struct conn *c = MEM_NEW(struct conn);
-    info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CONNECTION_FD);
-    c->fd = info->connect_fd;
+    c->fd = fd;
     c->server = s;
     c->mhd = mhd;
     c->client_ip = arrival.client_ip;
@@ -228,7 +226,8 @@ static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **conte
     set_phase(c, CONN_HEADERS);
     if (s->config.hooks.tls) {
         c->tls = s->config.hooks.tls(s->config.hooks.arg);
-        info = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION);
+        const union MHD_ConnectionInfo *info =
+            MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION);
         if (c->tls && info)
             c->handshake = tls_accept_new(c->tls, info->tls_session, c->fd);
         if (!c->handshake)
@@ -258,7 +257,7 @@ static void conn_close(struct worker *w, void **context)
     } else {
         w->probes_open--;
     }
-    pthread_cond_broadcast(&s->quiet);
+    cond_broadcast(&s->quiet);
     mutex_unlock(&s->lock);
 
     *context = NULL;
@@ -337,7 +336,7 @@ static bool complete_resume(struct conn *c)
     s->sleeping--;
     c->held = NULL;
     c->abandoned = false;
-    pthread_cond_broadcast(&s->quiet);
+    cond_broadcast(&s->quiet);
     mutex_unlock(&s->lock);
     return abandoned;
 }
@@ -1252,7 +1251,7 @@ void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
 
     if (atomic_fetch_sub(&s->running, 1) == 1 && atomic_load(&s->stopping)) {
         mutex_lock(&s->lock);
-        pthread_cond_broadcast(&s->quiet);
+        cond_broadcast(&s->quiet);
         mutex_unlock(&s->lock);
     }
 }

@@ -76,7 +76,7 @@ void server_release(struct http_server *s)
     if (atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
         return;
     mutex_deinit(&s->lock);
-    pthread_cond_destroy(&s->quiet);
+    cond_deinit(&s->quiet);
     for (enum request_class i = CLASS_READ; i < REQUEST_CLASSES; i++)
         worker_queue_deinit(&s->queues[i]);
     mem_free(s->listeners);
@@ -591,6 +591,7 @@ void http_server_free(struct http_server *s)
     password_worker_free(s->password_worker);
     close_listeners(s);
     mem_free(s->workers);
+    mem_free(s->accepted);
     if (s->wake_fd >= 0)
         close(s->wake_fd);
 

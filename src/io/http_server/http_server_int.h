@@ -13,6 +13,7 @@
 #include "io/http_server/http_server.h"
 #include "io/net/addr.h"
 #include "io/net/tls_accept.h"
+#include "io/os/cond.h"
 #include "io/os/thread.h"
 
 #include <microhttpd.h>
@@ -31,17 +32,14 @@ enum {
     UNSENT_BYTES = 16 * 1024
 };
 
-/* What the accept thread knows about a connection. libmicrohttpd passes it to the worker as if it
- * were the client's address. */
+/* What the accept thread knows about a connection. The worker looks it up by descriptor. */
 struct accepted_conn {
-    struct sockaddr_in6 from; /* Must be the first member. It can also hold an IPv4 address. */
+    struct sockaddr_in6 from; /* The client's address. It can also hold an IPv4 address. */
     struct ip client_ip;
     uint64_t number; /* The sequence number among the connections assigned to the worker. */
     uint16_t local_port;
     bool is_probe;
 };
-_Static_assert(sizeof(struct accepted_conn) <= sizeof(struct sockaddr_storage),
-               "libmicrohttpd 1.0 copies the address into a struct sockaddr_storage");
 
 /* One libmicrohttpd daemon with its thread. The server lock protects the fields unless noted
  * otherwise. Connections that libmicrohttpd lost are counted as taken and left when the next one
@@ -201,7 +199,7 @@ struct worker_queue {
 
     /* Protects the fields below. It may be acquired while the server lock is held. */
     struct mutex lock;
-    pthread_cond_t changed;
+    struct cond changed;
     TAILQ_HEAD(, exchange) waiting;
     size_t waiting_count, busy_count, threads_count;
     struct ip last; /* The client address that was served last. */
@@ -241,7 +239,12 @@ struct http_server {
     struct mutex lock;
 
     /* Signalled when a connection closes or resumes, or when the last exchange ends. */
-    pthread_cond_t quiet;
+    struct cond quiet;
+
+    /* Indexed by descriptor. An element is valid from its assignment until the descriptor is closed. */
+    struct accepted_conn *accepted;
+    size_t accepted_capacity;
+
     struct conn *conns, *conns_oldest;
     size_t conns_count;
     struct admission ledger;
