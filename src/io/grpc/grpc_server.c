@@ -345,7 +345,7 @@ static int64_t read_timeout(struct str s)
         return 0;
     for (size_t i = 0; i < ARRAY_LEN(units); i++)
         if (units[i].unit == s.p[s.n - 1])
-            return (int64_t)n * units[i].ns / 1000000 + 1;
+            return (int64_t)((__int128)n * units[i].ns / 1000000) + 1;
     return 0;
 }
 
