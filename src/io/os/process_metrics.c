@@ -79,22 +79,21 @@ static void set_total(struct fcounter *c, double v)
         fcounter_add(c, v - before);
 }
 
-/* Returns the number on the line that starts with key, or 0. */
-static double keyed_number(const char *path, struct str key)
-{
-    char buffer[TEXT_MAX];
-    struct str text = read_text(path, buffer), line;
-    while (str_split(&text, '\n', &line))
-        if (str_starts(line, key))
-            return parse_field(line, 1);
-    return 0;
-}
-
+/* Returns the Unix time of the boot in seconds, or 0. It follows the counters of every processor and interrupt in /proc/stat, which can exceed TEXT_MAX. */
 static double boot_time(void)
 {
     static double cached;
-    if (cached <= 0)
-        cached = keyed_number("/proc/stat", STR("btime "));
+    if (cached > 0)
+        return cached;
+    FILE *file = fopen("/proc/stat", "re");
+    if (!file)
+        return 0;
+
+    char line[TEXT_MAX];
+    while (fgets(line, sizeof line, file))
+        if (str_starts(str_c(line), STR("btime ")))
+            cached = parse_field(str_c(line), 1);
+    fclose(file);
     return cached;
 }
 
