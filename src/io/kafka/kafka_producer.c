@@ -289,6 +289,12 @@ struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *
 
     use_background_queue(p->client);
     p->topic = rd.topic_new(p->client, p->topic_name.p, NULL);
+    if (!p->topic) {
+        rd.destroy(p->client);
+        producer_free(p);
+        (void)err_set(err, ERR_INVALID, "kafka: invalid topic name");
+        return NULL;
+    }
     return p;
 }
 
