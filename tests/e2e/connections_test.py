@@ -371,6 +371,15 @@ def test_lookup_that_outlasts_a_scrape_serves_the_next_one(resolver):
     expect_reached([endpoint], 30)
 
 
+def test_smarthost_without_a_host_is_this_machine():
+    with socket.create_server(("127.0.0.1", 0)) as smarthost:
+        mail = {"to": "a@b", "from": "c@d", "smarthost": f":{smarthost.getsockname()[1]}"}
+        server = Server(json.dumps(alerting_config({"A": {"email_configs": [mail]}})))
+        post_alerts(server.port, alert("A"))
+        smarthost.settimeout(30)
+        smarthost.accept()[0].close()
+
+
 def test_long_response_of_a_chat_service_is_a_success():
     body = json.dumps({"ok": True, "message": {"text": "ü" * 100_000}}).encode()
     slack = Gate(respond=lambda _: (200, {"Content-Type": "application/json"}, body))

@@ -14,7 +14,11 @@
 
 #include <string.h>
 
-enum { CHALLENGES_MAX = 4, CODE_BYTES = 3 };
+enum {
+    CHALLENGES_MAX =
+        100, /* Bounds the responses that are queued for a server that does not read. */
+    CODE_BYTES = 3,
+};
 
 static const char *const mechanism_names[] = {
     [SMTP_AUTH_CRAM_MD5] = "CRAM-MD5", [SMTP_AUTH_PLAIN] = "PLAIN", [SMTP_AUTH_LOGIN] = "LOGIN"
@@ -265,7 +269,12 @@ static void handle_line(struct smtp_session *s, struct str line, struct buf *out
 {
     const int code = code_of(line);
     if (s->code == 0 && code == 0) {
-        smtp_session_abort(s, STR("the server's reply does not start with an SMTP status code"));
+        /* A server that does not know EHLO may reject it in any form. */
+        if (s->state == SMTP_EHLO)
+            send_hello(s, SMTP_HELO, out);
+        else
+            smtp_session_abort(s,
+                               STR("the server's reply does not start with an SMTP status code"));
         return;
     }
     if (s->code == 0)
@@ -305,6 +314,17 @@ void smtp_session_receive(struct smtp_session *s, struct str bytes, struct buf *
         buf_reset(&s->line);
         bytes = str_from(bytes, end + 1);
     }
+}
+
+void smtp_session_closed(struct smtp_session *s, struct str reason)
+{
+    /* A confirmation without a line ending still counts, because a retry would be a duplicate. */
+    if (s->state == SMTP_MESSAGE && s->line.n > 0) {
+        struct buf unsent = { 0 };
+        smtp_session_receive(s, STR("\n"), &unsent);
+        buf_deinit(&unsent);
+    }
+    smtp_session_abort(s, reason);
 }
 
 void smtp_session_secured(struct smtp_session *s, struct buf *out)

@@ -11,8 +11,8 @@
 #include "io/net/tcp.h"
 #include "io/net/tls_client.h"
 #include "io/os/clock_io.h"
+#include "io/os/fd_limit.h"
 #include "io/os/file_set.h"
-#include "io/os/systemd.h"
 #include "io/smtp/session.h"
 
 #include <sys/queue.h>
@@ -185,14 +185,15 @@ static void on_closed(void *arg, const struct err *why)
         fail_to_connect(s, why);
         return;
     }
-    smtp_session_abort(&s->session, why->code == ERR_NONE ? STR("EOF") : err_text(why));
+    smtp_session_closed(&s->session, why->code == ERR_NONE ? STR("EOF") : err_text(why));
     finish_delivery(s, &s->session.result);
 }
 
 static void connect_to_port(struct smtp_call_state *s, uint16_t port)
 {
+    /* A bare port such as ":25" means this machine. */
     const struct dial_target target = { .dns = s->client->dns,
-                                        .host = s->job.host,
+                                        .host = s->job.host.n > 0 ? s->job.host : STR("localhost"),
                                         .address.port = port };
     const struct tcp_options options = {
         .events = { .opened = on_opened, .data = on_data, .closed = on_closed },

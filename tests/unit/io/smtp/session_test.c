@@ -41,6 +41,7 @@ static void extensions_determine_the_command_after_ehlo(void **state)
         { "250-m\r\n250-AUTH NTLM\r\n250 AUTH LOGIN\r\n", "f@x", "AUTH LOGIN\r\n" },
         { "250-m\r\n250-AUTH LOGIN\r\n250 AUTH NTLM\r\n", "f@x", "AUTH LOGIN\r\n" },
         { "250-m\r\n250 AUTH NTLM\r\n", "f@x", "QUIT\r\n" },
+        { "pardon?\r\n", "f@x", "HELO me\r\n" },
         { "500 no\r\n", "f@x", "HELO me\r\n" },
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -67,6 +68,39 @@ static void accepted_message_stays_delivered_after_a_disconnect(void **state)
     smtp_session_abort(&s, STR("EOF"));
     assert_true(s.result.delivered && !s.result.retry);
     smtp_session_deinit(&s);
+}
+
+/* Alertmanager sends one message to the servers of this test and the next. */
+static void repeated_login_prompts_are_answered(void **state)
+{
+    (void)state;
+    struct smtp_session s = { .job = &base_job };
+    exchange(&s, "220 m\r\n250-m\r\n250 AUTH LOGIN\r\n", "EHLO me\r\nAUTH LOGIN\r\n");
+    for (int i = 0; i < 20; i++)
+        exchange(&s, "334 VXNlcm5hbWU6\r\n", "dQ==\r\n");
+    exchange(&s, "235 ok\r\n", "MAIL FROM:<f@x>\r\n");
+    smtp_session_deinit(&s);
+}
+
+static void confirmation_without_a_line_ending_counts(void **state)
+{
+    (void)state;
+    static const struct {
+        const char *reply;
+        bool delivered;
+    } rows[] = {
+        { "250 ok", true }, { "250-ok", false }, { "451 no", false }, { "25", false }, { "", false }
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        struct smtp_session s = { .job = &base_job };
+        exchange(&s, "220 m\r\n250 m\r\n", "EHLO me\r\nMAIL FROM:<f@x>\r\n");
+        exchange(&s, "250 ok\r\n250 ok\r\n354 go\r\n", "RCPT TO:<t@x>\r\nDATA\r\n..hi\r\n.\r\n");
+        exchange(&s, rows[i].reply, "");
+        smtp_session_closed(&s, STR("EOF"));
+        assert_int_equal(s.result.delivered, rows[i].delivered);
+        assert_int_equal(s.result.retry, !rows[i].delivered);
+        smtp_session_deinit(&s);
+    }
 }
 
 static void replies_before_the_handshake_are_forgotten(void **state)
@@ -102,6 +136,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(extensions_determine_the_command_after_ehlo),
         cmocka_unit_test(accepted_message_stays_delivered_after_a_disconnect),
+        cmocka_unit_test(repeated_login_prompts_are_answered),
+        cmocka_unit_test(confirmation_without_a_line_ending_counts),
         cmocka_unit_test(replies_before_the_handshake_are_forgotten),
         cmocka_unit_test(endless_reply_fails_at_the_limit),
     };
