@@ -12,6 +12,7 @@ import socket
 import struct
 import threading
 import time
+from http.client import parse_headers
 
 import pytest
 
@@ -47,8 +48,8 @@ def drop_packets(sock):
 class Listener:
     """Calls serve(connection) on a thread for each connection, and keeps the connections open."""
 
-    def __init__(self, host):
-        self.port, self.connections = free_port(), []
+    def __init__(self, host, port=None):
+        self.port, self.connections = port or free_port(), []
         self.socket = socket.create_server((host, self.port))
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -345,6 +346,36 @@ def test_retry_avoids_an_address_that_accepts_and_hangs(resolver):
         server = start_with_resolver(alerting_config({"A": {"webhook_configs": [hook]}}))
         post_alerts(server.port, alert("A"))
         expect_reached([endpoint], 30)
+
+
+class ScriptedReceiver(Listener):
+    """Responds with each status in turn, and then with 503. None closes the connection."""
+
+    def __init__(self, host, statuses, port=None):
+        self.statuses = statuses
+        super().__init__(host, port)
+
+    def serve(self, connection):
+        incoming = connection.makefile("rb")
+        while incoming.readline():
+            incoming.read(int(parse_headers(incoming)["Content-Length"]))
+            status = self.statuses.pop(0) if self.statuses else 503
+            if status is None:
+                connection.shutdown(socket.SHUT_RDWR)
+                return
+            connection.sendall(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\n\r\n" % status)
+
+
+def test_retry_returns_from_a_standby_to_the_first_address(resolver):
+    """An error from the first address keeps its connection, as in Alertmanager."""
+    primary = ScriptedReceiver("127.0.0.3", [None, 503, 200])
+    standby = ScriptedReceiver(LIVE, [], primary.port)
+    resolver.find = lambda name: ["127.0.0.3", LIVE]
+    hook = {"url": f"http://pair.test:{primary.port}/"}
+    server = start_with_resolver(alerting_config({"A": {"webhook_configs": [hook]}}))
+    post_alerts(server.port, alert("A"))
+    wait_for("the last request", lambda: not primary.statuses, 30)
+    assert (len(primary.connections), len(standby.connections)) == (2, 1)
 
 
 def test_malformed_sortlist_does_not_stop_lookups(resolver):

@@ -10,7 +10,7 @@
 #include "io/http/header.h"
 #include "io/http/response_parser.h"
 #include "io/http_client/http_client_int.h"
-#include "io/os/systemd.h"
+#include "io/os/fd_limit.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -564,6 +564,8 @@ static size_t on_header(char *p, size_t size, size_t count, void *arg)
 
     if (str_trim(line).n == 0) {
         curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &s->head_status);
+        if (s->head_status >= 400 && dial_report_rejection(&s->remote))
+            curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
         if (s->head_status != 408 || !call_may_be_stale(s))
             return all;
 

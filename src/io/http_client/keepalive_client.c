@@ -79,7 +79,8 @@ static void finish(struct keepalive_client *client, enum keepalive_result end,
                    const struct err *why)
 {
     client->in_flight = false;
-    if (end != KEEPALIVE_OK || !client->parser.keep_alive)
+    const bool changes_address = client->parser.status >= 400 && dial_report_rejection(&client->to);
+    if (end != KEEPALIVE_OK || changes_address || !client->parser.keep_alive)
         drop_connection(client);
     else
         tcp_set_deadline(client->tcp, MONO_NEVER);

@@ -5,14 +5,14 @@
  * the new attempt replaces the oldest once that has had ATTEMPT_MS_MIN.
  *
  * Recent failures are kept in a direct-mapped table. They affect only the order of the addresses,
- * so losing an entry to a collision is harmless. */
+ * so losing an entry to a collision is harmless. A second table holds the substitutes, which are the addresses that were connected to because such a failure had changed the order. A substitute may be a standby that rejects every request. */
 #include "io/net/dial.h"
 
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "io/os/clock_io.h"
-#include "io/os/systemd.h"
+#include "io/os/fd_limit.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -65,8 +65,9 @@ struct failure {
     mono_ms expires;
 };
 
-static struct mutex failures_lock = MUTEX_INIT; /* Protects failures. It is a leaf lock. */
+static struct mutex failures_lock = MUTEX_INIT; /* Protects both tables. It is a leaf lock. */
 static struct failure failures[FAILURE_SLOTS];
+static uint64_t substitutes[FAILURE_SLOTS]; /* The hashes of the addresses. */
 
 static uint64_t hash_address(const struct addr *a)
 {
@@ -78,6 +79,40 @@ void dial_report_failure(const struct addr *remote)
     const struct failure f = { hash_address(remote), mono_add(clock_mono(), FAILURE_KEEP_MS) };
     mutex_lock(&failures_lock);
     failures[f.hash % FAILURE_SLOTS] = f;
+    mutex_unlock(&failures_lock);
+}
+
+bool dial_report_rejection(const struct addr *remote)
+{
+    const uint64_t hash = hash_address(remote);
+    mutex_lock(&failures_lock);
+    const bool is_substitute = substitutes[hash % FAILURE_SLOTS] == hash;
+    mutex_unlock(&failures_lock);
+
+    if (is_substitute)
+        dial_report_failure(remote);
+    return is_substitute;
+}
+
+/* Records whether the successful attempt was sorted ahead of an address with a better rank. */
+static void record_winner(const struct attempt *winner)
+{
+    const struct dial *d = winner->dial;
+    if (d->count == 1)
+        return; /* A client may connect again to the address that an earlier dial has chosen. */
+
+    bool is_substitute = false;
+    for (const struct attempt *later = winner + 1; later < d->attempts + d->count; later++)
+        if (later->rank < winner->rank)
+            is_substitute = true;
+
+    const uint64_t hash = hash_address(&winner->address);
+    uint64_t *slot = &substitutes[hash % FAILURE_SLOTS];
+    mutex_lock(&failures_lock);
+    if (is_substitute)
+        *slot = hash;
+    else if (*slot == hash)
+        *slot = 0;
     mutex_unlock(&failures_lock);
 }
 
@@ -223,6 +258,7 @@ static void on_socket_ready(void *arg, unsigned events)
     getsockopt(fd, SOL_SOCKET, SO_ERROR, &errnum, &(socklen_t){ sizeof errnum });
     if (errnum == 0) {
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
+        record_winner(a);
         finish(a->dial, fd, a->address);
         return;
     }

@@ -43,4 +43,9 @@ void dial_explain_timeout(const struct dial *d, struct err *err);
  * the other addresses of its host. May be called on any thread. */
 void dial_report_failure(const struct addr *remote);
 
+/* Handles an error response from this address. If the address was dialed only because a preferred one
+ * had failed, records a failure and returns true. The caller must then close the connection, so that
+ * the preferred address is tried again. May be called on any thread. */
+bool dial_report_rejection(const struct addr *remote);
+
 #endif
