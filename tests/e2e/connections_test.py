@@ -386,6 +386,75 @@ def test_malformed_sortlist_does_not_stop_lookups(resolver):
     expect_reached([endpoint], 30)
 
 
+class FaultyNameServer(Listener):
+    """Has the fault that the first label of the name selects. It never responds over TCP."""
+
+    A, AAAA = 1, 28
+    SUCCESS, FORMERR, NXDOMAIN, TRUNCATED = 0x8180, 0x8181, 0x8183, 0x8380
+
+    def __init__(self, host, is_first):
+        super().__init__(host, 53)
+        self.is_first = is_first
+        self.udp = socket.socket(type=socket.SOCK_DGRAM)
+        self.udp.bind((host, 53))
+        threading.Thread(target=self.serve_udp, daemon=True).start()
+
+    def serve(self, connection):
+        pass
+
+    def serve_udp(self):
+        while True:
+            query, peer = self.udp.recvfrom(2048)
+            name, end = Resolver.name_of(query)
+            fault, kind, has_edns = name.split(".")[0], query[end - 3], len(query) > end
+            if fault == "lost-a" and kind == self.A:
+                continue
+            flags = {
+                "silent-tcp": self.SUCCESS if self.connections else self.TRUNCATED,
+                "needs-edns": self.SUCCESS if has_edns else self.TRUNCATED,
+                "rejects-edns": self.FORMERR if has_edns else self.SUCCESS,
+                "first-fails": self.FORMERR if self.is_first else self.SUCCESS,
+                "lost-a": self.SUCCESS,
+            }.get(fault, self.NXDOMAIN)
+            address = socket.inet_aton(LIVE)
+            if kind == self.AAAA:
+                address = socket.inet_pton(socket.AF_INET6, f"::ffff:{LIVE}")
+            record = struct.pack(">HHHIH", 0xC00C, kind, 1, 1, len(address)) + address
+            count = 1 if flags == self.SUCCESS else 0
+            header = query[:2] + struct.pack(">5H", flags, 1, count, 0, 0)
+            self.udp.sendto(header + query[12:end] + record * count, peer)
+
+
+def test_names_resolve_despite_faulty_name_servers():
+    """The C library resolves "rejects-edns", and Alertmanager resolves the other names."""
+    need_own_mounts()
+    first, second = (NAME_SERVER.replace("127.59.", f"127.{net}.", 1) for net in (159, 160))
+    FaultyNameServer(first, is_first=True)
+    FaultyNameServer(second, is_first=False)
+    files = {
+        "resolv.conf": f"nameserver {first}\nnameserver {second}\noptions timeout:1\n",
+        "hosts": f"{DEAD} two-lines.test\n{LIVE} other two-lines.test # A comment.\n",
+    }
+    paths = {name: write(f"{scratch()}/{name}", text) for name, text in files.items()}
+
+    def use_files():
+        own_mounts()
+        for name, path in paths.items():
+            bind(path, f"/etc/{name}")
+        if os.path.exists("/etc/host.conf"):
+            bind(os.devnull, "/etc/host.conf")
+
+    names = "silent-tcp needs-edns rejects-edns first-fails lost-a two-lines".split()
+    endpoints = [Endpoint(name, False) for name in names]
+    receivers = {
+        e.client: {"webhook_configs": [{"url": f"http://{e.client}.test:{e.port}/"}]}
+        for e in endpoints
+    }
+    server = Server(json.dumps(alerting_config(receivers)), preexec=use_files)
+    post_alerts(server.port, *map(alert, names))
+    expect_reached(endpoints, 60)
+
+
 def test_lookup_that_outlasts_a_scrape_serves_the_next_one(resolver):
     def find_slowly(name):
         time.sleep(0.35)  # For each of the two address families.

@@ -2,24 +2,27 @@
  * state of the calling thread.
  *
  * getaddrinfo() decides what a host name means. It gives up in some cases in which Alertmanager and
- * Prometheus find an address: at a search domain whose servers fail, at a malformed answer for one
- * address family, and at a final dot in /etc/hosts. A failure is therefore followed by the search
+ * Prometheus find an address: at a search domain whose servers fail, at a malformed or missing answer for one address family, at an unusual error from the first server, and at a final dot or an IPv6 zone in /etc/hosts. A failure is therefore followed by the search
  * that also serves record queries, which asks for each name and type separately.
  *
  * The library would repeat a query from the same source port, which a stale connection tracking
  * entry can keep dead. It is therefore limited to one attempt, and this file repeats the queries. */
-#include "base/lock.h"
 #include "base/mem.h"
 #include "io/net/dns_search_int.h"
+#include "io/net/dns_watchdog.h"
 #include "io/net/resolv_conf.h"
 #include "io/os/clock_io.h"
 
 #include <arpa/nameser.h>
 #include <netdb.h>
 #include <resolv.h>
+#include <stdio.h>
 #include <string.h>
 
-enum { HOSTS_ENTRY_BYTES_MAX = 64 * 1024 };
+enum {
+    HOSTS_LINE_BYTES_MAX = 64 * 1024,
+    ROTATIONS_MAX = 3 * MAXNS, /* All threads share the rotation, so one round may miss a server. */
+};
 
 struct search {
     const char *name;
@@ -28,7 +31,8 @@ struct search {
     void *arg;
     struct dns_answer *answer;
     bool wants_host;    /* Collect addresses of either family instead of records. */
-    enum dns_type type; /* The type to query first. */
+    enum dns_type type; /* The type of the records. */
+    struct dns_watch watch;
 };
 
 void dns_answer_add(struct dns_answer *answer, struct addr address)
@@ -43,8 +47,8 @@ void dns_answer_add(struct dns_answer *answer, struct addr address)
     answer->addrs[answer->count++] = address;
 }
 
-/* Loads the current resolv.conf into this thread's state. On failure, sets the answer's error. */
-static bool load_configuration(struct search *s)
+/* Loads the current resolv.conf into this thread's state, and starts the watch, which the caller must stop. On failure, sets the answer's error. */
+static bool begin_search(struct search *s)
 {
     if (!resolv_conf_load()) {
         s->answer->error = ERR_IO;
@@ -52,6 +56,9 @@ static bool load_configuration(struct search *s)
     }
     s->attempts = _res.retry > 0 ? _res.retry : 1;
     _res.retry = 1;
+    _res.options |= RES_USE_EDNS0; /* Larger answers then need no TCP, which may be blocked. */
+    const int64_t timeout_seconds = _res.retrans > 0 ? _res.retrans : 1;
+    dns_watch_start(&s->watch, timeout_seconds * 1000);
     return true;
 }
 
@@ -128,19 +135,54 @@ static enum err_code query(struct search *s, const char *name, enum dns_type typ
     if (ns_name_pton(name, response, NS_MAXCDNAME) < 0)
         return s->wants_host ? ERR_NOT_FOUND : ERR_INVALID;
 
+    const mono_ms start = clock_mono();
+    int size = res_search(name, ns_c_in, (int)type, response, sizeof response);
+
+    /* The library takes an error such as FORMERR as final. Rotation makes it ask the other servers. */
+    const unsigned long options = _res.options;
+    _res.options |= RES_ROTATE;
+    for (int i = 0; i < ROTATIONS_MAX && _res.nscount > 1 && size < 0 && h_errno == NO_RECOVERY;
+         i++)
+        size = res_search(name, ns_c_in, (int)type, response, sizeof response);
+    _res.options = options;
+
+    if (size > 0)
+        return add_records(s, type, response, size) ? ERR_NONE : ERR_IO;
+    if (h_errno == NO_DATA)
+        return ERR_NONE;
+    return h_errno == HOST_NOT_FOUND ? ERR_NOT_FOUND : failure_since(start);
+}
+
+static bool is_temporary(enum err_code error)
+{
+    return error == ERR_IO || error == ERR_TIMEOUT;
+}
+
+static enum err_code query_records(struct search *s, const char *name)
+{
     enum err_code error = ERR_IO;
-    for (int attempt = 0; attempt < s->attempts; attempt++) {
-        const mono_ms start = clock_mono();
-        const int n = res_search(name, ns_c_in, (int)type, response, sizeof response);
-        if (n > 0)
-            return add_records(s, type, response, n) ? ERR_NONE : ERR_IO;
-        if (h_errno == NO_DATA)
-            return ERR_NONE;
-        if (h_errno == HOST_NOT_FOUND)
-            return ERR_NOT_FOUND;
-        error = failure_since(start);
-    }
+    for (int attempt = 0; attempt < s->attempts && is_temporary(error); attempt++)
+        error = query(s, name, s->type);
     return error;
+}
+
+/* Queries both address families. Returns ERR_NONE if either has an address. */
+static enum err_code query_addresses(struct search *s, const char *name)
+{
+    enum err_code ipv4 = ERR_IO, ipv6 = ERR_IO;
+    for (int attempt = 0; attempt < s->attempts; attempt++) {
+        if (is_temporary(ipv4))
+            ipv4 = query(s, name, DNS_A);
+        if (is_temporary(ipv6) && ipv4 != ERR_NOT_FOUND)
+            ipv6 = query(s, name, DNS_AAAA);
+        if (s->answer->count > 0)
+            return ERR_NONE;
+
+        /* Two timeouts use two attempts, so a silent domain takes as long as with parallel queries. */
+        if (ipv4 == ERR_TIMEOUT && ipv6 == ERR_TIMEOUT)
+            attempt++;
+    }
+    return ipv4 == ERR_NONE ? ERR_NOT_FOUND : ipv4;
 }
 
 /* Queries one name of a search, and returns true if that ends the search. Otherwise the answer keeps
@@ -151,15 +193,7 @@ static bool try_name(struct search *s, const char *name)
     if (s->may_continue && !s->may_continue(s->arg))
         return true;
 
-    enum err_code error = query(s, name, s->type);
-    if (s->wants_host && (error == ERR_NONE || error == ERR_IO)) {
-        (void)query(s, name, DNS_AAAA);
-        if (a->count > 0)
-            error = ERR_NONE;
-        else if (error == ERR_NONE)
-            error = ERR_NOT_FOUND;
-    }
-
+    const enum err_code error = s->wants_host ? query_addresses(s, name) : query_records(s, name);
     if (error == ERR_NONE || a->error == ERR_NOT_FOUND)
         a->error = error;
     return error == ERR_NONE;
@@ -178,7 +212,6 @@ static bool try_domain(struct search *s, const char *domain)
 /* Tries the names of the search list in the order of resolv.conf(5). */
 static void walk_search_list(struct search *s)
 {
-    _res.options |= RES_USE_EDNS0;
     if (str_ends(str_c(s->name), STR("."))) {
         (void)try_name(s, s->name);
         return;
@@ -207,8 +240,10 @@ void dns_search_records(const char *name, enum dns_type type, struct dns_answer 
 {
     struct search s = { .name = name, .type = type, .answer = answer };
     answer->error = ERR_NOT_FOUND;
-    if (load_configuration(&s))
-        walk_search_list(&s);
+    if (!begin_search(&s))
+        return;
+    walk_search_list(&s);
+    dns_watch_stop(&s.watch);
 }
 
 /* ---- Hosts and services ---- */
@@ -219,50 +254,12 @@ static struct str without_final_dot(const char *name)
     return str_ends(text, STR(".")) ? str_sub(text, 0, text.n - 1) : text;
 }
 
-static bool entry_has_name(const struct hostent *entry, struct str name)
-{
-    for (char **alias = entry->h_aliases; *alias; alias++)
-        if (str_eq_nocase(without_final_dot(*alias), name))
-            return true;
-    return str_eq_nocase(without_final_dot(entry->h_name), name);
-}
-
-void dns_search_local(const char *name, struct dns_answer *answer)
-{
-    static struct mutex lock =
-        MUTEX_INIT; /* Protects storage and the position of gethostent_r(). */
-    static char storage[HOSTS_ENTRY_BYTES_MAX];
-    const struct str host = without_final_dot(name);
-    struct hostent entry, *found;
-    int ignored;
-
-    mutex_lock(&lock);
-    sethostent(0);
-    while (gethostent_r(&entry, storage, sizeof storage, &found, &ignored) == 0 && found) {
-        if (entry.h_addrtype != AF_INET || !entry_has_name(&entry, host))
-            continue;
-        struct addr address = { .ip.n = 4 };
-        memcpy(address.ip.b, entry.h_addr_list[0], address.ip.n);
-        dns_answer_add(answer, address);
-    }
-    endhostent();
-    mutex_unlock(&lock);
-
-    /* RFC 6761 reserves these names for the loopback interface. */
-    const bool is_loopback = str_eq_nocase(host, STR("localhost")) ||
-                             (answer->count == 0 && str_ends(host, STR(".localhost")));
-    if (is_loopback) {
-        dns_answer_add(answer, (struct addr){ .ip = { .b = { 127, 0, 0, 1 }, .n = 4 } });
-        dns_answer_add(answer, (struct addr){ .ip = { .b = { [15] = 1 }, .n = 16 } });
-    }
-    answer->error = answer->count > 0 ? ERR_NONE : ERR_NOT_FOUND;
-}
-
 /* Adds the addresses from getaddrinfo(), and returns its status. */
-static int ask_system(const char *host, const char *service, struct dns_answer *answer)
+static int ask_system(const char *host, const char *service, int flags, struct dns_answer *answer)
 {
     const struct addrinfo hints = { .ai_family = host ? AF_UNSPEC : AF_INET,
-                                    .ai_socktype = SOCK_STREAM };
+                                    .ai_socktype = SOCK_STREAM,
+                                    .ai_flags = flags };
     struct addrinfo *list;
     const int status = getaddrinfo(host, service, &hints, &list);
     if (status != 0)
@@ -276,28 +273,85 @@ static int ask_system(const char *host, const char *service, struct dns_answer *
     return 0;
 }
 
-void dns_search_host(const char *name, bool (*may_continue)(void *arg), void *arg,
-                     struct dns_answer *answer)
+static void add_hosts_entries(const char *name, struct dns_answer *answer)
 {
-    struct search s = { .name = name,
-                        .may_continue = may_continue,
-                        .arg = arg,
-                        .answer = answer,
-                        .wants_host = true,
-                        .type = DNS_A };
-    if (!load_configuration(&s))
+    FILE *file = fopen(_PATH_HOSTS, "re");
+    if (!file)
         return;
 
+    char line[HOSTS_LINE_BYTES_MAX];
+    struct str address;
+    while (fgets(line, sizeof line, file))
+        if (resolv_conf_match_host(str_c(line), str_c(name), &address))
+            (void)ask_system(arena_cstr(&answer->arena, address), NULL, AI_NUMERICHOST, answer);
+    fclose(file);
+}
+
+/* If the only address of the answer is from /etc/hosts, adds the other entries for the name. The library stops at the first one unless host.conf has "multi on". */
+static void complete_from_hosts(const char *name, struct dns_answer *answer)
+{
+    const struct addr found = answer->addrs[0];
+    answer->count = 0;
+    add_hosts_entries(name, answer);
+    for (size_t i = 0; i < answer->count; i++)
+        if (addr_eq(&answer->addrs[i], &found))
+            return;
+
+    answer->count = 0;
+    dns_answer_add(answer, found);
+}
+
+void dns_search_local(const char *name, struct dns_answer *answer)
+{
+    const struct str host = without_final_dot(name);
+    add_hosts_entries(name, answer);
+
+    /* RFC 6761 reserves these names for the loopback interface. */
+    const bool is_loopback = str_eq_nocase(host, STR("localhost")) ||
+                             (answer->count == 0 && str_ends(host, STR(".localhost")));
+    if (is_loopback) {
+        dns_answer_add(answer, (struct addr){ .ip = { .b = { 127, 0, 0, 1 }, .n = 4 } });
+        dns_answer_add(answer, (struct addr){ .ip = { .b = { [15] = 1 }, .n = 16 } });
+    }
+    answer->error = answer->count > 0 ? ERR_NONE : ERR_NOT_FOUND;
+}
+
+static void search_host(struct search *s)
+{
+    struct dns_answer *answer = s->answer;
     const mono_ms start = clock_mono();
-    const int status = ask_system(name, NULL, answer);
+    const int status = ask_system(s->name, NULL, 0, answer);
     if (answer->count == 0)
-        dns_search_local(name, answer);
+        dns_search_local(s->name, answer);
+    else if (answer->count == 1)
+        complete_from_hosts(s->name, answer);
     if (answer->count > 0)
         return;
 
     if (status != EAI_NONAME && status != EAI_NODATA)
         answer->error = failure_since(start);
-    walk_search_list(&s);
+    walk_search_list(s);
+    if (!is_temporary(answer->error) || !s->may_continue(s->arg))
+        return;
+
+    /* Some servers reject or drop queries with EDNS0. */
+    _res.options &= ~(unsigned long)RES_USE_EDNS0;
+    (void)ask_system(s->name, NULL, 0, answer);
+    if (answer->count > 0)
+        answer->error = ERR_NONE;
+}
+
+void dns_search_host(const char *name, bool (*may_continue)(void *arg), void *arg,
+                     struct dns_answer *answer)
+{
+    struct search s = {
+        .name = name, .may_continue = may_continue, .arg = arg, .answer = answer, .wants_host = true
+    };
+    if (!begin_search(&s))
+        return;
+
+    search_host(&s);
+    dns_watch_stop(&s.watch);
 }
 
 void dns_search_service(const char *name, struct dns_answer *answer)
@@ -311,7 +365,7 @@ void dns_search_service(const char *name, struct dns_answer *answer)
     };
 
     if (ascii_is_alpha(name[0]))
-        (void)ask_system(NULL, name, answer);
+        (void)ask_system(NULL, name, 0, answer);
     for (size_t i = 0; answer->count == 0 && i < ARRAY_LEN(mail_ports); i++)
         if (str_eq_nocase(str_c(name), str_c(mail_ports[i].name)))
             dns_answer_add(answer, (struct addr){ .port = mail_ports[i].port });

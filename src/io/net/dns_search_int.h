@@ -25,7 +25,7 @@ void dns_answer_add(struct dns_answer *answer, struct addr address);
 void dns_search_host(const char *name, bool (*may_continue)(void *arg), void *arg,
                      struct dns_answer *answer);
 
-/* Finds a host among the IPv4 entries of /etc/hosts and the loopback names, without using DNS. */
+/* Finds a host among the entries of /etc/hosts and the loopback names, without using DNS. */
 void dns_search_local(const char *name, struct dns_answer *answer);
 
 /* Finds the records of the first name of the search list that exists. */

@@ -1,4 +1,6 @@
-/* glibc 2.36 loops forever, holding a lock that all lookups need, if a sortlist line has a mask after
+/* Reads the parts of the resolver's configuration files that the C library gets wrong.
+ *
+ * glibc 2.36 loops forever, holding a lock that all lookups need, if a sortlist line has a mask after
  * something other than an IPv4 address, or an unusual character. Alertmanager ignores such a line.
  * A file like that is therefore kept from the library, and only its basic settings apply. */
 #include "io/net/resolv_conf.h"
@@ -81,6 +83,7 @@ static void set_ndots(struct str options, struct __res_state *state)
 
 void resolv_conf_read_basics(struct str text, struct __res_state *state)
 {
+    /* _vcsock is private, but only res_init() would set it otherwise, and that always reads the file. With a value of 0, the library would close standard input. */
     *state = (struct __res_state){ .options = RES_DEFAULT | RES_INIT | RES_NORELOAD,
                                    .retrans = RES_TIMEOUT,
                                    .retry = RES_DFLRETRY,
@@ -116,4 +119,18 @@ bool resolv_conf_load(void)
         res_nclose(&_res);
     resolv_conf_read_basics(text, &_res);
     return true;
+}
+
+bool resolv_conf_match_host(struct str line, struct str name, struct str *address)
+{
+    line = str_trim(str_sub(line, 0, str_find_byte(line, '#')));
+    name = str_trim_set(name, STR("."));
+    if (!next_word(&line, address))
+        return false;
+
+    struct str alias;
+    while (next_word(&line, &alias))
+        if (str_eq_nocase(str_trim_set(alias, STR(".")), name))
+            return true;
+    return false;
 }

@@ -1,4 +1,4 @@
-/* Loads /etc/resolv.conf into the C library's resolver state. May be called on any thread. */
+/* Loads /etc/resolv.conf into the C library's resolver state, and reads the lines of /etc/hosts. These functions may be called on any thread. */
 #ifndef TOCSIN_IO_NET_RESOLV_CONF_H
 #define TOCSIN_IO_NET_RESOLV_CONF_H
 
@@ -15,5 +15,9 @@ bool resolv_conf_is_unsafe(struct str text);
 
 /* Overwrites state with the defaults, and the IPv4 servers, search list and ndots option of text. */
 void resolv_conf_read_basics(struct str text, struct __res_state *state);
+
+/* Returns whether a line of hosts(5) lists the name, regardless of case and final dots. If so,
+ * *address is the first word of the line, which has not been validated. */
+bool resolv_conf_match_host(struct str line, struct str name, struct str *address);
 
 #endif
