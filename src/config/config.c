@@ -418,7 +418,7 @@ static bool finish_prometheus_config(struct config *c, const struct yaml_node *r
 
     /* Prometheus sets the default escaping scheme only if `global` is absent. */
     if (!global || bind_is_null(global))
-        c->global.prometheus.scrape.escaping = name_escaping_text(ESCAPE_ALLOW_UTF8);
+        c->global.prometheus.scrape.escaping = scrape_escaping_text(ESCAPE_ALLOW_UTF8);
 
     if (c->tracing && c->tracing->tls_config)
         http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"),
@@ -452,6 +452,30 @@ static bool check_source(const struct config_cursor *cursor, struct err *err)
     return ok;
 }
 
+/* Attributes the files that have sections of both components or of neither (config/scope.h). */
+static void assign_ambiguous_sources(struct config_source *sources, size_t count)
+{
+    enum config_scope without_main_file = CONFIG_BOTH;
+    bool has_route = false;
+    size_t unusable = 0;
+    for (size_t i = 0; i < count; i++) {
+        without_main_file &= ~config_scope_of_main_file(sources[i].doc.root);
+        if (yaml_get(sources[i].doc.root, STR("route")))
+            has_route = true;
+        if (sources[i].error)
+            unusable++;
+    }
+
+    for (struct config_source *source = sources; source < sources + count; source++) {
+        if (source->scope == CONFIG_BOTH && without_main_file != CONFIG_NEITHER)
+            source->scope = without_main_file;
+        else if (source->scope == CONFIG_NEITHER && has_route)
+            source->scope = CONFIG_PROMETHEUS;
+        else if (source->scope == CONFIG_NEITHER)
+            source->scope = unusable > 1 ? CONFIG_BOTH : without_main_file;
+    }
+}
+
 /* Creates a configuration that has only its sources. Errors are recorded in the sources. */
 static struct config *parse_sources(const struct config_input *inputs, size_t count)
 {
@@ -461,7 +485,6 @@ static struct config *parse_sources(const struct config_input *inputs, size_t co
     c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
     c->sources_count = count;
 
-    bool has_route = false;
     for (size_t i = 0; i < count; i++) {
         struct config_source *source = &c->sources[i];
         struct err *error = ARENA_NEW(&c->arena, struct err);
@@ -473,7 +496,6 @@ static struct config *parse_sources(const struct config_input *inputs, size_t co
             ok = err_copy(error, inputs[i].read_error);
         if (ok) {
             source->scope = config_scope_of_tree(source->doc.root);
-            has_route |= yaml_get(source->doc.root, STR("route")) != NULL;
         } else {
             source->scope = config_scope_of_text(inputs[i].text);
             source->doc.root = NULL;
@@ -481,9 +503,7 @@ static struct config *parse_sources(const struct config_input *inputs, size_t co
         }
     }
 
-    for (size_t i = 0; i < count; i++)
-        if (c->sources[i].scope == CONFIG_NEITHER)
-            c->sources[i].scope = has_route ? CONFIG_PROMETHEUS : CONFIG_BOTH;
+    assign_ambiguous_sources(c->sources, count);
     return c;
 }
 
@@ -512,6 +532,16 @@ enum config_scope config_find_components(const struct config_input *inputs, size
     return components;
 }
 
+/* Rejects a key of a component that does not read this file. */
+static bool check_no_foreign_key(const struct config_source *source, struct err *err)
+{
+    const enum config_scope other = CONFIG_BOTH ^ source->scope;
+    const struct yaml_node *key = other ? config_scope_find_key(source->doc.root, other) : NULL;
+    return !key || err_set_at(err, ERR_INVALID, key->line, 0,
+                              "%.*s belongs in the file of the %s component", STR_ARG(key->text),
+                              config_scope_name(other));
+}
+
 /* Removes the parts of the excluded component from the sources, and sets *root to the tree that
  * combines the rest. */
 static bool combine_sources(struct config *c, enum config_scope excluded,
@@ -528,6 +558,8 @@ static bool combine_sources(struct config *c, enum config_scope excluded,
             return err_copy(err, source->error);
         }
 
+        if (source->scope != excluded && !check_no_foreign_key(source, err))
+            return false;
         if (excluded)
             source->doc.root =
                 config_scope_exclude(source->doc.root, source->scope, excluded, &c->arena);

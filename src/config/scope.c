@@ -53,17 +53,41 @@ static bool is_mapping(const struct yaml_node *node)
     return node && node->kind == YAML_MAPPING;
 }
 
-static enum config_scope owners_of(const struct level *level, const struct yaml_node *node)
+static const struct yaml_node *find_owned_key(const struct level *level,
+                                              const struct yaml_node *node,
+                                              enum config_scope component)
 {
-    enum config_scope scope = CONFIG_NEITHER;
     for (size_t i = 0; is_mapping(node) && i < node->n; i++)
-        scope |= owner_of(level, node->pairs[i].key->text);
-    return scope;
+        if (owner_of(level, node->pairs[i].key->text) == component)
+            return node->pairs[i].key;
+    return NULL;
+}
+
+const struct yaml_node *config_scope_find_key(const struct yaml_node *root,
+                                              enum config_scope component)
+{
+    const struct yaml_node *section = find_owned_key(&root_level, root, component);
+    return section ? section
+                   : find_owned_key(&global_level, yaml_get(root, STR("global")), component);
 }
 
 enum config_scope config_scope_of_tree(const struct yaml_node *root)
 {
-    return owners_of(&root_level, root) | owners_of(&global_level, yaml_get(root, STR("global")));
+    enum config_scope scope = CONFIG_NEITHER;
+    if (config_scope_find_key(root, CONFIG_ALERTMANAGER))
+        scope |= CONFIG_ALERTMANAGER;
+    if (config_scope_find_key(root, CONFIG_PROMETHEUS))
+        scope |= CONFIG_PROMETHEUS;
+    return scope;
+}
+
+enum config_scope config_scope_of_main_file(const struct yaml_node *root)
+{
+    const enum config_scope scope = config_scope_of_tree(root);
+    const bool has_main_section =
+        yaml_get(root, STR("route")) || yaml_get(root, STR("scrape_configs")) ||
+        yaml_get(root, STR("scrape_config_files")) || yaml_get(root, STR("rule_files"));
+    return has_main_section && scope != CONFIG_BOTH ? scope : CONFIG_NEITHER;
 }
 
 enum config_scope config_scope_of_text(struct str text)

@@ -3,11 +3,15 @@
  *
  * - A top-level section or a key of `global` belongs to the component that defines that name, or a
  *   name of which it is a misspelling.
+ * - A file with `route` and only Alertmanager sections is that component's main file, like
+ *   alertmanager.yml. So is a file with jobs or rule files and only Prometheus sections. If only one
+ *   component has a main file, a file with sections of both is the other component's main file with
+ *   a mistake in it.
  * - Everything else in a file, including a syntax error, belongs to the components that have a
  *   section in that file.
- * - A file without a recognizable section belongs to the Prometheus component, because it may have
- *   held the retention settings. It also belongs to the Alertmanager component unless another file
- *   has the route.
+ * - A file without a recognizable section belongs to the Alertmanager component if no file has the
+ *   route. It belongs to the Prometheus component, whose retention settings it may have held,
+ *   unless it can only be the missing alertmanager.yml.
  *
  * The functions are pure and may be called on any thread. */
 #ifndef TOCSIN_CONFIG_SCOPE_H
@@ -33,6 +37,13 @@ enum config_scope config_scope_of_tree(const struct yaml_node *root);
 /* Returns the components that have a section in a file that is not valid YAML. A section is
  * recognized by its name at the start of a line or, in JSON, in quotes. */
 enum config_scope config_scope_of_text(struct str text);
+
+/* Returns the component whose main file this is, or CONFIG_NEITHER. root may be NULL. */
+enum config_scope config_scope_of_main_file(const struct yaml_node *root);
+
+/* Returns the first section name or key of `global` that belongs to `component`, or NULL. */
+const struct yaml_node *config_scope_find_key(const struct yaml_node *root,
+                                              enum config_scope component);
 
 /* Returns a file's tree without the parts that belong only to the component `excluded`. `file` is the
  * scope of the whole file. The result is in the arena, borrows the nodes of root, and may be NULL. */

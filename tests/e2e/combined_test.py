@@ -140,7 +140,7 @@ receivers:
     write(prometheus, prometheus.read_text() + "route: {receiver: r}\n")
     status, _, body = call(port, "POST", "/-/reload")
     assert status == 500
-    assert f"route is defined in both {prometheus}:3 and {alertmanager}:4" in body.decode()
+    assert "route belongs in the file of the Alertmanager component" in body.decode()
     assert server.alive()
 
 

@@ -48,7 +48,19 @@ static void mistake_in_a_section_affects_its_component(void **state)
     assert_int_equal(failing(ROUTE JOBS "inhibit_rules: 7", ""), CONFIG_ALERTMANAGER);
     assert_int_equal(failing(ROUTE JOBS "global: {scrape_interval: x}", ""), CONFIG_PROMETHEUS);
     assert_int_equal(failing(ROUTE JOBS "global: {slack_api_url: x}", ""), CONFIG_ALERTMANAGER);
-    assert_int_equal(failing(ROUTE JOBS, JOBS), CONFIG_PROMETHEUS);
+}
+
+static void stray_section_affects_the_owner_of_the_file(void **state)
+{
+    (void)state;
+    assert_int_equal(failing(ROUTE, JOBS "receivers: []"), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE, JOBS "routes: []"), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE, JOBS ROUTE), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE, JOBS "global: {resolve_timeout: 5}"), CONFIG_PROMETHEUS);
+    assert_int_equal(failing(ROUTE JOBS, JOBS), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE "alerting: {x: 1}", JOBS), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(ROUTE JOBS, "inhibit_rules: []"), CONFIG_NEITHER);
+    assert_int_equal(failing(ROUTE JOBS, "global: {external_labels: {a: b}}"), CONFIG_NEITHER);
 }
 
 static void unknown_key_is_never_ignored(void **state)
@@ -70,13 +82,15 @@ static void unusable_file_affects_the_components_it_configures(void **state)
     assert_int_equal(failing(ROUTE JOBS, "inhibit_rules: ["), CONFIG_ALERTMANAGER);
     assert_int_equal(failing(JOBS, "{\"route\": {"), CONFIG_ALERTMANAGER);
     assert_int_equal(failing(ROUTE, NULL), CONFIG_PROMETHEUS);
-    assert_int_equal(failing(JOBS, NULL), CONFIG_BOTH);
+    assert_int_equal(failing(JOBS, NULL), CONFIG_ALERTMANAGER);
+    assert_int_equal(failing(JOBS, "{{ bad"), CONFIG_ALERTMANAGER);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(mistake_in_a_section_affects_its_component),
+        cmocka_unit_test(stray_section_affects_the_owner_of_the_file),
         cmocka_unit_test(unknown_key_is_never_ignored),
         cmocka_unit_test(unusable_file_affects_the_components_it_configures),
     };

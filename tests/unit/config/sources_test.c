@@ -96,7 +96,7 @@ static void relative_paths_start_at_their_own_config_file(void **state)
 static void config_conflict_names_both_files_and_lines(void **state)
 {
     (void)state;
-    assert_rejected(ROUTE, "rule_files: []\n\nreceivers:\n- name: x\n",
+    assert_rejected(ROUTE, "templates: []\n\nreceivers:\n- name: x\n",
                     "receivers is defined in both /a/first.yml:2 and /b/second.yml:3");
     assert_rejected("global:\n  scrape_interval: 1s\n", ROUTE "global:\n  scrape_interval: 2s\n",
                     "global.scrape_interval is defined in both /a/first.yml:2 and /b/second.yml:4");
