@@ -15,12 +15,12 @@
 #include "base/crypto/bcrypt.h"
 #include "base/lock.h"
 #include "base/mem.h"
+#include "base/refcount.h"
 #include "io/auth/auth.h"
 #include "io/http_server/basic_auth_int.h"
+#include "io/os/cond.h"
 #include "io/os/thread.h"
 
-#include <pthread.h>
-#include <stdatomic.h>
 #include <string.h>
 #include <sys/random.h>
 
@@ -37,14 +37,14 @@ struct digests { /* A ring buffer of the most recent digests. */
 };
 
 struct http_auth {
-    atomic_uint refs;
+    struct refcount refs;
     struct arena arena; /* Owns all strings. */
     struct http_auth_user *users;
     size_t users_count;
     struct http_header *headers;
     size_t headers_count;
     struct access_policy policy;
-    struct str broken;
+    struct str broken; /* See struct http_auth_spec. */
 
     struct mutex rate_lock; /* Protects rate_tokens and rate_at_ns. */
     double rate_tokens;
@@ -52,16 +52,17 @@ struct http_auth {
     int64_t rate_interval_ns;
     uint64_t rate_burst;
 
-    struct mutex cache_lock; /* Protects good and good_at. */
-    struct digests good;     /* Verified passwords. */
-    struct digests good_at;  /* Verified passwords combined with the address that sent them. */
+    struct mutex cache_lock; /* Protects the two caches. */
+    struct digests verified; /* Verified passwords. */
+    struct digests
+        verified_by_address; /* Verified passwords combined with the address that sent them. */
     uint8_t salt[SALT_BYTES];
 };
 
 struct http_auth *http_auth_new(const struct http_auth_spec *spec)
 {
     struct http_auth *auth = MEM_NEW(struct http_auth);
-    atomic_init(&auth->refs, 1);
+    refcount_init(&auth->refs);
     arena_init(&auth->arena, ARENA_NO_LIMIT);
     mutex_init(&auth->rate_lock);
     mutex_init(&auth->cache_lock);
@@ -91,13 +92,13 @@ struct http_auth *http_auth_new(const struct http_auth_spec *spec)
 
 struct http_auth *http_auth_retain(struct http_auth *auth)
 {
-    atomic_fetch_add_explicit(&auth->refs, 1, memory_order_relaxed);
+    refcount_retain(&auth->refs);
     return auth;
 }
 
 void http_auth_release(struct http_auth *auth)
 {
-    if (!auth || atomic_fetch_sub_explicit(&auth->refs, 1, memory_order_acq_rel) != 1)
+    if (!auth || !refcount_release(&auth->refs))
         return;
     arena_deinit(&auth->arena);
     mutex_deinit(&auth->rate_lock);
@@ -125,42 +126,44 @@ static bool rate_allows(struct http_auth *auth, int64_t now_ns)
     return allowed;
 }
 
-static bool cache_has(struct http_auth *auth, const struct digests *d,
+static bool cache_has(struct http_auth *auth, const struct digests *cache,
                       const uint8_t digest[SHA256_BYTES])
 {
     bool found = false;
     mutex_lock(&auth->cache_lock);
-    for (size_t i = 0; i < d->count && !found; i++)
-        found = memcmp(d->v[i], digest, SHA256_BYTES) == 0;
+    for (size_t i = 0; i < cache->count && !found; i++)
+        found = memcmp(cache->v[i], digest, SHA256_BYTES) == 0;
     mutex_unlock(&auth->cache_lock);
     return found;
 }
 
-static void cache_put(struct http_auth *auth, struct digests *d, const uint8_t digest[SHA256_BYTES])
+static void cache_put(struct http_auth *auth, struct digests *cache,
+                      const uint8_t digest[SHA256_BYTES])
 {
     mutex_lock(&auth->cache_lock);
-    memcpy(d->v[d->next], digest, SHA256_BYTES);
-    d->next = (d->next + 1) % HTTP_AUTH_CACHE_MAX;
-    if (d->count < HTTP_AUTH_CACHE_MAX)
-        d->count++;
+    memcpy(cache->v[cache->next], digest, SHA256_BYTES);
+    cache->next = (cache->next + 1) % HTTP_AUTH_CACHE_MAX;
+    if (cache->count < HTTP_AUTH_CACHE_MAX)
+        cache->count++;
     mutex_unlock(&auth->cache_lock);
 }
 
 static void salted_digest(struct http_auth *auth, struct str hash, struct str password,
                           uint8_t out[SHA256_BYTES])
 {
-    struct buf b = { 0 };
-    buf_append(&b, auth->salt, sizeof auth->salt);
-    buf_str(&b, hash);
-    buf_byte(&b, 0);
-    buf_str(&b, password);
-    hash_sha256(buf_view(&b), out);
-    explicit_bzero(b.p, b.n);
-    buf_deinit(&b);
+    struct buf input = { 0 };
+    buf_append(&input, auth->salt, sizeof auth->salt);
+    buf_str(&input, hash);
+    buf_byte(&input, 0);
+    buf_str(&input, password);
+    hash_sha256(buf_view(&input), out);
+    explicit_bzero(input.p, input.n);
+    buf_deinit(&input);
 }
 
+/* Fills in the check from the Authorization header. Only a cached password passes at once. */
 static enum basic_auth_result check_password(struct http_auth *auth, const struct http_request *req,
-                                             struct password_check *t)
+                                             struct password_check *check)
 {
     struct str user, password;
     if (auth->users_count == 0 ||
@@ -168,18 +171,19 @@ static enum basic_auth_result check_password(struct http_auth *auth, const struc
                           &password))
         return BASIC_AUTH_UNAUTHORIZED;
 
-    *t = (struct password_check){ .auth = auth, .hash = FAKE_HASH, .password = password };
+    *check = (struct password_check){ .auth = auth, .hash = FAKE_HASH, .password = password };
     for (size_t i = 0; i < auth->users_count; i++) {
         if (str_eq(auth->users[i].name, user)) {
-            t->known_user = true;
-            t->hash = auth->users[i].hash;
-            t->identity = access_identify_user(&auth->policy, auth->users[i].name);
+            check->known_user = true;
+            check->hash = auth->users[i].hash;
+            check->identity = access_identify_user(&auth->policy, auth->users[i].name);
         }
     }
 
-    salted_digest(auth, t->hash, password, t->digest);
-    return t->known_user && cache_has(auth, &auth->good, t->digest) ? BASIC_AUTH_PASS
-                                                                    : BASIC_AUTH_VERIFY_PASSWORD;
+    salted_digest(auth, check->hash, password, check->digest);
+    return check->known_user && cache_has(auth, &auth->verified, check->digest)
+               ? BASIC_AUTH_PASS
+               : BASIC_AUTH_VERIFY_PASSWORD;
 }
 
 const struct access_policy *http_auth_policy(const struct http_auth *auth)
@@ -189,7 +193,7 @@ const struct access_policy *http_auth_policy(const struct http_auth *auth)
 
 enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct http_request *req,
                                         const struct request_facts *facts, int64_t now_ns,
-                                        struct password_check *t)
+                                        struct password_check *check)
 {
     const struct access_policy *policy = &auth->policy;
     if (auth->broken.n)
@@ -197,13 +201,13 @@ enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct htt
     if (!rate_allows(auth, now_ns))
         return BASIC_AUTH_RATE_LIMITED;
     if (!policy->control && auth->users_count == 0) {
-        t->identity = (struct access_identity){ .roles = ACCESS_ALL_ROLES | ACCESS_PROBE };
+        check->identity = (struct access_identity){ .roles = ACCESS_ALL_ROLES | ACCESS_PROBE };
         return BASIC_AUTH_PASS;
     }
 
     enum access_result result = ACCESS_NO_CREDENTIALS;
     if (policy->control)
-        result = access_identify(policy, req, facts->certificate_names, &t->identity);
+        result = access_identify(policy, req, facts->certificate_names, &check->identity);
     else if (http_request_has_header(req, STR("Authorization")))
         result = ACCESS_CHECK_PASSWORD;
 
@@ -211,11 +215,12 @@ enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct htt
     case ACCESS_IDENTIFIED:
         return BASIC_AUTH_PASS;
     case ACCESS_CHECK_PASSWORD:
-        return check_password(auth, req, t);
+        return check_password(auth, req, check);
     case ACCESS_NO_CREDENTIALS:
         /* The router rejects this identity unless the route really is a health check. */
-        t->identity = access_identify_anonymous(policy);
-        return t->identity.roles && facts->may_be_probe ? BASIC_AUTH_PASS : BASIC_AUTH_UNAUTHORIZED;
+        check->identity = access_identify_anonymous(policy);
+        return check->identity.roles && facts->may_be_probe ? BASIC_AUTH_PASS
+                                                            : BASIC_AUTH_UNAUTHORIZED;
     case ACCESS_WRONG_CREDENTIALS:
         break;
     }
@@ -232,141 +237,144 @@ void basic_auth_add_headers(const struct http_auth *auth, struct http_response *
 /* ---- Password worker ---- */
 
 struct password_worker {
-    pthread_mutex_t m; /* Protects all fields below. No other lock is acquired under it. */
-    pthread_cond_t more;
+    struct mutex lock; /* Protects all fields below. No other lock is acquired under it. */
+    struct cond changed;
     struct password_check *head, **tail;
-    size_t waiting;
-    struct ip last; /* The address that was served last. */
+    size_t waiting_count;
+    struct ip last_served;
     bool stop;
     struct thread thread;
 };
 
 /* Removes the first check from an address other than the one served last, or else the first check.
  */
-static struct password_check *dequeue_check(struct password_worker *c)
+static struct password_check *dequeue_check(struct password_worker *worker)
 {
-    struct password_check **at = &c->head;
-    while (*at && ip_eq(&(*at)->client_ip, &c->last))
-        at = &(*at)->next;
-    if (!*at)
-        at = &c->head;
+    struct password_check **link = &worker->head;
+    while (*link && ip_eq(&(*link)->client_ip, &worker->last_served))
+        link = &(*link)->next;
+    if (!*link)
+        link = &worker->head;
 
-    struct password_check *t = *at;
-    if (!t)
+    struct password_check *check = *link;
+    if (!check)
         return NULL;
 
-    *at = t->next;
-    if (!t->next)
-        c->tail = at;
-    c->waiting--;
-    c->last = t->client_ip;
-    return t;
+    *link = check->next;
+    if (!check->next)
+        worker->tail = link;
+    worker->waiting_count--;
+    worker->last_served = check->client_ip;
+    return check;
 }
 
-static size_t count_queued_for(const struct password_worker *c, const struct ip *client_ip)
+static size_t count_queued_for(const struct password_worker *worker, const struct ip *client_ip)
 {
     size_t n = 0;
-    for (const struct password_check *t = c->head; t; t = t->next)
-        n += ip_eq(&t->client_ip, client_ip);
+    for (const struct password_check *check = worker->head; check; check = check->next)
+        if (ip_eq(&check->client_ip, client_ip))
+            n++;
     return n;
 }
 
-static void digest_with_address(const struct password_check *t, uint8_t out[SHA256_BYTES])
+static void digest_with_address(const struct password_check *check, uint8_t out[SHA256_BYTES])
 {
-    salted_digest(t->auth, str_of((const char *)t->digest, SHA256_BYTES),
-                  str_of((const char *)t->client_ip.b, t->client_ip.n), out);
+    salted_digest(check->auth, str_of((const char *)check->digest, SHA256_BYTES),
+                  str_of((const char *)check->client_ip.b, check->client_ip.n), out);
 }
 
-bool password_worker_may_use_cache(struct password_worker *c, const struct password_check *t)
+bool password_worker_may_use_cache(struct password_worker *worker,
+                                   const struct password_check *check)
 {
-    uint8_t at[SHA256_BYTES];
-    digest_with_address(t, at);
-    if (cache_has(t->auth, &t->auth->good_at, at))
+    uint8_t address_digest[SHA256_BYTES];
+    digest_with_address(check, address_digest);
+    if (cache_has(check->auth, &check->auth->verified_by_address, address_digest))
         return true;
 
-    pthread_mutex_lock(&c->m);
-    bool uncontended = c->waiting < HTTP_AUTH_QUEUE_MAX && count_queued_for(c, &t->client_ip) == 0;
-    pthread_mutex_unlock(&c->m);
+    mutex_lock(&worker->lock);
+    bool uncontended = worker->waiting_count < HTTP_AUTH_QUEUE_MAX &&
+                       count_queued_for(worker, &check->client_ip) == 0;
+    mutex_unlock(&worker->lock);
     if (uncontended)
-        cache_put(t->auth, &t->auth->good_at, at);
+        cache_put(check->auth, &check->auth->verified_by_address, address_digest);
     return uncontended;
 }
 
 static void password_worker_main(void *arg)
 {
-    struct password_worker *c = arg;
-    pthread_mutex_lock(&c->m);
-    while (!c->stop) {
-        struct password_check *t = dequeue_check(c);
-        if (!t) {
-            pthread_cond_wait(&c->more, &c->m);
+    struct password_worker *worker = arg;
+    mutex_lock(&worker->lock);
+    while (!worker->stop) {
+        struct password_check *check = dequeue_check(worker);
+        if (!check) {
+            cond_wait(&worker->changed, &worker->lock);
             continue;
         }
 
-        pthread_mutex_unlock(&c->m);
-        bool same = bcrypt_check(t->hash, t->password);
-        t->matched = same && t->known_user;
-        if (t->matched) {
-            uint8_t at[SHA256_BYTES];
-            digest_with_address(t, at);
-            cache_put(t->auth, &t->auth->good, t->digest);
-            cache_put(t->auth, &t->auth->good_at, at);
+        mutex_unlock(&worker->lock);
+        bool same = bcrypt_check(check->hash, check->password);
+        check->matched = same && check->known_user;
+        if (check->matched) {
+            uint8_t address_digest[SHA256_BYTES];
+            digest_with_address(check, address_digest);
+            cache_put(check->auth, &check->auth->verified, check->digest);
+            cache_put(check->auth, &check->auth->verified_by_address, address_digest);
         }
-        t->done(t);
+        check->done(check);
 
-        pthread_mutex_lock(&c->m);
+        mutex_lock(&worker->lock);
     }
-    pthread_mutex_unlock(&c->m);
+    mutex_unlock(&worker->lock);
 }
 
 struct password_worker *password_worker_new(void)
 {
-    struct password_worker *c = MEM_NEW(struct password_worker);
-    int rc = pthread_mutex_init(&c->m, NULL) | pthread_cond_init(&c->more, NULL);
-    ASSERT(rc == 0);
-    c->tail = &c->head;
-    return c;
+    struct password_worker *worker = MEM_NEW(struct password_worker);
+    mutex_init(&worker->lock);
+    cond_init(&worker->changed);
+    worker->tail = &worker->head;
+    return worker;
 }
 
-bool password_worker_submit(struct password_worker *c, struct password_check *t)
+bool password_worker_submit(struct password_worker *worker, struct password_check *check)
 {
     struct err err;
-    pthread_mutex_lock(&c->m);
-    bool ok =
-        !c->stop && c->waiting < HTTP_AUTH_QUEUE_MAX &&
-        count_queued_for(c, &t->client_ip) < HTTP_AUTH_QUEUE_MAX / 4 &&
-        (c->thread.started || thread_start(&c->thread, "http-auth", password_worker_main, c, &err));
+    mutex_lock(&worker->lock);
+    bool ok = !worker->stop && worker->waiting_count < HTTP_AUTH_QUEUE_MAX &&
+              count_queued_for(worker, &check->client_ip) < HTTP_AUTH_QUEUE_MAX / 4;
+    if (ok && !worker->thread.started)
+        ok = thread_start(&worker->thread, "http-auth", password_worker_main, worker, &err);
 
     if (ok) {
-        t->next = NULL;
-        *c->tail = t;
-        c->tail = &t->next;
-        c->waiting++;
-        pthread_cond_signal(&c->more);
+        check->next = NULL;
+        *worker->tail = check;
+        worker->tail = &check->next;
+        worker->waiting_count++;
+        cond_signal(&worker->changed);
     }
-    pthread_mutex_unlock(&c->m);
+    mutex_unlock(&worker->lock);
     return ok;
 }
 
-void password_worker_free(struct password_worker *c)
+void password_worker_free(struct password_worker *worker)
 {
-    if (!c)
+    if (!worker)
         return;
 
-    pthread_mutex_lock(&c->m);
-    c->stop = true;
-    pthread_cond_signal(&c->more);
-    pthread_mutex_unlock(&c->m);
-    thread_join(&c->thread);
+    mutex_lock(&worker->lock);
+    worker->stop = true;
+    cond_signal(&worker->changed);
+    mutex_unlock(&worker->lock);
+    thread_join(&worker->thread);
 
-    while (c->head) {
-        struct password_check *t = c->head;
-        c->head = t->next;
-        t->matched = false;
-        t->done(t);
+    while (worker->head) {
+        struct password_check *check = worker->head;
+        worker->head = check->next;
+        check->matched = false;
+        check->done(check);
     }
 
-    pthread_mutex_destroy(&c->m);
-    pthread_cond_destroy(&c->more);
-    mem_free(c);
+    mutex_deinit(&worker->lock);
+    cond_deinit(&worker->changed);
+    mem_free(worker);
 }

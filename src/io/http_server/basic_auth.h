@@ -46,10 +46,10 @@ struct http_auth_spec { /* The settings from which a snapshot is built. */
 struct http_auth *http_auth_new(const struct http_auth_spec *spec);
 
 /* Adds a reference and returns the snapshot. */
-struct http_auth *http_auth_retain(struct http_auth *g);
+struct http_auth *http_auth_retain(struct http_auth *auth);
 
 /* Drops a reference and frees the snapshot with the last one. Accepts NULL. */
-void http_auth_release(struct http_auth *g);
+void http_auth_release(struct http_auth *auth);
 
 /* Returns the access policy, which lives as long as the snapshot. */
 const struct access_policy *http_auth_policy(const struct http_auth *auth);

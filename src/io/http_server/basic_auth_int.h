@@ -32,7 +32,7 @@ struct password_check { /* One password check. It is embedded in the exchange th
     bool known_user, matched;
     struct access_identity identity; /* It applies only once the request has passed. */
     uint8_t digest[SHA256_BYTES];
-    void (*done)(struct password_check *t);
+    void (*done)(struct password_check *check);
 };
 
 /* What the server knows about a request in addition to its headers. */
@@ -42,27 +42,29 @@ struct request_facts {
 };
 
 /* Applies the rate limit and authentication to a request whose headers are complete. now_ns is
- * monotonic time. Sets t->identity, and the rest of *t if the request has a password to check. */
-enum basic_auth_result basic_auth_check(struct http_auth *g, const struct http_request *req,
+ * monotonic time. Sets check->identity, and the rest of *check if the request has a password to check. */
+enum basic_auth_result basic_auth_check(struct http_auth *auth, const struct http_request *req,
                                         const struct request_facts *facts, int64_t now_ns,
-                                        struct password_check *t);
+                                        struct password_check *check);
 
 /* Adds the configured response headers, as far as res has room for them. */
-void basic_auth_add_headers(const struct http_auth *g, struct http_response *res);
+void basic_auth_add_headers(const struct http_auth *auth, struct http_response *res);
 
 /* Each server has one password worker. The first check starts its thread. */
 struct password_worker;
 struct password_worker *password_worker_new(void);
 
 /* Stops the thread and frees the worker. Queued checks complete with matched = false. */
-void password_worker_free(struct password_worker *c);
+void password_worker_free(struct password_worker *worker);
 
 /* Returns whether a password that was found in the cache may be accepted without running bcrypt.
  * See invariant G4 in basic_auth.c. */
-bool password_worker_may_use_cache(struct password_worker *c, const struct password_check *t);
+bool password_worker_may_use_cache(struct password_worker *worker,
+                                   const struct password_check *check);
 
-/* Queues a check. t->done is later called on the worker's thread. Returns false if the queue or the
+/* Queues a check. check->done is later called on the worker's thread. Returns false if the queue or the
  * client's share of it is full, or if the thread is not available. */
-MUST_CHECK bool password_worker_submit(struct password_worker *c, struct password_check *t);
+MUST_CHECK bool password_worker_submit(struct password_worker *worker,
+                                       struct password_check *check);
 
 #endif

@@ -19,6 +19,7 @@
 #include "base/log_output.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
+#include "base/minmax.h"
 #include "io/http_server/http_server_int.h"
 #include "io/os/clock_io.h"
 #include "io/os/progress.h"
@@ -48,8 +49,8 @@ enum {
     ADDRESS_COUNTERS = 8,
 };
 
-static struct counter displaced;
-METRIC_GLOBAL(COUNTER, displaced, "tocsin_http_server_connections_evicted_total",
+static struct counter evicted;
+METRIC_GLOBAL(COUNTER, evicted, "tocsin_http_server_connections_evicted_total",
               "Connections without a request that were closed to make room for new ones.");
 
 /* Returns the address under which a client is counted. An IPv6 client can use a whole /64. */
@@ -61,281 +62,304 @@ static struct ip client_ip_of(const struct addr *a)
     return ip;
 }
 
-static size_t spare_connections(const struct http_server *s)
+static size_t spare_connections(const struct http_server *server)
 {
-    const size_t eighth = s->config.limits.connections_max / 8;
-    if (eighth < SPARE_MIN)
-        return SPARE_MIN;
-    return eighth < SPARE_MAX ? eighth : SPARE_MAX;
+    const size_t eighth = server->config.limits.connections_max / 8;
+    return min_size(max_size(eighth, SPARE_MIN), SPARE_MAX);
 }
 
-size_t open_connections(const struct http_server *s)
+size_t http_accept_open_count(const struct http_server *server)
 {
-    uint64_t n = 0;
-    for (size_t i = 0; i < s->workers_count; i++) {
-        const struct worker *w = &s->workers[i];
-        n += w->given - w->left - w->probes_open - (w->last_probe > w->taken);
+    uint64_t count = 0;
+    for (size_t i = 0; i < server->workers_count; i++) {
+        const struct worker *worker = &server->workers[i];
+        const uint64_t probes_pending = worker->last_probe > worker->picked_up ? 1 : 0;
+        count += worker->assigned - worker->closed - worker->probes_open - probes_pending;
     }
-    return (size_t)n;
+    return (size_t)count;
 }
 
 /* ---- Eviction ---- */
 
-static bool is_unused(const struct conn *c)
+static bool is_unused(const struct conn *conn)
 {
-    return !c->admitted && !c->shut_down;
+    return !conn->admitted && !conn->shut_down;
+}
+
+struct address_count {
+    struct ip ip;
+    size_t count; /* 0 marks an unused counter. */
+};
+
+/* Performs one step of the Misra-Gries algorithm. An address that finds no counter lowers all others. */
+static void count_address(struct address_count counters[ADDRESS_COUNTERS], const struct ip *ip)
+{
+    struct address_count *unused = NULL;
+    for (size_t i = 0; i < ADDRESS_COUNTERS; i++) {
+        if (counters[i].count == 0) {
+            unused = &counters[i];
+        } else if (ip_eq(&counters[i].ip, ip)) {
+            counters[i].count++;
+            return;
+        }
+    }
+
+    if (unused) {
+        *unused = (struct address_count){ .ip = *ip, .count = 1 };
+        return;
+    }
+    for (size_t i = 0; i < ADDRESS_COUNTERS; i++)
+        counters[i].count--;
 }
 
 /* Estimates which address has the most unused connections, using the Misra-Gries algorithm. Returns
  * an empty address unless it has more than an eighth of them. */
-static struct ip heaviest(const struct http_server *s)
+static struct ip dominant_address(const struct http_server *server)
 {
-    struct address_count {
-        struct ip ip;
-        size_t n;
-    } top[ADDRESS_COUNTERS] = { 0 }, most = { 0 };
-
+    struct address_count top[ADDRESS_COUNTERS] = { 0 };
     size_t total = 0;
-    for (const struct conn *c = s->conns; c; c = c->next) {
-        if (!is_unused(c))
+    for (const struct conn *conn = TAILQ_FIRST(&server->conns); conn;
+         conn = TAILQ_NEXT(conn, link)) {
+        if (!is_unused(conn))
             continue;
         total++;
-        struct address_count *free = NULL, *own = NULL;
-        for (size_t i = 0; i < ADDRESS_COUNTERS && !own; i++) {
-            if (top[i].n && ip_eq(&top[i].ip, &c->client_ip))
-                own = &top[i];
-            else if (!top[i].n)
-                free = &top[i];
-        }
-        if (!own && free)
-            *(own = free) = (struct address_count){ .ip = c->client_ip };
-        if (own)
-            own->n++;
-        for (size_t i = 0; i < ADDRESS_COUNTERS && !own; i++)
-            top[i].n--;
+        count_address(top, &conn->client_ip);
     }
 
+    struct address_count most = { 0 };
     for (size_t i = 0; i < ADDRESS_COUNTERS; i++)
-        if (top[i].n > most.n)
+        if (top[i].count > most.count)
             most = top[i];
-    return most.n > total / ADDRESS_COUNTERS ? most.ip : (struct ip){ 0 };
+    return most.count > total / ADDRESS_COUNTERS ? most.ip : (struct ip){ 0 };
 }
 
 /* Returns the next connection to evict, or NULL if none is unused. */
-static struct conn *longest_unused(struct http_server *s, int64_t now)
+static struct conn *longest_unused(struct http_server *server, int64_t now_ms)
 {
-    if (now - s->heaviest_ms >= HEAVIEST_KEPT_MS) {
-        s->heaviest = heaviest(s);
-        s->heaviest_ms = now;
+    if (now_ms - server->heaviest_ms >= HEAVIEST_KEPT_MS) {
+        server->heaviest = dominant_address(server);
+        server->heaviest_ms = now_ms;
     }
-    for (struct conn *c = s->conns_oldest; c; c = c->prev)
-        if (is_unused(c) && (s->heaviest.n == 0 || ip_eq(&c->client_ip, &s->heaviest)))
-            return c;
+    for (struct conn *conn = TAILQ_LAST(&server->conns, conn_list); conn;
+         conn = TAILQ_PREV(conn, conn_list, link))
+        if (is_unused(conn) &&
+            (server->heaviest.n == 0 || ip_eq(&conn->client_ip, &server->heaviest)))
+            return conn;
     return NULL;
 }
 
 /* Returns whether the client has had time to send a request. The kernel's timer includes the wait in
  * the listen queue, so a queue full of silent connections is cleared quickly. */
-static bool had_time_to_send(const struct conn *c, int64_t now)
+static bool had_time_to_send(const struct conn *conn, int64_t now_ms)
 {
-    if (now - c->unused_since_ms >= UNUSED_MS)
+    if (now_ms - conn->unused_since_ms >= UNUSED_MS)
         return true;
 
     struct tcp_info info;
     socklen_t n = sizeof info;
     const bool server_is_behind =
-        now - c->unused_since_ms < NO_ROOM_PAUSE_MS || c->held ||
-        poll(&(struct pollfd){ .fd = c->fd, .events = POLLIN }, 1, 0) == 1;
-    return !server_is_behind && getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
+        now_ms - conn->unused_since_ms < NO_ROOM_PAUSE_MS || conn->awaited ||
+        poll(&(struct pollfd){ .fd = conn->fd, .events = POLLIN }, 1, 0) == 1;
+    return !server_is_behind && getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
            info.tcpi_last_data_sent >= SILENT_CLIENT_MS;
 }
 
 /* Evicts one connection, and returns false if none can be evicted yet (A3). The caller holds the
  * server lock. */
-static bool evict_connection(struct http_server *s, int64_t now)
+static bool evict_connection(struct http_server *server, int64_t now_ms)
 {
     /* Critical requests may have taken the spare connections. */
-    if (s->ledger.requests > s->ledger.requests_max) {
+    if (server->ledger.requests > server->ledger.requests_max) {
         struct admission_entry *victim =
-            admission_connection_victim(&s->ledger, CLASS_CRITICAL, now);
+            admission_connection_victim(&server->ledger, CLASS_CRITICAL, now_ms);
         if (victim)
             exchange_shed(victim);
     }
 
-    struct conn *c = longest_unused(s, now);
-    if (!c || !had_time_to_send(c, now))
+    struct conn *conn = longest_unused(server, now_ms);
+    if (!conn || !had_time_to_send(conn, now_ms))
         return false;
-    conn_shutdown(c);
-    (void)conn_abandon(c, CANCEL_SHED); /* It may be waiting for a password check. */
-    counter_add_shared(&displaced, 1);
+    http_conn_shutdown(conn);
+    (void)http_conn_abandon(conn, CANCEL_SHED); /* It may be waiting for a password check. */
+    counter_add_shared(&evicted, 1);
     return true;
 }
 
 /* Returns whether a connection may be accepted now, and evicts another one if necessary. */
-static bool make_room(struct http_server *s, const struct listener *l, int64_t now)
+static bool make_room(struct http_server *server, const struct listener *listener, int64_t now_ms)
 {
-    const size_t spare = spare_connections(s);
-    mutex_lock(&s->lock);
-    const size_t leaving = s->leaving < spare ? s->leaving : spare;
-    bool has_room = open_connections(s) - leaving < s->config.limits.connections_max + spare;
-    if (!has_room && poll(&(struct pollfd){ .fd = l->fd, .events = POLLIN }, 1, 0) == 1) {
-        has_room = leaving < spare && evict_connection(s, now);
+    const size_t spare = spare_connections(server);
+    mutex_lock(&server->lock);
+
+    /* Connections that are closing count as gone, but only a few, because they still hold descriptors. */
+    const size_t closing = min_size(server->closing_count, spare);
+    bool has_room =
+        http_accept_open_count(server) - closing < server->config.limits.connections_max + spare;
+    if (!has_room && poll(&(struct pollfd){ .fd = listener->fd, .events = POLLIN }, 1, 0) == 1) {
+        has_room = closing < spare && evict_connection(server, now_ms);
         if (!has_room)
-            s->accept_pause_ms = NO_ROOM_PAUSE_MS;
+            server->acceptor.pause_ms = NO_ROOM_PAUSE_MS;
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
     return has_room;
 }
 
 /* ---- Workers ---- */
 
-static struct worker *least_loaded_worker(struct http_server *s)
+static struct worker *least_loaded_worker(struct http_server *server)
 {
     struct worker *best = NULL;
-    for (size_t i = 0; i < s->workers_count; i++) {
-        struct worker *w = &s->workers[(s->next_worker + i) % s->workers_count];
-        if (!best || w->given - w->left < best->given - best->left)
-            best = w;
+    for (size_t i = 0; i < server->workers_count; i++) {
+        struct worker *worker =
+            &server->workers[(server->acceptor.next_worker + i) % server->workers_count];
+        if (!best || worker->assigned - worker->closed < best->assigned - best->closed)
+            best = worker;
     }
-    s->next_worker++;
+    server->acceptor.next_worker++;
     return best;
 }
 
 /* Records the connection and passes fd to a worker, which closes it on failure. */
-static void pass_to_worker(struct worker *w, int fd, struct accepted_conn *a)
+static void pass_to_worker(struct worker *worker, int fd, struct accepted_conn *accepted)
 {
-    mutex_lock(&w->server->lock);
-    a->number = ++w->given;
-    if (a->is_probe)
-        w->last_probe = a->number;
-    MEM_RESERVE(w->server->accepted, w->server->accepted_capacity, (size_t)fd + 1);
-    w->server->accepted[fd] = *a;
-    mutex_unlock(&w->server->lock);
-    MHD_add_connection(w->daemon, fd, (struct sockaddr *)&a->from, sizeof a->from);
+    mutex_lock(&worker->server->lock);
+    accepted->number = ++worker->assigned;
+    if (accepted->is_probe)
+        worker->last_probe = accepted->number;
+    MEM_RESERVE(worker->server->accepted, worker->server->accepted_capacity, (size_t)fd + 1);
+    worker->server->accepted[fd] = *accepted;
+    mutex_unlock(&worker->server->lock);
+    MHD_add_connection(worker->daemon, fd, (struct sockaddr *)&accepted->from,
+                       sizeof accepted->from);
 }
 
-static void send_probe(struct worker *w)
+static void send_probe(struct worker *worker)
 {
     int ends[2];
-    struct accepted_conn a = { .is_probe = true };
+    struct accepted_conn accepted = { .is_probe = true };
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0)
         return;
     close(ends[1]);
-    pass_to_worker(w, ends[0], &a);
+    pass_to_worker(worker, ends[0], &accepted);
 }
 
-static void abort_for_hung_worker(struct worker *w)
+static void abort_for_hung_worker(struct worker *worker)
 {
     log_error("HTTP worker thread is unresponsive, exiting",
-              LOG_INT("worker", w - w->server->workers), LOG_DUR("for", w->waited_ms));
+              LOG_INT("worker", worker - worker->server->workers),
+              LOG_DUR("for", worker->blocked_ms));
     log_flush();
     abort();
 }
 
 /* Returns whether the worker has used CPU since the last call. Such a worker is slow, perhaps on an
  * overloaded machine, but not hung. */
-static bool is_using_cpu(struct worker *w, bool known, pthread_t thread)
+static bool is_using_cpu(struct worker *worker, pthread_t thread)
 {
     clockid_t clock;
     struct timespec t;
-    if (!known || pthread_getcpuclockid(thread, &clock) != 0 || clock_gettime(clock, &t) != 0)
+    if (pthread_getcpuclockid(thread, &clock) != 0 || clock_gettime(clock, &t) != 0)
         return false;
 
-    int64_t ns = (int64_t)t.tv_sec * 1000000000 + t.tv_nsec, before = w->cpu_ns;
-    w->cpu_ns = ns;
+    int64_t ns = (int64_t)t.tv_sec * 1000000000 + t.tv_nsec, before = worker->cpu_ns;
+    worker->cpu_ns = ns;
     return ns > before;
 }
 
-void check_worker_liveness(struct http_server *s, int64_t now)
+void http_accept_check_workers(struct http_server *server, int64_t now_ms)
 {
-    int64_t passed =
-        now - s->workers_checked_ms < ELAPSED_MS_MAX ? now - s->workers_checked_ms : ELAPSED_MS_MAX;
+    int64_t elapsed_ms = min_i64(now_ms - server->acceptor.workers_checked_ms, ELAPSED_MS_MAX);
     bool all_responsive = true;
-    s->workers_checked_ms = now;
+    server->acceptor.workers_checked_ms = now_ms;
 
-    for (size_t i = 0; i < s->workers_count; i++) {
-        struct worker *w = &s->workers[i];
-        mutex_lock(&s->lock);
-        uint64_t done = w->taken + atomic_load_explicit(&w->handled, memory_order_relaxed);
-        bool waits = w->given > w->taken, moved = done != w->done_before;
-        w->done_before = done;
-        pthread_t thread = w->thread;
-        bool known = w->taken > 0;
-        mutex_unlock(&s->lock);
+    for (size_t i = 0; i < server->workers_count; i++) {
+        struct worker *worker = &server->workers[i];
+        mutex_lock(&server->lock);
+        uint64_t progress =
+            worker->picked_up + atomic_load_explicit(&worker->handled, memory_order_relaxed);
+        bool has_pending = worker->assigned > worker->picked_up;
+        bool has_progressed = progress != worker->last_progress;
+        worker->last_progress = progress;
+        pthread_t thread = worker->thread;
+        bool has_thread = worker->picked_up > 0;
+        mutex_unlock(&server->lock);
 
-        const bool is_blocked = waits && !moved && !is_using_cpu(w, known, thread);
-        w->waited_ms = is_blocked ? w->waited_ms + passed : 0;
-        all_responsive = all_responsive && w->waited_ms < PROBE_INTERVAL_MS;
-        if (w->waited_ms >= s->config.limits.stuck_timeout_ms)
-            abort_for_hung_worker(w);
+        const bool is_blocked =
+            has_pending && !has_progressed && !(has_thread && is_using_cpu(worker, thread));
+        worker->blocked_ms = is_blocked ? worker->blocked_ms + elapsed_ms : 0;
+        all_responsive = all_responsive && worker->blocked_ms < PROBE_INTERVAL_MS;
+        if (worker->blocked_ms >= server->config.limits.stuck_timeout_ms)
+            abort_for_hung_worker(worker);
 
-        if (!waits && now - w->probed_ms >= PROBE_INTERVAL_MS) {
-            w->probed_ms = now;
-            send_probe(w);
+        if (!has_pending && now_ms - worker->probed_at_ms >= PROBE_INTERVAL_MS) {
+            worker->probed_at_ms = now_ms;
+            send_probe(worker);
         }
     }
 
-    if (s->watchdog_interval_ms && all_responsive && !progress_stalled() &&
-        now - s->watchdog_sent_ms >= s->watchdog_interval_ms && !broker_has_exited()) {
-        s->watchdog_sent_ms = now;
+    /* systemd restarts the service if these notifications stop. */
+    if (server->acceptor.watchdog_interval_ms && all_responsive && !progress_stalled() &&
+        now_ms - server->acceptor.watchdog_sent_ms >= server->acceptor.watchdog_interval_ms &&
+        !broker_has_exited()) {
+        server->acceptor.watchdog_sent_ms = now_ms;
         (void)systemd_notify(STR("WATCHDOG=1"));
     }
 }
 
 /* ---- Accepting ---- */
 
-static void assign_connection(struct http_server *s, int fd, struct accepted_conn *a)
+static void assign_connection(struct http_server *server, int fd, struct accepted_conn *accepted)
 {
     struct addr from;
     int on = 1;
-    if (!addr_from_sockaddr(&from, (struct sockaddr *)&a->from)) {
+    if (!addr_from_sockaddr(&from, (struct sockaddr *)&accepted->from)) {
         close(fd);
         return;
     }
 
-    a->client_ip = client_ip_of(&from);
+    accepted->client_ip = client_ip_of(&from);
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
 
-    mutex_lock(&s->lock);
-    struct worker *w = least_loaded_worker(s);
-    mutex_unlock(&s->lock);
-    pass_to_worker(w, fd, a);
+    mutex_lock(&server->lock);
+    struct worker *worker = least_loaded_worker(server);
+    mutex_unlock(&server->lock);
+    pass_to_worker(worker, fd, accepted);
 }
 
 /* Returns the next connection of a listener and the client's address, or -1 with errno set. */
-static int next_connection(const struct listener *l, struct sockaddr_storage *from)
+static int next_connection(const struct listener *listener, struct sockaddr_storage *from)
 {
     socklen_t n = sizeof *from;
-    if (!l->passed_connections)
-        return accept4(l->fd, (struct sockaddr *)from, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    if (!listener->passed_connections)
+        return accept4(listener->fd, (struct sockaddr *)from, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
 
     /* Both a lost descriptor and a closed socket must pause the listener, as EMFILE does. */
     int fd;
-    if (fd_passing_receive(l->fd, from, sizeof *from, &fd, 1) >= 0 && fd < 0)
+    if (fd_passing_receive(listener->fd, from, sizeof *from, &fd, 1) >= 0 && fd < 0)
         errno = EMFILE;
     return fd;
 }
 
-void accept_some(struct http_server *s, const struct listener *l)
+void http_accept_connections(struct http_server *server, const struct listener *listener)
 {
-    size_t taken = 0;
-    int64_t now = clock_mono().ms;
-    while (taken < ACCEPTS_PER_ITERATION && make_room(s, l, now)) {
-        struct accepted_conn a = { .local_port = l->addr.port };
+    size_t accepted_count = 0;
+    int64_t now_ms = clock_mono().ms;
+    while (accepted_count < ACCEPTS_PER_ITERATION && make_room(server, listener, now_ms)) {
+        struct accepted_conn accepted = { .local_port = listener->addr.port };
         struct sockaddr_storage from = { 0 };
-        int fd = next_connection(l, &from);
-        memcpy(&a.from, &from, sizeof a.from);
+        int fd = next_connection(listener, &from);
+        memcpy(&accepted.from, &from, sizeof accepted.from);
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
         if (fd < 0) {
             if (errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM)
-                s->accept_pause_ms = NO_DESCRIPTOR_PAUSE_MS;
+                server->acceptor.pause_ms = NO_DESCRIPTOR_PAUSE_MS;
             return;
         }
 
         setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){ UNSENT_BYTES }, sizeof(int));
-        assign_connection(s, fd, &a);
-        taken++;
+        assign_connection(server, fd, &accepted);
+        accepted_count++;
     }
 }

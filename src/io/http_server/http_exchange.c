@@ -20,7 +20,7 @@
  *   read and discarded, so that the client receives the response and can reuse the connection. With
  *   a longer body the response is sent at once and the connection closes.
  * - X6: A connection is suspended while the next chunk of its response is produced. That
- *   suspension begins and ends under the server lock, and counts in `sleeping` until the pool thread
+ *   suspension begins and ends under the server lock, and counts in suspended_count until the pool thread
  *   has seen the connection again. */
 #include "base/mem.h"
 #include "base/metric_global.h"
@@ -56,79 +56,63 @@ enum {
     CHARGE_UNIT_BYTES = 16 * 1024, /* Smaller changes are not worth taking the server lock. */
 };
 
-static void set_phase(struct conn *c, enum conn_phase phase)
+static void set_phase(struct conn *conn, enum conn_phase phase)
 {
-    atomic_store_explicit(&c->since_ms, clock_mono().ms, memory_order_relaxed);
-    atomic_store_explicit(&c->phase, (int)phase, memory_order_relaxed);
+    atomic_store_explicit(&conn->since_ms, clock_mono().ms, memory_order_relaxed);
+    atomic_store_explicit(&conn->phase, (int)phase, memory_order_relaxed);
 }
 
 /* ---- The list of connections. The caller holds the server lock. ---- */
 
-static void link_conn(struct http_server *s, struct conn *c)
+static void link_conn(struct http_server *server, struct conn *conn)
 {
-    c->unused_since_ms = clock_mono().ms;
-    c->prev = NULL;
-    c->next = s->conns;
-    if (c->next)
-        c->next->prev = c;
-    else
-        s->conns_oldest = c;
-    s->conns = c;
+    conn->unused_since_ms = clock_mono().ms;
+    TAILQ_INSERT_HEAD(&server->conns, conn, link);
 }
 
-static void unlink_conn(struct http_server *s, struct conn *c)
+/* Records that the connection has no request in the ledger any more, which allows its eviction. */
+static void mark_unused(struct conn *conn)
 {
-    if (c->prev)
-        c->prev->next = c->next;
-    else
-        s->conns = c->next;
-    if (c->next)
-        c->next->prev = c->prev;
-    else
-        s->conns_oldest = c->prev;
-}
-
-static void mark_unused(struct conn *c)
-{
-    if (!c->admitted)
+    if (!conn->admitted)
         return;
-    c->admitted = false;
-    unlink_conn(c->server, c);
-    link_conn(c->server, c);
+    conn->admitted = false;
+    TAILQ_REMOVE(&conn->server->conns, conn, link);
+    link_conn(conn->server, conn);
 }
 
 /* ---- Allocation ---- */
 
-static struct exchange *exchange_acquire(struct http_server *s)
+static struct exchange *exchange_acquire(struct http_server *server)
 {
-    mutex_lock(&s->lock);
-    struct exchange *x = s->free_list;
-    if (x) {
-        s->free_list = x->next_free;
-        s->free_count--;
+    mutex_lock(&server->lock);
+    struct exchange *exchange = server->free_list;
+    if (exchange) {
+        server->free_list = exchange->next_free;
+        server->free_count--;
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
 
-    if (!x) {
-        x = MEM_NEW(struct exchange);
-        arena_init(&x->arena, ARENA_NO_LIMIT);
+    if (!exchange) {
+        exchange = MEM_NEW(struct exchange);
+        arena_init(&exchange->arena, ARENA_NO_LIMIT);
     }
-    x->server = s;
-    return x;
+    exchange->server = server;
+    return exchange;
 }
 
-static void destroy(struct exchange *x)
+static void exchange_free(struct exchange *exchange)
 {
-    arena_deinit(&x->arena);
-    buf_deinit(&x->body);
-    buf_deinit(&x->chunk);
-    buf_deinit(&x->pub.response.body);
-    mem_free(x);
+    arena_deinit(&exchange->arena);
+    buf_deinit(&exchange->body);
+    buf_deinit(&exchange->stream.chunk);
+    buf_deinit(&exchange->pub.response.body);
+    mem_free(exchange);
 }
 
-static void end_pull(struct exchange *x)
+/* Tells the producer of a streamed body, at most once, that it will not be called again. */
+static void end_pull(struct exchange *exchange)
 {
-    struct http_response *res = &x->pub.response;
+    struct http_response *res = &exchange->pub.response;
     if (res->pull_end) {
         void (*end)(void *) = res->pull_end;
         res->pull_end = NULL;
@@ -137,139 +121,143 @@ static void end_pull(struct exchange *x)
 }
 
 /* Resets a finished exchange for reuse, keeping only small buffers. */
-static void recycle(struct exchange *x)
+static void exchange_reset(struct exchange *exchange)
 {
-    struct arena arena = x->arena;
-    struct buf body = x->body, piece = x->chunk, send_response = x->pub.response.body;
+    struct arena arena = exchange->arena;
+    struct buf body = exchange->body, response_body = exchange->pub.response.body;
     arena_reset(&arena);
     if (body.capacity > KEPT_BODY_BYTES)
         buf_deinit(&body);
-    if (send_response.capacity > KEPT_BODY_BYTES)
-        buf_deinit(&send_response);
-    buf_deinit(&piece);
+    if (response_body.capacity > KEPT_BODY_BYTES)
+        buf_deinit(&response_body);
+    buf_deinit(&exchange->stream.chunk);
     buf_reset(&body);
-    buf_reset(&send_response);
-    *x = (struct exchange){ .arena = arena, .body = body, .pub.response.body = send_response };
+    buf_reset(&response_body);
+    *exchange =
+        (struct exchange){ .arena = arena, .body = body, .pub.response.body = response_body };
 }
 
-static void exchange_release(struct exchange *x)
+static void exchange_release(struct exchange *exchange)
 {
-    struct http_server *s = x->server;
-    end_pull(x);
-    http_auth_release(x->auth);
-    recycle(x);
+    struct http_server *server = exchange->server;
+    end_pull(exchange);
+    http_auth_release(exchange->auth);
+    exchange_reset(exchange);
 
-    mutex_lock(&s->lock);
-    bool keep = s->free_count < FREE_LIST_MAX;
+    mutex_lock(&server->lock);
+    bool keep = server->free_count < FREE_LIST_MAX;
     if (keep) {
-        x->next_free = s->free_list;
-        s->free_list = x;
-        s->free_count++;
+        exchange->next_free = server->free_list;
+        server->free_list = exchange;
+        server->free_count++;
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
     if (!keep)
-        destroy(x);
+        exchange_free(exchange);
 }
 
-void exchange_free_all(struct http_server *s)
+void exchange_free_all(struct http_server *server)
 {
-    while (s->free_list) {
-        struct exchange *x = s->free_list;
-        s->free_list = x->next_free;
-        destroy(x);
+    while (server->free_list) {
+        struct exchange *exchange = server->free_list;
+        server->free_list = exchange->next_free;
+        exchange_free(exchange);
     }
-    s->free_count = 0;
+    server->free_count = 0;
 }
 
 /* ---- Connections ---- */
 
 /* Records that the worker has picked up the connection on fd, and returns what is known about it. Connections arrive in order, so skipped sequence numbers were lost. */
-static struct accepted_conn record_pickup(struct worker *w, int fd)
+static struct accepted_conn record_pickup(struct worker *worker, int fd)
 {
-    mutex_lock(&w->server->lock);
-    const struct accepted_conn accepted = w->server->accepted[fd];
-    ASSERT(accepted.number > w->taken);
-    w->left += accepted.number - w->taken - 1;
-    w->taken = accepted.number;
+    mutex_lock(&worker->server->lock);
+    const struct accepted_conn accepted = worker->server->accepted[fd];
+    ASSERT(accepted.number > worker->picked_up);
+    worker->closed += accepted.number - worker->picked_up - 1;
+    worker->picked_up = accepted.number;
     if (accepted.is_probe)
-        w->probes_open++;
-    w->thread = pthread_self();
-    mutex_unlock(&w->server->lock);
+        worker->probes_open++;
+    worker->thread = pthread_self();
+    mutex_unlock(&worker->server->lock);
     return accepted;
 }
 
-static void conn_open(struct worker *w, struct MHD_Connection *mhd, void **context)
+/* Creates the state of a connection that a worker has picked up, and stores it in *context. */
+static void conn_open(struct worker *worker, struct MHD_Connection *mhd, void **context)
 {
-    struct http_server *s = w->server;
+    struct http_server *server = worker->server;
     const int fd = MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-    struct accepted_conn arrival = record_pickup(w, fd);
+    struct accepted_conn arrival = record_pickup(worker, fd);
     if (arrival.is_probe)
         return; /* A probe is already closed at the other end and sends no request. */
 
-    struct conn *c = MEM_NEW(struct conn);
-    c->fd = fd;
-    c->server = s;
-    c->mhd = mhd;
-    c->client_ip = arrival.client_ip;
-    c->local_port = arrival.local_port;
-    c->worker = w;
+    struct conn *conn = MEM_NEW(struct conn);
+    conn->fd = fd;
+    conn->server = server;
+    conn->mhd = mhd;
+    conn->client_ip = arrival.client_ip;
+    conn->local_port = arrival.local_port;
+    conn->worker = worker;
 
     struct addr addr;
     if (addr_from_sockaddr(&addr, (struct sockaddr *)&arrival.from)) {
-        struct buf b = { 0 };
-        addr_write(&b, &addr);
-        ASSERT(b.n < sizeof c->peer);
-        memcpy(c->peer, b.p, b.n);
-        buf_deinit(&b);
+        struct buf text = { 0 };
+        addr_write(&text, &addr);
+        ASSERT(text.n < sizeof conn->peer);
+        memcpy(conn->peer, text.p, text.n);
+        buf_deinit(&text);
     }
 
-    set_phase(c, CONN_HEADERS);
-    if (s->config.hooks.tls) {
-        c->tls = s->config.hooks.tls(s->config.hooks.arg);
+    set_phase(conn, CONN_HEADERS);
+    if (server->config.hooks.tls) {
+        conn->tls = server->config.hooks.tls(server->config.hooks.arg);
         const union MHD_ConnectionInfo *info =
             MHD_get_connection_info(mhd, MHD_CONNECTION_INFO_GNUTLS_SESSION);
-        if (c->tls && info)
-            c->handshake = tls_accept_new(c->tls, info->tls_session, c->fd);
-        if (!c->handshake)
-            shutdown(c->fd, SHUT_RDWR);
+        if (conn->tls && info)
+            conn->handshake = tls_accept_new(conn->tls, info->tls_session, conn->fd);
+        if (!conn->handshake)
+            shutdown(conn->fd, SHUT_RDWR);
     }
 
-    *context = c;
-    mutex_lock(&s->lock);
-    link_conn(s, c);
-    s->conns_count++;
-    gauge_set(&connections, (double)s->conns_count);
-    mutex_unlock(&s->lock);
+    *context = conn;
+    mutex_lock(&server->lock);
+    link_conn(server, conn);
+    server->conns_count++;
+    gauge_set(&connections, (double)server->conns_count);
+    mutex_unlock(&server->lock);
 }
 
-static void conn_close(struct worker *w, void **context)
+/* Frees the state of a closed connection. A watchdog probe has none. */
+static void conn_close(struct worker *worker, void **context)
 {
-    struct http_server *s = w->server;
-    struct conn *c = *context;
-    mutex_lock(&s->lock);
-    w->left++;
-    if (c) {
-        ASSERT(!c->held);
-        unlink_conn(s, c);
-        s->conns_count--;
-        s->leaving -= c->shut_down;
-        gauge_set(&connections, (double)s->conns_count);
+    struct http_server *server = worker->server;
+    struct conn *conn = *context;
+    mutex_lock(&server->lock);
+    worker->closed++;
+    if (conn) {
+        ASSERT(!conn->awaited);
+        TAILQ_REMOVE(&server->conns, conn, link);
+        server->conns_count--;
+        if (conn->shut_down)
+            server->closing_count--;
+        gauge_set(&connections, (double)server->conns_count);
     } else {
-        w->probes_open--;
+        worker->probes_open--;
     }
-    cond_broadcast(&s->quiet);
-    mutex_unlock(&s->lock);
+    cond_broadcast(&server->activity_ended);
+    mutex_unlock(&server->lock);
 
     *context = NULL;
-    if (!c)
+    if (!conn)
         return;
-    tls_accept_free(c->handshake);
-    tls_server_release(c->tls);
-    mem_free(c);
+    tls_accept_free(conn->handshake);
+    tls_server_release(conn->tls);
+    mem_free(conn);
 }
 
-void conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
-                 enum MHD_ConnectionNotificationCode code)
+void http_conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
+                      enum MHD_ConnectionNotificationCode code)
 {
     if (code == MHD_CONNECTION_NOTIFY_STARTED)
         conn_open(arg, mhd, context);
@@ -290,31 +278,32 @@ static struct conn *conn_of(struct MHD_Connection *mhd)
 /* Suspends the connection until the owner returns the exchange, and returns true. After the
  * shutdown grace period it returns false instead: the exchange is then either done already, or it
  * is abandoned and *context is NULL. */
-static bool suspend_connection(struct exchange *x, void **context)
+static bool suspend_connection(struct exchange *exchange, void **context)
 {
-    struct http_server *s = x->server;
-    mutex_lock(&s->lock);
-    if (s->cutting) {
+    struct http_server *server = exchange->server;
+    mutex_lock(&server->lock);
+    if (server->grace_expired) {
         int expected = EXCHANGE_HANDLING;
-        server_retain(s);
-        bool abandoned = atomic_compare_exchange_strong(&x->state, &expected, EXCHANGE_ABANDONED);
+        http_server_retain(server);
+        bool abandoned =
+            atomic_compare_exchange_strong(&exchange->state, &expected, EXCHANGE_ABANDONED);
         if (abandoned)
             *context = NULL;
-        mutex_unlock(&s->lock);
+        mutex_unlock(&server->lock);
         if (!abandoned)
-            server_release(s);
+            http_server_release(server);
         return false;
     }
 
-    x->conn->was_suspended = true;
-    x->conn->held = x;
-    s->sleeping++;
-    mutex_unlock(&s->lock);
+    exchange->conn->was_suspended = true;
+    exchange->conn->awaited = exchange;
+    server->suspended_count++;
+    mutex_unlock(&server->lock);
 
-    struct MHD_Connection *mhd = x->mhd;
+    struct MHD_Connection *mhd = exchange->mhd;
     MHD_suspend_connection(mhd);
     int expected = EXCHANGE_HANDLING;
-    if (!atomic_compare_exchange_strong(&x->state, &expected, EXCHANGE_SUSPENDED)) {
+    if (!atomic_compare_exchange_strong(&exchange->state, &expected, EXCHANGE_SUSPENDED)) {
         ASSERT(expected == EXCHANGE_DONE);
         MHD_resume_connection(mhd);
     }
@@ -323,45 +312,45 @@ static bool suspend_connection(struct exchange *x, void **context)
 
 /* Updates the counters on the pool thread after a resume. Returns true if the exchange was
  * abandoned meanwhile. */
-static bool complete_resume(struct conn *c)
+static bool complete_resume(struct conn *conn)
 {
-    struct http_server *s = c->server;
-    if (!c->was_suspended)
+    struct http_server *server = conn->server;
+    if (!conn->was_suspended)
         return false;
 
-    c->was_suspended = false;
-    mutex_lock(&s->lock);
-    bool abandoned = c->abandoned;
-    ASSERT(s->sleeping > 0);
-    s->sleeping--;
-    c->held = NULL;
-    c->abandoned = false;
-    cond_broadcast(&s->quiet);
-    mutex_unlock(&s->lock);
+    conn->was_suspended = false;
+    mutex_lock(&server->lock);
+    bool abandoned = conn->abandoned;
+    ASSERT(server->suspended_count > 0);
+    server->suspended_count--;
+    conn->awaited = NULL;
+    conn->abandoned = false;
+    cond_broadcast(&server->activity_ended);
+    mutex_unlock(&server->lock);
     return abandoned;
 }
 
 /* Ends the ownership of the handler or the password worker. Frees the exchange if it was abandoned.
  */
-static void return_to_connection(struct exchange *x)
+static void return_to_connection(struct exchange *exchange)
 {
-    struct MHD_Connection *mhd = x->mhd;
-    worker_queue_end_large_request(x);
-    switch ((enum exchange_state)atomic_exchange(&x->state, EXCHANGE_DONE)) {
+    struct MHD_Connection *mhd = exchange->mhd;
+    worker_queue_end_large_request(exchange);
+    switch ((enum exchange_state)atomic_exchange(&exchange->state, EXCHANGE_DONE)) {
     case EXCHANGE_HANDLING:
         return; /* The pool thread has not suspended the connection and continues by itself. */
     case EXCHANGE_SUSPENDED:
         MHD_resume_connection(mhd);
         return;
     case EXCHANGE_ABANDONED: {
-        struct http_server *s = x->server;
-        mutex_lock(&s->lock);
-        admission_remove(&s->ledger, &x->entry);
-        mutex_unlock(&s->lock);
-        end_pull(x);
-        http_auth_release(x->auth);
-        destroy(x);
-        server_release(s);
+        struct http_server *server = exchange->server;
+        mutex_lock(&server->lock);
+        admission_remove(&server->ledger, &exchange->entry);
+        mutex_unlock(&server->lock);
+        end_pull(exchange);
+        http_auth_release(exchange->auth);
+        exchange_free(exchange);
+        http_server_release(server);
         return;
     }
     case EXCHANGE_READING:
@@ -373,191 +362,198 @@ static void return_to_connection(struct exchange *x)
 
 /* ---- Admission and cancellation ---- */
 
-static struct str cancel_text(const struct http_server *s, enum cancel_reason reason)
+static struct str cancel_text(const struct http_server *server, enum cancel_reason reason)
 {
     if (reason == CANCEL_SHED)
         return STR("The server has no connection or memory left for this request.\n");
     if (reason == CANCEL_CLIENT_LEFT)
         return STR("The client has closed the connection.\n");
-    return s->config.limits.timeout_ms ? s->timeout_text : STR("The request took too long.\n");
+    return server->config.limits.timeout_ms ? server->timeout_text
+                                            : STR("The request took too long.\n");
 }
 
-/* Cancels x if it is a read. Returns true if its handler had not started, in which case it is back
- * with its connection. x must not be abandoned. The caller holds the server lock. */
-static bool cancel_read(struct exchange *x, enum cancel_reason reason)
+/* Cancels the exchange if it is a read. Returns true if its handler had not started, in which case it is back
+ * with its connection. The exchange must not be abandoned. The caller holds the server lock. */
+static bool cancel_read(struct exchange *exchange, enum cancel_reason reason)
 {
-    if (x->entry.class != CLASS_READ)
+    if (exchange->entry.class != CLASS_READ)
         return false;
-    x->cancelled = reason;
-    if (!worker_queue_withdraw(x, TASK_START))
+    exchange->cancelled = reason;
+    if (!worker_queue_withdraw(exchange, TASK_START))
         return false;
-    return_to_connection(x);
+    return_to_connection(exchange);
     return true;
 }
 
-bool conn_abandon(struct conn *c, enum cancel_reason reason)
+bool http_conn_abandon(struct conn *conn, enum cancel_reason reason)
 {
     int expected = EXCHANGE_SUSPENDED;
-    if (!c->held || atomic_load(&c->held->state) != expected)
+    if (!conn->awaited || atomic_load(&conn->awaited->state) != expected)
         return false;
-    if (cancel_read(c->held, reason))
+    if (cancel_read(conn->awaited, reason))
         return true;
-    if (!atomic_compare_exchange_strong(&c->held->state, &expected, EXCHANGE_ABANDONED))
+    if (!atomic_compare_exchange_strong(&conn->awaited->state, &expected, EXCHANGE_ABANDONED))
         return false;
 
     /* The owner needs the server lock before it can release this reference. */
-    server_retain(c->server);
-    c->held = NULL;
-    c->abandoned = true;
-    c->abandoned_text = cancel_text(c->server, reason);
-    mark_unused(c);
-    MHD_resume_connection(c->mhd);
+    http_server_retain(conn->server);
+    conn->awaited = NULL;
+    conn->abandoned = true;
+    conn->abandoned_text = cancel_text(conn->server, reason);
+    mark_unused(conn);
+    MHD_resume_connection(conn->mhd);
     return true;
 }
 
-/* Takes x out of the ledger and makes its response a 503. The caller holds the server lock. */
-static void revoke_admission(struct exchange *x)
+/* Takes the exchange out of the ledger and makes its response a 503. The caller holds the server lock. */
+static void revoke_admission(struct exchange *exchange)
 {
-    admission_remove(&x->server->ledger, &x->entry);
-    if (atomic_load(&x->state) == EXCHANGE_ABANDONED)
+    admission_remove(&exchange->server->ledger, &exchange->entry);
+    if (atomic_load(&exchange->state) == EXCHANGE_ABANDONED)
         return;
-    x->cancelled = CANCEL_SHED;
-    x->conn->once = true;
-    mark_unused(x->conn);
+    exchange->cancelled = CANCEL_SHED;
+    exchange->conn->close_after_response = true;
+    mark_unused(exchange->conn);
     counter_add_shared(&shed, 1);
 }
 
 void exchange_shed(struct admission_entry *entry)
 {
-    struct exchange *x = container_of(entry, struct exchange, entry);
-    revoke_admission(x);
-    if (atomic_load(&x->state) == EXCHANGE_ABANDONED)
+    struct exchange *exchange = container_of(entry, struct exchange, entry);
+    revoke_admission(exchange);
+    if (atomic_load(&exchange->state) == EXCHANGE_ABANDONED)
         return;
     if (entry->stage != ADMISSION_WORKING)
-        conn_shutdown(x->conn);
-    else if (!cancel_read(x, CANCEL_SHED))
-        (void)conn_abandon(x->conn, CANCEL_SHED);
+        http_conn_shutdown(exchange->conn);
+    else if (!cancel_read(exchange, CANCEL_SHED))
+        (void)http_conn_abandon(exchange->conn, CANCEL_SHED);
 }
 
-/* Enters x into the ledger, and displaces another request if it is full. Returns false if there is
+/* Enters the exchange into the ledger, and displaces another request if it is full. Returns false if there is
  * no room. A critical request then keeps the spare connection on which it has arrived. */
-static bool enter_ledger(struct exchange *x, enum request_class class)
+static bool enter_ledger(struct exchange *exchange, enum request_class class)
 {
-    struct http_server *s = x->server;
-    const int64_t now = clock_mono().ms;
-    admission_set_stage(&x->entry, ADMISSION_RECEIVING, now);
+    struct http_server *server = exchange->server;
+    const int64_t now_ms = clock_mono().ms;
+    admission_set_stage(&exchange->entry, ADMISSION_RECEIVING, now_ms);
 
-    mutex_lock(&s->lock);
-    const bool is_full = s->ledger.requests >= s->ledger.requests_max;
+    mutex_lock(&server->lock);
+    const bool is_full = server->ledger.requests >= server->ledger.requests_max;
     struct admission_entry *victim =
-        is_full ? admission_connection_victim(&s->ledger, class, now) : NULL;
+        is_full ? admission_connection_victim(&server->ledger, class, now_ms) : NULL;
     if (victim)
         exchange_shed(victim);
 
     const bool admitted = !is_full || victim || class == CLASS_CRITICAL;
     if (admitted) {
-        x->entry.class = class;
-        x->conn->admitted = true;
-        admission_add(&s->ledger, &x->entry);
+        exchange->entry.class = class;
+        exchange->conn->admitted = true;
+        admission_add(&server->ledger, &exchange->entry);
     } else {
-        revoke_admission(x);
+        revoke_admission(exchange);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
     return admitted;
 }
 
-/* Updates the bytes of x in the ledger, which may cancel x or other requests. The thread that works
- * on x calls it. The arena of a write is left out: shedding cannot free it, and only one large write
+/* Updates the bytes of the exchange in the ledger, which may cancel the exchange or other requests. The thread that works
+ * on the exchange calls it. The arena of a write is left out: shedding cannot free it, and only one large write
  * is decoded at a time. */
-static void charge(struct exchange *x)
+static void charge_ledger(struct exchange *exchange)
 {
-    struct http_server *s = x->server;
-    size_t bytes = x->body.n + x->pub.response.body.n + x->chunk.capacity;
-    if (x->entry.class == CLASS_READ)
-        bytes += x->arena.used_bytes + x->other_bytes;
+    struct http_server *server = exchange->server;
+    size_t bytes =
+        exchange->body.n + exchange->pub.response.body.n + exchange->stream.chunk.capacity;
+    if (exchange->entry.class == CLASS_READ)
+        bytes += exchange->arena.used_bytes + exchange->other_bytes;
     bytes = bytes > ADMISSION_FREE_BYTES ? bytes - ADMISSION_FREE_BYTES : 0;
     bytes -= bytes % CHARGE_UNIT_BYTES;
-    if (bytes == x->charged_bytes)
+    if (bytes == exchange->charged_bytes)
         return;
-    x->charged_bytes = bytes;
+    exchange->charged_bytes = bytes;
 
     struct admission_entry *victim;
-    mutex_lock(&s->lock);
-    while ((victim = admission_charge(&s->ledger, &x->entry, bytes, clock_mono().ms)) != NULL) {
-        if (victim == &x->entry)
-            revoke_admission(x);
+    mutex_lock(&server->lock);
+    while ((victim = admission_charge(&server->ledger, &exchange->entry, bytes, clock_mono().ms)) !=
+           NULL) {
+        if (victim == &exchange->entry)
+            revoke_admission(exchange);
         else
             exchange_shed(victim);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
 }
 
 void http_exchange_hold(struct http_exchange *pub, size_t bytes)
 {
-    struct exchange *x = container_of(pub, struct exchange, pub);
-    x->other_bytes += bytes;
-    charge(x);
+    struct exchange *exchange = container_of(pub, struct exchange, pub);
+    exchange->other_bytes += bytes;
+    charge_ledger(exchange);
 }
 
 bool http_exchange_cancelled(struct http_exchange *pub)
 {
-    struct exchange *x = container_of(pub, struct exchange, pub);
-    if (x->entry.class != CLASS_READ)
+    struct exchange *exchange = container_of(pub, struct exchange, pub);
+    if (exchange->entry.class != CLASS_READ)
         return false;
 
-    charge(x);
-    if (x->entry.stage == ADMISSION_WORKING &&
-        clock_mono().ms - x->entry.since_ms >= x->server->config.limits.read_timeout_ms)
-        x->cancelled = CANCEL_TIMEOUT;
-    return x->cancelled != CANCEL_NONE || atomic_load(&x->state) == EXCHANGE_ABANDONED;
+    charge_ledger(exchange);
+    if (exchange->entry.stage == ADMISSION_WORKING &&
+        clock_mono().ms - exchange->entry.since_ms >=
+            exchange->server->config.limits.read_timeout_ms)
+        exchange->cancelled = CANCEL_TIMEOUT;
+    return exchange->cancelled != CANCEL_NONE ||
+           atomic_load(&exchange->state) == EXCHANGE_ABANDONED;
 }
 
 /* ---- The owner's side ---- */
 
 /* Replaces the chunk with the next one. It is empty only at the end, or if the producer has paused
  * or failed. */
-static void pull_chunk(struct exchange *x)
+static void pull_chunk(struct exchange *exchange)
 {
-    const struct http_response *res = &x->pub.response;
-    buf_reset(&x->chunk);
-    x->chunk_offset = 0;
-    x->wants_pause = false;
+    const struct http_response *res = &exchange->pub.response;
+    buf_reset(&exchange->stream.chunk);
+    exchange->stream.chunk_offset = 0;
+    exchange->stream.wants_pause = false;
 
     /* Each chunk costs two thread switches, so a client that has shown that it reads gets large ones. */
-    const size_t enough = x->corked ? BATCH_BYTES : 1;
+    const size_t enough = exchange->stream.corked ? BATCH_BYTES : 1;
     struct buf piece = { 0 };
-    for (int pulls = 0;
-         x->chunk.n < enough && !x->chunk_is_last && !x->wants_pause && !x->pull_failed; pulls++) {
+    for (int pulls = 0; exchange->stream.chunk.n < enough && !exchange->stream.chunk_is_last &&
+                        !exchange->stream.wants_pause && !exchange->stream.pull_failed;
+         pulls++) {
         /* Some producers add nothing to a buffer that they consider full. */
-        struct buf *out = x->chunk.n ? &piece : &x->chunk;
-        x->pull_failed = x->cancelled || (x->chunk.n == 0 && pulls == EMPTY_PULLS_MAX) ||
-                         !res->pull(res->pull_arg, out, &x->chunk_is_last);
+        struct buf *out = exchange->stream.chunk.n ? &piece : &exchange->stream.chunk;
+        exchange->stream.pull_failed =
+            exchange->cancelled || (exchange->stream.chunk.n == 0 && pulls == EMPTY_PULLS_MAX) ||
+            !res->pull(res->pull_arg, out, &exchange->stream.chunk_is_last);
         if (out == &piece && piece.n == 0)
             break;
-        buf_str(&x->chunk, buf_view(&piece));
+        buf_str(&exchange->stream.chunk, buf_view(&piece));
         buf_reset(&piece);
     }
     buf_deinit(&piece);
-    charge(x);
+    charge_ledger(exchange);
 }
 
-static void pull_first_chunk(void *exchange)
+static void pull_first_chunk(void *arg)
 {
-    struct exchange *x = exchange;
-    if (atomic_load(&x->state) != EXCHANGE_ABANDONED)
-        pull_chunk(x);
-    return_to_connection(x);
+    struct exchange *exchange = arg;
+    if (atomic_load(&exchange->state) != EXCHANGE_ABANDONED)
+        pull_chunk(exchange);
+    return_to_connection(exchange);
 }
 
 void http_exchange_finish(struct http_exchange *pub)
 {
-    struct exchange *x = container_of(pub, struct exchange, pub);
+    struct exchange *exchange = container_of(pub, struct exchange, pub);
     ASSERT(pub->response.status >= 200 && pub->response.status <= 999);
-    charge(x);
-    if (pub->response.pull && !x->head && !x->cancelled)
-        worker_queue_submit(x, TASK_CONTINUE, pull_first_chunk, x);
+    charge_ledger(exchange);
+    if (pub->response.pull && !exchange->is_head && !exchange->cancelled)
+        worker_queue_submit(exchange, TASK_CONTINUE, pull_first_chunk, exchange);
     else
-        return_to_connection(x);
+        return_to_connection(exchange);
 }
 
 void http_exchange_defer(struct http_exchange *pub, void (*run)(void *arg), void *arg)
@@ -567,22 +563,22 @@ void http_exchange_defer(struct http_exchange *pub, void (*run)(void *arg), void
 
 bool http_exchange_client_gone(struct http_exchange *pub)
 {
-    struct exchange *x = container_of(pub, struct exchange, pub);
-    if (x->entry.class != CLASS_READ)
+    struct exchange *exchange = container_of(pub, struct exchange, pub);
+    if (exchange->entry.class != CLASS_READ)
         return false;
-    if (x->cancelled || atomic_load(&x->state) == EXCHANGE_ABANDONED)
+    if (exchange->cancelled || atomic_load(&exchange->state) == EXCHANGE_ABANDONED)
         return true;
 
-    struct http_server *s = x->server;
+    struct http_server *server = exchange->server;
 
     /* The lock prevents the exchange from being abandoned and its descriptor from being closed. */
-    mutex_lock(&s->lock);
-    bool gone = atomic_load(&x->state) == EXCHANGE_ABANDONED;
+    mutex_lock(&server->lock);
+    bool gone = atomic_load(&exchange->state) == EXCHANGE_ABANDONED;
     if (!gone) {
-        struct pollfd p = { .fd = x->conn->fd, .events = POLLRDHUP };
+        struct pollfd p = { .fd = exchange->conn->fd, .events = POLLRDHUP };
         gone = poll(&p, 1, 0) == 1 && (p.revents & (POLLRDHUP | POLLHUP | POLLERR));
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
     return gone;
 }
 
@@ -600,72 +596,74 @@ void http_exchange_delegate(struct http_exchange *pub)
 
 void http_exchange_pause(struct http_exchange *pub)
 {
-    container_of(pub, struct exchange, pub)->wants_pause = true;
+    container_of(pub, struct exchange, pub)->stream.wants_pause = true;
 }
 
-static void conn_unpause(struct conn *c)
+static void conn_unpause(struct conn *conn)
 {
-    c->paused = false;
-    MHD_resume_connection(c->mhd);
+    conn->paused = false;
+    MHD_resume_connection(conn->mhd);
 }
 
 /* Produces a chunk and resumes the connection, unless the producer has to wait for data. */
-static void pull_next_chunk(void *exchange)
+static void pull_next_chunk(void *arg)
 {
-    struct exchange *x = exchange;
-    struct http_server *s = x->server;
-    pull_chunk(x);
+    struct exchange *exchange = arg;
+    struct http_server *server = exchange->server;
+    pull_chunk(exchange);
 
-    mutex_lock(&s->lock);
-    x->conn->pulling = NULL;
-    set_phase(x->conn, CONN_WRITING);
-    if (x->chunk.n || !x->wants_pause || x->resumed || x->cancelled)
-        conn_unpause(x->conn);
-    mutex_unlock(&s->lock);
+    mutex_lock(&server->lock);
+    exchange->conn->pulling = NULL;
+    set_phase(exchange->conn, CONN_WRITING);
+    if (exchange->stream.chunk.n || !exchange->stream.wants_pause || exchange->stream.resumed ||
+        exchange->cancelled)
+        conn_unpause(exchange->conn);
+    mutex_unlock(&server->lock);
 }
 
 /* Suspends the connection until the next chunk is ready (X6). Returns false if it is closing. */
-static bool request_next_chunk(struct exchange *x)
+static bool request_next_chunk(struct exchange *exchange)
 {
-    struct http_server *s = x->server;
-    mutex_lock(&s->lock);
-    const bool allowed = !s->cutting && !x->conn->shut_down;
+    struct http_server *server = exchange->server;
+    mutex_lock(&server->lock);
+    const bool allowed = !server->grace_expired && !exchange->conn->shut_down;
     if (allowed) {
-        x->conn->paused = x->conn->was_suspended = true;
-        x->conn->pulling = x;
-        x->resumed = false;
-        set_phase(x->conn, CONN_WRITING);
-        s->sleeping++;
-        MHD_suspend_connection(x->mhd);
+        exchange->conn->paused = true;
+        exchange->conn->was_suspended = true;
+        exchange->conn->pulling = exchange;
+        exchange->stream.resumed = false;
+        set_phase(exchange->conn, CONN_WRITING);
+        server->suspended_count++;
+        MHD_suspend_connection(exchange->mhd);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
 
     if (allowed)
-        worker_queue_submit(x, TASK_NEXT_CHUNK, pull_next_chunk, x);
+        worker_queue_submit(exchange, TASK_NEXT_CHUNK, pull_next_chunk, exchange);
     return allowed;
 }
 
-void conn_interrupt_stream(struct conn *c)
+void http_conn_interrupt_stream(struct conn *conn)
 {
-    if (c->pulling) {
-        c->pulling->cancelled = CANCEL_CLIENT_LEFT;
-        if (!worker_queue_withdraw(c->pulling, TASK_NEXT_CHUNK))
+    if (conn->pulling) {
+        conn->pulling->cancelled = CANCEL_CLIENT_LEFT;
+        if (!worker_queue_withdraw(conn->pulling, TASK_NEXT_CHUNK))
             return; /* pull_next_chunk() resumes the connection. */
-        c->pulling = NULL;
+        conn->pulling = NULL;
     }
-    if (c->paused)
-        conn_unpause(c);
+    if (conn->paused)
+        conn_unpause(conn);
 }
 
 void http_exchange_resume(struct http_exchange *pub)
 {
-    struct exchange *x = container_of(pub, struct exchange, pub);
-    mutex_lock(&x->server->lock);
-    if (x->conn->paused && !x->conn->pulling)
-        conn_unpause(x->conn);
+    struct exchange *exchange = container_of(pub, struct exchange, pub);
+    mutex_lock(&exchange->server->lock);
+    if (exchange->conn->paused && !exchange->conn->pulling)
+        conn_unpause(exchange->conn);
     else
-        x->resumed = true;
-    mutex_unlock(&x->server->lock);
+        exchange->stream.resumed = true;
+    mutex_unlock(&exchange->server->lock);
 }
 
 /* ---- Responding ---- */
@@ -673,79 +671,79 @@ void http_exchange_resume(struct http_exchange *pub)
 /* Switches TCP_CORK, which is used once a client has shown that it reads. libmicrohttpd sends
  * chunks no larger than the connection's buffer. The kernel must hold several of them to build full
  * segments. */
-static void cork(struct exchange *x, bool on)
+static void set_corked(struct exchange *exchange, bool on)
 {
-    if (x->corked == on)
+    if (exchange->stream.corked == on)
         return;
-    x->corked = on;
-    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_CORK, &(int){ on }, sizeof(int));
-    setsockopt(x->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT,
+    exchange->stream.corked = on;
+    setsockopt(exchange->conn->fd, IPPROTO_TCP, TCP_CORK, &(int){ on }, sizeof(int));
+    setsockopt(exchange->conn->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT,
                &(int){ on ? CORKED_BYTES : UNSENT_BYTES }, sizeof(int));
 }
 
 /* Copies the next bytes of a streamed body into libmicrohttpd's buffer. */
-static ssize_t pull_bytes(void *arg, uint64_t pos, char *out, size_t max)
+static ssize_t pull_bytes(void *arg, uint64_t sent_bytes, char *out, size_t out_bytes)
 {
-    struct exchange *x = arg;
-    (void)complete_resume(x->conn);
-    if (x->pull_failed || x->cancelled)
+    struct exchange *exchange = arg;
+    (void)complete_resume(exchange->conn);
+    if (exchange->stream.pull_failed || exchange->cancelled)
         return MHD_CONTENT_READER_END_WITH_ERROR;
 
-    const struct str next = str_sub(buf_view(&x->chunk), x->chunk_offset, max);
-    if (next.n == 0 && x->chunk_is_last) {
-        cork(x, false);
+    const struct str next =
+        str_sub(buf_view(&exchange->stream.chunk), exchange->stream.chunk_offset, out_bytes);
+    if (next.n == 0 && exchange->stream.chunk_is_last) {
+        set_corked(exchange, false);
         return MHD_CONTENT_READER_END_OF_STREAM;
     }
     if (next.n == 0)
-        return request_next_chunk(x) ? 0 : MHD_CONTENT_READER_END_WITH_ERROR;
+        return request_next_chunk(exchange) ? 0 : MHD_CONTENT_READER_END_WITH_ERROR;
 
-    cork(x, pos >= CORKED_BYTES);
+    set_corked(exchange, sent_bytes >= CORKED_BYTES);
     memcpy(out, next.p, next.n);
-    x->chunk_offset += next.n;
-    set_phase(x->conn, CONN_WRITING);
+    exchange->stream.chunk_offset += next.n;
+    set_phase(exchange->conn, CONN_WRITING);
     return (ssize_t)next.n;
 }
 
 /* Builds the library's response. A streamed body that ends with its first chunk is sent with a
  * Content-Length. Returns NULL on failure. */
-static struct MHD_Response *make_response(struct exchange *x)
+static struct MHD_Response *make_response(struct exchange *exchange)
 {
-    struct http_response *res = &x->pub.response;
+    struct http_response *res = &exchange->pub.response;
     struct str whole = buf_view(&res->body);
     if (res->pull) {
-        if (x->pull_failed)
+        if (exchange->stream.pull_failed)
             return NULL;
-        if (!x->chunk_is_last)
+        if (!exchange->stream.chunk_is_last)
             return MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, RESPONSE_CHUNK_BYTES,
-                                                     pull_bytes, x, NULL);
-        whole = buf_view(&x->chunk);
+                                                     pull_bytes, exchange, NULL);
+        whole = buf_view(&exchange->stream.chunk);
     }
 
-    void *bytes;
-
-    /* Casts away const. The library does not write to a persistent buffer. */
-    memcpy(&bytes, &whole.p, sizeof bytes);
+    /* The library does not write to a persistent buffer. */
+    void *bytes = (void *)(uintptr_t)whole.p;
     return MHD_create_response_from_buffer(whole.n, bytes, MHD_RESPMEM_PERSISTENT);
 }
 
-static enum MHD_Result queue(struct MHD_Connection *mhd, struct conn *c, int status,
-                             struct MHD_Response *r)
+/* Hands a response to libmicrohttpd, and releases the caller's reference to it. */
+static enum MHD_Result queue_response(struct MHD_Connection *mhd, struct conn *conn, int status,
+                                      struct MHD_Response *response)
 {
-    if (c->once || c->server->crowded ||
-        atomic_load_explicit(&c->server->stopping, memory_order_relaxed))
-        MHD_add_response_header(r, "Connection", "close");
-    enum MHD_Result ok = MHD_queue_response(mhd, (unsigned)status, r);
-    MHD_destroy_response(r);
+    if (conn->close_after_response || conn->server->crowded ||
+        atomic_load_explicit(&conn->server->stopping, memory_order_relaxed))
+        MHD_add_response_header(response, "Connection", "close");
+    enum MHD_Result ok = MHD_queue_response(mhd, (unsigned)status, response);
+    MHD_destroy_response(response);
     return ok;
 }
 
 /* A redirect repeats the URL, possibly escaped. The library closes the connection if the response
  * headers do not fit into its buffer beside the request, which leaves half of the limit for them. */
-static void replace_oversized_redirect(struct exchange *x)
+static void replace_oversized_redirect(struct exchange *exchange)
 {
-    struct http_response *res = &x->pub.response;
+    struct http_response *res = &exchange->pub.response;
     const struct str location = http_header_get(res->headers, res->headers_count, STR("Location"));
-    if (location.n <= x->server->config.limits.header_bytes_max / 2)
+    if (location.n <= exchange->server->config.limits.header_bytes_max / 2)
         return;
     res->headers_count = 0;
     buf_reset(&res->body);
@@ -754,100 +752,101 @@ static void replace_oversized_redirect(struct exchange *x)
 }
 
 /* Frees the response of a cancelled request, which may be incomplete, and prepares a 503. */
-static void replace_cancelled_response(struct exchange *x)
+static void replace_cancelled_response(struct exchange *exchange)
 {
-    struct http_response *res = &x->pub.response;
-    end_pull(x);
+    struct http_response *res = &exchange->pub.response;
+    end_pull(exchange);
     buf_deinit(&res->body);
-    buf_deinit(&x->chunk);
-    buf_deinit(&x->body);
+    buf_deinit(&exchange->stream.chunk);
+    buf_deinit(&exchange->body);
     *res = (struct http_response){ 0 };
     http_response_text(res, 503, STR("text/plain; charset=utf-8"),
-                       cancel_text(x->server, x->cancelled));
+                       cancel_text(exchange->server, exchange->cancelled));
 }
 
-static enum MHD_Result send_response(struct exchange *x)
+/* Queues the response of the exchange. MHD_NO closes the connection. */
+static enum MHD_Result send_response(struct exchange *exchange)
 {
-    struct http_response *res = &x->pub.response;
-    set_phase(x->conn, CONN_WRITING);
-    x->stage = STAGE_RESPONDED;
+    struct http_response *res = &exchange->pub.response;
+    set_phase(exchange->conn, CONN_WRITING);
+    exchange->stage = STAGE_RESPONDED;
 
     /* The stage changes first, so that exchange_shed() closes the connection if it comes too late
      * for the test below. */
-    admission_set_stage(&x->entry, ADMISSION_SENDING, clock_mono().ms);
-    if (x->cancelled)
-        replace_cancelled_response(x);
-    if (x->reject && x->server->config.rejected)
-        x->server->config.rejected(x->server->config.arg, &x->pub);
-    replace_oversized_redirect(x);
-    if (x->add_headers)
-        basic_auth_add_headers(x->auth, res);
+    admission_set_stage(&exchange->entry, ADMISSION_SENDING, clock_mono().ms);
+    if (exchange->cancelled)
+        replace_cancelled_response(exchange);
+    if (exchange->is_rejected && exchange->server->config.rejected)
+        exchange->server->config.rejected(exchange->server->config.arg, &exchange->pub);
+    replace_oversized_redirect(exchange);
+    if (exchange->add_headers)
+        basic_auth_add_headers(exchange->auth, res);
 
-    struct MHD_Response *r = make_response(x);
-    if (!r)
+    struct MHD_Response *response = make_response(exchange);
+    if (!response)
         return MHD_NO;
     for (size_t i = 0; i < res->headers_count; i++)
-        MHD_add_response_header(r, arena_cstr(&x->arena, res->headers[i].name),
-                                arena_cstr(&x->arena, res->headers[i].value));
-    return queue(x->mhd, x->conn, res->status, r);
+        MHD_add_response_header(response, arena_cstr(&exchange->arena, res->headers[i].name),
+                                arena_cstr(&exchange->arena, res->headers[i].value));
+    return queue_response(exchange->mhd, exchange->conn, res->status, response);
 }
 
-static void reject_request(struct exchange *x, int status, struct str text)
+static void reject_request(struct exchange *exchange, int status, struct str text)
 {
-    http_response_text(&x->pub.response, status, STR("text/plain; charset=utf-8"), text);
-    http_response_header(&x->pub.response, STR("X-Content-Type-Options"), STR("nosniff"));
-    x->reject = true;
+    http_response_text(&exchange->pub.response, status, STR("text/plain; charset=utf-8"), text);
+    http_response_header(&exchange->pub.response, STR("X-Content-Type-Options"), STR("nosniff"));
+    exchange->is_rejected = true;
 }
 
 /* Responds with 503 on a connection whose exchange was abandoned. */
-static enum MHD_Result send_timeout_response(struct conn *c)
+static enum MHD_Result send_timeout_response(struct conn *conn)
 {
-    struct str text = c->abandoned_text.n ? c->abandoned_text : c->server->timeout_text;
-    void *bytes;
-    memcpy(&bytes, &text.p, sizeof bytes);
-    set_phase(c, CONN_WRITING);
-    struct MHD_Response *r = MHD_create_response_from_buffer(text.n, bytes, MHD_RESPMEM_PERSISTENT);
-    MHD_add_response_header(r, "Content-Type", "text/plain; charset=utf-8");
-    return queue(c->mhd, c, 503, r);
+    struct str text = conn->abandoned_text.n ? conn->abandoned_text : conn->server->timeout_text;
+    void *bytes = (void *)(uintptr_t)text.p;
+    set_phase(conn, CONN_WRITING);
+    struct MHD_Response *response =
+        MHD_create_response_from_buffer(text.n, bytes, MHD_RESPMEM_PERSISTENT);
+    MHD_add_response_header(response, "Content-Type", "text/plain; charset=utf-8");
+    return queue_response(conn->mhd, conn, 503, response);
 }
 
 /* ---- Reading ---- */
 
 void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd)
 {
-    struct http_server *s = arg;
-    struct exchange *x = exchange_acquire(s);
-    struct http_request *req = &x->pub.request;
-    x->mhd = mhd;
-    x->conn = conn_of(mhd);
-    x->client_ip = x->conn->client_ip;
-    x->local_port = x->conn->local_port;
-    atomic_store(&x->state, EXCHANGE_READING);
-    atomic_fetch_add(&s->running, 1);
+    struct http_server *server = arg;
+    struct exchange *exchange = exchange_acquire(server);
+    struct http_request *req = &exchange->pub.request;
+    exchange->mhd = mhd;
+    exchange->conn = conn_of(mhd);
+    exchange->client_ip = exchange->conn->client_ip;
+    exchange->local_port = exchange->conn->local_port;
+    atomic_store(&exchange->state, EXCHANGE_READING);
+    atomic_fetch_add(&server->running, 1);
     counter_add_shared(&requests, 1);
-    set_phase(x->conn, CONN_HEADERS);
+    set_phase(exchange->conn, CONN_HEADERS);
 
-    struct str target = arena_str(&x->arena, str_c(uri));
+    struct str target = arena_str(&exchange->arena, str_c(uri));
     size_t query_start = str_find_byte(target, '?');
     if (query_start != STR_NPOS && library_has_old_parser()) {
         /* The library indexes the parameters in the connection's buffer, and the old parser sends
          * no response when they fill it. That index is never used, so truncate the library's copy
          * of the query. */
-        char *library_uri;
-        memcpy(&library_uri, &uri, sizeof library_uri);
+        char *library_uri = (char *)(uintptr_t)uri;
         library_uri[query_start + 1] = '\0';
     }
 
     req->target = target;
     req->path = query_start == STR_NPOS ? target : str_sub(target, 0, query_start);
     req->query = query_start == STR_NPOS ? STR_EMPTY : str_from(target, query_start + 1);
-    req->arena = &x->arena;
+    req->arena = &exchange->arena;
 
     /* The request may outlive the connection. */
-    req->peer = arena_str(&x->arena, str_c(x->conn->peer));
-    req->body = req->host = STR_EMPTY;
-    req->tls = x->conn->tls != NULL;
-    return x;
+    req->peer = arena_str(&exchange->arena, str_c(exchange->conn->peer));
+    req->body = STR_EMPTY;
+    req->host = STR_EMPTY;
+    req->tls = exchange->conn->tls != NULL;
+    return exchange;
 }
 
 struct header_list {
@@ -863,12 +862,12 @@ struct header_list {
 
 /* Detects obsolete line folding. libmicrohttpd splits lines in place, so a value normally follows
  * its name directly. For a continuation line it moves the name elsewhere. */
-static bool is_folded(const char *key, size_t key_n, const char *value)
+static bool is_folded(const char *key, size_t key_bytes, const char *value)
 {
-    uintptr_t end = (uintptr_t)key + key_n + 1, start = (uintptr_t)value;
+    uintptr_t end = (uintptr_t)key + key_bytes + 1, start = (uintptr_t)value;
     if (start < end)
         return true;
-    for (const char *p = key + key_n + 1; p < value; p++)
+    for (const char *p = key + key_bytes + 1; p < value; p++)
         if (*p != ' ' && *p != '\t')
             return true;
     return false;
@@ -889,58 +888,64 @@ static bool headers_end_cleanly(const char *method, size_t header_bytes, const c
     return !end || rest == strlen("\r\n\r\n") || rest == strlen("\n\n");
 }
 
-static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char *key, size_t key_n,
-                                  const char *value, size_t value_n)
+static enum MHD_Result add_header(void *arg, enum MHD_ValueKind kind, const char *key,
+                                  size_t key_bytes, const char *value, size_t value_bytes)
 {
-    struct header_list *l = arg;
+    struct header_list *list = arg;
     (void)kind;
-    ASSERT(l->count < l->capacity);
+    ASSERT(list->count < list->capacity);
     if (library_has_old_parser()) {
-        l->folded = l->folded || !value || is_folded(key, key_n, value);
-        l->broken = l->broken || !is_next_line(l->end, key);
-        l->end = value ? value + value_n : NULL;
+        list->folded = list->folded || !value || is_folded(key, key_bytes, value);
+        list->broken = list->broken || !is_next_line(list->end, key);
+        list->end = value ? value + value_bytes : NULL;
     }
 
     /* Surrounding whitespace is not part of the value. */
-    struct str plain = str_trim_set(str_of(value ? value : "", value_n), STR(" \t"));
-    l->headers[l->count++] = (struct http_header){ arena_str(&l->x->arena, str_of(key, key_n)),
-                                                   arena_str(&l->x->arena, plain) };
+    struct str plain = str_trim_set(str_of(value ? value : "", value_bytes), STR(" \t"));
+    list->headers[list->count++] =
+        (struct http_header){ arena_str(&list->x->arena, str_of(key, key_bytes)),
+                              arena_str(&list->x->arena, plain) };
     return MHD_YES;
 }
 
 /* Copies and validates the headers. Returns false after preparing a 400 or 431 response. */
-static bool read_headers(struct exchange *x, const char *method, const char *version)
+static bool read_headers(struct exchange *exchange, const char *method, const char *version)
 {
-    struct http_request *req = &x->pub.request;
-    int count = MHD_get_connection_values_n(x->mhd, MHD_HEADER_KIND, NULL, NULL);
-    struct header_list l = { .x = x, .capacity = count > 0 ? (size_t)count : 0 };
-    l.headers = arena_alloc_array(&x->arena, l.capacity, sizeof *l.headers);
-    MHD_get_connection_values_n(x->mhd, MHD_HEADER_KIND, add_header, &l);
+    struct http_request *req = &exchange->pub.request;
+    int count = MHD_get_connection_values_n(exchange->mhd, MHD_HEADER_KIND, NULL, NULL);
+    struct header_list list = { .x = exchange, .capacity = count > 0 ? (size_t)count : 0 };
+    list.headers = arena_alloc_array(&exchange->arena, list.capacity, sizeof *list.headers);
+    MHD_get_connection_values_n(exchange->mhd, MHD_HEADER_KIND, add_header, &list);
 
-    req->headers = l.headers;
-    req->headers_count = l.count;
-    req->method = arena_str(&x->arena, str_c(method));
+    req->headers = list.headers;
+    req->headers_count = list.count;
+    req->method = arena_str(&exchange->arena, str_c(method));
     req->host = http_request_header(req, STR("Host"));
-    x->head = str_eq(req->method, STR("HEAD"));
-    x->body.limit_bytes = x->server->config.limits.body_bytes_max;
+    exchange->is_head = str_eq(req->method, STR("HEAD"));
+    exchange->body.limit_bytes = exchange->server->config.limits.body_bytes_max;
 
     const size_t header_bytes =
-        MHD_get_connection_info(x->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)->header_size;
-    if (header_bytes > x->server->config.limits.header_bytes_max) {
-        reject_request(x, 431,
-                       arena_printf(&x->arena,
+        MHD_get_connection_info(exchange->mhd, MHD_CONNECTION_INFO_REQUEST_HEADER_SIZE)
+            ->header_size;
+    if (header_bytes > exchange->server->config.limits.header_bytes_max) {
+        reject_request(exchange, 431,
+                       arena_printf(&exchange->arena,
                                     "431 Request Header Fields Too Large: the limit is %zu bytes "
                                     "(--web.max-header-size)",
-                                    x->server->config.limits.header_bytes_max));
+                                    exchange->server->config.limits.header_bytes_max));
         return false;
     }
 
-    struct str fault = l.folded ? STR("folded header")
-                       : l.broken || !headers_end_cleanly(method, header_bytes, l.end)
-                           ? STR("malformed header line")
-                           : request_validation_error(req, str_c(version));
+    struct str fault;
+    if (list.folded)
+        fault = STR("folded header");
+    else if (list.broken || !headers_end_cleanly(method, header_bytes, list.end))
+        fault = STR("malformed header line");
+    else
+        fault = request_validation_error(req, str_c(version));
     if (fault.n)
-        reject_request(x, 400, arena_printf(&x->arena, "400 Bad Request: %.*s", STR_ARG(fault)));
+        reject_request(exchange, 400,
+                       arena_printf(&exchange->arena, "400 Bad Request: %.*s", STR_ARG(fault)));
     return fault.n == 0;
 }
 
@@ -954,246 +959,253 @@ static uint64_t announced_bytes(const struct http_request *req)
     return length.n && num_parse_u64(length, 10, &n) ? n : 0;
 }
 
-static void on_password_checked(struct password_check *t)
+static void on_password_checked(struct password_check *check)
 {
-    return_to_connection(container_of(t, struct exchange, password_check));
+    return_to_connection(container_of(check, struct exchange, password_check));
 }
 
-static void reject_unauthorized(struct exchange *x)
+static void reject_unauthorized(struct exchange *exchange)
 {
-    http_response_header(&x->pub.response, STR("WWW-Authenticate"),
-                         access_challenge(x->pub.access.policy));
-    reject_request(x, 401, STR("Unauthorized\n"));
+    http_response_header(&exchange->pub.response, STR("WWW-Authenticate"),
+                         access_challenge(exchange->pub.access.policy));
+    reject_request(exchange, 401, STR("Unauthorized\n"));
     counter_add_shared(&unauthorized, 1);
 }
 
-static void apply_auth_result(struct exchange *x, enum basic_auth_result v)
+static void apply_auth_result(struct exchange *exchange, enum basic_auth_result result)
 {
-    switch (v) {
+    switch (result) {
     case BASIC_AUTH_PASS:
-        x->pub.access.identity = x->password_check.identity;
+        exchange->pub.access.identity = exchange->password_check.identity;
         return;
     case BASIC_AUTH_CONFIG_ERROR:
-        reject_request(x, 500, STR("Internal Server Error\n"));
+        reject_request(exchange, 500, STR("Internal Server Error\n"));
         return;
     case BASIC_AUTH_RATE_LIMITED:
-        reject_request(x, 429, STR("Too Many Requests\n"));
+        reject_request(exchange, 429, STR("Too Many Requests\n"));
         return;
     case BASIC_AUTH_UNAUTHORIZED:
-        reject_unauthorized(x);
+        reject_unauthorized(exchange);
         return;
     case BASIC_AUTH_BUSY:
     case BASIC_AUTH_VERIFY_PASSWORD:
-        reject_request(x, 503, STR("Service Unavailable\n"));
+        reject_request(exchange, 503, STR("Service Unavailable\n"));
         return;
     }
 }
 
-static struct request_facts gather_facts(struct exchange *x)
+static struct request_facts gather_facts(struct exchange *exchange)
 {
-    struct request_facts facts = { .may_be_probe = announced_bytes(&x->pub.request) == 0 };
-    if (x->conn->handshake)
-        facts.certificate_names = tls_accept_client_names(x->conn->handshake);
+    struct request_facts facts = { .may_be_probe = announced_bytes(&exchange->pub.request) == 0 };
+    if (exchange->conn->handshake)
+        facts.certificate_names = tls_accept_client_names(exchange->conn->handshake);
     return facts;
 }
 
 /* Applies the rate limit and authentication. Returns true if the connection was suspended for a
  * password check. */
-static bool authenticate(struct exchange *x, void **context)
+static bool authenticate(struct exchange *exchange, void **context)
 {
-    struct http_server *s = x->server;
-    x->auth = s->config.hooks.auth ? s->config.hooks.auth(s->config.hooks.arg) : NULL;
-    if (!x->auth)
+    struct http_server *server = exchange->server;
+    exchange->auth =
+        server->config.hooks.auth ? server->config.hooks.auth(server->config.hooks.arg) : NULL;
+    if (!exchange->auth)
         return false;
 
-    x->pub.access.policy = http_auth_policy(x->auth);
-    const struct request_facts facts = gather_facts(x);
-    enum basic_auth_result v =
-        basic_auth_check(x->auth, &x->pub.request, &facts, clock_mono_ns(), &x->password_check);
-    x->add_headers = v != BASIC_AUTH_CONFIG_ERROR && v != BASIC_AUTH_RATE_LIMITED;
-    x->password_check.client_ip = x->conn->client_ip;
-    if (v == BASIC_AUTH_PASS && x->password_check.known_user &&
-        !password_worker_may_use_cache(s->password_worker, &x->password_check))
-        v = BASIC_AUTH_VERIFY_PASSWORD;
+    exchange->pub.access.policy = http_auth_policy(exchange->auth);
+    const struct request_facts facts = gather_facts(exchange);
+    enum basic_auth_result result = basic_auth_check(exchange->auth, &exchange->pub.request, &facts,
+                                                     clock_mono_ns(), &exchange->password_check);
+    exchange->add_headers = result != BASIC_AUTH_CONFIG_ERROR && result != BASIC_AUTH_RATE_LIMITED;
+    exchange->password_check.client_ip = exchange->conn->client_ip;
+    if (result == BASIC_AUTH_PASS && exchange->password_check.known_user &&
+        !password_worker_may_use_cache(server->password_worker, &exchange->password_check))
+        result = BASIC_AUTH_VERIFY_PASSWORD;
 
-    if (v == BASIC_AUTH_VERIFY_PASSWORD) {
-        x->password_check.done = on_password_checked;
-        x->stage = STAGE_VERIFY_PASSWORD;
-        atomic_store(&x->state, EXCHANGE_HANDLING);
-        set_phase(x->conn, CONN_HANDLED);
-        if (password_worker_submit(s->password_worker, &x->password_check))
-            return suspend_connection(x, context);
+    if (result == BASIC_AUTH_VERIFY_PASSWORD) {
+        exchange->password_check.done = on_password_checked;
+        exchange->stage = STAGE_VERIFY_PASSWORD;
+        atomic_store(&exchange->state, EXCHANGE_HANDLING);
+        set_phase(exchange->conn, CONN_HANDLED);
+        if (password_worker_submit(server->password_worker, &exchange->password_check))
+            return suspend_connection(exchange, context);
 
         /* The check was not queued, so there is no result to wait for. */
-        x->stage = STAGE_HEADERS;
-        atomic_store(&x->state, EXCHANGE_READING);
+        exchange->stage = STAGE_HEADERS;
+        atomic_store(&exchange->state, EXCHANGE_READING);
     }
-    apply_auth_result(x, v);
+    apply_auth_result(exchange, result);
     return false;
 }
 
 /* Returns whether the rules for client certificates have changed since the handshake, in which case
  * the connection must close. */
-static bool client_trust_changed(struct conn *c)
+static bool client_trust_changed(struct conn *conn)
 {
-    const struct http_auth_hooks *hooks = &c->server->config.hooks;
-    if (!c->tls)
+    const struct http_auth_hooks *hooks = &conn->server->config.hooks;
+    if (!conn->tls)
         return false;
-    struct tls_server *now = hooks->tls(hooks->arg);
-    bool same = now && tls_server_same_clients(now, c->tls);
-    tls_server_release(now);
+    struct tls_server *current = hooks->tls(hooks->arg);
+    bool same = current && tls_server_same_clients(current, conn->tls);
+    tls_server_release(current);
     return !same;
 }
 
 /* Authorizes the request and enters it into the ledger. Returns false if it is rejected. */
-static bool admit(struct exchange *x)
+static bool admit(struct exchange *exchange)
 {
-    const struct http_server_config *config = &x->server->config;
+    const struct http_server_config *config = &exchange->server->config;
     const enum request_class class =
-        config->admit ? config->admit(config->arg, &x->pub) : CLASS_CRITICAL;
-    if (x->pub.response.status == 401)
+        config->admit ? config->admit(config->arg, &exchange->pub) : CLASS_CRITICAL;
+    if (exchange->pub.response.status == 401)
         counter_add_shared(&unauthorized, 1);
-    if (x->conn->handshake && access_permits(&x->pub.access, ACCESS_ALL_ROLES))
-        tls_accept_refund(x->conn->handshake);
-    return class != CLASS_NONE && enter_ledger(x, class);
+    if (exchange->conn->handshake && access_permits(&exchange->pub.access, ACCESS_ALL_ROLES))
+        tls_accept_refund(exchange->conn->handshake);
+    return class != CLASS_NONE && enter_ledger(exchange, class);
 }
 
 /* Decides after authentication whether to read the body or to respond immediately. */
-static enum MHD_Result start_body(struct exchange *x)
+static enum MHD_Result start_body(struct exchange *exchange)
 {
-    const struct http_request *req = &x->pub.request;
+    const struct http_request *req = &exchange->pub.request;
     uint64_t length = announced_bytes(req);
 
     /* This is the untrimmed value, as the library sees it. */
     const char *encoding =
-        MHD_lookup_connection_value(x->mhd, MHD_HEADER_KIND, "Transfer-Encoding");
+        MHD_lookup_connection_value(exchange->mhd, MHD_HEADER_KIND, "Transfer-Encoding");
     if (encoding && !str_eq_nocase(str_c(encoding), STR("chunked"))) {
         /* The end of such a body is unknown. libmicrohttpd would wait for the connection to close.
          */
-        reject_request(x, 501, STR("Unsupported transfer encoding"));
-        return send_response(x);
+        reject_request(exchange, 501, STR("Unsupported transfer encoding"));
+        return send_response(exchange);
     }
 
     /* libmicrohttpd accepts chunk line endings that proxies do not, so no further request may
      * follow. */
     if (length == UINT64_MAX)
-        x->conn->once = true;
+        exchange->conn->close_after_response = true;
 
-    if (!x->reject && length != UINT64_MAX && length > x->body.limit_bytes)
-        reject_request(x, 413, STR("Request Entity Too Large\n"));
-    x->pub.announced_bytes = length;
-    x->reject = x->reject || !admit(x);
-    if (x->reject && length > DISCARD_BYTES_MAX)
-        return send_response(x);
+    if (!exchange->is_rejected && length != UINT64_MAX && length > exchange->body.limit_bytes)
+        reject_request(exchange, 413, STR("Request Entity Too Large\n"));
+    exchange->pub.announced_bytes = length;
+    if (!exchange->is_rejected && !admit(exchange))
+        exchange->is_rejected = true;
+    if (exchange->is_rejected && length > DISCARD_BYTES_MAX)
+        return send_response(exchange);
 
-    x->stage = STAGE_BODY;
-    atomic_store_explicit(&x->conn->moved_ms, clock_mono().ms, memory_order_relaxed);
-    set_phase(x->conn, CONN_BODY);
+    exchange->stage = STAGE_BODY;
+    atomic_store_explicit(&exchange->conn->body_received_ms, clock_mono().ms, memory_order_relaxed);
+    set_phase(exchange->conn, CONN_BODY);
     return MHD_YES;
 }
 
-static enum MHD_Result receive_body(struct exchange *x, const char *upload, size_t *upload_bytes)
+/* Stores a part of the body, or discards it if the request is rejected (X5). */
+static enum MHD_Result receive_body(struct exchange *exchange, const char *upload,
+                                    size_t *upload_bytes)
 {
-    atomic_store_explicit(&x->conn->moved_ms, clock_mono().ms, memory_order_relaxed);
-    if (!x->reject) {
-        buf_append(&x->body, upload, *upload_bytes);
-        if (x->body.overflow)
-            reject_request(x, 413, STR("Request Entity Too Large\n"));
-        charge(x);
-        x->reject = x->reject || x->cancelled;
+    atomic_store_explicit(&exchange->conn->body_received_ms, clock_mono().ms, memory_order_relaxed);
+    if (!exchange->is_rejected) {
+        buf_append(&exchange->body, upload, *upload_bytes);
+        if (exchange->body.overflow)
+            reject_request(exchange, 413, STR("Request Entity Too Large\n"));
+        charge_ledger(exchange);
+        exchange->is_rejected = exchange->is_rejected || exchange->cancelled;
     }
 
-    if (x->reject) {
-        buf_deinit(&x->body);
-        x->discarded += *upload_bytes;
-        if (x->discarded > DISCARD_BYTES_MAX + (uint64_t)x->body.limit_bytes)
+    if (exchange->is_rejected) {
+        buf_deinit(&exchange->body);
+        exchange->discarded_bytes += *upload_bytes;
+        if (exchange->discarded_bytes > DISCARD_BYTES_MAX + (uint64_t)exchange->body.limit_bytes)
             return MHD_NO;
     }
     *upload_bytes = 0;
     return MHD_YES;
 }
 
-static void start_handler(void *exchange)
+static void start_handler(void *arg)
 {
-    struct exchange *x = exchange;
-    if (http_exchange_cancelled(&x->pub))
-        return_to_connection(x);
+    struct exchange *exchange = arg;
+    if (http_exchange_cancelled(&exchange->pub))
+        return_to_connection(exchange);
     else
-        x->server->config.handle(x->server->config.arg, &x->pub);
+        exchange->server->config.handle(exchange->server->config.arg, &exchange->pub);
 }
 
-static enum MHD_Result call_handler(struct exchange *x)
+/* Starts the handler of a complete request, and responds if it has already finished. */
+static enum MHD_Result call_handler(struct exchange *exchange)
 {
-    admission_set_stage(&x->entry, ADMISSION_WORKING, clock_mono().ms);
-    x->pub.request.body = buf_view(&x->body);
-    set_phase(x->conn, CONN_HANDLED);
-    atomic_store(&x->state, EXCHANGE_HANDLING);
-    atomic_fetch_add_explicit(&x->conn->worker->handled, 1, memory_order_relaxed);
+    admission_set_stage(&exchange->entry, ADMISSION_WORKING, clock_mono().ms);
+    exchange->pub.request.body = buf_view(&exchange->body);
+    set_phase(exchange->conn, CONN_HANDLED);
+    atomic_store(&exchange->state, EXCHANGE_HANDLING);
+    atomic_fetch_add_explicit(&exchange->conn->worker->handled, 1, memory_order_relaxed);
 
-    if (x->entry.class == CLASS_CRITICAL && x->body.n < LARGE_BODY_BYTES)
-        start_handler(x);
+    if (exchange->entry.class == CLASS_CRITICAL && exchange->body.n < LARGE_BODY_BYTES)
+        start_handler(exchange);
     else
-        worker_queue_submit(x, TASK_START, start_handler, x);
+        worker_queue_submit(exchange, TASK_START, start_handler, exchange);
 
-    if (atomic_load(&x->state) == EXCHANGE_DONE)
-        return send_response(x);
-    x->stage = STAGE_HANDLE;
+    if (atomic_load(&exchange->state) == EXCHANGE_DONE)
+        return send_response(exchange);
+    exchange->stage = STAGE_HANDLE;
     return MHD_YES;
 }
 
-static enum MHD_Result wait_for_owner(struct exchange *x, void **context)
+/* Suspends the connection until the exchange is finished (X4), or responds if it cannot wait. */
+static enum MHD_Result wait_for_owner(struct exchange *exchange, void **context)
 {
-    struct conn *c = x->conn;
-    if (atomic_load(&x->state) == EXCHANGE_DONE)
-        return send_response(x);
-    if (suspend_connection(x, context))
+    struct conn *conn = exchange->conn;
+    if (atomic_load(&exchange->state) == EXCHANGE_DONE)
+        return send_response(exchange);
+    if (suspend_connection(exchange, context))
         return MHD_YES;
-    return *context ? send_response(x) : send_timeout_response(c);
+    return *context ? send_response(exchange) : send_timeout_response(conn);
 }
 
 enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url,
                                 const char *method, const char *version, const char *upload,
                                 size_t *upload_bytes, void **context)
 {
-    struct exchange *x = *context;
-    struct conn *c = conn_of(mhd);
+    struct exchange *exchange = *context;
+    struct conn *conn = conn_of(mhd);
     (void)arg;
     (void)url;
 
-    if (complete_resume(c)) {
+    if (complete_resume(conn)) {
         *context = NULL;
-        return send_timeout_response(c);
+        return send_timeout_response(conn);
     }
-    if (!x) { /* The exchange was abandoned, but its body is still arriving. */
+    if (!exchange) { /* The exchange was abandoned, but its body is still arriving. */
         *upload_bytes = 0;
         return MHD_NO;
     }
 
-    switch (x->stage) {
+    switch (exchange->stage) {
     case STAGE_HEADERS:
-        if (client_trust_changed(c))
+        if (client_trust_changed(conn))
             return MHD_NO;
-        if (!read_headers(x, method, version))
-            return send_response(x); /* Nothing after this request is read. */
-        if (authenticate(x, context))
+        if (!read_headers(exchange, method, version))
+            return send_response(exchange); /* Nothing after this request is read. */
+        if (authenticate(exchange, context))
             return MHD_YES;
         if (!*context)
-            return send_timeout_response(c);
-        if (x->stage != STAGE_VERIFY_PASSWORD)
-            return start_body(x);
+            return send_timeout_response(conn);
+        if (exchange->stage != STAGE_VERIFY_PASSWORD)
+            return start_body(exchange);
 
         /* The password worker finished before the connection was suspended. */
         /* fall through */
     case STAGE_VERIFY_PASSWORD:
-        atomic_store(&x->state, EXCHANGE_READING);
-        apply_auth_result(x, x->password_check.matched ? BASIC_AUTH_PASS : BASIC_AUTH_UNAUTHORIZED);
-        return start_body(x);
+        atomic_store(&exchange->state, EXCHANGE_READING);
+        apply_auth_result(exchange, exchange->password_check.matched ? BASIC_AUTH_PASS
+                                                                     : BASIC_AUTH_UNAUTHORIZED);
+        return start_body(exchange);
     case STAGE_BODY:
         if (*upload_bytes)
-            return receive_body(x, upload, upload_bytes);
-        return x->reject ? send_response(x) : call_handler(x);
+            return receive_body(exchange, upload, upload_bytes);
+        return exchange->is_rejected ? send_response(exchange) : call_handler(exchange);
     case STAGE_HANDLE:
-        return wait_for_owner(x, context);
+        return wait_for_owner(exchange, context);
     case STAGE_RESPONDED:
         *upload_bytes = 0;
         return MHD_YES;
@@ -1204,54 +1216,55 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
 /* Makes libmicrohttpd notice a half-closed connection. It misses an end of file that arrives
  * together with the last bytes (see has_hung_up() in http_server.c). After SHUT_RD it reads the
  * remaining data, including pipelined requests, and then sees end of file. */
-static void propagate_half_close(struct conn *c)
+static void propagate_half_close(struct conn *conn)
 {
-    struct pollfd p = { .fd = c->fd, .events = POLLRDHUP };
+    struct pollfd p = { .fd = conn->fd, .events = POLLRDHUP };
     if (poll(&p, 1, 0) == 1 && (p.revents & POLLRDHUP))
-        shutdown(c->fd, SHUT_RD);
+        shutdown(conn->fd, SHUT_RD);
 }
 
 /* Separates an exchange from its connection. If the connection failed before it was suspended, the
  * exchange is abandoned, and the result is true because the owner must now free it. */
-static bool detach_exchange(struct exchange *x)
+static bool detach_exchange(struct exchange *exchange)
 {
-    struct http_server *s = x->server;
+    struct http_server *server = exchange->server;
     int expected = EXCHANGE_HANDLING;
 
     /* Another thread may be polling the connection on behalf of this exchange. */
-    mutex_lock(&s->lock);
-    mark_unused(x->conn);
-    if (atomic_load(&x->state) == expected)
-        (void)cancel_read(x, CANCEL_CLIENT_LEFT);
-    bool left = atomic_compare_exchange_strong(&x->state, &expected, EXCHANGE_ABANDONED);
-    if (left)
-        server_retain(s);
+    mutex_lock(&server->lock);
+    mark_unused(exchange->conn);
+    if (atomic_load(&exchange->state) == expected)
+        (void)cancel_read(exchange, CANCEL_CLIENT_LEFT);
+    bool abandoned =
+        atomic_compare_exchange_strong(&exchange->state, &expected, EXCHANGE_ABANDONED);
+    if (abandoned)
+        http_server_retain(server);
     else
-        admission_remove(&s->ledger, &x->entry);
-    mutex_unlock(&s->lock);
-    return left;
+        admission_remove(&server->ledger, &exchange->entry);
+    mutex_unlock(&server->lock);
+    return abandoned;
 }
 
 void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
                   enum MHD_RequestTerminationCode code)
 {
-    struct http_server *s = arg;
-    struct conn *c = conn_of(mhd);
-    struct exchange *x = *context;
+    struct http_server *server = arg;
+    struct conn *conn = conn_of(mhd);
+    struct exchange *exchange = *context;
     (void)code;
-    if (complete_resume(c))
+    if (complete_resume(conn))
         /* The connection failed before it could send the 503 for the abandoned exchange. */
-        x = NULL;
+        exchange = NULL;
 
-    set_phase(c, CONN_IDLE);
-    propagate_half_close(c);
+    set_phase(conn, CONN_IDLE);
+    propagate_half_close(conn);
     *context = NULL;
-    if (x && !detach_exchange(x))
-        exchange_release(x);
+    if (exchange && !detach_exchange(exchange))
+        exchange_release(exchange);
 
-    if (atomic_fetch_sub(&s->running, 1) == 1 && atomic_load(&s->stopping)) {
-        mutex_lock(&s->lock);
-        cond_broadcast(&s->quiet);
-        mutex_unlock(&s->lock);
+    if (atomic_fetch_sub(&server->running, 1) == 1 && atomic_load(&server->stopping)) {
+        mutex_lock(&server->lock);
+        cond_broadcast(&server->activity_ended);
+        mutex_unlock(&server->lock);
     }
 }

@@ -15,10 +15,11 @@
 #include "base/mem.h"
 #include "io/http/response_parser.h"
 #include "io/net/addr.h"
-#include "io/os/systemd.h"
+#include "io/os/fd_limit.h"
 #include "io/sandbox/fd_passing.h"
 
 #include <errno.h>
+#include <sys/queue.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -37,15 +38,15 @@ enum {
 struct http_forwarder {
     struct loop *loop;
     int sock;
-    struct transfer *first, *last; /* The transfers in stage 1, oldest first. */
-    size_t count;                  /* The transfers in both stages. */
+    TAILQ_HEAD(, transfer) pending; /* The transfers in stage 1, oldest first. */
+    size_t count;                   /* The transfers in both stages. */
     struct loop_timer timer;
 };
 
 struct transfer {
-    struct transfer *prev, *next;
+    TAILQ_ENTRY(transfer) link;
     struct http_forwarder *forwarder;
-    struct http_exchange *x;
+    struct http_exchange *exchange;
     void (*forwarded)(void *arg, bool ok);
     void (*fetched)(void *arg, struct str body); /* NULL unless this is a fetch. */
     void *arg;
@@ -67,7 +68,7 @@ struct transfer {
     struct loop_call start_call, wait_call, end_call;
     struct mutex lock; /* Protects the two flags. It is acquired before the server's lock. */
     bool waiting;      /* The connection is paused until the socket is readable. */
-    bool ended;        /* The server has ended the response, so x is no longer valid. */
+    bool ended;        /* The server has ended the response, so the exchange is no longer valid. */
 };
 
 /* ---- the request ---- */
@@ -96,74 +97,86 @@ static void write_forwarded_head(struct buf *out, const struct http_request *req
 }
 
 /* Writes as much of the request as the socket accepts. Returns true if nothing is left. */
-static bool send_request(struct transfer *t)
+static bool send_request(struct transfer *transfer)
 {
-    for (size_t i = 0; i < ARRAY_LEN(t->unsent); i++) {
-        while (t->unsent[i].n) {
-            ssize_t n = send(t->fd, t->unsent[i].p, t->unsent[i].n, MSG_NOSIGNAL);
+    for (size_t i = 0; i < ARRAY_LEN(transfer->unsent); i++) {
+        while (transfer->unsent[i].n) {
+            ssize_t n =
+                send(transfer->fd, transfer->unsent[i].p, transfer->unsent[i].n, MSG_NOSIGNAL);
             if (n < 0 && errno == EAGAIN)
                 return false;
 
             /* After an error, the other server may still have sent a rejection. */
-            t->unsent[i] = n < 0 ? STR_EMPTY : str_from(t->unsent[i], (size_t)n);
+            transfer->unsent[i] = n < 0 ? STR_EMPTY : str_from(transfer->unsent[i], (size_t)n);
         }
     }
     return true;
 }
 
+/* Writes more of the request, and waits for the response and for room to write the rest. */
+static void continue_request(struct transfer *transfer)
+{
+    const bool is_sent = send_request(transfer);
+    loop_poll_set(transfer->poll, is_sent ? LOOP_READ : LOOP_READ | LOOP_WRITE);
+}
+
 /* Sends the other end of the pair to the listener. If its queue is full, the timer tries again.
  * Returns false after any other error. */
-static bool pass_connection(struct transfer *t)
+static bool pass_connection(struct transfer *transfer)
 {
     struct sockaddr_storage from = { .ss_family = AF_INET };
     struct addr client;
-    if (addr_parse(&client, t->x->request.peer))
+    if (addr_parse(&client, transfer->exchange->request.peer))
         addr_to_sockaddr(&client, &from);
 
-    if (!fd_passing_send(t->forwarder->sock, &from, sizeof from, &t->peer_fd, 1))
+    if (!fd_passing_send(transfer->forwarder->sock, &from, sizeof from, &transfer->peer_fd, 1))
         return errno == EAGAIN;
-    close(t->peer_fd);
-    t->peer_fd = -1;
+    close(transfer->peer_fd);
+    transfer->peer_fd = -1;
     return true;
 }
 
 /* ---- the response ---- */
 
 /* Returns false if the bytes are not a valid continuation of the response. */
-static bool parse_response(struct transfer *t, struct str bytes, struct buf *out)
+static bool parse_response(struct transfer *transfer, struct str bytes, struct buf *out)
 {
     struct err ignored;
     struct str chunk;
     enum http_parser_state state;
-    while ((state = http_parser_feed(&t->parser, &bytes, &chunk, &ignored)) == HTTP_PARSER_BODY)
+    while ((state = http_parser_feed(&transfer->parser, &bytes, &chunk, &ignored)) ==
+           HTTP_PARSER_BODY)
         buf_str(out, chunk);
-    t->complete = state == HTTP_PARSER_DONE || (t->is_head && t->parser.status);
+    transfer->complete =
+        state == HTTP_PARSER_DONE || (transfer->is_head && transfer->parser.status);
     return state != HTTP_PARSER_FAILED;
 }
 
 /* Appends body bytes to out until it holds `enough`, the response is complete or the socket is
  * empty. Returns false if the response is malformed or truncated. */
-static bool receive_response(struct transfer *t, struct buf *out, size_t enough)
+static bool receive_response(struct transfer *transfer, struct buf *out, size_t enough)
 {
     char bytes[BUFFER_BYTES / 2];
-    while (!t->complete && out->n < enough) {
-        ssize_t n = recv(t->fd, bytes, sizeof bytes, 0);
+    while (!transfer->complete && out->n < enough) {
+        ssize_t n = recv(transfer->fd, bytes, sizeof bytes, 0);
         if (n < 0 && errno == EAGAIN)
             return true;
-        if (n <= 0 || !parse_response(t, str_of(bytes, (size_t)n), out))
+        if (n <= 0 || !parse_response(transfer, str_of(bytes, (size_t)n), out))
             return false;
     }
     return true;
 }
 
-static void copy_response_headers(struct transfer *t)
+static void copy_response_headers(struct transfer *transfer)
 {
     static const char *const dropped[] = { "Connection", "Content-Length", "Date",
                                            "Transfer-Encoding", NULL };
-    struct http_response *res = &t->x->response;
-    struct str rest = arena_str(t->x->request.arena, buf_view(&t->parser.headers)), line, name;
+    struct http_response *res = &transfer->exchange->response;
+    struct str rest = arena_str(transfer->exchange->request.arena,
+                                buf_view(&transfer->parser.headers)),
+               line, name;
 
-    res->status = t->parser.status;
+    res->status = transfer->parser.status;
     str_split(&rest, '\n', &line); /* Skip the status line. */
     while (str_split(&rest, '\n', &line) && res->headers_count < RESPONSE_HEADERS_MAX)
         if (str_find_byte(line, ':') != STR_NPOS && str_split(&line, ':', &name) &&
@@ -173,42 +186,43 @@ static void copy_response_headers(struct transfer *t)
 
 static void transfer_free(void *arg)
 {
-    struct transfer *t = arg;
-    loop_poll_free(t->poll);
-    if (t->fd >= 0)
-        close(t->fd);
-    if (t->peer_fd >= 0)
-        close(t->peer_fd);
+    struct transfer *transfer = arg;
+    loop_poll_free(transfer->poll);
+    if (transfer->fd >= 0)
+        close(transfer->fd);
+    if (transfer->peer_fd >= 0)
+        close(transfer->peer_fd);
 
-    t->forwarder->count--;
-    http_parser_deinit(&t->parser);
-    buf_deinit(&t->head);
-    buf_deinit(&t->body);
-    mutex_deinit(&t->lock);
-    mem_free(t);
+    transfer->forwarder->count--;
+    http_parser_deinit(&transfer->parser);
+    buf_deinit(&transfer->head);
+    buf_deinit(&transfer->body);
+    mutex_deinit(&transfer->lock);
+    mem_free(transfer);
 }
 
 /* ---- stage 2: streaming ---- */
 
+/* Produces the next chunk of the response on a thread of the server, or pauses if there is none yet. */
 static bool pull_body(void *arg, struct buf *out, bool *done)
 {
-    struct transfer *t = arg;
+    struct transfer *transfer = arg;
     const size_t before = out->n;
-    buf_str(out, buf_view(&t->body));
-    buf_deinit(&t->body);
-    if (!receive_response(t, out, before + BUFFER_BYTES))
+    buf_str(out, buf_view(&transfer->body));
+    buf_deinit(&transfer->body);
+    if (!receive_response(transfer, out, before + BUFFER_BYTES))
         return false;
 
-    *done = t->complete;
+    *done = transfer->complete;
     if (*done || out->n > before)
         return true;
 
-    http_exchange_pause(t->x);
-    mutex_lock(&t->lock);
-    if (!t->waiting)
-        loop_post(t->forwarder->loop, &t->wait_call);
-    t->waiting = true;
-    mutex_unlock(&t->lock);
+    http_exchange_pause(transfer->exchange);
+    mutex_lock(&transfer->lock);
+    if (!transfer->waiting)
+        loop_post(transfer->forwarder->loop, &transfer->wait_call);
+    transfer->waiting = true;
+    mutex_unlock(&transfer->lock);
     return true;
 }
 
@@ -217,196 +231,203 @@ static void wait_for_body(void *arg)
     loop_poll_set(((struct transfer *)arg)->poll, LOOP_READ);
 }
 
-static void resume_body(struct transfer *t)
+static void resume_body(struct transfer *transfer)
 {
-    loop_poll_set(t->poll, 0);
-    mutex_lock(&t->lock);
-    t->waiting = false;
-    if (!t->ended)
-        http_exchange_resume(t->x);
-    mutex_unlock(&t->lock);
+    loop_poll_set(transfer->poll, 0);
+    mutex_lock(&transfer->lock);
+    transfer->waiting = false;
+    if (!transfer->ended)
+        http_exchange_resume(transfer->exchange);
+    mutex_unlock(&transfer->lock);
 }
 
 static void end_body(void *arg)
 {
-    struct transfer *t = arg;
-    mutex_lock(&t->lock);
-    t->ended = true;
-    mutex_unlock(&t->lock);
-    loop_post(t->forwarder->loop, &t->end_call);
+    struct transfer *transfer = arg;
+    mutex_lock(&transfer->lock);
+    transfer->ended = true;
+    mutex_unlock(&transfer->lock);
+    loop_post(transfer->forwarder->loop, &transfer->end_call);
 }
 
 /* ---- stage 1: waiting for the response ---- */
 
 /* Removes the transfer from the list and reports its result. */
-static void hand_over(struct transfer *t, bool ok)
+static void report_result(struct transfer *transfer, bool ok)
 {
-    struct http_forwarder *f = t->forwarder;
-    struct http_response *res = &t->x->response;
-    *(t->prev ? &t->prev->next : &f->first) = t->next;
-    *(t->next ? &t->next->prev : &f->last) = t->prev;
+    struct http_forwarder *forwarder = transfer->forwarder;
+    struct http_response *res = &transfer->exchange->response;
+    TAILQ_REMOVE(&forwarder->pending, transfer, link);
 
-    if (t->fetched) {
-        ok = ok && t->complete && t->parser.status == 200;
-        t->fetched(t->arg, ok ? arena_str(t->x->request.arena, buf_view(&t->body)) : STR_EMPTY);
-        transfer_free(t);
+    if (transfer->fetched) {
+        ok = ok && transfer->complete && transfer->parser.status == 200;
+        transfer->fetched(transfer->arg, ok ? arena_str(transfer->exchange->request.arena,
+                                                        buf_view(&transfer->body))
+                                            : STR_EMPTY);
+        transfer_free(transfer);
         return;
     }
 
     if (ok)
-        copy_response_headers(t);
-    if (!ok || t->complete) {
-        buf_str(&res->body, ok ? buf_view(&t->body) : STR_EMPTY);
-        t->forwarded(t->arg, ok);
-        transfer_free(t);
+        copy_response_headers(transfer);
+    if (!ok || transfer->complete) {
+        buf_str(&res->body, ok ? buf_view(&transfer->body) : STR_EMPTY);
+        transfer->forwarded(transfer->arg, ok);
+        transfer_free(transfer);
         return;
     }
 
-    loop_poll_set(t->poll, 0);
+    loop_poll_set(transfer->poll, 0);
     res->pull = pull_body;
     res->pull_end = end_body;
-    res->pull_arg = t;
-    t->streaming = true;
-    t->forwarded(t->arg, true);
+    res->pull_arg = transfer;
+    transfer->streaming = true;
+    transfer->forwarded(transfer->arg, true);
 }
 
 static void on_ready(void *arg, unsigned events)
 {
-    struct transfer *t = arg;
+    struct transfer *transfer = arg;
     (void)events;
-    if (t->streaming) {
-        resume_body(t);
+    if (transfer->streaming) {
+        resume_body(transfer);
         return;
     }
 
-    const size_t enough = t->fetched ? FETCH_BYTES_MAX : BUFFER_BYTES;
-    loop_poll_set(t->poll, send_request(t) ? LOOP_READ : LOOP_READ | LOOP_WRITE);
-    if (!receive_response(t, &t->body, enough))
-        hand_over(t, false);
-    else if (t->complete || t->body.n >= enough)
-        hand_over(t, true);
+    const size_t enough = transfer->fetched ? FETCH_BYTES_MAX : BUFFER_BYTES;
+    continue_request(transfer);
+    if (!receive_response(transfer, &transfer->body, enough))
+        report_result(transfer, false);
+    else if (transfer->complete || transfer->body.n >= enough)
+        report_result(transfer, true);
 }
 
 /* Retries connections that could not be passed, enforces deadlines and passes on disconnects. */
 static void check_transfers(void *arg)
 {
-    struct http_forwarder *f = arg;
-    for (struct transfer *t = f->first, *next; t; t = next) {
-        next = t->next;
-        if ((t->peer_fd >= 0 && !pass_connection(t)) ||
-            !mono_before(loop_now(f->loop), t->deadline)) {
-            hand_over(t, false);
+    struct http_forwarder *forwarder = arg;
+    for (struct transfer *transfer = TAILQ_FIRST(&forwarder->pending), *next; transfer;
+         transfer = next) {
+        next = TAILQ_NEXT(transfer, link);
+        if ((transfer->peer_fd >= 0 && !pass_connection(transfer)) ||
+            !mono_before(loop_now(forwarder->loop), transfer->deadline)) {
+            report_result(transfer, false);
             continue;
         }
 
         /* A client that has only closed its sending side still gets the response. */
-        if (!t->half_closed && !t->unsent[0].n && !t->unsent[1].n &&
-            http_exchange_client_gone(t->x)) {
-            t->half_closed = true;
-            shutdown(t->fd, SHUT_WR);
+        if (!transfer->half_closed && !transfer->unsent[0].n && !transfer->unsent[1].n &&
+            http_exchange_client_gone(transfer->exchange)) {
+            transfer->half_closed = true;
+            shutdown(transfer->fd, SHUT_WR);
         }
     }
 
-    if (!f->first)
-        loop_timer_stop(f->loop, &f->timer);
+    if (TAILQ_EMPTY(&forwarder->pending))
+        loop_timer_stop(forwarder->loop, &forwarder->timer);
 }
 
+/* Connects a submitted transfer to the other server. It runs on the loop's thread. */
 static void start_transfer(void *arg)
 {
-    struct transfer *t = arg;
-    struct http_forwarder *f = t->forwarder;
+    struct transfer *transfer = arg;
+    struct http_forwarder *forwarder = transfer->forwarder;
     int ends[2];
 
-    t->prev = f->last;
-    *(f->last ? &f->last->next : &f->first) = t;
-    f->last = t;
-    if (++f->count > HTTP_FORWARD_REQUESTS_MAX || f->sock < 0 || !fd_limit_has_room(2, FD_SHARE) ||
+    TAILQ_INSERT_TAIL(&forwarder->pending, transfer, link);
+    forwarder->count++;
+    if (forwarder->count > HTTP_FORWARD_REQUESTS_MAX || forwarder->sock < 0 ||
+        !fd_limit_has_room(2, FD_SHARE) ||
         socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, ends) != 0) {
-        hand_over(t, false);
+        report_result(transfer, false);
         return;
     }
 
-    t->fd = ends[0];
-    t->peer_fd = ends[1];
-    t->deadline = t->timeout_ms ? mono_add(loop_now(f->loop), t->timeout_ms) : MONO_NEVER;
-    t->poll = loop_poll_new(f->loop, t->fd, on_ready, t);
-    if (!timer_is_armed(&f->timer.entry))
-        loop_timer_every(f->loop, &f->timer, CHECK_INTERVAL_MS);
+    transfer->fd = ends[0];
+    transfer->peer_fd = ends[1];
+    transfer->deadline = transfer->timeout_ms
+                             ? mono_add(loop_now(forwarder->loop), transfer->timeout_ms)
+                             : MONO_NEVER;
+    transfer->poll = loop_poll_new(forwarder->loop, transfer->fd, on_ready, transfer);
+    if (!timer_is_armed(&forwarder->timer.entry))
+        loop_timer_every(forwarder->loop, &forwarder->timer, CHECK_INTERVAL_MS);
 
-    /* The other server chooses a worker by the size of the headers, so they are written first. */
-    loop_poll_set(t->poll, send_request(t) ? LOOP_READ : LOOP_READ | LOOP_WRITE);
-    if (!pass_connection(t))
-        hand_over(t, false);
+    continue_request(transfer);
+    if (!pass_connection(transfer))
+        report_result(transfer, false);
 }
 
-static struct transfer *transfer_new(struct http_forwarder *f, struct http_exchange *x, void *arg)
+static struct transfer *transfer_new(struct http_forwarder *forwarder,
+                                     struct http_exchange *exchange, void *arg)
 {
-    struct transfer *t = MEM_NEW(struct transfer);
-    *t = (struct transfer){ .forwarder = f,
-                            .x = x,
-                            .arg = arg,
-                            .fd = -1,
-                            .peer_fd = -1,
-                            .start_call = { .run = start_transfer, .arg = t },
-                            .wait_call = { .run = wait_for_body, .arg = t },
-                            .end_call = { .run = transfer_free, .arg = t } };
-    mutex_init(&t->lock);
-    http_parser_begin(&t->parser);
-    return t;
+    struct transfer *transfer = MEM_NEW(struct transfer);
+    *transfer = (struct transfer){ .forwarder = forwarder,
+                                   .exchange = exchange,
+                                   .arg = arg,
+                                   .fd = -1,
+                                   .peer_fd = -1,
+                                   .start_call = { .run = start_transfer, .arg = transfer },
+                                   .wait_call = { .run = wait_for_body, .arg = transfer },
+                                   .end_call = { .run = transfer_free, .arg = transfer } };
+    mutex_init(&transfer->lock);
+    http_parser_begin(&transfer->parser);
+    return transfer;
 }
 
-static void submit(struct transfer *t)
+/* Completes the request's headers and passes the transfer to the loop's thread. */
+static void submit_transfer(struct transfer *transfer)
 {
-    const struct str host = t->x->request.host;
-    buf_printf(&t->head, "Host: %.*s\r\nConnection: close\r\n\r\n",
+    const struct str host = transfer->exchange->request.host;
+    buf_printf(&transfer->head, "Host: %.*s\r\nConnection: close\r\n\r\n",
                STR_ARG(host.n ? host : STR("localhost")));
-    t->unsent[0] = buf_view(&t->head);
-    loop_post(t->forwarder->loop, &t->start_call);
+    transfer->unsent[0] = buf_view(&transfer->head);
+    loop_post(transfer->forwarder->loop, &transfer->start_call);
 }
 
-void http_forward(struct http_forwarder *f, struct http_exchange *x,
+void http_forward(struct http_forwarder *forwarder, struct http_exchange *exchange,
                   void (*done)(void *arg, bool ok), void *arg)
 {
-    struct transfer *t = transfer_new(f, x, arg);
-    t->forwarded = done;
-    t->is_head = str_eq(x->request.method, STR("HEAD"));
-    t->unsent[1] = x->request.body;
-    write_forwarded_head(&t->head, &x->request);
-    http_exchange_delegate(x);
-    submit(t);
+    struct transfer *transfer = transfer_new(forwarder, exchange, arg);
+    transfer->forwarded = done;
+    transfer->is_head = str_eq(exchange->request.method, STR("HEAD"));
+    transfer->unsent[1] = exchange->request.body;
+    write_forwarded_head(&transfer->head, &exchange->request);
+    http_exchange_delegate(exchange);
+    submit_transfer(transfer);
 }
 
-void http_fetch(struct http_forwarder *f, struct http_exchange *x, struct str target,
+void http_fetch(struct http_forwarder *forwarder, struct http_exchange *exchange, struct str target,
                 int64_t timeout_ms, void (*done)(void *arg, struct str body), void *arg)
 {
-    struct transfer *t = transfer_new(f, x, arg);
-    t->fetched = done;
-    t->timeout_ms = timeout_ms;
-    buf_printf(&t->head, "GET %.*s HTTP/1.1\r\n", STR_ARG(target));
-    submit(t);
+    struct transfer *transfer = transfer_new(forwarder, exchange, arg);
+    transfer->fetched = done;
+    transfer->timeout_ms = timeout_ms;
+    buf_printf(&transfer->head, "GET %.*s HTTP/1.1\r\n", STR_ARG(target));
+    submit_transfer(transfer);
 }
 
 /* ---- the forwarder ---- */
 
 struct http_forwarder *http_forwarder_new(struct loop *loop)
 {
-    struct http_forwarder *f = MEM_NEW(struct http_forwarder);
-    f->loop = loop;
-    f->sock = -1;
-    f->timer = (struct loop_timer){ .fire = check_transfers, .arg = f };
-    return f;
+    struct http_forwarder *forwarder = MEM_NEW(struct http_forwarder);
+    forwarder->loop = loop;
+    forwarder->sock = -1;
+    TAILQ_INIT(&forwarder->pending);
+    forwarder->timer = (struct loop_timer){ .fire = check_transfers, .arg = forwarder };
+    return forwarder;
 }
 
-void http_forwarder_set_socket(struct http_forwarder *f, int sock)
+void http_forwarder_set_socket(struct http_forwarder *forwarder, int sock)
 {
-    f->sock = sock;
-    while (sock < 0 && f->first)
-        hand_over(f->first, false);
+    forwarder->sock = sock;
+    while (sock < 0 && !TAILQ_EMPTY(&forwarder->pending))
+        report_result(TAILQ_FIRST(&forwarder->pending), false);
 }
 
-void http_forwarder_free(struct http_forwarder *f)
+void http_forwarder_free(struct http_forwarder *forwarder)
 {
-    ASSERT(f->count == 0);
-    loop_timer_stop(f->loop, &f->timer);
-    mem_free(f);
+    ASSERT(forwarder->count == 0);
+    loop_timer_stop(forwarder->loop, &forwarder->timer);
+    mem_free(forwarder);
 }

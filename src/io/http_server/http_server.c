@@ -20,9 +20,11 @@
 #include "base/log_output.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
+#include "base/minmax.h"
 #include "io/http_server/http_server_int.h"
 #include "io/net/listen_backend.h"
 #include "io/os/clock_io.h"
+#include "io/os/fd_limit.h"
 #include "io/os/progress.h"
 #include "io/os/systemd.h"
 
@@ -46,8 +48,13 @@ enum {
     CONNECTIONS_MAX = 8192,
     /* Even the smallest memory limit must leave room for a few browsers and alert senders. */
     CONNECTIONS_MIN = 64,
-    WATCH_MS_MAX = 1000,
-    PRESSED_IDLE_MS = 5000, /* The idle timeout when more than 7/8 of the slots are in use. */
+    CONNECTIONS_BY_FD_LIMIT_MIN = 16,
+    POOL_THREADS_MIN = 2,
+    POOL_THREADS_MAX = 4,
+    QUEUE_THREADS_MIN = 3,
+    SCAN_INTERVAL_MS_MIN = 5,
+    SCAN_INTERVAL_MS_MAX = 1000,
+    CROWDED_IDLE_MS = 5000, /* The idle timeout when more than 7/8 of the slots are in use. */
     FLUSH_MS = 1000,        /* The time allowed for sending the last responses at shutdown. */
     END_MS = 10000,         /* The time allowed for the workers to exit. */
     SOCKET_CHECK_MS = 1000, /* The time in one phase after which the socket's state is queried. */
@@ -59,103 +66,104 @@ enum {
     BYTES_PER_THREAD = 16 << 20,
 };
 
-static struct counter timed_out, cut_off;
+static struct counter timed_out, connections_timed_out;
 METRIC_GLOBAL(COUNTER, timed_out, "tocsin_http_server_timeouts_total",
               "HTTP requests that got a 503 response because they exceeded --web.timeout.");
-METRIC_GLOBAL(COUNTER, cut_off, "tocsin_http_server_connections_timed_out_total",
+METRIC_GLOBAL(COUNTER, connections_timed_out, "tocsin_http_server_connections_timed_out_total",
               "Connections closed because the client was too slow or stayed idle for too long.");
 
-struct http_server *server_retain(struct http_server *s)
+struct http_server *http_server_retain(struct http_server *server)
 {
-    atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
-    return s;
+    refcount_retain(&server->refs);
+    return server;
 }
 
-void server_release(struct http_server *s)
+void http_server_release(struct http_server *server)
 {
-    if (atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
+    if (!refcount_release(&server->refs))
         return;
-    mutex_deinit(&s->lock);
-    cond_deinit(&s->quiet);
+    mutex_deinit(&server->lock);
+    cond_deinit(&server->activity_ended);
     for (enum request_class i = CLASS_READ; i < REQUEST_CLASSES; i++)
-        worker_queue_deinit(&s->queues[i]);
-    mem_free(s->listeners);
-    mem_free(s);
+        worker_queue_deinit(&server->queues[i]);
+    mem_free(server->listeners);
+    mem_free(server);
 }
 
 /* Returns the size of the library's buffer for one connection (S2). */
-static size_t connection_buffer_bytes(const struct http_server_limits *l)
+static size_t connection_buffer_bytes(const struct http_server_limits *limits)
 {
-    return l->header_bytes_max / 2 * 3 + RESPONSE_HEADER_BYTES;
+    return limits->header_bytes_max / 2 * 3 + RESPONSE_HEADER_BYTES;
 }
 
-static void fill_limits(struct http_server_limits *l)
+/* Replaces each limit of 0 with its default, and lowers those that the memory limits cannot afford. */
+static void apply_default_limits(struct http_server_limits *limits)
 {
     long cpus = sysconf(_SC_NPROCESSORS_ONLN);
-    if (l->threads == 0)
-        l->threads = cpus <= 2 ? 2 : cpus >= 4 ? 4 : (unsigned)cpus;
+    if (limits->threads == 0)
+        limits->threads = (unsigned)min_i64(max_i64(cpus, POOL_THREADS_MIN), POOL_THREADS_MAX);
 
-    if (l->connections_max == 0) {
-        uint64_t third = fd_limit_get() / 3;
-        l->connections_max = third > CONNECTIONS_MAX ? CONNECTIONS_MAX
-                             : third < 16            ? 16
-                                                     : (unsigned)third;
+    if (limits->connections_max == 0) {
+        const uint64_t fd_share = max_u64(fd_limit_get() / 3, CONNECTIONS_BY_FD_LIMIT_MIN);
+        limits->connections_max = (unsigned)min_u64(fd_share, CONNECTIONS_MAX);
     }
 
-    if (l->header_bytes_max == 0)
-        l->header_bytes_max = HEADER_BYTES;
+    if (limits->header_bytes_max == 0)
+        limits->header_bytes_max = HEADER_BYTES;
 
-    const size_t buffers_bytes = l->buffers_bytes_max ? l->buffers_bytes_max : SIZE_MAX,
-                 affordable = buffers_bytes / (connection_buffer_bytes(l) + ADMISSION_FREE_BYTES);
-    if (l->connections_max > affordable && l->connections_max > CONNECTIONS_MIN)
-        l->connections_max = affordable > CONNECTIONS_MIN ? (unsigned)affordable : CONNECTIONS_MIN;
+    const size_t buffers_bytes = limits->buffers_bytes_max ? limits->buffers_bytes_max : SIZE_MAX;
+    const size_t affordable =
+        buffers_bytes / (connection_buffer_bytes(limits) + ADMISSION_FREE_BYTES);
+    limits->connections_max =
+        (unsigned)min_size(limits->connections_max, max_size(affordable, CONNECTIONS_MIN));
 
-    if (l->body_bytes_max == 0)
-        l->body_bytes_max = 32 * 1024 * 1024;
-    if (l->held_bytes_max == 0)
-        l->held_bytes_max = 256 * 1024 * 1024;
-    if (l->body_bytes_max > l->held_bytes_max / 2)
-        l->body_bytes_max = l->held_bytes_max / 2;
-    if (l->read_timeout_ms == 0)
-        l->read_timeout_ms = 60 * 1000;
-    if (l->header_timeout_ms == 0)
-        l->header_timeout_ms = 10 * 1000;
-    if (l->body_timeout_ms == 0)
-        l->body_timeout_ms = 5 * 60 * 1000;
-    if (l->idle_timeout_ms == 0)
-        l->idle_timeout_ms = 5 * 60 * 1000;
-    if (l->stall_timeout_ms == 0)
-        l->stall_timeout_ms = 10 * 1000;
-    if (l->write_timeout_ms == 0)
-        l->write_timeout_ms = 15 * 1000;
-    if (l->stuck_timeout_ms == 0)
-        l->stuck_timeout_ms = 10 * 1000;
+    if (limits->body_bytes_max == 0)
+        limits->body_bytes_max = 32 * 1024 * 1024;
+    if (limits->held_bytes_max == 0)
+        limits->held_bytes_max = 256 * 1024 * 1024;
+    limits->body_bytes_max = min_size(limits->body_bytes_max, limits->held_bytes_max / 2);
+
+    if (limits->read_timeout_ms == 0)
+        limits->read_timeout_ms = 60 * 1000;
+    if (limits->header_timeout_ms == 0)
+        limits->header_timeout_ms = 10 * 1000;
+    if (limits->body_timeout_ms == 0)
+        limits->body_timeout_ms = 5 * 60 * 1000;
+    if (limits->idle_timeout_ms == 0)
+        limits->idle_timeout_ms = 5 * 60 * 1000;
+    if (limits->stall_timeout_ms == 0)
+        limits->stall_timeout_ms = 10 * 1000;
+    if (limits->write_timeout_ms == 0)
+        limits->write_timeout_ms = 15 * 1000;
+    if (limits->stuck_timeout_ms == 0)
+        limits->stuck_timeout_ms = 10 * 1000;
 }
 
-static bool open_listener(struct listener *out, const struct http_listener *in, struct err *err)
+static bool open_listener(struct listener *listener, const struct http_listener *config,
+                          struct err *err)
 {
-    out->fd = in->fd >= 0 ? in->fd : listen_tcp(in->address, err);
-    if (out->fd < 0)
+    listener->fd = config->fd >= 0 ? config->fd : listen_tcp(config->address, err);
+    if (listener->fd < 0)
         return false;
 
-    int flags = fcntl(out->fd, F_GETFL);
-    fcntl(out->fd, F_SETFL, flags | O_NONBLOCK);
-    out->passed_connections = in->passed_connections;
-    if (in->passed_connections)
+    int flags = fcntl(listener->fd, F_GETFL);
+    fcntl(listener->fd, F_SETFL, flags | O_NONBLOCK);
+    listener->passed_connections = config->passed_connections;
+    if (config->passed_connections)
         return true;
 
-    struct sockaddr_storage sa;
-    socklen_t n = sizeof sa;
-    if (getsockname(out->fd, (struct sockaddr *)&sa, &n) != 0 ||
-        !addr_from_sockaddr(&out->addr, (struct sockaddr *)&sa))
+    struct sockaddr_storage address;
+    socklen_t address_bytes = sizeof address;
+    if (getsockname(listener->fd, (struct sockaddr *)&address, &address_bytes) != 0 ||
+        !addr_from_sockaddr(&listener->addr, (struct sockaddr *)&address))
         return err_set(err, ERR_INVALID, "file descriptor %d is not a listening TCP socket",
-                       out->fd);
+                       listener->fd);
 
-    struct buf b = { 0 };
-    addr_write(&b, &out->addr);
-    ASSERT(b.n < sizeof out->text);
-    memcpy(out->text, b.p, b.n + 1);
-    buf_deinit(&b);
+    struct buf text = { 0 };
+    addr_write(&text, &listener->addr);
+    ASSERT(text.n < sizeof listener->text);
+    memcpy(listener->text, text.p, text.n + 1);
+    buf_deinit(&text);
     return true;
 }
 
@@ -163,269 +171,273 @@ struct http_server *http_server_new(const struct http_server_config *config, str
 {
     ASSERT(config->handle != NULL);
     ASSERT(config->listeners_count <= LISTENERS_MAX);
-    struct http_server *s = MEM_NEW(struct http_server);
-    atomic_init(&s->refs, 1);
-    s->config = *config;
-    s->config.listeners = NULL;
-    fill_limits(&s->config.limits);
+    struct http_server *server = MEM_NEW(struct http_server);
+    refcount_init(&server->refs);
+    TAILQ_INIT(&server->conns);
+    server->config = *config;
+    server->config.listeners = NULL;
+    apply_default_limits(&server->config.limits);
 
-    s->timeout_text =
+    server->timeout_text =
         config->timeout_text.n ? config->timeout_text : STR("Exceeded configured timeout.\n");
-    s->timeout_text.p = mem_dup(s->timeout_text.p, s->timeout_text.n);
+    server->timeout_text.p = mem_dup(server->timeout_text.p, server->timeout_text.n);
 
-    mutex_init(&s->lock);
-    s->ledger.requests_max = s->config.limits.connections_max;
-    s->ledger.bytes_max = s->config.limits.held_bytes_max;
+    mutex_init(&server->lock);
+    server->ledger.requests_max = server->config.limits.connections_max;
+    server->ledger.bytes_max = server->config.limits.held_bytes_max;
 
-    size_t threads = 3 + s->ledger.bytes_max / BYTES_PER_THREAD;
-    if (threads > QUEUE_THREADS_MAX)
-        threads = QUEUE_THREADS_MAX;
-    worker_queue_init(&s->queues[CLASS_READ], "http-read", threads);
-    worker_queue_init(&s->queues[CLASS_WRITE], "http-write", threads);
-    worker_queue_init(&s->queues[CLASS_CRITICAL], "http-critical", threads);
+    const size_t threads = min_size(QUEUE_THREADS_MIN + server->ledger.bytes_max / BYTES_PER_THREAD,
+                                    QUEUE_THREADS_MAX);
+    worker_queue_init(&server->queues[CLASS_READ], "http-read", threads);
+    worker_queue_init(&server->queues[CLASS_WRITE], "http-write", threads);
+    worker_queue_init(&server->queues[CLASS_CRITICAL], "http-critical", threads);
 
-    pthread_condattr_t attr;
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    int rc = pthread_cond_init(&s->quiet, &attr);
-    ASSERT(rc == 0);
-    pthread_condattr_destroy(&attr);
+    cond_init(&server->activity_ended);
 
-    s->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    bool ok = s->wake_fd >= 0 || err_errno(err, errno, "eventfd");
-    s->listeners = mem_alloc_array(config->listeners_count, sizeof *s->listeners);
+    server->acceptor.wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    bool ok = server->acceptor.wake_fd >= 0 || err_errno(err, errno, "eventfd");
+    server->listeners = mem_alloc_array(config->listeners_count, sizeof *server->listeners);
     for (size_t i = 0; ok && i < config->listeners_count; i++) {
-        ok = open_listener(&s->listeners[i], &config->listeners[i], err);
-        if (ok || s->listeners[i].fd >= 0)
-            s->listeners_count++;
+        ok = open_listener(&server->listeners[i], &config->listeners[i], err);
+        if (ok || server->listeners[i].fd >= 0)
+            server->listeners_count++;
     }
 
     if (ok)
-        return s;
-    http_server_free(s);
+        return server;
+    http_server_free(server);
     return NULL;
 }
 
-struct str http_server_address(const struct http_server *s, size_t listener)
+struct str http_server_address(const struct http_server *server, size_t listener)
 {
-    ASSERT(listener < s->listeners_count);
-    return str_c(s->listeners[listener].text);
+    ASSERT(listener < server->listeners_count);
+    return str_c(server->listeners[listener].text);
 }
 
-uint16_t http_server_port(const struct http_server *s, size_t listener)
+uint16_t http_server_port(const struct http_server *server, size_t listener)
 {
-    ASSERT(listener < s->listeners_count);
-    return s->listeners[listener].addr.port;
+    ASSERT(listener < server->listeners_count);
+    return server->listeners[listener].addr.port;
 }
 
 /* Wakes the accept thread. */
-static void server_wake(struct http_server *s)
+static void server_wake(struct http_server *server)
 {
     uint64_t one = 1;
-    ssize_t n = write(s->wake_fd, &one, sizeof one);
+    ssize_t n = write(server->acceptor.wake_fd, &one, sizeof one);
     ASSERT(n == sizeof one);
 }
 
 /* ---- Timeouts and the accept loop ---- */
 
-static int64_t phase_limit_ms(const struct http_server *s, enum conn_phase phase)
+/* Returns how long a connection may stay in a phase, or 0 if there is no limit. */
+static int64_t phase_limit_ms(const struct http_server *server, enum conn_phase phase)
 {
-    const struct http_server_limits *l = &s->config.limits;
+    const struct http_server_limits *limits = &server->config.limits;
     switch (phase) {
     case CONN_HEADERS:
-        return l->header_timeout_ms;
+        return limits->header_timeout_ms;
     case CONN_BODY:
-        return l->body_timeout_ms;
+        return limits->body_timeout_ms;
     case CONN_HANDLED:
-        return l->timeout_ms;
+        return limits->timeout_ms;
     case CONN_WRITING:
-        return l->write_timeout_ms;
+        return limits->write_timeout_ms;
     case CONN_IDLE:
         break;
     }
-    bool pressed = s->conns_count > l->connections_max / 8 * 7;
-    return pressed && l->idle_timeout_ms > PRESSED_IDLE_MS ? PRESSED_IDLE_MS : l->idle_timeout_ms;
+    bool is_crowded = server->conns_count > limits->connections_max / 8 * 7;
+    return is_crowded ? min_i64(limits->idle_timeout_ms, CROWDED_IDLE_MS) : limits->idle_timeout_ms;
 }
 
-void conn_shutdown(struct conn *c)
+void http_conn_shutdown(struct conn *conn)
 {
-    if (c->shut_down)
+    if (conn->shut_down)
         return;
-    c->shut_down = true;
-    c->server->leaving++;
+    conn->shut_down = true;
+    conn->server->closing_count++;
 
     /* Reset the connection, because in HTTP/1.0 an orderly close means that the response is
      * complete. */
-    if (atomic_load(&c->phase) == CONN_WRITING)
-        setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 },
+    if (atomic_load(&conn->phase) == CONN_WRITING)
+        setsockopt(conn->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 },
                    sizeof(struct linger));
-    shutdown(c->fd, SHUT_RDWR);
-    conn_interrupt_stream(c);
+    shutdown(conn->fd, SHUT_RDWR);
+    http_conn_interrupt_stream(conn);
 }
 
 /* Checks for a half-close that libmicrohttpd has missed. With edge-triggered epoll it stops after a
  * short read, so it misses an end of file that arrives together with data. It does see a later one,
  * so one check per phase is enough. */
-static bool has_hung_up(struct conn *c, int64_t since)
+static bool has_hung_up(struct conn *conn, int64_t since_ms)
 {
-    if (c->hangup_checked_ms == since)
+    if (conn->hangup_checked_ms == since_ms)
         return false;
-    c->hangup_checked_ms = since;
-    struct pollfd p = { .fd = c->fd, .events = POLLRDHUP };
+    conn->hangup_checked_ms = since_ms;
+    struct pollfd p = { .fd = conn->fd, .events = POLLRDHUP };
     return poll(&p, 1, 0) == 1;
 }
 
 /* Returns whether the client has acknowledged more bytes since the last check, and restarts its
  * timeout if so. */
-static bool client_has_read(struct conn *c, int64_t now)
+static bool client_has_read(struct conn *conn, int64_t now_ms)
 {
     struct tcp_info info;
     socklen_t n = sizeof info;
-    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 ||
-        info.tcpi_bytes_acked == c->acked_bytes)
+    if (getsockopt(conn->fd, IPPROTO_TCP, TCP_INFO, &info, &n) != 0 ||
+        info.tcpi_bytes_acked == conn->acked_bytes)
         return false;
-    c->acked_bytes = info.tcpi_bytes_acked;
-    atomic_store_explicit(&c->since_ms, now, memory_order_relaxed);
+    conn->acked_bytes = info.tcpi_bytes_acked;
+    atomic_store_explicit(&conn->since_ms, now_ms, memory_order_relaxed);
     return true;
 }
 
-static bool reader_has_left(const struct conn *c, int64_t waited_ms)
+static bool reader_has_left(const struct conn *conn, int64_t waited_ms)
 {
     return waited_ms >= HALF_CLOSED_READ_MS &&
-           poll(&(struct pollfd){ .fd = c->fd, .events = POLLRDHUP }, 1, 0) == 1;
+           poll(&(struct pollfd){ .fd = conn->fd, .events = POLLRDHUP }, 1, 0) == 1;
 }
 
-static bool is_late(const struct http_server *s, struct conn *c, enum conn_phase phase,
-                    int64_t since, int64_t now)
+/* Returns whether the connection has exceeded the timeout of its phase, or its client has left. */
+static bool is_late(const struct http_server *server, struct conn *conn, enum conn_phase phase,
+                    int64_t since_ms, int64_t now_ms)
 {
-    int64_t limit = phase_limit_ms(s, phase), waited = now - since;
-    bool late = limit > 0 && waited >= limit;
+    int64_t limit_ms = phase_limit_ms(server, phase), waited_ms = now_ms - since_ms;
+    bool late = limit_ms > 0 && waited_ms >= limit_ms;
     switch (phase) {
     case CONN_HANDLED:
         return late;
     case CONN_WRITING:
-        if (c->pulling)
-            return waited >= s->config.limits.read_timeout_ms || reader_has_left(c, waited);
-        return waited >= (limit < SOCKET_CHECK_MS ? limit : SOCKET_CHECK_MS) &&
-               !client_has_read(c, now) && late;
+        if (conn->pulling)
+            return waited_ms >= server->config.limits.read_timeout_ms ||
+                   reader_has_left(conn, waited_ms);
+
+        /* Progress is checked well before the limit, because the check restarts the timeout. */
+        return waited_ms >= min_i64(limit_ms, SOCKET_CHECK_MS) && !client_has_read(conn, now_ms) &&
+               late;
     case CONN_BODY:
-        waited = now - atomic_load_explicit(&c->moved_ms, memory_order_relaxed);
-        late = late || waited >= s->config.limits.stall_timeout_ms;
+        waited_ms = now_ms - atomic_load_explicit(&conn->body_received_ms, memory_order_relaxed);
+        late = late || waited_ms >= server->config.limits.stall_timeout_ms;
         break;
     case CONN_HEADERS:
     case CONN_IDLE:
         break;
     }
-    return late || (waited >= SOCKET_CHECK_MS && has_hung_up(c, since));
+    return late || (waited_ms >= SOCKET_CHECK_MS && has_hung_up(conn, since_ms));
 }
 
-static void enforce_timeouts(struct http_server *s)
+/* Closes the late connections. One that waits for its handler gets a 503 response instead. */
+static void enforce_timeouts(struct http_server *server)
 {
-    int64_t now = clock_mono().ms;
-    bool stopping = atomic_load(&s->stopping);
-    mutex_lock(&s->lock);
-    for (struct conn *c = s->conns; c; c = c->next) {
+    int64_t now_ms = clock_mono().ms;
+    bool stopping = atomic_load(&server->stopping);
+    mutex_lock(&server->lock);
+    for (struct conn *conn = TAILQ_FIRST(&server->conns); conn; conn = TAILQ_NEXT(conn, link)) {
         enum conn_phase phase =
-            (enum conn_phase)atomic_load_explicit(&c->phase, memory_order_relaxed);
-        int64_t since = atomic_load_explicit(&c->since_ms, memory_order_relaxed);
-        bool late = is_late(s, c, phase, since, now);
+            (enum conn_phase)atomic_load_explicit(&conn->phase, memory_order_relaxed);
+        int64_t since_ms = atomic_load_explicit(&conn->since_ms, memory_order_relaxed);
+        bool late = is_late(server, conn, phase, since_ms, now_ms);
         if (phase == CONN_HANDLED) {
-            if (late && conn_abandon(c, CANCEL_TIMEOUT))
+            if (late && http_conn_abandon(conn, CANCEL_TIMEOUT))
                 counter_add_shared(&timed_out, 1);
-            else if (c->held && c->held->entry.class == CLASS_READ &&
-                     reader_has_left(c, now - since))
-                (void)conn_abandon(c, CANCEL_CLIENT_LEFT);
+            else if (conn->awaited && conn->awaited->entry.class == CLASS_READ &&
+                     reader_has_left(conn, now_ms - since_ms))
+                (void)http_conn_abandon(conn, CANCEL_CLIENT_LEFT);
             continue;
         }
 
-        if ((late || (stopping && phase == CONN_IDLE)) && !c->shut_down) {
-            counter_add_shared(&cut_off, 1);
-            conn_shutdown(c);
+        if ((late || (stopping && phase == CONN_IDLE)) && !conn->shut_down) {
+            counter_add_shared(&connections_timed_out, 1);
+            http_conn_shutdown(conn);
         }
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
 }
 
-static int watch_interval_ms(const struct http_server *s)
+/* Returns the time between two scans of the connections: a quarter of the shortest timeout. */
+static int scan_interval_ms(const struct http_server *server)
 {
-    const struct http_server_limits *l = &s->config.limits;
-    int64_t least = WATCH_MS_MAX;
-    const int64_t all[] = { l->header_timeout_ms, l->body_timeout_ms,  l->stall_timeout_ms,
-                            l->idle_timeout_ms,   l->write_timeout_ms, l->timeout_ms,
-                            l->stuck_timeout_ms };
-    for (size_t i = 0; i < ARRAY_LEN(all); i++)
-        if (all[i] > 0 && all[i] / 4 < least)
-            least = all[i] / 4;
-    return least < 5 ? 5 : (int)least;
+    const struct http_server_limits *limits = &server->config.limits;
+    int64_t interval_ms = SCAN_INTERVAL_MS_MAX;
+    const int64_t timeouts_ms[] = { limits->header_timeout_ms, limits->body_timeout_ms,
+                                    limits->stall_timeout_ms,  limits->idle_timeout_ms,
+                                    limits->write_timeout_ms,  limits->timeout_ms,
+                                    limits->stuck_timeout_ms };
+    for (size_t i = 0; i < ARRAY_LEN(timeouts_ms); i++)
+        if (timeouts_ms[i] > 0)
+            interval_ms = min_i64(interval_ms, timeouts_ms[i] / 4);
+    return (int)max_i64(interval_ms, SCAN_INTERVAL_MS_MIN);
 }
 
-static size_t connections(struct http_server *s)
+static size_t count_connections(struct http_server *server)
 {
-    mutex_lock(&s->lock);
-    size_t n = open_connections(s);
-    mutex_unlock(&s->lock);
+    mutex_lock(&server->lock);
+    size_t n = http_accept_open_count(server);
+    mutex_unlock(&server->lock);
     return n;
 }
 
-static void close_listeners(struct http_server *s)
+static void close_listeners(struct http_server *server)
 {
-    for (size_t i = 0; i < s->listeners_count; i++) {
-        if (s->listeners[i].fd >= 0)
-            close(s->listeners[i].fd);
-        s->listeners[i].fd = -1;
+    for (size_t i = 0; i < server->listeners_count; i++) {
+        if (server->listeners[i].fd >= 0)
+            close(server->listeners[i].fd);
+        server->listeners[i].fd = -1;
     }
 }
 
 /* Returns the timeout for poll(2). An idle server wakes up only for the progress check and the
  * systemd watchdog. */
-static int poll_timeout_ms(struct http_server *s, int interval)
+static int poll_timeout_ms(struct http_server *server, int interval_ms)
 {
-    if (s->accept_pause_ms)
-        return s->accept_pause_ms;
-    if (connections(s))
-        return interval;
-    return s->watchdog_interval_ms && s->watchdog_interval_ms < PROGRESS_INTERVAL_MS
-               ? (int)s->watchdog_interval_ms
-               : PROGRESS_INTERVAL_MS;
+    if (server->acceptor.pause_ms)
+        return server->acceptor.pause_ms;
+    if (count_connections(server))
+        return interval_ms;
+    if (server->acceptor.watchdog_interval_ms)
+        return (int)min_i64(server->acceptor.watchdog_interval_ms, PROGRESS_INTERVAL_MS);
+    return PROGRESS_INTERVAL_MS;
 }
 
 /* The main function of the accept thread. */
-static void watch(void *arg)
+static void accept_thread_main(void *arg)
 {
-    struct http_server *s = arg;
+    struct http_server *server = arg;
     struct pollfd fds[1 + LISTENERS_MAX];
-    int interval = watch_interval_ms(s);
-    int64_t next = 0;
+    int interval_ms = scan_interval_ms(server);
+    int64_t next_scan_ms = 0;
 
-    while (!atomic_load(&s->stopping)) {
-        uint64_t calls;
-        bool listens = s->accept_pause_ms == 0;
-        atomic_store(&s->crowded, !listens);
-        nfds_t n = 0;
-        fds[n++] = (struct pollfd){ .fd = s->wake_fd, .events = POLLIN };
-        for (size_t i = 0; i < s->listeners_count && listens; i++)
-            fds[n++] = (struct pollfd){ .fd = s->listeners[i].fd, .events = POLLIN };
+    while (!atomic_load(&server->stopping)) {
+        uint64_t wakeups;
+        bool listens = server->acceptor.pause_ms == 0;
+        atomic_store(&server->crowded, !listens);
+        nfds_t fds_count = 0;
+        fds[fds_count++] = (struct pollfd){ .fd = server->acceptor.wake_fd, .events = POLLIN };
+        for (size_t i = 0; i < server->listeners_count && listens; i++)
+            fds[fds_count++] = (struct pollfd){ .fd = server->listeners[i].fd, .events = POLLIN };
 
-        if (poll(fds, n, poll_timeout_ms(s, interval)) < 0 && errno != EINTR)
+        if (poll(fds, fds_count, poll_timeout_ms(server, interval_ms)) < 0 && errno != EINTR)
             break;
-        if (read(s->wake_fd, &calls, sizeof calls) < 0 && errno != EAGAIN && errno != EINTR)
+        if (read(server->acceptor.wake_fd, &wakeups, sizeof wakeups) < 0 && errno != EAGAIN &&
+            errno != EINTR)
             break;
 
-        s->accept_pause_ms = 0;
-        int64_t now = clock_mono().ms;
-        for (nfds_t i = 1; i < n; i++)
+        server->acceptor.pause_ms = 0;
+        int64_t now_ms = clock_mono().ms;
+        for (nfds_t i = 1; i < fds_count; i++)
             if (fds[i].revents)
-                accept_some(s, &s->listeners[i - 1]);
+                http_accept_connections(server, &server->listeners[i - 1]);
 
-        if (now >= next) {
-            enforce_timeouts(s);
+        if (now_ms >= next_scan_ms) {
+            enforce_timeouts(server);
             progress_check(clock_mono());
-            check_worker_liveness(s, now);
-            next = now + interval;
+            http_accept_check_workers(server, now_ms);
+            next_scan_ms = now_ms + interval_ms;
         }
     }
 
-    close_listeners(s);
+    close_listeners(server);
 }
 
 /* ---- Start and stop ---- */
@@ -457,72 +469,78 @@ static int no_certificate(gnutls_session_t session, const gnutls_datum_t *req_ca
                           gnutls_pcert_st **pcert, unsigned int *pcert_length,
                           gnutls_privkey_t *privkey)
 {
-    (void)session, (void)req_ca_dn, (void)nreqs, (void)pk_algos, (void)pk_algos_length, (void)pcert,
-        (void)pcert_length, (void)privkey;
+    (void)session;
+    (void)req_ca_dn;
+    (void)nreqs;
+    (void)pk_algos;
+    (void)pk_algos_length;
+    (void)pcert;
+    (void)pcert_length;
+    (void)privkey;
     return -1;
 }
 
-bool http_server_start(struct http_server *s, struct err *err)
+bool http_server_start(struct http_server *server, struct err *err)
 {
-    const struct http_server_limits *l = &s->config.limits;
+    const struct http_server_limits *limits = &server->config.limits;
     unsigned flags = MHD_USE_EPOLL_INTERNAL_THREAD | MHD_ALLOW_SUSPEND_RESUME | MHD_USE_ITC |
                      MHD_USE_NO_LISTEN_SOCKET | MHD_USE_ERROR_LOG;
     struct MHD_OptionItem tls[] = {
         { MHD_OPTION_HTTPS_CERT_CALLBACK, 0, (void *)(intptr_t)no_certificate },
         { MHD_OPTION_END, 0, NULL },
     };
-    if (s->config.hooks.tls)
+    if (server->config.hooks.tls)
         flags |= MHD_USE_TLS;
     else
-        tls[0] = tls[1];
+        tls[0].option = MHD_OPTION_END;
 
-    s->password_worker = password_worker_new();
-    s->watchdog_interval_ms = systemd_watchdog_ms() / 2;
-    s->workers = mem_alloc_array(l->threads, sizeof *s->workers);
+    server->password_worker = password_worker_new();
+    server->acceptor.watchdog_interval_ms = systemd_watchdog_ms() / 2;
+    server->workers = mem_alloc_array(limits->threads, sizeof *server->workers);
 
-    for (size_t i = 0; i < l->threads; i++) {
-        struct worker *w = &s->workers[i];
-        *w = (struct worker){ .server = s };
-        w->daemon = MHD_start_daemon(
-            flags, 0, NULL, NULL, exchange_access, s, MHD_OPTION_EXTERNAL_LOGGER, log_library, NULL,
-            MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, s, MHD_OPTION_NOTIFY_COMPLETED,
-            exchange_end, s, MHD_OPTION_NOTIFY_CONNECTION, conn_notify, w,
+    for (size_t i = 0; i < limits->threads; i++) {
+        struct worker *worker = &server->workers[i];
+        *worker = (struct worker){ .server = server };
+        worker->daemon = MHD_start_daemon(
+            flags, 0, NULL, NULL, exchange_access, server, MHD_OPTION_EXTERNAL_LOGGER, log_library,
+            NULL, MHD_OPTION_URI_LOG_CALLBACK, exchange_begin, server, MHD_OPTION_NOTIFY_COMPLETED,
+            exchange_end, server, MHD_OPTION_NOTIFY_CONNECTION, http_conn_notify, worker,
             MHD_OPTION_UNESCAPE_CALLBACK, keep_escapes, NULL, MHD_OPTION_THREAD_STACK_SIZE,
-            HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_buffer_bytes(l),
+            HTTP_STACK_BYTES, MHD_OPTION_CONNECTION_MEMORY_LIMIT, connection_buffer_bytes(limits),
             MHD_OPTION_CONNECTION_LIMIT, (unsigned)INT_MAX, MHD_OPTION_ARRAY, tls, MHD_OPTION_END);
-        if (!w->daemon)
+        if (!worker->daemon)
             return err_set(err, ERR_IO, "cannot start the HTTP server's threads");
-        s->workers_count++;
+        server->workers_count++;
     }
-    return thread_start(&s->watch, "http-accept", watch, s, err);
+    return thread_start(&server->acceptor.thread, "http-accept", accept_thread_main, server, err);
 }
 
 /* Waits until done() returns true or the deadline passes, and returns its last result. The caller
  * holds the server lock. */
-static bool wait_quiet(struct http_server *s, bool (*done)(struct http_server *s), mono_ms deadline)
+static bool wait_until(struct http_server *server, bool (*done)(struct http_server *server),
+                       mono_ms deadline)
 {
-    struct timespec t = { .tv_sec = deadline.ms / 1000, .tv_nsec = deadline.ms % 1000 * 1000000 };
-    while (!done(s))
-        if (pthread_cond_timedwait(&s->quiet, &s->lock.m, &t) == ETIMEDOUT)
-            return done(s);
+    while (!done(server))
+        if (!cond_wait_until(&server->activity_ended, &server->lock, deadline))
+            return done(server);
     return true;
 }
 
-static bool none_running(struct http_server *s)
+static bool none_running(struct http_server *server)
 {
-    return atomic_load(&s->running) == 0;
+    return atomic_load(&server->running) == 0;
 }
 
-static bool none_suspended(struct http_server *s)
+static bool none_suspended(struct http_server *server)
 {
-    return s->sleeping == 0;
+    return server->suspended_count == 0;
 }
 
 /* Aborts the process if the workers do not exit within END_MS. */
 static void shutdown_watchdog_main(void *arg)
 {
-    struct http_server *s = arg;
-    struct pollfd p = { .fd = s->wake_fd, .events = POLLIN };
+    struct http_server *server = arg;
+    struct pollfd p = { .fd = server->acceptor.wake_fd, .events = POLLIN };
     if (poll(&p, 1, END_MS) == 0) {
         log_error("HTTP worker thread did not stop in time, exiting");
         log_flush();
@@ -530,74 +548,75 @@ static void shutdown_watchdog_main(void *arg)
     }
 }
 
-static void stop_workers(struct http_server *s)
+static void stop_workers(struct http_server *server)
 {
     struct err err;
     struct thread watchdog = { 0 };
-    uint64_t calls;
-    ssize_t n = read(s->wake_fd, &calls, sizeof calls); /* Drain earlier wake-ups. */
-    ASSERT(n == sizeof calls || errno == EAGAIN);
+    uint64_t wakeups;
+    ssize_t n =
+        read(server->acceptor.wake_fd, &wakeups, sizeof wakeups); /* Drain earlier wake-ups. */
+    ASSERT(n == sizeof wakeups || errno == EAGAIN);
 
-    if (!thread_start(&watchdog, "http-end", shutdown_watchdog_main, s, &err))
+    if (!thread_start(&watchdog, "http-end", shutdown_watchdog_main, server, &err))
         log_warn("Failed to start the HTTP server shutdown watchdog", LOG_ERR(&err));
-    for (size_t i = 0; i < s->workers_count; i++)
-        MHD_stop_daemon(s->workers[i].daemon);
-    s->workers_count = 0;
-    server_wake(s);
+    for (size_t i = 0; i < server->workers_count; i++)
+        MHD_stop_daemon(server->workers[i].daemon);
+    server->workers_count = 0;
+    server_wake(server);
     thread_join(&watchdog);
 }
 
-bool http_server_stop(struct http_server *s, int64_t grace_ms)
+bool http_server_stop(struct http_server *server, int64_t grace_ms)
 {
-    if (s->workers_count == 0)
+    if (server->workers_count == 0)
         return true;
-    atomic_store(&s->stopping, true);
-    server_wake(s);
-    thread_join(&s->watch);
-    enforce_timeouts(s); /* Close the idle connections immediately. */
+    atomic_store(&server->stopping, true);
+    server_wake(server);
+    thread_join(&server->acceptor.thread);
+    enforce_timeouts(server); /* Close the idle connections immediately. */
 
-    mutex_lock(&s->lock);
-    bool graceful = wait_quiet(s, none_running, mono_add(clock_mono(), grace_ms));
-    s->cutting = true;
-    for (struct conn *c = s->conns; c; c = c->next) {
-        (void)conn_abandon(c, CANCEL_TIMEOUT);
-        conn_interrupt_stream(c);
+    /* After the grace period, resume every suspended connection (S3). */
+    mutex_lock(&server->lock);
+    bool graceful = wait_until(server, none_running, mono_add(clock_mono(), grace_ms));
+    server->grace_expired = true;
+    for (struct conn *conn = TAILQ_FIRST(&server->conns); conn; conn = TAILQ_NEXT(conn, link)) {
+        (void)http_conn_abandon(conn, CANCEL_TIMEOUT);
+        http_conn_interrupt_stream(conn);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&server->lock);
 
     for (enum request_class i = CLASS_READ; i < REQUEST_CLASSES; i++)
-        worker_queue_stop(&s->queues[i]);
+        worker_queue_stop(&server->queues[i]);
 
-    mutex_lock(&s->lock);
-    wait_quiet(s, none_suspended, mono_add(clock_mono(), END_MS));
-    wait_quiet(s, none_running, mono_add(clock_mono(), graceful ? 0 : FLUSH_MS));
-    for (struct conn *c = s->conns; c; c = c->next)
-        conn_shutdown(c);
-    mutex_unlock(&s->lock);
+    mutex_lock(&server->lock);
+    wait_until(server, none_suspended, mono_add(clock_mono(), END_MS));
 
-    stop_workers(s);
-    password_worker_free(s->password_worker);
-    s->password_worker = NULL;
-    ASSERT(s->conns == NULL);
-    exchange_free_all(s);
+    /* Allow time to send the 503 responses of the abandoned exchanges. */
+    wait_until(server, none_running, mono_add(clock_mono(), graceful ? 0 : FLUSH_MS));
+    for (struct conn *conn = TAILQ_FIRST(&server->conns); conn; conn = TAILQ_NEXT(conn, link))
+        http_conn_shutdown(conn);
+    mutex_unlock(&server->lock);
+
+    stop_workers(server);
+    password_worker_free(server->password_worker);
+    server->password_worker = NULL;
+    ASSERT(TAILQ_EMPTY(&server->conns));
+    exchange_free_all(server);
     return graceful;
 }
 
-void http_server_free(struct http_server *s)
+void http_server_free(struct http_server *server)
 {
-    if (!s)
+    if (!server)
         return;
-    http_server_stop(s, 0);
-    password_worker_free(s->password_worker);
-    close_listeners(s);
-    mem_free(s->workers);
-    mem_free(s->accepted);
-    if (s->wake_fd >= 0)
-        close(s->wake_fd);
+    http_server_stop(server, 0);
+    password_worker_free(server->password_worker);
+    close_listeners(server);
+    mem_free(server->workers);
+    mem_free(server->accepted);
+    if (server->acceptor.wake_fd >= 0)
+        close(server->acceptor.wake_fd);
 
-    struct str text = s->timeout_text;
-    char *owned;
-    memcpy(&owned, &text.p, sizeof owned);
-    mem_free(owned);
-    server_release(s);
+    mem_free((void *)(uintptr_t)server->timeout_text.p);
+    http_server_release(server);
 }

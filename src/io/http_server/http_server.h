@@ -5,7 +5,7 @@
  * arrived too, the handler runs on a thread of that class, and so does the producer of a streamed
  * response. Only a critical request with a body below 256 KiB is handled on the pool thread.
  *
- * The handler fills in x->response and
+ * The handler fills in exchange->response and
  * calls http_exchange_finish() exactly once, either immediately or later from any thread. The
  * connection is suspended until then. If an exchange is not finished within timeout_ms, the server
  * responds with 503. The owner may still use that exchange and must still finish it; its response
@@ -54,13 +54,13 @@ struct http_exchange {
     uint64_t announced_bytes;
 };
 
-/* Submits the response. The caller must not use x afterwards. May be called on any thread. */
-void http_exchange_finish(struct http_exchange *x);
+/* Submits the response. The caller must not use the exchange afterwards. May be called on any thread. */
+void http_exchange_finish(struct http_exchange *exchange);
 
 /* Returns true if the client of a read has closed its side or the server has ended the read, so that
  * work on it can stop. It serves work that has a deadline of its own. A write is always completed.
  * May be called on any thread before the exchange is finished. */
-bool http_exchange_client_gone(struct http_exchange *x);
+bool http_exchange_client_gone(struct http_exchange *exchange);
 
 /* The cancellation token of a read. Returns true if the request was shed, its client has left or its
  * deadline has passed. The owner must then stop and finish the exchange, and the server discards the
@@ -68,28 +68,28 @@ bool http_exchange_client_gone(struct http_exchange *x);
  *
  * The call also charges the request's arena and response to the ledger. It is cheap enough for
  * every iteration of a loop. Only the thread that currently works on the exchange may call it. */
-bool http_exchange_cancelled(struct http_exchange *x);
+bool http_exchange_cancelled(struct http_exchange *exchange);
 
 /* Charges further memory that the owner of a read holds until the exchange ends. The same thread rule
  * applies. */
-void http_exchange_hold(struct http_exchange *x, size_t bytes);
+void http_exchange_hold(struct http_exchange *exchange, size_t bytes);
 
 /* Continues an unfinished exchange with run(arg) on a thread of its class. If the server has
  * stopped, run is called immediately. May be called on any thread. */
-void http_exchange_defer(struct http_exchange *x, void (*run)(void *arg), void *arg);
+void http_exchange_defer(struct http_exchange *exchange, void (*run)(void *arg), void *arg);
 
 /* Returns the local port of the client's connection. Only the handler may call it. */
-uint16_t http_exchange_local_port(struct http_exchange *x);
+uint16_t http_exchange_local_port(struct http_exchange *exchange);
 
 /* Declares that another process will decode the request, so the next request with a large body need
  * not wait for this one. Only the handler may call it. */
-void http_exchange_delegate(struct http_exchange *x);
+void http_exchange_delegate(struct http_exchange *exchange);
 
 /* A pull function that has no data yet calls http_exchange_pause() and returns without appending.
  * The server then does not pull again until http_exchange_resume() is called, which may happen on
  * any thread until pull_end has run. The first pull of a response must not pause. */
-void http_exchange_pause(struct http_exchange *x);
-void http_exchange_resume(struct http_exchange *x);
+void http_exchange_pause(struct http_exchange *exchange);
+void http_exchange_resume(struct http_exchange *exchange);
 
 struct http_listener {
     /* For example ":9093" (IPv4 and IPv6), "127.0.0.1:0", "[::1]:9093" or "host:port". */
@@ -153,18 +153,18 @@ struct http_server_config {
     size_t listeners_count;
     struct http_server_limits limits;
     struct http_auth_hooks hooks;
-    void (*handle)(void *arg, struct http_exchange *x);
+    void (*handle)(void *arg, struct http_exchange *exchange);
     void *arg;
 
     /* Reports a request that the server rejected without calling `handle`, for example because of a
-     * wrong password. x has the response but no request body, and is valid only during the call,
+     * wrong password. The exchange has the response but no request body, and is valid only during the call,
      * which runs on a pool thread. May be NULL. */
-    void (*rejected)(void *arg, struct http_exchange *x);
+    void (*rejected)(void *arg, struct http_exchange *exchange);
 
     /* Authorizes an authenticated request before its body is read, and returns its class. To reject
      * it, the callback fills in the response and returns CLASS_NONE. It runs on a pool thread. If it
      * is NULL, all requests are critical. */
-    enum request_class (*admit)(void *arg, struct http_exchange *x);
+    enum request_class (*admit)(void *arg, struct http_exchange *exchange);
 
     /* The response body after a timeout. The default is "Exceeded configured timeout.\n". */
     struct str timeout_text;
@@ -177,19 +177,19 @@ struct http_server *http_server_new(const struct http_server_config *config, str
 
 /* Returns the bound address of a listener, such as "127.0.0.1:36211". The server owns the string.
  */
-struct str http_server_address(const struct http_server *s, size_t listener);
-uint16_t http_server_port(const struct http_server *s, size_t listener);
+struct str http_server_address(const struct http_server *server, size_t listener);
+uint16_t http_server_port(const struct http_server *server, size_t listener);
 
 /* Starts the pool threads and the accept thread. After a failure the caller still frees the server.
  */
-MUST_CHECK bool http_server_start(struct http_server *s, struct err *err);
+MUST_CHECK bool http_server_start(struct http_server *server, struct err *err);
 
 /* Stops the server and waits up to grace_ms for running exchanges. Returns false if some did not
  * complete in time. */
-bool http_server_stop(struct http_server *s, int64_t grace_ms);
+bool http_server_stop(struct http_server *server, int64_t grace_ms);
 
 /* Stops the server without a grace period if it is running, and frees it. Unfinished exchanges keep
  * part of it allocated until they are finished. Accepts NULL. */
-void http_server_free(struct http_server *s);
+void http_server_free(struct http_server *server);
 
 #endif

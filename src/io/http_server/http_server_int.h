@@ -9,6 +9,7 @@
 #define TOCSIN_IO_HTTP_SERVER_HTTP_SERVER_INT_H
 
 #include "base/lock.h"
+#include "base/refcount.h"
 #include "io/http_server/basic_auth_int.h"
 #include "io/http_server/http_server.h"
 #include "io/net/addr.h"
@@ -42,36 +43,34 @@ struct accepted_conn {
 };
 
 /* One libmicrohttpd daemon with its thread. The server lock protects the fields unless noted
- * otherwise. Connections that libmicrohttpd lost are counted as taken and left when the next one
+ * otherwise. Connections that libmicrohttpd lost are counted as picked up and closed when the next one
  * arrives. */
 struct worker {
     struct http_server *server;
     struct MHD_Daemon *daemon;
 
-    /* Connections assigned, picked up and closed, including watchdog probes. */
-    uint64_t given, taken, left;
+    uint64_t assigned, picked_up, closed; /* Counts of connections, including watchdog probes. */
 
     /* The number of the last watchdog probe, and the probes still open. Probes do not count towards
      * the connection limit. */
     uint64_t last_probe, probes_open;
     _Atomic uint64_t handled; /* Requests handled. Only the worker's thread writes it. */
-    uint64_t done_before;     /* taken + handled at the last liveness check. */
+    uint64_t last_progress;   /* picked_up + handled at the last liveness check. */
     pthread_t thread;         /* Valid once the worker has picked up a connection. */
     int64_t cpu_ns;           /* CPU time at the last liveness check. Accept thread only. */
 
-    /* Time blocked, and the time of the last probe. Accept thread only. */
-    int64_t waited_ms, probed_ms;
+    int64_t blocked_ms, probed_at_ms; /* Accept thread only. */
 };
 
 /* The server's state for one libmicrohttpd connection. A pool thread creates and frees it. */
 struct conn {
-    struct conn *prev, *next; /* By descending unused_since_ms. Protected by the server lock. */
+    TAILQ_ENTRY(conn) link; /* By descending unused_since_ms. Protected by the server lock. */
     struct http_server *server;
 
     /* The client's address for fair sharing. An IPv6 address is reduced to its /64. */
     struct ip client_ip;
     struct worker *worker;
-    atomic_bool once; /* The connection closes after the next response. */
+    atomic_bool close_after_response;
 
     /* Whether the connection has a request in the ledger, and otherwise since when it has had none.
      * Protected by the server lock. */
@@ -81,7 +80,7 @@ struct conn {
     int fd;
     atomic_int phase;         /* enum conn_phase; written by the pool thread */
     _Atomic int64_t since_ms; /* When the phase began, or when the last chunk was written. */
-    _Atomic int64_t moved_ms; /* When body bytes last arrived. Used in CONN_BODY only. */
+    _Atomic int64_t body_received_ms; /* Used in CONN_BODY only. */
 
     /* The since_ms value for which a hang-up was already checked. Protected by the server lock. */
     int64_t hangup_checked_ms;
@@ -90,7 +89,7 @@ struct conn {
     uint64_t acked_bytes;
 
     /* The exchange while the connection is suspended. Protected by the server lock. */
-    struct exchange *held;
+    struct exchange *awaited;
 
     /* The exchange was detached, so the response is 503. Protected by the server lock. */
     bool abandoned;
@@ -147,6 +146,16 @@ enum exchange_task { TASK_NONE, TASK_START, TASK_CONTINUE, TASK_NEXT_CHUNK };
 /* Why the server has ended a request early. */
 enum cancel_reason { CANCEL_NONE, CANCEL_SHED, CANCEL_TIMEOUT, CANCEL_CLIENT_LEFT };
 
+/* The state of a response whose body is pulled from its producer in chunks. */
+struct response_stream {
+    struct buf chunk;
+    size_t chunk_offset; /* The bytes of the chunk that libmicrohttpd has taken. */
+    bool chunk_is_last, pull_failed;
+    bool corked;      /* TCP_CORK is set. */
+    bool wants_pause; /* The last pull had no data. */
+    bool resumed;     /* Data arrived before the pause began. Protected by the server lock. */
+};
+
 struct exchange {
     struct http_exchange pub; /* Must be the first member. */
     struct http_server *server;
@@ -160,8 +169,9 @@ struct exchange {
     size_t charged_bytes;         /* The result of the last measurement for the ledger. */
     size_t other_bytes;           /* See http_exchange_hold(). */
     _Atomic enum cancel_reason cancelled;
-    bool head, reject, add_headers;
-    uint64_t discarded;
+    bool is_head, is_rejected;
+    bool add_headers;         /* The response gets the headers of the web configuration. */
+    uint64_t discarded_bytes; /* Of the body of a rejected request. */
     struct http_auth *auth;
     struct password_check password_check;
     struct ip client_ip; /* A copy of the connection's client address. */
@@ -174,12 +184,7 @@ struct exchange {
     void *run_arg;
     bool is_large_request; /* The next large request of its class waits for this one. */
 
-    bool pull_failed;
-    struct buf chunk; /* The current chunk of a streamed response. */
-    size_t chunk_offset;
-    bool chunk_is_last, corked;
-    bool wants_pause; /* The last pull had no data. */
-    bool resumed;     /* Data arrived before the pause began. Protected by the server lock. */
+    struct response_stream stream;
     struct exchange *next_free;
 };
 
@@ -202,9 +207,8 @@ struct worker_queue {
     struct cond changed;
     TAILQ_HEAD(, exchange) waiting;
     size_t waiting_count, busy_count, threads_count;
-    struct ip last; /* The client address that was served last. */
-    struct ip
-        running[QUEUE_THREADS_MAX]; /* The client addresses of the busy_count running tasks. */
+    struct ip last_served;
+    struct ip running[QUEUE_THREADS_MAX]; /* The clients of the busy_count tasks. */
     bool has_large_request, stop;
     struct thread threads[QUEUE_THREADS_MAX];
 };
@@ -216,8 +220,19 @@ struct worker_queue {
 #define HTTP_STACK_BYTES ((size_t)8 << 20)
 #endif
 
+/* The accept thread. Once it runs, no other thread writes these fields. */
+struct acceptor {
+    struct thread thread;
+    int wake_fd;  /* An eventfd that interrupts its poll(). */
+    int pause_ms; /* If not 0, the listeners are left alone for this long. */
+    size_t next_worker;
+    int64_t workers_checked_ms;
+    int64_t watchdog_interval_ms; /* 0 if systemd has no watchdog for the process. */
+    int64_t watchdog_sent_ms;
+};
+
 struct http_server {
-    atomic_uint refs; /* One for the owner and one for each abandoned exchange. */
+    struct refcount refs; /* One for the owner and one for each abandoned exchange. */
     struct http_server_config config;
     struct str timeout_text;
     struct listener *listeners;
@@ -227,44 +242,39 @@ struct http_server {
     struct password_worker *password_worker;
     struct worker_queue queues[REQUEST_CLASSES]; /* CLASS_NONE has none. */
 
-    struct thread watch;
-    int wake_fd;
-    int accept_pause_ms; /* Only the accept thread writes the fields from here to the lock. */
-    size_t next_worker;
-    int64_t workers_checked_ms, watchdog_interval_ms,
-        watchdog_sent_ms; /* The interval of the systemd watchdog is 0 if there is no watchdog. */
+    struct acceptor acceptor;
 
     /* Protects the lists and the marked fields of each connection. It is acquired before
      * libmicrohttpd's own locks. */
     struct mutex lock;
 
     /* Signalled when a connection closes or resumes, or when the last exchange ends. */
-    struct cond quiet;
+    struct cond activity_ended;
 
     /* Indexed by descriptor. An element is valid from its assignment until the descriptor is closed. */
     struct accepted_conn *accepted;
     size_t accepted_capacity;
 
-    struct conn *conns, *conns_oldest;
+    TAILQ_HEAD(conn_list, conn) conns;
     size_t conns_count;
     struct admission ledger;
-    size_t leaving;     /* Connections that were shut down but are not closed yet. */
-    struct ip heaviest; /* The address that dominated the unused connections at heaviest_ms. */
+    size_t closing_count; /* Connections that were shut down but are not closed yet. */
+    struct ip heaviest;   /* The address that dominated the unused connections at heaviest_ms. */
     int64_t heaviest_ms;
     struct exchange *free_list;
-
-    /* sleeping counts the suspended connections that their pool thread has not seen again. */
-    size_t free_count, sleeping;
-    bool cutting;        /* The grace period is over, so no connection may be suspended any more. */
-    atomic_bool crowded; /* Clients wait to be accepted, so responses close their connections. */
-    atomic_uint running; /* exchanges between their request line and their end */
-    atomic_bool stopping; /* Every response closes its connection. */
+    size_t free_count;
+    size_t suspended_count; /* A connection counts until its pool thread has seen it again. */
+    bool grace_expired;     /* No connection may be suspended any more. */
+    atomic_bool crowded;    /* Clients wait to be accepted, so responses close their connections. */
+    atomic_uint running;    /* Exchanges between their request line and their end. */
+    atomic_bool stopping;   /* Every response closes its connection. */
 };
 
-struct http_server *server_retain(struct http_server *s);
-void server_release(struct http_server *s);
+/* Add and drop a reference. The last one frees what abandoned exchanges still needed. */
+struct http_server *http_server_retain(struct http_server *server);
+void http_server_release(struct http_server *server);
 
-/* libmicrohttpd's callbacks. arg is the server, except for conn_notify(), where it is the worker.
+/* libmicrohttpd's callbacks. arg is the server, except for http_conn_notify(), where it is the worker.
  */
 void *exchange_begin(void *arg, const char *uri, struct MHD_Connection *mhd);
 enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const char *url,
@@ -272,24 +282,24 @@ enum MHD_Result exchange_access(void *arg, struct MHD_Connection *mhd, const cha
                                 size_t *upload_bytes, void **context);
 void exchange_end(void *arg, struct MHD_Connection *mhd, void **context,
                   enum MHD_RequestTerminationCode code);
-void conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
-                 enum MHD_ConnectionNotificationCode code);
+void http_conn_notify(void *arg, struct MHD_Connection *mhd, void **context,
+                      enum MHD_ConnectionNotificationCode code);
 
 /* Shuts the socket down, so that libmicrohttpd sees end of file and cleans up. The caller holds the
  * server lock. */
-void conn_shutdown(struct conn *c);
+void http_conn_shutdown(struct conn *conn);
 
 /* Returns the number of open connections. The caller holds the server lock. The functions below
  * acquire it themselves. */
-size_t open_connections(const struct http_server *s);
+size_t http_accept_open_count(const struct http_server *server);
 
-/* Accepts a bounded number of connections from a readable listener, and sets accept_pause_ms if
+/* Accepts a bounded number of connections from a readable listener, and sets acceptor.pause_ms if
  * there is no room for them. Accept thread only. */
-void accept_some(struct http_server *s, const struct listener *l);
+void http_accept_connections(struct http_server *server, const struct listener *listener);
 
 /* Probes the workers and aborts the process if one is unresponsive. now is monotonic milliseconds.
  */
-void check_worker_liveness(struct http_server *s, int64_t now);
+void http_accept_check_workers(struct http_server *server, int64_t now);
 
 /* Initializes a zeroed queue without starting a thread. name must be static. */
 void worker_queue_init(struct worker_queue *queue, const char *name, size_t threads_max);
@@ -297,14 +307,14 @@ void worker_queue_deinit(struct worker_queue *queue);
 
 /* Calls run(arg) on a thread of the exchange's class, or immediately if none is available any more.
  * The caller must not hold the server lock. */
-void worker_queue_submit(struct exchange *x, enum exchange_task task, void (*run)(void *arg),
+void worker_queue_submit(struct exchange *exchange, enum exchange_task task, void (*run)(void *arg),
                          void *arg);
 
-/* Removes x from its queue and returns true if it is waiting for this task. */
-bool worker_queue_withdraw(struct exchange *x, enum exchange_task task);
+/* Removes the exchange from its queue and returns true if it is waiting for this task. */
+bool worker_queue_withdraw(struct exchange *exchange, enum exchange_task task);
 
-/* Lets the next large request start if x is the one in progress. The owner of x calls it. */
-void worker_queue_end_large_request(struct exchange *x);
+/* Lets the next large request start if the exchange is the one in progress. The owner of the exchange calls it. */
+void worker_queue_end_large_request(struct exchange *exchange);
 
 /* Processes the queued exchanges and joins the threads. */
 void worker_queue_stop(struct worker_queue *queue);
@@ -326,11 +336,13 @@ struct str request_validation_error(const struct http_request *req, struct str v
 /* Makes a connection that waits for its handler respond with 503. A read is cancelled, and a write
  * continues without its connection. Returns false if the connection is not waiting. The caller holds
  * the server lock. */
-bool conn_abandon(struct conn *c, enum cancel_reason reason);
+bool http_conn_abandon(struct conn *conn, enum cancel_reason reason);
 
 /* Ends the wait of a connection for the next chunk of its response, if it is waiting. The caller
  * holds the server lock. */
-void conn_interrupt_stream(struct conn *c);
-void exchange_free_all(struct http_server *s);
+void http_conn_interrupt_stream(struct conn *conn);
+
+/* Empties the free list of exchanges. The workers must have stopped. */
+void exchange_free_all(struct http_server *server);
 
 #endif

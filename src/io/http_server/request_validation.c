@@ -21,51 +21,52 @@ struct framing {
     bool lengths_differ, chunked;
 };
 
-static void note_header(struct framing *f, const struct http_header *h)
+static void note_header(struct framing *framing, const struct http_header *header)
 {
-    if (str_eq_nocase(h->name, STR("Host"))) {
-        f->hosts++;
-    } else if (str_eq_nocase(h->name, STR("Transfer-Encoding"))) {
-        f->encodings++;
+    if (str_eq_nocase(header->name, STR("Host"))) {
+        framing->hosts++;
+    } else if (str_eq_nocase(header->name, STR("Transfer-Encoding"))) {
+        framing->encodings++;
 
         /* Other encodings are rejected later as unsupported. */
-        f->chunked = str_eq_nocase(str_trim(h->value), STR("chunked"));
-    } else if (str_eq_nocase(h->name, STR("Content-Length"))) {
-        struct str value = str_trim(h->value);
-        f->lengths_differ = f->lengths_differ || (f->length.n && !str_eq(f->length, value));
-        f->length = value;
+        framing->chunked = str_eq_nocase(str_trim(header->value), STR("chunked"));
+    } else if (str_eq_nocase(header->name, STR("Content-Length"))) {
+        struct str value = str_trim(header->value);
+        framing->lengths_differ =
+            framing->lengths_differ || (framing->length.n && !str_eq(framing->length, value));
+        framing->length = value;
     }
 }
 
 struct str request_validation_error(const struct http_request *req, struct str version)
 {
-    struct framing f = { 0 };
+    struct framing framing = { 0 };
     if (!http_header_name_valid(req->method))
         return STR("invalid method");
     if (str_find_byte(req->target, ' ') != STR_NPOS)
         return STR("invalid request target");
     for (size_t i = 0; i < req->headers_count; i++) {
-        const struct http_header *h = &req->headers[i];
-        if (!http_header_name_valid(h->name))
+        const struct http_header *header = &req->headers[i];
+        if (!http_header_name_valid(header->name))
             return STR("invalid header name");
-        if (!http_header_value_valid(h->value))
+        if (!http_header_value_valid(header->value))
             return STR("invalid header value");
-        note_header(&f, h);
+        note_header(&framing, header);
     }
 
-    if (f.hosts == 0 && !str_eq(version, STR("HTTP/1.0")))
+    if (framing.hosts == 0 && !str_eq(version, STR("HTTP/1.0")))
         return STR("missing required Host header");
-    if (f.hosts > 1)
+    if (framing.hosts > 1)
         return STR("too many Host headers");
     if (!host_valid(req->host))
         return STR("malformed Host header");
-    if (f.lengths_differ)
+    if (framing.lengths_differ)
         return STR("message cannot contain multiple Content-Length headers");
-    if (f.encodings > 1)
+    if (framing.encodings > 1)
         return STR("too many transfer encodings");
-    if (f.chunked && f.length.n)
+    if (framing.chunked && framing.length.n)
         return STR("both Transfer-Encoding and Content-Length");
-    if (f.chunked && !str_eq(version, STR("HTTP/1.1")))
+    if (framing.chunked && !str_eq(version, STR("HTTP/1.1")))
         return STR("Transfer-Encoding before HTTP/1.1");
     return STR_EMPTY;
 }

@@ -13,7 +13,7 @@ void worker_queue_init(struct worker_queue *queue, const char *name, size_t thre
 {
     ASSERT(threads_max <= QUEUE_THREADS_MAX);
     mutex_init(&queue->lock);
-    pthread_cond_init(&queue->changed, NULL);
+    cond_init(&queue->changed);
     TAILQ_INIT(&queue->waiting);
     queue->name = name;
     queue->threads_max = threads_max;
@@ -22,28 +22,30 @@ void worker_queue_init(struct worker_queue *queue, const char *name, size_t thre
 void worker_queue_deinit(struct worker_queue *queue)
 {
     mutex_deinit(&queue->lock);
-    pthread_cond_destroy(&queue->changed);
+    cond_deinit(&queue->changed);
 }
 
-static struct worker_queue *queue_of(const struct exchange *x)
+static struct worker_queue *queue_of(const struct exchange *exchange)
 {
-    return &x->server->queues[x->entry.class];
+    return &exchange->server->queues[exchange->entry.class];
 }
 
-static bool starts_large_request(const struct exchange *x)
+static bool starts_large_request(const struct exchange *exchange)
 {
-    return x->task == TASK_START && x->body.n >= LARGE_BODY_BYTES;
+    return exchange->task == TASK_START && exchange->body.n >= LARGE_BODY_BYTES;
 }
 
-static bool must_wait(const struct worker_queue *queue, const struct exchange *x)
+/* Returns whether a new request would give its address the last thread, or would be a second large one. */
+static bool must_wait(const struct worker_queue *queue, const struct exchange *exchange)
 {
-    if (x->task != TASK_START || queue->stop)
+    if (exchange->task != TASK_START || queue->stop)
         return false;
     size_t own_threads = 0;
     for (size_t i = 0; i < queue->busy_count; i++)
-        own_threads += ip_eq(&queue->running[i], &x->client_ip);
+        if (ip_eq(&queue->running[i], &exchange->client_ip))
+            own_threads++;
     return own_threads + 1 >= queue->threads_max ||
-           (starts_large_request(x) && queue->has_large_request);
+           (starts_large_request(exchange) && queue->has_large_request);
 }
 
 static void remove_running(struct worker_queue *queue, const struct ip *client_ip)
@@ -58,54 +60,59 @@ static void remove_running(struct worker_queue *queue, const struct ip *client_i
 static struct exchange *next_exchange(const struct worker_queue *queue)
 {
     struct exchange *first = NULL;
-    for (struct exchange *x = TAILQ_FIRST(&queue->waiting); x; x = TAILQ_NEXT(x, queue_link)) {
-        if (must_wait(queue, x))
+    for (struct exchange *exchange = TAILQ_FIRST(&queue->waiting); exchange;
+         exchange = TAILQ_NEXT(exchange, queue_link)) {
+        if (must_wait(queue, exchange))
             continue;
-        if (x->task == TASK_CONTINUE || !ip_eq(&x->client_ip, &queue->last))
-            return x;
+        if (exchange->task == TASK_CONTINUE || !ip_eq(&exchange->client_ip, &queue->last_served))
+            return exchange;
         if (!first)
-            first = x;
+            first = exchange;
     }
     return first;
 }
 
-static void dequeue(struct worker_queue *queue, struct exchange *x)
+static void dequeue(struct worker_queue *queue, struct exchange *exchange)
 {
-    TAILQ_REMOVE(&queue->waiting, x, queue_link);
+    TAILQ_REMOVE(&queue->waiting, exchange, queue_link);
     queue->waiting_count--;
-    x->task = TASK_NONE;
+    exchange->task = TASK_NONE;
 }
 
 static void queue_main(void *arg)
 {
     struct worker_queue *queue = arg;
-    struct exchange *x;
     mutex_lock(&queue->lock);
-    while ((x = next_exchange(queue)) || !queue->stop) {
-        if (!x) {
-            pthread_cond_wait(&queue->changed, &queue->lock.m);
+    for (;;) {
+        struct exchange *exchange = next_exchange(queue);
+        if (!exchange && queue->stop)
+            break;
+        if (!exchange) {
+            cond_wait(&queue->changed, &queue->lock);
             continue;
         }
 
-        if (starts_large_request(x))
-            x->is_large_request = queue->has_large_request = true;
-        queue->last = x->client_ip;
-        dequeue(queue, x);
+        if (starts_large_request(exchange)) {
+            exchange->is_large_request = true;
+            queue->has_large_request = true;
+        }
+        queue->last_served = exchange->client_ip;
+        dequeue(queue, exchange);
 
-        const struct ip client_ip = x->client_ip;
+        const struct ip client_ip = exchange->client_ip;
         queue->running[queue->busy_count++] = client_ip;
         mutex_unlock(&queue->lock);
-        x->run(x->run_arg); /* x must not be used after this call. */
+        exchange->run(exchange->run_arg); /* exchange must not be used after this call. */
         mutex_lock(&queue->lock);
         remove_running(queue, &client_ip);
     }
     mutex_unlock(&queue->lock);
 }
 
-void worker_queue_submit(struct exchange *x, enum exchange_task task, void (*run)(void *arg),
+void worker_queue_submit(struct exchange *exchange, enum exchange_task task, void (*run)(void *arg),
                          void *arg)
 {
-    struct worker_queue *queue = queue_of(x);
+    struct worker_queue *queue = queue_of(exchange);
     struct err err;
     mutex_lock(&queue->lock);
     const bool all_busy = queue->busy_count + queue->waiting_count >= queue->threads_count;
@@ -120,37 +127,38 @@ void worker_queue_submit(struct exchange *x, enum exchange_task task, void (*run
         return;
     }
 
-    x->task = task;
-    x->run = run;
-    x->run_arg = arg;
+    exchange->task = task;
+    exchange->run = run;
+    exchange->run_arg = arg;
     if (task == TASK_CONTINUE)
-        TAILQ_INSERT_HEAD(&queue->waiting, x, queue_link);
+        TAILQ_INSERT_HEAD(&queue->waiting, exchange, queue_link);
     else
-        TAILQ_INSERT_TAIL(&queue->waiting, x, queue_link);
+        TAILQ_INSERT_TAIL(&queue->waiting, exchange, queue_link);
     queue->waiting_count++;
-    pthread_cond_signal(&queue->changed);
+    cond_signal(&queue->changed);
     mutex_unlock(&queue->lock);
 }
 
-bool worker_queue_withdraw(struct exchange *x, enum exchange_task task)
+bool worker_queue_withdraw(struct exchange *exchange, enum exchange_task task)
 {
-    struct worker_queue *queue = queue_of(x);
+    struct worker_queue *queue = queue_of(exchange);
     mutex_lock(&queue->lock);
-    const bool is_waiting = x->task == task;
+    const bool is_waiting = exchange->task == task;
     if (is_waiting)
-        dequeue(queue, x);
+        dequeue(queue, exchange);
     mutex_unlock(&queue->lock);
     return is_waiting;
 }
 
-void worker_queue_end_large_request(struct exchange *x)
+void worker_queue_end_large_request(struct exchange *exchange)
 {
-    if (!x->is_large_request)
+    if (!exchange->is_large_request)
         return;
-    struct worker_queue *queue = queue_of(x);
+    struct worker_queue *queue = queue_of(exchange);
     mutex_lock(&queue->lock);
-    x->is_large_request = queue->has_large_request = false;
-    pthread_cond_signal(&queue->changed);
+    exchange->is_large_request = false;
+    queue->has_large_request = false;
+    cond_signal(&queue->changed);
     mutex_unlock(&queue->lock);
 }
 
@@ -158,7 +166,7 @@ void worker_queue_stop(struct worker_queue *queue)
 {
     mutex_lock(&queue->lock);
     queue->stop = true;
-    pthread_cond_broadcast(&queue->changed);
+    cond_broadcast(&queue->changed);
     mutex_unlock(&queue->lock);
     for (size_t i = 0; i < queue->threads_count; i++)
         thread_join(&queue->threads[i]);
