@@ -13,6 +13,7 @@
 #include "base/bytes.h"
 #include "base/lock.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/stopwatch.h"
 #include "base/url/ip.h"
@@ -26,12 +27,15 @@
 #include <stdio.h>
 #include <string.h>
 
-#define FRAME_HEAD_BYTES   5
+/* A message is preceded by a compression flag of one byte and a big-endian length of four. */
+#define MESSAGE_PREFIX_BYTES 5
+
+#define TIMEOUT_VALUE_MAX  99999999 /* The grpc-timeout header has at most eight digits. */
 #define RESPONSE_BYTES_MAX ((size_t)8 << 30)
 #define WINDOW_BYTES       (16 << 20)
 #define SOCKET_BYTES_MAX   ((size_t)1 << 20)
 #define CONNECT_MS         10000
-#define KEPT_MS            60000
+#define IDLE_CONNECTION_MS 60000
 #define STOP_POLL_MS       50
 
 /* A probe is sent after KEEPALIVE_IDLE_MS without data, and must be acknowledged within
@@ -47,13 +51,13 @@ struct connection {
     struct tls_client *tls;
     struct tcp *tcp; /* NULL if the target is invalid. */
     nghttp2_session *session;
-    mono_ms used;
+    mono_ms used_at;
     struct loop_timer keepalive; /* Runs only during a batch. */
     bool is_probed;              /* No data has arrived since the last keepalive probe. */
 
-    /* A connection that is `over` accepts no more requests and is freed at the end of the batch. */
-    bool open, over;
-    struct err why;
+    bool open;
+    bool retired; /* It accepts no more requests and is freed at the end of the batch. */
+    struct err failure;
 };
 struct worker {
     struct worker *next;
@@ -62,46 +66,47 @@ struct worker {
     struct dns *dns;
     struct connection *connections;
     struct client_call *calls; /* The calls of the current batch. */
-    size_t left;
+    size_t unfinished_count;
     bool (*should_stop)(const void *arg);
     const void *stop_arg;
 };
 struct grpc_client {
-    struct mutex lock; /* guards free. Rank: 1 */
-    struct worker *free;
+    struct mutex lock; /* Protects idle_workers. Rank: 1. */
+    struct worker *idle_workers;
     struct grpc_observer observer;
 };
 
 struct client_call {
-    struct grpc_request *q;
+    struct grpc_request *request;
     struct worker *worker;
-    struct connection *connection; /* NULL: none yet, or it has ended */
+    struct connection *connection; /* NULL before it is chosen and after the call has ended. */
     struct client_call *next;
     struct loop_timer timer, idle_timer;
-    struct buf body, text;
-    size_t sent;
-    int32_t id;
+    struct buf body;        /* The request message with its prefix. */
+    struct buf status_text; /* The grpc-message trailer, which is percent-encoded. */
+    size_t sent_bytes;
+    int32_t stream_id;
     int64_t http_status;
     struct stopwatch watch;
 
-    /* reused means that the connection existed before the call, and received means that response
-     * data has arrived. */
-    bool ended, reused, received;
+    bool ended;
+    bool reuses_connection; /* The connection was open before the call. */
+    bool has_response;      /* At least one header has arrived. */
 };
 
 bool grpc_next(struct str *rest, struct str *message)
 {
-    if (rest->n < FRAME_HEAD_BYTES || rest->p[0] ||
-        get_be32(rest->p + 1) > rest->n - FRAME_HEAD_BYTES)
+    if (rest->n < MESSAGE_PREFIX_BYTES || rest->p[0] ||
+        get_be32(rest->p + 1) > rest->n - MESSAGE_PREFIX_BYTES)
         return false;
-    *message = str_sub(*rest, FRAME_HEAD_BYTES, get_be32(rest->p + 1));
-    *rest = str_from(*rest, FRAME_HEAD_BYTES + message->n);
+    *message = str_sub(*rest, MESSAGE_PREFIX_BYTES, get_be32(rest->p + 1));
+    *rest = str_from(*rest, MESSAGE_PREFIX_BYTES + message->n);
     return true;
 }
 
 /* ---- Completing calls ---- */
 
-static enum err_code code_of(int status)
+static enum err_code error_code_of(int status)
 {
     switch (status) {
     case GRPC_INVALID_ARGUMENT:
@@ -118,71 +123,74 @@ static enum err_code code_of(int status)
 }
 
 /* Returns the status of a call that has ended, even if the server has not sent one. */
-static int status_of(const struct grpc_request *q)
+static int status_of(const struct grpc_request *request)
 {
-    if (q->ok || q->status > GRPC_OK)
-        return q->status;
+    if (request->ok || request->status > GRPC_OK)
+        return request->status;
 
     static const uint8_t statuses[ERR_CANCELLED + 1] = { [ERR_TIMEOUT] = GRPC_DEADLINE_EXCEEDED,
                                                          [ERR_CANCELLED] = GRPC_CANCELLED,
                                                          [ERR_LIMIT] = GRPC_RESOURCE_EXHAUSTED,
                                                          [ERR_UNAVAILABLE] = GRPC_UNAVAILABLE };
-    return statuses[q->err.code] ? statuses[q->err.code] : GRPC_INTERNAL;
+    return statuses[request->err.code] ? statuses[request->err.code] : GRPC_INTERNAL;
 }
 
-static void finish_call(struct client_call *a)
+static void finish_call(struct client_call *call)
 {
-    const struct grpc_observer *observer = a->worker->observer;
-    if (a->ended)
+    const struct grpc_observer *observer = call->worker->observer;
+    if (call->ended)
         return;
     if (observer->ended)
-        observer->ended(observer->arg, a->q->method, status_of(a->q), stopwatch_seconds(a->watch));
+        observer->ended(observer->arg, call->request->method, status_of(call->request),
+                        stopwatch_seconds(call->watch));
 
-    a->ended = true;
-    a->connection = NULL;
-    loop_timer_stop(a->worker->loop, &a->timer);
-    loop_timer_stop(a->worker->loop, &a->idle_timer);
-    if (--a->worker->left == 0)
-        loop_stop(a->worker->loop);
+    call->ended = true;
+    call->connection = NULL;
+    loop_timer_stop(call->worker->loop, &call->timer);
+    loop_timer_stop(call->worker->loop, &call->idle_timer);
+    if (--call->worker->unfinished_count == 0)
+        loop_stop(call->worker->loop);
 }
 
 /* Fails the call. Its stream may still reference it, so the connection must not outlive this batch.
  */
-static void fail(struct client_call *a, const struct err *why)
+static void fail_call(struct client_call *call, const struct err *why)
 {
-    if (a->ended)
+    if (call->ended)
         return;
-    if (a->connection)
-        a->connection->over = true;
-    a->q->err = *why;
-    finish_call(a);
+    if (call->connection)
+        call->connection->retired = true;
+    call->request->err = *why;
+    finish_call(call);
 }
 
-static bool is_whole(struct str messages)
+static bool are_messages_complete(struct str messages)
 {
-    struct str one;
-    while (grpc_next(&messages, &one))
+    struct str message;
+    while (grpc_next(&messages, &message))
         continue;
     return messages.n == 0;
 }
 
-static void on_response(struct client_call *a)
+/* Ends a call whose stream has closed, according to the status that the server has sent. */
+static void on_response(struct client_call *call)
 {
-    struct grpc_request *q = a->q;
+    struct grpc_request *request = call->request;
     struct buf plain = { 0 };
     struct err ignored;
-    q->ok = q->status == GRPC_OK;
-    (void)!http_path_unescape(&plain, buf_view(&a->text), &ignored);
-    if (q->status < 0)
-        err_set(&q->err, ERR_UNAVAILABLE, "the response has HTTP status %d and no gRPC status",
-                (int)a->http_status);
-    else if (!q->ok)
-        err_set(&q->err, code_of(q->status), "rpc error: code %d: %.*s", q->status,
-                STR_ARG(buf_view(&plain)));
-    else if (!is_whole(buf_view(&q->messages)))
-        q->ok = err_set(&q->err, ERR_IO, "the response contains a truncated or compressed message");
+    request->ok = request->status == GRPC_OK;
+    (void)!http_path_unescape(&plain, buf_view(&call->status_text), &ignored);
+    if (request->status < 0)
+        err_set(&request->err, ERR_UNAVAILABLE,
+                "the response has HTTP status %d and no gRPC status", (int)call->http_status);
+    else if (!request->ok)
+        err_set(&request->err, error_code_of(request->status), "rpc error: code %d: %.*s",
+                request->status, STR_ARG(buf_view(&plain)));
+    else if (!are_messages_complete(buf_view(&request->messages)))
+        request->ok = err_set(&request->err, ERR_IO,
+                              "the response contains a truncated or compressed message");
     buf_deinit(&plain);
-    finish_call(a);
+    finish_call(call);
 }
 
 /* ---- HTTP/2 ---- */
@@ -190,183 +198,184 @@ static void on_response(struct client_call *a)
 static ssize_t read_body(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
                          uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
-    struct client_call *a = source->ptr;
+    struct client_call *call = source->ptr;
     (void)session;
     (void)id;
     (void)arg;
-    size_t left = a->body.n - a->sent;
-    n = n < left ? n : left;
-    memcpy(into, a->body.p + a->sent, n);
-    a->sent += n;
+    size_t left = call->body.n - call->sent_bytes;
+    n = min_size(n, left);
+    memcpy(into, call->body.p + call->sent_bytes, n);
+    call->sent_bytes += n;
     if (n == left)
         *flags |= NGHTTP2_DATA_FLAG_EOF;
     return (ssize_t)n;
 }
 
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                     size_t name_n, const uint8_t *value, size_t value_n, uint8_t flags, void *arg)
+                     size_t name_bytes, const uint8_t *value, size_t value_bytes, uint8_t flags,
+                     void *arg)
 {
-    struct client_call *a = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-    struct str key = str_of((const char *)name, name_n),
-               text = str_of((const char *)value, value_n);
+    struct client_call *call = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    struct str key = str_of((const char *)name, name_bytes),
+               text = str_of((const char *)value, value_bytes);
     int64_t status;
     (void)flags;
     (void)arg;
-    if (!a)
+    if (!call)
         return 0;
 
-    a->received = true;
-    if (str_eq(key, STR(":status")) && !num_parse_i64(text, 10, &a->http_status))
-        a->http_status = 0;
+    call->has_response = true;
+    if (str_eq(key, STR(":status")) && !num_parse_i64(text, 10, &call->http_status))
+        call->http_status = 0;
     if (str_eq(key, STR("grpc-status")))
-        a->q->status = num_parse_i64(text, 10, &status) && status >= 0 && status < 100
-                           ? (int)status
-                           : GRPC_UNKNOWN;
+        call->request->status = num_parse_i64(text, 10, &status) && status >= 0 && status < 100
+                                    ? (int)status
+                                    : GRPC_UNKNOWN;
     if (str_eq(key, STR("grpc-message")))
-        buf_str(&a->text, text);
+        buf_str(&call->status_text, text);
     return 0;
 }
 
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
                    size_t n, void *arg)
 {
-    struct client_call *a = nghttp2_session_get_stream_user_data(session, id);
+    struct client_call *call = nghttp2_session_get_stream_user_data(session, id);
     (void)flags;
     (void)arg;
-    if (!a || a->ended)
+    if (!call || call->ended)
         return 0;
 
-    size_t max = a->q->bytes_max ? a->q->bytes_max : RESPONSE_BYTES_MAX;
-    if (a->q->messages.n + n > max) {
+    size_t bytes_max = call->request->bytes_max ? call->request->bytes_max : RESPONSE_BYTES_MAX;
+    if (call->request->messages.n + n > bytes_max) {
         nghttp2_submit_rst_stream(session, NGHTTP2_FLAG_NONE, id, NGHTTP2_CANCEL);
         struct err why;
-        err_set(&why, ERR_LIMIT, "the response is longer than %zu bytes", max);
-        fail(a, &why);
+        err_set(&why, ERR_LIMIT, "the response is longer than %zu bytes", bytes_max);
+        fail_call(call, &why);
         return 0;
     }
 
-    buf_append(&a->q->messages, bytes, n);
-    if (a->q->silence_ms)
-        loop_timer_in(a->worker->loop, &a->idle_timer, a->q->silence_ms);
+    buf_append(&call->request->messages, bytes, n);
+    if (call->request->idle_timeout_ms)
+        loop_timer_in(call->worker->loop, &call->idle_timer, call->request->idle_timeout_ms);
     return 0;
 }
 
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 {
-    struct client_call *a = nghttp2_session_get_stream_user_data(session, id);
+    struct client_call *call = nghttp2_session_get_stream_user_data(session, id);
     (void)arg;
-    if (!a || a->ended)
+    if (!call || call->ended)
         return 0;
-    if (code == NGHTTP2_NO_ERROR || a->q->status >= 0) {
-        on_response(a);
+    if (code == NGHTTP2_NO_ERROR || call->request->status >= 0) {
+        on_response(call);
     } else {
         struct err why;
         err_set(&why, ERR_UNAVAILABLE, "the stream was reset: %s", nghttp2_http2_strerror(code));
-        fail(a, &why);
+        fail_call(call, &why);
     }
     return 0;
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    struct connection *c = arg;
+    struct connection *connection = arg;
     (void)session;
     if (frame->hd.type == NGHTTP2_GOAWAY)
-        c->over = true;
+        connection->retired = true;
     return 0;
 }
 
-static void make_session(struct connection *c)
+static void make_session(struct connection *connection)
 {
-    nghttp2_session_callbacks *calls;
+    nghttp2_session_callbacks *callbacks;
     const nghttp2_settings_entry settings[] = {
         { NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, WINDOW_BYTES }, { NGHTTP2_SETTINGS_ENABLE_PUSH, 0 }
     };
-    int failed = nghttp2_session_callbacks_new(&calls);
+    int failed = nghttp2_session_callbacks_new(&callbacks);
     ASSERT(!failed);
-    nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(calls, on_data);
-    nghttp2_session_callbacks_set_on_stream_close_callback(calls, on_stream_close);
-    nghttp2_session_callbacks_set_on_frame_recv_callback(calls, on_frame);
-    failed = nghttp2_session_client_new(&c->session, calls, c);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
+    failed = nghttp2_session_client_new(&connection->session, callbacks, connection);
     ASSERT(!failed);
-    nghttp2_session_callbacks_del(calls);
-    nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
-    nghttp2_session_set_local_window_size(c->session, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES);
+    nghttp2_session_callbacks_del(callbacks);
+    nghttp2_submit_settings(connection->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
+    nghttp2_session_set_local_window_size(connection->session, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES);
 }
 
 /* ---- connections ---- */
 
-static void begin_call(struct client_call *a, bool may_reuse);
+static void assign_connection(struct client_call *call, bool may_reuse);
 
 /* Handles a connection failure by failing or retrying each of its calls. */
-static void fail_connection(struct connection *c, const struct err *why)
+static void fail_connection(struct connection *connection, const struct err *why)
 {
-    c->over = true;
-    c->why = *why;
-    for (struct client_call *a = c->worker->calls; a; a = a->next) {
-        if (a->connection != c || a->ended)
+    connection->retired = true;
+    connection->failure = *why;
+    for (struct client_call *call = connection->worker->calls; call; call = call->next) {
+        if (call->connection != connection || call->ended)
             continue;
-        a->connection = NULL;
-        if (a->reused && !a->received)
-            begin_call(a, false);
+        call->connection = NULL;
+        if (call->reuses_connection && !call->has_response)
+            assign_connection(call, false);
         else
-            fail(a, why);
+            fail_call(call, why);
     }
 }
 
-static void flush_session(struct connection *c)
+static void flush_session(struct connection *connection)
 {
-    while (c->open && tcp_write_queued(c->tcp) < SOCKET_BYTES_MAX) {
+    while (connection->open && tcp_write_queued(connection->tcp) < SOCKET_BYTES_MAX) {
         const uint8_t *bytes;
-        ssize_t n = nghttp2_session_mem_send(c->session, &bytes);
-        if (n <= 0 || !tcp_write(c->tcp, str_of((const char *)bytes, (size_t)n)))
+        ssize_t n = nghttp2_session_mem_send(connection->session, &bytes);
+        if (n <= 0 || !tcp_write(connection->tcp, str_of((const char *)bytes, (size_t)n)))
             return; /* The closed callback reports the failure. */
     }
 }
 
-static bool has_calls(const struct connection *c)
+static bool has_calls(const struct connection *connection)
 {
-    const struct client_call *a = c->worker->calls;
-    while (a && a->connection != c)
-        a = a->next;
-    return a != NULL;
+    const struct client_call *call = connection->worker->calls;
+    while (call && call->connection != connection)
+        call = call->next;
+    return call != NULL;
 }
 
 /* Starts a new period in which the server may be silent. */
-static void reset_keepalive(struct connection *c)
+static void reset_keepalive(struct connection *connection)
 {
-    c->is_probed = false;
-    loop_timer_in(c->worker->loop, &c->keepalive, KEEPALIVE_IDLE_MS);
+    connection->is_probed = false;
+    loop_timer_in(connection->worker->loop, &connection->keepalive, KEEPALIVE_IDLE_MS);
 }
 
 /* Probes a silent connection, or fails its calls if the previous probe had no response. They are not
  * retried, because a new connection to a suspended server would be accepted and hang as well. */
 static void on_keepalive(void *arg)
 {
-    struct connection *c = arg;
-    if (!c->open || !has_calls(c))
+    struct connection *connection = arg;
+    if (!connection->open || !has_calls(connection))
         return;
 
-    if (!c->is_probed) {
-        c->is_probed = true;
-        loop_timer_in(c->worker->loop, &c->keepalive, KEEPALIVE_TIMEOUT_MS);
-        nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, NULL, 0);
-        flush_session(c);
+    if (!connection->is_probed) {
+        connection->is_probed = true;
+        loop_timer_in(connection->worker->loop, &connection->keepalive, KEEPALIVE_TIMEOUT_MS);
+        nghttp2_submit_settings(connection->session, NGHTTP2_FLAG_NONE, NULL, 0);
+        flush_session(connection);
         return;
     }
 
     struct err why;
     err_set(&why, ERR_UNAVAILABLE, "the server did not respond to a keepalive probe");
-    dial_report_failure(tcp_remote(c->tcp));
-    for (struct client_call *a = c->worker->calls; a; a = a->next)
-        if (a->connection == c)
-            fail(a, &why);
+    dial_report_failure(tcp_remote(connection->tcp));
+    for (struct client_call *call = connection->worker->calls; call; call = call->next)
+        if (call->connection == connection)
+            fail_call(call, &why);
 }
 
-static struct str authority_of(const struct grpc_request *q)
+static struct str authority_of(const struct grpc_request *request)
 {
-    return q->authority.n ? q->authority : q->target;
+    return request->authority.n ? request->authority : request->target;
 }
 
 static nghttp2_nv header(const char *name, struct str value)
@@ -375,62 +384,66 @@ static nghttp2_nv header(const char *name, struct str value)
                          value.n, NGHTTP2_NV_FLAG_NONE };
 }
 
-static void submit(struct client_call *a)
+/* Opens the call's stream on its connection, which must be open. */
+static void submit_request(struct client_call *call)
 {
-    struct connection *c = a->connection;
+    struct connection *connection = call->connection;
     char timeout[24];
-    int n = snprintf(timeout, sizeof timeout, "%lldm",
-                     (long long)(a->q->timeout_ms < 99999999 ? a->q->timeout_ms : 99999999));
-    const nghttp2_nv v[] = {
+    int timeout_bytes = snprintf(timeout, sizeof timeout, "%lldm",
+                                 (long long)min_i64(call->request->timeout_ms, TIMEOUT_VALUE_MAX));
+    const nghttp2_nv headers[] = {
         header(":method", STR("POST")),
-        header(":scheme", a->q->tls ? STR("https") : STR("http")),
-        header(":path", a->q->method),
-        header(":authority", authority_of(a->q)),
+        header(":scheme", call->request->tls ? STR("https") : STR("http")),
+        header(":path", call->request->method),
+        header(":authority", authority_of(call->request)),
         header("content-type", STR("application/grpc")),
         header("te", STR("trailers")),
         header("user-agent", STR("tocsin")),
-        header("grpc-timeout", str_of(timeout, (size_t)n)),
+        header("grpc-timeout", str_of(timeout, (size_t)timeout_bytes)),
     };
-    const nghttp2_data_provider data = { .source = { .ptr = a }, .read_callback = read_body };
-    a->sent = 0;
-    reset_keepalive(c);
-    a->id = nghttp2_submit_request(c->session, NULL, v, ARRAY_LEN(v) - (a->q->timeout_ms ? 0 : 1),
-                                   &data, a);
+    const size_t headers_count =
+        call->request->timeout_ms ? ARRAY_LEN(headers) : ARRAY_LEN(headers) - 1;
 
-    if (a->id < 0) {
+    const nghttp2_data_provider data = { .source = { .ptr = call }, .read_callback = read_body };
+    call->sent_bytes = 0;
+    reset_keepalive(connection);
+    call->stream_id =
+        nghttp2_submit_request(connection->session, NULL, headers, headers_count, &data, call);
+
+    if (call->stream_id < 0) {
         struct err why;
-        err_set(&why, ERR_UNAVAILABLE, "%s", nghttp2_strerror(a->id));
-        c->over = true;
-        fail(a, &why);
+        err_set(&why, ERR_UNAVAILABLE, "%s", nghttp2_strerror(call->stream_id));
+        connection->retired = true;
+        fail_call(call, &why);
     }
 }
 
 static void on_opened(void *arg)
 {
-    struct connection *c = arg;
-    c->open = true;
-    tcp_set_deadline(c->tcp, MONO_NEVER);
-    make_session(c);
-    for (struct client_call *a = c->worker->calls; a; a = a->next)
-        if (a->connection == c && !a->ended)
-            submit(a);
-    flush_session(c);
+    struct connection *connection = arg;
+    connection->open = true;
+    tcp_set_deadline(connection->tcp, MONO_NEVER);
+    make_session(connection);
+    for (struct client_call *call = connection->worker->calls; call; call = call->next)
+        if (call->connection == connection && !call->ended)
+            submit_request(call);
+    flush_session(connection);
 }
 
 static void on_bytes(void *arg, struct str bytes)
 {
-    struct connection *c = arg;
-    ssize_t n = nghttp2_session_mem_recv(c->session, (const uint8_t *)bytes.p, bytes.n);
+    struct connection *connection = arg;
+    ssize_t n = nghttp2_session_mem_recv(connection->session, (const uint8_t *)bytes.p, bytes.n);
     if (n < 0) {
         struct err why;
         err_set(&why, ERR_UNAVAILABLE, "the server does not support HTTP/2: %s",
                 nghttp2_strerror((int)n));
-        c->open = false;
-        fail_connection(c, &why);
+        connection->open = false;
+        fail_connection(connection, &why);
         return;
     }
-    reset_keepalive(c);
-    flush_session(c);
+    reset_keepalive(connection);
+    flush_session(connection);
 }
 
 static void on_drained(void *arg)
@@ -440,212 +453,225 @@ static void on_drained(void *arg)
 
 static void on_closed(void *arg, const struct err *why)
 {
-    struct connection *c = arg;
-    struct err text = *why;
-    c->open = false;
-    if (text.code == ERR_NONE)
-        err_set(&text, ERR_UNAVAILABLE, "the connection was closed");
-    text.code = ERR_UNAVAILABLE;
-    fail_connection(c, &text);
+    struct connection *connection = arg;
+    struct err failure = *why;
+    connection->open = false;
+    if (failure.code == ERR_NONE)
+        err_set(&failure, ERR_UNAVAILABLE, "the connection was closed");
+    failure.code = ERR_UNAVAILABLE;
+    fail_connection(connection, &failure);
 }
 
-static void connect_to(struct connection *c, const struct dial_target *to)
+static void connect_to(struct connection *connection, const struct dial_target *to)
 {
     struct str host, port;
     const char *why;
-    if (!host_port_split(buf_view(&c->authority), &host, &port, &why))
-        host = buf_view(&c->authority);
-    const struct tcp_options o = { .events = { on_opened, on_bytes, on_closed, on_drained },
-                                   .arg = c,
-                                   .tls = c->tls,
-                                   .http2 = true,
-                                   .deadline = mono_add(clock_mono(), CONNECT_MS),
-                                   .server_name = host };
-    c->tcp = tcp_dial(c->worker->loop, to, &o);
+    if (!host_port_split(buf_view(&connection->authority), &host, &port, &why))
+        host = buf_view(&connection->authority);
+    const struct tcp_options options = { .events = { on_opened, on_bytes, on_closed, on_drained },
+                                         .arg = connection,
+                                         .tls = connection->tls,
+                                         .http2 = true,
+                                         .deadline = mono_add(clock_mono(), CONNECT_MS),
+                                         .server_name = host };
+    connection->tcp = tcp_dial(connection->worker->loop, to, &options);
 }
 
-static struct connection *new_connection(struct worker *l, const struct grpc_request *q)
+/* Starts connecting to the target. If the target is invalid, the result is already retired. */
+static struct connection *new_connection(struct worker *worker, const struct grpc_request *request)
 {
-    struct connection *c = MEM_NEW(struct connection);
-    struct str host = q->target, port = STR_EMPTY;
-    size_t colon = str_rfind_byte(q->target, ':');
-    uint64_t number = 0;
-    c->worker = l;
-    c->next = l->connections;
-    l->connections = c;
-    buf_str(&c->target, q->target);
-    buf_str(&c->authority, authority_of(q));
-    c->keepalive = (struct loop_timer){ .fire = on_keepalive, .arg = c };
-    c->tls = q->tls ? tls_client_retain(q->tls) : NULL;
+    struct connection *connection = MEM_NEW(struct connection);
+    struct str host = request->target, port = STR_EMPTY;
+    size_t colon = str_rfind_byte(request->target, ':');
+    uint64_t port_number = 0;
+    connection->worker = worker;
+    connection->next = worker->connections;
+    worker->connections = connection;
+    buf_str(&connection->target, request->target);
+    buf_str(&connection->authority, authority_of(request));
+    connection->keepalive = (struct loop_timer){ .fire = on_keepalive, .arg = connection };
+    connection->tls = request->tls ? tls_client_retain(request->tls) : NULL;
 
     if (colon != STR_NPOS) {
-        host = str_trim_set(str_sub(q->target, 0, colon), STR("[]"));
-        port = str_from(q->target, colon + 1);
+        host = str_trim_set(str_sub(request->target, 0, colon), STR("[]"));
+        port = str_from(request->target, colon + 1);
     }
 
-    if (!num_parse_u64(port, 10, &number) || number == 0 || number > 65535)
-        c->over = !err_set(&c->why, ERR_INVALID, "\"%.*s\" is no address with a port",
-                           STR_ARG(q->target));
-    else
-        connect_to(c, &(struct dial_target){
-                          .dns = l->dns, .host = host, .address.port = (uint16_t)number });
-    return c;
+    if (!num_parse_u64(port, 10, &port_number) || port_number == 0 || port_number > UINT16_MAX) {
+        connection->retired = true;
+        err_set(&connection->failure, ERR_INVALID, "\"%.*s\" is no address with a port",
+                STR_ARG(request->target));
+        return connection;
+    }
+    connect_to(connection, &(struct dial_target){ .dns = worker->dns,
+                                                  .host = host,
+                                                  .address.port = (uint16_t)port_number });
+    return connection;
 }
 
-static void free_connection(struct connection *c)
+static void free_connection(struct connection *connection)
 {
-    tcp_free(c->tcp);
-    if (c->session)
-        nghttp2_session_del(c->session);
-    if (c->tls)
-        tls_client_release(c->tls);
-    buf_deinit(&c->target);
-    buf_deinit(&c->authority);
-    mem_free(c);
+    tcp_free(connection->tcp);
+    if (connection->session)
+        nghttp2_session_del(connection->session);
+    if (connection->tls)
+        tls_client_release(connection->tls);
+    buf_deinit(&connection->target);
+    buf_deinit(&connection->authority);
+    mem_free(connection);
 }
 
 /* Frees the connections that cannot be reused, or all of them. No call may be running. */
-static void free_connections(struct worker *l, bool all)
+static void free_connections(struct worker *worker, bool all)
 {
-    for (struct connection **at = &l->connections, *c; (c = *at) != NULL;) {
-        loop_timer_stop(l->loop, &c->keepalive);
-        if (all || c->over || !c->open || c->used.ms + KEPT_MS < clock_mono().ms) {
-            *at = c->next;
-            free_connection(c);
+    for (struct connection **link = &worker->connections; *link;) {
+        struct connection *connection = *link;
+        loop_timer_stop(worker->loop, &connection->keepalive);
+        if (all || connection->retired || !connection->open ||
+            connection->used_at.ms + IDLE_CONNECTION_MS < clock_mono().ms) {
+            *link = connection->next;
+            free_connection(connection);
         } else {
-            at = &c->next;
+            link = &connection->next;
         }
     }
 }
 
-static struct connection *find_reusable_connection(struct worker *l, const struct grpc_request *q)
+static struct connection *find_reusable_connection(struct worker *worker,
+                                                   const struct grpc_request *request)
 {
-    struct connection *c = l->connections;
-    while (c && (c->over || c->tls != q->tls || !str_eq(buf_view(&c->target), q->target) ||
-                 !str_eq(buf_view(&c->authority), authority_of(q))))
-        c = c->next;
-    return c;
+    struct connection *connection = worker->connections;
+    while (connection && (connection->retired || connection->tls != request->tls ||
+                          !str_eq(buf_view(&connection->target), request->target) ||
+                          !str_eq(buf_view(&connection->authority), authority_of(request))))
+        connection = connection->next;
+    return connection;
 }
 
-static void begin_call(struct client_call *a, bool may_reuse)
+/* Chooses the connection of a call. A connection that is not open yet submits its calls when it opens. */
+static void assign_connection(struct client_call *call, bool may_reuse)
 {
-    struct connection *c = may_reuse ? find_reusable_connection(a->worker, a->q) : NULL;
-    a->reused = c && c->open;
-    a->connection = c ? c : new_connection(a->worker, a->q);
-    a->connection->used = clock_mono();
-    if (a->connection->over) {
-        fail(a, &a->connection->why);
-    } else if (a->reused) {
-        submit(a);
-        flush_session(a->connection);
+    struct connection *connection =
+        may_reuse ? find_reusable_connection(call->worker, call->request) : NULL;
+    call->reuses_connection = connection && connection->open;
+    call->connection = connection ? connection : new_connection(call->worker, call->request);
+    call->connection->used_at = clock_mono();
+    if (call->connection->retired) {
+        fail_call(call, &call->connection->failure);
+    } else if (call->reuses_connection) {
+        submit_request(call);
+        flush_session(call->connection);
     }
 }
 
 /* ---- Batches ---- */
 
-static void timed_out(void *arg)
+static void on_timeout(void *arg)
 {
-    struct client_call *a = arg;
-    struct connection *c = a->connection && a->connection->open ? a->connection : NULL;
+    struct client_call *call = arg;
+    struct connection *connection =
+        call->connection && call->connection->open ? call->connection : NULL;
     struct err why;
-    if (c)
-        nghttp2_submit_rst_stream(c->session, NGHTTP2_FLAG_NONE, a->id, NGHTTP2_CANCEL);
-    if (a->connection && !a->received)
-        dial_report_failure(tcp_remote(a->connection->tcp));
+    if (connection)
+        nghttp2_submit_rst_stream(connection->session, NGHTTP2_FLAG_NONE, call->stream_id,
+                                  NGHTTP2_CANCEL);
+    if (call->connection && !call->has_response)
+        dial_report_failure(tcp_remote(call->connection->tcp));
     err_set(&why, ERR_TIMEOUT, "context deadline exceeded");
 
     /* Fail the call first, because closing the stream would report a different error. */
-    fail(a, &why);
-    if (c)
-        flush_session(c);
+    fail_call(call, &why);
+    if (connection)
+        flush_session(connection);
 }
 
 static void poll_stop(void *arg)
 {
-    struct worker *l = arg;
-    if (l->should_stop(l->stop_arg))
-        loop_stop(l->loop);
+    struct worker *worker = arg;
+    if (worker->should_stop(worker->stop_arg))
+        loop_stop(worker->loop);
 }
 
-static struct worker *acquire_worker(struct grpc_client *c)
+/* Takes an idle worker or creates one, and drops the connections that were closed while it was idle. */
+static struct worker *acquire_worker(struct grpc_client *client)
 {
-    mutex_lock(&c->lock);
-    struct worker *l = c->free;
-    if (l)
-        c->free = l->next;
-    mutex_unlock(&c->lock);
+    mutex_lock(&client->lock);
+    struct worker *worker = client->idle_workers;
+    if (worker)
+        client->idle_workers = worker->next;
+    mutex_unlock(&client->lock);
 
-    if (!l) {
-        l = MEM_NEW(struct worker);
-        l->loop = loop_new("grpc-client");
-        l->dns = dns_new(l->loop, DNS_POOL_GENERAL);
-        l->observer = &c->observer;
+    if (!worker) {
+        worker = MEM_NEW(struct worker);
+        worker->loop = loop_new("grpc-client");
+        worker->dns = dns_new(worker->loop, DNS_POOL_GENERAL);
+        worker->observer = &client->observer;
     }
 
-    loop_run_once(l->loop, 0);
-    free_connections(l, false);
-    return l;
+    loop_run_once(worker->loop, 0);
+    free_connections(worker, false);
+    return worker;
 }
 
-static void start_call(struct worker *l, struct client_call *a, struct grpc_request *q)
+static void init_call(struct worker *worker, struct client_call *call, struct grpc_request *request)
 {
-    *a = (struct client_call){ .q = q,
-                               .worker = l,
-                               .next = l->calls,
-                               .timer = { .fire = timed_out, .arg = a },
-                               .idle_timer = { .fire = timed_out, .arg = a } };
-    l->calls = a;
-    a->watch = stopwatch_start();
-    if (l->observer->started)
-        l->observer->started(l->observer->arg, q->method);
+    *call = (struct client_call){ .request = request,
+                                  .worker = worker,
+                                  .next = worker->calls,
+                                  .timer = { .fire = on_timeout, .arg = call },
+                                  .idle_timer = { .fire = on_timeout, .arg = call } };
+    worker->calls = call;
+    call->watch = stopwatch_start();
+    if (worker->observer->started)
+        worker->observer->started(worker->observer->arg, request->method);
 
-    buf_byte(&a->body, 0);
-    buf_be32(&a->body, u32_from_size(q->message.n));
-    buf_str(&a->body, q->message);
-    q->status = -1;
-    q->ok = false;
-    if (q->timeout_ms)
-        loop_timer_in(l->loop, &a->timer, q->timeout_ms);
-    if (q->silence_ms)
-        loop_timer_in(l->loop, &a->idle_timer, q->silence_ms);
+    buf_byte(&call->body, 0);
+    buf_be32(&call->body, u32_from_size(request->message.n));
+    buf_str(&call->body, request->message);
+    request->status = -1;
+    request->ok = false;
+    if (request->timeout_ms)
+        loop_timer_in(worker->loop, &call->timer, request->timeout_ms);
+    if (request->idle_timeout_ms)
+        loop_timer_in(worker->loop, &call->idle_timer, request->idle_timeout_ms);
 }
 
-bool grpc_request_until(struct grpc_client *c, struct grpc_request *v, size_t n,
+bool grpc_request_until(struct grpc_client *client, struct grpc_request *requests, size_t count,
                         bool (*should_stop)(const void *arg), const void *arg)
 {
-    struct worker *l = acquire_worker(c);
-    struct client_call *calls = mem_alloc_array(n, sizeof *calls);
-    struct loop_timer poll = { .fire = poll_stop, .arg = l };
+    struct worker *worker = acquire_worker(client);
+    struct client_call *calls = mem_alloc_array(count, sizeof *calls);
+    struct loop_timer poll = { .fire = poll_stop, .arg = worker };
     struct err stopped = { 0 };
-    l->left = n;
-    l->should_stop = should_stop;
-    l->stop_arg = arg;
+    worker->unfinished_count = count;
+    worker->should_stop = should_stop;
+    worker->stop_arg = arg;
 
-    for (size_t i = 0; i < n; i++)
-        start_call(l, &calls[i], &v[i]);
-    for (size_t i = 0; i < n; i++)
-        begin_call(&calls[i], true);
+    for (size_t i = 0; i < count; i++)
+        init_call(worker, &calls[i], &requests[i]);
+    for (size_t i = 0; i < count; i++)
+        assign_connection(&calls[i], true);
     if (should_stop)
-        loop_timer_every(l->loop, &poll, STOP_POLL_MS);
-    if (l->left)
-        loop_run(l->loop);
-    loop_timer_stop(l->loop, &poll);
-    bool ended = l->left == 0;
+        loop_timer_every(worker->loop, &poll, STOP_POLL_MS);
+    if (worker->unfinished_count)
+        loop_run(worker->loop);
+    loop_timer_stop(worker->loop, &poll);
+    bool ended = worker->unfinished_count == 0;
     err_set(&stopped, ERR_CANCELLED, "stopped");
 
-    for (size_t i = 0; i < n; i++) {
-        fail(&calls[i], &stopped);
+    for (size_t i = 0; i < count; i++) {
+        fail_call(&calls[i], &stopped);
         buf_deinit(&calls[i].body);
-        buf_deinit(&calls[i].text);
+        buf_deinit(&calls[i].status_text);
     }
 
-    l->calls = NULL;
-    free_connections(l, false);
+    worker->calls = NULL;
+    free_connections(worker, false);
     mem_free(calls);
-    mutex_lock(&c->lock);
-    l->next = c->free;
-    c->free = l;
-    mutex_unlock(&c->lock);
+    mutex_lock(&client->lock);
+    worker->next = client->idle_workers;
+    client->idle_workers = worker;
+    mutex_unlock(&client->lock);
     return ended;
 }
 
@@ -654,38 +680,38 @@ static bool is_set(const void *flag)
     return atomic_load((const _Atomic bool *)flag);
 }
 
-bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
+bool grpc_request_all(struct grpc_client *client, struct grpc_request *requests, size_t count,
                       const _Atomic bool *stop)
 {
-    return grpc_request_until(c, v, n, stop ? is_set : NULL, stop);
+    return grpc_request_until(client, requests, count, stop ? is_set : NULL, stop);
 }
 
 struct grpc_client *grpc_client_new(void)
 {
-    struct grpc_client *c = MEM_NEW(struct grpc_client);
-    mutex_init(&c->lock);
-    return c;
+    struct grpc_client *client = MEM_NEW(struct grpc_client);
+    mutex_init(&client->lock);
+    return client;
 }
 
-void grpc_client_observe(struct grpc_client *c, struct grpc_observer observer)
+void grpc_client_observe(struct grpc_client *client, struct grpc_observer observer)
 {
-    c->observer = observer;
+    client->observer = observer;
 }
 
-void grpc_client_free(struct grpc_client *c)
+void grpc_client_free(struct grpc_client *client)
 {
-    if (!c)
+    if (!client)
         return;
-    while (c->free) {
-        struct worker *l = c->free;
-        c->free = l->next;
-        free_connections(l, true);
-        dns_free(l->dns);
-        loop_run_once(l->loop, 0);
-        loop_free(l->loop);
-        mem_free(l);
+    while (client->idle_workers) {
+        struct worker *worker = client->idle_workers;
+        client->idle_workers = worker->next;
+        free_connections(worker, true);
+        dns_free(worker->dns);
+        loop_run_once(worker->loop, 0);
+        loop_free(worker->loop);
+        mem_free(worker);
     }
 
-    mutex_deinit(&c->lock);
-    mem_free(c);
+    mutex_deinit(&client->lock);
+    mem_free(client);
 }

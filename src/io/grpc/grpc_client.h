@@ -23,9 +23,9 @@ struct grpc_request {
     struct tls_client *tls; /* NULL disables TLS. */
     struct str method;      /* "/thanos.Store/Series" */
     struct str message;
-    int64_t timeout_ms; /* 0: none */
-    int64_t silence_ms; /* The maximum time without response data, or 0 for no limit. */
-    size_t bytes_max;   /* The limit on the total response size, or 0 for 8 GiB. */
+    int64_t timeout_ms;      /* 0: none */
+    int64_t idle_timeout_ms; /* The maximum time without response data, or 0 for no limit. */
+    size_t bytes_max;        /* The limit on the total response size, or 0 for 8 GiB. */
 
     /* The remaining fields hold the result. */
     bool ok;
@@ -50,19 +50,19 @@ struct grpc_observer {
 };
 
 /* Reports all calls of the client to the observer. Call it before the first request. */
-void grpc_client_observe(struct grpc_client *c, struct grpc_observer observer);
+void grpc_client_observe(struct grpc_client *client, struct grpc_observer observer);
 
 /* Frees the client, which may be NULL. No call may be running. */
-void grpc_client_free(struct grpc_client *c);
+void grpc_client_free(struct grpc_client *client);
 
-/* Runs n calls in parallel and waits for all of them. stop may be NULL and is polled every 50 ms.
+/* Runs the calls in parallel and waits for all of them. stop may be NULL and is polled every 50 ms.
  * Returns false if it became true; unfinished calls have then failed. */
-bool grpc_request_all(struct grpc_client *c, struct grpc_request *v, size_t n,
+bool grpc_request_all(struct grpc_client *client, struct grpc_request *requests, size_t count,
                       const _Atomic bool *stop);
 
 /* Like grpc_request_all(), but polls should_stop(arg) on the calling thread. should_stop may be NULL.
  */
-bool grpc_request_until(struct grpc_client *c, struct grpc_request *v, size_t n,
+bool grpc_request_until(struct grpc_client *client, struct grpc_request *requests, size_t count,
                         bool (*should_stop)(const void *arg), const void *arg);
 
 /* Removes the next message from *rest, which starts as a view of `messages`. Returns false at the

@@ -4,7 +4,7 @@
  *   first.
  * - The handler's thread fills `out` and the loop drains it, holding the lock only to copy. Above
  *   GRPC_WAITING_BYTES_MAX, the handler waits until half of that remains. Handler threads are
- *   scarce, so it waits at most STALL_TIMEOUT_S; the call is then stalled and buffers its responses
+ *   scarce, so it waits at most STALL_TIMEOUT_MS; the call is then stalled and buffers its responses
  *   until the client catches up.
  * - A connection that is idle for IDLE_MS is closed; clients send pings. At connections_max, the
  *   oldest connection without an active call is evicted, preferring those that never made a call.
@@ -15,12 +15,15 @@
 #include "base/bytes.h"
 #include "base/lock.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
+#include "base/refcount.h"
 #include "base/wire/snappy.h"
 #include "io/net/tcp.h"
 #include "io/os/clock_io.h"
+#include "io/os/cond.h"
+#include "io/os/fd_limit.h"
 #include "io/os/loop.h"
-#include "io/os/systemd.h"
 #include "io/os/thread.h"
 
 #include <nghttp2/nghttp2.h>
@@ -28,20 +31,19 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/queue.h>
-#include <time.h>
 
-#define CONNECTIONS_MAX 1024
-#define STREAMS_MAX     256
-#define STALL_TIMEOUT_S 2
-#define IDLE_MS         (5 * 60 * 1000)
+#define CONNECTIONS_MAX  1024
+#define STREAMS_MAX      256
+#define STALL_TIMEOUT_MS 2000
+#define IDLE_MS          (5 * 60 * 1000)
 
 /* No more frames are generated while this much is queued on a connection. */
-#define SOCKET_BYTES_MAX ((size_t)128 << 10)
-#define HELD_BYTES_MAX   ((size_t)512 << 20)
-#define STREAM_BYTES     1024 /* The fixed cost of a stream, including nghttp2's state. */
-#define FRAME_HEAD_BYTES 5
-#define HEALTH_CHECK     "/grpc.health.v1.Health/Check"
-#define REFLECTION       "/grpc.reflection." /* v1 and v1alpha have the same messages */
+#define SOCKET_BYTES_MAX     ((size_t)128 << 10)
+#define HELD_BYTES_MAX       ((size_t)512 << 20)
+#define STREAM_BYTES         1024 /* The fixed cost of a stream, including nghttp2's state. */
+#define MESSAGE_PREFIX_BYTES 5    /* A compression flag and a big-endian 32-bit length. */
+#define HEALTH_CHECK         "/grpc.health.v1.Health/Check"
+#define REFLECTION           "/grpc.reflection." /* v1 and v1alpha have the same messages */
 
 /* The limit on buffered reflection requests and responses. */
 #define REFLECTION_BYTES_MAX ((size_t)64 << 10)
@@ -53,15 +55,15 @@ struct connection {
     nghttp2_session *session;
     LIST_HEAD(, stream) streams;
     size_t bytes; /* The memory accounted to this connection. */
-    size_t calls; /* The number of active calls. */
-    bool called;  /* The connection has made at least one call. */
+    size_t active_calls;
+    bool called; /* The connection has made at least one call. */
     bool closing;
 };
 
 struct stream {
     struct grpc_call pub;
-    _Atomic int count; /* The reference count. */
-    _Atomic bool gone;
+    struct refcount refs;
+    _Atomic bool is_detached;
     struct grpc_server *server;
 
     /* Used only by the loop, and NULL after the stream has ended. */
@@ -71,19 +73,21 @@ struct stream {
     size_t bytes; /* The memory accounted to this stream. Used only by the loop. */
     struct buf method, request;
     struct buf authorization; /* Empty once the headers have been checked. */
-    bool handled, began;
+    bool is_dispatched;       /* The call was handled or rejected, so further input is ignored. */
+    bool has_response;        /* The response headers have been submitted. */
     struct loop_call wake;
-    struct mutex lock; /* guards what follows. Rank: 60 */
-    pthread_cond_t room;
+
+    struct mutex lock; /* Protects the remaining fields. Rank: 60. */
+    struct cond room;
     struct buf out;
     size_t sent_bytes; /* The number of bytes of out that were passed to nghttp2. */
-    bool waking, ended, stalled;
+    bool wake_posted, ended, stalled;
     int status;
     struct buf status_text;
 };
 
 struct grpc_server {
-    struct grpc_server_options o;
+    struct grpc_server_options options;
     struct loop *loop;
     struct thread thread;
     struct tcp_listener *listener;
@@ -92,9 +96,9 @@ struct grpc_server {
     size_t connections_max;
     size_t bytes; /* The memory accounted to all connections. */
     struct loop_call stop;
-    struct mutex lock; /* guards what follows. Rank: 61 */
-    pthread_cond_t changed;
-    size_t held;         /* The number of calls that handlers have not finished. */
+    struct mutex lock; /* Protects unfinished_calls and stopped. Rank: 61. */
+    struct cond changed;
+    size_t unfinished_calls;
     bool stopped;        /* No further calls are dispatched. */
     bool stopping;       /* Used only by the loop. */
     bool stop_requested; /* Used only by the owner's thread. */
@@ -102,93 +106,91 @@ struct grpc_server {
 
 /* ---- calls, from any thread ---- */
 
-static struct stream *stream_of(const struct grpc_call *c)
+static struct stream *stream_of(const struct grpc_call *call)
 {
-    return container_of((struct grpc_call *)(uintptr_t)c, struct stream, pub);
+    return container_of((struct grpc_call *)(uintptr_t)call, struct stream, pub);
 }
 
-static void release(struct stream *st)
+static void stream_release(struct stream *stream)
 {
-    if (atomic_fetch_sub(&st->count, 1) != 1)
+    if (!refcount_release(&stream->refs))
         return;
-    buf_deinit(&st->method);
-    buf_deinit(&st->authorization);
-    buf_deinit(&st->request);
-    buf_deinit(&st->out);
-    buf_deinit(&st->status_text);
-    pthread_cond_destroy(&st->room);
-    mutex_deinit(&st->lock);
-    mem_free(st);
+    buf_deinit(&stream->method);
+    buf_deinit(&stream->authorization);
+    buf_deinit(&stream->request);
+    buf_deinit(&stream->out);
+    buf_deinit(&stream->status_text);
+    cond_deinit(&stream->room);
+    mutex_deinit(&stream->lock);
+    mem_free(stream);
 }
 
 /* Schedules the stream on the loop; the posted call holds a reference. The lock must be held. */
-static void wake(struct stream *st)
+static void schedule_stream(struct stream *stream)
 {
-    if (st->waking)
+    if (stream->wake_posted)
         return;
-    st->waking = true;
-    atomic_fetch_add(&st->count, 1);
-    loop_post(st->server->loop, &st->wake);
+    stream->wake_posted = true;
+    refcount_retain(&stream->refs);
+    loop_post(stream->server->loop, &stream->wake);
 }
 
-static void add_message(struct stream *st, struct str message)
+static void add_message(struct stream *stream, struct str message)
 {
-    buf_byte(&st->out, 0);
-    buf_be32(&st->out, u32_from_size(message.n));
-    buf_str(&st->out, message);
+    buf_byte(&stream->out, 0);
+    buf_be32(&stream->out, u32_from_size(message.n));
+    buf_str(&stream->out, message);
 }
 
-bool grpc_call_is_cancelled(const struct grpc_call *c)
+bool grpc_call_is_cancelled(const struct grpc_call *call)
 {
-    return atomic_load(&stream_of(c)->gone);
+    return atomic_load(&stream_of(call)->is_detached);
 }
 
 /* Waits until the response buffer has drained or the call stalls. The lock must be held. */
-static void wait_for_room(struct stream *st)
+static void wait_for_room(struct stream *stream)
 {
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += STALL_TIMEOUT_S;
-    while (!atomic_load(&st->gone) && !st->stalled &&
-           st->out.n - st->sent_bytes > GRPC_WAITING_BYTES_MAX / 2)
-        st->stalled = pthread_cond_clockwait(&st->room, &st->lock.m, CLOCK_MONOTONIC, &until) != 0;
+    const mono_ms deadline = mono_add(clock_mono(), STALL_TIMEOUT_MS);
+    while (!atomic_load(&stream->is_detached) && !stream->stalled &&
+           stream->out.n - stream->sent_bytes > GRPC_WAITING_BYTES_MAX / 2)
+        stream->stalled = !cond_wait_until(&stream->room, &stream->lock, deadline);
 }
 
-bool grpc_call_send(struct grpc_call *c, struct str message)
+bool grpc_call_send(struct grpc_call *call, struct str message)
 {
-    struct stream *st = stream_of(c);
-    mutex_lock(&st->lock);
-    if (st->out.n - st->sent_bytes > GRPC_WAITING_BYTES_MAX)
-        wait_for_room(st);
-    bool here = !atomic_load(&st->gone);
-    if (here) {
-        add_message(st, message);
-        wake(st);
+    struct stream *stream = stream_of(call);
+    mutex_lock(&stream->lock);
+    if (stream->out.n - stream->sent_bytes > GRPC_WAITING_BYTES_MAX)
+        wait_for_room(stream);
+    bool is_open = !atomic_load(&stream->is_detached);
+    if (is_open) {
+        add_message(stream, message);
+        schedule_stream(stream);
     }
-    mutex_unlock(&st->lock);
-    return here;
+    mutex_unlock(&stream->lock);
+    return is_open;
 }
 
-void grpc_call_finish(struct grpc_call *c, enum grpc_status status, struct str message)
+void grpc_call_finish(struct grpc_call *call, enum grpc_status status, struct str message)
 {
-    struct stream *st = stream_of(c);
-    struct grpc_server *s = st->server;
-    mutex_lock(&st->lock);
-    st->ended = true;
-    st->status = status;
-    buf_str(&st->status_text, message);
-    wake(st);
-    mutex_unlock(&st->lock);
-    release(st);
-    mutex_lock(&s->lock);
-    if (--s->held == 0)
-        pthread_cond_signal(&s->changed);
-    mutex_unlock(&s->lock);
+    struct stream *stream = stream_of(call);
+    struct grpc_server *server = stream->server;
+    mutex_lock(&stream->lock);
+    stream->ended = true;
+    stream->status = status;
+    buf_str(&stream->status_text, message);
+    schedule_stream(stream);
+    mutex_unlock(&stream->lock);
+    stream_release(stream);
+    mutex_lock(&server->lock);
+    if (--server->unfinished_calls == 0)
+        cond_signal(&server->changed);
+    mutex_unlock(&server->lock);
 }
 
 /* ---- Sending responses on the loop ---- */
 
-static void write_percent(struct buf *b, struct str s)
+static void write_percent_encoded(struct buf *b, struct str s)
 {
     for (size_t i = 0; i < s.n; i++)
         if (s.p[i] < ' ' || s.p[i] > '~' || s.p[i] == '%')
@@ -203,105 +205,113 @@ static nghttp2_nv header(const char *name, const char *value, size_t n)
                          NGHTTP2_NV_FLAG_NONE };
 }
 
-static void submit_trailer(struct stream *st, nghttp2_session *session)
+static void submit_trailer(struct stream *stream, nghttp2_session *session)
 {
     char status[12];
     struct buf text = { 0 };
-    int n = snprintf(status, sizeof status, "%d", st->status);
-    write_percent(&text, buf_view(&st->status_text));
-    const nghttp2_nv v[] = { header("grpc-status", status, (size_t)n),
-                             header("grpc-message", text.n ? text.p : "", text.n) };
-    nghttp2_submit_trailer(session, st->id, v, text.n ? 2 : 1);
+    int n = snprintf(status, sizeof status, "%d", stream->status);
+    write_percent_encoded(&text, buf_view(&stream->status_text));
+    const nghttp2_nv headers[] = { header("grpc-status", status, (size_t)n),
+                                   header("grpc-message", text.n ? text.p : "", text.n) };
+    nghttp2_submit_trailer(session, stream->id, headers, text.n ? 2 : 1);
     buf_deinit(&text);
 }
 
+/* Supplies nghttp2 with the next response bytes, and with the trailer after the last ones. */
 static ssize_t read_response(nghttp2_session *session, int32_t id, uint8_t *into, size_t n,
                              uint32_t *flags, nghttp2_data_source *source, void *arg)
 {
-    struct stream *st = source->ptr;
+    struct stream *stream = source->ptr;
     (void)id;
     (void)arg;
-    mutex_lock(&st->lock);
-    size_t left = st->out.n - st->sent_bytes;
-    n = n < left ? n : left;
+    mutex_lock(&stream->lock);
+    size_t left = stream->out.n - stream->sent_bytes;
+    n = min_size(n, left);
     if (n)
-        memcpy(into, st->out.p + st->sent_bytes, n);
-    st->sent_bytes += n;
+        memcpy(into, stream->out.p + stream->sent_bytes, n);
+    stream->sent_bytes += n;
     left -= n;
 
-    if (left == 0 || (st->sent_bytes > GRPC_WAITING_BYTES_MAX && st->sent_bytes > left)) {
-        buf_erase_front(&st->out, st->sent_bytes);
-        st->sent_bytes = 0;
+    /* Sent bytes are erased only once they outnumber the rest, so that copying takes linear time. */
+    if (left == 0 || (stream->sent_bytes > GRPC_WAITING_BYTES_MAX && stream->sent_bytes > left)) {
+        buf_erase_front(&stream->out, stream->sent_bytes);
+        stream->sent_bytes = 0;
     }
 
     if (left <= GRPC_WAITING_BYTES_MAX / 2) {
-        st->stalled = false;
-        pthread_cond_signal(&st->room);
+        stream->stalled = false;
+        cond_signal(&stream->room);
     }
 
-    bool over = left == 0 && st->ended;
-    if (over) {
+    bool is_complete = left == 0 && stream->ended;
+    if (is_complete) {
         *flags |= NGHTTP2_DATA_FLAG_EOF | NGHTTP2_DATA_FLAG_NO_END_STREAM;
-        submit_trailer(st, session);
+        submit_trailer(stream, session);
     }
 
-    mutex_unlock(&st->lock);
-    return n || over ? (ssize_t)n : NGHTTP2_ERR_DEFERRED;
+    mutex_unlock(&stream->lock);
+    return n || is_complete ? (ssize_t)n : NGHTTP2_ERR_DEFERRED;
 }
 
-static void submit_response(struct stream *st)
+static void submit_response(struct stream *stream)
 {
     static const char type[] = "application/grpc";
-    const nghttp2_nv v[] = { header(":status", "200", 3),
-                             header("content-type", type, strlen(type)) };
-    const nghttp2_data_provider data = { .source = { .ptr = st }, .read_callback = read_response };
-    if (st->began)
-        nghttp2_session_resume_data(st->connection->session, st->id);
+    const nghttp2_nv headers[] = { header(":status", "200", 3),
+                                   header("content-type", type, strlen(type)) };
+    const nghttp2_data_provider data = { .source = { .ptr = stream },
+                                         .read_callback = read_response };
+    if (stream->has_response)
+        nghttp2_session_resume_data(stream->connection->session, stream->id);
     else
-        nghttp2_submit_response(st->connection->session, st->id, v, ARRAY_LEN(v), &data);
-    st->began = true;
+        nghttp2_submit_response(stream->connection->session, stream->id, headers,
+                                ARRAY_LEN(headers), &data);
+    stream->has_response = true;
 }
 
-static void close_connection(struct connection *c);
+static void close_connection(struct connection *connection);
 
 /* Updates the memory accounted to the stream, its connection and the server. */
-static void count_bytes(struct stream *st)
+static void account_memory(struct stream *stream)
 {
-    mutex_lock(&st->lock);
-    const size_t response = st->handled && !st->ended && !st->stalled ? 0 : st->out.capacity;
-    mutex_unlock(&st->lock);
-    const size_t bytes = STREAM_BYTES + st->method.capacity + st->request.capacity + response;
-    st->connection->bytes = st->connection->bytes - st->bytes + bytes;
-    st->server->bytes = st->server->bytes - st->bytes + bytes;
-    st->bytes = bytes;
+    mutex_lock(&stream->lock);
+    const bool is_flow_controlled = stream->is_dispatched && !stream->ended && !stream->stalled;
+    const size_t response = is_flow_controlled ? 0 : stream->out.capacity;
+    mutex_unlock(&stream->lock);
+    const size_t bytes =
+        STREAM_BYTES + stream->method.capacity + stream->request.capacity + response;
+    stream->connection->bytes = stream->connection->bytes - stream->bytes + bytes;
+    stream->server->bytes = stream->server->bytes - stream->bytes + bytes;
+    stream->bytes = bytes;
 }
 
 /* Closes the largest connections while memory exceeds the limit. Must not be called from an nghttp2
  * callback. */
-static void enforce_memory_limit(struct grpc_server *s)
+static void enforce_memory_limit(struct grpc_server *server)
 {
-    while (s->bytes > s->o.held_bytes_max) {
-        struct connection *most = LIST_FIRST(&s->connections);
-        for (struct connection *c = most; c; c = LIST_NEXT(c, link))
-            most = c->bytes > most->bytes ? c : most;
-        close_connection(most);
+    while (server->bytes > server->options.held_bytes_max) {
+        struct connection *largest = LIST_FIRST(&server->connections);
+        for (struct connection *connection = largest; connection;
+             connection = LIST_NEXT(connection, link))
+            if (connection->bytes > largest->bytes)
+                largest = connection;
+        close_connection(largest);
     }
 }
 
 /* Writes the session's pending frames while the connection has room. */
-static void flush_session(struct connection *c)
+static void flush_session(struct connection *connection)
 {
-    while (!c->closing && tcp_write_queued(c->tcp) < SOCKET_BYTES_MAX) {
+    while (!connection->closing && tcp_write_queued(connection->tcp) < SOCKET_BYTES_MAX) {
         const uint8_t *bytes;
-        ssize_t n = nghttp2_session_mem_send(c->session, &bytes);
+        ssize_t n = nghttp2_session_mem_send(connection->session, &bytes);
         if (n <= 0) {
-            if (n < 0 ||
-                (!nghttp2_session_want_read(c->session) && !nghttp2_session_want_write(c->session)))
-                tcp_end(c->tcp);
+            if (n < 0 || (!nghttp2_session_want_read(connection->session) &&
+                          !nghttp2_session_want_write(connection->session)))
+                tcp_end(connection->tcp);
             return;
         }
-        if (!tcp_write(c->tcp, str_of((const char *)bytes, (size_t)n))) {
-            close_connection(c);
+        if (!tcp_write(connection->tcp, str_of((const char *)bytes, (size_t)n))) {
+            close_connection(connection);
             return;
         }
     }
@@ -309,31 +319,32 @@ static void flush_session(struct connection *c)
 
 static void on_wake(void *arg)
 {
-    struct stream *st = arg;
-    mutex_lock(&st->lock);
-    st->waking = false;
-    mutex_unlock(&st->lock);
-    if (st->connection) {
-        count_bytes(st);
-        submit_response(st);
-        flush_session(st->connection);
-        enforce_memory_limit(st->server);
+    struct stream *stream = arg;
+    mutex_lock(&stream->lock);
+    stream->wake_posted = false;
+    mutex_unlock(&stream->lock);
+    if (stream->connection) {
+        account_memory(stream);
+        submit_response(stream);
+        flush_session(stream->connection);
+        enforce_memory_limit(stream->server);
     }
-    release(st);
+    stream_release(stream);
 }
 
 /* ---- requests ---- */
 
-static void reject_call(struct stream *st, enum grpc_status status, const char *why)
+/* Ends a call that has no handler. No other thread uses its stream, so the lock is not needed. */
+static void end_call(struct stream *stream, enum grpc_status status, const char *why)
 {
-    st->ended = true;
-    st->status = status;
-    buf_c(&st->status_text, why);
-    submit_response(st);
+    stream->ended = true;
+    stream->status = status;
+    buf_c(&stream->status_text, why);
+    submit_response(stream);
 }
 
-/* Parses a grpc-timeout value, such as "5S" or "200m". */
-static int64_t read_timeout(struct str s)
+/* Converts a grpc-timeout value, such as "5S" or "200m", to milliseconds. Returns 0 if it is malformed. */
+static int64_t parse_timeout_ms(struct str s)
 {
     static const struct {
         char unit;
@@ -353,107 +364,121 @@ static int64_t read_timeout(struct str s)
  * checksums of data chunks are not verified. */
 static bool decompress_request(struct buf *request)
 {
-    enum { PIECE_PACKED = 0, PIECE_PLAIN = 1, PIECE_SKIPPED = 0x80, PIECE_BYTES_MAX = 65536 };
-    struct str rest = str_from(buf_view(request), FRAME_HEAD_BYTES);
-    struct buf plain = { 0 }, piece = { 0 };
+    enum {
+        CHUNK_COMPRESSED = 0,
+        CHUNK_UNCOMPRESSED = 1,
+        CHUNK_SKIPPABLE_MIN = 0x80,
+        CHUNK_BYTES_MAX = 65536,
+        HEADER_BYTES = 4,
+        CHECKSUM_BYTES = 4
+    };
+    struct str rest = str_from(buf_view(request), MESSAGE_PREFIX_BYTES);
+    struct buf plain = { 0 };
     struct err ignored;
 
     bool ok = true;
-    buf_append(&plain, request->p, FRAME_HEAD_BYTES);
-    while (ok && rest.n >= 4 && get_le32(rest.p) >> 8 <= rest.n - 4 &&
-           plain.n < GRPC_REQUEST_BYTES_MAX) {
-        const size_t kind = (uint8_t)rest.p[0], n = get_le32(rest.p) >> 8;
-        const struct str data = str_from(str_sub(rest, 4, n), 4);
-        buf_reset(&piece);
-        ok = kind == PIECE_PACKED ? snappy_decode(data, PIECE_BYTES_MAX, &piece, &ignored)
-                                  : kind == PIECE_PLAIN || kind >= PIECE_SKIPPED;
-        buf_str(&plain, kind == PIECE_PLAIN ? data : buf_view(&piece));
-        rest = str_from(rest, 4 + n);
+    buf_append(&plain, request->p, MESSAGE_PREFIX_BYTES);
+    while (ok && rest.n >= HEADER_BYTES && plain.n < GRPC_REQUEST_BYTES_MAX) {
+        const size_t type = (uint8_t)rest.p[0], length = get_le32(rest.p) >> 8;
+        if (length > rest.n - HEADER_BYTES)
+            break;
+
+        const struct str data = str_from(str_sub(rest, HEADER_BYTES, length), CHECKSUM_BYTES);
+        if (type == CHUNK_COMPRESSED)
+            ok = snappy_decode(data, CHUNK_BYTES_MAX, &plain, &ignored);
+        else if (type == CHUNK_UNCOMPRESSED)
+            buf_str(&plain, data);
+        else
+            ok = type >= CHUNK_SKIPPABLE_MIN;
+        rest = str_from(rest, HEADER_BYTES + length);
     }
 
-    buf_deinit(&piece);
     buf_deinit(request);
     *request = plain;
     return ok && rest.n == 0;
 }
 
-static bool is_reflection(const struct stream *st)
+static bool is_reflection(const struct stream *stream)
 {
-    return st->server->o.reflect && str_starts(buf_view(&st->method), STR(REFLECTION));
+    return stream->server->options.reflect &&
+           str_starts(buf_view(&stream->method), STR(REFLECTION));
 }
 
 /* Responds to all complete reflection requests. No other thread uses such a stream. Returns false
  * if too much data is buffered. */
-static bool reflect(struct stream *st)
+static bool reflect(struct stream *stream)
 {
-    while (st->request.n + st->out.n <= REFLECTION_BYTES_MAX) {
-        if (st->request.n < FRAME_HEAD_BYTES ||
-            get_be32(st->request.p + 1) > st->request.n - FRAME_HEAD_BYTES)
+    while (stream->request.n + stream->out.n <= REFLECTION_BYTES_MAX) {
+        if (stream->request.n < MESSAGE_PREFIX_BYTES ||
+            get_be32(stream->request.p + 1) > stream->request.n - MESSAGE_PREFIX_BYTES)
             return true;
-        const size_t n = get_be32(st->request.p + 1);
+        const size_t n = get_be32(stream->request.p + 1);
         struct buf response = { 0 };
-        st->server->o.reflect(str_of(st->request.p + FRAME_HEAD_BYTES, n), &response);
-        add_message(st, buf_view(&response));
+        stream->server->options.reflect(str_of(stream->request.p + MESSAGE_PREFIX_BYTES, n),
+                                        &response);
+        add_message(stream, buf_view(&response));
         buf_deinit(&response);
-        buf_erase_front(&st->request, FRAME_HEAD_BYTES + n);
-        submit_response(st);
+        buf_erase_front(&stream->request, MESSAGE_PREFIX_BYTES + n);
+        submit_response(stream);
     }
 
     return false;
 }
 
-static void handle(struct stream *st)
+/* Passes a complete request to the handler, unless the server responds to it itself. */
+static void dispatch_call(struct stream *stream)
 {
-    struct str body = buf_view(&st->request);
-    if (st->handled)
+    struct str body = buf_view(&stream->request);
+    if (stream->is_dispatched)
         return;
 
-    st->handled = true;
-    st->connection->called = true;
-    st->connection->calls++;
-    if (st->server->stopping) {
-        reject_call(st, GRPC_UNAVAILABLE, "the server is shutting down");
-    } else if (st->server->bytes > st->server->o.held_bytes_max) {
-        reject_call(st, GRPC_RESOURCE_EXHAUSTED, "the server has reached its memory limit");
-    } else if (is_reflection(st)) {
-        reject_call(st, GRPC_OK, "");
-    } else if (body.n < FRAME_HEAD_BYTES || get_be32(body.p + 1) != body.n - FRAME_HEAD_BYTES) {
-        reject_call(st, GRPC_INTERNAL, "the request must contain exactly one message");
-    } else if (body.p[0] && !decompress_request(&st->request)) {
-        reject_call(st, GRPC_UNIMPLEMENTED,
-                    "a compressed request must be a complete snappy stream");
-    } else if (str_eq(buf_view(&st->method), STR(HEALTH_CHECK))) {
-        buf_append(&st->out, "\0\0\0\0\2\10\1", 7); /* SERVING */
-        reject_call(st, GRPC_OK, "");
+    stream->is_dispatched = true;
+    stream->connection->called = true;
+    stream->connection->active_calls++;
+    if (stream->server->stopping) {
+        end_call(stream, GRPC_UNAVAILABLE, "the server is shutting down");
+    } else if (stream->server->bytes > stream->server->options.held_bytes_max) {
+        end_call(stream, GRPC_RESOURCE_EXHAUSTED, "the server has reached its memory limit");
+    } else if (is_reflection(stream)) {
+        end_call(stream, GRPC_OK, "");
+    } else if (body.n < MESSAGE_PREFIX_BYTES ||
+               get_be32(body.p + 1) != body.n - MESSAGE_PREFIX_BYTES) {
+        end_call(stream, GRPC_INTERNAL, "the request must contain exactly one message");
+    } else if (body.p[0] && !decompress_request(&stream->request)) {
+        end_call(stream, GRPC_UNIMPLEMENTED,
+                 "a compressed request must be a complete snappy stream");
+    } else if (str_eq(buf_view(&stream->method), STR(HEALTH_CHECK))) {
+        add_message(stream, STR("\x08\x01")); /* A HealthCheckResponse with the status SERVING. */
+        end_call(stream, GRPC_OK, "");
     } else {
-        st->pub.method = buf_view(&st->method);
-        st->pub.message = str_from(buf_view(&st->request), FRAME_HEAD_BYTES);
-        atomic_fetch_add(&st->count, 1);
-        mutex_lock(&st->server->lock);
-        st->server->held++;
-        mutex_unlock(&st->server->lock);
-        st->server->o.handle(st->server->o.arg, &st->pub);
+        stream->pub.method = buf_view(&stream->method);
+        stream->pub.message = str_from(buf_view(&stream->request), MESSAGE_PREFIX_BYTES);
+        refcount_retain(&stream->refs);
+        mutex_lock(&stream->server->lock);
+        stream->server->unfinished_calls++;
+        mutex_unlock(&stream->server->lock);
+        stream->server->options.handle(stream->server->options.arg, &stream->pub);
     }
 }
 
 /* Rejects the call if the owner does not permit it. The rest of the request is then discarded. */
-static void authorize(struct stream *st)
+static void authorize(struct stream *stream)
 {
-    const struct grpc_server_options *o = &st->server->o;
+    const struct grpc_server_options *options = &stream->server->options;
     const struct grpc_caller caller = {
-        .address = tcp_remote(st->connection->tcp)->ip,
-        .authorization = buf_view(&st->authorization),
-        .certificate_names = tcp_client_names(st->connection->tcp),
-        .is_health_check = str_eq(buf_view(&st->method), STR(HEALTH_CHECK)),
+        .address = tcp_remote(stream->connection->tcp)->ip,
+        .authorization = buf_view(&stream->authorization),
+        .certificate_names = tcp_client_names(stream->connection->tcp),
+        .is_health_check = str_eq(buf_view(&stream->method), STR(HEALTH_CHECK)),
     };
     const char *why = "";
-    const enum grpc_status status = o->authorize(o->arg, &caller, &why);
-    buf_deinit(&st->authorization);
+    const enum grpc_status status = options->authorize(options->arg, &caller, &why);
+    buf_deinit(&stream->authorization);
 
     if (status != GRPC_OK) {
-        st->handled = true;
-        st->connection->calls++;
-        reject_call(st, status, why);
+        stream->is_dispatched = true;
+        stream->connection->active_calls++;
+        end_call(stream, status, why);
     }
 }
 
@@ -464,69 +489,72 @@ static bool is_request_head(const nghttp2_frame *frame)
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    struct connection *c = arg;
+    struct connection *connection = arg;
     if (!is_request_head(frame))
         return 0;
 
-    struct stream *st = MEM_NEW(struct stream);
-    atomic_store(&st->count, 1);
-    st->server = c->server;
-    st->connection = c;
-    st->id = frame->hd.stream_id;
-    st->wake = (struct loop_call){ .run = on_wake, .arg = st };
-    mutex_init(&st->lock);
-    pthread_cond_init(&st->room, NULL);
-    LIST_INSERT_HEAD(&c->streams, st, link);
-    return nghttp2_session_set_stream_user_data(session, st->id, st);
+    struct stream *stream = MEM_NEW(struct stream);
+    refcount_init(&stream->refs);
+    stream->server = connection->server;
+    stream->connection = connection;
+    stream->id = frame->hd.stream_id;
+    stream->wake = (struct loop_call){ .run = on_wake, .arg = stream };
+    mutex_init(&stream->lock);
+    cond_init(&stream->room);
+    LIST_INSERT_HEAD(&connection->streams, stream, link);
+    return nghttp2_session_set_stream_user_data(session, stream->id, stream);
 }
 
 static int on_header(nghttp2_session *session, const nghttp2_frame *frame, const uint8_t *name,
-                     size_t name_n, const uint8_t *value, size_t value_n, uint8_t flags, void *arg)
+                     size_t name_bytes, const uint8_t *value, size_t value_bytes, uint8_t flags,
+                     void *arg)
 {
-    struct stream *st = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
-    struct str key = str_of((const char *)name, name_n),
-               text = str_of((const char *)value, value_n);
+    struct stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    struct str key = str_of((const char *)name, name_bytes),
+               text = str_of((const char *)value, value_bytes);
     (void)flags;
     (void)arg;
-    if (st && str_eq(key, STR(":path")) && st->method.n == 0)
-        buf_str(&st->method, text);
-    if (st && st->server->o.authorize && is_request_head(frame) &&
-        str_eq(key, STR("authorization")) && st->authorization.n == 0)
-        buf_str(&st->authorization, text);
-    if (st && str_eq(key, STR("grpc-timeout")))
-        st->pub.timeout_ms = read_timeout(text);
+    if (stream && str_eq(key, STR(":path")) && stream->method.n == 0)
+        buf_str(&stream->method, text);
+    if (stream && stream->server->options.authorize && is_request_head(frame) &&
+        str_eq(key, STR("authorization")) && stream->authorization.n == 0)
+        buf_str(&stream->authorization, text);
+    if (stream && str_eq(key, STR("grpc-timeout")))
+        stream->pub.timeout_ms = parse_timeout_ms(text);
     return 0;
 }
 
 static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const uint8_t *bytes,
                    size_t n, void *arg)
 {
-    struct stream *st = nghttp2_session_get_stream_user_data(session, id);
+    struct stream *stream = nghttp2_session_get_stream_user_data(session, id);
     (void)flags;
     (void)arg;
-    if (!st || st->handled)
+    if (!stream || stream->is_dispatched)
         return 0;
-    buf_append(&st->request, bytes, n);
-    if (is_reflection(st) ? !reflect(st) : st->request.n > GRPC_REQUEST_BYTES_MAX) {
-        st->handled = true;
-        st->connection->calls++;
-        reject_call(st, GRPC_RESOURCE_EXHAUSTED, "the request is too long");
+    buf_append(&stream->request, bytes, n);
+    const bool fits =
+        is_reflection(stream) ? reflect(stream) : stream->request.n <= GRPC_REQUEST_BYTES_MAX;
+    if (!fits) {
+        stream->is_dispatched = true;
+        stream->connection->active_calls++;
+        end_call(stream, GRPC_RESOURCE_EXHAUSTED, "the request is too long");
     }
     return 0;
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *arg)
 {
-    bool whole = (frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS) &&
-                 (frame->hd.flags & NGHTTP2_FLAG_END_STREAM);
-    struct stream *st = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
+    bool ends_request = (frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS) &&
+                        (frame->hd.flags & NGHTTP2_FLAG_END_STREAM);
+    struct stream *stream = nghttp2_session_get_stream_user_data(session, frame->hd.stream_id);
     (void)arg;
-    if (st && st->server->o.authorize && is_request_head(frame))
-        authorize(st);
-    if (st && whole)
-        handle(st);
-    if (st)
-        count_bytes(st);
+    if (stream && stream->server->options.authorize && is_request_head(frame))
+        authorize(stream);
+    if (stream && ends_request)
+        dispatch_call(stream);
+    if (stream)
+        account_memory(stream);
     return 0;
 }
 
@@ -543,56 +571,57 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 }
 
 /* Detaches a completed or cancelled stream from its connection. */
-static void detach(struct stream *st)
+static void detach_stream(struct stream *stream)
 {
-    struct grpc_server *s = st->server;
-    LIST_REMOVE(st, link);
-    st->connection->calls -= st->handled;
-    st->connection->bytes -= st->bytes;
-    s->bytes -= st->bytes;
-    st->connection = NULL;
-    mutex_lock(&st->lock);
-    atomic_store(&st->gone, true);
-    pthread_cond_broadcast(&st->room);
-    mutex_unlock(&st->lock);
-    release(st);
+    struct grpc_server *server = stream->server;
+    LIST_REMOVE(stream, link);
+    if (stream->is_dispatched)
+        stream->connection->active_calls--;
+    stream->connection->bytes -= stream->bytes;
+    server->bytes -= stream->bytes;
+    stream->connection = NULL;
+    mutex_lock(&stream->lock);
+    atomic_store(&stream->is_detached, true);
+    cond_broadcast(&stream->room);
+    mutex_unlock(&stream->lock);
+    stream_release(stream);
 }
 
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t code, void *arg)
 {
-    struct stream *st = nghttp2_session_get_stream_user_data(session, id);
+    struct stream *stream = nghttp2_session_get_stream_user_data(session, id);
     (void)code;
     (void)arg;
-    if (st)
-        detach(st);
+    if (stream)
+        detach_stream(stream);
     return 0;
 }
 
 /* ---- connections ---- */
 
-static void close_connection(struct connection *c)
+static void close_connection(struct connection *connection)
 {
-    if (c->closing)
+    if (connection->closing)
         return;
-    c->closing = true;
-    while (!LIST_EMPTY(&c->streams))
-        detach(LIST_FIRST(&c->streams));
-    LIST_REMOVE(c, link);
-    tcp_free(c->tcp);
-    nghttp2_session_del(c->session);
-    mem_free(c);
+    connection->closing = true;
+    while (!LIST_EMPTY(&connection->streams))
+        detach_stream(LIST_FIRST(&connection->streams));
+    LIST_REMOVE(connection, link);
+    tcp_free(connection->tcp);
+    nghttp2_session_del(connection->session);
+    mem_free(connection);
 }
 
 static void on_bytes(void *arg, struct str bytes)
 {
-    struct connection *c = arg;
-    struct grpc_server *s = c->server;
-    tcp_set_deadline(c->tcp, mono_add(clock_mono(), IDLE_MS));
-    if (nghttp2_session_mem_recv(c->session, (const uint8_t *)bytes.p, bytes.n) < 0)
-        close_connection(c);
+    struct connection *connection = arg;
+    struct grpc_server *server = connection->server;
+    tcp_set_deadline(connection->tcp, mono_add(clock_mono(), IDLE_MS));
+    if (nghttp2_session_mem_recv(connection->session, (const uint8_t *)bytes.p, bytes.n) < 0)
+        close_connection(connection);
     else
-        flush_session(c);
-    enforce_memory_limit(s);
+        flush_session(connection);
+    enforce_memory_limit(server);
 }
 
 static void on_drained(void *arg)
@@ -606,148 +635,156 @@ static void on_closed(void *arg, const struct err *why)
     close_connection(arg);
 }
 
-static void make_session(struct connection *c)
+static void make_session(struct connection *connection)
 {
-    nghttp2_session_callbacks *calls;
+    nghttp2_session_callbacks *callbacks;
     const nghttp2_settings_entry settings[] = {
         { NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, STREAMS_MAX },
         { NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, 64 * 1024 }
     };
-    int failed = nghttp2_session_callbacks_new(&calls);
+    int failed = nghttp2_session_callbacks_new(&callbacks);
     ASSERT(!failed);
-    nghttp2_session_callbacks_set_on_begin_headers_callback(calls, on_begin_headers);
-    nghttp2_session_callbacks_set_on_header_callback(calls, on_header);
-    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(calls, on_data);
-    nghttp2_session_callbacks_set_on_frame_recv_callback(calls, on_frame);
-    nghttp2_session_callbacks_set_on_frame_send_callback(calls, on_frame_sent);
-    nghttp2_session_callbacks_set_on_stream_close_callback(calls, on_stream_close);
-    failed = nghttp2_session_server_new(&c->session, calls, c);
+    nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks, on_begin_headers);
+    nghttp2_session_callbacks_set_on_header_callback(callbacks, on_header);
+    nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data);
+    nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame);
+    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
+    nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_close);
+    failed = nghttp2_session_server_new(&connection->session, callbacks, connection);
     ASSERT(!failed);
-    nghttp2_session_callbacks_del(calls);
-    nghttp2_submit_settings(c->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
+    nghttp2_session_callbacks_del(callbacks);
+    nghttp2_submit_settings(connection->session, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
 }
 
-static void evict_idle_connection(struct grpc_server *s)
+/* Makes room at the connection limit. The list starts with the newest connection, so the last candidate is the oldest. */
+static void evict_idle_connection(struct grpc_server *server)
 {
-    struct connection *silent = NULL, *idle = NULL;
-    size_t n = 0;
-    for (struct connection *c = LIST_FIRST(&s->connections); c;
-         c = LIST_NEXT(c, link), n++) { /* the newest first */
-        if (c->calls == 0)
-            *(c->called ? &idle : &silent) = c;
+    struct connection *never_used = NULL, *idle = NULL;
+    size_t count = 0;
+    for (struct connection *connection = LIST_FIRST(&server->connections); connection;
+         connection = LIST_NEXT(connection, link)) {
+        count++;
+        if (connection->active_calls > 0)
+            continue;
+        if (connection->called)
+            idle = connection;
+        else
+            never_used = connection;
     }
-    if (n >= s->connections_max && (silent || idle))
-        close_connection(silent ? silent : idle);
+    if (count >= server->connections_max && (never_used || idle))
+        close_connection(never_used ? never_used : idle);
 }
 
-static void accepted(void *arg, struct tcp *tcp)
+static void on_accepted(void *arg, struct tcp *tcp)
 {
-    struct grpc_server *s = arg;
-    evict_idle_connection(s);
-    struct connection *c = MEM_NEW(struct connection);
-    c->server = s;
-    c->tcp = tcp;
-    make_session(c);
-    LIST_INSERT_HEAD(&s->connections, c, link);
+    struct grpc_server *server = arg;
+    evict_idle_connection(server);
+    struct connection *connection = MEM_NEW(struct connection);
+    connection->server = server;
+    connection->tcp = tcp;
+    make_session(connection);
+    LIST_INSERT_HEAD(&server->connections, connection, link);
     tcp_set_events(
         tcp, &(struct tcp_events){ .data = on_bytes, .closed = on_closed, .drained = on_drained },
-        c);
+        connection);
 }
 
-static struct tls_server *owners_tls(void *arg)
+static struct tls_server *current_tls(void *arg)
 {
-    const struct grpc_server *s = arg;
-    return s->o.tls(s->o.arg);
+    const struct grpc_server *server = arg;
+    return server->options.tls(server->options.arg);
 }
 
 /* ---- Lifecycle ---- */
 
-static void run(void *arg)
+static void server_thread_main(void *arg)
 {
-    struct grpc_server *s = arg;
-    loop_run(s->loop);
+    struct grpc_server *server = arg;
+    loop_run(server->loop);
 }
 
 static void on_stop(void *arg)
 {
-    struct grpc_server *s = arg;
-    s->stopping = true;
-    tcp_listener_free(s->listener);
-    s->listener = NULL;
-    while (!LIST_EMPTY(&s->connections))
-        close_connection(LIST_FIRST(&s->connections));
-    mutex_lock(&s->lock);
-    s->stopped = true;
-    pthread_cond_signal(&s->changed);
-    mutex_unlock(&s->lock);
+    struct grpc_server *server = arg;
+    server->stopping = true;
+    tcp_listener_free(server->listener);
+    server->listener = NULL;
+    while (!LIST_EMPTY(&server->connections))
+        close_connection(LIST_FIRST(&server->connections));
+    mutex_lock(&server->lock);
+    server->stopped = true;
+    cond_signal(&server->changed);
+    mutex_unlock(&server->lock);
 }
 
-struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struct err *err)
+struct grpc_server *grpc_server_start(const struct grpc_server_options *options, struct err *err)
 {
-    struct grpc_server *s = MEM_NEW(struct grpc_server);
-    s->o = *o;
-    s->o.held_bytes_max = o->held_bytes_max ? o->held_bytes_max : HELD_BYTES_MAX;
-    s->loop = loop_new_timed("grpc");
-    s->stop = (struct loop_call){ .run = on_stop, .arg = s };
-    mutex_init(&s->lock);
-    pthread_cond_init(&s->changed, NULL);
-    const uint64_t share =
-        fd_limit_get() / 4; /* Leave descriptors for other ports, files and receivers. */
-    s->connections_max = share < CONNECTIONS_MAX ? (size_t)share : CONNECTIONS_MAX;
-    const struct tcp_listener_options l = { .address = o->address,
-                                            .accepted = accepted,
-                                            .arg = s,
-                                            .tls = o->tls ? owners_tls : NULL,
-                                            .http2 = true,
-                                            .deadline_ms = IDLE_MS,
-                                            .connections_max = s->connections_max + 1 };
-    s->listener = tcp_listen(s->loop, NULL, &l, err);
+    struct grpc_server *server = MEM_NEW(struct grpc_server);
+    server->options = *options;
+    server->options.held_bytes_max =
+        options->held_bytes_max ? options->held_bytes_max : HELD_BYTES_MAX;
+    server->loop = loop_new_timed("grpc");
+    server->stop = (struct loop_call){ .run = on_stop, .arg = server };
+    mutex_init(&server->lock);
+    cond_init(&server->changed);
 
-    if (s->listener) {
-        s->address = *tcp_listener_address(s->listener);
-        if (thread_start(&s->thread, "grpc", run, s, err))
-            return s;
+    /* Leave descriptors for other ports, files and receivers. */
+    server->connections_max = (size_t)min_u64(fd_limit_get() / 4, CONNECTIONS_MAX);
+    const struct tcp_listener_options listener_options = { .address = options->address,
+                                                           .accepted = on_accepted,
+                                                           .arg = server,
+                                                           .tls = options->tls ? current_tls : NULL,
+                                                           .http2 = true,
+                                                           .deadline_ms = IDLE_MS,
+                                                           .connections_max =
+                                                               server->connections_max + 1 };
+    server->listener = tcp_listen(server->loop, NULL, &listener_options, err);
+
+    if (server->listener) {
+        server->address = *tcp_listener_address(server->listener);
+        if (thread_start(&server->thread, "grpc", server_thread_main, server, err))
+            return server;
     }
 
-    grpc_server_free(s);
+    grpc_server_free(server);
     return NULL;
 }
 
-const struct addr *grpc_server_address(const struct grpc_server *s)
+const struct addr *grpc_server_address(const struct grpc_server *server)
 {
-    return &s->address;
+    return &server->address;
 }
 
-void grpc_server_stop(struct grpc_server *s)
+void grpc_server_stop(struct grpc_server *server)
 {
-    if (!s->thread.started || s->stop_requested)
+    if (!server->thread.started || server->stop_requested)
         return;
-    s->stop_requested = true;
-    loop_post(s->loop, &s->stop);
-    mutex_lock(&s->lock);
-    while (!s->stopped)
-        pthread_cond_wait(&s->changed, &s->lock.m);
-    mutex_unlock(&s->lock);
+    server->stop_requested = true;
+    loop_post(server->loop, &server->stop);
+    mutex_lock(&server->lock);
+    while (!server->stopped)
+        cond_wait(&server->changed, &server->lock);
+    mutex_unlock(&server->lock);
 }
 
-void grpc_server_free(struct grpc_server *s)
+void grpc_server_free(struct grpc_server *server)
 {
-    if (!s)
+    if (!server)
         return;
-    if (s->thread.started) {
-        grpc_server_stop(s);
-        mutex_lock(&s->lock);
-        while (s->held)
-            pthread_cond_wait(&s->changed, &s->lock.m);
-        mutex_unlock(&s->lock);
-        loop_stop(s->loop);
-        thread_join(&s->thread);
+    if (server->thread.started) {
+        grpc_server_stop(server);
+        mutex_lock(&server->lock);
+        while (server->unfinished_calls)
+            cond_wait(&server->changed, &server->lock);
+        mutex_unlock(&server->lock);
+        loop_stop(server->loop);
+        thread_join(&server->thread);
     }
 
-    loop_run_once(s->loop, 0); /* Run the calls that are still posted. */
-    tcp_listener_free(s->listener);
-    loop_free(s->loop);
-    pthread_cond_destroy(&s->changed);
-    mutex_deinit(&s->lock);
-    mem_free(s);
+    loop_run_once(server->loop, 0); /* Run the calls that are still posted. */
+    tcp_listener_free(server->listener);
+    loop_free(server->loop);
+    cond_deinit(&server->changed);
+    mutex_deinit(&server->lock);
+    mem_free(server);
 }

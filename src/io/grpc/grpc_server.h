@@ -19,19 +19,20 @@
 #include "base/str.h"
 #include "io/net/addr.h"
 
-enum grpc_status { /* those that are used here */
-                   GRPC_OK = 0,
-                   GRPC_CANCELLED = 1,
-                   GRPC_UNKNOWN = 2,
-                   GRPC_INVALID_ARGUMENT = 3,
-                   GRPC_DEADLINE_EXCEEDED = 4,
-                   GRPC_PERMISSION_DENIED = 7,
-                   GRPC_RESOURCE_EXHAUSTED = 8,
-                   GRPC_ABORTED = 10,
-                   GRPC_UNIMPLEMENTED = 12,
-                   GRPC_INTERNAL = 13,
-                   GRPC_UNAVAILABLE = 14,
-                   GRPC_UNAUTHENTICATED = 16,
+/* The gRPC status codes that tocsin uses. */
+enum grpc_status {
+    GRPC_OK = 0,
+    GRPC_CANCELLED = 1,
+    GRPC_UNKNOWN = 2,
+    GRPC_INVALID_ARGUMENT = 3,
+    GRPC_DEADLINE_EXCEEDED = 4,
+    GRPC_PERMISSION_DENIED = 7,
+    GRPC_RESOURCE_EXHAUSTED = 8,
+    GRPC_ABORTED = 10,
+    GRPC_UNIMPLEMENTED = 12,
+    GRPC_INTERNAL = 13,
+    GRPC_UNAVAILABLE = 14,
+    GRPC_UNAUTHENTICATED = 16,
 };
 
 #define GRPC_REQUEST_BYTES_MAX ((size_t)16 << 20)
@@ -49,13 +50,13 @@ struct grpc_call {
 
 /* Queues a response. Returns false if the call was cancelled; it must still be finished. Any thread
  * may send, but only one at a time. */
-MUST_CHECK bool grpc_call_send(struct grpc_call *c, struct str message);
+MUST_CHECK bool grpc_call_send(struct grpc_call *call, struct str message);
 
 /* Returns true if the call was cancelled. May be called on any thread. */
-bool grpc_call_is_cancelled(const struct grpc_call *c);
+bool grpc_call_is_cancelled(const struct grpc_call *call);
 
-/* Ends the call with a status. c is invalid afterwards. */
-void grpc_call_finish(struct grpc_call *c, enum grpc_status status, struct str message);
+/* Ends the call with a status. call is invalid afterwards. */
+void grpc_call_finish(struct grpc_call *call, enum grpc_status status, struct str message);
 
 /* What is known about a call when its headers have arrived. */
 struct grpc_caller {
@@ -66,8 +67,8 @@ struct grpc_caller {
 };
 
 struct grpc_server_options {
-    struct str address;                             /* "host:port" */
-    void (*handle)(void *arg, struct grpc_call *c); /* on the loop */
+    struct str address;                                /* "host:port" */
+    void (*handle)(void *arg, struct grpc_call *call); /* Runs on the loop. */
     void *arg;
 
     /* An optional check of every call, including reflection and health checks. It runs on the loop
@@ -78,7 +79,7 @@ struct grpc_server_options {
     /* An optional handler for server reflection, the only call with a request stream. It runs on
      * the loop and appends the response to one request. */
     void (*reflect)(struct str request, struct buf *response);
-    struct tls_server *(*tls)(void *arg); /* as tcp_listener_options.tls; NULL: plain */
+    struct tls_server *(*tls)(void *arg); /* As in tcp_listener_options. NULL disables TLS. */
 
     /* The limit on the total size of requests and of unsent responses of finished calls, or 0 for
      * 512 MiB. */
@@ -87,13 +88,13 @@ struct grpc_server_options {
 struct grpc_server;
 
 /* Listens and serves on a new thread. Returns NULL and sets err on failure. */
-struct grpc_server *grpc_server_start(const struct grpc_server_options *o, struct err *err);
-const struct addr *grpc_server_address(const struct grpc_server *s);
+struct grpc_server *grpc_server_start(const struct grpc_server_options *options, struct err *err);
+const struct addr *grpc_server_address(const struct grpc_server *server);
 
 /* Stops accepting calls and cancels the running ones. */
-void grpc_server_stop(struct grpc_server *s);
+void grpc_server_stop(struct grpc_server *server);
 
-/* Waits until all calls are finished and frees s, which may be NULL. */
-void grpc_server_free(struct grpc_server *s);
+/* Waits until all calls are finished and frees server, which may be NULL. */
+void grpc_server_free(struct grpc_server *server);
 
 #endif

@@ -18,16 +18,16 @@ static void add_warning(struct collected *all, struct str text)
 }
 
 /* Collects the messages of one call, up to the first that cannot be decoded. */
-static void collect_response(struct collected *all, enum metadata_api t,
-                             const struct endpoint *from, const struct grpc_request *q)
+static void collect_response(struct collected *all, enum metadata_api api,
+                             const struct endpoint *from, const struct grpc_request *call)
 {
-    struct err err = q->err;
+    struct err err = call->err;
     bool decoded = true;
-    for (struct str rest = buf_view(&q->messages), message;
-         decoded && grpc_next(&rest, &message);) {
+    struct str rest = buf_view(&call->messages), message;
+    while (decoded && grpc_next(&rest, &message)) {
         ProtobufCMessage *result;
         struct str warning;
-        decoded = metadata_api_response_read(all->arena, t, message, &result, &warning, &err);
+        decoded = metadata_api_response_read(all->arena, api, message, &result, &warning, &err);
         if (warning.n)
             add_warning(all, warning);
         if (result) {
@@ -36,47 +36,48 @@ static void collect_response(struct collected *all, enum metadata_api t,
         }
     }
 
-    if (!q->ok || !decoded)
+    if (!call->ok || !decoded)
         add_warning(all, arena_printf(all->arena, "request to %.*s failed: %s",
                                       STR_ARG(from->address), err.text));
 }
 
-static bool supports_api(const struct store_info *i, enum metadata_api t)
+static bool supports_api(const struct store_info *info, enum metadata_api api)
 {
-    return t == METADATA_API_RULES      ? i->has_rules
-           : t == METADATA_API_TARGETS  ? i->has_targets
-           : t == METADATA_API_METADATA ? i->has_metadata
-                                        : t == METADATA_API_EXEMPLARS && i->has_exemplars;
+    return (api == METADATA_API_RULES && info->has_rules) ||
+           (api == METADATA_API_TARGETS && info->has_targets) ||
+           (api == METADATA_API_METADATA && info->has_metadata) ||
+           (api == METADATA_API_EXEMPLARS && info->has_exemplars);
 }
 
-bool view_api_request(const struct view *v, struct fanout *fanout, enum metadata_api t,
+bool view_api_request(const struct view *view, struct fanout *fanout, enum metadata_api api,
                       const ProtobufCMessage *request, struct view_api_result *out, struct err *err)
 {
-    struct arena *a = fanout->arena;
+    struct arena *arena = fanout->arena;
     struct buf message = { 0 };
     proto_encode(&message, request);
 
-    struct endpoints_view *stores = endpoints_acquire(v->endpoints);
-    struct grpc_request *calls = arena_alloc_array(a, stores->n, sizeof *calls);
-    const struct endpoint **to = arena_alloc_array(a, stores->n, sizeof(struct endpoint *));
+    struct endpoints_view *stores = endpoints_acquire(view->endpoints);
+    struct grpc_request *calls = arena_alloc_array(arena, stores->n, sizeof *calls);
+    const struct endpoint **to = arena_alloc_array(arena, stores->n, sizeof(struct endpoint *));
     size_t count = 0;
     for (size_t i = 0; i < stores->n; i++) {
-        const struct endpoint *e = &stores->v[i];
-        if (!e->known || !supports_api(&e->info, t) || (e->error.n && !e->strict))
+        const struct endpoint *endpoint = &stores->v[i];
+        if (!endpoint->known || !supports_api(&endpoint->info, api) ||
+            (endpoint->error.n && !endpoint->strict))
             continue;
-        to[count] = e;
-        calls[count++] = (struct grpc_request){ .method = metadata_api_methods[t],
+        to[count] = endpoint;
+        calls[count++] = (struct grpc_request){ .method = metadata_api_methods[api],
                                                 .message = buf_view(&message),
-                                                .timeout_ms = v->timeout_ms,
-                                                .silence_ms = v->idle_timeout_ms,
+                                                .timeout_ms = view->timeout_ms,
+                                                .idle_timeout_ms = view->idle_timeout_ms,
                                                 .bytes_max = RESPONSE_BYTES_MAX };
     }
     const bool ok = fanout_call(fanout, to, calls, count, err);
 
-    struct collected all = { .arena = a };
+    struct collected all = { .arena = arena };
     for (size_t i = 0; i < count; i++) {
         if (ok)
-            collect_response(&all, t, to[i], &calls[i]);
+            collect_response(&all, api, to[i], &calls[i]);
         buf_deinit(&calls[i].messages);
     }
     endpoints_release(stores);

@@ -16,21 +16,21 @@
 struct request_storage {
     struct storage base;
     const struct view *view;
-    struct view_options o;
+    struct view_options options;
 };
 
 /* The calls for one request. Their responses live until the querier is closed, because series point
  * into them. */
 struct responses {
     struct responses *next;
-    struct grpc_request *v;
-    const struct endpoint **of; /* The endpoint of each call. */
+    struct grpc_request *calls;
+    const struct endpoint **endpoints; /* The endpoint of each call. */
     size_t n;
 };
 
 struct view_querier {
     struct querier base;
-    const struct request_storage *from;
+    const struct request_storage *storage;
     struct endpoints_view *endpoints;
     struct fanout fanout;
     struct responses *responses;
@@ -47,7 +47,7 @@ struct part { /* A series as one store sent it. */
 };
 struct joined_series { /* The parts from all stores that have the same labels. */
     struct series base;
-    struct view_querier *q;
+    struct view_querier *querier;
     const struct part *parts;
     size_t parts_count;
     enum view_aggregate aggregate;
@@ -56,7 +56,7 @@ struct joined_series { /* The parts from all stores that have the same labels. *
 struct joined_set {
     struct series_set base;
     struct joined_series *v;
-    size_t n, at;
+    size_t n, position;
 };
 
 static struct view_querier *querier_of(const struct querier *q)
@@ -67,151 +67,162 @@ static struct view_querier *querier_of(const struct querier *q)
 
 /* ---- warnings ---- */
 
-static void warn(struct view_querier *q, struct str text)
+static void record_warning(struct view_querier *querier, struct str text)
 {
-    if (str_among(q->warnings, q->warnings_count, text))
+    if (str_among(querier->warnings, querier->warnings_count, text))
         return;
-    MEM_RESERVE(q->warnings, q->warnings_capacity, q->warnings_count + 1);
-    q->warnings[q->warnings_count++] = arena_str(q->base.arena, text);
+    MEM_RESERVE(querier->warnings, querier->warnings_capacity, querier->warnings_count + 1);
+    querier->warnings[querier->warnings_count++] = arena_str(querier->base.arena, text);
 }
 
 static struct strs view_warnings(const struct querier *base)
 {
-    const struct view_querier *q = querier_of(base);
-    return (struct strs){ q->warnings, q->warnings_count };
+    const struct view_querier *querier = querier_of(base);
+    return (struct strs){ querier->warnings, querier->warnings_count };
 }
 
 /* ---- selecting stores ---- */
 
 /* Returns whether series with these external labels could match. Matchers on other labels are left
  * to the store. */
-static bool labels_may_match(struct labels external, const struct matchers *ms)
+static bool labels_may_match(struct labels external, const struct matchers *matchers)
 {
-    for (size_t i = 0; ms && i < ms->n; i++)
-        if (labels_has(external, ms->v[i].name) &&
-            !matcher_matches_value(&ms->v[i], labels_get(external, ms->v[i].name)))
+    for (size_t i = 0; matchers && i < matchers->n; i++)
+        if (labels_has(external, matchers->v[i].name) &&
+            !matcher_matches_value(&matchers->v[i], labels_get(external, matchers->v[i].name)))
             return false;
     return true;
 }
 
-static bool is_chosen(const struct view_options *o, struct str address)
+static bool matches_store_filter(const struct view_options *options, struct str address)
 {
     const struct label l = { STR("__address__"), address };
-    for (size_t i = 0; i < o->store_match_count; i++)
-        if (matchers_match(&o->store_match[i], (struct labels){ &l, 1 }))
+    for (size_t i = 0; i < options->store_match_count; i++)
+        if (matchers_match(&options->store_match[i], (struct labels){ &l, 1 }))
             return true;
-    return o->store_match_count == 0;
+    return options->store_match_count == 0;
 }
 
-static bool should_query(const struct view_querier *q, const struct endpoint *e,
-                         const struct matchers *ms, int64_t mint, int64_t maxt)
+/* Returns whether the endpoint may have matching series in [mint, maxt]. An endpoint that has
+ * not announced its data is included if it is strict or new, so that its failure is reported. */
+static bool should_query(const struct view_querier *querier, const struct endpoint *endpoint,
+                         const struct matchers *matchers, int64_t mint, int64_t maxt)
 {
-    const struct matchers *external = q->from->o.external;
-    bool may = e->info.spans_count == 0;
-    if (!is_chosen(&q->from->o, e->address))
+    const struct matchers *external = querier->storage->options.external;
+    bool may_match = endpoint->info.spans_count == 0;
+    if (!matches_store_filter(&querier->storage->options, endpoint->address))
         return false;
-    if (!e->known)
-        return e->strict || e->awaited;
-    for (size_t i = 0; !may && i < e->info.spans_count; i++)
-        may = external ? matchers_match(external, e->info.spans[i].labels)
-                       : labels_may_match(e->info.spans[i].labels, ms);
-    return may && e->info.has_store && mint <= e->info.maxt && maxt >= e->info.mint;
+    if (!endpoint->known)
+        return endpoint->strict || endpoint->awaited;
+    for (size_t i = 0; !may_match && i < endpoint->info.spans_count; i++)
+        may_match = external ? matchers_match(external, endpoint->info.spans[i].labels)
+                             : labels_may_match(endpoint->info.spans[i].labels, matchers);
+    return may_match && endpoint->info.has_store && mint <= endpoint->info.maxt &&
+           maxt >= endpoint->info.mint;
 }
 
 /* ---- sending requests ---- */
 
 /* Reports a failed store as a warning or, if partial responses are disabled, fails. */
-static bool report_failure(struct view_querier *q, struct str address, struct str why,
+static bool report_failure(struct view_querier *querier, struct str address, struct str reason,
                            struct err *err)
 {
-    struct str text =
-        arena_printf(q->base.arena, "receive from %.*s: %.*s", STR_ARG(address), STR_ARG(why));
-    if (!q->from->o.partial)
+    struct str text = arena_printf(querier->base.arena, "receive from %.*s: %.*s", STR_ARG(address),
+                                   STR_ARG(reason));
+    if (!querier->storage->options.partial)
         return err_set(err, ERR_INVALID, "%.*s", STR_ARG(text));
-    warn(q, text);
+    record_warning(querier, text);
     return true;
 }
 
 /* Encodes the request with additional matchers, in the query's arena. */
-static struct str encode_request(struct view_querier *q, enum store_method kind,
-                                 struct store_request r, const struct matchers *more)
+static struct str encode_request(struct view_querier *querier, enum store_method method,
+                                 struct store_request request, const struct matchers *more)
 {
     struct buf message = { 0 };
-    struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + more->n, sizeof *v);
-    for (size_t i = 0; i < r.matchers.n + more->n; i++)
-        v[i] = i < r.matchers.n ? r.matchers.v[i] : more->v[i - r.matchers.n];
-    r.matchers = (struct matchers){ v, r.matchers.n + more->n };
-    store_request_write(&message, kind, &r);
-    return arena_str_take(q->base.arena, &message);
+    struct matcher *v =
+        arena_alloc_array(querier->base.arena, request.matchers.n + more->n, sizeof *v);
+    for (size_t i = 0; i < request.matchers.n + more->n; i++)
+        v[i] = i < request.matchers.n ? request.matchers.v[i] : more->v[i - request.matchers.n];
+    request.matchers = (struct matchers){ v, request.matchers.n + more->n };
+    store_request_write(&message, method, &request);
+    return arena_str_take(querier->base.arena, &message);
 }
 
 /* Fails if the querier has no endpoint that it could send a request to. */
-static bool require_endpoint(struct view_querier *q, struct err *err)
+static bool require_endpoint(struct view_querier *querier, struct err *err)
 {
-    const struct endpoints_view *all = q->endpoints;
+    const struct endpoints_view *all = querier->endpoints;
     for (size_t i = 0; i < all->n; i++)
         if (all->v[i].targets.n)
             return true;
-    return all->n ? report_failure(q, all->v[0].address, all->v[0].error, err)
+    return all->n ? report_failure(querier, all->v[0].address, all->v[0].error, err)
                   : err_set(err, ERR_INVALID,
                             "no StoreAPI endpoints are known and partial responses are disabled");
 }
 
 /* Sends the request to the selected stores and waits. The responses become the first element of
- * q->responses. */
-static bool call_stores(struct view_querier *q, enum store_method kind, struct store_request *r,
-                        struct err *err)
+ * querier->responses. */
+static bool call_stores(struct view_querier *querier, enum store_method method,
+                        struct store_request *request, struct err *err)
 {
-    struct responses *out = ARENA_NEW(q->base.arena, struct responses);
-    const struct endpoints_view *all = q->endpoints;
-    *out =
-        (struct responses){ q->responses, arena_alloc_array(q->base.arena, all->n, sizeof *out->v),
-                            arena_alloc_array(q->base.arena, all->n, sizeof *out->of), 0 };
-    q->responses = out;
+    struct responses *out = ARENA_NEW(querier->base.arena, struct responses);
+    const struct endpoints_view *all = querier->endpoints;
+    *out = (struct responses){
+        .next = querier->responses,
+        .calls = arena_alloc_array(querier->base.arena, all->n, sizeof *out->calls),
+        .endpoints = arena_alloc_array(querier->base.arena, all->n, sizeof *out->endpoints)
+    };
+    querier->responses = out;
 
-    const bool had_matchers = r->matchers.n > 0;
-    if (!selector_labels_match(q->base.arena, q->from->view->selector_labels, &r->matchers))
+    const bool had_matchers = request->matchers.n > 0;
+    if (!selector_labels_match(querier->base.arena, querier->storage->view->selector_labels,
+                               &request->matchers))
         return true;
-    if (kind == STORE_METHOD_SERIES && had_matchers && r->matchers.n == 0)
+    if (method == STORE_METHOD_SERIES && had_matchers && request->matchers.n == 0)
         return err_set(err, ERR_INVALID, "no matchers specified (excluding selector labels)");
-    if (!q->from->o.partial && !require_endpoint(q, err))
+    if (!querier->storage->options.partial && !require_endpoint(querier, err))
         return false;
 
-    const struct str common = encode_request(q, kind, *r, &(struct matchers){ 0 });
+    const struct str common = encode_request(querier, method, *request, &(struct matchers){ 0 });
     for (size_t i = 0; i < all->n; i++) {
-        const struct endpoint *e = &all->v[i];
-        if (!should_query(q, e, &r->matchers, r->mint, r->maxt))
+        const struct endpoint *endpoint = &all->v[i];
+        if (!should_query(querier, endpoint, &request->matchers, request->mint, request->maxt))
             continue;
 
         /* fanout_call() reports the health check's error for an unhealthy endpoint. Without partial
          * responses there must not even be a warning, because a Thanos querier above this one would
          * turn it into an error. */
-        if (e->error.n && !e->strict && !q->from->o.partial)
+        if (endpoint->error.n && !endpoint->strict && !querier->storage->options.partial)
             continue;
-        out->of[out->n] = e;
-        out->v[out->n++] = (struct grpc_request){
-            .message = e->selected.n ? encode_request(q, kind, *r, &e->selected) : common,
-            .method = store_method_paths[kind],
-            .timeout_ms = q->from->view->timeout_ms,
-            .silence_ms = q->from->view->idle_timeout_ms
-        };
+        out->endpoints[out->n] = endpoint;
+        out->calls[out->n++] =
+            (struct grpc_request){ .message = endpoint->selected.n
+                                                  ? encode_request(querier, method, *request,
+                                                                   &endpoint->selected)
+                                                  : common,
+                                   .method = store_method_paths[method],
+                                   .timeout_ms = querier->storage->view->timeout_ms,
+                                   .idle_timeout_ms = querier->storage->view->idle_timeout_ms };
     }
 
-    return fanout_call(&q->fanout, out->of, out->v, out->n, err);
+    return fanout_call(&querier->fanout, out->endpoints, out->calls, out->n, err);
 }
 
 /* Sets *rest to the messages of call i. Fails if the call failed and partial responses are
  * disabled. */
-static bool check_response(struct view_querier *q, const struct responses *from, size_t i,
+static bool check_response(struct view_querier *querier, const struct responses *from, size_t i,
                            struct str *rest, struct err *err)
 {
-    const struct grpc_request *call = &from->v[i];
+    const struct grpc_request *call = &from->calls[i];
     *rest = buf_view(&call->messages);
-    return call->ok || report_failure(q, from->of[i]->address, err_text(&call->err), err);
+    return call->ok ||
+           report_failure(querier, from->endpoints[i]->address, err_text(&call->err), err);
 }
 
 /* ---- a series ---- */
 
+/* Collects the chunks of the parts, sorted and without duplicates. The caller frees out->v. */
 static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *out, struct err *err)
 {
     bool failed = false;
@@ -225,23 +236,25 @@ static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *o
     return !failed || err_set(err, ERR_INVALID, "a store sent a corrupt chunk");
 }
 
-/* Reads a series with interval deduplication. `how` holds the settings that all replicas share. */
-static bool read_by_interval(const struct joined_series *s, struct view_series how, int64_t mint,
-                             int64_t maxt, struct columns *out, struct err *err)
+/* Reads a series with interval deduplication. `settings` holds the settings that all replicas share. */
+static bool read_by_interval(const struct joined_series *series, struct view_series settings,
+                             int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
-    struct view_series *replicas = mem_alloc_array(s->parts_count, sizeof *replicas);
-    struct store_chunks *chunks = mem_alloc_array(s->parts_count, sizeof *chunks);
+    struct view_series *replicas = mem_alloc_array(series->parts_count, sizeof *replicas);
+    struct store_chunks *chunks = mem_alloc_array(series->parts_count, sizeof *chunks);
     size_t n = 0;
     bool ok = true;
 
-    for (size_t i = 0, same; ok && i < s->parts_count; i += same) {
-        for (same = 1;
-             i + same < s->parts_count && s->parts[i + same].replica == s->parts[i].replica;)
+    /* The parts are sorted by replica. */
+    for (size_t i = 0, same; ok && i < series->parts_count; i += same) {
+        same = 1;
+        while (i + same < series->parts_count &&
+               series->parts[i + same].replica == series->parts[i].replica)
             same++;
-        ok = chunks_of(s->parts + i, same, &chunks[n], err);
-        how.v = chunks[n].v;
-        how.n = chunks[n].n;
-        replicas[n++] = how;
+        ok = chunks_of(series->parts + i, same, &chunks[n], err);
+        settings.chunks = chunks[n].v;
+        settings.chunks_count = chunks[n].n;
+        replicas[n++] = settings;
     }
 
     ok = ok && view_replicas_read(replicas, n, mint, maxt, out, err);
@@ -255,20 +268,21 @@ static bool read_by_interval(const struct joined_series *s, struct view_series h
 static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                         struct err *err)
 {
-    const struct joined_series *s = container_of(base, struct joined_series, base);
-    struct view_series v = { .aggregate = s->aggregate,
-                             .mint = s->q->base.mint,
-                             .maxt = s->q->base.maxt,
-                             .dedup = s->q->from->o.dedup && s->q->from->o.replica_labels.n,
-                             .is_counter = s->is_counter };
-    if (s->q->from->view->by_interval)
-        return read_by_interval(s, v, mint, maxt, out, err);
+    const struct joined_series *series = container_of(base, struct joined_series, base);
+    struct view_series input = { .aggregate = series->aggregate,
+                                 .mint = series->querier->base.mint,
+                                 .maxt = series->querier->base.maxt,
+                                 .dedup = series->querier->storage->options.dedup &&
+                                          series->querier->storage->options.replica_labels.n,
+                                 .is_counter = series->is_counter };
+    if (series->querier->storage->view->by_interval)
+        return read_by_interval(series, input, mint, maxt, out, err);
 
     struct store_chunks chunks = { 0 };
-    bool ok = chunks_of(s->parts, s->parts_count, &chunks, err);
-    v.v = chunks.v;
-    v.n = chunks.n;
-    ok = ok && view_series_read(&v, mint, maxt, out, err);
+    bool ok = chunks_of(series->parts, series->parts_count, &chunks, err);
+    input.chunks = chunks.v;
+    input.chunks_count = chunks.n;
+    ok = ok && view_series_read(&input, mint, maxt, out, err);
     mem_free(chunks.v);
     return ok;
 }
@@ -277,15 +291,15 @@ static bool joined_read(struct series *base, int64_t mint, int64_t maxt, struct 
 static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                           void *arg, struct err *err)
 {
-    const struct joined_series *s = container_of(base, struct joined_series, base);
+    const struct joined_series *series = container_of(base, struct joined_series, base);
     struct store_chunks chunks = { 0 };
     struct buf aggr = { 0 };
-    bool ok = chunks_of(s->parts, s->parts_count, &chunks, err);
+    bool ok = chunks_of(series->parts, series->parts_count, &chunks, err);
     const struct store_chunk *v = chunks.v;
 
     for (size_t i = 0; ok && i < chunks.n; i++) {
         const struct aggr_part *raw = &v[i].parts[STORE_RAW];
-        struct encoded_chunk e = { v[i].mint, v[i].maxt, raw->encoding, raw->bytes };
+        struct encoded_chunk encoded = { v[i].mint, v[i].maxt, raw->encoding, raw->bytes };
         if (v[i].maxt < mint || v[i].mint > maxt)
             continue;
         if (raw->encoding == CHUNK_NONE) {
@@ -293,10 +307,10 @@ static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk
             memcpy(parts.parts, &v[i].parts[1], sizeof parts.parts);
             buf_reset(&aggr);
             aggr_chunk_encode(&parts, &aggr);
-            e.encoding = CHUNK_AGGR;
-            e.bytes = buf_view(&aggr);
+            encoded.encoding = CHUNK_AGGR;
+            encoded.bytes = buf_view(&aggr);
         }
-        ok = visit(arg, &e, err);
+        ok = visit(arg, &encoded, err);
     }
 
     buf_deinit(&aggr);
@@ -308,96 +322,112 @@ static const struct series_ops joined_ops = { .read = joined_read, .chunks = joi
 
 /* ---- selecting ---- */
 
-struct gathering {
-    struct view_querier *q;
-    const struct endpoint *of;
-    struct part *v;
+/* Collects the series of all responses to one request. */
+struct collector {
+    struct view_querier *querier;
+    const struct endpoint *endpoint; /* The sender of the response that is being read. */
+    struct part *parts;
     size_t n, capacity;
 };
 
 /* Removes replica labels, for stores that cannot remove them or were not asked to. */
-static struct labels remove_labels(struct arena *a, struct labels ls, const struct str_list *gone)
+static struct labels remove_labels(struct arena *arena, struct labels labels,
+                                   const struct str_list *names)
 {
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, labels.n, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        if (!str_list_has(gone, ls.v[i].name))
-            v[n++] = ls.v[i];
+    for (size_t i = 0; i < labels.n; i++)
+        if (!str_list_has(names, labels.v[i].name))
+            v[n++] = labels.v[i];
     return (struct labels){ v, n };
 }
 
-static bool add_series(void *arg, const struct store_series *s, struct err *err)
+static bool on_series(void *arg, const struct store_series *series, struct err *err)
 {
-    struct gathering *g = arg;
-    const struct view_options *o = &g->q->from->o;
-    if (g->q->base.arena->used_bytes >
-        g->q->base.arena->limit_bytes - (g->q->base.arena->limit_bytes >> 4))
+    struct collector *collector = arg;
+    const struct view_options *options = &collector->querier->storage->options;
+    struct arena *arena = collector->querier->base.arena;
+
+    /* Stop a sixteenth short of the limit, so that the next series can still be decoded. */
+    if (arena->used_bytes > arena->limit_bytes - arena->limit_bytes / 16)
         return err_set(err, ERR_LIMIT, "too many series: the query exceeds its memory limit");
 
-    MEM_RESERVE(g->v, g->capacity, g->n + 1);
-    g->v[g->n] = (struct part){ s->labels, 0, s->message };
-    if (o->dedup && (!g->of->info.strips_replicas || g->q->from->view->by_interval))
-        g->v[g->n] = (struct part){ remove_labels(g->q->base.arena, s->labels, &o->replica_labels),
-                                    labels_fingerprint(s->labels), s->message };
-    g->n += store_shard_has(&o->shard, g->v[g->n].labels);
+    struct part part = { .labels = series->labels, .message = series->message };
+    if (options->dedup && (!collector->endpoint->info.strips_replicas ||
+                           collector->querier->storage->view->by_interval)) {
+        part.labels = remove_labels(arena, series->labels, &options->replica_labels);
+        part.replica = labels_fingerprint(series->labels);
+    }
+    if (store_shard_has(&options->shard, part.labels)) {
+        MEM_RESERVE(collector->parts, collector->capacity, collector->n + 1);
+        collector->parts[collector->n++] = part;
+    }
     return true;
 }
 
-static void add_warning(void *arg, struct str text)
+static void on_warning(void *arg, struct str text)
 {
-    warn(((struct gathering *)arg)->q, text);
+    record_warning(((struct collector *)arg)->querier, text);
 }
 
-static bool gather(struct view_querier *q, const struct responses *a, struct gathering *g,
-                   struct err *err)
+static bool collect_series(struct view_querier *querier, const struct responses *responses,
+                           struct collector *collector, struct err *err)
 {
-    const struct store_frame_calls calls = { .series = add_series,
-                                             .warning = add_warning,
-                                             .arg = g };
+    const struct store_frame_calls calls = { .series = on_series,
+                                             .warning = on_warning,
+                                             .arg = collector };
     bool ok = true;
-    for (size_t i = 0; ok && i < a->n; i++) {
+    for (size_t i = 0; ok && i < responses->n; i++) {
         struct str rest, frame;
-        g->of = a->of[i];
-        ok = check_response(q, a, i, &rest, err);
+        collector->endpoint = responses->endpoints[i];
+        ok = check_response(querier, responses, i, &rest, err);
         while (ok && grpc_next(&rest, &frame))
-            ok = store_frame_read(q->base.arena, frame, &calls, err);
+            ok = store_frame_read(querier->base.arena, frame, &calls, err);
     }
     return ok;
 }
 
-static int by_labels(const void *x, const void *y)
+static int compare_parts(const void *x, const void *y)
 {
     const struct part *a = x, *b = y;
     const int order = labels_cmp_prometheus(a->labels, b->labels);
-    return order ? order : a->replica < b->replica ? -1 : a->replica > b->replica;
+    if (order != 0)
+        return order;
+    return a->replica < b->replica ? -1 : a->replica > b->replica;
 }
 
 static bool set_next(struct series_set *base, struct series **s, struct err *err)
 {
     struct joined_set *set = container_of(base, struct joined_set, base);
     (void)err;
-    *s = set->at < set->n ? &set->v[set->at++].base : NULL;
+    *s = set->position < set->n ? &set->v[set->position++].base : NULL;
     return true;
 }
 static const struct series_set_ops set_ops = { .next = set_next };
 
-static struct series_set *join(struct view_querier *q, struct gathering *g, struct str function)
+/* Sorts the collected parts, and returns a set with one series for each distinct label set.
+ * `function` is the PromQL function around the selector. The values for xrate() and xincrease()
+ * are not adjusted between replicas. */
+static struct series_set *join_series(struct view_querier *querier, struct collector *collector,
+                                      struct str function)
 {
-    struct joined_set *set = ARENA_NEW(q->base.arena, struct joined_set);
-    struct part *v = arena_alloc_array(q->base.arena, g->n, sizeof *v);
+    struct joined_set *set = ARENA_NEW(querier->base.arena, struct joined_set);
+    struct part *parts = arena_alloc_array(querier->base.arena, collector->n, sizeof *parts);
     *set = (struct joined_set){ .base = { .ops = &set_ops },
-                                .v = arena_alloc_array(q->base.arena, g->n, sizeof *set->v) };
-    if (g->n) {
-        qsort(g->v, g->n, sizeof *g->v, by_labels);
-        memcpy(v, g->v, g->n * sizeof *v);
+                                .v = arena_alloc_array(querier->base.arena, collector->n,
+                                                       sizeof *set->v) };
+    if (collector->n) {
+        qsort(collector->parts, collector->n, sizeof *collector->parts, compare_parts);
+        memcpy(parts, collector->parts, collector->n * sizeof *parts);
     }
 
-    for (size_t i = 0, same; i < g->n; i += same) {
-        for (same = 1; i + same < g->n && labels_eq(v[i].labels, v[i + same].labels);)
+    for (size_t i = 0, same; i < collector->n; i += same) {
+        same = 1;
+        while (i + same < collector->n && labels_eq(parts[i].labels, parts[i + same].labels))
             same++;
-        set->v[set->n++] = (struct joined_series){ .base = { &joined_ops, v[i].labels },
-                                                   .q = q,
-                                                   .parts = &v[i],
+        set->v[set->n++] = (struct joined_series){ .base = { &joined_ops, parts[i].labels },
+                                                   .querier = querier,
+                                                   .parts = &parts[i],
                                                    .parts_count = same,
                                                    .aggregate = view_aggregate_for(function),
                                                    .is_counter = view_aggregate_for(function) ==
@@ -407,114 +437,124 @@ static struct series_set *join(struct view_querier *q, struct gathering *g, stru
     return &set->base;
 }
 
-static struct store_request request_of(const struct view_querier *q, const struct matchers *ms)
+static struct store_request request_of(const struct view_querier *querier,
+                                       const struct matchers *matchers)
 {
-    const struct view_options *o = &q->from->o;
-    struct store_request r = { .mint = q->base.mint, .maxt = q->base.maxt, .abort = !o->partial };
-    if (ms)
-        r.matchers = *ms;
+    const struct view_options *options = &querier->storage->options;
+    struct store_request request = { .mint = querier->base.mint,
+                                     .maxt = querier->base.maxt,
+                                     .abort = !options->partial };
+    if (matchers)
+        request.matchers = *matchers;
 
     /* Every request for series, label names, label values or exemplars passes through here. */
-    if (o->tenant.name.n) {
-        struct matcher *v = arena_alloc_array(q->base.arena, r.matchers.n + 1, sizeof *v);
-        for (size_t i = 0; i < r.matchers.n; i++)
-            v[i] = r.matchers.v[i];
-        v[r.matchers.n] =
-            (struct matcher){ .op = MATCH_EQ, .name = o->tenant.name, .value = o->tenant.value };
-        r.matchers = (struct matchers){ v, r.matchers.n + 1 };
+    if (options->tenant.name.n) {
+        struct matcher *v =
+            arena_alloc_array(querier->base.arena, request.matchers.n + 1, sizeof *v);
+        for (size_t i = 0; i < request.matchers.n; i++)
+            v[i] = request.matchers.v[i];
+        v[request.matchers.n] = (struct matcher){ .op = MATCH_EQ,
+                                                  .name = options->tenant.name,
+                                                  .value = options->tenant.value };
+        request.matchers = (struct matchers){ v, request.matchers.n + 1 };
     }
 
-    if (o->dedup)
-        r.without =
-            (struct strs){ (struct str *)(uintptr_t)o->replica_labels.v, o->replica_labels.n };
-    return r;
+    if (options->dedup)
+        request.without = (struct strs){ (struct str *)(uintptr_t)options->replica_labels.v,
+                                         options->replica_labels.n };
+    return request;
 }
 
-static bool view_select(struct querier *base, const struct matchers *ms,
+static bool view_select(struct querier *base, const struct matchers *matchers,
                         const struct select_hints *hints, struct series_set **out, struct err *err)
 {
-    struct view_querier *q = querier_of(base);
-    const struct view_options *o = &q->from->o;
-    struct store_request r = request_of(q, ms);
-    struct gathering g = { .q = q };
+    struct view_querier *querier = querier_of(base);
+    const struct view_options *options = &querier->storage->options;
+    struct store_request request = request_of(querier, matchers);
+    struct collector collector = { .querier = querier };
 
     if (hints)
-        r.hints = *hints;
-    if (o->only_samples)
-        r.hints.function = STR_EMPTY;
-    if (r.hints.mint || r.hints.maxt) {
-        r.mint = r.hints.mint > r.mint ? r.hints.mint : r.mint;
-        r.maxt = r.hints.maxt < r.maxt ? r.hints.maxt : r.maxt;
+        request.hints = *hints;
+    if (options->only_samples)
+        request.hints.function = STR_EMPTY;
+    if (request.hints.mint || request.hints.maxt) {
+        request.mint = request.hints.mint > request.mint ? request.hints.mint : request.mint;
+        request.maxt = request.hints.maxt < request.maxt ? request.hints.maxt : request.maxt;
     }
 
-    r.limit = r.hints.limit;
-    r.skip_chunks = str_eq(r.hints.function, STR("series"));
-    if (q->from->view->by_interval && !r.skip_chunks)
-        r.without = (struct strs){ 0 };
-    r.aggregates =
-        o->aggregates ? o->aggregates : view_aggregates(view_aggregate_for(r.hints.function));
-    r.resolution_ms = r.skip_chunks
-                          ? INT64_MAX
-                          : view_resolution(o->resolution_ms, r.hints.function, r.hints.range_ms);
+    request.limit = request.hints.limit;
+    request.skip_chunks = str_eq(request.hints.function, STR("series"));
+    /* Deduplication by interval needs the replica labels to tell the replicas apart. */
+    if (querier->storage->view->by_interval && !request.skip_chunks)
+        request.without = (struct strs){ 0 };
+    request.aggregates = options->aggregates
+                             ? options->aggregates
+                             : view_aggregates(view_aggregate_for(request.hints.function));
+    request.resolution_ms = request.skip_chunks
+                                ? INT64_MAX
+                                : view_resolution(options->resolution_ms, request.hints.function,
+                                                  request.hints.range_ms);
 
-    bool ok = call_stores(q, STORE_METHOD_SERIES, &r, err) && gather(q, q->responses, &g, err);
+    bool ok = call_stores(querier, STORE_METHOD_SERIES, &request, err) &&
+              collect_series(querier, querier->responses, &collector, err);
     if (ok)
-        *out = join(q, &g, r.hints.function);
-    mem_free(g.v);
+        *out = join_series(querier, &collector, request.hints.function);
+    mem_free(collector.parts);
     return ok;
 }
 
 /* ---- names and values ---- */
 
-static bool query_label_strings(struct view_querier *q, enum store_method kind,
-                                struct store_request *r, struct strs *out, struct err *err)
+/* Sends a LabelNames or LabelValues request, and returns the sorted union of the responses. */
+static bool query_label_strings(struct view_querier *querier, enum store_method method,
+                                struct store_request *request, struct strs *out, struct err *err)
 {
     /* Users are also shown the replica labels. */
-    if (!q->from->o.aggregates && !q->from->o.external)
-        r->without = (struct strs){ 0 };
+    if (!querier->storage->options.aggregates && !querier->storage->options.external)
+        request->without = (struct strs){ 0 };
     size_t count = 0;
-    if (!call_stores(q, kind, r, err))
+    if (!call_stores(querier, method, request, err))
         return false;
 
-    const struct responses a = *q->responses;
-    struct strs *parts = arena_alloc_array(q->base.arena, a.n, sizeof *parts);
-    for (size_t i = 0; i < a.n; i++) {
+    const struct responses responses = *querier->responses;
+    struct strs *parts = arena_alloc_array(querier->base.arena, responses.n, sizeof *parts);
+    for (size_t i = 0; i < responses.n; i++) {
         struct str rest, message;
         struct strs warnings = { 0 };
-        if (!check_response(q, &a, i, &rest, err) ||
+        if (!check_response(querier, &responses, i, &rest, err) ||
             (grpc_next(&rest, &message) &&
-             !store_texts_read(q->base.arena, message, &parts[i], &warnings, err)))
+             !store_texts_read(querier->base.arena, message, &parts[i], &warnings, err)))
             return false;
         for (size_t k = 0; k < warnings.n; k++)
-            warn(q, warnings.v[k]);
+            record_warning(querier, warnings.v[k]);
         count += parts[i].n;
     }
 
-    *out = (struct strs){ arena_alloc_array(q->base.arena, count, sizeof *out->v), 0 };
-    for (size_t i = 0; i < a.n; i++)
+    *out = (struct strs){ arena_alloc_array(querier->base.arena, count, sizeof *out->v), 0 };
+    for (size_t i = 0; i < responses.n; i++)
         for (size_t k = 0; k < parts[i].n; k++)
             out->v[out->n++] = parts[i].v[k];
-    out->n = str_sort_unique(out->v, out->n, r->limit);
+    out->n = str_sort_unique(out->v, out->n, request->limit);
     return true;
 }
 
-static bool view_values(struct querier *base, struct str name, const struct matchers *ms,
+static bool view_values(struct querier *base, struct str name, const struct matchers *matchers,
                         size_t limit, struct strs *out, struct err *err)
 {
-    struct view_querier *q = querier_of(base);
-    struct store_request r = request_of(q, ms);
-    r.label = name;
-    r.limit = limit;
-    return query_label_strings(q, STORE_METHOD_LABEL_VALUES, &r, out, err);
+    struct view_querier *querier = querier_of(base);
+    struct store_request request = request_of(querier, matchers);
+    request.label = name;
+    request.limit = limit;
+    return query_label_strings(querier, STORE_METHOD_LABEL_VALUES, &request, out, err);
 }
 
-static bool view_names(struct querier *base, const struct matchers *ms, size_t limit,
+static bool view_names(struct querier *base, const struct matchers *matchers, size_t limit,
                        struct strs *out, struct err *err)
 {
-    struct view_querier *q = querier_of(base);
-    struct store_request r = request_of(q, ms);
-    r.limit = limit;
-    return query_label_strings(q, STORE_METHOD_LABEL_NAMES, &r, out, err);
+    struct view_querier *querier = querier_of(base);
+    struct store_request request = request_of(querier, matchers);
+    request.limit = limit;
+    return query_label_strings(querier, STORE_METHOD_LABEL_NAMES, &request, out, err);
 }
 
 /* ---- exemplars ---- */
@@ -530,65 +570,67 @@ static bool is_external(const struct endpoints_view *all, struct str name)
 
 /* Builds an Exemplars request in the query's arena. Prometheus stores series without external
  * labels, so matchers on those are omitted here and applied to the response. */
-static Thanos__ExemplarsRequest exemplars_request(const struct view_querier *q,
-                                                  const struct matchers *ms)
+static Thanos__ExemplarsRequest exemplars_request(const struct view_querier *querier,
+                                                  const struct matchers *matchers)
 {
     struct buf query = { 0 };
     buf_c(&query, "{__name__!=\"\"");
-    for (size_t i = 0; i < ms->n; i++) {
-        if (is_external(q->endpoints, ms->v[i].name))
+    for (size_t i = 0; i < matchers->n; i++) {
+        if (is_external(querier->endpoints, matchers->v[i].name))
             continue;
         buf_byte(&query, ',');
-        matcher_write(&query, &ms->v[i]);
+        matcher_write(&query, &matchers->v[i]);
     }
     buf_byte(&query, '}');
 
     Thanos__ExemplarsRequest request = THANOS__EXEMPLARS_REQUEST__INIT;
-    request.query = proto_from_str(arena_str_take(q->base.arena, &query));
-    request.start = q->base.mint > 0 ? q->base.mint : 0;
-    request.end = q->base.maxt < YEAR_10000_MS ? q->base.maxt : YEAR_10000_MS;
+    request.query = proto_from_str(arena_str_take(querier->base.arena, &query));
+    request.start = querier->base.mint > 0 ? querier->base.mint : 0;
+    request.end = querier->base.maxt < YEAR_10000_MS ? querier->base.maxt : YEAR_10000_MS;
     return request;
 }
 
 static bool view_exemplars(struct querier *base, const struct matchers *sets, size_t sets_count,
                            struct exemplar_series **out, size_t *n, struct err *err)
 {
-    struct view_querier *q = querier_of(base);
+    struct view_querier *querier = querier_of(base);
     struct view_exemplars all = { .arena = base->arena,
-                                  .replica_labels = q->from->o.dedup ? q->from->o.replica_labels
-                                                                     : (struct str_list){ 0 } };
-    for (size_t i = 0; i < sets_count && !q->from->o.only_samples; i++) {
-        struct matchers ms = request_of(q, &sets[i]).matchers;
-        if (!selector_labels_match(base->arena, q->from->view->selector_labels, &ms))
+                                  .replica_labels = querier->storage->options.dedup
+                                                        ? querier->storage->options.replica_labels
+                                                        : (struct str_list){ 0 } };
+    for (size_t i = 0; i < sets_count && !querier->storage->options.only_samples; i++) {
+        struct matchers matchers = request_of(querier, &sets[i]).matchers;
+        if (!selector_labels_match(base->arena, querier->storage->view->selector_labels, &matchers))
             continue;
-        const Thanos__ExemplarsRequest request = exemplars_request(q, &ms);
-        struct view_api_result t;
-        if (!view_api_request(q->from->view, &q->fanout, METADATA_API_EXEMPLARS, &request.base, &t,
-                              err)) {
+        const Thanos__ExemplarsRequest request = exemplars_request(querier, &matchers);
+        struct view_api_result result;
+        if (!view_api_request(querier->storage->view, &querier->fanout, METADATA_API_EXEMPLARS,
+                              &request.base, &result, err)) {
             mem_free(all.v);
             return false;
         }
-        for (size_t k = 0; k < t.n; k++)
-            view_exemplars_add(&all, (const Thanos__ExemplarData *)t.v[k], &ms);
-        for (size_t k = 0; k < t.warnings.n; k++)
-            warn(q, t.warnings.v[k]);
+        for (size_t k = 0; k < result.n; k++)
+            view_exemplars_add(&all, (const Thanos__ExemplarData *)result.v[k], &matchers);
+        for (size_t k = 0; k < result.warnings.n; k++)
+            record_warning(querier, result.warnings.v[k]);
     }
 
     view_exemplars_finish(&all, out, n);
-    return !q->from->view->exemplars_abort || q->warnings_count == 0 ||
-           err_set(err, ERR_INVALID, "%.*s", STR_ARG(q->warnings[0]));
+    if (querier->storage->view->exemplars_abort && querier->warnings_count > 0)
+        return err_set(err, ERR_INVALID, "%.*s", STR_ARG(querier->warnings[0]));
+    return true;
 }
 
 /* ---- the storage ---- */
 
 static void view_close(struct querier *base)
 {
-    struct view_querier *q = querier_of(base);
-    for (struct responses *a = q->responses; a; a = a->next)
-        for (size_t i = 0; i < a->n; i++)
-            buf_deinit(&a->v[i].messages);
-    mem_free(q->warnings);
-    endpoints_release(q->endpoints);
+    struct view_querier *querier = querier_of(base);
+    for (struct responses *responses = querier->responses; responses; responses = responses->next)
+        for (size_t i = 0; i < responses->n; i++)
+            buf_deinit(&responses->calls[i].messages);
+    mem_free(querier->warnings);
+    endpoints_release(querier->endpoints);
 }
 
 static const struct querier_ops querier_ops = {
@@ -600,19 +642,19 @@ static const struct querier_ops querier_ops = {
     .warnings = view_warnings,
 };
 
-static bool view_open(struct storage *base, struct arena *a, int64_t mint, int64_t maxt,
+static bool view_open(struct storage *base, struct arena *arena, int64_t mint, int64_t maxt,
                       struct querier **out, struct err *err)
 {
     const struct request_storage *s = container_of(base, struct request_storage, base);
-    struct view_querier *q = ARENA_NEW(a, struct view_querier);
+    struct view_querier *querier = ARENA_NEW(arena, struct view_querier);
     (void)err;
-    *q = (struct view_querier){
-        .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
-        .from = s,
-        .fanout = view_fanout(s->view, a, s->o.interrupt),
+    *querier = (struct view_querier){
+        .base = { .ops = &querier_ops, .arena = arena, .mint = mint, .maxt = maxt },
+        .storage = s,
+        .fanout = view_fanout(s->view, arena, s->options.interrupt),
         .endpoints = endpoints_acquire(s->view->endpoints)
     };
-    *out = &q->base;
+    *out = &querier->base;
     return true;
 }
 
@@ -628,12 +670,12 @@ static bool no_appender(struct storage *st, const struct append_options *o, stru
 static bool view_start_time(struct storage *base, int64_t *t)
 {
     const struct request_storage *s = container_of(base, struct request_storage, base);
-    struct endpoints_view *v = endpoints_acquire(s->view->endpoints);
+    struct endpoints_view *snapshot = endpoints_acquire(s->view->endpoints);
     *t = INT64_MAX;
-    for (size_t i = 0; i < v->n; i++)
-        if (v->v[i].known && v->v[i].info.has_store && v->v[i].info.mint < *t)
-            *t = v->v[i].info.mint;
-    endpoints_release(v);
+    for (size_t i = 0; i < snapshot->n; i++)
+        if (snapshot->v[i].known && snapshot->v[i].info.has_store && snapshot->v[i].info.mint < *t)
+            *t = snapshot->v[i].info.mint;
+    endpoints_release(snapshot);
     return *t != INT64_MAX;
 }
 
@@ -641,16 +683,18 @@ static const struct storage_ops storage_ops = { .querier = view_open,
                                                 .appender = no_appender,
                                                 .start_time = view_start_time };
 
-struct fanout view_fanout(const struct view *v, struct arena *a, struct fanout_interrupt interrupt)
+struct fanout view_fanout(const struct view *view, struct arena *arena,
+                          struct fanout_interrupt interrupt)
 {
     return (struct fanout){
-        .endpoints = v->endpoints, .client = v->client, .arena = a, .interrupt = interrupt
+        .endpoints = view->endpoints, .client = view->client, .arena = arena, .interrupt = interrupt
     };
 }
 
-struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o)
+struct storage *view_storage(const struct view *view, struct arena *arena,
+                             const struct view_options *options)
 {
-    struct request_storage *s = ARENA_NEW(a, struct request_storage);
-    *s = (struct request_storage){ .base = { &storage_ops }, .view = v, .o = *o };
+    struct request_storage *s = ARENA_NEW(arena, struct request_storage);
+    *s = (struct request_storage){ .base = { &storage_ops }, .view = view, .options = *options };
     return &s->base;
 }

@@ -177,10 +177,10 @@ static void grpc_idle_timeout_fails_only_calls_without_progress(void **state)
                 getsockname(fd, (struct sockaddr *)&sa, &(socklen_t){ sizeof sa }) == 0);
     buf_printf(&mute, "127.0.0.1:%u", (unsigned)ntohs(sa.sin_port));
     struct grpc_request q[] = {
-        { .target = buf_view(&mute), .method = STR("/t/Echo"), .silence_ms = 50 },
+        { .target = buf_view(&mute), .method = STR("/t/Echo"), .idle_timeout_ms = 50 },
         { .target = buf_view(&w->target),
           .method = STR("/t/Hang"),
-          .silence_ms = 2000,
+          .idle_timeout_ms = 2000,
           .timeout_ms = 2500 }
     };
     const mono_ms began = clock_mono();
