@@ -59,18 +59,18 @@ bool backup_is_block_file(struct str name);
 /* Appends a file and copies its name into the arena. Fails with ERR_INVALID if a backup cannot have
  * a file of that name or the name is out of order, and with ERR_LIMIT if the file is too large or
  * there are too many. Names that pass are relative and have no "." or ".." element. */
-MUST_CHECK bool backup_manifest_add(struct backup_manifest *m, struct arena *a, struct str name,
-                                    uint64_t size_bytes, struct err *err);
+MUST_CHECK bool backup_manifest_add(struct backup_manifest *manifest, struct arena *arena,
+                                    struct str name, uint64_t size_bytes, struct err *err);
 
 /* Appends the manifest as one line of JSON. */
-void backup_manifest_encode(const struct backup_manifest *m, struct buf *out);
+void backup_manifest_encode(const struct backup_manifest *manifest, struct buf *out);
 
 /* Parses a manifest into the arena, with the checks of backup_manifest_add(). */
-MUST_CHECK bool backup_manifest_decode(struct arena *a, struct str text, struct backup_manifest *m,
-                                       struct err *err);
+MUST_CHECK bool backup_manifest_decode(struct arena *arena, struct str text,
+                                       struct backup_manifest *manifest, struct err *err);
 
 /* Returns the number of files in a part, and sets *size_bytes to their total size. */
-size_t backup_manifest_measure(const struct backup_manifest *m, enum backup_part part,
+size_t backup_manifest_measure(const struct backup_manifest *manifest, enum backup_part part,
                                uint64_t *size_bytes);
 
 /* ---- Writer ---- */
@@ -87,14 +87,15 @@ struct backup_writer {
 
 /* Starts an archive, and appends everything that precedes the first byte of contents to out. The
  * manifest is borrowed until backup_writer_deinit(). */
-void backup_writer_init(struct backup_writer *w, const struct backup_manifest *m, struct buf *out);
+void backup_writer_init(struct backup_writer *writer, const struct backup_manifest *manifest,
+                        struct buf *out);
 
-/* Appends the next 1 to w->left_bytes bytes of the current file. At the end of the file, it also
+/* Appends the next 1 to writer->left_bytes bytes of the current file. At the end of the file, it also
  * appends everything up to the next contents, or up to the end of the archive. */
-void backup_writer_add(struct backup_writer *w, struct str bytes, struct buf *out);
+void backup_writer_add(struct backup_writer *writer, struct str bytes, struct buf *out);
 
 /* Frees a writer, which may be zeroed or incomplete. */
-void backup_writer_deinit(struct backup_writer *w);
+void backup_writer_deinit(struct backup_writer *writer);
 
 /* ---- Reader ---- */
 
@@ -116,13 +117,13 @@ struct backup_reader;
 struct backup_reader *backup_reader_new(const struct backup_visitor *visitor);
 
 /* Frees a reader, which may be NULL. */
-void backup_reader_free(struct backup_reader *r);
+void backup_reader_free(struct backup_reader *reader);
 
 /* Processes the next bytes of the archive, in chunks of any size. Fails if the archive is invalid or
  * the visitor fails. After a failure, the reader may only be freed. */
-MUST_CHECK bool backup_reader_feed(struct backup_reader *r, struct str bytes, struct err *err);
+MUST_CHECK bool backup_reader_feed(struct backup_reader *reader, struct str bytes, struct err *err);
 
 /* Returns true if the input was one complete archive, and otherwise fails with ERR_CORRUPT. */
-MUST_CHECK bool backup_reader_finish(const struct backup_reader *r, struct err *err);
+MUST_CHECK bool backup_reader_finish(const struct backup_reader *reader, struct err *err);
 
 #endif

@@ -53,7 +53,7 @@ bool backup_is_block_file(struct str name)
            (str_is_one_of(name, others) || is_segment_name(name));
 }
 
-bool backup_manifest_add(struct backup_manifest *m, struct arena *a, struct str name,
+bool backup_manifest_add(struct backup_manifest *manifest, struct arena *arena, struct str name,
                          uint64_t size_bytes, struct err *err)
 {
     enum backup_part part = BACKUP_PART_TSDB;
@@ -68,105 +68,108 @@ bool backup_manifest_add(struct backup_manifest *m, struct arena *a, struct str 
     if (bytes_max == 0)
         return err_set(err, ERR_INVALID, "file name \"%.*s\" is not allowed in a backup",
                        STR_ARG(str_sub(name, 0, 200)));
-    if (m->files_count && str_cmp(m->files[m->files_count - 1].name, name) >= 0)
+    if (manifest->files_count &&
+        str_cmp(manifest->files[manifest->files_count - 1].name, name) >= 0)
         return err_set(err, ERR_INVALID, "file \"%.*s\" is repeated or out of order",
                        STR_ARG(name));
     if (size_bytes > bytes_max)
         return err_set(err, ERR_LIMIT, "file \"%.*s\" exceeds the limit of %llu bytes",
                        STR_ARG(name), (unsigned long long)bytes_max);
-    if (m->files_count == BACKUP_FILES_MAX)
+    if (manifest->files_count == BACKUP_FILES_MAX)
         return err_set(err, ERR_LIMIT, "a backup cannot have more than %d files", BACKUP_FILES_MAX);
 
-    ARENA_RESERVE(a, m->files, m->files_capacity, m->files_count + 1);
-    m->files[m->files_count++] = (struct backup_file){ arena_str(a, name), size_bytes, part };
-    m->total_bytes += size_bytes;
+    ARENA_RESERVE(arena, manifest->files, manifest->files_capacity, manifest->files_count + 1);
+    manifest->files[manifest->files_count++] =
+        (struct backup_file){ arena_str(arena, name), size_bytes, part };
+    manifest->total_bytes += size_bytes;
     return true;
 }
 
-size_t backup_manifest_measure(const struct backup_manifest *m, enum backup_part part,
+size_t backup_manifest_measure(const struct backup_manifest *manifest, enum backup_part part,
                                uint64_t *size_bytes)
 {
     size_t count = 0;
     *size_bytes = 0;
-    for (size_t i = 0; i < m->files_count; i++) {
-        if (m->files[i].part == part) {
+    for (size_t i = 0; i < manifest->files_count; i++) {
+        if (manifest->files[i].part == part) {
             count++;
-            *size_bytes += m->files[i].size_bytes;
+            *size_bytes += manifest->files[i].size_bytes;
         }
     }
     return count;
 }
 
-void backup_manifest_encode(const struct backup_manifest *m, struct buf *out)
+void backup_manifest_encode(const struct backup_manifest *manifest, struct buf *out)
 {
-    struct json_writer w;
-    json_writer_init(&w, out);
-    jw_object(&w);
-    jw_kv(&w, STR("format"), STR(FORMAT_NAME));
-    jw_kv_i64(&w, STR("version"), BACKUP_FORMAT_VERSION);
-    jw_time(&w, STR("createdAt"), wire_time_from_ms(m->created_at));
-    jw_kv(&w, STR("tocsinVersion"), m->tocsin_version);
+    struct json_writer writer;
+    json_writer_init(&writer, out);
+    jw_object(&writer);
+    jw_kv(&writer, STR("format"), STR(FORMAT_NAME));
+    jw_kv_i64(&writer, STR("version"), BACKUP_FORMAT_VERSION);
+    jw_time(&writer, STR("createdAt"), wire_time_from_ms(manifest->created_at));
+    jw_kv(&writer, STR("tocsinVersion"), manifest->tocsin_version);
 
-    jw_key_array(&w, STR("files"));
-    for (size_t i = 0; i < m->files_count; i++) {
-        jw_object(&w);
-        jw_kv(&w, STR("name"), m->files[i].name);
-        jw_kv_u64(&w, STR("size"), m->files[i].size_bytes);
-        jw_object_end(&w);
+    jw_key_array(&writer, STR("files"));
+    for (size_t i = 0; i < manifest->files_count; i++) {
+        jw_object(&writer);
+        jw_kv(&writer, STR("name"), manifest->files[i].name);
+        jw_kv_u64(&writer, STR("size"), manifest->files[i].size_bytes);
+        jw_object_end(&writer);
     }
-    jw_array_end(&w);
-    jw_object_end(&w);
+    jw_array_end(&writer);
+    jw_object_end(&writer);
     buf_byte(out, '\n');
 }
 
-static void decode_file(struct json_reader *r, struct backup_manifest *m)
+static void decode_file(struct json_reader *reader, struct backup_manifest *manifest)
 {
     struct str key, name = STR_EMPTY;
     int64_t size = -1;
     struct err why = { 0 };
 
-    jr_object(r);
-    while (jr_member(r, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         if (str_eq(key, STR("name")))
-            jr_str(r, &name);
+            jr_str(reader, &name);
         else if (str_eq(key, STR("size")))
-            jr_i64(r, &size);
+            jr_i64(reader, &size);
         else
-            jr_skip(r);
+            jr_skip(reader);
     }
 
-    if (r->failed)
+    if (reader->failed)
         return;
     if (size < 0)
-        jr_fail(r, "the size is missing or negative");
-    else if (!backup_manifest_add(m, r->arena, name, (uint64_t)size, &why))
-        jr_fail(r, "%s", why.text);
+        jr_fail(reader, "the size is missing or negative");
+    else if (!backup_manifest_add(manifest, reader->arena, name, (uint64_t)size, &why))
+        jr_fail(reader, "%s", why.text);
 }
 
-bool backup_manifest_decode(struct arena *a, struct str text, struct backup_manifest *m,
+bool backup_manifest_decode(struct arena *arena, struct str text, struct backup_manifest *manifest,
                             struct err *err)
 {
-    struct json_reader r;
+    struct json_reader reader;
     struct str key, format = STR_EMPTY, created = STR_EMPTY;
     int64_t version = 0;
-    *m = (struct backup_manifest){ .tocsin_version = STR_EMPTY };
+    *manifest = (struct backup_manifest){ .tocsin_version = STR_EMPTY };
 
-    json_reader_init(&r, arena_str(a, text), a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
+    json_reader_init(&reader, arena_str(arena, text), arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
         if (str_eq(key, STR("format"))) {
-            jr_str(&r, &format);
+            jr_str(&reader, &format);
         } else if (str_eq(key, STR("version"))) {
-            jr_i64(&r, &version);
+            jr_i64(&reader, &version);
         } else if (str_eq(key, STR("createdAt"))) {
-            jr_str(&r, &created);
+            jr_str(&reader, &created);
         } else if (str_eq(key, STR("tocsinVersion"))) {
-            jr_str(&r, &m->tocsin_version);
+            jr_str(&reader, &manifest->tocsin_version);
         } else if (str_eq(key, STR("files"))) {
-            for (jr_array(&r); jr_element(&r);)
-                decode_file(&r, m);
+            jr_array(&reader);
+            while (jr_element(&reader))
+                decode_file(&reader, manifest);
         } else {
-            jr_skip(&r);
+            jr_skip(&reader);
         }
     }
 
@@ -174,7 +177,7 @@ bool backup_manifest_decode(struct arena *a, struct str text, struct backup_mani
     if (version > BACKUP_FORMAT_VERSION)
         return err_set(err, ERR_INVALID, "format version %lld needs a newer tocsinctl",
                        (long long)version);
-    if (!jr_finish(&r, err))
+    if (!jr_finish(&reader, err))
         return false;
     if (!str_eq(format, STR(FORMAT_NAME)) || version != BACKUP_FORMAT_VERSION)
         return err_set(err, ERR_INVALID, "expected format \"" FORMAT_NAME "\" and version %d",
@@ -184,6 +187,6 @@ bool backup_manifest_decode(struct arena *a, struct str text, struct backup_mani
     int32_t offset_s;
     if (!rfc3339_parse(created, &created_at, &offset_s))
         return err_set(err, ERR_INVALID, "createdAt: expected an RFC 3339 time");
-    m->created_at = wire_time_to_ms(created_at);
+    manifest->created_at = wire_time_to_ms(created_at);
     return true;
 }

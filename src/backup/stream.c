@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 enum { CHUNK_BYTES = 64 * 1024 };
 
@@ -27,42 +28,43 @@ struct backup_stream {
 
 struct backup_stream *backup_stream_new(wall_ms created_at, struct str tocsin_version)
 {
-    struct backup_stream *s = MEM_NEW(struct backup_stream);
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    s->manifest.created_at = created_at;
-    s->manifest.tocsin_version = arena_str(&s->arena, tocsin_version);
-    return s;
+    struct backup_stream *stream = MEM_NEW(struct backup_stream);
+    arena_init(&stream->arena, ARENA_NO_LIMIT);
+    stream->manifest.created_at = created_at;
+    stream->manifest.tocsin_version = arena_str(&stream->arena, tocsin_version);
+    return stream;
 }
 
-void backup_stream_free(struct backup_stream *s)
+void backup_stream_free(struct backup_stream *stream)
 {
     struct err err = { 0 };
-    if (s->file)
-        s->fs->close(s->fs, s->file);
-    if (s->fs && !fs_remove_tree(s->fs, s->blocks_dir, &err))
+    if (stream->file)
+        stream->fs->close(stream->fs, stream->file);
+    if (stream->fs && !fs_remove_tree(stream->fs, stream->blocks_dir, &err))
         log_warn("Failed to remove the temporary directory of a backup", LOG_ERR(&err));
 
-    for (size_t i = 0; i < s->manifest.files_count; i++)
-        buf_deinit(&s->sources[i].bytes);
-    backup_writer_deinit(&s->writer);
-    arena_deinit(&s->arena);
-    mem_free(s);
+    for (size_t i = 0; i < stream->manifest.files_count; i++)
+        buf_deinit(&stream->sources[i].bytes);
+    backup_writer_deinit(&stream->writer);
+    arena_deinit(&stream->arena);
+    mem_free(stream);
 }
 
-static bool add_source(struct backup_stream *s, struct str name, uint64_t size_bytes,
+static bool add_source(struct backup_stream *stream, struct str name, uint64_t size_bytes,
                        struct source source, struct err *err)
 {
-    if (!backup_manifest_add(&s->manifest, &s->arena, name, size_bytes, err))
+    if (!backup_manifest_add(&stream->manifest, &stream->arena, name, size_bytes, err))
         return false;
-    ARENA_RESERVE(&s->arena, s->sources, s->sources_capacity, s->manifest.files_count);
-    s->sources[s->manifest.files_count - 1] = source;
+    ARENA_RESERVE(&stream->arena, stream->sources, stream->sources_capacity,
+                  stream->manifest.files_count);
+    stream->sources[stream->manifest.files_count - 1] = source;
     return true;
 }
 
-bool backup_stream_add_bytes(struct backup_stream *s, struct str name, struct buf *bytes,
+bool backup_stream_add_bytes(struct backup_stream *stream, struct str name, struct buf *bytes,
                              struct err *err)
 {
-    bool ok = add_source(s, name, bytes->n, (struct source){ .bytes = *bytes }, err);
+    bool ok = add_source(stream, name, bytes->n, (struct source){ .bytes = *bytes }, err);
     if (!ok)
         buf_deinit(bytes);
     *bytes = (struct buf){ 0 };
@@ -71,76 +73,79 @@ bool backup_stream_add_bytes(struct backup_stream *s, struct str name, struct bu
 
 /* Adds the files below dir under the name `prefix`. Other files that a tool has left in a block are
  * omitted, because the TSDB does not read them. */
-static bool add_directory(struct backup_stream *s, struct str dir, struct str prefix,
+static bool add_directory(struct backup_stream *stream, struct str dir, struct str prefix,
                           struct err *err)
 {
     struct buf entries = { 0 };
     struct str entry;
-    bool ok = s->fs->list(s->fs, dir, &entries, err);
+    bool ok = stream->fs->list(stream->fs, dir, &entries, err);
 
     for (struct str rest = buf_view(&entries); ok && rest.n && str_split(&rest, '\0', &entry);) {
-        const struct str path = arena_printf(&s->arena, "%.*s/%.*s", STR_ARG(dir), STR_ARG(entry));
+        const struct str path =
+            arena_printf(&stream->arena, "%.*s/%.*s", STR_ARG(dir), STR_ARG(entry));
         const struct str name =
-            arena_printf(&s->arena, "%.*s/%.*s", STR_ARG(prefix), STR_ARG(entry));
-        struct fs_stat st;
-        ok = s->fs->stat(s->fs, path, &st, err);
-        if (ok && st.is_dir)
-            ok = add_directory(s, path, name, err);
+            arena_printf(&stream->arena, "%.*s/%.*s", STR_ARG(prefix), STR_ARG(entry));
+        struct fs_stat status;
+        ok = stream->fs->stat(stream->fs, path, &status, err);
+        if (ok && status.is_dir)
+            ok = add_directory(stream, path, name, err);
         else if (ok && backup_is_block_file(name))
-            ok = add_source(s, name, st.size_bytes, (struct source){ .path = path }, err);
+            ok = add_source(stream, name, status.size_bytes, (struct source){ .path = path }, err);
     }
 
     buf_deinit(&entries);
     return ok;
 }
 
-bool backup_stream_add_blocks(struct backup_stream *s, struct fs *fs, struct str dir,
+bool backup_stream_add_blocks(struct backup_stream *stream, struct fs *fs, struct str dir,
                               struct err *err)
 {
-    ASSERT(!s->fs);
-    s->fs = fs;
-    s->blocks_dir = arena_str(&s->arena, dir);
-    return add_directory(s, s->blocks_dir, backup_part_name(BACKUP_PART_TSDB), err);
+    ASSERT(!stream->fs);
+    stream->fs = fs;
+    stream->blocks_dir = arena_str(&stream->arena, dir);
+    return add_directory(stream, stream->blocks_dir, backup_part_name(BACKUP_PART_TSDB), err);
 }
 
 /* Reads the next chunk of the writer's current file. */
-static bool read_chunk(struct backup_stream *s, struct str *chunk, struct err *err)
+static bool read_chunk(struct backup_stream *stream, struct str *chunk, struct err *err)
 {
-    const struct backup_writer *w = &s->writer;
-    const struct source *source = &s->sources[w->file];
-    const uint64_t offset = s->manifest.files[w->file].size_bytes - w->left_bytes;
-    const size_t wanted = w->left_bytes < CHUNK_BYTES ? (size_t)w->left_bytes : CHUNK_BYTES;
+    const struct backup_writer *writer = &stream->writer;
+    const struct source *source = &stream->sources[writer->file];
+    const uint64_t offset = stream->manifest.files[writer->file].size_bytes - writer->left_bytes;
+    const size_t wanted_bytes = (size_t)min_u64(writer->left_bytes, CHUNK_BYTES);
     if (source->path.n == 0) {
-        *chunk = str_sub(buf_view(&source->bytes), (size_t)offset, wanted);
+        *chunk = str_sub(buf_view(&source->bytes), (size_t)offset, wanted_bytes);
         return true;
     }
 
-    size_t got;
-    if ((!s->file && !s->fs->open(s->fs, source->path, FS_READ, &s->file, err)) ||
-        !s->fs->read(s->fs, s->file, offset, s->chunk, wanted, &got, err))
+    size_t read_bytes;
+    if ((!stream->file &&
+         !stream->fs->open(stream->fs, source->path, FS_READ, &stream->file, err)) ||
+        !stream->fs->read(stream->fs, stream->file, offset, stream->chunk, wanted_bytes,
+                          &read_bytes, err))
         return false;
-    if (got < wanted)
+    if (read_bytes < wanted_bytes)
         return err_set(err, ERR_CORRUPT, "%.*s was truncated during the backup",
                        STR_ARG(source->path));
 
-    if (got == w->left_bytes) {
-        s->fs->close(s->fs, s->file);
-        s->file = NULL;
+    if (read_bytes == writer->left_bytes) {
+        stream->fs->close(stream->fs, stream->file);
+        stream->file = NULL;
     }
-    *chunk = str_of(s->chunk, got);
+    *chunk = str_of(stream->chunk, read_bytes);
     return true;
 }
 
-bool backup_stream_next(struct backup_stream *s, struct buf *out, bool *done, struct err *err)
+bool backup_stream_next(struct backup_stream *stream, struct buf *out, bool *done, struct err *err)
 {
     struct str chunk = STR_EMPTY;
-    if (!s->writer.manifest)
-        backup_writer_init(&s->writer, &s->manifest, out);
-    else if (read_chunk(s, &chunk, err))
-        backup_writer_add(&s->writer, chunk, out);
+    if (!stream->writer.manifest)
+        backup_writer_init(&stream->writer, &stream->manifest, out);
+    else if (read_chunk(stream, &chunk, err))
+        backup_writer_add(&stream->writer, chunk, out);
     else
         return false;
 
-    *done = s->writer.left_bytes == 0;
+    *done = stream->writer.left_bytes == 0;
     return true;
 }

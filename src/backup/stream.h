@@ -16,21 +16,21 @@ struct backup_stream *backup_stream_new(wall_ms created_at, struct str tocsin_ve
 
 /* Frees a stream at any point, and removes its directory of blocks. A failure to remove it is
  * logged. */
-void backup_stream_free(struct backup_stream *s);
+void backup_stream_free(struct backup_stream *stream);
 
 /* Adds a file. The stream takes the contents of *bytes and leaves it empty, even on failure. The
  * errors are those of backup_manifest_add(). */
-MUST_CHECK bool backup_stream_add_bytes(struct backup_stream *s, struct str name, struct buf *bytes,
-                                        struct err *err);
+MUST_CHECK bool backup_stream_add_bytes(struct backup_stream *stream, struct str name,
+                                        struct buf *bytes, struct err *err);
 
 /* Adds the TSDB blocks in dir, which must contain nothing else and must not change. The stream takes
  * ownership of the directory, even on failure. It may be called once. */
-MUST_CHECK bool backup_stream_add_blocks(struct backup_stream *s, struct fs *fs, struct str dir,
-                                         struct err *err);
+MUST_CHECK bool backup_stream_add_blocks(struct backup_stream *stream, struct fs *fs,
+                                         struct str dir, struct err *err);
 
 /* Appends the manifest or about 64 KiB of the archive to out, and sets *done with the last chunk.
  * Fails if a file cannot be read. */
-MUST_CHECK bool backup_stream_next(struct backup_stream *s, struct buf *out, bool *done,
+MUST_CHECK bool backup_stream_next(struct backup_stream *stream, struct buf *out, bool *done,
                                    struct err *err);
 
 #endif

@@ -22,20 +22,21 @@ struct backup_unpacker *backup_unpacker_new(struct fs *fs, const struct str dirs
 
 /* Frees the unpacker. Unless the commit succeeded, it removes all files and directories that the
  * unpacker created. Returns false if that fails. */
-MUST_CHECK bool backup_unpacker_close(struct backup_unpacker *u, struct err *err);
+MUST_CHECK bool backup_unpacker_close(struct backup_unpacker *unpacker, struct err *err);
 
 /* Checks the destinations of the parts that the manifest has, and then creates the staging
  * directories. Fails with ERR_CONFLICT if a destination contains anything other than "lost+found".
  * The manifest is borrowed until the commit. */
-MUST_CHECK bool backup_unpacker_begin(struct backup_unpacker *u, const struct backup_manifest *m,
-                                      struct err *err);
+MUST_CHECK bool backup_unpacker_begin(struct backup_unpacker *unpacker,
+                                      const struct backup_manifest *manifest, struct err *err);
 
 /* Stores a chunk that the visitor of a backup_reader received. */
-MUST_CHECK bool backup_unpacker_write(struct backup_unpacker *u, const struct backup_file *file,
-                                      uint64_t offset, struct str bytes, struct err *err);
+MUST_CHECK bool backup_unpacker_write(struct backup_unpacker *unpacker,
+                                      const struct backup_file *file, uint64_t offset,
+                                      struct str bytes, struct err *err);
 
 /* Moves the files into place and makes them durable. Call it only after backup_reader_finish() has
  * succeeded. */
-MUST_CHECK bool backup_unpacker_commit(struct backup_unpacker *u, struct err *err);
+MUST_CHECK bool backup_unpacker_commit(struct backup_unpacker *unpacker, struct err *err);
 
 #endif

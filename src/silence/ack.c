@@ -186,6 +186,7 @@ void ack_index_free(struct ack_index *index)
 const struct ack *ack_index_find(const struct ack_index *index, fingerprint fp, wall_ms began_at,
                                  struct wire_time now)
 {
+    /* Find the first entry for the fingerprint. Its acknowledgement expires last. */
     size_t first = 0;
     for (size_t end = index->entries_count; first < end;) {
         size_t middle = first + (end - first) / 2;

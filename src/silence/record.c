@@ -12,6 +12,7 @@
 #include "silence/record_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/regex/effort.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
@@ -19,25 +20,31 @@
 #include "base/wire/varint.h"
 #include "model/matcher_effort.h"
 
-enum { /* field numbers */
-       MESH_SILENCE = 1,
-       MESH_EXPIRES = 2,
-       SIL_ID = 1,
-       SIL_MATCHERS = 2,
-       SIL_STARTS = 3,
-       SIL_ENDS = 4,
-       SIL_UPDATED = 5,
-       SIL_COMMENTS = 7,
-       SIL_CREATED_BY = 8,
-       SIL_COMMENT = 9,
-       SIL_ANNOTATIONS = 10,
-       SIL_SETS = 11,
-       MATCHER_TYPE = 1,
-       MATCHER_NAME = 2,
-       MATCHER_PATTERN = 3,
+/* The protobuf field numbers, by message. */
+enum {
+    MESH_SILENCE = 1,
+    MESH_EXPIRES = 2,
+    SIL_ID = 1,
+    SIL_MATCHERS = 2,
+    SIL_STARTS = 3,
+    SIL_ENDS = 4,
+    SIL_UPDATED = 5,
+    SIL_COMMENTS = 7,
+    SIL_CREATED_BY = 8,
+    SIL_COMMENT = 9,
+    SIL_ANNOTATIONS = 10,
+    SIL_SETS = 11,
+    MATCHER_TYPE = 1,
+    MATCHER_NAME = 2,
+    MATCHER_PATTERN = 3,
+    SET_MATCHERS = 1,
+    COMMENT_AUTHOR = 1,
+    COMMENT_TEXT = 2,
+    ANNOTATION_NAME = 1,
+    ANNOTATION_VALUE = 2,
 };
 
-/* Bit masks of the known field numbers. */
+/* Bit masks of the known field numbers. A Silence has no field 6. */
 static const uint32_t MESH_KNOWN = 1 << MESH_SILENCE | 1 << MESH_EXPIRES,
                       SIL_KNOWN = ((2 << SIL_SETS) - 1) & ~(1 << 6);
 
@@ -57,16 +64,17 @@ struct record_scan {
     struct str first_set;
 };
 
-static bool is_message(const struct pb_field *f, uint32_t number)
+static bool is_message(const struct pb_field *field, uint32_t number)
 {
-    return f->number == number && f->type == PB_LEN;
+    return field->number == number && field->type == PB_LEN;
 }
 
+/* Returns the last length-delimited field with this number, which is the one that counts in protobuf. */
 static struct str last_text(struct str message, uint32_t number)
 {
-    struct pb_reader r = { .rest = message };
+    struct pb_reader reader = { .rest = message };
     struct str text = STR_EMPTY;
-    while (pb_next_bytes(&r, number, &text))
+    while (pb_next_bytes(&reader, number, &text))
         continue;
     return text;
 }
@@ -75,117 +83,120 @@ static struct str last_text(struct str message, uint32_t number)
  * comments all have two adjacent strings. */
 static bool check_texts(struct str message, uint32_t first)
 {
-    struct pb_reader r = { .rest = message };
-    struct pb_field f;
-    while (pb_next(&r, &f))
-        if ((is_message(&f, first) || is_message(&f, first + 1)) && !utf8_valid(f.bytes))
+    struct pb_reader reader = { .rest = message };
+    struct pb_field field;
+    while (pb_next(&reader, &field))
+        if ((is_message(&field, first) || is_message(&field, first + 1)) &&
+            !utf8_valid(field.bytes))
             return false;
-    return !r.failed;
+    return !reader.failed;
 }
 
-static bool scan_set(struct record_scan *s, struct str message)
+static bool scan_set(struct record_scan *scan, struct str message)
 {
-    struct pb_reader r = { .rest = message };
-    if (s->sets_count++ == 0)
-        s->first_set = message;
-    for (struct str matcher; pb_next_bytes(&r, 1, &matcher); s->set_matchers++)
+    struct pb_reader reader = { .rest = message };
+    if (scan->sets_count == 0)
+        scan->first_set = message;
+    scan->sets_count++;
+    for (struct str matcher; pb_next_bytes(&reader, SET_MATCHERS, &matcher); scan->set_matchers++)
         if (!check_texts(matcher, MATCHER_NAME))
             return false;
-    return !r.failed;
+    return !reader.failed;
 }
 
-static bool scan_text(const struct pb_field *f, struct str *text)
+static bool scan_text(const struct pb_field *field, struct str *text)
 {
-    *text = f->bytes;
-    return f->type == PB_LEN && utf8_valid(f->bytes);
+    *text = field->bytes;
+    return field->type == PB_LEN && utf8_valid(field->bytes);
 }
 
-static bool scan_field(struct record_scan *s, const struct pb_field *f)
+/* Validates and records one field of the Silence message. */
+static bool scan_field(struct record_scan *scan, const struct pb_field *field)
 {
-    switch (f->number) {
+    switch (field->number) {
     case SIL_ID:
-        return scan_text(f, &s->id);
+        return scan_text(field, &scan->id);
     case SIL_MATCHERS:
-        s->old_matchers++;
-        return f->type == PB_LEN && check_texts(f->bytes, MATCHER_NAME);
+        scan->old_matchers++;
+        return field->type == PB_LEN && check_texts(field->bytes, MATCHER_NAME);
     case SIL_STARTS:
-        return f->type == PB_LEN && pb_read_time(f->bytes, &s->starts_at);
+        return field->type == PB_LEN && pb_read_time(field->bytes, &scan->starts_at);
     case SIL_ENDS:
-        return f->type == PB_LEN && pb_read_time(f->bytes, &s->ends_at);
+        return field->type == PB_LEN && pb_read_time(field->bytes, &scan->ends_at);
     case SIL_UPDATED:
-        return f->type == PB_LEN && pb_read_time(f->bytes, &s->updated_at);
+        return field->type == PB_LEN && pb_read_time(field->bytes, &scan->updated_at);
     case SIL_COMMENTS:
-        if (!s->has_comments)
-            s->first_comment = f->bytes;
-        s->has_comments = true;
-        return f->type == PB_LEN && check_texts(f->bytes, 1);
+        if (!scan->has_comments)
+            scan->first_comment = field->bytes;
+        scan->has_comments = true;
+        return field->type == PB_LEN && check_texts(field->bytes, COMMENT_AUTHOR);
     case SIL_CREATED_BY:
-        return scan_text(f, &s->created_by);
+        return scan_text(field, &scan->created_by);
     case SIL_COMMENT:
-        return scan_text(f, &s->comment);
+        return scan_text(field, &scan->comment);
     case SIL_ANNOTATIONS:
-        s->annotations++;
-        return f->type == PB_LEN && check_texts(f->bytes, 1);
+        scan->annotations++;
+        return field->type == PB_LEN && check_texts(field->bytes, ANNOTATION_NAME);
     case SIL_SETS:
-        return f->type == PB_LEN && scan_set(s, f->bytes);
+        return field->type == PB_LEN && scan_set(scan, field->bytes);
     default:
         return true;
     }
 }
 
-static bool scan_record(struct str record, struct record_scan *s)
+static bool scan_record(struct str record, struct record_scan *scan)
 {
-    struct pb_reader r = { .rest = record };
-    struct pb_field f;
-    *s = (struct record_scan){ .id = STR_EMPTY, .created_by = STR_EMPTY, .comment = STR_EMPTY };
+    struct pb_reader reader = { .rest = record };
+    struct pb_field field;
+    *scan = (struct record_scan){ .id = STR_EMPTY, .created_by = STR_EMPTY, .comment = STR_EMPTY };
     bool ok = true;
-    while (ok && pb_next(&r, &f)) {
-        if (is_message(&f, MESH_EXPIRES)) {
-            ok = pb_read_time(f.bytes, &s->expires_at);
-        } else if (is_message(&f, MESH_SILENCE)) {
-            ok = !s->has_silence; /* A record contains only one silence. */
-            s->has_silence = true;
-            s->silence = f.bytes;
-            struct pb_reader inner = { .rest = f.bytes };
-            while (ok && pb_next(&inner, &f))
-                ok = scan_field(s, &f);
+    while (ok && pb_next(&reader, &field)) {
+        if (is_message(&field, MESH_EXPIRES)) {
+            ok = pb_read_time(field.bytes, &scan->expires_at);
+        } else if (is_message(&field, MESH_SILENCE)) {
+            ok = !scan->has_silence; /* A record contains only one silence. */
+            scan->has_silence = true;
+            scan->silence = field.bytes;
+            struct pb_reader inner = { .rest = field.bytes };
+            while (ok && pb_next(&inner, &field))
+                ok = scan_field(scan, &field);
             ok = ok && !inner.failed;
         }
     }
-    return ok && !r.failed;
+    return ok && !reader.failed;
 }
 
 bool silence_record_check(struct str record, struct err *err)
 {
-    struct record_scan s;
+    struct record_scan scan;
     if (record.n > SILENCE_RECORD_BYTES_MAX)
         return err_set(err, ERR_CORRUPT, "silence too large: %zu bytes", record.n);
-    if (!scan_record(record, &s))
+    if (!scan_record(record, &scan))
         return err_set(err, ERR_CORRUPT, "silence: damaged message");
-    if (!s.has_silence)
+    if (!scan.has_silence)
         return err_set(err, ERR_CORRUPT, "record without silence");
-    if (s.set_matchers + s.old_matchers > SILENCE_MATCHERS_MAX || s.sets_count > SILENCE_SETS_MAX ||
-        s.annotations > SILENCE_ANNOTATIONS_MAX)
+    if (scan.set_matchers + scan.old_matchers > SILENCE_MATCHERS_MAX ||
+        scan.sets_count > SILENCE_SETS_MAX || scan.annotations > SILENCE_ANNOTATIONS_MAX)
         return err_set(err, ERR_CORRUPT, "silence: too many matchers or annotations");
     return true;
 }
 
 /* ---- Writing ---- */
 
-static void copy_field(struct buf *out, const struct pb_field *f)
+static void copy_field(struct buf *out, const struct pb_field *field)
 {
-    switch (f->type) {
+    switch (field->type) {
     case PB_VARINT:
-        pb_write_u64(out, f->number, f->value);
+        pb_write_u64(out, field->number, field->value);
         break;
     case PB_I64:
-        pb_write_fixed64(out, f->number, f->value);
+        pb_write_fixed64(out, field->number, field->value);
         break;
     case PB_I32:
-        pb_write_fixed32(out, f->number, (uint32_t)f->value);
+        pb_write_fixed32(out, field->number, (uint32_t)field->value);
         break;
     case PB_LEN:
-        pb_write_str(out, f->number, f->bytes);
+        pb_write_str(out, field->number, field->bytes);
         break;
     case PB_GROUP:
     case PB_GROUP_END:
@@ -195,12 +206,12 @@ static void copy_field(struct buf *out, const struct pb_field *f)
 
 static void copy_unknown(struct buf *out, struct str message, uint32_t known)
 {
-    struct pb_reader r = { .rest = message };
-    struct pb_field f;
-    while (pb_next(&r, &f))
-        if (f.number > SIL_SETS || !(known >> f.number & 1))
-            copy_field(out, &f);
-    ASSERT(!r.failed); /* R2 */
+    struct pb_reader reader = { .rest = message };
+    struct pb_field field;
+    while (pb_next(&reader, &field))
+        if (field.number > SIL_SETS || !(known >> field.number & 1))
+            copy_field(out, &field);
+    ASSERT(!reader.failed); /* R2 */
 }
 
 static void write_text(struct buf *out, uint32_t number, struct str s)
@@ -222,81 +233,83 @@ static void write_matchers(struct buf *out, uint32_t number, const struct matche
     }
 }
 
-void silence_record_write(struct buf *out, const struct silence_parts *p)
+void silence_record_write(struct buf *out, const struct silence_parts *parts)
 {
-    size_t silence = pb_begin(out, MESH_SILENCE);
-    write_text(out, SIL_ID, p->id);
-    if (p->sets_count)
-        write_matchers(out, SIL_MATCHERS, &p->sets[0]);
-    pb_write_time(out, SIL_STARTS, p->starts_at);
-    pb_write_time(out, SIL_ENDS, p->ends_at);
-    pb_write_time(out, SIL_UPDATED, p->updated_at);
-    write_text(out, SIL_CREATED_BY, p->created_by);
-    write_text(out, SIL_COMMENT, p->comment);
-    labels_write_pb(out, SIL_ANNOTATIONS, p->annotations);
+    size_t silence_mark = pb_begin(out, MESH_SILENCE);
+    write_text(out, SIL_ID, parts->id);
+    if (parts->sets_count)
+        write_matchers(out, SIL_MATCHERS, &parts->sets[0]);
+    pb_write_time(out, SIL_STARTS, parts->starts_at);
+    pb_write_time(out, SIL_ENDS, parts->ends_at);
+    pb_write_time(out, SIL_UPDATED, parts->updated_at);
+    write_text(out, SIL_CREATED_BY, parts->created_by);
+    write_text(out, SIL_COMMENT, parts->comment);
+    labels_write_pb(out, SIL_ANNOTATIONS, parts->annotations);
 
-    for (size_t i = 0; i < p->sets_count; i++) {
+    for (size_t i = 0; i < parts->sets_count; i++) {
         size_t set = pb_begin(out, SIL_SETS);
-        write_matchers(out, 1, &p->sets[i]);
+        write_matchers(out, SET_MATCHERS, &parts->sets[i]);
         pb_end(out, set);
     }
 
-    copy_unknown(out, last_text(p->base, MESH_SILENCE), SIL_KNOWN);
-    pb_end(out, silence);
-    pb_write_time(out, MESH_EXPIRES, p->expires_at);
-    copy_unknown(out, p->base, MESH_KNOWN);
+    copy_unknown(out, last_text(parts->base, MESH_SILENCE), SIL_KNOWN);
+    pb_end(out, silence_mark);
+    pb_write_time(out, MESH_EXPIRES, parts->expires_at);
+    copy_unknown(out, parts->base, MESH_KNOWN);
 }
 
 size_t silence_record_limited_bytes(struct str record)
 {
-    struct pb_reader r = { .rest = last_text(record, MESH_SILENCE) };
-    size_t with = r.rest.n, without = with;
-    for (struct str matcher; pb_next_bytes(&r, SIL_MATCHERS, &matcher);)
-        without -= 1 + uvarint_size(matcher.n) + matcher.n;
-    ASSERT(!r.failed && without <= with); /* The record comes from silence_record_write(). */
-    return record.n - with - uvarint_size(with) + without + uvarint_size(without);
+    struct pb_reader reader = { .rest = last_text(record, MESH_SILENCE) };
+    size_t message_bytes = reader.rest.n, counted_bytes = message_bytes;
+    for (struct str matcher; pb_next_bytes(&reader, SIL_MATCHERS, &matcher);)
+        counted_bytes -= 1 + uvarint_size(matcher.n) + matcher.n;
+    ASSERT(!reader.failed &&
+           counted_bytes <= message_bytes); /* The record comes from silence_record_write(). */
+    return record.n - message_bytes - uvarint_size(message_bytes) + counted_bytes +
+           uvarint_size(counted_bytes);
 }
 
 /* Returns true if field 2 is a copy of the first matcher set. */
-static bool has_first_set_copy(const struct record_scan *s)
+static bool has_first_set_copy(const struct record_scan *scan)
 {
-    struct pb_reader old = { .rest = s->silence }, set = { .rest = s->first_set };
+    struct pb_reader old = { .rest = scan->silence }, set = { .rest = scan->first_set };
     struct str copy, matcher;
-    while (pb_next_bytes(&set, 1, &matcher))
+    while (pb_next_bytes(&set, SET_MATCHERS, &matcher))
         if (!pb_next_bytes(&old, SIL_MATCHERS, &copy) || !str_eq(copy, matcher))
             return false;
     return !pb_next_bytes(&old, SIL_MATCHERS, &copy);
 }
 
 /* Returns the normalized record, which is either the input or a rewritten copy in scratch. */
-static struct str normalize_record(struct str record, const struct record_scan *s,
+static struct str normalize_record(struct str record, const struct record_scan *scan,
                                    struct buf *scratch)
 {
-    bool copy_missing = s->sets_count && !has_first_set_copy(s);
-    if (!copy_missing && !s->has_comments)
+    bool copy_missing = scan->sets_count && !has_first_set_copy(scan);
+    if (!copy_missing && !scan->has_comments)
         return record;
 
     buf_reset(scratch);
-    size_t silence = pb_begin(scratch, MESH_SILENCE);
-    struct pb_reader set = { .rest = s->first_set }, r = { .rest = s->silence };
-    struct pb_field f;
-    for (struct str matcher; s->sets_count && pb_next_bytes(&set, 1, &matcher);)
+    size_t silence_mark = pb_begin(scratch, MESH_SILENCE);
+    struct pb_reader set = { .rest = scan->first_set }, r = { .rest = scan->silence };
+    struct pb_field field;
+    for (struct str matcher; scan->sets_count && pb_next_bytes(&set, SET_MATCHERS, &matcher);)
         pb_write_str(scratch, SIL_MATCHERS, matcher);
-    while (pb_next(&r, &f)) {
+    while (pb_next(&r, &field)) {
         bool replaced =
-            (f.number == SIL_MATCHERS && s->sets_count) || f.number == SIL_COMMENTS ||
-            (s->has_comments && (f.number == SIL_CREATED_BY || f.number == SIL_COMMENT));
+            (field.number == SIL_MATCHERS && scan->sets_count) || field.number == SIL_COMMENTS ||
+            (scan->has_comments && (field.number == SIL_CREATED_BY || field.number == SIL_COMMENT));
         if (!replaced)
-            copy_field(scratch, &f);
+            copy_field(scratch, &field);
     }
 
-    if (s->has_comments) {
-        write_text(scratch, SIL_CREATED_BY, last_text(s->first_comment, 1));
-        write_text(scratch, SIL_COMMENT, last_text(s->first_comment, 2));
+    if (scan->has_comments) {
+        write_text(scratch, SIL_CREATED_BY, last_text(scan->first_comment, COMMENT_AUTHOR));
+        write_text(scratch, SIL_COMMENT, last_text(scan->first_comment, COMMENT_TEXT));
     }
 
-    pb_end(scratch, silence);
-    pb_write_time(scratch, MESH_EXPIRES, s->expires_at);
+    pb_end(scratch, silence_mark);
+    pb_write_time(scratch, MESH_EXPIRES, scan->expires_at);
     copy_unknown(scratch, record, MESH_KNOWN);
     return buf_view(scratch);
 }
@@ -304,129 +317,136 @@ static struct str normalize_record(struct str record, const struct record_scan *
 /* ---- Values ---- */
 
 /* Decodes a matcher without compiling it. Fails if its type is unknown. */
-static bool fill_matcher(struct matcher *m, struct str message, struct err *why)
+static bool fill_matcher(struct matcher *matcher, struct str message, struct err *why)
 {
     static const enum match_op ops[] = { MATCH_EQ, MATCH_RE, MATCH_NE, MATCH_NRE };
-    struct pb_reader r = { .rest = message };
-    struct pb_field f;
+    struct pb_reader reader = { .rest = message };
+    struct pb_field field;
     uint64_t type = 0;
-    *m = (struct matcher){ .op = MATCH_EQ, .name = STR_EMPTY, .value = STR_EMPTY };
-    while (pb_next(&r, &f)) {
-        if (f.number == MATCHER_TYPE && f.type == PB_VARINT)
-            type = f.value;
-        else if (is_message(&f, MATCHER_NAME))
-            m->name = f.bytes;
-        else if (is_message(&f, MATCHER_PATTERN))
-            m->value = f.bytes;
+    *matcher = (struct matcher){ .op = MATCH_EQ, .name = STR_EMPTY, .value = STR_EMPTY };
+    while (pb_next(&reader, &field)) {
+        if (field.number == MATCHER_TYPE && field.type == PB_VARINT)
+            type = field.value;
+        else if (is_message(&field, MATCHER_NAME))
+            matcher->name = field.bytes;
+        else if (is_message(&field, MATCHER_PATTERN))
+            matcher->value = field.bytes;
     }
-    ASSERT(!r.failed); /* R2 */
+    ASSERT(!reader.failed); /* R2 */
 
     if (type >= ARRAY_LEN(ops))
         return err_set(why, ERR_INVALID, "unknown matcher type %llu", (unsigned long long)type);
-    m->op = ops[type];
+    matcher->op = ops[type];
     return true;
 }
 
 /* Decodes the matchers in the fields with this number, and returns their count. */
-static size_t fill_matchers(struct matcher *v, struct str message, uint32_t number,
-                            struct silence *s, struct err *why)
+static size_t fill_matchers(struct matcher *matchers, struct str message, uint32_t number,
+                            struct silence *silence, struct err *why)
 {
-    struct pb_reader r = { .rest = message };
-    size_t n = 0;
-    for (struct str matcher; pb_next_bytes(&r, number, &matcher); n++)
-        s->uncompiled |= !fill_matcher(&v[n], matcher, why);
-    return n;
+    struct pb_reader reader = { .rest = message };
+    size_t count = 0;
+    for (struct str matcher; pb_next_bytes(&reader, number, &matcher); count++)
+        if (!fill_matcher(&matchers[count], matcher, why))
+            silence->uncompiled = true;
+    return count;
 }
 
-static void fill_sets(struct silence *s, struct matchers *sets, struct matcher *at,
-                      const struct record_scan *sv, struct err *why)
+/* Decodes the matcher sets into the two arrays. A record from an old peer has only a list of matchers. */
+static void fill_sets(struct silence *silence, struct matchers *sets, struct matcher *matchers,
+                      const struct record_scan *scan, struct err *why)
 {
-    s->sets = sets;
-    if (sv->sets_count == 0 && sv->old_matchers) {
-        sets[0] = (struct matchers){ at, fill_matchers(at, sv->silence, SIL_MATCHERS, s, why) };
-        s->sets_count = 1;
+    silence->sets = sets;
+    if (scan->sets_count == 0 && scan->old_matchers) {
+        sets[0] = (struct matchers){ matchers, fill_matchers(matchers, scan->silence, SIL_MATCHERS,
+                                                             silence, why) };
+        silence->sets_count = 1;
     }
 
-    struct pb_reader r = { .rest = sv->silence };
-    for (struct str message; pb_next_bytes(&r, SIL_SETS, &message);) {
-        struct matchers *set = &sets[s->sets_count++];
-        *set = (struct matchers){ at, fill_matchers(at, message, 1, s, why) };
-        at += set->n;
+    struct pb_reader reader = { .rest = scan->silence };
+    for (struct str message; pb_next_bytes(&reader, SIL_SETS, &message);) {
+        struct matchers *set = &sets[silence->sets_count++];
+        *set = (struct matchers){ matchers,
+                                  fill_matchers(matchers, message, SET_MATCHERS, silence, why) };
+        matchers += set->n;
     }
 
-    s->unsendable = s->sets_count == 0;
-    for (size_t i = 0; i < s->sets_count; i++)
-        s->unsendable = s->unsendable || sets[i].n == 0;
-    s->inert = s->unsendable || s->uncompiled;
+    silence->unsendable = silence->sets_count == 0;
+    for (size_t i = 0; i < silence->sets_count; i++)
+        silence->unsendable = silence->unsendable || sets[i].n == 0;
+    silence->inert = silence->unsendable || silence->uncompiled;
 }
 
-static void fill_annotations(struct silence *s, struct label *v, struct str silence)
+static void fill_annotations(struct silence *silence, struct label *pairs, struct str encoded)
 {
-    struct pb_reader r = { .rest = silence };
-    size_t n = 0;
-    for (struct str message; pb_next_bytes(&r, SIL_ANNOTATIONS, &message);) {
-        struct label pair = { last_text(message, 1), last_text(message, 2) };
+    struct pb_reader reader = { .rest = encoded };
+    size_t count = 0;
+    for (struct str message; pb_next_bytes(&reader, SIL_ANNOTATIONS, &message);) {
+        struct label pair = { last_text(message, ANNOTATION_NAME),
+                              last_text(message, ANNOTATION_VALUE) };
         size_t at = 0; /* Keep the array sorted by name. The last of several equal names wins. */
-        for (size_t end = n; at < end;) {
+        for (size_t end = count; at < end;) {
             const size_t middle = (at + end) / 2;
-            if (str_cmp(v[middle].name, pair.name) > 0)
+            if (str_cmp(pairs[middle].name, pair.name) > 0)
                 end = middle;
             else
                 at = middle + 1;
         }
 
-        if (at > 0 && str_eq(v[at - 1].name, pair.name)) {
-            v[at - 1] = pair;
+        if (at > 0 && str_eq(pairs[at - 1].name, pair.name)) {
+            pairs[at - 1] = pair;
             continue;
         }
-        memmove(v + at + 1, v + at, (n - at) * sizeof *v);
-        v[at] = pair;
-        n++;
+        memmove(pairs + at + 1, pairs + at, (count - at) * sizeof *pairs);
+        pairs[at] = pair;
+        count++;
     }
-    s->annotations = (struct labels){ v, n };
+    silence->annotations = (struct labels){ pairs, count };
 }
 
 struct silence *silence_from_record(struct str record, struct buf *scratch,
                                     struct wire_time *expires_at, struct err *why)
 {
-    struct record_scan sv;
-    bool ok = scan_record(record, &sv);
-    ASSERT(ok && sv.has_silence);
-    struct str normalized = normalize_record(record, &sv, scratch);
+    struct record_scan scan;
+    bool ok = scan_record(record, &scan);
+    ASSERT(ok && scan.has_silence);
+    struct str normalized = normalize_record(record, &scan, scratch);
 
-    size_t sets = sv.sets_count ? sv.sets_count : 1;
-    size_t matchers = sv.sets_count ? sv.set_matchers : sv.old_matchers;
-    size_t bytes = sizeof(struct silence) + sets * sizeof(struct matchers) +
-                   matchers * sizeof(struct matcher) + sv.annotations * sizeof(struct label) +
-                   normalized.n;
-    struct silence *s = mem_alloc(bytes);
-    struct matchers *set_v = (struct matchers *)(void *)(s + 1);
-    struct matcher *matcher_v = (struct matcher *)(void *)(set_v + sets);
-    struct label *annotation_v = (struct label *)(void *)(matcher_v + matchers);
-    char *text = (char *)(annotation_v + sv.annotations);
+    size_t sets_count = scan.sets_count ? scan.sets_count : 1;
+    size_t matchers_count = scan.sets_count ? scan.set_matchers : scan.old_matchers;
+    size_t bytes = sizeof(struct silence) + sets_count * sizeof(struct matchers) +
+                   matchers_count * sizeof(struct matcher) +
+                   scan.annotations * sizeof(struct label) + normalized.n;
+    struct silence *silence = mem_alloc(bytes);
+    struct matchers *sets = (struct matchers *)(void *)(silence + 1);
+    struct matcher *matchers = (struct matcher *)(void *)(sets + sets_count);
+    struct label *annotations = (struct label *)(void *)(matchers + matchers_count);
+    char *text = (char *)(annotations + scan.annotations);
 
     memcpy(text, normalized.p, normalized.n);
-    s->record = str_of(text, normalized.n);
+    silence->record = str_of(text, normalized.n);
 
     /* Scan the copy, so that the strings point into the allocation. */
-    ok = scan_record(s->record, &sv);
-    ASSERT(ok && matchers == (sv.sets_count ? sv.set_matchers : sv.old_matchers)); /* R1 */
-    ASSERT_SLOW(!sv.has_comments && (sv.sets_count == 0 || has_first_set_copy(&sv)));
+    ok = scan_record(silence->record, &scan);
+    ASSERT(ok &&
+           matchers_count == (scan.sets_count ? scan.set_matchers : scan.old_matchers)); /* R1 */
+    ASSERT_SLOW(!scan.has_comments && (scan.sets_count == 0 || has_first_set_copy(&scan)));
 
-    s->bytes = bytes + ENTRY_BYTES;
-    s->id = sv.id;
-    s->starts_at = sv.starts_at;
-    s->ends_at = sv.ends_at;
-    s->updated_at = sv.updated_at;
-    s->created_by = sv.created_by;
-    s->comment = sv.comment;
-    *expires_at = sv.expires_at;
+    silence->bytes = bytes + ENTRY_BYTES;
+    silence->id = scan.id;
+    silence->starts_at = scan.starts_at;
+    silence->ends_at = scan.ends_at;
+    silence->updated_at = scan.updated_at;
+    silence->created_by = scan.created_by;
+    silence->comment = scan.comment;
+    *expires_at = scan.expires_at;
 
-    fill_sets(s, set_v, matcher_v, &sv, why);
-    fill_annotations(s, annotation_v, sv.silence);
-    ASSERT(s->sets_count <= sets && s->annotations.n <= sv.annotations); /* R1 */
-    atomic_init(&s->refs, 1);
-    return s;
+    fill_sets(silence, sets, matchers, &scan, why);
+    fill_annotations(silence, annotations, scan.silence);
+    ASSERT(silence->sets_count <= sets_count &&
+           silence->annotations.n <= scan.annotations); /* R1 */
+    refcount_init(&silence->refs);
+    return silence;
 }
 
 bool silence_check_cost(struct regex_cost cost, struct err *err)
@@ -442,14 +462,14 @@ bool silence_compile_set(const struct matchers *set, const struct matchers *know
                          struct err *why)
 {
     for (size_t i = 0; i < set->n; i++) {
-        struct matcher *m = &set->v[i];
-        if (m->op != MATCH_RE && m->op != MATCH_NRE)
+        struct matcher *matcher = &set->v[i];
+        if (matcher->op != MATCH_RE && matcher->op != MATCH_NRE)
             continue;
         if (known && known->v[i].re)
-            m->re = regex_retain(known->v[i].re);
+            matcher->re = regex_retain(known->v[i].re);
         else
-            m->re = regex_compile_compact(m->value, REGEX_ANCHORED, why);
-        if (!m->re || !regex_spend(effort, m->re, why))
+            matcher->re = regex_compile_compact(matcher->value, REGEX_ANCHORED, why);
+        if (!matcher->re || !regex_spend(effort, matcher->re, why))
             return false;
     }
     return true;
@@ -459,54 +479,48 @@ bool silence_compile_set(const struct matchers *set, const struct matchers *know
 static size_t index_keys_max(const struct matchers *set)
 {
     size_t most = 1;
-    for (size_t i = 0; i < set->n; i++) {
-        const size_t count = matcher_keys_of(&set->v[i]).values_count;
-        if (count > most)
-            most = count;
-    }
+    for (size_t i = 0; i < set->n; i++)
+        most = max_size(most, matcher_keys_of(&set->v[i]).values_count);
     return most;
 }
 
-void silence_compile(struct silence *s, const struct matchers *known, struct err *why)
+void silence_compile(struct silence *silence, const struct matchers *known, struct err *why)
 {
-    if (s->uncompiled)
+    if (silence->uncompiled)
         return;
 
-    const struct regex_cost cost = matchers_cost(s->sets, s->sets_count);
+    const struct regex_cost cost = matchers_cost(silence->sets, silence->sets_count);
     size_t effort = 0;
     bool ok = silence_check_cost(cost, why);
-    for (size_t i = 0; ok && i < s->sets_count; i++) {
-        ok = silence_compile_set(&s->sets[i], known ? &known[i] : NULL, &effort, why);
-        s->bytes += index_keys_max(&s->sets[i]) * INDEX_KEY_BYTES;
+    for (size_t i = 0; ok && i < silence->sets_count; i++) {
+        ok = silence_compile_set(&silence->sets[i], known ? &known[i] : NULL, &effort, why);
+        silence->bytes += index_keys_max(&silence->sets[i]) * INDEX_KEY_BYTES;
     }
 
-    s->too_costly = !ok && why->code == ERR_LIMIT;
-    s->uncompiled = !ok && !s->too_costly;
-    s->inert = s->inert || !ok;
-    s->match_steps = s->inert ? 0 : cost.match_steps;
-    s->bytes += matchers_regex_bytes(s->sets, s->sets_count);
+    silence->too_costly = !ok && why->code == ERR_LIMIT;
+    silence->uncompiled = !ok && !silence->too_costly;
+    silence->inert = silence->inert || !ok;
+    silence->match_steps = silence->inert ? 0 : cost.match_steps;
+    silence->bytes += matchers_regex_bytes(silence->sets, silence->sets_count);
 }
 
-const struct silence *silence_retain(const struct silence *s)
+const struct silence *silence_retain(const struct silence *silence)
 {
-    struct silence *counted = (struct silence *)(uintptr_t)s;
-    unsigned before = atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0);
-    return s;
+    struct silence *counted = (struct silence *)(uintptr_t)silence;
+    refcount_retain(&counted->refs);
+    return silence;
 }
 
-void silence_release(const struct silence *s)
+void silence_release(const struct silence *silence)
 {
-    if (!s)
+    if (!silence)
         return;
-    struct silence *counted = (struct silence *)(uintptr_t)s;
-    unsigned before = atomic_fetch_sub_explicit(&counted->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before != 1)
+    struct silence *counted = (struct silence *)(uintptr_t)silence;
+    if (!refcount_release(&counted->refs))
         return;
-    for (size_t i = 0; i < s->sets_count; i++)
-        for (size_t k = 0; k < s->sets[i].n; k++)
-            matcher_deinit(&s->sets[i].v[k]);
+    for (size_t i = 0; i < silence->sets_count; i++)
+        for (size_t k = 0; k < silence->sets[i].n; k++)
+            matcher_deinit(&silence->sets[i].v[k]);
     mem_free(counted);
 }
 
@@ -531,24 +545,24 @@ struct str silence_state_text(enum silence_state s)
     return texts[s];
 }
 
-enum silence_state silence_state_at(const struct silence *s, struct wire_time t)
+enum silence_state silence_state_at(const struct silence *silence, struct wire_time t)
 {
     /* The writer's own clock is reflected in the record. An explicit expiry sets ends_at equal to
      * updated_at, and a silence that had started has starts_at no later than updated_at. These
      * comparisons do not depend on clock skew between replicas. */
-    bool ended = wire_time_cmp(s->ends_at, s->updated_at) == 0;
-    bool begun = wire_time_cmp(s->starts_at, s->updated_at) <= 0;
-    if (ended || wire_time_cmp(t, s->ends_at) > 0)
+    bool ended = wire_time_cmp(silence->ends_at, silence->updated_at) == 0;
+    bool begun = wire_time_cmp(silence->starts_at, silence->updated_at) <= 0;
+    if (ended || wire_time_cmp(t, silence->ends_at) > 0)
         return SILENCE_EXPIRED;
-    return begun || wire_time_cmp(t, s->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;
+    return begun || wire_time_cmp(t, silence->starts_at) >= 0 ? SILENCE_ACTIVE : SILENCE_PENDING;
 }
 
-bool silence_matches(const struct silence *s, struct labels ls)
+bool silence_matches(const struct silence *silence, struct labels labels)
 {
-    if (s->inert)
+    if (silence->inert)
         return false;
-    for (size_t i = 0; i < s->sets_count; i++)
-        if (matchers_match_bounded(&s->sets[i], ls, s->sets_count))
+    for (size_t i = 0; i < silence->sets_count; i++)
+        if (matchers_match_bounded(&silence->sets[i], labels, silence->sets_count))
             return true;
     return false;
 }

@@ -15,7 +15,7 @@ struct silence_parts {
     struct labels annotations;
     struct str base; /* A record whose unknown fields are preserved, or empty. */
 };
-void silence_record_write(struct buf *out, const struct silence_parts *p);
+void silence_record_write(struct buf *out, const struct silence_parts *parts);
 
 /* Returns the size that --silences.max-silence-size-bytes limits, which excludes the copy of the
  * matchers in field 2. */
@@ -34,7 +34,7 @@ struct silence *silence_from_record(struct str record, struct buf *scratch,
 /* Compiles the patterns of a silence from silence_from_record(), before it is stored or shared.
  * `known` is NULL or has equal matcher sets, whose compiled patterns are reused. If the silence
  * becomes uncompiled or too costly, *why holds the reason. */
-void silence_compile(struct silence *s, const struct matchers *known, struct err *why);
+void silence_compile(struct silence *silence, const struct matchers *known, struct err *why);
 
 /* Compiles the patterns of one set in the same way, and adds their effort to *effort. */
 MUST_CHECK bool silence_compile_set(const struct matchers *set, const struct matchers *known,

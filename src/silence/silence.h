@@ -19,6 +19,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/metric.h"
+#include "base/refcount.h"
 #include "base/rng.h"
 #include "model/labels.h"
 #include "model/matcher.h"
@@ -50,7 +51,7 @@ struct str silence_state_text(enum silence_state s); /* "active", "pending", "ex
 /* An immutable silence in a single allocation, which includes its strings and arrays. Any thread
  * may hold a reference. */
 struct silence {
-    atomic_uint refs;
+    struct refcount refs;
     bool inert; /* It matches nothing, because it is uncompiled, unsendable or too costly. */
 
     /* Its patterns exceed a limit. It is stored, replicated and listed, and can be expired. */
@@ -74,15 +75,16 @@ struct silence {
     uint64_t match_steps;      /* The cost of matching one alert, or 0 if it is inert. */
     size_t bytes; /* Its estimated memory in the store, including the compiled patterns. */
 };
-const struct silence *silence_retain(const struct silence *s);
-void silence_release(const struct silence *s);
+/* Add and drop a reference, on any thread. silence_release() accepts NULL. */
+const struct silence *silence_retain(const struct silence *silence);
+void silence_release(const struct silence *silence);
 
 /* Returns the state at time t. If the silence had started or was expired when it was last written,
  * that holds whatever t is, so clock skew cannot undo it. */
-enum silence_state silence_state_at(const struct silence *s, struct wire_time t);
+enum silence_state silence_state_at(const struct silence *silence, struct wire_time t);
 
 /* Returns true if the silence matches the labels, whatever its state. */
-bool silence_matches(const struct silence *s, struct labels ls);
+bool silence_matches(const struct silence *silence, struct labels labels);
 
 struct silence_stats {
     struct gauge active, pending, expired, too_costly; /* Updated by silence_store_collect(). */
@@ -106,12 +108,14 @@ struct silence_options {
     size_t memory_bytes_max;
 };
 struct silence_store;
+/* Creates an empty store with a copy of the options. */
 struct silence_store *silence_store_new(const struct silence_options *options);
-void silence_store_free(struct silence_store *st);
-struct silence_stats *silence_store_stats(struct silence_store *st);
+/* Frees the store, which may be NULL. Its silencer must have been freed. */
+void silence_store_free(struct silence_store *store);
+struct silence_stats *silence_store_stats(struct silence_store *store);
 
 /* Updates the gauges that require a scan of the store. */
-void silence_store_collect(struct silence_store *st, struct wire_time now);
+void silence_store_collect(struct silence_store *store, struct wire_time now);
 
 /* ---- Commands ---- */
 
@@ -158,85 +162,87 @@ struct silence_changes {
 };
 
 /* Releases the changes, and discards them if they were not applied. */
-void silence_changes_deinit(struct silence_changes *c);
+void silence_changes_deinit(struct silence_changes *changes);
 
 /* Appends the length-prefixed record, as the journal and gossip use it. */
-void silence_record_append(struct buf *out, const struct silence *s);
+void silence_record_append(struct buf *out, const struct silence *silence);
 
 /* Plans the creation, in-place update or replacement of a silence. On success, id_out holds the
  * resulting ID, which rng generates for a new silence. Fails with ERR_NOT_FOUND for an unknown ID,
  * ERR_INVALID for an invalid silence, or ERR_LIMIT. */
-MUST_CHECK bool silence_store_set(struct silence_store *st, struct wire_time now,
+MUST_CHECK bool silence_store_set(struct silence_store *store, struct wire_time now,
                                   const struct silence_spec *spec, struct rng *rng,
                                   char id_out[SILENCE_ID_TEXT], struct silence_changes *changes,
                                   struct err *err);
 
 /* Plans the expiry of a silence. An expired silence succeeds without changes, and an unknown one
  * fails with ERR_NOT_FOUND. */
-MUST_CHECK bool silence_store_expire(struct silence_store *st, struct wire_time now, struct str id,
-                                     struct silence_changes *changes, struct err *err);
+MUST_CHECK bool silence_store_expire(struct silence_store *store, struct wire_time now,
+                                     struct str id, struct silence_changes *changes,
+                                     struct err *err);
 
 /* Applies planned changes, except those that a newer record from a peer has superseded. The caller
  * must apply or discard a change before it plans another for the same silence. */
-void silence_store_apply(struct silence_store *st, struct silence_changes *changes);
+void silence_store_apply(struct silence_store *store, struct silence_changes *changes);
 
 /* Reports that the wall clock was set back to `now`. Silences that had expired by the earlier time
  * and have not by this one mute alerts again. */
-void silence_store_clock_set_back(struct silence_store *st, struct wire_time now);
+void silence_store_clock_set_back(struct silence_store *store, struct wire_time now);
 
 /* Removes silences that are past their retention. It examines at most count_max from *cursor and
  * returns true if more remain. */
-bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor,
+bool silence_store_gc(struct silence_store *store, struct wire_time now, size_t *cursor,
                       size_t count_max);
 
 /* Returns the replicated state for the gossip key "sil". */
-struct replicated_state silence_store_replica(struct silence_store *st);
+struct replicated_state silence_store_replica(struct silence_store *store);
 
 /* Appends records for the snapshot file, including unsendable ones. It continues from *cursor,
  * which starts at 0, until out has grown by bytes_max, and returns true if more remain. */
-bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max,
+bool silence_store_snapshot(const struct silence_store *store, uint64_t *cursor, size_t bytes_max,
                             struct buf *out);
 
 /* Marks all silences as possibly corrupt. Each is replaced by the first differing copy with the
  * same update time that is loaded or merged. */
-void silence_store_mark_unverified(struct silence_store *st);
+void silence_store_mark_unverified(struct silence_store *store);
 
 /* Loads records from a snapshot or the journal, including expired ones. If it fails with
  * ERR_CORRUPT, nothing was loaded. Silences that do not compile are stored, match nothing, and are
  * reported to `bad`, which may be NULL. */
-MUST_CHECK bool silence_store_load(struct silence_store *st, struct str bytes,
+MUST_CHECK bool silence_store_load(struct silence_store *store, struct str bytes,
                                    void (*bad)(void *arg, struct str id, const struct err *why),
                                    void *arg, struct err *err);
 
 /* ---- Queries ---- */
 
 /* Returns a borrowed silence, or NULL if it is unknown or does not compile. */
-const struct silence *silence_store_get(const struct silence_store *st, struct str id);
+const struct silence *silence_store_get(const struct silence_store *store, struct str id);
 
 /* Returns the number of silences, including expired ones. */
-size_t silence_store_count(const struct silence_store *st);
-uint64_t silence_store_version(const struct silence_store *st);
+size_t silence_store_count(const struct silence_store *store);
+/* Returns a number that grows with every change of the store. */
+uint64_t silence_store_version(const struct silence_store *store);
 
 /* Returns the next time after now at which a silence starts or ends, or a time in the year 9999 if
  * there is none. */
-struct wire_time silence_store_next_transition(struct silence_store *st, struct wire_time now);
+struct wire_time silence_store_next_transition(struct silence_store *store, struct wire_time now);
 
 /* An immutable list of all silences for other threads. It is built at most once per version of the
  * store. */
 struct silence_view {
-    atomic_uint refs;
+    struct refcount refs;
     uint64_t version;
     const struct silence **v; /* Unordered; see silence_list_sort(). */
     size_t n;
 };
 
 /* Returns a view, which the caller may release on any thread. */
-struct silence_view *silence_store_view(struct silence_store *st);
-void silence_view_release(struct silence_view *v);
+struct silence_view *silence_store_view(struct silence_store *store);
+void silence_view_release(struct silence_view *view);
 
 /* Returns true if the silence contains each filter with the same name, operator and value, as GET
  * /silences requires. It may be called on any thread. */
-bool silence_has_matchers(const struct silence *s, const struct matchers *filters);
+bool silence_has_matchers(const struct silence *silence, const struct matchers *filters);
 
 /* Sorts active silences by end, then pending ones by start, then expired ones by descending end. It
  * may be called on any thread. */
@@ -245,15 +251,16 @@ void silence_list_sort(const struct silence **v, size_t n, struct wire_time now)
 /* ---- Muting of alerts ---- */
 
 struct silencer;
+/* Creates the only silencer of a store. Both stores must outlive it. */
 struct silencer *silencer_new(struct silence_store *silences, struct alert_store *alerts);
-void silencer_free(struct silencer *sl);
+void silencer_free(struct silencer *silencer);
 
 /* Returns true if silencer_step() has work to do. */
-bool silencer_pending(const struct silencer *sl);
+bool silencer_pending(const struct silencer *silencer);
 
 /* Matches new silences against about slots_max alerts, or fewer if their matchers are expensive.
  * Returns true if work remains. */
-bool silencer_step(struct silencer *sl, size_t slots_max);
+bool silencer_step(struct silencer *silencer, size_t slots_max);
 
 /* silencer_query() returns the number of active silences that mute the alert, and writes up to
  * ids_max of their IDs in sorted order. The IDs are valid until the store changes. If more than
@@ -263,29 +270,29 @@ bool silencer_step(struct silencer *sl, size_t slots_max);
  * next call for the alert continues. */
 #define SILENCER_UNFINISHED SIZE_MAX
 #define SILENCER_IDS_MAX    256
-size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
+size_t silencer_query(struct silencer *silencer, struct wire_time now, struct alert_slot *slot,
                       struct str *ids, size_t ids_max);
 
 /* Returns true if silencer_query() could spend more than about a millisecond on complex silences. It
  * runs no regular expression. */
-bool silencer_query_is_costly(struct silencer *sl, const struct alert_slot *s);
+bool silencer_query_is_costly(struct silencer *silencer, const struct alert_slot *slot);
 
 /* Returns true if an active silence matches the labels of an alert that is not stored. It
  * returns false if the matching takes more than one slice. */
-bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels);
+bool silencer_predict(struct silencer *silencer, struct wire_time now, struct labels labels);
 
 /* Like silencer_query(), but runs no matcher and reports only the silences that are known to match. */
-size_t silencer_query_cached(struct wire_time now, struct alert_slot *s, struct str *ids,
+size_t silencer_query_cached(struct wire_time now, struct alert_slot *slot, struct str *ids,
                              size_t ids_max);
 
 /* Returns true if an earlier query has found the silences of the alert. The next one is then cheap,
  * unless silencer_pending() is true. */
-bool silencer_has_cached(const struct alert_slot *s);
+bool silencer_has_cached(const struct alert_slot *slot);
 
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
-uint64_t silencer_steps(const struct silencer *sl);
+uint64_t silencer_steps(const struct silencer *silencer);
 
 /* Calls silence_store_get() on the silencer's store. */
-const struct silence *silencer_get(const struct silencer *sl, struct str id);
+const struct silence *silencer_get(const struct silencer *silencer, struct str id);
 
 #endif

@@ -5,7 +5,7 @@
  *   that match its labels, whatever their state, ordered by ID. The labels of a slot and the
  *   matchers of an entry never change.
  * - M2: A list contains every live, unexpired entry that matches, except possibly those in the
- *   store's `fresh` queue. A query therefore checks the queued entries too.
+ *   store's `unmatched` queue. A query therefore checks the queued entries too.
  * - M3: An entry leaves the queue once it has been checked against every listed slot that has a
  *   list. The candidates come from the alert store's label index. If they cost too much, or no
  *   matcher is exact, all slots are scanned in slices. A slot that is added behind the cursor has
@@ -26,20 +26,21 @@
 static const size_t CANDIDATES_MAX = 4096;
 
 /* With more queued entries than this, a query uses the index instead of testing each. */
-static const size_t FRESH_TESTED_MAX = 8;
+static const size_t UNMATCHED_TESTED_MAX = 8;
 static const size_t SLOTS_PER_CANDIDATE = 4; /* The cost of one candidate, in scanned slots. */
 
 static const uint64_t COSTLY_QUERY_STEPS = 40000; /* At most a millisecond (base/regex/effort.h). */
 
 struct silence_cache {
     uint16_t n, capacity;
-    bool partial;
+    bool partial;     /* Some matching entries are missing (M5). */
     bool active_only; /* The scan is rebuilding a partial list (M5). */
-    bool scanning;    /* M7 */
+    bool scanning;    /* A scan over all entries is in progress (M7). */
     uint32_t cursor;  /* The next entry of the scan. */
     struct entry *v[];
 };
-static const struct silence_cache none; /* The shared empty list. */
+static const struct silence_cache
+    empty_cache; /* Shared by all slots without a match, and never written. */
 
 struct silencer {
     struct silence_store *silences;
@@ -52,137 +53,141 @@ struct silencer {
     uint64_t acks_version;  /* the version of the silence store that acks was built from */
 };
 
-static void cache_free(struct silence_cache *m)
+static void cache_free(struct silence_cache *cache)
 {
-    if (m == &none)
+    if (cache == &empty_cache)
         return;
-    for (uint32_t i = 0; i < m->n; i++)
-        silence_entry_release(m->v[i]);
-    mem_free(m);
+    for (uint32_t i = 0; i < cache->n; i++)
+        silence_entry_release(cache->v[i]);
+    mem_free(cache);
 }
 
-static void slot_ended(void *arg, struct alert_slot *s)
+static void drop_cache(void *arg, struct alert_slot *slot)
 {
     (void)arg;
-    cache_free(s->cache[ALERT_CACHE_SILENCE]);
-    s->cache[ALERT_CACHE_SILENCE] = NULL;
+    cache_free(slot->cache[ALERT_CACHE_SILENCE]);
+    slot->cache[ALERT_CACHE_SILENCE] = NULL;
 }
 
 struct silencer *silencer_new(struct silence_store *silences, struct alert_store *alerts)
 {
     ASSERT(!silences->has_silencer);
-    struct silencer *sl = MEM_NEW(struct silencer);
-    sl->silences = silences;
-    sl->alerts = alerts;
-    arena_init(&sl->labels, ARENA_NO_LIMIT);
+    struct silencer *silencer = MEM_NEW(struct silencer);
+    silencer->silences = silences;
+    silencer->alerts = alerts;
+    arena_init(&silencer->labels, ARENA_NO_LIMIT);
     silences->has_silencer = true;
-    alert_store_on_end(alerts, ALERT_CACHE_SILENCE, slot_ended, NULL);
-    return sl;
+    alert_store_on_end(alerts, ALERT_CACHE_SILENCE, drop_cache, NULL);
+    return silencer;
 }
 
-void silencer_free(struct silencer *sl)
+void silencer_free(struct silencer *silencer)
 {
-    if (!sl)
+    if (!silencer)
         return;
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(sl->alerts, &i)) != NULL;)
-        if (s->cache[ALERT_CACHE_SILENCE])
-            slot_ended(NULL, s);
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(silencer->alerts, &i)) != NULL;)
+        if (slot->cache[ALERT_CACHE_SILENCE])
+            drop_cache(NULL, slot);
 
-    while (silence_store_fresh(sl->silences))
-        silence_store_fresh_done(sl->silences);
-    sl->silences->has_silencer = false;
-    ack_index_free(sl->acks);
-    arena_deinit(&sl->labels);
-    mem_free(sl);
+    while (silence_store_peek_unmatched(silencer->silences))
+        silence_store_pop_unmatched(silencer->silences);
+    silencer->silences->has_silencer = false;
+    ack_index_free(silencer->acks);
+    arena_deinit(&silencer->labels);
+    mem_free(silencer);
 }
 
-static struct silence_cache *cache_of(struct alert_slot *s)
+static struct silence_cache *cache_of(struct alert_slot *slot)
 {
-    return s->cache[ALERT_CACHE_SILENCE];
+    return slot->cache[ALERT_CACHE_SILENCE];
 }
 
 /* Inserts the entry into the slot's list, which must exist, unless it is a duplicate or the list is
  * full. */
-static void cache_add(void *slot, struct entry *e)
+static void cache_insert(void *arg, struct entry *entry)
 {
-    struct alert_slot *s = slot;
-    struct silence_cache *m = cache_of(s);
-    uint16_t at = m->n;
-    ASSERT(!e->dead && !e->value->inert); /* M1 */
-    if (m->partial)
+    struct alert_slot *slot = arg;
+    struct silence_cache *cache = cache_of(slot);
+    uint16_t at = cache->n;
+    ASSERT(!entry->dead && !entry->value->inert); /* M1 */
+    if (cache->partial)
         return;
-    for (uint32_t i = 0; i < m->n; i++)
-        if (m->v[i] == e)
+    for (uint32_t i = 0; i < cache->n; i++)
+        if (cache->v[i] == entry)
             return;
-    if (m->n == SILENCER_IDS_MAX) {
-        m->partial = true;
+    if (cache->n == SILENCER_IDS_MAX) {
+        cache->partial = true;
         return;
     }
 
-    if (m->n == m->capacity) {
-        uint16_t capacity = m->capacity ? (uint16_t)(m->capacity * 2) : 1;
-        const struct silence_cache header = *m;
-        m = mem_realloc(m == &none ? NULL : m, sizeof *m + capacity * sizeof(struct entry *));
-        *m = header;
-        m->capacity = capacity;
-        s->cache[ALERT_CACHE_SILENCE] = m;
+    if (cache->n == cache->capacity) {
+        uint16_t capacity = cache->capacity ? (uint16_t)(cache->capacity * 2) : 1;
+        const struct silence_cache header = *cache;
+        cache = mem_realloc(cache == &empty_cache ? NULL : cache,
+                            sizeof *cache + capacity * sizeof(struct entry *));
+        *cache = header;
+        cache->capacity = capacity;
+        slot->cache[ALERT_CACHE_SILENCE] = cache;
     }
 
-    while (at > 0 && str_cmp(m->v[at - 1]->value->id, e->value->id) > 0) {
-        m->v[at] = m->v[at - 1];
+    while (at > 0 && str_cmp(cache->v[at - 1]->value->id, entry->value->id) > 0) {
+        cache->v[at] = cache->v[at - 1];
         at--;
     }
-    ASSERT(m->n < m->capacity && m->capacity <= SILENCER_IDS_MAX); /* M5 */
-    m->v[at] = e;
-    m->n++;
-    e->refs++;
+    ASSERT(cache->n < cache->capacity && cache->capacity <= SILENCER_IDS_MAX); /* M5 */
+    cache->v[at] = entry;
+    cache->n++;
+    entry->refs++;
 }
 
 /* ---- Matching new silences ---- */
 
-static struct labels labels_of(struct silencer *sl, const struct alert_slot *s)
+static struct labels labels_of(struct silencer *silencer, const struct alert_slot *slot)
 {
-    arena_reset(&sl->labels);
-    return alert_labels(s->value, &sl->labels);
+    arena_reset(&silencer->labels);
+    return alert_labels(slot->value, &silencer->labels);
 }
 
 /* Returns false if the entry cannot mute, whatever the time. A silence that a client has expired thus
  * costs nothing more. */
-static bool needs_matching(const struct entry *e)
+static bool needs_matching(const struct entry *entry)
 {
-    return !e->dead && !e->value->inert &&
-           wire_time_cmp(e->value->ends_at, e->value->updated_at) != 0;
+    return !entry->dead && !entry->value->inert &&
+           wire_time_cmp(entry->value->ends_at, entry->value->updated_at) != 0;
 }
 
-static bool entry_matches(struct silencer *sl, const struct entry *e, struct labels ls)
+static bool entry_matches(struct silencer *silencer, const struct entry *entry,
+                          struct labels labels)
 {
-    for (size_t i = 0; i < e->value->sets_count; i++)
-        if (silence_store_match_set(sl->silences, e->value, i, ls))
+    for (size_t i = 0; i < entry->value->sets_count; i++)
+        if (silence_store_match_set(silencer->silences, entry->value, i, labels))
             return true;
     return false;
 }
 
-static void add_if_matches(struct silencer *sl, struct alert_slot *s, struct entry *e)
+static void add_if_matches(struct silencer *silencer, struct alert_slot *slot, struct entry *entry)
 {
-    if (cache_of(s) && !cache_of(s)->partial && entry_matches(sl, e, labels_of(sl, s)))
-        cache_add(s, e);
+    if (cache_of(slot) && !cache_of(slot)->partial &&
+        entry_matches(silencer, entry, labels_of(silencer, slot)))
+        cache_insert(slot, entry);
 }
 
 /* Sets *best to the set's most selective exact matcher and returns its number of candidates.
  * Returns SIZE_MAX if the set has no such matcher. */
-static size_t candidates_count(const struct silencer *sl, const struct matchers *set,
+static size_t candidates_count(const struct silencer *silencer, const struct matchers *set,
                                const struct matcher **best)
 {
     size_t least = SIZE_MAX;
     for (size_t i = 0; i < set->n; i++) {
         const struct matcher_keys keys = matcher_keys_of(&set->v[i]);
-        size_t n = keys.values_count, count = 0;
-        for (size_t k = 0; k < n; k++) {
+        size_t values_count = keys.values_count, count = 0;
+        for (size_t k = 0; k < values_count; k++) {
             const uint32_t *indexes;
-            count += alert_store_candidates(sl->alerts, set->v[i].name, keys.values[k], &indexes);
+            count +=
+                alert_store_candidates(silencer->alerts, set->v[i].name, keys.values[k], &indexes);
         }
-        if (n && count < least) {
+        if (values_count && count < least) {
             least = count;
             *best = &set->v[i];
         }
@@ -191,21 +196,22 @@ static size_t candidates_count(const struct silencer *sl, const struct matchers 
 }
 
 /* Returns false if the count of steps reaches steps_end before all candidates are matched. */
-static bool match_candidates(struct silencer *sl, struct entry *e, const struct matcher *m,
-                             uint64_t steps_end)
+static bool match_candidates(struct silencer *silencer, struct entry *entry,
+                             const struct matcher *matcher, uint64_t steps_end)
 {
-    const struct matcher_keys keys = matcher_keys_of(m);
-    size_t n = keys.values_count;
-    ASSERT(n > 0); /* Without an exact matcher, all slots are scanned instead (M3). */
-    for (size_t k = 0; k < n; k++) {
+    const struct matcher_keys keys = matcher_keys_of(matcher);
+    size_t values_count = keys.values_count;
+    ASSERT(values_count > 0); /* Without an exact matcher, all slots are scanned instead (M3). */
+    for (size_t k = 0; k < values_count; k++) {
         const uint32_t *indexes;
-        size_t count = alert_store_candidates(sl->alerts, m->name, keys.values[k], &indexes);
+        size_t count =
+            alert_store_candidates(silencer->alerts, matcher->name, keys.values[k], &indexes);
         for (size_t i = 0; i < count; i++) {
-            struct alert_slot *s = alert_store_at(sl->alerts, indexes[i]);
-            if (sl->silences->steps >= steps_end)
+            struct alert_slot *slot = alert_store_at(silencer->alerts, indexes[i]);
+            if (silencer->silences->steps >= steps_end)
                 return false;
-            if (s)
-                add_if_matches(sl, s, e);
+            if (slot)
+                add_if_matches(silencer, slot, entry);
         }
     }
     return true;
@@ -213,148 +219,153 @@ static bool match_candidates(struct silencer *sl, struct entry *e, const struct 
 
 /* Matches the entry through the label index. Returns false if there are too many candidates or
  * they take too many steps. */
-static bool match_by_index(struct silencer *sl, struct entry *e, size_t *work)
+static bool match_by_index(struct silencer *silencer, struct entry *entry, size_t *work)
 {
-    ASSERT(e->queued && !e->value->inert); /* M3 */
+    ASSERT(entry->queued && !entry->value->inert); /* M3 */
     size_t total = 0;
     const struct matcher *best = NULL;
-    for (size_t i = 0; i < e->value->sets_count; i++) {
-        size_t count = candidates_count(sl, &e->value->sets[i], &best);
+    for (size_t i = 0; i < entry->value->sets_count; i++) {
+        size_t count = candidates_count(silencer, &entry->value->sets[i], &best);
         if (count > CANDIDATES_MAX - total)
             return false;
         total += count;
     }
 
-    uint64_t steps_before = sl->silences->steps;
-    for (size_t i = 0; i < e->value->sets_count; i++) {
-        candidates_count(sl, &e->value->sets[i], &best);
-        if (!match_candidates(sl, e, best, steps_before + MATCHER_SLICE_STEPS))
+    uint64_t steps_before = silencer->silences->steps;
+    for (size_t i = 0; i < entry->value->sets_count; i++) {
+        candidates_count(silencer, &entry->value->sets[i], &best);
+        if (!match_candidates(silencer, entry, best, steps_before + MATCHER_SLICE_STEPS))
             return false;
     }
     *work += 1 + total * SLOTS_PER_CANDIDATE +
-             (sl->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
+             (silencer->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
     return true;
 }
 
 /* Performs one slice of a scan over all slots. Returns true when the scan is complete. */
-static bool match_by_scan(struct silencer *sl, struct entry *e, size_t slots_max, size_t *work)
+static bool match_by_scan(struct silencer *silencer, struct entry *entry, size_t slots_max,
+                          size_t *work)
 {
     for (; *work < slots_max; ++*work) {
-        struct alert_slot *s = alert_store_next(sl->alerts, &sl->cursor);
-        if (!s)
+        struct alert_slot *slot = alert_store_next(silencer->alerts, &silencer->cursor);
+        if (!slot)
             return true;
 
-        uint64_t steps_before = sl->silences->steps;
-        add_if_matches(sl, s, e);
-        *work += (sl->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
+        uint64_t steps_before = silencer->silences->steps;
+        add_if_matches(silencer, slot, entry);
+        *work += (silencer->silences->steps - steps_before) / MATCHER_STEPS_PER_ALERT;
     }
     return false;
 }
 
-bool silencer_pending(const struct silencer *sl)
+bool silencer_pending(const struct silencer *silencer)
 {
-    return silence_store_fresh(sl->silences) != NULL;
+    return silence_store_peek_unmatched(silencer->silences) != NULL;
 }
 
-bool silencer_step(struct silencer *sl, size_t slots_max)
+bool silencer_step(struct silencer *silencer, size_t slots_max)
 {
-    struct entry *e;
+    struct entry *entry;
     size_t work = 0;
-    while ((e = silence_store_fresh(sl->silences)) != NULL && work < slots_max) {
-        bool done = !needs_matching(e) || (sl->cursor == 0 && match_by_index(sl, e, &work)) ||
-                    match_by_scan(sl, e, slots_max, &work);
+    while ((entry = silence_store_peek_unmatched(silencer->silences)) != NULL && work < slots_max) {
+        bool done = !needs_matching(entry);
+        if (!done && silencer->cursor == 0)
+            done = match_by_index(silencer, entry, &work);
+        if (!done)
+            done = match_by_scan(silencer, entry, slots_max, &work);
         if (!done)
             break;
-        sl->cursor = 0;
-        silence_store_fresh_done(sl->silences);
+        silencer->cursor = 0;
+        silence_store_pop_unmatched(silencer->silences);
     }
-    return silencer_pending(sl);
+    return silencer_pending(silencer);
 }
 
 /* ---- Queries ---- */
 
 /* Creates the slot's list, or adds the queued entries that match (M2). Returns false if that takes
  * more than a slice. */
-static bool cache_update(struct silencer *sl, struct wire_time now, struct alert_slot *s)
+static bool cache_update(struct silencer *silencer, struct wire_time now, struct alert_slot *slot)
 {
-    struct silence_store *st = sl->silences;
-    const uint64_t steps_end = st->steps + MATCHER_SLICE_STEPS;
-    if (!s->listed && cache_of(s))
-        slot_ended(NULL, s); /* M6 */
+    struct silence_store *store = silencer->silences;
+    const uint64_t steps_end = store->steps + MATCHER_SLICE_STEPS;
+    if (!slot->listed && cache_of(slot))
+        drop_cache(NULL, slot); /* M6 */
 
-    bool missing = !cache_of(s);
+    bool missing = !cache_of(slot);
     if (missing)
-        s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
+        slot->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&empty_cache;
 
-    size_t fresh = cache_of(s)->partial ? 0 : st->fresh_count;
-    if (missing || fresh > FRESH_TESTED_MAX)
-        return silence_store_visit(st, steps_end, now, labels_of(sl, s), cache_add, s);
+    size_t unmatched = cache_of(slot)->partial ? 0 : store->unmatched_count;
+    if (missing || unmatched > UNMATCHED_TESTED_MAX)
+        return silence_store_visit(store, steps_end, now, labels_of(silencer, slot), cache_insert,
+                                   slot);
 
-    for (size_t i = 0; i < fresh; i++) {
-        struct entry *e = st->fresh[st->fresh_first + i];
-        ASSERT(e->queued); /* M2 */
-        if (st->steps >= steps_end)
+    for (size_t i = 0; i < unmatched; i++) {
+        struct entry *entry = store->unmatched[store->unmatched_first + i];
+        ASSERT(entry->queued); /* M2 */
+        if (store->steps >= steps_end)
             return false;
-        if (needs_matching(e))
-            add_if_matches(sl, s, e);
+        if (needs_matching(entry))
+            add_if_matches(silencer, slot, entry);
     }
     return true;
 }
 
-static void begin_scan(struct alert_slot *s)
+static void begin_scan(struct alert_slot *slot)
 {
-    if (cache_of(s) == &none)
-        s->cache[ALERT_CACHE_SILENCE] = MEM_NEW(struct silence_cache);
-    cache_of(s)->scanning = true;
-    cache_of(s)->cursor = 0;
+    if (cache_of(slot) == &empty_cache)
+        slot->cache[ALERT_CACHE_SILENCE] = MEM_NEW(struct silence_cache);
+    cache_of(slot)->scanning = true;
+    cache_of(slot)->cursor = 0;
 }
 
 /* Performs one slice of the slot's scan over all entries, and returns true when it is complete. */
-static bool continue_scan(struct silencer *sl, struct wire_time now, struct alert_slot *s)
+static bool continue_scan(struct silencer *silencer, struct wire_time now, struct alert_slot *slot)
 {
-    const struct silence_store *st = sl->silences;
-    const uint64_t steps_end = st->steps + MATCHER_SLICE_STEPS;
-    const struct labels ls = labels_of(sl, s);
-    while (cache_of(s)->cursor < st->entries_count && !cache_of(s)->partial) {
-        if (st->steps >= steps_end)
+    const struct silence_store *store = silencer->silences;
+    const uint64_t steps_end = store->steps + MATCHER_SLICE_STEPS;
+    const struct labels labels = labels_of(silencer, slot);
+    while (cache_of(slot)->cursor < store->entries_count && !cache_of(slot)->partial) {
+        if (store->steps >= steps_end)
             return false;
-        struct entry *e = st->entries[cache_of(s)->cursor++];
-        if (!e || e->value->inert)
+        struct entry *entry = store->entries[cache_of(slot)->cursor++];
+        if (!entry || entry->value->inert)
             continue;
-        const enum silence_state state = silence_state_at(e->value, now);
+        const enum silence_state state = silence_state_at(entry->value, now);
         const bool wanted =
-            state == SILENCE_ACTIVE || (state == SILENCE_PENDING && !cache_of(s)->active_only);
-        if (wanted && entry_matches(sl, e, ls))
-            cache_add(s, e);
+            state == SILENCE_ACTIVE || (state == SILENCE_PENDING && !cache_of(slot)->active_only);
+        if (wanted && entry_matches(silencer, entry, labels))
+            cache_insert(slot, entry);
     }
-    cache_of(s)->scanning = false;
+    cache_of(slot)->scanning = false;
     return true;
 }
 
 /* Counts the active entries of a list and writes up to ids_max IDs. It also removes dead entries
  * (M4). */
-static size_t collect_active(struct silence_cache *m, struct wire_time now, struct str *ids,
+static size_t collect_active(struct silence_cache *cache, struct wire_time now, struct str *ids,
                              size_t ids_max)
 {
-    if (m == &none)
+    if (cache == &empty_cache)
         return 0;
     size_t active = 0;
-    uint16_t kept = 0, n = m->n;
+    uint16_t kept = 0, n = cache->n;
     for (uint32_t i = 0; i < n; i++) {
-        struct entry *e = m->v[i];
-        if (e->dead) {
-            silence_entry_release(e);
+        struct entry *entry = cache->v[i];
+        if (entry->dead) {
+            silence_entry_release(entry);
             continue;
         }
-        m->v[kept++] = e;
-        if (silence_state_at(e->value, now) != SILENCE_ACTIVE)
+        cache->v[kept++] = entry;
+        if (silence_state_at(entry->value, now) != SILENCE_ACTIVE)
             continue;
-        ASSERT(!e->value->uncompiled); /* silencer_get() must find every ID that is returned. */
+        ASSERT(!entry->value->uncompiled); /* silencer_get() must find every ID that is returned. */
         if (active < ids_max)
-            ids[active] = e->value->id;
+            ids[active] = entry->value->id;
         active++;
     }
-    m->n = kept;
+    cache->n = kept;
     return active;
 }
 
@@ -363,59 +374,60 @@ struct query_context {
     struct wire_time now;
 };
 
-static void add_if_active(void *arg, struct entry *e)
+static void add_if_active(void *arg, struct entry *entry)
 {
-    const struct query_context *a = arg;
-    if (silence_state_at(e->value, a->now) == SILENCE_ACTIVE)
-        cache_add(a->slot, e);
+    const struct query_context *query = arg;
+    if (silence_state_at(entry->value, query->now) == SILENCE_ACTIVE)
+        cache_insert(query->slot, entry);
 }
 
 /* Completes a list that was rebuilt from the active entries only (M5). */
-static size_t end_rebuild(struct wire_time now, struct alert_slot *s, struct str *ids,
+static size_t end_rebuild(struct wire_time now, struct alert_slot *slot, struct str *ids,
                           size_t ids_max)
 {
-    const size_t active = collect_active(cache_of(s), now, ids, ids_max);
+    const size_t active = collect_active(cache_of(slot), now, ids, ids_max);
     if (active) {
-        cache_of(s)->partial = true;
-        cache_of(s)->active_only = false;
+        cache_of(slot)->partial = true;
+        cache_of(slot)->active_only = false;
     } else {
-        slot_ended(NULL, s);
+        drop_cache(NULL, slot);
     }
     return active;
 }
 
-size_t silencer_query(struct silencer *sl, struct wire_time now, struct alert_slot *s,
+size_t silencer_query(struct silencer *silencer, struct wire_time now, struct alert_slot *slot,
                       struct str *ids, size_t ids_max)
 {
-    if (cache_of(s) && cache_of(s)->scanning) {
-        if (!continue_scan(sl, now, s))
+    if (cache_of(slot) && cache_of(slot)->scanning) {
+        if (!continue_scan(silencer, now, slot))
             return SILENCER_UNFINISHED;
-        if (cache_of(s)->active_only)
-            return end_rebuild(now, s, ids, ids_max);
-    } else if (!cache_update(sl, now, s)) {
-        begin_scan(s);
+        if (cache_of(slot)->active_only)
+            return end_rebuild(now, slot, ids, ids_max);
+    } else if (!cache_update(silencer, now, slot)) {
+        begin_scan(slot);
         return SILENCER_UNFINISHED;
     }
 
-    size_t active = collect_active(cache_of(s), now, ids, ids_max);
-    if (active || !cache_of(s)->partial)
+    size_t active = collect_active(cache_of(slot), now, ids, ids_max);
+    if (active || !cache_of(slot)->partial)
         return active;
 
     /* No entry of the partial list is active, so rebuild it from the active silences (M5). */
-    cache_free(cache_of(s));
-    s->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&none;
-    if (silence_store_visit(sl->silences, sl->silences->steps + MATCHER_SLICE_STEPS, now,
-                            labels_of(sl, s), add_if_active, &(struct query_context){ s, now }))
-        return end_rebuild(now, s, ids, ids_max);
-    begin_scan(s);
-    cache_of(s)->active_only = true;
+    cache_free(cache_of(slot));
+    slot->cache[ALERT_CACHE_SILENCE] = (void *)(uintptr_t)&empty_cache;
+    if (silence_store_visit(silencer->silences, silencer->silences->steps + MATCHER_SLICE_STEPS,
+                            now, labels_of(silencer, slot), add_if_active,
+                            &(struct query_context){ slot, now }))
+        return end_rebuild(now, slot, ids, ids_max);
+    begin_scan(slot);
+    cache_of(slot)->active_only = true;
     return SILENCER_UNFINISHED;
 }
 
-size_t silencer_query_cached(struct wire_time now, struct alert_slot *s, struct str *ids,
+size_t silencer_query_cached(struct wire_time now, struct alert_slot *slot, struct str *ids,
                              size_t ids_max)
 {
-    return cache_of(s) ? collect_active(cache_of(s), now, ids, ids_max) : 0;
+    return cache_of(slot) ? collect_active(cache_of(slot), now, ids, ids_max) : 0;
 }
 
 struct cost_estimate {
@@ -441,17 +453,17 @@ static void add_cost(void *arg, struct entry *entry, size_t set)
     estimate->steps += silence->match_steps * longest / REGEX_COST_VALUE_BYTES;
 }
 
-bool silencer_query_is_costly(struct silencer *sl, const struct alert_slot *s)
+bool silencer_query_is_costly(struct silencer *silencer, const struct alert_slot *slot)
 {
-    const bool is_cached = s->listed && silencer_has_cached(s);
-    if (sl->silences->by_id.count == 0 || (is_cached && !silencer_pending(sl)))
+    const bool is_cached = slot->listed && silencer_has_cached(slot);
+    if (silencer->silences->by_id.count == 0 || (is_cached && !silencer_pending(silencer)))
         return false;
 
     struct cost_estimate estimate = {
-        .labels = labels_of(sl, s),
-        .queued_only = is_cached && sl->silences->fresh_count <= FRESH_TESTED_MAX,
+        .labels = labels_of(silencer, slot),
+        .queued_only = is_cached && silencer->silences->unmatched_count <= UNMATCHED_TESTED_MAX,
     };
-    silence_index_visit(&sl->silences->index, estimate.labels, add_cost, &estimate);
+    silence_index_visit(&silencer->silences->index, estimate.labels, add_cost, &estimate);
     return estimate.steps > COSTLY_QUERY_STEPS;
 }
 
@@ -460,45 +472,47 @@ struct prediction {
     bool is_silenced;
 };
 
-static void note_if_active(void *arg, struct entry *e)
+static void note_if_active(void *arg, struct entry *entry)
 {
-    struct prediction *p = arg;
-    p->is_silenced |= silence_state_at(e->value, p->now) == SILENCE_ACTIVE;
+    struct prediction *prediction = arg;
+    if (silence_state_at(entry->value, prediction->now) == SILENCE_ACTIVE)
+        prediction->is_silenced = true;
 }
 
-bool silencer_predict(struct silencer *sl, struct wire_time now, struct labels labels)
+bool silencer_predict(struct silencer *silencer, struct wire_time now, struct labels labels)
 {
-    struct prediction p = { .now = now };
-    const uint64_t steps_end = sl->silences->steps + MATCHER_SLICE_STEPS;
-    return silence_store_visit(sl->silences, steps_end, now, labels, note_if_active, &p) &&
-           p.is_silenced;
+    struct prediction prediction = { .now = now };
+    const uint64_t steps_end = silencer->silences->steps + MATCHER_SLICE_STEPS;
+    return silence_store_visit(silencer->silences, steps_end, now, labels, note_if_active,
+                               &prediction) &&
+           prediction.is_silenced;
 }
 
-bool silencer_has_cached(const struct alert_slot *s)
+bool silencer_has_cached(const struct alert_slot *slot)
 {
-    const struct silence_cache *cache = s->cache[ALERT_CACHE_SILENCE];
+    const struct silence_cache *cache = slot->cache[ALERT_CACHE_SILENCE];
     return cache && !cache->scanning;
 }
 
-uint64_t silencer_steps(const struct silencer *sl)
+uint64_t silencer_steps(const struct silencer *silencer)
 {
-    return sl->silences->steps;
+    return silencer->silences->steps;
 }
 
-const struct silence *silencer_get(const struct silencer *sl, struct str id)
+const struct silence *silencer_get(const struct silencer *silencer, struct str id)
 {
-    return silence_store_get(sl->silences, id);
+    return silence_store_get(silencer->silences, id);
 }
 
-const struct ack_index *silencer_acks(struct silencer *sl, struct wire_time now)
+const struct ack_index *silencer_acks(struct silencer *silencer, struct wire_time now)
 {
-    if (sl->acks && sl->acks_version == sl->silences->version)
-        return sl->acks;
+    if (silencer->acks && silencer->acks_version == silencer->silences->version)
+        return silencer->acks;
 
-    struct silence_view *view = silence_store_view(sl->silences);
-    ack_index_free(sl->acks);
-    sl->acks = ack_index_new(view, now);
-    sl->acks_version = view->version;
+    struct silence_view *view = silence_store_view(silencer->silences);
+    ack_index_free(silencer->acks);
+    silencer->acks = ack_index_new(view, now);
+    silencer->acks_version = view->version;
     silence_view_release(view);
-    return sl->acks;
+    return silencer->acks;
 }

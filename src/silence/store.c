@@ -17,6 +17,7 @@
 #include "base/crypto/ids.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/regex/effort.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
@@ -84,261 +85,271 @@ const size_t silence_metrics_count = ARRAY_LEN(silence_metrics);
 
 /* ---- Entries ---- */
 
-void silence_entry_release(struct entry *e)
+void silence_entry_release(struct entry *entry)
 {
-    ASSERT(e->refs > 0);
-    if (--e->refs)
+    ASSERT(entry->refs > 0);
+    if (--entry->refs)
         return;
-    ASSERT(e->dead);
-    ASSERT(e->positions_count == 0 && !e->queued); /* S1 */
-    silence_release(e->value);
-    mem_free(e);
+    ASSERT(entry->dead);
+    ASSERT(entry->positions_count == 0 && !entry->queued); /* S1 */
+    silence_release(entry->value);
+    mem_free(entry);
 }
 
-static size_t allocate_position(struct silence_store *st)
+static size_t allocate_position(struct silence_store *store)
 {
-    ASSERT(st->free_count == 0 || !st->entries[st->free[st->free_count - 1]]);
-    if (st->free_count)
-        return st->free[--st->free_count];
-    MEM_RESERVE(st->entries, st->entries_capacity, st->entries_count + 1);
-    return st->entries_count++;
+    ASSERT(store->free_count == 0 || !store->entries[store->free_positions[store->free_count - 1]]);
+    if (store->free_count)
+        return store->free_positions[--store->free_count];
+    MEM_RESERVE(store->entries, store->entries_capacity, store->entries_count + 1);
+    return store->entries_count++;
 }
 
-static void set_tombstone(struct silence_store *st, struct entry *e, bool tombstone)
+static void set_tombstone(struct silence_store *store, struct entry *entry, bool tombstone)
 {
-    if (e->tombstone == tombstone)
+    if (entry->tombstone == tombstone)
         return;
-    e->tombstone = tombstone;
-    st->tombstones_count = tombstone ? st->tombstones_count + 1 : st->tombstones_count - 1;
-    st->version++;
+    entry->tombstone = tombstone;
+    store->tombstones_count = tombstone ? store->tombstones_count + 1 : store->tombstones_count - 1;
+    store->version++;
 }
 
-static void entry_remove(struct silence_store *st, struct entry *e)
+static void entry_remove(struct silence_store *store, struct entry *entry)
 {
-    ASSERT(!e->dead);
-    set_tombstone(st, e, false);
-    silence_index_remove(&st->index, e);
-    const struct entry *live = map_remove(&st->by_id, e->value->id);
-    ASSERT(live == e && st->entries[e->at] == e); /* S1 */
+    ASSERT(!entry->dead);
+    set_tombstone(store, entry, false);
+    silence_index_remove(&store->index, entry);
+    const struct entry *live = map_remove(&store->by_id, entry->value->id);
+    ASSERT(live == entry && store->entries[entry->at] == entry); /* S1 */
 
-    st->bytes -= e->value->bytes;
-    st->entries[e->at] = NULL;
-    MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
-    st->free[st->free_count++] = e->at;
-    e->dead = true;
-    silence_entry_release(e);
+    store->bytes -= entry->value->bytes;
+    store->entries[entry->at] = NULL;
+    MEM_RESERVE(store->free_positions, store->free_capacity, store->free_count + 1);
+    store->free_positions[store->free_count++] = entry->at;
+    entry->dead = true;
+    silence_entry_release(entry);
 }
 
 /* Queues an entry for the silencer to match against the alerts. */
-static void enqueue_for_matching(struct silence_store *st, struct entry *e)
+static void enqueue_for_matching(struct silence_store *store, struct entry *entry)
 {
-    if (!st->has_silencer || e->queued || e->value->inert)
+    if (!store->has_silencer || entry->queued || entry->value->inert)
         return;
-    if (st->fresh_first && st->fresh_first + st->fresh_count == st->fresh_capacity) {
-        memmove(st->fresh, st->fresh + st->fresh_first, st->fresh_count * sizeof *st->fresh);
-        st->fresh_first = 0;
+
+    /* Reuse the space of dequeued entries before growing the array. */
+    if (store->unmatched_first &&
+        store->unmatched_first + store->unmatched_count == store->unmatched_capacity) {
+        memmove(store->unmatched, store->unmatched + store->unmatched_first,
+                store->unmatched_count * sizeof *store->unmatched);
+        store->unmatched_first = 0;
     }
 
-    MEM_RESERVE(st->fresh, st->fresh_capacity, st->fresh_first + st->fresh_count + 1);
+    MEM_RESERVE(store->unmatched, store->unmatched_capacity,
+                store->unmatched_first + store->unmatched_count + 1);
 
     /* Alerts that are first queried later find the entry in the index. */
-    ASSERT(!e->dead && e->positions_count > 0);
-    e->queued = true;
-    e->refs++;
-    st->fresh[st->fresh_first + st->fresh_count++] = e;
+    ASSERT(!entry->dead && entry->positions_count > 0);
+    entry->queued = true;
+    entry->refs++;
+    store->unmatched[store->unmatched_first + store->unmatched_count++] = entry;
 }
 
-struct entry *silence_store_fresh(const struct silence_store *st)
+struct entry *silence_store_peek_unmatched(const struct silence_store *store)
 {
-    return st->fresh_count ? st->fresh[st->fresh_first] : NULL;
+    return store->unmatched_count ? store->unmatched[store->unmatched_first] : NULL;
 }
 
-void silence_store_fresh_done(struct silence_store *st)
+void silence_store_pop_unmatched(struct silence_store *store)
 {
-    struct entry *e = silence_store_fresh(st);
-    ASSERT(e && e->queued);
-    e->queued = false;
-    st->fresh_first++;
-    st->fresh_count--;
-    silence_entry_release(e);
+    struct entry *entry = silence_store_peek_unmatched(store);
+    ASSERT(entry && entry->queued);
+    entry->queued = false;
+    store->unmatched_first++;
+    store->unmatched_count--;
+    silence_entry_release(entry);
 }
 
 /* Makes value the current version of its ID, and takes over the reference. */
-static struct entry *store_value(struct silence_store *st, const struct silence *value,
+static struct entry *store_value(struct silence_store *store, const struct silence *value,
                                  struct wire_time expires_at)
 {
-    struct entry *e = map_get(&st->by_id, value->id);
+    struct entry *entry = map_get(&store->by_id, value->id);
 
     /* An alert that was queried while the silence was expired has not cached it. */
     bool mutes_more = true;
-    st->version++;
+    store->version++;
 
     /* Different matchers need a new entry. `uncompiled` is compared too, because a matcher of an
      * unknown type decodes like `=`. */
-    if (e &&
-        (e->value->uncompiled != value->uncompiled || e->value->too_costly != value->too_costly ||
-         !silence_sets_eq(e->value->sets, e->value->sets_count, value->sets, value->sets_count))) {
-        entry_remove(st, e);
-        e = NULL;
+    if (entry && (entry->value->uncompiled != value->uncompiled ||
+                  entry->value->too_costly != value->too_costly ||
+                  !silence_sets_eq(entry->value->sets, entry->value->sets_count, value->sets,
+                                   value->sets_count))) {
+        entry_remove(store, entry);
+        entry = NULL;
     }
 
-    if (!e) {
-        e = MEM_NEW(struct entry);
-        e->refs = 1;
-        e->at = allocate_position(st);
-        st->entries[e->at] = e;
+    if (!entry) {
+        entry = MEM_NEW(struct entry);
+        entry->refs = 1;
+        entry->at = allocate_position(store);
+        store->entries[entry->at] = entry;
     } else {
         /* The map's key points into the value that is about to be released. */
-        map_remove(&st->by_id, value->id);
-        mutes_more = e->positions_count == 0 ||
-                     wire_time_cmp(e->value->ends_at, e->value->updated_at) == 0 ||
-                     wire_time_cmp(e->value->ends_at, value->ends_at) < 0;
-        st->bytes -= e->value->bytes;
-        silence_release(e->value);
+        map_remove(&store->by_id, value->id);
+        mutes_more = entry->positions_count == 0 ||
+                     wire_time_cmp(entry->value->ends_at, entry->value->updated_at) == 0 ||
+                     wire_time_cmp(entry->value->ends_at, value->ends_at) < 0;
+        store->bytes -= entry->value->bytes;
+        silence_release(entry->value);
     }
 
-    st->bytes += value->bytes;
-    e->value = value;
-    e->expires_at = expires_at;
-    e->unverified = false;
-    set_tombstone(st, e, false);
-    const struct entry *previous = map_put(&st->by_id, value->id, e);
+    store->bytes += value->bytes;
+    entry->value = value;
+    entry->expires_at = expires_at;
+    entry->unverified = false;
+    set_tombstone(store, entry, false);
+    const struct entry *previous = map_put(&store->by_id, value->id, entry);
     ASSERT(!previous); /* S1 */
-    ASSERT(st->by_id.count + st->free_count == st->entries_count);
+    ASSERT(store->by_id.count + store->free_count == store->entries_count);
 
-    silence_index_add(&st->index, e);
-    ASSERT(value->inert == (e->positions_count == 0)); /* S2 */
+    silence_index_add(&store->index, entry);
+    ASSERT(value->inert == (entry->positions_count == 0)); /* S2 */
     if (mutes_more)
-        enqueue_for_matching(st, e);
-    return e;
+        enqueue_for_matching(store, entry);
+    return entry;
 }
 
-/* Returns true if s supersedes the entry. The later update wins, and then the later end. An
+/* Returns true if silence supersedes the entry. The later update wins, and then the later end. An
  * unverified entry loses to any different record with the same update time. */
-static bool supersedes(const struct entry *e, const struct silence *s)
+static bool supersedes(const struct entry *entry, const struct silence *silence)
 {
-    if (!e)
+    if (!entry)
         return true;
-    int order = wire_time_cmp(e->value->updated_at, s->updated_at);
+    int order = wire_time_cmp(entry->value->updated_at, silence->updated_at);
     if (order != 0)
         return order < 0;
-    return e->unverified ? !str_eq(e->value->record, s->record)
-                         : wire_time_cmp(e->value->ends_at, s->ends_at) < 0;
+    return entry->unverified ? !str_eq(entry->value->record, silence->record)
+                             : wire_time_cmp(entry->value->ends_at, silence->ends_at) < 0;
 }
 
 /* ---- Life cycle ---- */
 
 struct silence_store *silence_store_new(const struct silence_options *options)
 {
-    struct silence_store *st = MEM_NEW(struct silence_store);
-    st->options = *options;
-    histogram_init(&st->stats.query_duration, query_bounds, ARRAY_LEN(query_bounds));
-    return st;
+    struct silence_store *store = MEM_NEW(struct silence_store);
+    store->options = *options;
+    histogram_init(&store->stats.query_duration, query_bounds, ARRAY_LEN(query_bounds));
+    return store;
 }
 
-void silence_store_free(struct silence_store *st)
+void silence_store_free(struct silence_store *store)
 {
-    if (!st)
+    if (!store)
         return;
-    ASSERT(!st->has_silencer && st->fresh_count == 0);
-    for (size_t i = 0; i < st->entries_count; i++)
-        if (st->entries[i])
-            entry_remove(st, st->entries[i]);
-    ASSERT(st->by_id.count == 0); /* S1 */
+    ASSERT(!store->has_silencer && store->unmatched_count == 0);
+    for (size_t i = 0; i < store->entries_count; i++)
+        if (store->entries[i])
+            entry_remove(store, store->entries[i]);
+    ASSERT(store->by_id.count == 0); /* S1 */
 
-    silence_view_release(st->view);
-    mem_free(st->entries);
-    mem_free(st->free);
-    mem_free(st->fresh);
-    map_deinit(&st->by_id);
-    silence_index_deinit(&st->index);
-    buf_deinit(&st->scratch);
-    mem_free(st);
+    silence_view_release(store->view);
+    mem_free(store->entries);
+    mem_free(store->free_positions);
+    mem_free(store->unmatched);
+    map_deinit(&store->by_id);
+    silence_index_deinit(&store->index);
+    buf_deinit(&store->scratch);
+    mem_free(store);
 }
 
-struct silence_stats *silence_store_stats(struct silence_store *st)
+struct silence_stats *silence_store_stats(struct silence_store *store)
 {
-    return &st->stats;
+    return &store->stats;
 }
 
-void silence_store_collect(struct silence_store *st, struct wire_time now)
+void silence_store_collect(struct silence_store *store, struct wire_time now)
 {
     size_t counts[SILENCE_EXPIRED + 1] = { 0 }, too_costly = 0;
-    for (size_t i = 0; i < st->entries_count; i++) {
-        if (!silence_entry_is_visible(st->entries[i]))
+    for (size_t i = 0; i < store->entries_count; i++) {
+        if (!silence_entry_is_visible(store->entries[i]))
             continue;
-        const struct silence *s = st->entries[i]->value;
-        const enum silence_state state = silence_state_at(s, now);
+        const struct silence *silence = store->entries[i]->value;
+        const enum silence_state state = silence_state_at(silence, now);
         counts[state]++;
-        too_costly += s->too_costly && state != SILENCE_EXPIRED;
+        if (silence->too_costly && state != SILENCE_EXPIRED)
+            too_costly++;
     }
-    gauge_set(&st->stats.too_costly, (double)too_costly);
+    gauge_set(&store->stats.too_costly, (double)too_costly);
 
     size_t compiled = counts[SILENCE_ACTIVE] + counts[SILENCE_PENDING] + counts[SILENCE_EXPIRED];
-    gauge_set(&st->stats.active, (double)counts[SILENCE_ACTIVE]);
-    gauge_set(&st->stats.pending, (double)counts[SILENCE_PENDING]);
-    gauge_set(&st->stats.expired, (double)counts[SILENCE_EXPIRED]);
-    gauge_set(&st->stats.state_size, (double)st->by_id.count);
-    gauge_set(&st->stats.matcher_index_size, (double)compiled);
-    gauge_set(&st->stats.version_index_size, (double)compiled);
+    gauge_set(&store->stats.active, (double)counts[SILENCE_ACTIVE]);
+    gauge_set(&store->stats.pending, (double)counts[SILENCE_PENDING]);
+    gauge_set(&store->stats.expired, (double)counts[SILENCE_EXPIRED]);
+    gauge_set(&store->stats.state_size, (double)store->by_id.count);
+    gauge_set(&store->stats.matcher_index_size, (double)compiled);
+    gauge_set(&store->stats.version_index_size, (double)compiled);
 }
 
 /* ---- Commands ---- */
 
 /* Stops counting the changes towards the store's limit. */
-static void end_plan(struct silence_changes *c)
+static void end_plan(struct silence_changes *changes)
 {
-    for (size_t i = 0; c->planned && i < c->n; i++) {
-        ASSERT(c->v[i].kind != SILENCE_CREATED || c->planned->planned_count > 0);
-        c->planned->planned_count -= c->v[i].kind == SILENCE_CREATED;
-        c->planned->bytes -= c->v[i].silence->bytes;
-        if (c->v[i].kind == SILENCE_CREATED)
-            c->planned->planned_steps -= c->v[i].silence->match_steps;
+    for (size_t i = 0; changes->planned && i < changes->n; i++) {
+        changes->planned->bytes -= changes->v[i].silence->bytes;
+        if (changes->v[i].kind == SILENCE_CREATED) {
+            ASSERT(changes->planned->planned_count > 0);
+            changes->planned->planned_count--;
+            changes->planned->planned_steps -= changes->v[i].silence->match_steps;
+        }
     }
-    c->planned = NULL;
+    changes->planned = NULL;
 }
 
-void silence_changes_deinit(struct silence_changes *c)
+void silence_changes_deinit(struct silence_changes *changes)
 {
-    end_plan(c);
-    for (size_t i = 0; i < c->n; i++)
-        silence_release(c->v[i].silence);
-    c->n = 0;
+    end_plan(changes);
+    for (size_t i = 0; i < changes->n; i++)
+        silence_release(changes->v[i].silence);
+    changes->n = 0;
 }
 
-void silence_record_append(struct buf *out, const struct silence *s)
+void silence_record_append(struct buf *out, const struct silence *silence)
 {
     /* A longer record would make the whole file unreadable. can_be_expired() prevents it. */
-    ASSERT(s->record.n <= SILENCE_RECORD_BYTES_MAX);
-    uvarint_write(out, s->record.n);
-    buf_str(out, s->record);
+    ASSERT(silence->record.n <= SILENCE_RECORD_BYTES_MAX);
+    uvarint_write(out, silence->record.n);
+    buf_str(out, silence->record);
 }
 
+/* Quotes the start of a client's text for an error message. */
 static struct go_quoted quoted(struct str s)
 {
     return go_quoted(str_sub(s, 0, 256));
 }
 
-/* Validates a matcher, sets *empty if it is a positive matcher that matches the empty string, and
+/* Validates a matcher, sets *matches_empty if it is a positive matcher that matches the empty string, and
  * adds its regular expression's cost to *effort. */
-static bool validate_matcher(enum matcher_mode mode, const struct matcher *m, bool *empty,
-                             size_t *effort, struct err *err)
+static bool validate_matcher(enum matcher_mode mode, const struct matcher *matcher,
+                             bool *matches_empty, size_t *effort, struct err *err)
 {
-    bool name_ok =
-        mode == MATCHER_CLASSIC ? label_name_is_classic(m->name) : label_name_is_utf8(m->name);
+    bool name_ok = mode == MATCHER_CLASSIC ? label_name_is_classic(matcher->name)
+                                           : label_name_is_utf8(matcher->name);
     if (!name_ok)
-        return err_set(err, ERR_INVALID, "invalid label name %s", quoted(m->name).text);
+        return err_set(err, ERR_INVALID, "invalid label name %s", quoted(matcher->name).text);
 
     struct regex *re = NULL;
-    if (m->op == MATCH_RE || m->op == MATCH_NRE) {
-        re = regex_compile(m->value, 0, err);
+    if (matcher->op == MATCH_RE || matcher->op == MATCH_NRE) {
+        re = regex_compile(matcher->value, 0, err);
         if (!re)
-            return err_wrap(err, "invalid regular expression %s", quoted(m->value).text);
-    } else if (!utf8_valid(m->value)) {
-        return err_set(err, ERR_INVALID, "invalid label value %s", quoted(m->value).text);
+            return err_wrap(err, "invalid regular expression %s", quoted(matcher->value).text);
+    } else if (!utf8_valid(matcher->value)) {
+        return err_set(err, ERR_INVALID, "invalid label value %s", quoted(matcher->value).text);
     }
 
-    *empty = m->op == MATCH_EQ ? m->value.n == 0 : m->op == MATCH_RE && regex_match(re, STR_EMPTY);
+    *matches_empty = (matcher->op == MATCH_EQ && matcher->value.n == 0) ||
+                     (matcher->op == MATCH_RE && regex_match(re, STR_EMPTY));
     bool affordable = regex_spend(effort, re, err);
     regex_release(re);
     return affordable;
@@ -351,10 +362,10 @@ static bool validate_set(enum matcher_mode mode, const struct matchers *set, siz
         return err_set(err, ERR_INVALID, "matcher set %zu is empty", number);
     bool all_empty = true;
     for (size_t i = 0; i < set->n; i++) {
-        bool empty = false;
-        if (!validate_matcher(mode, &set->v[i], &empty, effort, err))
+        bool matches_empty = false;
+        if (!validate_matcher(mode, &set->v[i], &matches_empty, effort, err))
             return err_wrap(err, "invalid label matcher %zu in set %zu", i, number);
-        all_empty = all_empty && empty;
+        all_empty = all_empty && matches_empty;
     }
 
     if (all_empty)
@@ -371,6 +382,8 @@ static bool validate_sets(enum matcher_mode mode, const struct silence_spec *spe
         matchers += spec->sets[i].n;
     if (spec->sets_count == 0)
         return err_set(err, ERR_INVALID, "at least one matcher set required");
+
+    /* A record contains its first set twice, so only half of its matchers are available. */
     if (spec->sets_count > SILENCE_SETS_MAX || matchers > SILENCE_MATCHERS_MAX / 2 ||
         spec->annotations.n > SILENCE_ANNOTATIONS_MAX)
         return err_set(err, ERR_INVALID, "too many matchers or annotations");
@@ -401,10 +414,10 @@ void silence_spec_deinit(struct silence_spec *spec)
             matcher_deinit(&spec->sets[i].v[k]);
 }
 
-static bool validate(const struct silence_store *st, const struct silence_spec *spec,
-                     struct wire_time starts_at, struct err *err)
+static bool validate_spec(const struct silence_store *store, const struct silence_spec *spec,
+                          struct wire_time starts_at, struct err *err)
 {
-    if (!spec->compiled && !validate_sets(st->options.mode, spec, err))
+    if (!spec->compiled && !validate_sets(store->options.mode, spec, err))
         return false;
     if (wire_time_is_zero(spec->ends_at))
         return err_set(err, ERR_INVALID, "invalid zero end timestamp");
@@ -424,6 +437,7 @@ static bool can_update(const struct silence *prev, const struct silence_spec *sp
     return state == SILENCE_PENDING && wire_time_cmp(starts_at, now) >= 0;
 }
 
+/* Returns the update time for a change to prev (S4). */
 static struct wire_time newer_than(struct wire_time now, const struct silence *prev)
 {
     struct wire_time t =
@@ -432,15 +446,15 @@ static struct wire_time newer_than(struct wire_time now, const struct silence *p
     return t;
 }
 
-static struct silence_parts parts_of(const struct silence *s)
+static struct silence_parts parts_of(const struct silence *silence)
 {
-    return (struct silence_parts){ .id = s->id,
-                                   .sets = s->sets,
-                                   .sets_count = s->sets_count,
-                                   .created_by = s->created_by,
-                                   .comment = s->comment,
-                                   .annotations = s->annotations,
-                                   .base = s->record };
+    return (struct silence_parts){ .id = silence->id,
+                                   .sets = silence->sets,
+                                   .sets_count = silence->sets_count,
+                                   .created_by = silence->created_by,
+                                   .comment = silence->comment,
+                                   .annotations = silence->annotations,
+                                   .base = silence->record };
 }
 
 /* Returns true if the ID can appear in a request path. */
@@ -453,34 +467,41 @@ static bool is_valid_id(struct str id)
 /* Returns true if the record stays within the limits when it is rewritten for expiry. Rewriting may
  * duplicate the first matcher set and lengthen the times. An oversized result could be neither
  * written nor loaded. */
-static bool can_be_expired(const struct silence *s, struct err *err)
+static bool can_be_expired(const struct silence *silence, struct err *err)
 {
+    /* Negative seconds have the longest varint. */
     static const struct wire_time longest = { -1, 999999999 };
-    if (s->record.n < SILENCE_MATCHERS_MAX / 2)
+
+    /* A matcher takes at least one byte, so a short record cannot reach a limit. */
+    if (silence->record.n < SILENCE_MATCHERS_MAX / 2)
         return true;
 
     struct buf ended = { 0 };
-    struct silence_parts p = parts_of(s);
-    p.starts_at = p.ends_at = p.updated_at = p.expires_at = longest;
-    silence_record_write(&ended, &p);
-    bool ok = silence_record_check(s->record, err) && silence_record_check(buf_view(&ended), err);
+    struct silence_parts parts = parts_of(silence);
+    parts.starts_at = longest;
+    parts.ends_at = longest;
+    parts.updated_at = longest;
+    parts.expires_at = longest;
+    silence_record_write(&ended, &parts);
+    bool ok =
+        silence_record_check(silence->record, err) && silence_record_check(buf_view(&ended), err);
     buf_deinit(&ended);
     return ok;
 }
 
 /* Returns the time until which a local change to the silence `id` is stored (S6). */
-static struct wire_time expiry_of_change(const struct silence_store *st, struct str id,
+static struct wire_time expiry_of_change(const struct silence_store *store, struct str id,
                                          struct wire_time updated_at, struct wire_time ends_at)
 {
-    const struct wire_time retained = wire_time_add_ms(ends_at, st->options.retention_ms);
-    const struct entry *e = map_get(&st->by_id, id);
-    if (!e)
+    const struct wire_time retained = wire_time_add_ms(ends_at, store->options.retention_ms);
+    const struct entry *entry = map_get(&store->by_id, id);
+    if (!entry)
         return retained;
 
     /* An expiry beyond the retention period stands for the end of a still earlier version. */
-    struct wire_time needed = e->value->ends_at;
-    if (wire_time_cmp(e->expires_at, wire_time_add_ms(needed, st->options.retention_ms)) > 0)
-        needed = e->expires_at;
+    struct wire_time needed = entry->value->ends_at;
+    if (wire_time_cmp(entry->expires_at, wire_time_add_ms(needed, store->options.retention_ms)) > 0)
+        needed = entry->expires_at;
 
     const struct wire_time limit = wire_time_add_ms(updated_at, TOMBSTONE_MS_MAX);
     if (wire_time_cmp(needed, limit) > 0)
@@ -488,102 +509,108 @@ static struct wire_time expiry_of_change(const struct silence_store *st, struct 
     return wire_time_cmp(needed, retained) > 0 ? needed : retained;
 }
 
-/* Builds a silence from its parts and sets p->expires_at. Returns NULL with err set if it is too
+/* Builds a silence from its parts and sets parts->expires_at. Returns NULL with err set if it is too
  * large. The configured size limit applies only if `limited` is set. */
-static struct silence *build(struct silence_store *st, struct silence_parts *p, bool limited,
-                             struct err *err)
+static struct silence *build_silence(struct silence_store *store, struct silence_parts *parts,
+                                     bool limited, struct err *err)
 {
-    p->expires_at = expiry_of_change(st, p->id, p->updated_at, p->ends_at);
+    parts->expires_at = expiry_of_change(store, parts->id, parts->updated_at, parts->ends_at);
     struct buf record = { 0 };
-    silence_record_write(&record, p);
+    silence_record_write(&record, parts);
 
-    struct silence *s = NULL;
+    struct silence *silence = NULL;
     struct wire_time expires_at;
     struct err why = { 0 };
     size_t size = silence_record_limited_bytes(buf_view(&record));
-    if (limited && st->options.size_bytes_max > 0 && size > (uint64_t)st->options.size_bytes_max)
+    if (limited && store->options.size_bytes_max > 0 &&
+        size > (uint64_t)store->options.size_bytes_max)
         err_set(err, ERR_LIMIT, "silence exceeded maximum size: %zu bytes (limit: %lld bytes)",
-                size, (long long)st->options.size_bytes_max);
+                size, (long long)store->options.size_bytes_max);
     else if (silence_record_check(buf_view(&record), err))
-        s = silence_from_record(buf_view(&record), &st->scratch, &expires_at, &why);
-    if (s)
-        silence_compile(s, p->sets, &why);
+        silence = silence_from_record(buf_view(&record), &store->scratch, &expires_at, &why);
+    if (silence)
+        silence_compile(silence, parts->sets, &why);
     buf_deinit(&record);
-    return s;
+    return silence;
 }
 
-/* Appends a planned change and takes over the reference to s. */
-static void plan(struct silence_store *st, struct silence_changes *c, int kind,
-                 const struct silence *s)
+/* Appends a planned change and takes over the reference to silence. */
+static void plan_change(struct silence_store *store, struct silence_changes *changes, int kind,
+                        const struct silence *silence)
 {
-    ASSERT(c->n < ARRAY_LEN(c->v));
+    ASSERT(changes->n < ARRAY_LEN(changes->v));
 
     /* Only a replacement has two changes. */
-    ASSERT(c->n == 0 || (c->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED));
-    c->planned = st;
-    c->v[c->n].kind = kind;
-    c->v[c->n].expires_at = expiry_of_change(st, s->id, s->updated_at, s->ends_at);
-    c->v[c->n++].silence = s;
-    st->planned_count += kind == SILENCE_CREATED;
-    st->bytes += s->bytes;
-    if (kind == SILENCE_CREATED)
-        st->planned_steps += s->match_steps;
+    ASSERT(changes->n == 0 ||
+           (changes->v[0].kind == SILENCE_EXPIRED_NOW && kind == SILENCE_CREATED));
+    changes->planned = store;
+    changes->v[changes->n].kind = kind;
+    changes->v[changes->n].expires_at =
+        expiry_of_change(store, silence->id, silence->updated_at, silence->ends_at);
+    changes->v[changes->n++].silence = silence;
+    store->bytes += silence->bytes;
+    if (kind == SILENCE_CREATED) {
+        store->planned_count++;
+        store->planned_steps += silence->match_steps;
+    }
 }
 
-static struct silence *build_expired(struct silence_store *st, const struct silence *prev,
+/* Returns the version of a silence that ends now. The caller owns the reference. */
+static struct silence *build_expired(struct silence_store *store, const struct silence *prev,
                                      struct wire_time now)
 {
     /* The decoded parts of an uncompiled silence do not represent its record. */
     ASSERT(!prev->uncompiled);
-    struct silence_parts p = parts_of(prev);
-    p.starts_at = silence_state_at(prev, now) == SILENCE_PENDING ? now : prev->starts_at;
-    p.ends_at = now;
-    p.updated_at = newer_than(now, prev);
+    struct silence_parts parts = parts_of(prev);
+    parts.starts_at = silence_state_at(prev, now) == SILENCE_PENDING ? now : prev->starts_at;
+    parts.ends_at = now;
+    parts.updated_at = newer_than(now, prev);
     struct err err;
-    struct silence *s = build(st, &p, false, &err);
-    ASSERT(s); /* can_be_expired() has guaranteed success. */
-    return s;
+    struct silence *silence = build_silence(store, &parts, false, &err);
+    ASSERT(silence); /* can_be_expired() has guaranteed success. */
+    return silence;
 }
 
 /* Returns the length of the texts that an update can change. */
-static size_t free_text_bytes(const struct silence *s)
+static size_t free_text_bytes(const struct silence *silence)
 {
-    size_t bytes = s->comment.n + s->created_by.n;
-    for (size_t i = 0; i < s->annotations.n; i++)
-        bytes += sizeof(struct label) + s->annotations.v[i].name.n + s->annotations.v[i].value.n;
+    size_t bytes = silence->comment.n + silence->created_by.n;
+    for (size_t i = 0; i < silence->annotations.n; i++)
+        bytes += sizeof(struct label) + silence->annotations.v[i].name.n +
+                 silence->annotations.v[i].value.n;
     return bytes;
 }
 
 /* Returns how much memory the store may use together with this silence, or 0 for no limit. */
-static size_t memory_limit_for(const struct silence_store *st, const struct silence_spec *spec,
-                               const struct silence *s)
+static size_t memory_limit_for(const struct silence_store *store, const struct silence_spec *spec,
+                               const struct silence *silence)
 {
-    const size_t bytes_max = st->options.memory_bytes_max;
+    const size_t bytes_max = store->options.memory_bytes_max;
     if (spec->uses_reserve)
         return bytes_max + bytes_max / 4;
-    return s->bytes > SMALL_SILENCE_BYTES ? bytes_max / 2 : bytes_max;
+    return silence->bytes > SMALL_SILENCE_BYTES ? bytes_max / 2 : bytes_max;
 }
 
 /* Checks that a client's silence fits beside the others. prev is the one that it updates or replaces,
  * or NULL. */
-static bool check_room(const struct silence_store *st, struct wire_time now,
-                       const struct silence_spec *spec, const struct silence *s,
-                       const struct silence *prev, struct err *err)
+static bool check_capacity(const struct silence_store *store, struct wire_time now,
+                           const struct silence_spec *spec, const struct silence *silence,
+                           const struct silence *prev, struct err *err)
 {
-    const bool is_update = prev && str_eq(prev->id, s->id);
-    const bool grows = !is_update || free_text_bytes(s) > free_text_bytes(prev);
-    const size_t bytes_max = memory_limit_for(st, spec, s);
-    if (grows && bytes_max && st->bytes + s->bytes > bytes_max)
+    const bool is_update = prev && str_eq(prev->id, silence->id);
+    const bool grows = !is_update || free_text_bytes(silence) > free_text_bytes(prev);
+    const size_t bytes_max = memory_limit_for(store, spec, silence);
+    if (grows && bytes_max && store->bytes + silence->bytes > bytes_max)
         return err_set(err, ERR_LIMIT,
                        "no memory for a silence of %zu bytes: the stored silences use %zu bytes "
                        "(limit: %zu); raise --memory.limit or lower --data.retention",
-                       s->bytes, st->bytes, bytes_max);
-    if (is_update || s->match_steps <= SILENCE_COMPLEX_STEPS)
+                       silence->bytes, store->bytes, bytes_max);
+    if (is_update || silence->match_steps <= SILENCE_COMPLEX_STEPS)
         return true;
 
-    uint64_t steps = st->planned_steps + s->match_steps;
-    for (size_t i = 0; i < st->entries_count; i++) {
-        const struct silence *other = st->entries[i] ? st->entries[i]->value : NULL;
+    uint64_t steps = store->planned_steps + silence->match_steps;
+    for (size_t i = 0; i < store->entries_count; i++) {
+        const struct silence *other = store->entries[i] ? store->entries[i]->value : NULL;
         if (other && other != prev && other->match_steps > SILENCE_COMPLEX_STEPS &&
             silence_state_at(other, now) != SILENCE_EXPIRED)
             steps += other->match_steps;
@@ -604,13 +631,13 @@ static void uuid_v4(struct rng *rng, char out[SILENCE_ID_TEXT])
     memcpy(out, text, SILENCE_ID_TEXT);
 }
 
-bool silence_store_set(struct silence_store *st, struct wire_time now,
+bool silence_store_set(struct silence_store *store, struct wire_time now,
                        const struct silence_spec *spec, struct rng *rng,
                        char id_out[SILENCE_ID_TEXT], struct silence_changes *changes,
                        struct err *err)
 {
     *changes = (struct silence_changes){ 0 };
-    struct silence_parts p = {
+    struct silence_parts parts = {
         .id = spec->id,
         .sets = spec->sets,
         .sets_count = spec->sets_count,
@@ -622,100 +649,101 @@ bool silence_store_set(struct silence_store *st, struct wire_time now,
         .annotations = spec->annotations,
     };
 
-    if (!validate(st, spec, p.starts_at, err))
+    if (!validate_spec(store, spec, parts.starts_at, err))
         return err_wrap(err, "invalid silence");
-    const struct silence *prev = spec->id.n ? silence_store_get(st, spec->id) : NULL;
+    const struct silence *prev = spec->id.n ? silence_store_get(store, spec->id) : NULL;
     if (spec->id.n && !prev)
         return err_set(err, ERR_NOT_FOUND, "silence not found");
 
-    bool in_place = prev && can_update(prev, spec, p.starts_at, now);
+    bool in_place = prev && can_update(prev, spec, parts.starts_at, now);
     if (in_place) {
-        p.updated_at = newer_than(now, prev);
+        parts.updated_at = newer_than(now, prev);
         ASSERT(is_valid_id(prev->id));
-        memcpy(id_out, prev->id.p, prev->id.n < SILENCE_ID_TEXT ? prev->id.n : SILENCE_ID_TEXT);
+        memcpy(id_out, prev->id.p, min_size(prev->id.n, SILENCE_ID_TEXT));
     } else {
-        size_t count = silence_store_count(st) + st->planned_count;
-        if (!spec->uses_reserve && st->options.silences_max > 0 &&
-            count + 1 > (uint64_t)st->options.silences_max)
+        size_t count = silence_store_count(store) + store->planned_count;
+        if (!spec->uses_reserve && store->options.silences_max > 0 &&
+            count + 1 > (uint64_t)store->options.silences_max)
             return err_set(err, ERR_LIMIT, "exceeded maximum number of silences: %zu (limit: %lld)",
-                           count, (long long)st->options.silences_max);
+                           count, (long long)store->options.silences_max);
         uuid_v4(rng, id_out);
-        p.id = str_of(id_out, SILENCE_ID_TEXT);
-        if (wire_time_cmp(p.starts_at, now) < 0)
-            p.starts_at = now;
+        parts.id = str_of(id_out, SILENCE_ID_TEXT);
+        if (wire_time_cmp(parts.starts_at, now) < 0)
+            parts.starts_at = now;
     }
 
-    struct silence *s = build(st, &p, true, err);
-    if (!s || !can_be_expired(s, err) || !check_room(st, now, spec, s, prev, err)) {
-        silence_release(s);
+    struct silence *silence = build_silence(store, &parts, true, err);
+    if (!silence || !can_be_expired(silence, err) ||
+        !check_capacity(store, now, spec, silence, prev, err)) {
+        silence_release(silence);
         return false;
     }
 
     if (!in_place && prev && silence_state_at(prev, now) != SILENCE_EXPIRED)
-        plan(st, changes, SILENCE_EXPIRED_NOW, build_expired(st, prev, now));
-    plan(st, changes, in_place ? SILENCE_UPDATED : SILENCE_CREATED, s);
+        plan_change(store, changes, SILENCE_EXPIRED_NOW, build_expired(store, prev, now));
+    plan_change(store, changes, in_place ? SILENCE_UPDATED : SILENCE_CREATED, silence);
     return true;
 }
 
-bool silence_store_expire(struct silence_store *st, struct wire_time now, struct str id,
+bool silence_store_expire(struct silence_store *store, struct wire_time now, struct str id,
                           struct silence_changes *changes, struct err *err)
 {
     *changes = (struct silence_changes){ 0 };
-    const struct silence *prev = silence_store_get(st, id);
+    const struct silence *prev = silence_store_get(store, id);
     if (!prev)
         return err_set(err, ERR_NOT_FOUND, "silence not found");
     if (silence_state_at(prev, now) != SILENCE_EXPIRED)
-        plan(st, changes, SILENCE_EXPIRED_NOW, build_expired(st, prev, now));
+        plan_change(store, changes, SILENCE_EXPIRED_NOW, build_expired(store, prev, now));
     return true;
 }
 
-void silence_store_apply(struct silence_store *st, struct silence_changes *changes)
+void silence_store_apply(struct silence_store *store, struct silence_changes *changes)
 {
     /* Changes are applied once, to the store that planned them (S5). */
-    ASSERT(changes->n == 0 || changes->planned == st);
+    ASSERT(changes->n == 0 || changes->planned == store);
     for (size_t i = 0; i < changes->n; i++) {
-        const struct silence_change *c = &changes->v[i];
-        if (supersedes(map_get(&st->by_id, c->silence->id), c->silence))
-            store_value(st, silence_retain(c->silence), c->expires_at);
+        const struct silence_change *change = &changes->v[i];
+        if (supersedes(map_get(&store->by_id, change->silence->id), change->silence))
+            store_value(store, silence_retain(change->silence), change->expires_at);
     }
     end_plan(changes);
 }
 
-void silence_store_clock_set_back(struct silence_store *st, struct wire_time now)
+void silence_store_clock_set_back(struct silence_store *store, struct wire_time now)
 {
-    st->version++;
+    store->version++;
 
     /* An entry that is still indexed is matched again too, because the alerts that were first
      * queried while it appeared expired have not cached it. */
-    for (size_t i = 0; i < st->entries_count; i++) {
-        struct entry *e = st->entries[i];
-        if (!e || silence_state_at(e->value, now) == SILENCE_EXPIRED)
+    for (size_t i = 0; i < store->entries_count; i++) {
+        struct entry *entry = store->entries[i];
+        if (!entry || silence_state_at(entry->value, now) == SILENCE_EXPIRED)
             continue;
-        silence_index_add(&st->index, e);
-        enqueue_for_matching(st, e);
+        silence_index_add(&store->index, entry);
+        enqueue_for_matching(store, entry);
     }
 }
 
-bool silence_store_gc(struct silence_store *st, struct wire_time now, size_t *cursor,
+bool silence_store_gc(struct silence_store *store, struct wire_time now, size_t *cursor,
                       size_t count_max)
 {
-    for (size_t seen = 0; *cursor < st->entries_count && seen < count_max; seen++) {
-        struct entry *e = st->entries[(*cursor)++];
-        if (!e)
+    for (size_t seen = 0; *cursor < store->entries_count && seen < count_max; seen++) {
+        struct entry *entry = store->entries[(*cursor)++];
+        if (!entry)
             continue;
-        if (wire_time_cmp(e->expires_at, now) <= 0) {
-            entry_remove(st, e);
-            st->version++;
+        if (wire_time_cmp(entry->expires_at, now) <= 0) {
+            entry_remove(store, entry);
+            store->version++;
             continue;
         }
 
         const struct wire_time retained =
-            wire_time_add_ms(e->value->ends_at, st->options.retention_ms);
-        set_tombstone(st, e, wire_time_cmp(retained, now) <= 0);
-        if (silence_state_at(e->value, now) == SILENCE_EXPIRED)
-            silence_index_remove(&st->index, e);
+            wire_time_add_ms(entry->value->ends_at, store->options.retention_ms);
+        set_tombstone(store, entry, wire_time_cmp(retained, now) <= 0);
+        if (silence_state_at(entry->value, now) == SILENCE_EXPIRED)
+            silence_index_remove(&store->index, entry);
     }
-    return *cursor < st->entries_count;
+    return *cursor < store->entries_count;
 }
 
 /* ---- Replication and files ---- */
@@ -730,18 +758,20 @@ static bool check_records(struct str bytes, struct err *err)
 }
 
 /* Returns the cost of merging a silence, in units of an ordinary silence. */
-static size_t weight_of(const struct silence *s)
+static size_t merge_cost(const struct silence *silence)
 {
-    size_t effort = s->record.n / 4 + (s->uncompiled || s->too_costly ? REGEX_EFFORT_MAX : 0);
-    for (size_t i = 0; i < s->sets_count; i++)
-        for (size_t k = 0; k < s->sets[i].n; k++)
-            effort += regex_effort(s->sets[i].v[k].re);
-    return 1 + effort / 128;
+    enum { RECORD_BYTES_PER_EFFORT = 4, ORDINARY_EFFORT = 128 };
+    size_t effort = silence->record.n / RECORD_BYTES_PER_EFFORT +
+                    (silence->uncompiled || silence->too_costly ? REGEX_EFFORT_MAX : 0);
+    for (size_t i = 0; i < silence->sets_count; i++)
+        for (size_t k = 0; k < silence->sets[i].n; k++)
+            effort += regex_effort(silence->sets[i].v[k].re);
+    return 1 + effort / ORDINARY_EFFORT;
 }
 
 /* Merges one record and returns its entry, or NULL if it was ignored. Records past their retention
  * are accepted only when loading. */
-static struct entry *merge_record(struct silence_store *st, struct str record, bool loading,
+static struct entry *merge_record(struct silence_store *store, struct str record, bool loading,
                                   struct wire_time now, size_t *weight, struct err *why)
 {
     struct err err;
@@ -749,31 +779,33 @@ static struct entry *merge_record(struct silence_store *st, struct str record, b
     if (!silence_record_check(record, &err))
         return NULL;
 
-    struct silence *s = silence_from_record(record, &st->scratch, &expires_at, why);
-    bool rejected =
-        !loading && (wire_time_cmp(expires_at, now) < 0 || s->updated_at.s >= PB_TIME_UPDATED_MAX);
-    const struct entry *known = map_get(&st->by_id, s->id);
-    if (rejected || !is_valid_id(s->id) || !supersedes(known, s) || !can_be_expired(s, &err)) {
-        *weight += weight_of(s);
-        silence_release(s);
+    struct silence *silence = silence_from_record(record, &store->scratch, &expires_at, why);
+    bool rejected = !loading && (wire_time_cmp(expires_at, now) < 0 ||
+                                 silence->updated_at.s >= PB_TIME_UPDATED_MAX);
+    const struct entry *known = map_get(&store->by_id, silence->id);
+    if (rejected || !is_valid_id(silence->id) || !supersedes(known, silence) ||
+        !can_be_expired(silence, &err)) {
+        *weight += merge_cost(silence);
+        silence_release(silence);
         return NULL;
     }
 
     const bool same_matchers =
-        known &&
-        silence_sets_eq(known->value->sets, known->value->sets_count, s->sets, s->sets_count);
-    silence_compile(s, same_matchers ? known->value->sets : NULL, why);
-    *weight += weight_of(s);
-    if (s->too_costly && silence_state_at(s, now) != SILENCE_EXPIRED)
+        known && silence_sets_eq(known->value->sets, known->value->sets_count, silence->sets,
+                                 silence->sets_count);
+    silence_compile(silence, same_matchers ? known->value->sets : NULL, why);
+    *weight += merge_cost(silence);
+    if (silence->too_costly && silence_state_at(silence, now) != SILENCE_EXPIRED)
         log_warn("Silence is too costly to evaluate and mutes no alerts",
-                 LOG_STR("component", STR("silences")), LOG_STR("id", s->id), LOG_ERR(why));
-    return store_value(st, s, expires_at);
+                 LOG_STR("component", STR("silences")), LOG_STR("id", silence->id), LOG_ERR(why));
+    return store_value(store, silence, expires_at);
 }
 
+/* Implements the merge operation of struct replicated_state. A costly record counts as several towards records_max. Returns the number of bytes consumed. */
 static size_t merge(void *state, struct wire_time now, struct str bytes, size_t records_max,
                     replica_changed *changed, void *arg)
 {
-    struct silence_store *st = state;
+    struct silence_store *store = state;
     struct str rest = bytes, record;
     struct buf framed = { 0 };
     for (size_t weight = 0; weight < records_max;) {
@@ -783,17 +815,18 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
         }
 
         struct err why = { 0 };
-        const struct entry *e = merge_record(st, record, false, now, &weight, &why);
-        if (!e)
+        const struct entry *entry = merge_record(store, record, false, now, &weight, &why);
+        if (!entry)
             continue;
-        counter_add(&st->stats.compile_errors_index, e->value->uncompiled);
-        if (e->value->unsendable)
+        if (entry->value->uncompiled)
+            counter_add(&store->stats.compile_errors_index, 1);
+        if (entry->value->unsendable)
             continue;
 
         buf_reset(&framed);
-        silence_record_append(&framed, e->value);
+        silence_record_append(&framed, entry->value);
         if (framed.n <= GOSSIP_BYTES_MAX)
-            counter_add(&st->stats.propagated, 1);
+            counter_add(&store->stats.propagated, 1);
         if (changed)
             changed(arg, buf_view(&framed));
     }
@@ -801,16 +834,16 @@ static size_t merge(void *state, struct wire_time now, struct str bytes, size_t 
     return bytes.n - rest.n;
 }
 
-static bool encode_all(const struct silence_store *st, uint64_t *cursor, size_t bytes_max,
-                       bool unsendable, struct buf *out)
+static bool encode_all(const struct silence_store *store, uint64_t *cursor, size_t bytes_max,
+                       bool include_unsendable, struct buf *out)
 {
     size_t begin = out->n;
-    while (*cursor < st->entries_count && out->n - begin < bytes_max) {
-        const struct entry *e = st->entries[(*cursor)++];
-        if (e && (unsendable || !e->value->unsendable))
-            silence_record_append(out, e->value);
+    while (*cursor < store->entries_count && out->n - begin < bytes_max) {
+        const struct entry *entry = store->entries[(*cursor)++];
+        if (entry && (include_unsendable || !entry->value->unsendable))
+            silence_record_append(out, entry->value);
     }
-    return *cursor < st->entries_count;
+    return *cursor < store->entries_count;
 }
 
 static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out)
@@ -818,27 +851,27 @@ static bool encode(const void *state, uint64_t *cursor, size_t bytes_max, struct
     return encode_all(state, cursor, bytes_max, false, out);
 }
 
-bool silence_store_snapshot(const struct silence_store *st, uint64_t *cursor, size_t bytes_max,
+bool silence_store_snapshot(const struct silence_store *store, uint64_t *cursor, size_t bytes_max,
                             struct buf *out)
 {
-    return encode_all(st, cursor, bytes_max, true, out);
+    return encode_all(store, cursor, bytes_max, true, out);
 }
 
-struct replicated_state silence_store_replica(struct silence_store *st)
+struct replicated_state silence_store_replica(struct silence_store *store)
 {
     return (struct replicated_state){
-        .key = STR("sil"), .state = st, .check = check_records, .merge = merge, .encode = encode
+        .key = STR("sil"), .state = store, .check = check_records, .merge = merge, .encode = encode
     };
 }
 
-void silence_store_mark_unverified(struct silence_store *st)
+void silence_store_mark_unverified(struct silence_store *store)
 {
-    for (size_t i = 0; i < st->entries_count; i++)
-        if (st->entries[i])
-            st->entries[i]->unverified = true;
+    for (size_t i = 0; i < store->entries_count; i++)
+        if (store->entries[i])
+            store->entries[i]->unverified = true;
 }
 
-bool silence_store_load(struct silence_store *st, struct str bytes,
+bool silence_store_load(struct silence_store *store, struct str bytes,
                         void (*bad)(void *arg, struct str id, const struct err *why), void *arg,
                         struct err *err)
 {
@@ -849,12 +882,13 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
     while (uvarint_take_str(&bytes, &record)) {
         struct err why = { 0 };
         size_t weight = 0;
-        const struct entry *e = merge_record(st, record, true, WIRE_TIME_ZERO, &weight, &why);
-        if (!e || !e->value->uncompiled)
+        const struct entry *entry =
+            merge_record(store, record, true, WIRE_TIME_ZERO, &weight, &why);
+        if (!entry || !entry->value->uncompiled)
             continue;
-        counter_add(&st->stats.compile_errors_load, 1);
+        counter_add(&store->stats.compile_errors_load, 1);
         if (bad)
-            bad(arg, e->value->id, &why);
+            bad(arg, entry->value->id, &why);
     }
     ASSERT(bytes.n == 0); /* check_records() has verified the framing. */
     return true;
@@ -862,68 +896,69 @@ bool silence_store_load(struct silence_store *st, struct str bytes,
 
 /* ---- Queries ---- */
 
-const struct silence *silence_store_get(const struct silence_store *st, struct str id)
+const struct silence *silence_store_get(const struct silence_store *store, struct str id)
 {
-    const struct entry *e = map_get(&st->by_id, id);
-    return silence_entry_is_visible(e) ? e->value : NULL;
+    const struct entry *entry = map_get(&store->by_id, id);
+    return silence_entry_is_visible(entry) ? entry->value : NULL;
 }
 
-size_t silence_store_count(const struct silence_store *st)
+size_t silence_store_count(const struct silence_store *store)
 {
-    return st->by_id.count - st->tombstones_count;
+    return store->by_id.count - store->tombstones_count;
 }
 
-uint64_t silence_store_version(const struct silence_store *st)
+uint64_t silence_store_version(const struct silence_store *store)
 {
-    return st->version;
+    return store->version;
 }
 
-static void consider_transition(struct silence_store *st, struct wire_time now, struct wire_time t)
+static void consider_transition(struct silence_store *store, struct wire_time now,
+                                struct wire_time t)
 {
-    if (wire_time_cmp(t, now) > 0 && wire_time_cmp(t, st->transition) < 0)
-        st->transition = t;
+    if (wire_time_cmp(t, now) > 0 && wire_time_cmp(t, store->transition) < 0)
+        store->transition = t;
 }
 
-struct wire_time silence_store_next_transition(struct silence_store *st, struct wire_time now)
+struct wire_time silence_store_next_transition(struct silence_store *store, struct wire_time now)
 {
     /* The stored version is offset by 1, so that 0 means that nothing is cached. */
-    bool known = st->transition_version == st->version + 1;
-    if (known && wire_time_cmp(now, st->transition) < 0)
-        return st->transition;
+    bool known = store->transition_version == store->version + 1;
+    if (known && wire_time_cmp(now, store->transition) < 0)
+        return store->transition;
 
-    st->transition = (struct wire_time){ 253402300799, 0 };
-    st->transition_version = st->version + 1;
-    for (size_t i = 0; i < st->entries_count; i++) {
-        if (!st->entries[i])
+    store->transition = (struct wire_time){ 253402300799, 0 }; /* The end of the year 9999. */
+    store->transition_version = store->version + 1;
+    for (size_t i = 0; i < store->entries_count; i++) {
+        if (!store->entries[i])
             continue;
-        const struct silence *s = st->entries[i]->value;
-        consider_transition(st, now, s->starts_at);
+        const struct silence *silence = store->entries[i]->value;
+        consider_transition(store, now, silence->starts_at);
 
         /* The end time itself still belongs to the silence. */
-        consider_transition(st, now, wire_time_add_ns(s->ends_at, 1));
+        consider_transition(store, now, wire_time_add_ns(silence->ends_at, 1));
     }
-    return st->transition;
+    return store->transition;
 }
 
-bool silence_store_match_set(struct silence_store *st, const struct silence *s, size_t set,
-                             struct labels ls)
+bool silence_store_match_set(struct silence_store *store, const struct silence *silence, size_t set,
+                             struct labels labels)
 {
     uint64_t steps = 0;
-    const bool matches = matchers_match_counted(&s->sets[set], ls, s->sets_count, &steps);
+    const bool matches =
+        matchers_match_counted(&silence->sets[set], labels, silence->sets_count, &steps);
 
     /* That count assumes that every instruction sees every byte. For a long list of names, the cost of
      * the silence is a far closer bound. */
-    if (steps > s->match_steps + MATCHER_STEPS_PER_ALERT) {
+    if (steps > silence->match_steps + MATCHER_STEPS_PER_ALERT) {
         size_t longest = 0;
-        for (size_t i = 0; i < ls.n; i++)
-            if (ls.v[i].value.n > longest)
-                longest = ls.v[i].value.n;
-        const uint64_t bound = (s->match_steps + s->sets[set].n * REGEX_COST_VALUE_BYTES) *
-                               (1 + longest / REGEX_COST_VALUE_BYTES);
-        if (bound < steps)
-            steps = bound;
+        for (size_t i = 0; i < labels.n; i++)
+            longest = max_size(longest, labels.v[i].value.n);
+        const uint64_t bound =
+            (silence->match_steps + silence->sets[set].n * REGEX_COST_VALUE_BYTES) *
+            (1 + longest / REGEX_COST_VALUE_BYTES);
+        steps = min_u64(steps, bound);
     }
-    st->steps += steps;
+    store->steps += steps;
     return matches;
 }
 
@@ -940,37 +975,42 @@ struct match_walk {
     struct entry *stale;
 };
 
-static void match_visit(void *arg, struct entry *e, size_t set)
+static void match_visit(void *arg, struct entry *entry, size_t set)
 {
-    struct match_walk *w = arg;
-    ASSERT(!e->dead); /* S1 */
-    if (e->seen == w->st->queries)
+    struct match_walk *walk = arg;
+    ASSERT(!entry->dead); /* S1 */
+    if (entry->seen == walk->st->queries)
         return;
-    if (silence_state_at(e->value, w->now) == SILENCE_EXPIRED) {
-        w->stale = e;
-    } else if (w->st->steps >= w->steps_end) {
-        w->stopped = true;
-    } else if (silence_store_match_set(w->st, e->value, set, w->labels)) {
-        e->seen = w->st->queries;
-        w->visit(w->arg, e);
+    if (silence_state_at(entry->value, walk->now) == SILENCE_EXPIRED) {
+        walk->stale = entry;
+    } else if (walk->st->steps >= walk->steps_end) {
+        walk->stopped = true;
+    } else if (silence_store_match_set(walk->st, entry->value, set, walk->labels)) {
+        entry->seen = walk->st->queries;
+        walk->visit(walk->arg, entry);
     }
 }
 
-bool silence_store_visit(struct silence_store *st, uint64_t steps_end, struct wire_time now,
-                         struct labels ls, void (*visit)(void *arg, struct entry *e), void *arg)
+bool silence_store_visit(struct silence_store *store, uint64_t steps_end, struct wire_time now,
+                         struct labels labels, void (*visit)(void *arg, struct entry *entry),
+                         void *arg)
 {
-    struct match_walk w = {
-        .labels = ls, .steps_end = steps_end, .st = st, .now = now, .visit = visit, .arg = arg
-    };
+    struct match_walk walk = { .labels = labels,
+                               .steps_end = steps_end,
+                               .st = store,
+                               .now = now,
+                               .visit = visit,
+                               .arg = arg };
     struct stopwatch watch = stopwatch_start();
-    st->queries++;
-    size_t examined = silence_index_visit(&st->index, ls, match_visit, &w);
-    if (w.stale)
-        silence_index_remove(&st->index, w.stale);
+    store->queries++;
+    size_t examined = silence_index_visit(&store->index, labels, match_visit, &walk);
+    if (walk.stale)
+        silence_index_remove(&store->index, walk.stale);
 
-    counter_add(&st->stats.queries, 1);
-    counter_add(&st->stats.scanned, examined);
-    counter_add(&st->stats.skipped, st->by_id.count > examined ? st->by_id.count - examined : 0);
-    histogram_observe(&st->stats.query_duration, stopwatch_seconds(watch));
-    return !w.stopped;
+    counter_add(&store->stats.queries, 1);
+    counter_add(&store->stats.scanned, examined);
+    counter_add(&store->stats.skipped,
+                store->by_id.count > examined ? store->by_id.count - examined : 0);
+    histogram_observe(&store->stats.query_duration, stopwatch_seconds(watch));
+    return !walk.stopped;
 }

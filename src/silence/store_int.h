@@ -19,10 +19,10 @@ struct index_position {
 struct entry {
     const struct silence *value;
     struct wire_time expires_at;
-    uint32_t refs;
-    bool dead;                        /* It has been removed from the store. */
-    bool tombstone;                   /* It is past its retention and kept only for replication. */
-    bool unverified;                  /* See silence_store_mark_unverified(). */
+    uint32_t refs;   /* Not atomic, because only the alert thread has references. */
+    bool dead;       /* It has been removed from the store. */
+    bool tombstone;  /* It is past its retention and kept only for replication. */
+    bool unverified; /* See silence_store_mark_unverified(). */
     struct index_position *positions; /* The positions of all references to it in the index. */
     size_t positions_count;           /* 0 if it is not indexed. */
     bool queued;                      /* It is waiting to be matched against the alerts. */
@@ -31,9 +31,9 @@ struct entry {
 };
 
 /* Returns whether queries see the entry, which may be NULL. */
-static inline bool silence_entry_is_visible(const struct entry *e)
+static inline bool silence_entry_is_visible(const struct entry *entry)
 {
-    return e && !e->tombstone && !e->value->uncompiled;
+    return entry && !entry->tombstone && !entry->value->uncompiled;
 }
 
 /* A reference from the index to one matcher set of an entry. */
@@ -50,20 +50,21 @@ struct index_list {
 };
 struct index {
     struct map64 lists;
-    struct index_list rest; /* The sets in which no matcher has index keys. */
+    struct index_list unkeyed; /* The sets in which no matcher has index keys. */
     size_t prefix_lists[MATCHER_PREFIX_BYTES_MAX + 1]; /* The number of lists by prefix_bytes. */
     uint64_t prefix_lengths; /* Bit n is set if prefix_lists[n] is not 0. */
 };
 
 /* Frees the index, from which all entries must have been removed. */
-void silence_index_deinit(struct index *x);
-void silence_index_add(struct index *x, struct entry *e);
-void silence_index_remove(struct index *x, struct entry *e);
+void silence_index_deinit(struct index *index);
+/* Add and remove an entry. A repeated call has no effect, and an inert entry is never added. */
+void silence_index_add(struct index *index, struct entry *entry);
+void silence_index_remove(struct index *index, struct entry *entry);
 
 /* Calls visit for each matcher set that can match the labels, so an entry may be visited more than
  * once. Returns the number of these sets. */
-size_t silence_index_visit(const struct index *x, struct labels ls,
-                           void (*visit)(void *arg, struct entry *e, size_t set), void *arg);
+size_t silence_index_visit(const struct index *index, struct labels labels,
+                           void (*visit)(void *arg, struct entry *entry, size_t set), void *arg);
 
 struct silence_store {
     struct silence_options options;
@@ -72,7 +73,7 @@ struct silence_store {
     /* An entry never moves, so encoding in slices misses none. */
     struct entry **entries;
     size_t entries_count, entries_capacity;
-    size_t *free;
+    size_t *free_positions; /* The unused positions of `entries`. */
     size_t free_count, free_capacity;
     struct index index;
     uint64_t version, queries;
@@ -84,8 +85,8 @@ struct silence_store {
     bool has_silencer;
 
     /* A FIFO queue of retained entries that must be matched against the alerts. */
-    struct entry **fresh;
-    size_t fresh_first, fresh_count, fresh_capacity;
+    struct entry **unmatched;
+    size_t unmatched_first, unmatched_count, unmatched_capacity;
     struct silence_view *view;
 
     /* The cached result of silence_store_next_transition(), and the version that it is for. */
@@ -94,21 +95,22 @@ struct silence_store {
     struct buf scratch;
     struct silence_stats stats;
 };
-void silence_entry_release(struct entry *e);
+/* Drops a reference. The entry must be dead before the last one is dropped. */
+void silence_entry_release(struct entry *entry);
 
-/* Returns whether one matcher set of a silence matches, and adds the cost to st->steps. */
-bool silence_store_match_set(struct silence_store *st, const struct silence *s, size_t set,
-                             struct labels ls);
+/* Returns whether one matcher set of a silence matches, and adds the cost to store->steps. */
+bool silence_store_match_set(struct silence_store *store, const struct silence *silence, size_t set,
+                             struct labels labels);
 
 /* Calls visit once for each unexpired entry that matches the labels. It also removes one expired
- * entry from the index if it finds any. Returns false if it had to stop because st->steps reached
+ * entry from the index if it finds any. Returns false if it had to stop because store->steps reached
  * steps_end. */
-MUST_CHECK bool silence_store_visit(struct silence_store *st, uint64_t steps_end,
-                                    struct wire_time now, struct labels ls,
-                                    void (*visit)(void *arg, struct entry *e), void *arg);
+MUST_CHECK bool silence_store_visit(struct silence_store *store, uint64_t steps_end,
+                                    struct wire_time now, struct labels labels,
+                                    void (*visit)(void *arg, struct entry *entry), void *arg);
 
-/* Returns the oldest queued entry, or NULL. silence_store_fresh_done() dequeues it. */
-struct entry *silence_store_fresh(const struct silence_store *st);
-void silence_store_fresh_done(struct silence_store *st);
+/* Returns the oldest queued entry, or NULL. silence_store_pop_unmatched() dequeues it. */
+struct entry *silence_store_peek_unmatched(const struct silence_store *store);
+void silence_store_pop_unmatched(struct silence_store *store);
 
 #endif
