@@ -46,48 +46,51 @@ static bool check(struct binding *b, void *object, struct err *err)
 #define COLOR_RED   0x992D22
 #define COLOR_GREEN 0x2ECC71
 
-static bool is_url(struct send_attempt *at, struct str s)
+/* Returns true if text is a valid URL, and otherwise logs a warning. */
+static bool check_avatar_url(struct send_attempt *attempt, struct str text)
 {
     struct http_url url;
     struct err err = { 0 };
-    if (http_url_parse_request(at->arena, s, &url, &err))
+    if (http_url_parse_request(attempt->arena, text, &url, &err))
         return true;
     log_warn("Omitting invalid avatar URL from Discord notification",
-             LOG_CSTR("integration", "discord"), LOG_STR("receiver", at->n->receiver),
+             LOG_CSTR("integration", "discord"), LOG_STR("receiver", attempt->n->receiver),
              LOG_ERR(&err));
     return false;
 }
 
-static struct str build_body(struct send_attempt *at, struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, struct send_render *render)
 {
-    const struct discord_config *c = at->config;
-    struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    struct str description =
-        send_cut_runes(at, send_text(r, c->message), DESCRIPTION_RUNES_MAX, "message");
-    struct str content = send_cut_runes(at, send_text(r, c->content), CONTENT_RUNES_MAX, "message");
+    const struct discord_config *config = attempt->config;
+    struct str title =
+        send_cut_runes(attempt, send_text(render, config->title), TITLE_RUNES_MAX, "title");
+    struct str description = send_cut_runes(attempt, send_text(render, config->message),
+                                            DESCRIPTION_RUNES_MAX, "message");
+    struct str content =
+        send_cut_runes(attempt, send_text(render, config->content), CONTENT_RUNES_MAX, "message");
 
-    struct json_writer *w = send_object(at);
+    struct json_writer *w = send_object(attempt);
     jw_kv(w, STR("content"), content);
     jw_key_array(w, STR("embeds"));
     jw_object(w);
     jw_kv(w, STR("title"), title);
     jw_kv(w, STR("description"), description);
-    jw_kv_i64(w, STR("color"), send_is_firing(at) ? COLOR_RED : COLOR_GREEN);
+    jw_kv_i64(w, STR("color"), send_is_firing(attempt) ? COLOR_RED : COLOR_GREEN);
     jw_object_end(w);
     jw_array_end(w);
 
-    jw_optional(w, STR("username"), c->username);
-    if (c->avatar_url.n > 0 && is_url(at, c->avatar_url))
-        jw_kv(w, STR("avatar_url"), c->avatar_url);
-    return send_object_end(at, w);
+    jw_optional(w, STR("username"), config->username);
+    if (config->avatar_url.n > 0 && check_avatar_url(attempt, config->avatar_url))
+        jw_kv(w, STR("avatar_url"), config->avatar_url);
+    return send_object_end(attempt, w);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct discord_config *c = at->config;
-    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
-    return send_hook_step(at, res, next, why, &hook);
+    const struct discord_config *config = attempt->config;
+    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    return send_hook_step(attempt, res, next, why, &hook);
 }
 
 const struct receiver_type discord_type = {

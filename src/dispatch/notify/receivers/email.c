@@ -176,22 +176,23 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 static void fill_headers(void *config, struct arena *a)
 {
     struct email_config *c = config;
-    const struct str_pair wanted[] = {
+    const struct str_pair defaults[] = {
         { STR("From"), c->from },
         { STR("Subject"), STR(SUBJECT_DEFAULT) },
         { STR("To"), c->to },
     };
 
-    struct str_pair *v = arena_alloc_array(a, c->headers.n + ARRAY_LEN(wanted), sizeof *v);
-    size_t n = 0;
-    for (; n < c->headers.n; n++)
-        v[n] = c->headers.v[n];
-    for (size_t i = 0; i < ARRAY_LEN(wanted); i++)
-        if (!str_map_has(&c->headers, wanted[i].key))
-            v[n++] = wanted[i];
+    struct str_pair *headers =
+        arena_alloc_array(a, c->headers.n + ARRAY_LEN(defaults), sizeof *headers);
+    size_t count = 0;
+    for (; count < c->headers.n; count++)
+        headers[count] = c->headers.v[count];
+    for (size_t i = 0; i < ARRAY_LEN(defaults); i++)
+        if (!str_map_has(&c->headers, defaults[i].key))
+            headers[count++] = defaults[i];
 
-    c->headers = (struct str_map){ v, n };
-    str_map_sort(v, n);
+    c->headers = (struct str_map){ headers, count };
+    str_map_sort(headers, count);
 }
 
 /* ---- Sending ---- */
@@ -199,71 +200,77 @@ static void fill_headers(void *config, struct arena *a)
 #define BOUNDARY_CHARS 60
 #define MESSAGE_ID     STR("Message-Id")
 
-/* ---- the message ---- */
+/* ---- The message ---- */
 
-static bool report_render_error(const struct send_render *r, struct err *err, const char *what)
+/* If rendering has failed, sets err and returns true. `what` names the template. */
+static bool report_render_error(const struct send_render *render, struct err *err, const char *what)
 {
-    if (r->failed)
-        err_set(err, ERR_INVALID, "execute %s: %s", what, r->err.text);
-    return r->failed;
+    if (render->failed)
+        err_set(err, ERR_INVALID, "execute %s: %s", what, render->err.text);
+    return render->failed;
 }
 
-static void write_headers(struct send_render *r, const struct email_config *c, struct buf *out)
+static void write_headers(struct send_render *render, const struct email_config *config,
+                          struct buf *out)
 {
-    for (size_t i = 0; i < c->headers.n; i++) {
-        struct str name = c->headers.v[i].key;
+    for (size_t i = 0; i < config->headers.n; i++) {
+        struct str name = config->headers.v[i].key;
         email_write_header(out, name,
-                           send_field(r, c->headers.v[i].value, "execute \"%.*s\" header template",
-                                      STR_ARG(name)));
+                           send_field(render, config->headers.v[i].value,
+                                      "execute \"%.*s\" header template", STR_ARG(name)));
     }
 }
 
 /* Derives 32 bytes that are unique to this message and purpose. */
-static void derive_unique_bytes(const struct send_attempt *at, const char *use,
+static void derive_unique_bytes(const struct send_attempt *attempt, const char *purpose,
                                 uint8_t out[SHA256_BYTES])
 {
     struct buf seed = { 0 };
-    buf_printf(&seed, "%s\n%lld.%d\n%.*s\n%.*s\n%p", use, (long long)at->now.s, (int)at->now.ns,
-               STR_ARG(at->n->receiver), STR_ARG(at->n->group_key), at->config);
+    buf_printf(&seed, "%s\n%lld.%d\n%.*s\n%.*s\n%p", purpose, (long long)attempt->now.s,
+               (int)attempt->now.ns, STR_ARG(attempt->n->receiver), STR_ARG(attempt->n->group_key),
+               attempt->config);
     hash_sha256(buf_view(&seed), out);
     buf_deinit(&seed);
 }
 
-static void local_time(struct send_attempt *at, struct str layout, struct buf *out)
+static void write_local_time(struct send_attempt *attempt, struct str layout, struct buf *out)
 {
-    struct go_time t = { .t = at->now,
-                         .zone = at->env->zone ? at->env->zone(NULL, STR("Local")) : NULL };
+    struct go_time t = { .t = attempt->now,
+                         .zone =
+                             attempt->env->zone ? attempt->env->zone(NULL, STR("Local")) : NULL };
     go_time_format(out, layout, &t);
 }
 
-static void write_threading(struct send_attempt *at, const struct email_config *c, struct buf *out)
+/* Makes all messages of a group refer to the same made-up message, which mail clients show as one thread. */
+static void write_threading(struct send_attempt *attempt, const struct email_config *config,
+                            struct buf *out)
 {
     struct buf day = { 0 };
-    if (str_eq(c->threading.thread_by_date, STR("daily")))
-        local_time(at, STR("2006-01-02"), &day);
+    if (str_eq(config->threading.thread_by_date, STR("daily")))
+        write_local_time(attempt, STR("2006-01-02"), &day);
 
     struct str id =
-        arena_printf(at->arena, "<alert-%.*s-%.*s@alertmanager>",
-                     STR_ARG(str_sub(send_group_id(at), 0, 16)), STR_ARG(buf_view(&day)));
+        arena_printf(attempt->arena, "<alert-%.*s-%.*s@alertmanager>",
+                     STR_ARG(str_sub(send_group_id(attempt), 0, 16)), STR_ARG(buf_view(&day)));
     buf_printf(out, "References: %.*s\r\nIn-Reply-To: %.*s\r\n", STR_ARG(id), STR_ARG(id));
     buf_deinit(&day);
 }
 
-static void write_own_headers(struct send_attempt *at, const struct email_config *c,
-                              struct str boundary, struct buf *out)
+static void write_generated_headers(struct send_attempt *attempt, const struct email_config *config,
+                                    struct str boundary, struct buf *out)
 {
-    if (!str_map_has(&c->headers, MESSAGE_ID)) {
+    if (!str_map_has(&config->headers, MESSAGE_ID)) {
         uint8_t random[SHA256_BYTES];
-        derive_unique_bytes(at, "id", random);
-        buf_printf(out, "Message-Id: <%lld%09d.%" PRIu64 "@%.*s>\r\n", (long long)at->now.s,
-                   (int)at->now.ns, get_be64(random), STR_ARG(at->env->hostname));
+        derive_unique_bytes(attempt, "id", random);
+        buf_printf(out, "Message-Id: <%lld%09d.%" PRIu64 "@%.*s>\r\n", (long long)attempt->now.s,
+                   (int)attempt->now.ns, get_be64(random), STR_ARG(attempt->env->hostname));
     }
 
-    if (c->threading.enabled)
-        write_threading(at, c, out);
+    if (config->threading.enabled)
+        write_threading(attempt, config, out);
 
     buf_c(out, "Date: ");
-    local_time(at, STR("Mon, 02 Jan 2006 15:04:05 -0700"), out);
+    write_local_time(attempt, STR("Mon, 02 Jan 2006 15:04:05 -0700"), out);
     buf_printf(
         out, "\r\nContent-Type: multipart/alternative;  boundary=%.*s\r\nMIME-Version: 1.0\r\n\r\n",
         STR_ARG(boundary));
@@ -271,133 +278,141 @@ static void write_own_headers(struct send_attempt *at, const struct email_config
 
 /* Renders the text and HTML parts and returns their number. A part that fails is omitted, because
  * the subject alone may be enough to alert the recipient. If no part remains, the error text is
- * sent instead. The error is saved in at->memory and fails the attempt afterwards. */
-static size_t render_parts(struct send_attempt *at, const struct email_config *c,
-                           struct send_render *r, struct email_part parts[2])
+ * sent instead. The error is saved in attempt->memory and fails the attempt afterwards. */
+static size_t render_parts(struct send_attempt *attempt, const struct email_config *config,
+                           struct send_render *render, struct email_part parts[2])
 {
     static const char plain[] = "text/plain; charset=UTF-8";
-    struct err *err = ARENA_NEW(at->arena, struct err);
-    size_t n = 0;
+    struct err *err = ARENA_NEW(attempt->arena, struct err);
+    size_t count = 0;
 
-    parts[0] = (struct email_part){ plain, send_text(r, c->text) };
-    bool text_failed = report_render_error(r, err, "text template");
-    n += c->text.n > 0 && !text_failed;
+    const struct str text = send_text(render, config->text);
+    const bool text_failed = report_render_error(render, err, "text template");
+    if (config->text.n > 0 && !text_failed)
+        parts[count++] = (struct email_part){ plain, text };
 
-    r->failed = false;
-    parts[n] = (struct email_part){ "text/html; charset=UTF-8", send_html(r, c->html) };
-    n += c->html.n > 0 && !r->failed;
+    /* Rendering stops after the first error, so clear it for the second part. */
+    render->failed = false;
+    const struct str html = send_html(render, config->html);
+    if (config->html.n > 0 && !render->failed)
+        parts[count++] = (struct email_part){ "text/html; charset=UTF-8", html };
 
-    if (text_failed || report_render_error(r, err, "html template"))
-        at->memory = err;
-    if (at->memory && n == 0)
-        parts[n++] = (struct email_part){ plain, err_text(err) };
-    return n;
+    if (text_failed || report_render_error(render, err, "html template"))
+        attempt->memory = err;
+    if (attempt->memory && count == 0)
+        parts[count++] = (struct email_part){ plain, err_text(err) };
+    return count;
 }
 
-static bool build_message(struct send_attempt *at, const struct email_config *c,
-                          struct send_render *r, struct str *out, struct err *err)
+/* Renders the headers and the body into *out. Only an error in a header makes it fail. */
+static bool build_message(struct send_attempt *attempt, const struct email_config *config,
+                          struct send_render *render, struct str *out, struct err *err)
 {
-    struct buf b = { 0 };
+    struct buf message = { 0 };
     struct email_part parts[2];
     uint8_t random[SHA256_BYTES];
     struct buf hex = { 0 };
-    derive_unique_bytes(at, "boundary", random);
+    derive_unique_bytes(attempt, "boundary", random);
     hex_encode(str_of((const char *)random, BOUNDARY_CHARS / 2), &hex);
-    struct str boundary = arena_str_take(at->arena, &hex);
+    struct str boundary = arena_str_take(attempt->arena, &hex);
 
-    write_headers(r, c, &b);
-    bool ok = !r->failed || err_set(err, ERR_INVALID, "%s", r->err.text);
+    write_headers(render, config, &message);
+    bool ok = !render->failed || err_set(err, ERR_INVALID, "%s", render->err.text);
     if (ok) {
-        write_own_headers(at, c, boundary, &b);
-        email_write_multipart(&b, boundary, parts, render_parts(at, c, r, parts));
+        write_generated_headers(attempt, config, boundary, &message);
+        const size_t parts_count = render_parts(attempt, config, render, parts);
+        email_write_multipart(&message, boundary, parts, parts_count);
     }
-    *out = arena_str_take(at->arena, &b);
+    *out = arena_str_take(attempt->arena, &message);
     return ok;
 }
 
 /* Renders the envelope and the message when the SMTP session needs them. */
-static bool render(void *arg, struct smtp_job *job, struct err *err)
+static bool render_job(void *arg, struct smtp_job *job, struct err *err)
 {
-    struct send_attempt *at = arg;
-    const struct email_config *c = at->config;
-    struct send_render r;
+    struct send_attempt *attempt = arg;
+    const struct email_config *config = attempt->config;
+    struct send_render render;
     struct email_addresses from, to;
-    send_render_init(&r, at, 0);
+    send_render_init(&render, attempt, 0);
 
-    struct str text = send_text(&r, c->from);
-    if (report_render_error(&r, err, "'from' template"))
+    struct str text = send_text(&render, config->from);
+    if (report_render_error(&render, err, "'from' template"))
         return false;
-    if (!email_parse_addresses(at->arena, text, &from, err))
+    if (!email_parse_addresses(attempt->arena, text, &from, err))
         return err_wrap(err, "parse 'from' addresses");
     if (from.n != 1)
         return err_set(err, ERR_INVALID, "must be exactly one 'from' address (got: %zu)", from.n);
 
-    text = send_text(&r, c->to);
-    if (report_render_error(&r, err, "'to' template"))
+    text = send_text(&render, config->to);
+    if (report_render_error(&render, err, "'to' template"))
         return false;
-    if (!email_parse_addresses(at->arena, text, &to, err))
+    if (!email_parse_addresses(attempt->arena, text, &to, err))
         return err_wrap(err, "parse 'to' addresses");
 
     job->from = from.v[0];
     job->to = to.v;
     job->to_count = to.n;
-    return build_message(at, c, &r, &job->message, err);
+    return build_message(attempt, config, &render, &job->message, err);
 }
 
-/* ---- the job ---- */
+/* ---- The job ---- */
 
 /* Returns the secret from `file` if that is set, and otherwise the inline one. A read error is
  * stored in *error and reported only if the authentication mechanism needs this secret. */
-static struct str load_secret(struct send_attempt *at, struct str inline_, struct str file,
-                              bool trim, struct str *error)
+static struct str load_secret(struct send_attempt *attempt, struct str inline_value,
+                              struct str file, bool trim, struct str *error)
 {
     struct err err = { 0 };
-    struct str s = inline_;
-    if (file.n > 0 && !send_read_file(at, file, trim, &s, &err)) {
-        *error = arena_printf(at->arena, "could not read %.*s: %s", STR_ARG(file), err.text);
+    struct str secret = inline_value;
+    if (file.n > 0 && !send_read_file(attempt, file, trim, &secret, &err)) {
+        *error = arena_printf(attempt->arena, "could not read %.*s: %s", STR_ARG(file), err.text);
         return STR_EMPTY;
     }
-    return s;
+    return secret;
 }
 
-static enum send_outcome start(struct send_attempt *at, const struct email_config *c,
+static enum send_outcome start(struct send_attempt *attempt, const struct email_config *config,
                                struct send_request *next)
 {
-    struct smtp_job *job = ARENA_NEW(at->arena, struct smtp_job);
-    bool by_port =
-        c->force_implicit_tls == TRISTATE_ABSENT && str_eq(c->smarthost.port, STR("465"));
+    struct smtp_job *job = ARENA_NEW(attempt->arena, struct smtp_job);
+    bool port_implies_tls =
+        config->force_implicit_tls == TRISTATE_ABSENT && str_eq(config->smarthost.port, STR("465"));
     *job = (struct smtp_job){
-        .host = c->smarthost.host,
-        .port = c->smarthost.port,
-        .hello = c->hello.n > 0 ? c->hello : STR("localhost"),
-        .implicit_tls = c->force_implicit_tls == TRISTATE_TRUE || by_port,
-        .require_tls = c->require_tls != TRISTATE_FALSE,
-        .tls = c->tls_config,
-        .auth_username = c->auth_username,
-        .auth_identity = c->auth_identity,
-        .render = render,
-        .render_arg = at,
+        .host = config->smarthost.host,
+        .port = config->smarthost.port,
+        .hello = config->hello.n > 0 ? config->hello : STR("localhost"),
+        .implicit_tls = config->force_implicit_tls == TRISTATE_TRUE || port_implies_tls,
+        .require_tls = config->require_tls != TRISTATE_FALSE,
+        .tls = config->tls_config,
+        .auth_username = config->auth_username,
+        .auth_identity = config->auth_identity,
+        .render = render_job,
+        .render_arg = attempt,
     };
 
-    job->auth_password =
-        load_secret(at, c->auth_password, c->auth_password_file, true, &job->auth_password_error);
-    job->auth_secret =
-        load_secret(at, c->auth_secret, c->auth_secret_file, false, &job->auth_secret_error);
+    job->auth_password = load_secret(attempt, config->auth_password, config->auth_password_file,
+                                     true, &job->auth_password_error);
+    job->auth_secret = load_secret(attempt, config->auth_secret, config->auth_secret_file, false,
+                                   &job->auth_secret_error);
 
     *next = (struct send_request){ .smtp = job };
     return SEND_REQUEST;
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
     if (!res)
-        return start(at, at->config, next);
-    if (res->arrived && !at->memory)
+        return start(attempt, attempt->config, next);
+
+    /* A message that was sent without one of its parts still counts as a failure. */
+    const struct err *render_error = attempt->memory;
+    if (res->arrived && !render_error)
         return SEND_DONE;
 
     why->reason = SEND_REASON_OTHER;
-    why->err = res->arrived ? *(const struct err *)at->memory : res->err;
+    why->err = res->arrived ? *render_error : res->err;
     return !res->arrived && res->smtp_retry ? SEND_RETRY : SEND_FAIL;
 }
 

@@ -43,10 +43,10 @@ static bool is_control(char c)
 /* Returns the length of the run of atom characters and dots at the front of s. */
 static size_t atom_length(struct str s)
 {
-    size_t n = 0;
-    while (n < s.n && !is_control(s.p[n]) && !strchr(" \t()<>[]:;@\\,\"", s.p[n]))
-        n++;
-    return n;
+    size_t length = 0;
+    while (length < s.n && !is_control(s.p[length]) && !strchr(" \t()<>[]:;@\\,\"", s.p[length]))
+        length++;
+    return length;
 }
 
 /* Returns the length of the quoted string, domain literal or comment at the front of s, or 0 if it
@@ -64,7 +64,10 @@ static size_t delimited_length(struct str s, char close)
             escaped = true;
         else if (s.p[i] == '(' && is_comment)
             depth++;
-        else if (s.p[i] == close && --depth == 0)
+        else if (s.p[i] == close)
+            depth--;
+
+        if (depth == 0)
             return i + 1;
     }
     return 0;
@@ -73,15 +76,15 @@ static size_t delimited_length(struct str s, char close)
 static struct str skip_space_and_comments(struct str s)
 {
     for (;;) {
-        size_t n = 0;
+        size_t length = 0;
         if (str_starts(s, STR(" ")) || str_starts(s, STR("\t")))
-            n = 1;
+            length = 1;
         else if (str_starts(s, STR("(")))
-            n = delimited_length(s, ')');
+            length = delimited_length(s, ')');
 
-        if (n == 0)
+        if (length == 0)
             return s;
-        s = str_from(s, n);
+        s = str_from(s, length);
     }
 }
 
@@ -97,17 +100,18 @@ static struct token next_token(struct str *rest)
     if (s.n == 0)
         return (struct token){ TOKEN_END, s };
 
+    /* A character that is not in the table yields 0, which is TOKEN_ATOM. */
     enum token_kind kind = punctuation[(unsigned char)s.p[0]];
-    size_t n = 1;
+    size_t length = 1;
     if (kind == TOKEN_ATOM)
-        n = atom_length(s);
+        length = atom_length(s);
     else if (kind == TOKEN_QUOTED || kind == TOKEN_LITERAL)
-        n = delimited_length(s, kind == TOKEN_QUOTED ? '"' : ']');
-    if (n == 0)
+        length = delimited_length(s, kind == TOKEN_QUOTED ? '"' : ']');
+    if (length == 0)
         return (struct token){ TOKEN_INVALID, s };
 
-    *rest = str_from(s, n);
-    return (struct token){ kind, str_sub(s, 0, n) };
+    *rest = str_from(s, length);
+    return (struct token){ kind, str_sub(s, 0, length) };
 }
 
 /* ---- One address ---- */
@@ -122,18 +126,18 @@ static bool is_dot_atom(struct str s)
 static struct str simplify_quoting(struct arena *a, struct str quoted)
 {
     char *out = arena_alloc(a, quoted.n);
-    size_t n = 0;
+    size_t length = 0;
     for (size_t i = 0; i < quoted.n; i++) {
         if (quoted.p[i] == '\\') {
             i++;
             if (quoted.p[i] == '\\' || quoted.p[i] == '"')
-                out[n++] = '\\';
+                out[length++] = '\\';
         }
-        out[n++] = quoted.p[i];
+        out[length++] = quoted.p[i];
     }
 
-    struct str content = str_of(out + 1, n - 2);
-    return is_dot_atom(content) ? content : str_of(out, n);
+    struct str content = str_of(out + 1, length - 2);
+    return is_dot_atom(content) ? content : str_of(out, length);
 }
 
 static bool is_valid_domain(struct token domain)

@@ -6,9 +6,10 @@
 
 #define LINE_BYTES_MAX  76  /* Includes the "=" of a soft line break. */
 #define HEADER_LINE_MAX 998 /* RFC 5322; some servers reject longer lines. */
+#define ESCAPE_BYTES    3   /* The length of "=XX". */
 #define WORD_BYTES_MAX  63  /* Payload of an encoded word of 75 bytes. */
 
-/* ---- encoded words ---- */
+/* ---- Encoded words ---- */
 
 /* Returns the character that represents a byte in the "Q" encoding of RFC 2047, section 4.2, or 0
  * if the byte must be written as "=XX". */
@@ -32,7 +33,7 @@ static struct str word_prefix(struct str text)
             fitting = i;
             character_end = i + size;
         }
-        width += q_character(text.p[i]) ? 1 : 3;
+        width += q_character(text.p[i]) ? 1 : ESCAPE_BYTES;
         if (width > WORD_BYTES_MAX)
             return str_sub(text, 0, fitting);
     }
@@ -70,29 +71,30 @@ void email_write_word(struct buf *out, struct str value)
 
 void email_write_header(struct buf *out, struct str name, struct str value)
 {
-    struct buf b = { 0 };
-    buf_printf(&b, "%.*s: ", STR_ARG(name));
-    email_write_word(&b, value);
+    struct buf header = { 0 };
+    buf_printf(&header, "%.*s: ", STR_ARG(name));
+    email_write_word(&header, value);
 
     /* `start` is the offset of the current line, and `blank` that of the last space that precedes a
      * word. */
     size_t start = 0, blank = 0;
-    for (size_t i = name.n + 3; i < b.n; i++) {
-        if (b.p[i - 1] == ' ' && b.p[i] != ' ' && b.p[i] != '\t')
+    const size_t value_start = name.n + strlen(": ");
+    for (size_t i = value_start + 1; i < header.n; i++) {
+        if (header.p[i - 1] == ' ' && header.p[i] != ' ' && header.p[i] != '\t')
             blank = i - 1;
         if (i - start >= HEADER_LINE_MAX && blank > start) {
-            buf_append(out, b.p + start, blank - start);
+            buf_append(out, header.p + start, blank - start);
             buf_c(out, "\r\n");
             start = blank;
         }
     }
 
-    buf_append(out, b.p + start, b.n - start);
+    buf_append(out, header.p + start, header.n - start);
     buf_c(out, "\r\n");
-    buf_deinit(&b);
+    buf_deinit(&header);
 }
 
-/* ---- quoted-printable ---- */
+/* ---- Quoted-printable ---- */
 
 /* Encodes one line, which has no line break, as RFC 2045, section 6.7 specifies. */
 static void write_quoted_line(struct buf *out, struct str line)
@@ -103,7 +105,7 @@ static void write_quoted_line(struct buf *out, struct str line)
         unsigned char byte = (unsigned char)line.p[i];
         bool inner_blank = (byte == ' ' || byte == '\t') && i + 1 < line.n;
         bool literal = inner_blank || (byte > ' ' && byte <= '~' && byte != '=');
-        size_t width = literal ? 1 : 3;
+        size_t width = literal ? 1 : ESCAPE_BYTES;
 
         if (width > room) {
             buf_c(out, "=\r\n");
@@ -134,7 +136,7 @@ void email_write_quoted(struct buf *out, struct str text)
     }
 }
 
-/* ---- multipart ---- */
+/* ---- Multipart ---- */
 
 void email_write_multipart(struct buf *out, struct str boundary, const struct email_part *parts,
                            size_t n)

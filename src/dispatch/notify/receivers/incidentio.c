@@ -1,6 +1,7 @@
 /* incident.io integration: posts the webhook payload, reduced to the first alert if it exceeds the
  * API's size limit. */
 #include "base/log.h"
+#include "base/minmax.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 
@@ -56,20 +57,21 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 /* ---- Sending ---- */
 
-#define BODY_BYTES_MAX 524288 /* Limit of the incident.io API. */
+#define PAYLOAD_VERSION "1"
+#define BODY_BYTES_MAX  524288 /* Limit of the incident.io API. */
 
-static void add_detail(struct buf *b, struct str s, const char *separator)
+static void add_detail(struct buf *out, struct str detail, const char *separator)
 {
-    if (s.n == 0)
+    if (detail.n == 0)
         return;
-    if (b->n > 0)
-        buf_c(b, separator);
-    buf_str(b, s);
+    if (out->n > 0)
+        buf_c(out, separator);
+    buf_str(out, detail);
 }
 
 /* Returns the message, error and errors members of a JSON response, joined. Returns an empty string
  * for any other body. */
-static struct str error_detail(struct send_attempt *at, struct str body)
+static struct str error_detail(struct send_attempt *attempt, struct str body)
 {
     json_t *root = js_parse_object(body, &(struct err){ 0 });
     const json_t *list = js_field(root, "errors");
@@ -82,50 +84,51 @@ static struct str error_detail(struct send_attempt *at, struct str body)
     add_detail(&all, buf_view(&errors), ": ");
     json_decref(root);
     buf_deinit(&errors);
-    return arena_str_take(at->arena, &all);
+    return arena_str_take(attempt->arena, &all);
 }
 
 /* Reads the token file once per configuration, as Alertmanager does. */
-static bool load(void *config, const struct receiver_env *env, struct arena *a, struct err *err)
+static bool load(void *config, const struct receiver_env *env, struct arena *arena, struct err *err)
 {
     struct incidentio_config *c = config;
-    return receiver_load_secret(env, a, c->alert_source_token_file,
+    return receiver_load_secret(env, arena, c->alert_source_token_file,
                                 "failed to read alert_source_token_file",
                                 &c->alert_source_token_loaded, err);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct incidentio_config *c = at->config;
-    struct str url = c->url, token;
+    const struct incidentio_config *config = attempt->config;
+    struct str url = config->url, token;
     if (res && !res->arrived)
-        return send_transport_failed(res, why, "incident.io", c->timeout_ns);
+        return send_transport_failed(res, why, "incident.io", config->timeout_ns);
     if (res)
         return send_check_status(
-            res, 429, res->status / 100 == 2 ? STR_EMPTY : error_detail(at, res->body), why);
+            res, 429, res->status / 100 == 2 ? STR_EMPTY : error_detail(attempt, res->body), why);
 
-    struct send_render r;
-    send_render_init(&r, at, c->max_alerts > SIZE_MAX ? SIZE_MAX : (size_t)c->max_alerts);
-    size_t truncated = at->n->alerts_count - r.data.alerts_count;
-    struct str body = send_data_body(&r, "1", truncated);
+    struct send_render render;
+    send_render_init(&render, attempt, (size_t)min_u64(config->max_alerts, SIZE_MAX));
+    size_t truncated = attempt->n->alerts_count - render.data.alerts_count;
+    struct str body = send_data_body(&render, PAYLOAD_VERSION, truncated);
     if (body.n > BODY_BYTES_MAX) {
         log_warn("Notification exceeds the size limit of incident.io, sending only the first alert",
-                 LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
-                 LOG_INT("original_size", body.n));
-        r.data.alerts_count = r.data.alerts_count > 0;
-        body = send_data_body(&r, "1", truncated);
+                 LOG_CSTR("integration", attempt->type->name),
+                 LOG_STR("group_key", attempt->n->group_key), LOG_INT("original_size", body.n));
+        render.data.alerts_count = min_size(render.data.alerts_count, 1);
+        body = send_data_body(&render, PAYLOAD_VERSION, truncated);
     }
 
-    if (!send_secret(at, &url, c->url_file, true, "read url_file", why))
+    if (!send_secret(attempt, &url, config->url_file, true, "read url_file", why))
         return SEND_FAIL;
-    token = c->alert_source_token.n > 0 ? c->alert_source_token : c->alert_source_token_loaded;
+    token = config->alert_source_token.n > 0 ? config->alert_source_token
+                                             : config->alert_source_token_loaded;
 
-    send_post_json(at, next, url, body);
+    send_post_json(attempt, next, url, body);
     if (token.n > 0)
         send_header(next, STR("Authorization"),
-                    arena_printf(at->arena, "Bearer %.*s", STR_ARG(token)));
-    next->timeout_ms = c->timeout_ns / 1000000;
+                    arena_printf(attempt->arena, "Bearer %.*s", STR_ARG(token)));
+    next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
     return SEND_REQUEST;
 }
@@ -135,9 +138,9 @@ static uint64_t alerts_max(const void *config)
     return ((const struct incidentio_config *)config)->max_alerts;
 }
 
-static void list_files(struct send_attempt *at)
+static void list_files(struct send_attempt *attempt)
 {
-    send_add_file(at, ((const struct incidentio_config *)at->config)->url_file);
+    send_add_file(attempt, ((const struct incidentio_config *)attempt->config)->url_file);
 }
 
 const struct receiver_type incidentio_type = {

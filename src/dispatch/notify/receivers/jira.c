@@ -112,6 +112,7 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 /* ---- Sending ---- */
 
+#define STANDARD_FIELDS_MAX   8
 #define SUMMARY_RUNES_MAX     255
 #define DESCRIPTION_RUNES_MAX 32767
 
@@ -127,98 +128,102 @@ struct jira_state {
     struct str transition, transition_id; /* The wanted transition, and its ID once found. */
 };
 
-/* ---- requests ---- */
+/* ---- Requests ---- */
 
-static enum send_outcome build_request(struct send_attempt *at, struct send_request *next,
+static enum send_outcome build_request(struct send_attempt *attempt, struct send_request *next,
                                        int state, const char *method, struct str path,
                                        struct str body)
 {
-    const struct jira_config *c = at->config;
-    struct str url = send_url_join(at->arena, c->api_url, path);
+    const struct jira_config *config = attempt->config;
+    struct str url = send_url_join(attempt->arena, config->api_url, path);
     if (state == STATE_SEARCH && str_ends(path, STR("search/jql"))) {
         /* The search/jql endpoint exists only in version 3 of the API. */
-        size_t v2 = str_find(url, STR("/rest/api/2/"));
-        if (v2 != STR_NPOS)
-            url = arena_printf(at->arena, "%.*s/rest/api/3/%.*s", (int)v2, url.p,
-                               STR_ARG(str_from(url, v2 + sizeof "/rest/api/2/" - 1)));
+        size_t version_at = str_find(url, STR("/rest/api/2/"));
+        if (version_at != STR_NPOS)
+            url = arena_printf(attempt->arena, "%.*s/rest/api/3/%.*s", (int)version_at, url.p,
+                               STR_ARG(str_from(url, version_at + sizeof "/rest/api/2/" - 1)));
     }
 
-    send_post_json(at, next, url, body);
+    send_post_json(attempt, next, url, body);
     next->method = str_c(method);
     send_header(next, STR("Accept-Language"), STR("en"));
-    at->state = state;
+    attempt->state = state;
     return SEND_REQUEST;
 }
 
-static struct str issue_path(struct send_attempt *at, const char *suffix)
+static struct str issue_path(struct send_attempt *attempt, const char *suffix)
 {
-    const struct jira_state *m = at->memory;
-    return arena_printf(at->arena, "issue/%.*s%s", STR_ARG(m->issue.key), suffix);
+    const struct jira_state *state = attempt->memory;
+    return arena_printf(attempt->arena, "issue/%.*s%s", STR_ARG(state->issue.key), suffix);
 }
 
-/* ---- the search ---- */
+/* ---- The search ---- */
 
-static bool is_cloud(struct send_attempt *at, const struct jira_config *c)
+static bool is_cloud(struct send_attempt *attempt, const struct jira_config *config)
 {
     struct http_url url;
     struct err err = { 0 };
-    if (str_eq(c->api_type, STR("cloud")))
+    if (str_eq(config->api_type, STR("cloud")))
         return true;
-    return str_eq(c->api_type, STR("auto")) && http_url_parse(at->arena, c->api_url, &url, &err) &&
+    return str_eq(config->api_type, STR("auto")) &&
+           http_url_parse(attempt->arena, config->api_url, &url, &err) &&
            str_ends(http_url_hostname(&url), STR("atlassian.net"));
 }
 
-static struct str alert_label(struct send_attempt *at)
+/* Returns the Jira label by which later notifications find the issue of this group. */
+static struct str alert_label(struct send_attempt *attempt)
 {
-    return arena_printf(at->arena, "ALERT{%.*s}", STR_ARG(send_group_id(at)));
+    return arena_printf(attempt->arena, "ALERT{%.*s}", STR_ARG(send_group_id(attempt)));
 }
 
-static void write_jql(struct send_attempt *at, const struct jira_config *c, struct str project,
-                      struct buf *b)
+/* Writes the query for the group's issue. It finds open issues and, while the group is firing, those that were resolved recently enough to be reopened. */
+static void write_jql(struct send_attempt *attempt, const struct jira_config *config,
+                      struct str project, struct buf *jql)
 {
-    int64_t minutes = c->reopen_duration_ms / 60000;
-    if (c->wont_fix_resolution.n > 0) {
-        buf_c(b, "(resolution is EMPTY or resolution != ");
-        go_quote(b, c->wont_fix_resolution);
-        buf_c(b, ") and ");
+    int64_t reopen_minutes = config->reopen_duration_ms / 60000;
+    if (config->wont_fix_resolution.n > 0) {
+        buf_c(jql, "(resolution is EMPTY or resolution != ");
+        go_quote(jql, config->wont_fix_resolution);
+        buf_c(jql, ") and ");
     }
 
-    if (send_is_firing(at) && c->reopen_transition.n > 0 && minutes > 0)
-        buf_printf(b, "(resolutiondate is EMPTY OR resolutiondate >= -%lldm) and ",
-                   (long long)minutes);
+    if (send_is_firing(attempt) && config->reopen_transition.n > 0 && reopen_minutes > 0)
+        buf_printf(jql, "(resolutiondate is EMPTY OR resolutiondate >= -%lldm) and ",
+                   (long long)reopen_minutes);
     else
-        buf_c(b, "statusCategory != Done and ");
+        buf_c(jql, "statusCategory != Done and ");
 
-    buf_c(b, "project=");
-    go_quote(b, project);
-    buf_c(b, " and labels=");
-    go_quote(b, alert_label(at));
-    buf_c(b, " order by status ASC,resolutiondate DESC");
+    buf_c(jql, "project=");
+    go_quote(jql, project);
+    buf_c(jql, " and labels=");
+    go_quote(jql, alert_label(attempt));
+    buf_c(jql, " order by status ASC,resolutiondate DESC");
 }
 
-static enum send_outcome start(struct send_attempt *at, const struct jira_config *c,
+static enum send_outcome start(struct send_attempt *attempt, const struct jira_config *config,
                                struct send_request *next, struct send_error *why)
 {
-    struct jira_state *m = at->memory = ARENA_NEW(at->arena, struct jira_state);
+    struct jira_state *state = ARENA_NEW(attempt->arena, struct jira_state);
+    attempt->memory = state;
     struct buf jql = { 0 };
-    send_render_init(&m->render, at, 0);
-    m->project = send_text(&m->render, c->project);
-    if (m->render.failed)
+    send_render_init(&state->render, attempt, 0);
+    state->project = send_text(&state->render, config->project);
+    if (state->render.failed)
         return send_template_failed(
-            why, &m->render,
+            why, &state->render,
             "failed to look up existing issues: invalid project template or value: ");
 
-    write_jql(at, c, m->project, &jql);
+    write_jql(attempt, config, state->project, &jql);
     struct str body =
-        arena_printf(at->arena, "{\"fields\":[\"status\"],\"jql\":%s,\"maxResults\":2}\n",
-                     send_quote(at, arena_str_take(at->arena, &jql)));
-    return build_request(at, next, STATE_SEARCH, "POST",
-                         is_cloud(at, c) ? STR("search/jql") : STR("search"), body);
+        arena_printf(attempt->arena, "{\"fields\":[\"status\"],\"jql\":%s,\"maxResults\":2}\n",
+                     send_quote(attempt, arena_str_take(attempt->arena, &jql)));
+    return build_request(attempt, next, STATE_SEARCH, "POST",
+                         is_cloud(attempt, config) ? STR("search/jql") : STR("search"), body);
 }
 
-/* ---- parsing responses ---- */
+/* ---- Parsing responses ---- */
 
-static bool read_first_issue(struct send_attempt *at, struct str body, struct issue *issue,
+static bool read_first_issue(struct send_attempt *attempt, struct str body, struct issue *issue,
                              struct err *err)
 {
     json_t *root = js_parse_object(body, err);
@@ -226,16 +231,16 @@ static bool read_first_issue(struct send_attempt *at, struct str body, struct is
     const json_t *status = js_field(js_field(first, "fields"), "status");
     bool ok = root &&
               (!first || js_expect(first, JSON_OBJECT, err) || err_wrap(err, "issues[0]")) &&
-              js_read_str(at->arena, first, "key", &issue->key, err) &&
+              js_read_str(attempt->arena, first, "key", &issue->key, err) &&
               js_member(status, "statusCategory", JSON_OBJECT, &category, err) &&
-              js_read_str(at->arena, category, "key", &issue->category, err);
+              js_read_str(attempt->arena, category, "key", &issue->category, err);
     json_decref(root);
     return ok;
 }
 
-/* Sets m->transition_id from the first transition that has the name m->transition. */
-static bool read_transition_id(struct send_attempt *at, struct str body, struct jira_state *m,
-                               struct err *err)
+/* Sets state->transition_id from the first transition that has the name state->transition. */
+static bool read_transition_id(struct send_attempt *attempt, struct str body,
+                               struct jira_state *state, struct err *err)
 {
     json_t *root = js_parse_object(body, err);
     const json_t *transitions = js_field(root, "transitions");
@@ -243,246 +248,268 @@ static bool read_transition_id(struct send_attempt *at, struct str body, struct 
     for (size_t i = 0; ok && i < json_array_size(transitions); i++) {
         const json_t *transition = json_array_get(transitions, i);
         struct str id, name;
-        ok = (js_read_str(at->arena, transition, "id", &id, err) &&
-              js_read_str(at->arena, transition, "name", &name, err)) ||
+        ok = (js_read_str(attempt->arena, transition, "id", &id, err) &&
+              js_read_str(attempt->arena, transition, "name", &name, err)) ||
              err_wrap(err, "transitions[%zu]", i);
-        if (ok && m->transition_id.n == 0 && str_eq(name, m->transition))
-            m->transition_id = id;
+        if (ok && state->transition_id.n == 0 && str_eq(name, state->transition))
+            state->transition_id = id;
     }
     json_decref(root);
     return ok;
 }
 
-/* ---- the issue ---- */
+/* ---- The issue ---- */
 
 struct issue_fields { /* The members of the issue's "fields" object, as names and JSON values. */
     struct str_pair *v;
     size_t n;
 };
 
-static void set_field(struct issue_fields *m, struct str name, struct str json)
+/* Adds a field or replaces its value. build_issue() has allocated room for all fields. */
+static void set_field(struct issue_fields *members, struct str name, struct str json)
 {
     size_t i = 0;
-    while (i < m->n && !str_eq(m->v[i].key, name))
+    while (i < members->n && !str_eq(members->v[i].key, name))
         i++;
-    m->v[i] = (struct str_pair){ name, json };
-    m->n += i == m->n;
+    members->v[i] = (struct str_pair){ name, json };
+    if (i == members->n)
+        members->n++;
 }
 
-static struct str json_named(struct send_attempt *at, const char *key, struct str s)
+static struct str json_with_member(struct send_attempt *attempt, const char *key, struct str value)
 {
-    return arena_printf(at->arena, "{\"%s\":%s}", key, send_quote(at, s));
+    return arena_printf(attempt->arena, "{\"%s\":%s}", key, send_quote(attempt, value));
 }
 
-static struct str json_labels(struct send_attempt *at, const struct jira_config *c,
-                              struct send_render *r)
+static struct str json_labels(struct send_attempt *attempt, const struct jira_config *config,
+                              struct send_render *render)
 {
-    struct str *v = arena_alloc_array(at->arena, c->labels.n + 1, sizeof *v);
-    for (size_t i = 0; i < c->labels.n; i++)
-        v[i] = send_field(r, c->labels.v[i], "labels[%zu] template", i);
-    v[c->labels.n] = alert_label(at);
-    str_sort(v, c->labels.n + 1);
+    struct str *labels = arena_alloc_array(attempt->arena, config->labels.n + 1, sizeof *labels);
+    for (size_t i = 0; i < config->labels.n; i++)
+        labels[i] = send_field(render, config->labels.v[i], "labels[%zu] template", i);
+    labels[config->labels.n] = alert_label(attempt);
+    str_sort(labels, config->labels.n + 1);
 
-    struct json_writer *w = send_json(at);
+    struct json_writer *w = send_json(attempt);
     jw_array(w);
-    for (size_t i = 0; i <= c->labels.n; i++)
-        jw_str(w, v[i]);
+    for (size_t i = 0; i <= config->labels.n; i++)
+        jw_str(w, labels[i]);
     jw_array_end(w);
-    return send_json_take(at, w);
+    return send_json_take(attempt, w);
 }
 
-/* Sets *out to s without white space between tokens. Returns false if s is not valid JSON. */
-static bool compact_json(struct send_attempt *at, struct str s, struct str *out)
+/* Sets *out to text without white space between tokens. Returns false if text is not valid JSON. */
+static bool compact_json(struct send_attempt *attempt, struct str text, struct str *out)
 {
-    struct json_reader r;
+    struct json_reader reader;
     struct err err = { 0 };
     struct str whole;
-    struct buf b = { 0 };
-    bool in_text = false;
-    json_reader_init(&r, s, at->arena);
-    (void)jr_raw(&r, &whole);
-    if (!jr_finish(&r, &err))
+    struct buf compact = { 0 };
+    bool in_string = false;
+    json_reader_init(&reader, text, attempt->arena);
+    (void)jr_raw(&reader, &whole);
+    if (!jr_finish(&reader, &err))
         return false;
 
     for (size_t i = 0; i < whole.n; i++) {
-        char x = whole.p[i];
-        if (in_text && x == '\\') {
-            buf_byte(&b, x);
-            x = whole.p[++i];
-        } else if (x == '"') {
-            in_text = !in_text;
-        } else if (!in_text && ascii_is_space(x)) {
+        char byte = whole.p[i];
+        if (in_string && byte == '\\') {
+            buf_byte(&compact, byte);
+            byte = whole.p[++i];
+        } else if (byte == '"') {
+            in_string = !in_string;
+        } else if (!in_string && ascii_is_space(byte)) {
             continue;
         }
-        buf_byte(&b, x);
+        buf_byte(&compact, byte);
     }
 
-    *out = arena_str_take(at->arena, &b);
+    *out = arena_str_take(attempt->arena, &compact);
     return true;
 }
 
-/* Adds the description. Version 3 of the API requires a JSON document instead of a string. */
-static void set_description(struct send_attempt *at, const struct jira_config *c,
-                            struct send_render *r, struct issue_fields *m)
+static void fail_rendering(struct send_render *render, const char *field, const char *reason)
 {
-    struct str text = send_field(r, c->description.template, "description template"), json;
-    struct str api = str_sub(c->api_url, 0, str_find_byte(c->api_url, '?'));
-    text = send_cut_runes(at, text, DESCRIPTION_RUNES_MAX, "description");
+    err_set(&render->err, ERR_INVALID, "%s template: %s", field, reason);
+    render->failed = true;
+}
+
+/* Adds the description. Version 3 of the API requires a JSON document instead of a string. */
+static void set_description(struct send_attempt *attempt, const struct jira_config *config,
+                            struct send_render *render, struct issue_fields *members)
+{
+    struct str text = send_field(render, config->description.template, "description template"),
+               json;
+    struct str api = str_sub(config->api_url, 0, str_find_byte(config->api_url, '?'));
+    text = send_cut_runes(attempt, text, DESCRIPTION_RUNES_MAX, "description");
 
     while (api.n > 0 && api.p[api.n - 1] == '/')
         api.n--;
-    bool v3 = str_ends(api, STR("/3"));
-    if (r->failed || (v3 ? str_trim(text) : text).n == 0)
+    bool is_v3 = str_ends(api, STR("/3"));
+    if (render->failed || (is_v3 ? str_trim(text) : text).n == 0)
         return;
 
-    if (!v3)
-        set_field(m, STR("description"), str_c(send_quote(at, text)));
-    else if (compact_json(at, str_trim(text), &json))
-        set_field(m, STR("description"), json);
+    if (!is_v3)
+        set_field(members, STR("description"), str_c(send_quote(attempt, text)));
+    else if (compact_json(attempt, str_trim(text), &json))
+        set_field(members, STR("description"), json);
     else
-        r->failed = !err_set(&r->err, ERR_INVALID, "description template: invalid JSON for API v3");
+        fail_rendering(render, "description", "invalid JSON for API v3");
 }
 
 /* Adds the configured fields, which override the standard ones. Their names are not templates. */
-static void set_custom_fields(struct send_attempt *at, const struct jira_config *c,
-                              struct send_render *r, struct issue_fields *m)
+static void set_custom_fields(struct send_attempt *attempt, const struct jira_config *config,
+                              struct send_render *render, struct issue_fields *members)
 {
-    for (size_t i = 0;
-         !r->failed && c->fields && c->fields->kind == YAML_MAPPING && i < c->fields->n; i++) {
+    if (!config->fields || config->fields->kind != YAML_MAPPING)
+        return;
+
+    for (size_t i = 0; !render->failed && i < config->fields->n; i++) {
         struct err err = { 0 };
-        const struct yaml_node *key = c->fields->pairs[i].key;
+        const struct yaml_node *key = config->fields->pairs[i].key;
         if (key->kind == YAML_NULL || key->kind == YAML_SEQUENCE || key->kind == YAML_MAPPING)
             continue; /* Other scalars, such as 10001, are used as written. */
-        struct json_writer *w = send_json(at);
-        if (!send_tree_json(r, c->fields->pairs[i].value, w, &err))
-            r->failed = !err_set(&r->err, ERR_INVALID, "fields template: %s", err.text);
-        set_field(m, key->text, send_json_take(at, w));
+        struct json_writer *w = send_json(attempt);
+        if (!send_tree_json(render, config->fields->pairs[i].value, w, &err))
+            fail_rendering(render, "fields", err.text);
+        set_field(members, key->text, send_json_take(attempt, w));
     }
 }
 
 /* Returns the body of a create or update request. Errors are left in the render state. */
-static struct str build_issue(struct send_attempt *at, const struct jira_config *c, bool update)
+static struct str build_issue(struct send_attempt *attempt, const struct jira_config *config,
+                              bool is_update)
 {
-    struct jira_state *mem = at->memory;
-    struct send_render *r = &mem->render;
-    struct issue_fields m = {
-        arena_alloc_array(at->arena, 8 + (c->fields ? c->fields->n : 0), sizeof *m.v), 0
+    struct jira_state *state = attempt->memory;
+    struct send_render *render = &state->render;
+    const size_t custom_count = config->fields ? config->fields->n : 0;
+    struct issue_fields members = {
+        arena_alloc_array(attempt->arena, STANDARD_FIELDS_MAX + custom_count, sizeof *members.v), 0
     };
 
-    if (!update || c->summary.enable_update != TRISTATE_FALSE) {
-        struct str summary = send_field(r, c->summary.template, "summary template");
-        set_field(&m, STR("summary"),
-                  str_c(send_quote(at, send_cut_runes(at, summary, SUMMARY_RUNES_MAX, "summary"))));
+    if (!is_update || config->summary.enable_update != TRISTATE_FALSE) {
+        struct str summary = send_field(render, config->summary.template, "summary template");
+        set_field(&members, STR("summary"),
+                  str_c(send_quote(
+                      attempt, send_cut_runes(attempt, summary, SUMMARY_RUNES_MAX, "summary"))));
     }
-    set_field(&m, STR("project"), json_named(at, "key", mem->project));
-    struct str type = send_field(r, c->issue_type, "issue_type template");
-    set_field(&m, STR("issuetype"), type.n > 0 ? json_named(at, "name", type) : STR("{}"));
-    if (!update || c->description.enable_update != TRISTATE_FALSE)
-        set_description(at, c, r, &m);
-    set_field(&m, STR("labels"), json_labels(at, c, r));
-    struct str priority = send_field(r, c->priority, "priority template");
+    set_field(&members, STR("project"), json_with_member(attempt, "key", state->project));
+    struct str type = send_field(render, config->issue_type, "issue_type template");
+    set_field(&members, STR("issuetype"),
+              type.n > 0 ? json_with_member(attempt, "name", type) : STR("{}"));
+    if (!is_update || config->description.enable_update != TRISTATE_FALSE)
+        set_description(attempt, config, render, &members);
+    set_field(&members, STR("labels"), json_labels(attempt, config, render));
+    struct str priority = send_field(render, config->priority, "priority template");
     if (priority.n > 0)
-        set_field(&m, STR("priority"), json_named(at, "name", priority));
-    set_custom_fields(at, c, r, &m);
+        set_field(&members, STR("priority"), json_with_member(attempt, "name", priority));
+    set_custom_fields(attempt, config, render, &members);
 
-    str_map_sort(m.v, m.n);
-    struct json_writer *w = send_object(at);
+    str_map_sort(members.v, members.n);
+    struct json_writer *w = send_object(attempt);
     jw_key_object(w, STR("fields"));
-    for (size_t i = 0; i < m.n; i++) {
-        jw_key(w, m.v[i].key);
-        jw_raw(w, m.v[i].value);
+    for (size_t i = 0; i < members.n; i++) {
+        jw_key(w, members.v[i].key);
+        jw_raw(w, members.v[i].value);
     }
     jw_object_end(w);
-    return send_object_end(at, w);
+    return send_object_end(attempt, w);
 }
 
-/* ---- steps ---- */
+/* ---- Steps ---- */
 
-static enum send_outcome handle_search_response(struct send_attempt *at,
-                                                const struct jira_config *c,
+static enum send_outcome handle_search_response(struct send_attempt *attempt,
+                                                const struct jira_config *config,
                                                 const struct send_response *res,
                                                 struct send_request *next, struct send_error *why)
 {
-    struct jira_state *m = at->memory;
+    struct jira_state *state = attempt->memory;
     struct err err = { 0 };
-    if (!read_first_issue(at, res->body, &m->issue, &err))
+    if (!read_first_issue(attempt, res->body, &state->issue, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to look up existing issues: %s", err.text);
 
-    bool found = m->issue.key.n > 0;
-    if (!found && !send_is_firing(at))
+    bool found = state->issue.key.n > 0;
+    if (!found && !send_is_firing(attempt))
         return SEND_DONE;
 
-    struct str body = build_issue(at, c, found);
-    if (m->render.failed)
-        return send_template_failed(why, &m->render, "");
+    struct str body = build_issue(attempt, config, found);
+    if (state->render.failed)
+        return send_template_failed(why, &state->render, "");
 
     if (!found)
-        return build_request(at, next, STATE_CREATE, "POST", STR("issue"), body);
-    return build_request(at, next, STATE_UPDATE, "PUT", issue_path(at, ""), body);
+        return build_request(attempt, next, STATE_CREATE, "POST", STR("issue"), body);
+    return build_request(attempt, next, STATE_UPDATE, "PUT", issue_path(attempt, ""), body);
 }
 
 /* Returns the name of the transition that the issue needs, or an empty string. */
-static struct str wanted_transition(struct send_attempt *at, const struct jira_config *c)
+static struct str wanted_transition(struct send_attempt *attempt, const struct jira_config *config)
 {
-    const struct jira_state *m = at->memory;
-    bool done = str_eq(m->issue.category, STR("done"));
-    if (m->issue.category.n == 0 || done != send_is_firing(at))
+    const struct jira_state *state = attempt->memory;
+    bool done = str_eq(state->issue.category, STR("done"));
+    if (state->issue.category.n == 0)
         return STR_EMPTY;
-    return done ? c->reopen_transition : c->resolve_transition;
+    if (send_is_firing(attempt))
+        return done ? config->reopen_transition : STR_EMPTY;
+    return done ? STR_EMPTY : config->resolve_transition;
 }
 
-static enum send_outcome handle_transitions_response(struct send_attempt *at,
+static enum send_outcome handle_transitions_response(struct send_attempt *attempt,
                                                      const struct send_response *res,
                                                      struct send_request *next,
                                                      struct send_error *why)
 {
-    struct jira_state *m = at->memory;
+    struct jira_state *state = attempt->memory;
     struct err err = { 0 };
-    if (!read_transition_id(at, res->body, m, &err))
+    if (!read_transition_id(attempt, res->body, state, &err))
         return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
 
-    if (m->transition_id.n == 0)
+    if (state->transition_id.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "can't find transition %.*s for issue %.*s",
-                         STR_ARG(m->transition), STR_ARG(m->issue.key));
+                         STR_ARG(state->transition), STR_ARG(state->issue.key));
 
-    struct str body =
-        arena_printf(at->arena, "{\"transition\":%s}\n", json_named(at, "id", m->transition_id).p);
-    return build_request(at, next, STATE_MOVE, "POST", issue_path(at, "/transitions"), body);
+    struct str body = arena_printf(attempt->arena, "{\"transition\":%s}\n",
+                                   json_with_member(attempt, "id", state->transition_id).p);
+    return build_request(attempt, next, STATE_MOVE, "POST", issue_path(attempt, "/transitions"),
+                         body);
 }
 
 /* Prefixes the error with the operation that failed. */
-static void add_error_context(struct send_attempt *at, struct send_error *why)
+static void add_error_context(struct send_attempt *attempt, struct send_error *why)
 {
-    const struct jira_state *m = at->memory;
-    if (at->state == STATE_SEARCH)
+    const struct jira_state *state = attempt->memory;
+    if (attempt->state == STATE_SEARCH)
         err_wrap(&why->err, "failed to look up existing issues: HTTP request to JIRA API");
-    else if (at->state == STATE_CREATE)
+    else if (attempt->state == STATE_CREATE)
         err_wrap(&why->err, "failed to POST request to \"issue\"");
-    else if (at->state == STATE_UPDATE)
-        err_wrap(&why->err, "failed to PUT request to \"issue/%.*s\"", STR_ARG(m->issue.key));
+    else if (attempt->state == STATE_UPDATE)
+        err_wrap(&why->err, "failed to PUT request to \"issue/%.*s\"", STR_ARG(state->issue.key));
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct jira_config *c = at->config;
-    struct jira_state *m = at->memory;
+    const struct jira_config *config = attempt->config;
+    struct jira_state *state = attempt->memory;
     if (!res)
-        return start(at, c, next, why);
+        return start(attempt, config, next, why);
 
     enum send_outcome outcome = send_check_status(res, 429, res->body, why);
     if (outcome != SEND_DONE) {
-        add_error_context(at, why);
+        add_error_context(attempt, why);
         return res->arrived ? outcome : SEND_FAIL;
     }
 
-    if (at->state == STATE_SEARCH)
-        return handle_search_response(at, c, res, next, why);
-    if (at->state == STATE_TRANSITIONS)
-        return handle_transitions_response(at, res, next, why);
-    if (at->state == STATE_UPDATE && (m->transition = wanted_transition(at, c)).n > 0)
-        return build_request(at, next, STATE_TRANSITIONS, "GET", issue_path(at, "/transitions"),
-                             STR_EMPTY);
+    if (attempt->state == STATE_SEARCH)
+        return handle_search_response(attempt, config, res, next, why);
+    if (attempt->state == STATE_TRANSITIONS)
+        return handle_transitions_response(attempt, res, next, why);
+    if (attempt->state != STATE_UPDATE)
+        return SEND_DONE;
+
+    state->transition = wanted_transition(attempt, config);
+    if (state->transition.n > 0)
+        return build_request(attempt, next, STATE_TRANSITIONS, "GET",
+                             issue_path(attempt, "/transitions"), STR_EMPTY);
     return SEND_DONE;
 }
 

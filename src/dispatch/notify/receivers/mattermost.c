@@ -156,106 +156,107 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define TEXT_RUNES_MAX 16383
 
-static void write_fields(struct json_writer *into, const struct mattermost_attachment *a,
-                         struct send_render *r)
+static void write_fields(struct json_writer *into, const struct mattermost_attachment *attachment,
+                         struct send_render *render)
 {
-    struct json_writer *w = send_json(r->at);
-    for (size_t i = 0; i < a->fields_count; i++) {
-        const struct mattermost_field *f = &a->fields[i];
-        jw_object(w);
-        jw_optional(w, STR("title"), send_text(r, f->title));
-        jw_optional(w, STR("value"), send_text(r, f->value));
-        if (f->is_short != TRISTATE_ABSENT)
-            jw_kv_bool(w, STR("short"), f->is_short == TRISTATE_TRUE);
-        jw_object_end(w);
+    struct json_writer *items = send_json(render->at);
+    for (size_t i = 0; i < attachment->fields_count; i++) {
+        const struct mattermost_field *field = &attachment->fields[i];
+        jw_object(items);
+        jw_optional(items, STR("title"), send_text(render, field->title));
+        jw_optional(items, STR("value"), send_text(render, field->value));
+        if (field->is_short != TRISTATE_ABSENT)
+            jw_kv_bool(items, STR("short"), field->is_short == TRISTATE_TRUE);
+        jw_object_end(items);
     }
-    jw_items(into, STR("fields"), w);
+    jw_items(into, STR("fields"), items);
 }
 
-static void write_attachment(struct json_writer *w, const struct mattermost_attachment *a,
-                             struct str text, struct send_render *r)
+static void write_attachment(struct json_writer *w, const struct mattermost_attachment *attachment,
+                             struct str text, struct send_render *render)
 {
     jw_object(w);
-    jw_optional(w, STR("fallback"), send_text(r, a->fallback));
-    jw_optional(w, STR("color"), send_text(r, a->color));
-    jw_optional(w, STR("pretext"), send_text(r, a->pretext));
-    jw_optional(w, STR("text"), send_text(r, text));
-    jw_optional(w, STR("author_name"), send_text(r, a->author_name));
-    jw_optional(w, STR("author_link"), send_text(r, a->author_link));
-    jw_optional(w, STR("author_icon"), send_text(r, a->author_icon));
-    jw_optional(w, STR("title"), send_text(r, a->title));
-    jw_optional(w, STR("title_link"), send_text(r, a->title_link));
-    write_fields(w, a, r);
-    jw_optional(w, STR("thumb_url"), send_text(r, a->thumb_url));
-    jw_optional(w, STR("footer"), send_text(r, a->footer));
-    jw_optional(w, STR("footer_icon"), send_text(r, a->footer_icon));
-    jw_optional(w, STR("image_url"), send_text(r, a->image_url));
+    jw_optional(w, STR("fallback"), send_text(render, attachment->fallback));
+    jw_optional(w, STR("color"), send_text(render, attachment->color));
+    jw_optional(w, STR("pretext"), send_text(render, attachment->pretext));
+    jw_optional(w, STR("text"), send_text(render, text));
+    jw_optional(w, STR("author_name"), send_text(render, attachment->author_name));
+    jw_optional(w, STR("author_link"), send_text(render, attachment->author_link));
+    jw_optional(w, STR("author_icon"), send_text(render, attachment->author_icon));
+    jw_optional(w, STR("title"), send_text(render, attachment->title));
+    jw_optional(w, STR("title_link"), send_text(render, attachment->title_link));
+    write_fields(w, attachment, render);
+    jw_optional(w, STR("thumb_url"), send_text(render, attachment->thumb_url));
+    jw_optional(w, STR("footer"), send_text(render, attachment->footer));
+    jw_optional(w, STR("footer_icon"), send_text(render, attachment->footer_icon));
+    jw_optional(w, STR("image_url"), send_text(render, attachment->image_url));
     jw_object_end(w);
 }
 
-static void write_attachments(struct json_writer *w, const struct mattermost_config *c,
-                              struct send_render *r)
+static void write_attachments(struct json_writer *w, const struct mattermost_config *config,
+                              struct send_render *render)
 {
     jw_key_array(w, STR("attachments"));
-    if (c->attachments_count == 0)
-        write_attachment(w, &c->flat, c->text, r);
-    for (size_t i = 0; i < c->attachments_count; i++)
-        write_attachment(w, &c->attachments[i], c->attachments[i].text, r);
+    if (config->attachments_count == 0)
+        write_attachment(w, &config->flat, config->text, render);
+    for (size_t i = 0; i < config->attachments_count; i++)
+        write_attachment(w, &config->attachments[i], config->attachments[i].text, render);
     jw_array_end(w);
 }
 
 /* Writes the priority. Only urgent messages can be persistent, and standard ones cannot request an
  * acknowledgement. */
-static void write_priority(struct json_writer *w, const struct mattermost_priority *p,
-                           struct send_render *r)
+static void write_priority(struct json_writer *w, const struct mattermost_priority *priority,
+                           struct send_render *render)
 {
-    struct str text = arena_lower(r->at->arena, send_text(r, p->priority));
+    struct str text = arena_lower(render->at->arena, send_text(render, priority->priority));
     bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
     if (!urgent && !important)
         text = STR("standard");
 
     jw_key_object(w, STR("priority"));
     jw_kv(w, STR("priority"), text);
-    jw_flag(w, STR("requested_ack"), p->requested_ack && (urgent || important));
-    jw_flag(w, STR("persistent_notifications"), p->persistent_notifications && urgent);
+    jw_flag(w, STR("requested_ack"), priority->requested_ack && (urgent || important));
+    jw_flag(w, STR("persistent_notifications"), priority->persistent_notifications && urgent);
     jw_object_end(w);
 }
 
-static struct str build_body(struct send_attempt *at, struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, struct send_render *render)
 {
-    const struct mattermost_config *c = at->config;
-    struct json_writer *w = send_object(at);
-    struct str channel = send_keep_channel(at, send_text(r, c->channel));
-    if (c->attachments_count > 0)
-        jw_optional(w, STR("text"),
-                    send_cut_runes(at, send_text(r, c->text), TEXT_RUNES_MAX, "text"));
+    const struct mattermost_config *config = attempt->config;
+    struct json_writer *w = send_object(attempt);
+    struct str channel = send_keep_channel(attempt, send_text(render, config->channel));
+    if (config->attachments_count > 0)
+        jw_optional(
+            w, STR("text"),
+            send_cut_runes(attempt, send_text(render, config->text), TEXT_RUNES_MAX, "text"));
     jw_optional(w, STR("channel"), channel);
-    jw_optional(w, STR("username"), send_text(r, c->username));
-    jw_optional(w, STR("icon_url"), send_text(r, c->icon_url));
-    jw_optional(w, STR("icon_emoji"), send_text(r, c->icon_emoji));
+    jw_optional(w, STR("username"), send_text(render, config->username));
+    jw_optional(w, STR("icon_url"), send_text(render, config->icon_url));
+    jw_optional(w, STR("icon_emoji"), send_text(render, config->icon_emoji));
 
-    write_attachments(w, c, r);
-    jw_optional(w, STR("type"), send_text(r, c->type));
+    write_attachments(w, config, render);
+    jw_optional(w, STR("type"), send_text(render, config->type));
 
-    if (c->props && c->props->card.n > 0) {
+    if (config->props && config->props->card.n > 0) {
         jw_key_object(w, STR("props"));
-        jw_optional(w, STR("card"), send_text(r, c->props->card));
+        jw_optional(w, STR("card"), send_text(render, config->props->card));
         jw_object_end(w);
     }
-    if (c->priority && c->priority->priority.n > 0)
-        write_priority(w, c->priority, r);
-    return send_object_end(at, w);
+    if (config->priority && config->priority->priority.n > 0)
+        write_priority(w, config->priority, render);
+    return send_object_end(attempt, w);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct mattermost_config *c = at->config;
-    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
-    enum send_outcome outcome = send_hook_step(at, res, next, why, &hook);
+    const struct mattermost_config *config = attempt->config;
+    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    enum send_outcome outcome = send_hook_step(attempt, res, next, why, &hook);
     if (outcome == SEND_REQUEST && next->url.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "webhook url missing");
-    return res && res->arrived ? send_name_channel(at, why, outcome) : outcome;
+    return res && res->arrived ? send_name_channel(attempt, why, outcome) : outcome;
 }
 
 const struct receiver_type mattermost_type = {

@@ -37,28 +37,28 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 /* ---- Sending ---- */
 
-static struct str build_body(struct send_attempt *at, struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, struct send_render *render)
 {
-    const struct msteams_config *c = at->config;
-    struct str title = send_text(r, c->title), text = send_text(r, c->text),
-               summary = send_text(r, c->summary);
+    const struct msteams_config *config = attempt->config;
+    struct str title = send_text(render, config->title), text = send_text(render, config->text),
+               summary = send_text(render, config->summary);
 
-    struct json_writer *w = send_object(at);
+    struct json_writer *w = send_object(attempt);
     jw_kv(w, STR("@context"), STR("http://schema.org/extensions"));
     jw_kv(w, STR("type"), STR("MessageCard"));
     jw_kv(w, STR("title"), title);
     jw_kv(w, STR("summary"), summary);
     jw_kv(w, STR("text"), text);
-    jw_kv(w, STR("themeColor"), send_is_firing(at) ? STR("8C1A1A") : STR("2DC72D"));
-    return send_object_end(at, w);
+    jw_kv(w, STR("themeColor"), send_is_firing(attempt) ? STR("8C1A1A") : STR("2DC72D"));
+    return send_object_end(attempt, w);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct msteams_config *c = at->config;
-    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
-    return send_hook_step(at, res, next, why, &hook);
+    const struct msteams_config *config = attempt->config;
+    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    return send_hook_step(attempt, res, next, why, &hook);
 }
 
 const struct receiver_type msteams_type = {

@@ -62,20 +62,20 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     "{\"type\":\"TextBlock\",\"text\":%s,\"wrap\":true}],"                                         \
     "\"msteams\":{\"width\":\"full\"}}}]}\n"
 
-static struct str build_body(struct send_attempt *at, struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, struct send_render *render)
 {
-    const struct msteamsv2_config *c = at->config;
-    struct str title = send_text(r, c->title), text = send_text(r, c->text);
-    return arena_printf(at->arena, CARD, send_quote(at, title),
-                        send_is_firing(at) ? "Attention" : "Good", send_quote(at, text));
+    const struct msteamsv2_config *config = attempt->config;
+    struct str title = send_text(render, config->title), text = send_text(render, config->text);
+    return arena_printf(attempt->arena, CARD, send_quote(attempt, title),
+                        send_is_firing(attempt) ? "Attention" : "Good", send_quote(attempt, text));
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct msteamsv2_config *c = at->config;
-    const struct send_hook hook = { c->webhook_url, c->webhook_url_file, build_body };
-    return send_hook_step(at, res, next, why, &hook);
+    const struct msteamsv2_config *config = attempt->config;
+    const struct send_hook hook = { config->webhook_url, config->webhook_url_file, build_body };
+    return send_hook_step(attempt, res, next, why, &hook);
 }
 
 const struct receiver_type msteamsv2_type = {

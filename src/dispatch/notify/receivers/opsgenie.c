@@ -144,51 +144,58 @@ struct request {
     struct str method, url, body;
 };
 struct opsgenie_state {
-    struct str key; /* The API key. */
-    struct request v[REQUESTS_MAX];
-    size_t n, sent;
+    struct str api_key;
+    struct request requests[REQUESTS_MAX];
+    size_t requests_count, sent_count;
 };
 
-static void add_request(struct opsgenie_state *m, const char *method, struct str url,
+static void add_request(struct opsgenie_state *state, const char *method, struct str url,
                         struct str body)
 {
-    ASSERT(m->n < REQUESTS_MAX);
-    m->v[m->n++] = (struct request){ str_c(method), url, body };
+    ASSERT(state->requests_count < REQUESTS_MAX);
+    state->requests[state->requests_count++] = (struct request){ str_c(method), url, body };
 }
 
-/* ---- the new alert ---- */
+/* ---- The new alert ---- */
 
-/* Writes the common labels, overridden by the configured details. */
-static void write_details(struct json_writer *w, const struct opsgenie_config *c,
-                          struct send_render *r)
+/* Writes the common labels, overridden by the configured details. Both are sorted by name, so one pass merges them. */
+static void write_details(struct json_writer *w, const struct opsgenie_config *config,
+                          struct send_render *render)
 {
-    struct labels common = r->data.common_labels;
-    size_t i = 0, k = 0;
+    struct labels common = render->data.common_labels;
+    size_t label = 0, detail = 0;
 
     jw_key_object(w, STR("details"));
-    while (i < common.n || k < c->details.n) {
-        int order = i == common.n       ? 1
-                    : k == c->details.n ? -1
-                                        : str_cmp(common.v[i].name, c->details.v[k].key);
+    while (label < common.n || detail < config->details.n) {
+        int order;
+        if (label == common.n)
+            order = 1;
+        else if (detail == config->details.n)
+            order = -1;
+        else
+            order = str_cmp(common.v[label].name, config->details.v[detail].key);
+
         if (order < 0) {
-            jw_kv(w, common.v[i].name, common.v[i].value);
-            i++;
+            jw_kv(w, common.v[label].name, common.v[label].value);
+            label++;
         } else {
-            jw_kv(w, c->details.v[k].key, send_text(r, c->details.v[k].value));
-            i += order == 0;
-            k++;
+            jw_kv(w, config->details.v[detail].key,
+                  send_text(render, config->details.v[detail].value));
+            if (order == 0)
+                label++;
+            detail++;
         }
     }
     jw_object_end(w);
 }
 
-static void write_responder(struct json_writer *w, const struct opsgenie_responder *p)
+static void write_responder(struct json_writer *w, const struct opsgenie_responder *responder)
 {
     jw_object(w);
-    jw_optional(w, STR("id"), p->id);
-    jw_optional(w, STR("name"), p->name);
-    jw_optional(w, STR("username"), p->username);
-    jw_kv(w, STR("type"), p->type);
+    jw_optional(w, STR("id"), responder->id);
+    jw_optional(w, STR("name"), responder->name);
+    jw_optional(w, STR("username"), responder->username);
+    jw_kv(w, STR("type"), responder->type);
     jw_object_end(w);
 }
 
@@ -201,23 +208,26 @@ static bool next_part(struct str *rest, struct str *part)
     return false;
 }
 
-static void write_responders(struct json_writer *w, const struct opsgenie_config *c,
-                             struct send_render *r)
+/* Writes the responders that are not empty after rendering. The type "teams" stands for one team per item of its comma-separated name. */
+static void write_responders(struct json_writer *w, const struct opsgenie_config *config,
+                             struct send_render *render)
 {
-    struct json_writer *items = send_json(r->at);
-    for (size_t i = 0; i < c->responders_count; i++) {
-        const struct opsgenie_responder *p = &c->responders[i];
-        struct opsgenie_responder out = { send_text(r, p->id), send_text(r, p->name),
-                                          send_text(r, p->username), send_text(r, p->type) };
-        if (out.id.n == 0 && out.name.n == 0 && out.username.n == 0)
+    struct json_writer *items = send_json(render->at);
+    for (size_t i = 0; i < config->responders_count; i++) {
+        const struct opsgenie_responder *responder = &config->responders[i];
+        struct opsgenie_responder rendered = { send_text(render, responder->id),
+                                               send_text(render, responder->name),
+                                               send_text(render, responder->username),
+                                               send_text(render, responder->type) };
+        if (rendered.id.n == 0 && rendered.name.n == 0 && rendered.username.n == 0)
             continue;
 
-        if (!str_eq(out.type, STR("teams"))) {
-            write_responder(items, &out);
+        if (!str_eq(rendered.type, STR("teams"))) {
+            write_responder(items, &rendered);
             continue;
         }
 
-        struct str rest = str_trim(out.name), name;
+        struct str rest = str_trim(rendered.name), name;
         while (next_part(&rest, &name))
             write_responder(items,
                             &(struct opsgenie_responder){ .name = name, .type = STR("team") });
@@ -226,109 +236,114 @@ static void write_responders(struct json_writer *w, const struct opsgenie_config
     jw_items(w, STR("responders"), items);
 }
 
-static void write_parts(struct json_writer *w, const char *key, struct send_render *r,
-                        struct str text)
+static void write_comma_separated(struct json_writer *w, const char *key,
+                                  struct send_render *render, struct str text)
 {
-    struct json_writer *items = send_json(r->at);
-    struct str rest = str_trim(send_text(r, text)), part;
+    struct json_writer *items = send_json(render->at);
+    struct str rest = str_trim(send_text(render, text)), part;
     while (next_part(&rest, &part))
         jw_str(items, part);
     jw_items(w, str_c(key), items);
 }
 
-static struct str create_body(struct send_attempt *at, const struct opsgenie_config *c,
-                              struct send_render *r, struct str alias, struct str message,
+static struct str create_body(struct send_attempt *attempt, const struct opsgenie_config *config,
+                              struct send_render *render, struct str alias, struct str message,
                               struct str description)
 {
-    struct json_writer *w = send_object(at);
+    struct json_writer *w = send_object(attempt);
     jw_kv(w, STR("alias"), alias);
     jw_kv(w, STR("message"), message);
     jw_optional(w, STR("description"), description);
-    write_details(w, c, r);
-    jw_kv(w, STR("source"), send_text(r, c->source));
-    write_responders(w, c, r);
-    write_parts(w, "tags", r, c->tags);
-    jw_optional(w, STR("note"), send_text(r, c->note));
-    jw_optional(w, STR("priority"), send_text(r, c->priority));
-    jw_optional(w, STR("entity"), send_text(r, c->entity));
-    write_parts(w, "actions", r, c->actions);
-    return send_object_end(at, w);
+    write_details(w, config, render);
+    jw_kv(w, STR("source"), send_text(render, config->source));
+    write_responders(w, config, render);
+    write_comma_separated(w, "tags", render, config->tags);
+    jw_optional(w, STR("note"), send_text(render, config->note));
+    jw_optional(w, STR("priority"), send_text(render, config->priority));
+    jw_optional(w, STR("entity"), send_text(render, config->entity));
+    write_comma_separated(w, "actions", render, config->actions);
+    return send_object_end(attempt, w);
 }
 
-/* ---- all requests ---- */
+/* ---- All requests ---- */
 
-static struct str one_member(struct send_attempt *at, const char *key, struct str value,
-                             bool always)
+static struct str body_with_member(struct send_attempt *attempt, const char *key, struct str value)
 {
-    return always || value.n > 0
-               ? arena_printf(at->arena, "{\"%s\":%s}\n", key, send_quote(at, value))
-               : STR("{}\n");
+    return arena_printf(attempt->arena, "{\"%s\":%s}\n", key, send_quote(attempt, value));
 }
 
-static struct str alert_url(struct send_attempt *at, const struct opsgenie_config *c,
-                            struct str alias, const char *what)
+/* Returns the body of a request that updates one field. An empty value is omitted. */
+static struct str update_body(struct send_attempt *attempt, const char *key, struct str value)
 {
-    return send_url_join(
-        at->arena, c->api_url,
-        arena_printf(at->arena, "v2/alerts/%.*s/%s?identifierType=alias", STR_ARG(alias), what));
+    return value.n > 0 ? body_with_member(attempt, key, value) : STR("{}\n");
 }
 
-static bool build_requests(struct send_attempt *at, const struct opsgenie_config *c,
-                           struct opsgenie_state *m, struct send_error *why)
+static struct str alert_url(struct send_attempt *attempt, const struct opsgenie_config *config,
+                            struct str alias, const char *action)
 {
-    struct send_render r;
-    send_render_init(&r, at, 0);
-    struct str alias = send_group_id(at);
+    return send_url_join(attempt->arena, config->api_url,
+                         arena_printf(attempt->arena, "v2/alerts/%.*s/%s?identifierType=alias",
+                                      STR_ARG(alias), action));
+}
 
-    if (send_is_firing(at)) {
-        struct str message =
-            send_cut_runes(at, send_text(&r, c->message), MESSAGE_RUNES_MAX, "message");
-        struct str description = send_text(&r, c->description);
-        add_request(m, "POST", send_url_join(at->arena, c->api_url, STR("v2/alerts")),
-                    create_body(at, c, &r, alias, message, description));
-        if (c->update_alerts) {
-            add_request(m, "PUT", alert_url(at, c, alias, "message"),
-                        one_member(at, "message", message, false));
-            add_request(m, "PUT", alert_url(at, c, alias, "description"),
-                        one_member(at, "description", description, false));
+/* Renders all requests of the attempt and the API key. On failure, sets *why and returns false. */
+static bool build_requests(struct send_attempt *attempt, const struct opsgenie_config *config,
+                           struct opsgenie_state *state, struct send_error *why)
+{
+    struct send_render render;
+    send_render_init(&render, attempt, 0);
+    struct str alias = send_group_id(attempt);
+
+    if (send_is_firing(attempt)) {
+        struct str message = send_cut_runes(attempt, send_text(&render, config->message),
+                                            MESSAGE_RUNES_MAX, "message");
+        struct str description = send_text(&render, config->description);
+        add_request(state, "POST", send_url_join(attempt->arena, config->api_url, STR("v2/alerts")),
+                    create_body(attempt, config, &render, alias, message, description));
+        if (config->update_alerts) {
+            add_request(state, "PUT", alert_url(attempt, config, alias, "message"),
+                        update_body(attempt, "message", message));
+            add_request(state, "PUT", alert_url(attempt, config, alias, "description"),
+                        update_body(attempt, "description", description));
         }
     } else {
-        add_request(m, "POST", alert_url(at, c, alias, "close"),
-                    one_member(at, "source", send_text(&r, c->source), true));
+        add_request(state, "POST", alert_url(attempt, config, alias, "close"),
+                    body_with_member(attempt, "source", send_text(&render, config->source)));
     }
 
-    struct str key = c->api_key;
-    if (!send_secret(at, &key, c->api_key_file, false, "read key_file error", why))
+    struct str key = config->api_key;
+    if (!send_secret(attempt, &key, config->api_key_file, false, "read key_file error", why))
         return false;
-    m->key = send_text(&r, key);
-    if (c->api_key.n == 0)
-        m->key = str_trim(m->key);
+    state->api_key = send_text(&render, key);
+    if (config->api_key.n == 0)
+        state->api_key = str_trim(state->api_key);
 
-    if (r.failed)
-        send_template_failed(why, &r, "templating error: ");
-    return !r.failed;
+    if (render.failed)
+        send_template_failed(why, &render, "templating error: ");
+    return !render.failed;
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct opsgenie_config *c = at->config;
-    struct opsgenie_state *m = at->memory;
+    const struct opsgenie_config *config = attempt->config;
+    struct opsgenie_state *state = attempt->memory;
     if (res) {
         enum send_outcome outcome = send_check_status(res, 429, res->body, why);
-        if (outcome != SEND_DONE || m->sent == m->n)
+        if (outcome != SEND_DONE || state->sent_count == state->requests_count)
             return outcome;
     } else {
-        at->memory = m = ARENA_NEW(at->arena, struct opsgenie_state);
-        if (!build_requests(at, c, m, why))
+        state = ARENA_NEW(attempt->arena, struct opsgenie_state);
+        attempt->memory = state;
+        if (!build_requests(attempt, config, state, why))
             return SEND_FAIL;
     }
 
-    const struct request *q = &m->v[m->sent++];
-    send_post_json(at, next, q->url, q->body);
-    next->method = q->method;
+    const struct request *request = &state->requests[state->sent_count++];
+    send_post_json(attempt, next, request->url, request->body);
+    next->method = request->method;
     send_header(next, STR("Authorization"),
-                arena_printf(at->arena, "GenieKey %.*s", STR_ARG(m->key)));
+                arena_printf(attempt->arena, "GenieKey %.*s", STR_ARG(state->api_key)));
     return SEND_REQUEST;
 }
 

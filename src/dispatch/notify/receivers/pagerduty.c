@@ -32,7 +32,7 @@ struct pagerduty_config {
 
 #define TEMPLATE(name) "{{ template \"pagerduty.default." name "\" . }}"
 
-/* ---- details ---- */
+/* ---- Details ---- */
 
 static int detail_cmp(const void *a, const void *b)
 {
@@ -56,23 +56,23 @@ static const struct yaml_node *with_defaults(struct arena *a, const struct yaml_
         { STR_INIT("num_firing"), STR_INIT("{{ .Alerts.Firing | len }}") },
         { STR_INIT("num_resolved"), STR_INIT("{{ .Alerts.Resolved | len }}") },
     };
-    size_t n = given ? given->n : 0;
-    struct yaml_pair *v = arena_alloc_array(a, n + ARRAY_LEN(defaults), sizeof *v);
-    if (n)
-        memcpy(v, given->pairs, n * sizeof *v);
+    size_t count = given ? given->n : 0;
+    struct yaml_pair *pairs = arena_alloc_array(a, count + ARRAY_LEN(defaults), sizeof *pairs);
+    if (count)
+        memcpy(pairs, given->pairs, count * sizeof *pairs);
 
     for (size_t i = 0; i < ARRAY_LEN(defaults); i++)
         if (!yaml_get(given, defaults[i].key))
-            v[n++] = (struct yaml_pair){ .key = text_node(a, defaults[i].key),
-                                         .value = text_node(a, defaults[i].value) };
+            pairs[count++] = (struct yaml_pair){ .key = text_node(a, defaults[i].key),
+                                                 .value = text_node(a, defaults[i].value) };
 
-    qsort(v, n, sizeof *v, detail_cmp);
-    struct yaml_node *all = ARENA_NEW(a, struct yaml_node);
-    *all = (struct yaml_node){ .kind = YAML_MAPPING, .n = n, .pairs = v };
-    return all;
+    qsort(pairs, count, sizeof *pairs, detail_cmp);
+    struct yaml_node *mapping = ARENA_NEW(a, struct yaml_node);
+    *mapping = (struct yaml_node){ .kind = YAML_MAPPING, .n = count, .pairs = pairs };
+    return mapping;
 }
 
-/* ---- images, links ---- */
+/* ---- Images, links ---- */
 
 static const struct bind image_fields[] = {
     BIND_STR(struct pagerduty_image, src, "src", "URL of the image.", .templated = true),
@@ -161,84 +161,88 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     "{\"error\":\"Custom details have been removed because the original event exceeds the "        \
     "maximum size of 512KB\"}"
 
-static bool is_v1(const struct pagerduty_config *c)
+static bool is_v1(const struct pagerduty_config *config)
 {
-    return c->service_key.n > 0 || c->service_key_file.n > 0;
+    return config->service_key.n > 0 || config->service_key_file.n > 0;
 }
 
-/* ---- the event ---- */
+/* ---- The event ---- */
 
 struct event {
     struct send_render render;
-    struct json_writer *w;
-    struct str key, details;
-    size_t details_at; /* Offset of the details in the body. */
+    struct json_writer *writer;
+    struct str key;     /* The service key or routing key. */
+    struct str details; /* The rendered details, as a JSON object. */
+    size_t details_at;  /* Offset of the details in the body. */
 };
 
-static bool render_details(struct send_attempt *at, const struct pagerduty_config *c,
-                           struct event *e, struct err *err)
+static bool render_details(struct send_attempt *attempt, const struct pagerduty_config *config,
+                           struct event *event, struct err *err)
 {
-    struct json_writer *w = send_json(at);
+    struct json_writer *w = send_json(attempt);
     bool ok = true;
     jw_object(w);
-    for (size_t i = 0; ok && i < c->details->n; i++) {
-        jw_key(w, c->details->pairs[i].key->text);
-        ok = send_tree_json(&e->render, c->details->pairs[i].value, w, err);
+    for (size_t i = 0; ok && i < config->details->n; i++) {
+        jw_key(w, config->details->pairs[i].key->text);
+        ok = send_tree_json(&event->render, config->details->pairs[i].value, w, err);
     }
     jw_object_end(w);
-    e->details = send_json_take(at, w);
+    event->details = send_json_take(attempt, w);
     return ok;
 }
 
-static void write_details(struct event *e, struct str key)
+static void write_details(struct event *event, struct str key)
 {
-    jw_key(e->w, key);
-    e->details_at = e->w->out->n;
-    jw_raw(e->w, e->details);
+    jw_key(event->writer, key);
+    event->details_at = event->writer->out->n;
+    jw_raw(event->writer, event->details);
 }
 
 /* Returns body with the details replaced by a notice, for events that exceed the size limit. */
-static struct str without_details(struct send_attempt *at, const struct event *e, struct str body)
+static struct str without_details(struct send_attempt *attempt, const struct event *event,
+                                  struct str body)
 {
-    const struct str parts[] = { str_sub(body, 0, e->details_at), STR(DETAILS_REMOVED),
-                                 str_from(body, e->details_at + e->details.n) };
+    const struct str parts[] = { str_sub(body, 0, event->details_at), STR(DETAILS_REMOVED),
+                                 str_from(body, event->details_at + event->details.n) };
     log_warn("Dropped the details of a PagerDuty event that exceeds the size limit",
-             LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
-             LOG_INT("original_size", body.n));
-    return arena_concat(at->arena, parts, ARRAY_LEN(parts));
+             LOG_CSTR("integration", attempt->type->name),
+             LOG_STR("group_key", attempt->n->group_key), LOG_INT("original_size", body.n));
+    return arena_concat(attempt->arena, parts, ARRAY_LEN(parts));
 }
 
-static void write_v1(struct send_attempt *at, const struct pagerduty_config *c, struct event *e)
+static void write_v1(struct send_attempt *attempt, const struct pagerduty_config *config,
+                     struct event *event)
 {
-    struct send_render *r = &e->render;
-    struct json_writer *w = e->w;
-    struct str description =
-        send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "description");
-    e->key = send_text(r, e->key);
+    struct send_render *render = &event->render;
+    struct json_writer *w = event->writer;
+    struct str description = send_cut_runes(attempt, send_text(render, config->description),
+                                            SUMMARY_RUNES_MAX, "description");
+    event->key = send_text(render, event->key);
 
-    jw_kv(w, STR("service_key"), e->key);
-    jw_kv(w, STR("incident_key"), send_group_id(at));
-    jw_kv(w, STR("event_type"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
+    jw_kv(w, STR("service_key"), event->key);
+    jw_kv(w, STR("incident_key"), send_group_id(attempt));
+    jw_kv(w, STR("event_type"), send_is_firing(attempt) ? STR("trigger") : STR("resolve"));
     jw_optional(w, STR("description"), description);
     jw_kv(w, STR("event_action"), STR_EMPTY);
     jw_key(w, STR("payload"));
     jw_null(w);
 
-    if (send_is_firing(at)) {
-        jw_optional(w, STR("client"), send_text(r, c->client));
-        jw_optional(w, STR("client_url"), send_text(r, c->client_url));
+    if (send_is_firing(attempt)) {
+        jw_optional(w, STR("client"), send_text(render, config->client));
+        jw_optional(w, STR("client_url"), send_text(render, config->client_url));
     }
-    write_details(e, STR("details"));
+    write_details(event, STR("details"));
 }
 
 /* Writes the images and links, omitting those whose URL is empty. */
-static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *c,
-                                   struct send_render *r)
+static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *config,
+                                   struct send_render *render)
 {
-    struct json_writer *images = send_json(r->at), *links = send_json(r->at);
-    for (size_t i = 0; i < c->images_count; i++) {
-        struct str src = send_text(r, c->images[i].src), alt = send_text(r, c->images[i].alt);
-        struct str href = send_text(r, c->images[i].href);
+    struct json_writer *images = send_json(render->at), *links = send_json(render->at);
+    for (size_t i = 0; i < config->images_count; i++) {
+        struct str src = send_text(render, config->images[i].src),
+                   alt = send_text(render, config->images[i].alt);
+        struct str href = send_text(render, config->images[i].href);
         if (src.n == 0)
             continue;
         jw_object(images);
@@ -248,8 +252,9 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
         jw_object_end(images);
     }
 
-    for (size_t i = 0; i < c->links_count; i++) {
-        struct str href = send_text(r, c->links[i].href), text = send_text(r, c->links[i].text);
+    for (size_t i = 0; i < config->links_count; i++) {
+        struct str href = send_text(render, config->links[i].href),
+                   text = send_text(render, config->links[i].text);
         if (href.n == 0)
             continue;
         jw_object(links);
@@ -262,42 +267,46 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
     jw_items(w, STR("links"), links);
 }
 
-static void write_v2(struct send_attempt *at, const struct pagerduty_config *c, struct event *e)
+static void write_v2(struct send_attempt *attempt, const struct pagerduty_config *config,
+                     struct event *event)
 {
-    struct send_render *r = &e->render;
-    struct json_writer *w = e->w;
-    e->key = send_text(r, e->key);
-    jw_kv(w, STR("routing_key"), e->key);
-    jw_kv(w, STR("dedup_key"), send_group_id(at));
-    jw_kv(w, STR("event_action"), send_is_firing(at) ? STR("trigger") : STR("resolve"));
+    struct send_render *render = &event->render;
+    struct json_writer *w = event->writer;
+    event->key = send_text(render, event->key);
+    jw_kv(w, STR("routing_key"), event->key);
+    jw_kv(w, STR("dedup_key"), send_group_id(attempt));
+    jw_kv(w, STR("event_action"), send_is_firing(attempt) ? STR("trigger") : STR("resolve"));
 
     jw_key_object(w, STR("payload"));
     jw_kv(w, STR("summary"),
-          send_cut_runes(at, send_text(r, c->description), SUMMARY_RUNES_MAX, "summary"));
-    jw_kv(w, STR("source"), send_text(r, c->source));
-    jw_kv(w, STR("severity"), send_text(r, c->severity.n > 0 ? c->severity : STR("error")));
-    jw_optional(w, STR("class"), send_text(r, c->class_));
-    jw_optional(w, STR("component"), send_text(r, c->component));
-    jw_optional(w, STR("group"), send_text(r, c->group));
-    write_details(e, STR("custom_details"));
+          send_cut_runes(attempt, send_text(render, config->description), SUMMARY_RUNES_MAX,
+                         "summary"));
+    jw_kv(w, STR("source"), send_text(render, config->source));
+    jw_kv(w, STR("severity"),
+          send_text(render, config->severity.n > 0 ? config->severity : STR("error")));
+    jw_optional(w, STR("class"), send_text(render, config->class_));
+    jw_optional(w, STR("component"), send_text(render, config->component));
+    jw_optional(w, STR("group"), send_text(render, config->group));
+    write_details(event, STR("custom_details"));
     jw_object_end(w);
 
-    jw_optional(w, STR("client"), send_text(r, c->client));
-    jw_optional(w, STR("client_url"), send_text(r, c->client_url));
-    write_images_and_links(w, c, r);
+    jw_optional(w, STR("client"), send_text(render, config->client));
+    jw_optional(w, STR("client_url"), send_text(render, config->client_url));
+    write_images_and_links(w, config, render);
 }
 
-/* ---- the response ---- */
+/* ---- The response ---- */
 
 /* Returns "message: error,error" from a JSON response. Only status 400 has such details. */
-static struct str error_detail(struct send_attempt *at, const struct send_response *res)
+static struct str error_detail(struct send_attempt *attempt, const struct send_response *res)
 {
     struct err ignored;
     json_t *body = res->status == 400 ? js_parse_object(res->body, &ignored) : NULL;
     const json_t *errors;
     struct str message;
     struct buf detail = { 0 };
-    bool ok = json_is_object(body) && js_read_str(at->arena, body, "message", &message, &ignored) &&
+    bool ok = json_is_object(body) &&
+              js_read_str(attempt->arena, body, "message", &message, &ignored) &&
               js_member(body, "errors", JSON_ARRAY, &errors, &ignored);
     if (ok)
         buf_printf(&detail, "%.*s: ", STR_ARG(message));
@@ -309,60 +318,66 @@ static struct str error_detail(struct send_attempt *at, const struct send_respon
     }
 
     json_decref(body);
-    struct str text = arena_str_take(at->arena, &detail);
+    struct str text = arena_str_take(attempt->arena, &detail);
     return ok ? text : STR_EMPTY;
 }
 
-static enum send_outcome check_response(struct send_attempt *at, const struct pagerduty_config *c,
+static enum send_outcome check_response(struct send_attempt *attempt,
+                                        const struct pagerduty_config *config,
                                         const struct send_response *res, struct send_error *why)
 {
     enum send_outcome outcome;
     if (!res->arrived) {
-        outcome = send_transport_failed(res, why, "pagerduty", c->timeout_ns);
-        err_wrap(&why->err, is_v1(c) ? "failed to post message to PagerDuty v1"
-                                     : "failed to post message to PagerDuty");
+        outcome = send_transport_failed(res, why, "pagerduty", config->timeout_ns);
+        err_wrap(&why->err, is_v1(config) ? "failed to post message to PagerDuty v1"
+                                          : "failed to post message to PagerDuty");
         return outcome;
     }
 
-    outcome = send_check_status(res, is_v1(c) ? 403 : 429, error_detail(at, res), why);
-    if (is_v1(c))
+    /* Version 1 of the API signals rate limiting with status 403. */
+    outcome = send_check_status(res, is_v1(config) ? 403 : 429, error_detail(attempt, res), why);
+    if (is_v1(config))
         why->reason = SEND_REASON_OTHER;
     return outcome;
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct pagerduty_config *c = at->config;
-    bool v1 = is_v1(c);
-    struct event e = { .key = v1 ? c->service_key : c->routing_key };
+    const struct pagerduty_config *config = attempt->config;
+    bool uses_v1 = is_v1(config);
+    struct event event = { .key = uses_v1 ? config->service_key : config->routing_key };
     struct err err = { 0 };
     if (res)
-        return check_response(at, c, res, why);
+        return check_response(attempt, config, res, why);
 
-    send_render_init(&e.render, at, 0);
-    if (!render_details(at, c, &e, &err))
+    send_render_init(&event.render, attempt, 0);
+    if (!render_details(attempt, config, &event, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render details: %s", err.text);
 
-    const char *key_kind = v1 ? "service" : "routing";
-    if (e.key.n == 0 &&
-        !send_read_file(at, v1 ? c->service_key_file : c->routing_key_file, true, &e.key, &err))
+    const char *key_kind = uses_v1 ? "service" : "routing";
+    if (event.key.n == 0 &&
+        !send_read_file(attempt, uses_v1 ? config->service_key_file : config->routing_key_file,
+                        true, &event.key, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to read %s key from file: %s", key_kind,
                          err.text);
 
-    e.w = send_object(at);
-    (v1 ? write_v1 : write_v2)(at, c, &e);
-    struct str body = send_object_end(at, e.w);
-    if (e.render.failed)
+    event.writer = send_object(attempt);
+    if (uses_v1)
+        write_v1(attempt, config, &event);
+    else
+        write_v2(attempt, config, &event);
+    struct str body = send_object_end(attempt, event.writer);
+    if (event.render.failed)
         return send_fail(why, SEND_REASON_OTHER, "failed to template PagerDuty v%d message: %s",
-                         v1 ? 1 : 2, e.render.err.text);
-    if (e.key.n == 0)
+                         uses_v1 ? 1 : 2, event.render.err.text);
+    if (event.key.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "%s key cannot be empty", key_kind);
 
-    send_post_json(at, next, v1 ? STR(V1_URL) : c->url,
-                   body.n > BODY_BYTES_MAX ? without_details(at, &e, body) : body);
-    next->secrets[0] = e.key;
-    next->timeout_ms = c->timeout_ns / 1000000;
+    send_post_json(attempt, next, uses_v1 ? STR(V1_URL) : config->url,
+                   body.n > BODY_BYTES_MAX ? without_details(attempt, &event, body) : body);
+    next->secrets[0] = event.key;
+    next->timeout_ms = config->timeout_ns / 1000000;
     return SEND_REQUEST;
 }
 

@@ -75,61 +75,65 @@ static void add_seconds(struct buf *query, const char *name, int64_t ns)
 
 /* Builds the URL. Fields are rendered in Alertmanager's order and written sorted by name, as Go's
  * url.Values does. */
-static struct str build_url(struct send_render *r, const struct pushover_config *c, struct str user,
-                            struct str token)
+static struct str build_url(struct send_render *render, const struct pushover_config *config,
+                            struct str user, struct str token)
 {
-    struct str title = send_cut_runes(r->at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    struct str message = c->html ? send_html(r, c->message) : send_text(r, c->message);
-    message = str_trim(send_cut_runes(r->at, message, MESSAGE_RUNES_MAX, "message"));
-    struct str url = send_cut_runes(r->at, send_text(r, c->url), URL_RUNES_MAX, "URL");
-    struct str url_title = send_text(r, c->url_title), priority = send_text(r, c->priority);
+    struct str title =
+        send_cut_runes(render->at, send_text(render, config->title), TITLE_RUNES_MAX, "title");
+    struct str message =
+        config->html ? send_html(render, config->message) : send_text(render, config->message);
+    message = str_trim(send_cut_runes(render->at, message, MESSAGE_RUNES_MAX, "message"));
+    struct str link =
+        send_cut_runes(render->at, send_text(render, config->url), URL_RUNES_MAX, "URL");
+    struct str url_title = send_text(render, config->url_title),
+               priority = send_text(render, config->priority);
 
-    struct buf b = { 0 };
-    buf_c(&b, API_URL "?device=");
-    http_query_escape(&b, send_text(r, c->device));
-    add_seconds(&b, "expire", c->expire_ns);
-    if (c->html)
-        http_form_add(&b, "html", STR("1"));
+    struct buf request_url = { 0 };
+    buf_c(&request_url, API_URL "?device=");
+    http_query_escape(&request_url, send_text(render, config->device));
+    add_seconds(&request_url, "expire", config->expire_ns);
+    if (config->html)
+        http_form_add(&request_url, "html", STR("1"));
 
     /* Pushover rejects an empty message. */
-    http_form_add(&b, "message", message.n > 0 ? message : STR("(no details)"));
-    if (c->monospace)
-        http_form_add(&b, "monospace", STR("1"));
+    http_form_add(&request_url, "message", message.n > 0 ? message : STR("(no details)"));
+    if (config->monospace)
+        http_form_add(&request_url, "monospace", STR("1"));
 
-    http_form_add(&b, "priority", priority);
-    add_seconds(&b, "retry", c->retry_ns);
-    http_form_add(&b, "sound", send_text(r, c->sound));
-    http_form_add(&b, "title", title);
-    http_form_add(&b, "token", token);
-    if (c->ttl_ns / 1000000000 > 0)
-        add_seconds(&b, "ttl", c->ttl_ns);
-    http_form_add(&b, "url", url);
-    http_form_add(&b, "url_title", url_title);
-    http_form_add(&b, "user", user);
-    return arena_str_take(r->at->arena, &b);
+    http_form_add(&request_url, "priority", priority);
+    add_seconds(&request_url, "retry", config->retry_ns);
+    http_form_add(&request_url, "sound", send_text(render, config->sound));
+    http_form_add(&request_url, "title", title);
+    http_form_add(&request_url, "token", token);
+    if (config->ttl_ns / 1000000000 > 0)
+        add_seconds(&request_url, "ttl", config->ttl_ns);
+    http_form_add(&request_url, "url", link);
+    http_form_add(&request_url, "url_title", url_title);
+    http_form_add(&request_url, "user", user);
+    return arena_str_take(render->at->arena, &request_url);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct pushover_config *c = at->config;
+    const struct pushover_config *config = attempt->config;
     if (res)
         return send_check_status(res, 0, res->body, why);
 
-    struct send_render r;
-    struct str user = c->user_key, token = c->token;
-    send_render_init(&r, at, 0);
-    if (!send_secret(at, &user, c->user_key_file, false, "read user_key_file", why) ||
-        !send_secret(at, &token, c->token_file, false, "read token_file", why))
+    struct send_render render;
+    struct str user = config->user_key, token = config->token;
+    send_render_init(&render, attempt, 0);
+    if (!send_secret(attempt, &user, config->user_key_file, false, "read user_key_file", why) ||
+        !send_secret(attempt, &token, config->token_file, false, "read token_file", why))
         return SEND_FAIL;
 
-    user = send_text(&r, user);
-    struct str url = build_url(&r, c, user, send_text(&r, token));
-    if (r.failed)
-        return send_template_failed(why, &r, "");
+    user = send_text(&render, user);
+    struct str url = build_url(&render, config, user, send_text(&render, token));
+    if (render.failed)
+        return send_template_failed(why, &render, "");
 
     *next = (struct send_request){
-        .method = STR("POST"), .url = url, .http = c->common.http_config, .secret_url = true
+        .method = STR("POST"), .url = url, .http = config->common.http_config, .secret_url = true
     };
     send_header(next, STR("Content-Type"), STR("text/plain"));
     return SEND_REQUEST;

@@ -142,66 +142,68 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define TITLE_RUNES_MAX 1024
 
-static void write_fields(struct json_writer *into, const struct rocketchat_config *c,
-                         struct send_render *r)
+static void write_fields(struct json_writer *into, const struct rocketchat_config *config,
+                         struct send_render *render)
 {
-    struct json_writer *w = send_json(r->at);
-    for (size_t i = 0; i < c->fields_count; i++) {
-        const struct rocketchat_field *f = &c->fields[i];
-        jw_object(w);
-        jw_kv_bool(w, STR("short"),
-                   f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
-        jw_optional(w, STR("title"), send_text(r, f->title));
-        jw_optional(w, STR("value"), send_text(r, f->value));
-        jw_object_end(w);
+    struct json_writer *items = send_json(render->at);
+    for (size_t i = 0; i < config->fields_count; i++) {
+        const struct rocketchat_field *field = &config->fields[i];
+        jw_object(items);
+        jw_kv_bool(items, STR("short"),
+                   field->is_short == TRISTATE_ABSENT ? config->short_fields
+                                                      : field->is_short == TRISTATE_TRUE);
+        jw_optional(items, STR("title"), send_text(render, field->title));
+        jw_optional(items, STR("value"), send_text(render, field->value));
+        jw_object_end(items);
     }
-    jw_items(into, STR("fields"), w);
+    jw_items(into, STR("fields"), items);
 }
 
 /* Writes the buttons, with only the fields that Alertmanager sends. */
-static void write_actions(struct json_writer *into, const struct rocketchat_config *c,
-                          struct send_render *r)
+static void write_actions(struct json_writer *into, const struct rocketchat_config *config,
+                          struct send_render *render)
 {
-    struct json_writer *w = send_json(r->at);
-    for (size_t i = 0; i < c->actions_count; i++) {
-        jw_object(w);
-        jw_kv(w, STR("type"), STR("button"));
-        jw_optional(w, STR("text"), send_text(r, c->actions[i].text));
-        jw_optional(w, STR("url"), send_text(r, c->actions[i].url));
-        jw_kv_bool(w, STR("is_webview"), false);
-        jw_optional(w, STR("msg"), send_text(r, c->actions[i].msg));
-        jw_kv_bool(w, STR("msg_in_chat_window"), false);
-        jw_object_end(w);
+    struct json_writer *items = send_json(render->at);
+    for (size_t i = 0; i < config->actions_count; i++) {
+        jw_object(items);
+        jw_kv(items, STR("type"), STR("button"));
+        jw_optional(items, STR("text"), send_text(render, config->actions[i].text));
+        jw_optional(items, STR("url"), send_text(render, config->actions[i].url));
+        jw_kv_bool(items, STR("is_webview"), false);
+        jw_optional(items, STR("msg"), send_text(render, config->actions[i].msg));
+        jw_kv_bool(items, STR("msg_in_chat_window"), false);
+        jw_object_end(items);
     }
-    jw_items(into, STR("actions"), w);
+    jw_items(into, STR("actions"), items);
 }
 
-static struct str build_body(struct send_attempt *at, const struct rocketchat_config *c,
-                             struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, const struct rocketchat_config *config,
+                             struct send_render *render)
 {
-    struct str title = send_cut_runes(at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    struct json_writer *w = send_object(at);
-    jw_optional(w, STR("channel"), send_keep_channel(at, send_text(r, c->channel)));
-    jw_optional(w, STR("emoji"), send_text(r, c->emoji));
-    jw_optional(w, STR("avatar"), send_text(r, c->icon_url));
+    struct str title =
+        send_cut_runes(attempt, send_text(render, config->title), TITLE_RUNES_MAX, "title");
+    struct json_writer *w = send_object(attempt);
+    jw_optional(w, STR("channel"), send_keep_channel(attempt, send_text(render, config->channel)));
+    jw_optional(w, STR("emoji"), send_text(render, config->emoji));
+    jw_optional(w, STR("avatar"), send_text(render, config->icon_url));
 
     jw_key_array(w, STR("attachments"));
     jw_object(w);
     jw_optional(w, STR("title"), title);
-    jw_optional(w, STR("title_link"), send_text(r, c->title_link));
-    jw_optional(w, STR("text"), send_text(r, c->text));
-    jw_optional(w, STR("image_url"), send_text(r, c->image_url));
-    jw_optional(w, STR("thumb_url"), send_text(r, c->thumb_url));
-    jw_optional(w, STR("color"), send_text(r, c->color));
-    write_fields(w, c, r);
-    write_actions(w, c, r);
+    jw_optional(w, STR("title_link"), send_text(render, config->title_link));
+    jw_optional(w, STR("text"), send_text(render, config->text));
+    jw_optional(w, STR("image_url"), send_text(render, config->image_url));
+    jw_optional(w, STR("thumb_url"), send_text(render, config->thumb_url));
+    jw_optional(w, STR("color"), send_text(render, config->color));
+    write_fields(w, config, render);
+    write_actions(w, config, render);
     jw_object_end(w);
     jw_array_end(w);
-    return send_object_end(at, w);
+    return send_object_end(attempt, w);
 }
 
-static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
-                                        struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *attempt,
+                                        const struct send_response *res, struct send_error *why)
 {
     if (res->status / 100 != 2)
         return send_check_status(res, 0, res->body, why);
@@ -209,56 +211,57 @@ static enum send_outcome check_response(struct send_attempt *at, const struct se
     struct err err = { 0 };
     json_t *body = js_parse_object(res->body, &err);
     struct str error;
-    bool done;
-    bool is_valid = body && js_read_bool(body, "success", &done, &err) &&
-                    js_read_str(at->arena, body, "error", &error, &err);
+    bool succeeded;
+    bool is_valid = body && js_read_bool(body, "success", &succeeded, &err) &&
+                    js_read_str(attempt->arena, body, "error", &error, &err);
     json_decref(body);
 
     if (!is_valid)
         return send_unreadable_json(why, res->body, &err);
-    return done ? SEND_DONE
-                : send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s",
-                            STR_ARG(error));
+    return succeeded ? SEND_DONE
+                     : send_fail(why, SEND_REASON_CLIENT, "error response from Rocketchat: %.*s",
+                                 STR_ARG(error));
 }
 
 /* Reads the token files once per configuration, as Alertmanager does. */
-static bool load(void *config, const struct receiver_env *env, struct arena *a, struct err *err)
+static bool load(void *config, const struct receiver_env *env, struct arena *arena, struct err *err)
 {
     struct rocketchat_config *c = config;
-    return receiver_load_secret(env, a, c->token_file, "could not read token_file",
+    return receiver_load_secret(env, arena, c->token_file, "could not read token_file",
                                 &c->token_loaded, err) &&
-           receiver_load_secret(env, a, c->token_id_file, "could not read token_id_file",
+           receiver_load_secret(env, arena, c->token_id_file, "could not read token_id_file",
                                 &c->token_id_loaded, err);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct rocketchat_config *c = at->config;
+    const struct rocketchat_config *config = attempt->config;
     if (res && !res->arrived)
         return send_transport_failed(res, why, NULL, 0);
     if (res)
-        return send_name_channel(at, why, check_response(at, res, why));
+        return send_name_channel(attempt, why, check_response(attempt, res, why));
 
-    struct send_render r;
-    send_render_init(&r, at, 0);
-    struct str body = build_body(at, c, &r);
-    if (r.failed)
-        return send_template_failed(why, &r, "");
+    struct send_render render;
+    send_render_init(&render, attempt, 0);
+    struct str body = build_body(attempt, config, &render);
+    if (render.failed)
+        return send_template_failed(why, &render, "");
 
-    send_post_json(at, next, send_url_join(at->arena, c->api_url, STR("api/v1/chat.postMessage")),
+    send_post_json(attempt, next,
+                   send_url_join(attempt->arena, config->api_url, STR("api/v1/chat.postMessage")),
                    body);
-    next->secrets[0] = c->token_file.n > 0 ? c->token_loaded : c->token;
-    next->secrets[1] = c->token_id_file.n > 0 ? c->token_id_loaded : c->token_id;
+    next->secrets[0] = config->token_file.n > 0 ? config->token_loaded : config->token;
+    next->secrets[1] = config->token_id_file.n > 0 ? config->token_id_loaded : config->token_id;
     send_header(next, STR("X-Auth-Token"), next->secrets[0]);
     send_header(next, STR("X-User-Id"), next->secrets[1]);
     return SEND_REQUEST;
 }
 
 /* An attempt reads no files, because load() has read them all. */
-static void list_files(struct send_attempt *at)
+static void list_files(struct send_attempt *attempt)
 {
-    (void)at;
+    (void)attempt;
 }
 
 const struct receiver_type rocketchat_type = {

@@ -222,47 +222,50 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 #define TITLE_RUNES_MAX 1024
 #define UPDATE_URL      "https://slack.com/api/chat.update"
 
-struct texts { /* The rendered fields of a message. */
+struct rendered_message {
     struct str title, title_link, pretext, text, fallback, callback_id, image_url, thumb_url,
         footer, color;
     struct json_writer *fields, *actions;
     struct str channel, username, icon_emoji, icon_url, message_text;
 };
 
-static struct json_writer *render_fields(struct send_render *r, const struct slack_config *c)
+static struct json_writer *render_fields(struct send_render *render,
+                                         const struct slack_config *config)
 {
-    struct json_writer *w = send_json(r->at);
-    for (size_t i = 0; i < c->fields_count; i++) {
-        const struct slack_field *f = &c->fields[i];
+    struct json_writer *w = send_json(render->at);
+    for (size_t i = 0; i < config->fields_count; i++) {
+        const struct slack_field *field = &config->fields[i];
         jw_object(w);
-        jw_optional(w, STR("title"), send_text(r, f->title));
-        jw_optional(w, STR("value"), send_text(r, f->value));
+        jw_optional(w, STR("title"), send_text(render, field->title));
+        jw_optional(w, STR("value"), send_text(render, field->value));
         jw_kv_bool(w, STR("short"),
-                   f->is_short == TRISTATE_ABSENT ? c->short_fields : f->is_short == TRISTATE_TRUE);
+                   field->is_short == TRISTATE_ABSENT ? config->short_fields
+                                                      : field->is_short == TRISTATE_TRUE);
         jw_object_end(w);
     }
     return w;
 }
 
-static struct json_writer *render_actions(struct send_render *r, const struct slack_config *c)
+static struct json_writer *render_actions(struct send_render *render,
+                                          const struct slack_config *config)
 {
-    struct json_writer *w = send_json(r->at);
-    for (size_t i = 0; i < c->actions_count; i++) {
-        const struct slack_action *a = &c->actions[i];
+    struct json_writer *w = send_json(render->at);
+    for (size_t i = 0; i < config->actions_count; i++) {
+        const struct slack_action *action = &config->actions[i];
         jw_object(w);
-        jw_optional(w, STR("type"), send_text(r, a->type));
-        jw_optional(w, STR("text"), send_text(r, a->text));
-        jw_optional(w, STR("url"), send_text(r, a->url));
-        jw_optional(w, STR("style"), send_text(r, a->style));
-        jw_optional(w, STR("name"), send_text(r, a->name));
-        jw_optional(w, STR("value"), send_text(r, a->value));
-        if (a->confirm) {
-            struct str title = send_text(r, a->confirm->title);
+        jw_optional(w, STR("type"), send_text(render, action->type));
+        jw_optional(w, STR("text"), send_text(render, action->text));
+        jw_optional(w, STR("url"), send_text(render, action->url));
+        jw_optional(w, STR("style"), send_text(render, action->style));
+        jw_optional(w, STR("name"), send_text(render, action->name));
+        jw_optional(w, STR("value"), send_text(render, action->value));
+        if (action->confirm) {
+            struct str title = send_text(render, action->confirm->title);
             jw_key_object(w, STR("confirm"));
-            jw_optional(w, STR("text"), send_text(r, a->confirm->text));
+            jw_optional(w, STR("text"), send_text(render, action->confirm->text));
             jw_optional(w, STR("title"), title);
-            jw_optional(w, STR("ok_text"), send_text(r, a->confirm->ok_text));
-            jw_optional(w, STR("dismiss_text"), send_text(r, a->confirm->dismiss_text));
+            jw_optional(w, STR("ok_text"), send_text(render, action->confirm->ok_text));
+            jw_optional(w, STR("dismiss_text"), send_text(render, action->confirm->dismiss_text));
             jw_object_end(w);
         }
         jw_object_end(w);
@@ -270,153 +273,157 @@ static struct json_writer *render_actions(struct send_render *r, const struct sl
     return w;
 }
 
-static void render_all(struct send_render *r, const struct slack_config *c, struct texts *t)
+static void render_all(struct send_render *render, const struct slack_config *config,
+                       struct rendered_message *message)
 {
-    t->title = send_cut_runes(r->at, send_text(r, c->title), TITLE_RUNES_MAX, "title");
-    t->title_link = send_text(r, c->title_link);
-    t->pretext = send_text(r, c->pretext);
-    t->text = send_text(r, c->text);
-    t->fallback = send_text(r, c->fallback);
-    t->callback_id = send_text(r, c->callback_id);
-    t->image_url = send_text(r, c->image_url);
-    t->thumb_url = send_text(r, c->thumb_url);
-    t->footer = send_text(r, c->footer);
-    t->color = send_text(r, c->color);
-    t->fields = render_fields(r, c);
-    t->actions = render_actions(r, c);
-    t->channel = send_text(r, c->channel);
-    t->username = send_text(r, c->username);
-    t->icon_emoji = send_text(r, c->icon_emoji);
-    t->icon_url = send_text(r, c->icon_url);
-    t->message_text = send_text(r, c->message_text);
+    message->title =
+        send_cut_runes(render->at, send_text(render, config->title), TITLE_RUNES_MAX, "title");
+    message->title_link = send_text(render, config->title_link);
+    message->pretext = send_text(render, config->pretext);
+    message->text = send_text(render, config->text);
+    message->fallback = send_text(render, config->fallback);
+    message->callback_id = send_text(render, config->callback_id);
+    message->image_url = send_text(render, config->image_url);
+    message->thumb_url = send_text(render, config->thumb_url);
+    message->footer = send_text(render, config->footer);
+    message->color = send_text(render, config->color);
+    message->fields = render_fields(render, config);
+    message->actions = render_actions(render, config);
+    message->channel = send_text(render, config->channel);
+    message->username = send_text(render, config->username);
+    message->icon_emoji = send_text(render, config->icon_emoji);
+    message->icon_url = send_text(render, config->icon_url);
+    message->message_text = send_text(render, config->message_text);
 }
 
-/* ---- the body ---- */
+/* ---- The body ---- */
 
-static void write_markdown_in(struct json_writer *w, const struct slack_config *c)
+static void write_markdown_in(struct json_writer *w, const struct slack_config *config)
 {
     static const struct str defaults[] = { STR_INIT("fallback"), STR_INIT("pretext"),
                                            STR_INIT("text") };
-    const struct str *v = c->mrkdwn_in.n > 0 ? c->mrkdwn_in.v : defaults;
-    size_t n = c->mrkdwn_in.n > 0 ? c->mrkdwn_in.n : ARRAY_LEN(defaults);
+    const struct str *parts = config->mrkdwn_in.n > 0 ? config->mrkdwn_in.v : defaults;
+    size_t count = config->mrkdwn_in.n > 0 ? config->mrkdwn_in.n : ARRAY_LEN(defaults);
     jw_key_array(w, STR("mrkdwn_in"));
-    for (size_t i = 0; i < n; i++)
-        jw_str(w, v[i]);
+    for (size_t i = 0; i < count; i++)
+        jw_str(w, parts[i]);
     jw_array_end(w);
 }
 
-static void write_attachment(struct json_writer *w, const struct slack_config *c,
-                             const struct texts *t)
+static void write_attachment(struct json_writer *w, const struct slack_config *config,
+                             const struct rendered_message *message)
 {
     jw_object(w);
-    jw_optional(w, STR("title"), t->title);
-    jw_optional(w, STR("title_link"), t->title_link);
-    jw_optional(w, STR("pretext"), t->pretext);
-    jw_kv(w, STR("text"), t->text);
-    jw_kv(w, STR("fallback"), t->fallback);
-    jw_kv(w, STR("callback_id"), t->callback_id);
-    jw_items(w, STR("fields"), t->fields);
-    jw_items(w, STR("actions"), t->actions);
-    jw_optional(w, STR("image_url"), t->image_url);
-    jw_optional(w, STR("thumb_url"), t->thumb_url);
-    jw_kv(w, STR("footer"), t->footer);
-    jw_optional(w, STR("color"), t->color);
-    write_markdown_in(w, c);
+    jw_optional(w, STR("title"), message->title);
+    jw_optional(w, STR("title_link"), message->title_link);
+    jw_optional(w, STR("pretext"), message->pretext);
+    jw_kv(w, STR("text"), message->text);
+    jw_kv(w, STR("fallback"), message->fallback);
+    jw_kv(w, STR("callback_id"), message->callback_id);
+    jw_items(w, STR("fields"), message->fields);
+    jw_items(w, STR("actions"), message->actions);
+    jw_optional(w, STR("image_url"), message->image_url);
+    jw_optional(w, STR("thumb_url"), message->thumb_url);
+    jw_kv(w, STR("footer"), message->footer);
+    jw_optional(w, STR("color"), message->color);
+    write_markdown_in(w, config);
     jw_object_end(w);
 }
 
-static struct str build_body(struct send_attempt *at, const struct slack_config *c,
-                             const struct texts *t, struct str ts)
+/* Returns the request body. Slack identifies a message by its timestamp, which is empty for a new one. */
+static struct str build_body(struct send_attempt *attempt, const struct slack_config *config,
+                             const struct rendered_message *message, struct str timestamp)
 {
-    struct json_writer *w = send_object(at);
-    jw_optional(w, STR("channel"), t->channel);
-    jw_optional(w, STR("ts"), ts);
-    jw_optional(w, STR("username"), t->username);
-    jw_optional(w, STR("icon_emoji"), t->icon_emoji);
-    jw_optional(w, STR("icon_url"), t->icon_url);
-    jw_flag(w, STR("link_names"), c->link_names);
-    jw_optional(w, STR("text"), t->message_text);
+    struct json_writer *w = send_object(attempt);
+    jw_optional(w, STR("channel"), message->channel);
+    jw_optional(w, STR("ts"), timestamp);
+    jw_optional(w, STR("username"), message->username);
+    jw_optional(w, STR("icon_emoji"), message->icon_emoji);
+    jw_optional(w, STR("icon_url"), message->icon_url);
+    jw_flag(w, STR("link_names"), config->link_names);
+    jw_optional(w, STR("text"), message->message_text);
     jw_key_array(w, STR("attachments"));
-    write_attachment(w, c, t);
+    write_attachment(w, config, message);
     jw_array_end(w);
-    return send_object_end(at, w);
+    return send_object_end(attempt, w);
 }
 
-/* ---- the response ---- */
+/* ---- The response ---- */
 
-static enum send_outcome check_json_response(struct send_attempt *at,
+/* Checks a response of the Web API. With update_message, it saves the identity of the message for the notification log, so that any replica can update it. */
+static enum send_outcome check_json_response(struct send_attempt *attempt,
                                              const struct send_response *res,
                                              struct send_error *why)
 {
-    const struct slack_config *c = at->config;
+    const struct slack_config *config = attempt->config;
     struct err err = { 0 };
     json_t *body = js_parse_object(res->body, &err);
-    struct str error, ts, channel = js_copy(at->arena, body, "channel");
-    bool done;
-    bool is_valid = body && js_read_bool(body, "ok", &done, &err) &&
-                    js_read_str(at->arena, body, "error", &error, &err) &&
-                    js_read_str(at->arena, body, "ts", &ts, &err);
+    struct str error, timestamp, channel = js_copy(attempt->arena, body, "channel");
+    bool succeeded;
+    bool is_valid = body && js_read_bool(body, "ok", &succeeded, &err) &&
+                    js_read_str(attempt->arena, body, "error", &error, &err) &&
+                    js_read_str(attempt->arena, body, "ts", &timestamp, &err);
     json_decref(body);
 
     if (!is_valid)
         return send_unreadable_json(why, res->body, &err);
-    if (!done)
+    if (!succeeded)
         return send_fail(why, SEND_REASON_CLIENT, "error response from Slack: %.*s",
                          STR_ARG(error));
 
-    if (c->update_message && ts.n > 0 && channel.n > 0) {
-        send_data_set(at, STR("threadTs"), ts);
-        send_data_set(at, STR("channelId"), channel);
+    if (config->update_message && timestamp.n > 0 && channel.n > 0) {
+        send_data_set(attempt, STR("threadTs"), timestamp);
+        send_data_set(attempt, STR("channelId"), channel);
     }
     return SEND_DONE;
 }
 
-static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
-                                        struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *attempt,
+                                        const struct send_response *res, struct send_error *why)
 {
     if (res->status / 100 != 2)
         return send_check_status(res, 0, res->body, why);
     if (str_starts(http_header_get(res->headers, res->headers_count, STR("Content-Type")),
                    STR("application/json")))
-        return check_json_response(at, res, why);
+        return check_json_response(attempt, res, why);
     if (str_eq(res->body, STR("ok")))
         return SEND_DONE;
     return send_fail(why, SEND_REASON_CLIENT, "received an error response from Slack: %.*s",
                      STR_ARG(res->body));
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct slack_config *c = at->config;
+    const struct slack_config *config = attempt->config;
     if (res && !res->arrived)
-        return send_transport_failed(res, why, "slack", c->timeout_ns);
+        return send_transport_failed(res, why, "slack", config->timeout_ns);
     if (res)
-        return send_name_channel(at, why, check_response(at, res, why));
+        return send_name_channel(attempt, why, check_response(attempt, res, why));
 
-    struct send_render r;
-    struct texts t;
-    struct str url = c->api_url, ts = STR_EMPTY;
-    if (!send_secret(at, &url, c->api_url_file, true, "read api_url_file", why))
+    struct send_render render;
+    struct rendered_message message;
+    struct str url = config->api_url, timestamp = STR_EMPTY;
+    if (!send_secret(attempt, &url, config->api_url_file, true, "read api_url_file", why))
         return SEND_FAIL;
 
-    send_render_init(&r, at, 0);
-    render_all(&r, c, &t);
+    send_render_init(&render, attempt, 0);
+    render_all(&render, config, &message);
 
     /* A first notification starts a new message. Later ones update the message whose ID is in the
      * log entry. */
-    if (c->update_message && at->n->reason == NOTIFY_REASON_FIRST)
-        at->data_count = 0;
-    if (c->update_message && send_data_get(at, STR("threadTs")).n > 0 &&
-        send_data_get(at, STR("channelId")).n > 0) {
-        ts = send_data_get(at, STR("threadTs"));
-        t.channel = send_data_get(at, STR("channelId"));
+    if (config->update_message && attempt->n->reason == NOTIFY_REASON_FIRST)
+        attempt->data_count = 0;
+    if (config->update_message && send_data_get(attempt, STR("threadTs")).n > 0 &&
+        send_data_get(attempt, STR("channelId")).n > 0) {
+        timestamp = send_data_get(attempt, STR("threadTs"));
+        message.channel = send_data_get(attempt, STR("channelId"));
         url = STR(UPDATE_URL);
     }
 
-    send_keep_channel(at, t.channel);
-    send_post_json(at, next, url, build_body(at, c, &t, ts));
-    next->timeout_ms = c->timeout_ns / 1000000;
+    send_keep_channel(attempt, message.channel);
+    send_post_json(attempt, next, url, build_body(attempt, config, &message, timestamp));
+    next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
     return SEND_REQUEST;
 }

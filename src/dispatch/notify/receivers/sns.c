@@ -69,72 +69,78 @@ struct sns_state {
     struct aws_credentials credentials;
 };
 
-/* ---- the form ---- */
+/* ---- The form ---- */
 
-static struct str render_field(struct send_render *r, const char *name, struct str text)
+static struct str render_field(struct send_render *render, const char *name, struct str text)
 {
-    return send_field(r, text, "execute '%s' template", name);
+    return send_field(render, text, "execute '%s' template", name);
 }
 
-static void write_attributes(struct arena *a, struct buf *b, struct str_pair *v, size_t n)
+static void write_attributes(struct arena *arena, struct buf *form, struct str_pair *attributes,
+                             size_t attributes_count)
 {
-    str_map_sort(v, n);
-    for (size_t i = 0; i < n; i++) {
-        const char *entry = arena_printf(a, "MessageAttributes.entry.%zu", i + 1).p;
-        http_form_add(b, arena_printf(a, "%s.Name", entry).p, v[i].key);
-        http_form_add(b, arena_printf(a, "%s.Value.DataType", entry).p, STR("String"));
-        http_form_add(b, arena_printf(a, "%s.Value.StringValue", entry).p, v[i].value);
+    str_map_sort(attributes, attributes_count);
+    for (size_t i = 0; i < attributes_count; i++) {
+        const char *entry = arena_printf(arena, "MessageAttributes.entry.%zu", i + 1).p;
+        http_form_add(form, arena_printf(arena, "%s.Name", entry).p, attributes[i].key);
+        http_form_add(form, arena_printf(arena, "%s.Value.DataType", entry).p, STR("String"));
+        http_form_add(form, arena_printf(arena, "%s.Value.StringValue", entry).p,
+                      attributes[i].value);
     }
 }
 
 /* Returns the form body, or an empty string if the message is not valid UTF-8. Template errors are
- * left in r. */
-static struct str build_body(struct send_attempt *at, const struct sns_config *c,
-                             struct send_render *r)
+ * left in render. */
+static struct str build_body(struct send_attempt *attempt, const struct sns_config *config,
+                             struct send_render *render)
 {
-    size_t n = c->attributes.n, limit = c->phone_number.n > 0 ? SMS_BYTES_MAX : MESSAGE_BYTES_MAX;
-    struct str_pair *attributes = arena_alloc_array(at->arena, n + 1, sizeof *attributes);
-    struct buf b = { 0 };
-    for (size_t i = 0; i < n; i++) {
-        attributes[i].key = render_field(r, "attributes", c->attributes.v[i].key);
-        attributes[i].value = render_field(r, "attributes", c->attributes.v[i].value);
+    size_t attributes_count = config->attributes.n,
+           limit = config->phone_number.n > 0 ? SMS_BYTES_MAX : MESSAGE_BYTES_MAX;
+
+    /* One more attribute may be needed to mark a truncated message. */
+    struct str_pair *attributes =
+        arena_alloc_array(attempt->arena, attributes_count + 1, sizeof *attributes);
+    struct buf form = { 0 };
+    for (size_t i = 0; i < attributes_count; i++) {
+        attributes[i].key = render_field(render, "attributes", config->attributes.v[i].key);
+        attributes[i].value = render_field(render, "attributes", config->attributes.v[i].value);
     }
 
-    struct str topic = render_field(r, "topic_arn", c->topic_arn),
-               phone = render_field(r, "phone_number", c->phone_number);
-    struct str target = render_field(r, "target_arn", c->target_arn),
-               message = render_field(r, "message", c->message);
+    struct str topic = render_field(render, "topic_arn", config->topic_arn),
+               phone = render_field(render, "phone_number", config->phone_number);
+    struct str target = render_field(render, "target_arn", config->target_arn),
+               message = render_field(render, "message", config->message);
     if (!utf8_valid(message))
         return STR_EMPTY;
     if (message.n > limit)
-        attributes[n++] = (struct str_pair){ STR("truncated"), STR("true") };
+        attributes[attributes_count++] = (struct str_pair){ STR("truncated"), STR("true") };
 
-    http_form_add(&b, "Action", STR("Publish"));
-    http_form_add(&b, "Message", str_sub(message, 0, limit));
-    write_attributes(at->arena, &b, attributes, n);
+    http_form_add(&form, "Action", STR("Publish"));
+    http_form_add(&form, "Message", str_sub(message, 0, limit));
+    write_attributes(attempt->arena, &form, attributes, attributes_count);
     if (str_ends(topic, STR(".fifo"))) {
-        http_form_add(&b, "MessageDeduplicationId", send_group_id(at));
-        http_form_add(&b, "MessageGroupId", send_group_id(at));
+        http_form_add(&form, "MessageDeduplicationId", send_group_id(attempt));
+        http_form_add(&form, "MessageGroupId", send_group_id(attempt));
     }
 
-    if (c->phone_number.n > 0)
-        http_form_add(&b, "PhoneNumber", phone);
-    if (c->subject.n > 0)
-        http_form_add(&b, "Subject", render_field(r, "subject", c->subject));
-    if (c->target_arn.n > 0)
-        http_form_add(&b, "TargetArn", target);
-    if (c->topic_arn.n > 0)
-        http_form_add(&b, "TopicArn", topic);
-    http_form_add(&b, "Version", STR("2010-03-31"));
-    return arena_str_take(at->arena, &b);
+    if (config->phone_number.n > 0)
+        http_form_add(&form, "PhoneNumber", phone);
+    if (config->subject.n > 0)
+        http_form_add(&form, "Subject", render_field(render, "subject", config->subject));
+    if (config->target_arn.n > 0)
+        http_form_add(&form, "TargetArn", target);
+    if (config->topic_arn.n > 0)
+        http_form_add(&form, "TopicArn", topic);
+    http_form_add(&form, "Version", STR("2010-03-31"));
+    return arena_str_take(attempt->arena, &form);
 }
 
-/* ---- callbacks for the credential provider ---- */
+/* ---- Callbacks for the credential provider ---- */
 
 static struct str environment(void *arg, const char *name)
 {
-    const struct send_attempt *at = arg;
-    return at->env->environment ? at->env->environment(name) : STR_EMPTY;
+    const struct send_attempt *attempt = arg;
+    return attempt->env->environment ? attempt->env->environment(name) : STR_EMPTY;
 }
 
 static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
@@ -144,67 +150,71 @@ static bool read_file(void *arg, struct str path, struct str *text, struct err *
 
 static struct str cache_get(void *arg, struct str key)
 {
-    const struct send_attempt *at = arg;
-    return send_cache_get(at->cache, key, at->now, CACHE_AGE_MS);
+    const struct send_attempt *attempt = arg;
+    return send_cache_get(attempt->cache, key, attempt->now, CACHE_AGE_MS);
 }
 
 static void cache_put(void *arg, struct str key, struct str value)
 {
-    const struct send_attempt *at = arg;
-    send_cache_put(at->cache, key, value, at->now);
+    const struct send_attempt *attempt = arg;
+    send_cache_put(attempt->cache, key, value, attempt->now);
 }
 
-static struct auth_env aws_env_of(struct send_attempt *at)
+static struct auth_env aws_env_of(struct send_attempt *attempt)
 {
-    return (struct auth_env){ .arena = at->arena,
-                              .now = at->now,
-                              .arg = at,
+    return (struct auth_env){ .arena = attempt->arena,
+                              .now = attempt->now,
+                              .arg = attempt,
                               .environment = environment,
                               .read_file = read_file,
                               .recall = cache_get,
                               .remember = cache_put };
 }
 
-/* ---- the attempt ---- */
+/* ---- The attempt ---- */
 
-static void list_files(struct send_attempt *at)
+static void list_files(struct send_attempt *attempt)
 {
-    const struct sns_config *c = at->config;
-    const struct auth_env env = aws_env_of(at);
+    const struct sns_config *config = attempt->config;
+    const struct auth_env env = aws_env_of(attempt);
     struct str paths[AWS_CREDENTIALS_FILES];
-    aws_credentials_files(&c->sigv4, &env, paths);
+    aws_credentials_files(&config->sigv4, &env, paths);
     for (size_t i = 0; i < AWS_CREDENTIALS_FILES; i++)
-        send_add_file(at, paths[i]);
+        send_add_file(attempt, paths[i]);
 }
 
 /* Renders the body and determines the endpoint. Returns SEND_DONE if only the credentials are still
  * missing. */
-static enum send_outcome prepare(struct send_attempt *at, const struct auth_env *w,
+static enum send_outcome prepare(struct send_attempt *attempt, const struct auth_env *env,
                                  struct send_error *why)
 {
-    const struct sns_config *c = at->config;
-    struct sns_state *m = at->memory = ARENA_NEW(at->arena, struct sns_state);
-    struct send_render r;
-    send_render_init(&r, at, 0);
-    struct str url = render_field(&r, "api_url", c->api_url),
-               region = aws_region(w, c->sigv4.region);
-    if (!r.failed && region.n == 0)
+    const struct sns_config *config = attempt->config;
+    struct sns_state *state = ARENA_NEW(attempt->arena, struct sns_state);
+    attempt->memory = state;
+    struct send_render render;
+    send_render_init(&render, attempt, 0);
+    struct str url = render_field(&render, "api_url", config->api_url),
+               region = aws_region(env, config->sigv4.region);
+    if (!render.failed && region.n == 0)
         return send_retry(
             why, SEND_REASON_OTHER,
             "region not configured in sns.sigv4.region or in default credentials chain");
 
-    m->body = build_body(at, c, &r);
-    if (r.failed)
-        return send_retry(why, SEND_REASON_CLIENT, "%s", r.err.text);
-    if (m->body.n == 0)
+    state->body = build_body(attempt, config, &render);
+    if (render.failed)
+        return send_retry(why, SEND_REASON_CLIENT, "%s", render.err.text);
+    if (state->body.n == 0)
         return send_retry(why, SEND_REASON_OTHER, "non utf8 encoded message string");
 
-    url = url.n > 0 ? url : aws_endpoint(w, "SNS");
-    m->endpoint = aws_url(at->arena, url.n > 0 ? url : aws_service_url(w, "sns", region));
-    m->credentials = (struct aws_credentials){ .config = &c->sigv4,
-                                               .http = c->common.http_config,
-                                               .region = region };
-    at->state = STATE_CREDENTIALS;
+    if (url.n == 0)
+        url = aws_endpoint(env, "SNS");
+    if (url.n == 0)
+        url = aws_service_url(env, "sns", region);
+    state->endpoint = aws_url(attempt->arena, url);
+    state->credentials = (struct aws_credentials){ .config = &config->sigv4,
+                                                   .http = config->common.http_config,
+                                                   .region = region };
+    attempt->state = STATE_CREDENTIALS;
     return SEND_DONE;
 }
 
@@ -213,47 +223,52 @@ static enum send_outcome check_response(const struct send_response *res, struct 
     return send_check_status(res, 0, aws_element(res->body, "Message"), why);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+/* Obtains the credentials, which may take several requests, and then sends the signed Publish request. */
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct auth_env w = aws_env_of(at);
-    struct auth_request q;
+    const struct auth_env env = aws_env_of(attempt);
+    struct auth_request request;
     struct err err = { 0 };
-    if (res && at->state == STATE_PUBLISH)
+    if (res && attempt->state == STATE_PUBLISH)
         return check_response(res, why);
-    if (!res && prepare(at, &w, why) != SEND_DONE)
+    if (!res && prepare(attempt, &env, why) != SEND_DONE)
         return SEND_RETRY;
 
-    struct sns_state *m = at->memory;
-    struct aws_credentials *c = &m->credentials;
-    enum auth_step step =
-        res ? aws_credentials_resume(c, &w,
-                                     &(struct auth_response){ .arrived = res->arrived,
-                                                              .status = res->status,
-                                                              .body = res->body,
-                                                              .err = res->err },
-                                     &q, &err)
-            : aws_credentials_start(c, &w, &q, &err);
+    struct sns_state *state = attempt->memory;
+    struct aws_credentials *credentials = &state->credentials;
+    enum auth_step step;
+    if (res) {
+        const struct auth_response response = {
+            .arrived = res->arrived, .status = res->status, .body = res->body, .err = res->err
+        };
+        step = aws_credentials_resume(credentials, &env, &response, &request, &err);
+    } else {
+        step = aws_credentials_start(credentials, &env, &request, &err);
+    }
+
     if (res && step == AUTH_REJECTED) {
         (void)check_response(res, why);
         return SEND_RETRY;
     }
 
     if (step == AUTH_DONE) {
-        at->state = STATE_PUBLISH;
-        step = aws_signed_post(&w, &c->value, c->region, "sns", c->http, m->endpoint, m->body, &q,
-                               &err)
-                   ? AUTH_SEND_REQUEST
-                   : AUTH_FAILED;
+        attempt->state = STATE_PUBLISH;
+        const bool is_signed =
+            aws_signed_post(&env, &credentials->value, credentials->region, "sns",
+                            credentials->http, state->endpoint, state->body, &request, &err);
+        step = is_signed ? AUTH_SEND_REQUEST : AUTH_FAILED;
     }
     if (step != AUTH_SEND_REQUEST)
         return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
 
-    *next = (struct send_request){
-        .method = q.method, .url = q.url, .body = q.body, .http = q.http, .timeout_ms = q.timeout_ms
-    };
-    for (size_t i = 0; i < q.headers_count; i++)
-        send_header(next, q.headers[i].name, q.headers[i].value);
+    *next = (struct send_request){ .method = request.method,
+                                   .url = request.url,
+                                   .body = request.body,
+                                   .http = request.http,
+                                   .timeout_ms = request.timeout_ms };
+    for (size_t i = 0; i < request.headers_count; i++)
+        send_header(next, request.headers[i].name, request.headers[i].value);
     return SEND_REQUEST;
 }
 

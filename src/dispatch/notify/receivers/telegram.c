@@ -87,98 +87,104 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
     "\t\t\tPlease check the template used for producing the message content."
 
 /* Classifies a response by its body, regardless of the HTTP status. */
-static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
-                                        struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *attempt,
+                                        const struct send_response *res, struct send_error *why)
 {
     struct err err = { 0 };
     json_t *body = js_parse_object(res->body, &err);
     if (!body)
         return send_retry(why, SEND_REASON_OTHER, "telegram: %s", err.text);
 
-    bool done = js_bool(body, "ok"), retry_after = js_at(body, "parameters.retry_after");
+    bool succeeded = js_bool(body, "ok"), is_rate_limited = js_at(body, "parameters.retry_after");
     int64_t code = js_i64(body, "error_code");
     const int64_t retry_after_s = js_i64(body, "parameters.retry_after");
     if (retry_after_s > 0 && retry_after_s <= INT32_MAX)
         why->retry_after_ms = retry_after_s * 1000;
-    struct str description = js_copy(at->arena, body, "description");
+    struct str description = js_copy(attempt->arena, body, "description");
     json_decref(body);
 
-    enum send_reason reason = send_status_reason(retry_after               ? 429
-                                                 : code > 0 && code < 1000 ? (int)code
-                                                                           : 0);
-    return done ? SEND_DONE
-                : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description),
-                             (long long)code);
+    /* The error codes of the Bot API are HTTP statuses. */
+    int status = 0;
+    if (is_rate_limited)
+        status = 429;
+    else if (code > 0 && code < 1000)
+        status = (int)code;
+    const enum send_reason reason = send_status_reason(status);
+    return succeeded ? SEND_DONE
+                     : send_retry(why, reason, "telegram: %.*s (%lld)", STR_ARG(description),
+                                  (long long)code);
 }
 
 /* Replaces *text with the contents of `file`, if that is set. */
-static bool read_file(struct send_attempt *at, struct str file, struct str *text,
+static bool read_file(struct send_attempt *attempt, struct str file, struct str *text,
                       struct send_error *why)
 {
     struct err err = { 0 };
-    if (file.n == 0 || send_read_file(at, file, true, text, &err))
+    if (file.n == 0 || send_read_file(attempt, file, true, text, &err))
         return true;
     send_retry(why, SEND_REASON_OTHER, "could not read %.*s: %s", STR_ARG(file), err.text);
     return false;
 }
 
-static struct str message(struct send_attempt *at, const struct telegram_config *c,
-                          struct send_render *r)
+static struct str render_message(struct send_attempt *attempt, const struct telegram_config *config,
+                                 struct send_render *render)
 {
-    if (!str_eq(c->parse_mode, STR("HTML")))
-        return send_cut_runes(at, send_text(r, c->message), MESSAGE_RUNES_MAX, "message");
-    struct str s = send_html(r, c->message);
-    return utf8_count(s) > MESSAGE_RUNES_MAX ? STR(TOO_LONG) : s;
+    if (!str_eq(config->parse_mode, STR("HTML")))
+        return send_cut_runes(attempt, send_text(render, config->message), MESSAGE_RUNES_MAX,
+                              "message");
+    struct str html = send_html(render, config->message);
+    return utf8_count(html) > MESSAGE_RUNES_MAX ? STR(TOO_LONG) : html;
 }
 
-static struct str build_body(struct send_attempt *at, const struct telegram_config *c, int64_t chat,
-                             struct str text)
+static struct str build_body(struct send_attempt *attempt, const struct telegram_config *config,
+                             int64_t chat_id, struct str text)
 {
-    struct json_writer *w = send_object(at);
-    jw_kv(w, STR("chat_id"), arena_printf(at->arena, "%lld", (long long)chat));
-    if (c->disable_notifications)
+    struct json_writer *w = send_object(attempt);
+    jw_kv(w, STR("chat_id"), arena_printf(attempt->arena, "%lld", (long long)chat_id));
+    if (config->disable_notifications)
         jw_kv(w, STR("disable_notification"), STR("true"));
     jw_kv(w, STR("disable_web_page_preview"), STR("true"));
-    if (c->message_thread_id != 0)
+    if (config->message_thread_id != 0)
         jw_kv(w, STR("message_thread_id"),
-              arena_printf(at->arena, "%lld", (long long)c->message_thread_id));
-    jw_optional(w, STR("parse_mode"), c->parse_mode);
+              arena_printf(attempt->arena, "%lld", (long long)config->message_thread_id));
+    jw_optional(w, STR("parse_mode"), config->parse_mode);
     jw_kv(w, STR("text"), text);
-    return send_object_end(at, w);
+    return send_object_end(attempt, w);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct telegram_config *c = at->config;
+    const struct telegram_config *config = attempt->config;
     if (res && !res->arrived)
         return send_transport_failed(res, why, NULL, 0);
     if (res)
-        return check_response(at, res, why);
+        return check_response(attempt, res, why);
 
-    struct send_render r;
-    struct str token = c->bot_token, chat_text = STR_EMPTY;
-    int64_t chat = c->chat_id;
-    send_render_init(&r, at, 0);
-    struct str text = message(at, c, &r);
-    if (r.failed)
-        return send_template_failed(why, &r, "");
+    struct send_render render;
+    struct str token = config->bot_token, chat_text = STR_EMPTY;
+    int64_t chat_id = config->chat_id;
+    send_render_init(&render, attempt, 0);
+    struct str text = render_message(attempt, config, &render);
+    if (render.failed)
+        return send_template_failed(why, &render, "");
 
-    if (!read_file(at, c->bot_token_file, &token, why) ||
-        !read_file(at, c->chat_id_file, &chat_text, why))
+    if (!read_file(attempt, config->bot_token_file, &token, why) ||
+        !read_file(attempt, config->chat_id_file, &chat_text, why))
         return SEND_RETRY;
-    if (c->chat_id_file.n > 0 && !num_parse_i64(chat_text, 10, &chat))
+    if (config->chat_id_file.n > 0 && !num_parse_i64(chat_text, 10, &chat_id))
         return send_retry(
             why, SEND_REASON_OTHER,
             "could not parse chat_id from %.*s: strconv.ParseInt: parsing \"%.*s\": invalid syntax",
-            STR_ARG(c->chat_id_file), STR_ARG(chat_text));
+            STR_ARG(config->chat_id_file), STR_ARG(chat_text));
 
-    struct str api = c->api_url;
+    struct str api = config->api_url;
     while (api.n > 0 && api.p[api.n - 1] == '/')
         api.n--;
     send_post_json(
-        at, next, arena_printf(at->arena, "%.*s/bot%.*s/sendMessage", STR_ARG(api), STR_ARG(token)),
-        build_body(at, c, chat, text));
+        attempt, next,
+        arena_printf(attempt->arena, "%.*s/bot%.*s/sendMessage", STR_ARG(api), STR_ARG(token)),
+        build_body(attempt, config, chat_id, text));
     next->secret_url = true;
     return SEND_REQUEST;
 }

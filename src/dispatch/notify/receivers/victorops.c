@@ -83,75 +83,78 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define STATE_MESSAGE_RUNES_MAX 20480
 
-static struct str message_type(struct send_attempt *at, struct str configured)
+static struct str message_type(struct send_attempt *attempt, struct str configured)
 {
-    if (!send_is_firing(at))
+    if (!send_is_firing(attempt))
         return STR("RECOVERY");
     bool known = str_eq(configured, STR("INFO")) || str_eq(configured, STR("WARNING")) ||
                  str_eq(configured, STR("CRITICAL"));
     return known ? configured : STR("CRITICAL");
 }
 
-static struct str build_body(struct send_attempt *at, const struct victorops_config *c,
-                             struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, const struct victorops_config *config,
+                             struct send_render *render)
 {
-    struct str type = message_type(at, send_text(r, c->message_type));
-    struct str state = send_cut_runes(at, send_text(r, c->state_message), STATE_MESSAGE_RUNES_MAX,
-                                      "state_message");
+    struct str type = message_type(attempt, send_text(render, config->message_type));
+    struct str state = send_cut_runes(attempt, send_text(render, config->state_message),
+                                      STATE_MESSAGE_RUNES_MAX, "state_message");
     const struct str_pair fixed[] = {
         { STR("message_type"), type },
-        { STR("entity_id"), send_group_id(at) },
-        { STR("entity_display_name"), send_text(r, c->entity_display_name) },
+        { STR("entity_id"), send_group_id(attempt) },
+        { STR("entity_display_name"), send_text(render, config->entity_display_name) },
         { STR("state_message"), state },
-        { STR("monitoring_tool"), send_text(r, c->monitoring_tool) },
+        { STR("monitoring_tool"), send_text(render, config->monitoring_tool) },
     };
 
-    size_t n = c->custom_fields.n + ARRAY_LEN(fixed);
-    struct str_pair *v = arena_alloc_array(at->arena, n, sizeof *v);
-    memcpy(v, fixed, sizeof fixed);
-    for (size_t i = 0; i < c->custom_fields.n; i++)
-        v[ARRAY_LEN(fixed) + i] = (struct str_pair){ c->custom_fields.v[i].key,
-                                                     send_text(r, c->custom_fields.v[i].value) };
-    str_map_sort(v, n);
+    size_t count = config->custom_fields.n + ARRAY_LEN(fixed);
+    struct str_pair *members = arena_alloc_array(attempt->arena, count, sizeof *members);
+    memcpy(members, fixed, sizeof fixed);
+    for (size_t i = 0; i < config->custom_fields.n; i++)
+        members[ARRAY_LEN(fixed) + i] =
+            (struct str_pair){ config->custom_fields.v[i].key,
+                               send_text(render, config->custom_fields.v[i].value) };
+    str_map_sort(members, count);
 
-    struct json_writer *w = send_object(at);
-    for (size_t i = 0; i < n; i++)
-        jw_kv(w, v[i].key, v[i].value);
-    return send_object_end(at, w);
+    struct json_writer *w = send_object(attempt);
+    for (size_t i = 0; i < count; i++)
+        jw_kv(w, members[i].key, members[i].value);
+    return send_object_end(attempt, w);
 }
 
 /* Escapes s as a URL path, keeping slashes. */
-static struct str path_text(struct arena *a, struct str s)
+static struct str escape_path(struct arena *arena, struct str s)
 {
     struct http_url url = { .path = s };
     struct buf b = { 0 };
     http_url_escaped_path(&b, &url);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct victorops_config *c = at->config;
+    const struct victorops_config *config = attempt->config;
     if (res)
         return send_check_status(res, 0, res->body, why);
 
-    struct send_render r;
-    struct str key = c->api_key;
-    send_render_init(&r, at, 0);
-    if (!send_secret(at, &key, c->api_key_file, true, "failed to read API key from file", why))
+    struct send_render render;
+    struct str key = config->api_key;
+    send_render_init(&render, attempt, 0);
+    if (!send_secret(attempt, &key, config->api_key_file, true, "failed to read API key from file",
+                     why))
         return SEND_FAIL;
 
-    struct str routing_key = send_text(&r, c->routing_key);
-    if (r.failed)
-        return send_template_failed(why, &r, "templating error: ");
-    struct str body = build_body(at, c, &r);
-    if (r.failed)
-        return send_retry(why, SEND_REASON_OTHER, "templating error: %s", r.err.text);
+    struct str routing_key = send_text(&render, config->routing_key);
+    if (render.failed)
+        return send_template_failed(why, &render, "templating error: ");
+    struct str body = build_body(attempt, config, &render);
+    if (render.failed)
+        return send_retry(why, SEND_REASON_OTHER, "templating error: %s", render.err.text);
 
-    struct str path = path_text(
-        at->arena, arena_concat(at->arena, (struct str[]){ key, STR("/"), routing_key }, 3));
-    send_post_json(at, next, send_url_join(at->arena, c->api_url, path), body);
+    struct str path =
+        escape_path(attempt->arena,
+                    arena_concat(attempt->arena, (struct str[]){ key, STR("/"), routing_key }, 3));
+    send_post_json(attempt, next, send_url_join(attempt->arena, config->api_url, path), body);
     next->secret_url = true;
     return SEND_REQUEST;
 }

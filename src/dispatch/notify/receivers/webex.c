@@ -43,26 +43,26 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 
 #define MARKDOWN_BYTES_MAX 7439 /* Limit of the Webex API. */
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct webex_config *c = at->config;
+    const struct webex_config *config = attempt->config;
     if (res)
         return send_check_status(res, 0, res->body, why);
 
-    struct send_render r;
-    send_render_init(&r, at, 0);
-    struct str markdown = send_text(&r, c->message);
-    if (r.failed)
-        return send_template_failed(why, &r, "");
+    struct send_render render;
+    send_render_init(&render, attempt, 0);
+    struct str markdown = send_text(&render, config->message);
+    if (render.failed)
+        return send_template_failed(why, &render, "");
 
-    struct json_writer *w = send_object(at);
-    jw_kv(w, STR("markdown"), send_cut_bytes(at->arena, markdown, MARKDOWN_BYTES_MAX));
+    struct json_writer *w = send_object(attempt);
+    jw_kv(w, STR("markdown"), send_cut_bytes(attempt->arena, markdown, MARKDOWN_BYTES_MAX));
 
     /* As in Alertmanager, a template error in room_id does not fail the attempt; the partial output
      * is used. */
-    jw_optional(w, STR("roomId"), send_text(&r, c->room_id));
-    send_post_json(at, next, c->api_url, send_object_end(at, w));
+    jw_optional(w, STR("roomId"), send_text(&render, config->room_id));
+    send_post_json(attempt, next, config->api_url, send_object_end(attempt, w));
     return SEND_REQUEST;
 }
 

@@ -1,5 +1,6 @@
 /* Webhook integration: posts the notification data as JSON, or a custom payload, to a URL that may
  * be a template. */
+#include "base/minmax.h"
 #include "dispatch/notify/receivers_config.h"
 #include "dispatch/notify/send.h"
 #include "model/template/template.h"
@@ -56,47 +57,50 @@ static bool check(struct binding *b, void *object, struct err *err)
 
 /* ---- Sending ---- */
 
-static bool build_body(struct send_render *r, const struct webhook_config *c, struct str *body,
-                       struct err *err)
+#define PAYLOAD_VERSION "4" /* The `version` member of Alertmanager's webhook payload. */
+
+static bool build_body(struct send_render *render, const struct webhook_config *config,
+                       struct str *body, struct err *err)
 {
-    if (!c->payload) {
-        *body = send_data_body(r, "4", r->at->n->alerts_count - r->data.alerts_count);
+    if (!config->payload) {
+        *body = send_data_body(render, PAYLOAD_VERSION,
+                               render->at->n->alerts_count - render->data.alerts_count);
         return true;
     }
 
-    struct json_writer *w = send_json(r->at);
-    bool ok = send_tree_json(r, c->payload, w, err);
+    struct json_writer *w = send_json(render->at);
+    bool ok = send_tree_json(render, config->payload, w, err);
     buf_byte(w->out, '\n');
-    *body = send_json_take(r->at, w);
+    *body = send_json_take(render->at, w);
     return ok;
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct webhook_config *c = at->config;
+    const struct webhook_config *config = attempt->config;
     if (res && !res->arrived)
-        return send_transport_failed(res, why, "webhook", c->timeout_ns);
+        return send_transport_failed(res, why, "webhook", config->timeout_ns);
     if (res)
         return send_check_status(res, 0, res->body, why);
 
-    struct send_render r;
-    struct str url = c->url, body;
+    struct send_render render;
+    struct str url = config->url, body;
     struct err err = { 0 };
-    send_render_init(&r, at, c->max_alerts > SIZE_MAX ? SIZE_MAX : (size_t)c->max_alerts);
-    if (!build_body(&r, c, &body, &err))
+    send_render_init(&render, attempt, (size_t)min_u64(config->max_alerts, SIZE_MAX));
+    if (!build_body(&render, config, &body, &err))
         return send_fail(why, SEND_REASON_OTHER, "failed to render custom payload: %s", err.text);
 
-    if (!send_secret(at, &url, c->url_file, true, "read url_file", why))
+    if (!send_secret(attempt, &url, config->url_file, true, "read url_file", why))
         return SEND_FAIL;
-    url = send_text(&r, url);
-    if (r.failed)
-        return send_template_failed(why, &r, "failed to template webhook URL: ");
+    url = send_text(&render, url);
+    if (render.failed)
+        return send_template_failed(why, &render, "failed to template webhook URL: ");
     if (url.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "webhook URL is empty after templating");
 
-    send_post_json(at, next, url, body);
-    next->timeout_ms = c->timeout_ns / 1000000;
+    send_post_json(attempt, next, url, body);
+    next->timeout_ms = config->timeout_ns / 1000000;
     next->secret_url = true;
     return SEND_REQUEST;
 }

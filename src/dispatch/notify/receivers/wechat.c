@@ -94,31 +94,32 @@ struct wechat_response {
     int64_t code;
 };
 
-static bool parse_response(struct send_attempt *at, struct str body, struct wechat_response *out,
-                           struct err *err)
+static bool parse_response(struct send_attempt *attempt, struct str body,
+                           struct wechat_response *out, struct err *err)
 {
     json_t *root = js_parse_object(body, err);
-    const char *message = js_field(root, "errmsg") ? "errmsg" : "error";
-    bool ok = root && js_read_str(at->arena, root, "access_token", &out->token, err) &&
+    const char *message_key = js_field(root, "errmsg") ? "errmsg" : "error";
+    bool ok = root && js_read_str(attempt->arena, root, "access_token", &out->token, err) &&
               js_read_i64(root, "errcode", &out->code, err) &&
-              js_read_str(at->arena, root, message, &out->message, err);
+              js_read_str(attempt->arena, root, message_key, &out->message, err);
     json_decref(root);
     return ok;
 }
 
-static enum send_outcome request_token(struct send_attempt *at, const struct wechat_config *c,
+static enum send_outcome request_token(struct send_attempt *attempt,
+                                       const struct wechat_config *config,
                                        struct send_request *next)
 {
-    const struct wechat_state *m = at->memory;
-    struct buf b = { 0 };
-    http_form_add(&b, "gettoken?corpid", m->corp_id);
-    http_form_add(&b, "corpsecret", m->secret);
+    const struct wechat_state *state = attempt->memory;
+    struct buf path = { 0 };
+    http_form_add(&path, "gettoken?corpid", state->corp_id);
+    http_form_add(&path, "corpsecret", state->secret);
     *next = (struct send_request){ .method = STR("GET"),
-                                   .url = send_url_join(at->arena, c->api_url,
-                                                        arena_str_take(at->arena, &b)),
-                                   .http = c->common.http_config,
+                                   .url = send_url_join(attempt->arena, config->api_url,
+                                                        arena_str_take(attempt->arena, &path)),
+                                   .http = config->common.http_config,
                                    .secret_url = true };
-    at->state = STATE_TOKEN;
+    attempt->state = STATE_TOKEN;
     return SEND_REQUEST;
 }
 
@@ -129,116 +130,120 @@ static void write_content(struct json_writer *w, const char *key, struct str con
     jw_object_end(w);
 }
 
-static struct str build_body(struct send_attempt *at, const struct wechat_config *c,
-                             struct send_render *r)
+static struct str build_body(struct send_attempt *attempt, const struct wechat_config *config,
+                             struct send_render *render)
 {
-    bool markdown = str_eq(c->message_type, STR("markdown"));
-    struct str content = send_text(r, c->message);
-    struct json_writer *w = send_object(at);
+    bool markdown = str_eq(config->message_type, STR("markdown"));
+    struct str content = send_text(render, config->message);
+    struct json_writer *w = send_object(attempt);
     write_content(w, "text", markdown ? STR_EMPTY : content);
-    jw_optional(w, STR("touser"), send_text(r, c->to_user));
-    jw_optional(w, STR("toparty"), send_text(r, c->to_party));
-    jw_optional(w, STR("totag"), send_text(r, c->to_tag));
-    jw_optional(w, STR("agentid"), send_text(r, c->agent_id));
+    jw_optional(w, STR("touser"), send_text(render, config->to_user));
+    jw_optional(w, STR("toparty"), send_text(render, config->to_party));
+    jw_optional(w, STR("totag"), send_text(render, config->to_tag));
+    jw_optional(w, STR("agentid"), send_text(render, config->agent_id));
     jw_kv(w, STR("safe"), STR("0"));
-    jw_kv(w, STR("msgtype"), c->message_type);
+    jw_kv(w, STR("msgtype"), config->message_type);
     write_content(w, "markdown", markdown ? content : STR_EMPTY);
-    return send_object_end(at, w);
+    return send_object_end(attempt, w);
 }
 
-static enum send_outcome send_message(struct send_attempt *at, const struct wechat_config *c,
-                                      struct str token, struct send_request *next,
-                                      struct send_error *why)
+static enum send_outcome send_message(struct send_attempt *attempt,
+                                      const struct wechat_config *config, struct str token,
+                                      struct send_request *next, struct send_error *why)
 {
-    struct wechat_state *m = at->memory;
-    struct buf b = { 0 };
-    struct str body = build_body(at, c, &m->render);
-    if (m->render.failed)
-        return send_template_failed(why, &m->render, "templating error: ");
+    struct wechat_state *state = attempt->memory;
+    struct buf path = { 0 };
+    struct str body = build_body(attempt, config, &state->render);
+    if (state->render.failed)
+        return send_template_failed(why, &state->render, "templating error: ");
 
-    http_form_add(&b, "message/send?access_token", token);
-    send_post_json(at, next, send_url_join(at->arena, c->api_url, arena_str_take(at->arena, &b)),
-                   body);
+    http_form_add(&path, "message/send?access_token", token);
+    send_post_json(
+        attempt, next,
+        send_url_join(attempt->arena, config->api_url, arena_str_take(attempt->arena, &path)),
+        body);
     next->secret_url = true;
-    at->state = STATE_MESSAGE;
+    attempt->state = STATE_MESSAGE;
     return SEND_REQUEST;
 }
 
 /* Sends the message if a token is cached, and otherwise requests one. The token is cached per
  * integration, so the secret and corp ID are not read or rendered again until it expires. */
-static enum send_outcome start(struct send_attempt *at, const struct wechat_config *c,
+static enum send_outcome start(struct send_attempt *attempt, const struct wechat_config *config,
                                struct send_request *next, struct send_error *why)
 {
-    struct wechat_state *m = at->memory = ARENA_NEW(at->arena, struct wechat_state);
-    struct str secret = c->api_secret;
-    send_render_init(&m->render, at, 0);
+    struct wechat_state *state = ARENA_NEW(attempt->arena, struct wechat_state);
+    attempt->memory = state;
+    struct str secret = config->api_secret;
+    send_render_init(&state->render, attempt, 0);
 
-    m->cache_key = arena_printf(at->arena, "wechat\n%p\n%.*s\n%.*s\n%.*s\n%.*s", at->config,
-                                STR_ARG(c->api_url), STR_ARG(c->corp_id), STR_ARG(c->api_secret),
-                                STR_ARG(c->api_secret_file));
-    struct str token = send_cache_get(at->cache, m->cache_key, at->now, TOKEN_AGE_MS);
+    state->cache_key =
+        arena_printf(attempt->arena, "wechat\n%p\n%.*s\n%.*s\n%.*s\n%.*s", attempt->config,
+                     STR_ARG(config->api_url), STR_ARG(config->corp_id),
+                     STR_ARG(config->api_secret), STR_ARG(config->api_secret_file));
+    struct str token = send_cache_get(attempt->cache, state->cache_key, attempt->now, TOKEN_AGE_MS);
     if (token.n > 0)
-        return send_message(at, c, arena_str(at->arena, token), next, why);
+        return send_message(attempt, config, arena_str(attempt->arena, token), next, why);
 
-    if (!send_secret(at, &secret, c->api_secret_file, true, "read api_secret_file", why))
+    if (!send_secret(attempt, &secret, config->api_secret_file, true, "read api_secret_file", why))
         return SEND_FAIL;
-    m->secret = send_text(&m->render, secret);
-    m->corp_id = send_text(&m->render, c->corp_id);
-    if (m->render.failed)
-        return send_template_failed(why, &m->render, "templating error: ");
-    return request_token(at, c, next);
+    state->secret = send_text(&state->render, secret);
+    state->corp_id = send_text(&state->render, config->corp_id);
+    if (state->render.failed)
+        return send_template_failed(why, &state->render, "templating error: ");
+    return request_token(attempt, config, next);
 }
 
 /* Handles the token response, ignoring its HTTP status, and sends the message. */
-static enum send_outcome handle_token_response(struct send_attempt *at,
-                                               const struct wechat_config *c,
+static enum send_outcome handle_token_response(struct send_attempt *attempt,
+                                               const struct wechat_config *config,
                                                const struct send_response *res,
                                                struct send_request *next, struct send_error *why)
 {
-    const struct wechat_state *m = at->memory;
+    const struct wechat_state *state = attempt->memory;
     struct wechat_response response = { 0 };
     struct err err = { 0 };
-    if (!parse_response(at, res->body, &response, &err))
+    if (!parse_response(attempt, res->body, &response, &err))
         return send_fail(why, SEND_REASON_OTHER, "%s", err.text);
     if (response.token.n == 0)
         return send_fail(why, SEND_REASON_OTHER, "invalid APISecret for CorpID: %.*s",
-                         STR_ARG(m->corp_id));
+                         STR_ARG(state->corp_id));
 
-    send_cache_put(at->cache, m->cache_key, response.token, at->now);
-    return send_message(at, c, response.token, next, why);
+    send_cache_put(attempt->cache, state->cache_key, response.token, attempt->now);
+    return send_message(attempt, config, response.token, next, why);
 }
 
-static enum send_outcome check_response(struct send_attempt *at, const struct send_response *res,
-                                        struct send_error *why)
+static enum send_outcome check_response(struct send_attempt *attempt,
+                                        const struct send_response *res, struct send_error *why)
 {
-    const struct wechat_state *m = at->memory;
+    const struct wechat_state *state = attempt->memory;
     struct wechat_response response = { 0 };
     struct err err = { 0 };
 
     if (res->status != 200)
         return send_retry(why, send_status_reason(res->status), "unexpected status code %d",
                           res->status);
-    if (!parse_response(at, res->body, &response, &err))
+    if (!parse_response(attempt, res->body, &response, &err))
         return send_retry(why, SEND_REASON_OTHER, "%s", err.text);
 
     if (response.code == 0)
         return SEND_DONE;
     if (response.code != CODE_TOKEN_EXPIRED)
         return send_fail(why, SEND_REASON_OTHER, "%.*s", STR_ARG(response.message));
-    send_cache_drop(at->cache, m->cache_key);
+    send_cache_drop(attempt->cache, state->cache_key);
     return send_retry(why, SEND_REASON_OTHER, "%.*s", STR_ARG(response.message));
 }
 
-static enum send_outcome step(struct send_attempt *at, const struct send_response *res,
+static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
-    const struct wechat_config *c = at->config;
+    const struct wechat_config *config = attempt->config;
     if (!res)
-        return start(at, c, next, why);
+        return start(attempt, config, next, why);
     if (!res->arrived)
         return send_transport_failed(res, why, NULL, 0);
-    return at->state == STATE_TOKEN ? handle_token_response(at, c, res, next, why)
-                                    : check_response(at, res, why);
+    return attempt->state == STATE_TOKEN ? handle_token_response(attempt, config, res, next, why)
+                                         : check_response(attempt, res, why);
 }
 
 const struct receiver_type wechat_type = {
