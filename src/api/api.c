@@ -15,25 +15,25 @@
 
 /* ---- Scheduling ---- */
 
-bool api_cancelled(const struct api_call *c)
+bool api_cancelled(const struct api_call *call)
 {
-    return c->transport && c->transport->cancelled(c->carrier);
+    return call->transport && call->transport->cancelled(call->carrier);
 }
 
-void api_hold(const struct api_call *c, size_t bytes)
+void api_hold(const struct api_call *call, size_t bytes)
 {
-    if (c->transport)
-        c->transport->hold(c->carrier, bytes);
+    if (call->transport)
+        call->transport->hold(call->carrier, bytes);
 }
 
-static bool op_cancelled(const struct api_op *q)
+static bool op_cancelled(const struct api_op *op)
 {
-    return api_cancelled(q->user);
+    return api_cancelled(op->user);
 }
 
-bool api_matches(const struct api_call *c, const struct matchers *matchers, struct labels labels)
+bool api_matches(const struct api_call *call, const struct matchers *matchers, struct labels labels)
 {
-    return !api_cancelled(c) && matchers_match_bounded(matchers, labels, 1);
+    return !api_cancelled(call) && matchers_match_bounded(matchers, labels, 1);
 }
 
 bool api_check_cheap_matchers(const struct matchers *sets, size_t sets_count, struct err *err)
@@ -44,147 +44,148 @@ bool api_check_cheap_matchers(const struct matchers *sets, size_t sets_count, st
                    (unsigned long long)steps, CHEAP_MATCHERS_STEPS_MAX);
 }
 
-void api_defer(struct api_call *c, void (*run)(void *arg), void *arg)
+void api_defer(struct api_call *call, void (*run)(void *arg), void *arg)
 {
-    if (c->transport)
-        c->transport->defer(c->carrier, run, arg);
+    if (call->transport)
+        call->transport->defer(call->carrier, run, arg);
     else
         run(arg);
 }
 
 /* ---- Access ---- */
 
-void api_call_dispatch(struct api_call *c)
+void api_call_dispatch(struct api_call *call)
 {
-    const struct api_route *route = api_call_route(c);
-    if (access_permits(&c->access, route->role)) {
-        c->op.read_cancelled = route->class == CLASS_READ ? op_cancelled : NULL;
-        route->handle(c);
+    const struct api_route *route = api_call_route(call);
+    if (access_permits(&call->access, route->role)) {
+        call->op.read_cancelled = route->class == CLASS_READ ? op_cancelled : NULL;
+        route->handle(call);
         return;
     }
-    access_respond_denied(&c->access, route->role, c->res);
-    api_finish(c);
+    access_respond_denied(&call->access, route->role, call->res);
+    api_finish(call);
 }
 
-void api_audit_detail(struct api_call *c, const char *key, struct str value)
+void api_audit_detail(struct api_call *call, const char *key, struct str value)
 {
-    ASSERT(c->audit_details_count < API_AUDIT_DETAILS_MAX);
-    c->audit_details[c->audit_details_count++] = (struct api_audit_detail){ key, value };
+    ASSERT(call->audit_details_count < API_AUDIT_DETAILS_MAX);
+    call->audit_details[call->audit_details_count++] = (struct api_audit_detail){ key, value };
 }
 
 /* ---- Responses ---- */
 
-void api_finish(struct api_call *c)
+void api_finish(struct api_call *call)
 {
-    api_v1_end(c);
-    config_release(c->config);
-    c->config = NULL;
-    c->finish(c);
+    api_v1_end(call);
+    config_release(call->config);
+    call->config = NULL;
+    call->finish(call);
 }
 
-void api_respond_json(struct api_call *c, int status, struct str body)
+void api_respond_json(struct api_call *call, int status, struct str body)
 {
-    http_response_text(c->res, status, STR("application/json"), body);
-    api_finish(c);
+    http_response_text(call->res, status, STR("application/json"), body);
+    api_finish(call);
 }
 
-static void respond_with_json_body(struct api_call *c, int status)
+static void respond_with_json_body(struct api_call *call, int status)
 {
-    http_response_set_header(c->res, STR("Content-Type"), STR("application/json"));
-    api_respond_empty(c, status);
+    http_response_set_header(call->res, STR("Content-Type"), STR("application/json"));
+    api_respond_empty(call, status);
 }
 
-void api_body_begin(struct api_call *c, struct json_writer *w)
+void api_body_begin(struct api_call *call, struct json_writer *w)
 {
-    json_writer_init(w, &c->res->body);
+    json_writer_init(w, &call->res->body);
 }
 
-void api_body_end(struct api_call *c)
+void api_body_end(struct api_call *call)
 {
-    buf_byte(&c->res->body, '\n');
-    respond_with_json_body(c, 200);
+    buf_byte(&call->res->body, '\n');
+    respond_with_json_body(call, 200);
 }
 
 /* The ETag is a hash of the body rather than a version number, because the body also depends on
  * silences and the time, and the next request may reach another replica. It is weak because the
  * body may still be compressed. */
-void api_body_end_tagged(struct api_call *c)
+void api_body_end_tagged(struct api_call *call)
 {
-    buf_byte(&c->res->body, '\n');
-    struct str tag = arena_printf(c->req->arena, "W/\"%016llx\"",
-                                  (unsigned long long)hash_xxh64(buf_view(&c->res->body)));
-    http_response_header(c->res, STR("ETag"), tag);
+    buf_byte(&call->res->body, '\n');
+    struct str tag = arena_printf(call->req->arena, "W/\"%016llx\"",
+                                  (unsigned long long)hash_xxh64(buf_view(&call->res->body)));
+    http_response_header(call->res, STR("ETag"), tag);
 
-    if (str_contains(http_request_header(c->req, STR("If-None-Match")),
+    if (str_contains(http_request_header(call->req, STR("If-None-Match")),
                      str_from(tag, strlen("W/")))) {
-        buf_reset(&c->res->body);
-        api_respond_empty(c, 304);
+        buf_reset(&call->res->body);
+        api_respond_empty(call, 304);
     } else {
-        respond_with_json_body(c, 200);
+        respond_with_json_body(call, 200);
     }
 }
 
-void api_respond_string(struct api_call *c, int status, struct str text)
+void api_respond_string(struct api_call *call, int status, struct str text)
 {
     struct json_writer w;
-    api_body_begin(c, &w);
+    api_body_begin(call, &w);
     jw_str(&w, text);
     buf_byte(w.out, '\n');
-    respond_with_json_body(c, status);
+    respond_with_json_body(call, status);
 }
 
-bool api_respond_bad(struct api_call *c, struct str text)
+bool api_respond_bad(struct api_call *call, struct str text)
 {
-    api_respond_string(c, 400, text);
+    api_respond_string(call, 400, text);
     return false;
 }
 
-void api_respond_failure(struct api_call *c, int status, const char *what, struct str why)
+void api_respond_failure(struct api_call *call, int status, const char *what, struct str why)
 {
     log_error(what, LOG_STR("component", STR("api")), LOG_STR("version", STR("v2")),
-              LOG_STR("path", c->req->path), LOG_STR("method", c->req->method),
+              LOG_STR("path", call->req->path), LOG_STR("method", call->req->method),
               LOG_STR("err", why));
-    api_respond_string(c, status, why);
+    api_respond_string(call, status, why);
 }
 
-void api_respond_empty(struct api_call *c, int status)
+void api_respond_empty(struct api_call *call, int status)
 {
-    c->res->status = status;
-    api_finish(c);
+    call->res->status = status;
+    api_finish(call);
 }
 
-bool api_respond_error(struct api_call *c, int status, struct str text)
+bool api_respond_error(struct api_call *call, int status, struct str text)
 {
-    http_respond_error(c->res, status, text);
-    api_finish(c);
+    http_respond_error(call->res, status, text);
+    api_finish(call);
     return false;
 }
 
-void api_respond_rejection(struct api_call *c, const struct api_rejection *r)
+void api_respond_rejection(struct api_call *call, const struct api_rejection *rejection)
 {
     struct json_writer w;
-    api_body_begin(c, &w);
+    api_body_begin(call, &w);
     jw_object(&w);
-    jw_kv_i64(&w, STR("code"), r->code);
-    jw_kv(&w, STR("message"), r->message);
+    jw_kv_i64(&w, STR("code"), rejection->code);
+    jw_kv(&w, STR("message"), rejection->message);
     jw_object_end(&w);
-    respond_with_json_body(c, r->status);
+    respond_with_json_body(call, rejection->status);
 }
 
-void api_respond_stream(struct api_call *c, http_body_pull *pull, void *arg, void (*end)(void *arg))
+void api_respond_stream(struct api_call *call, http_body_pull *pull, void *arg,
+                        void (*end)(void *arg))
 {
-    if (!http_header_get(c->res->headers, c->res->headers_count, STR("Content-Type")).n)
-        http_response_header(c->res, STR("Content-Type"), STR("application/json"));
-    c->res->pull = pull;
-    c->res->pull_arg = arg;
-    c->res->pull_end = end;
-    api_respond_empty(c, 200);
+    if (!http_header_get(call->res->headers, call->res->headers_count, STR("Content-Type")).n)
+        http_response_header(call->res, STR("Content-Type"), STR("application/json"));
+    call->res->pull = pull;
+    call->res->pull_arg = arg;
+    call->res->pull_end = end;
+    api_respond_empty(call, 200);
 }
 
-void api_write_labels(struct json_writer *w, struct str key, struct labels ls)
+void api_write_labels(struct json_writer *w, struct str key, struct labels labels)
 {
     jw_key(w, key);
-    labels_write_json(w, ls);
+    labels_write_json(w, labels);
 }
 
 void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
@@ -196,48 +197,51 @@ void api_write_time(struct json_writer *w, struct str key, struct wire_time t)
     w->need_comma = true;
 }
 
-static void run_op_done(void *call)
+/* ---- Backend operations ---- */
+
+static void run_op_done(void *arg)
 {
-    struct api_call *c = call;
-    c->op_done(&c->op);
+    struct api_call *call = arg;
+    call->op_done(&call->op);
 }
 
-static void defer_op_done(struct api_op *q)
+static void defer_op_done(struct api_op *op)
 {
-    api_defer(q->user, run_op_done, q->user);
+    api_defer(op->user, run_op_done, op->user);
 }
 
-void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct api_op *q))
+void api_submit(struct api_call *call, enum api_op_type type, void (*done)(struct api_op *op))
 {
-    c->op.type = what;
-    c->op_done = done;
-    c->op.done = what == API_PUT_ALERTS ? done : defer_op_done;
-    c->op.user = c;
-    c->op.arena = c->req->arena;
-    c->op.now = c->now;
-    c->api->backend.submit(c->api->backend.arg, &c->op);
+    call->op.type = type;
+    call->op_done = done;
+    call->op.done = type == API_PUT_ALERTS ? done : defer_op_done;
+    call->op.user = call;
+    call->op.arena = call->req->arena;
+    call->op.now = call->now;
+    call->api->backend.submit(call->api->backend.arg, &call->op);
 }
 
-bool api_op_ok(struct api_op *q, int status, void (*end)(void *state))
+bool api_op_ok(struct api_op *op, int status, void (*end)(void *state))
 {
-    if (q->ok)
+    if (op->ok)
         return true;
     if (end)
-        end(q->state);
-    api_respond_string(q->user, q->err.code == ERR_UNAVAILABLE ? 503 : status, err_text(&q->err));
+        end(op->state);
+    api_respond_string(op->user, op->err.code == ERR_UNAVAILABLE ? 503 : status,
+                       err_text(&op->err));
     return false;
 }
 
-/* ---- parameters ---- */
+/* ---- Parameters ---- */
 
-bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
+bool api_param_bool(const struct api_call *call, struct str name, bool fallback)
 {
     static const struct str true_values[] = {
         STR_INIT("1"),       STR_INIT("t"),        STR_INIT("true"), STR_INIT("y"),
         STR_INIT("yes"),     STR_INIT("ok"),       STR_INIT("on"),   STR_INIT("enabled"),
         STR_INIT("checked"), STR_INIT("selected"),
     };
-    struct str value = http_param_last(&c->params, name);
+    struct str value = http_param_last(&call->params, name);
     if (value.n == 0)
         return fallback;
 
@@ -247,26 +251,32 @@ bool api_param_bool(const struct api_call *c, struct str name, bool fallback)
     return false;
 }
 
-bool api_param_matchers(struct api_call *c, struct str name, struct matchers *out, struct err *err)
+bool api_param_matchers(struct api_call *call, struct str name, struct matchers *out,
+                        struct err *err)
 {
-    struct arena *a = c->req->arena;
-    const struct str_list texts = http_param_all(a, &c->params, name);
+    struct arena *arena = call->req->arena;
+    const struct str_list texts = http_param_all(arena, &call->params, name);
     size_t effort = 0;
-    *out = (struct matchers){ .v = arena_alloc_array(a, texts.n, sizeof *out->v) };
+    *out = (struct matchers){ .v = arena_alloc_array(arena, texts.n, sizeof *out->v) };
 
     for (size_t i = 0; i < texts.n; i++) {
-        if (!matcher_parse(a, c->api->mode, texts.v[i], &out->v[i], NULL, err) ||
-            !regex_spend(&effort, out->v[out->n++].re, err)) {
+        bool ok = matcher_parse(arena, call->api->mode, texts.v[i], &out->v[i], NULL, err);
+        if (ok) {
+            out->n++;
+            ok = regex_spend(&effort, out->v[i].re, err);
+        }
+        if (!ok) {
             matchers_deinit(out);
             return false;
         }
     }
-    api_hold(c, matchers_regex_bytes(out, 1));
+    api_hold(call, matchers_regex_bytes(out, 1));
     return true;
 }
 
-bool api_param_filter(struct api_call *c, struct matchers *out)
+bool api_param_filter(struct api_call *call, struct matchers *out)
 {
     struct err err = { 0 };
-    return api_param_matchers(c, STR("filter"), out, &err) || api_respond_bad(c, err_text(&err));
+    return api_param_matchers(call, STR("filter"), out, &err) ||
+           api_respond_bad(call, err_text(&err));
 }

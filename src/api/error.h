@@ -8,6 +8,13 @@
 
 #include <stdbool.h>
 
+/* go-openapi's codes for schema violations. Other errors repeat the HTTP status as their code. */
+enum {
+    API_CODE_INVALID_TYPE = 601,
+    API_CODE_REQUIRED = 602,
+    API_CODE_TOO_FEW_ITEMS = 612,
+};
+
 struct api_rejection {
     int status; /* The HTTP status, or 0 if there is no error. */
     int code;
@@ -20,11 +27,12 @@ static inline const char *api_quoted(struct arena *a, struct str s)
     return go_quote_in(a, s).p;
 }
 
-/* Fills in *r and returns false, so that callers can return the result directly. The message must
+/* Fills in *rejection and returns false, so that callers can return the result directly. The message must
  * live as long as the request. */
-static inline bool api_reject(struct api_rejection *r, int status, int code, struct str message)
+static inline bool api_reject(struct api_rejection *rejection, int status, int code,
+                              struct str message)
 {
-    *r = (struct api_rejection){ status, code, message };
+    *rejection = (struct api_rejection){ status, code, message };
     return false;
 }
 

@@ -11,58 +11,74 @@
 
 #include <math.h>
 
-static bool seconds_parse(struct str s, double *v)
+#define INT64_BOUND 0x1p63 /* The smallest double that is greater than INT64_MAX. */
+
+static bool seconds_parse(struct str text, double *seconds)
 {
     struct buf plain = { 0 };
-    for (size_t i = 0; i < s.n; i++) /* Go allows underscores between digits. */
-        if (s.p[i] != '_' || i == 0 || i + 1 == s.n || !ascii_is_digit(s.p[i - 1]) ||
-            !ascii_is_digit(s.p[i + 1]))
-            buf_byte(&plain, s.p[i]);
-    bool ok = num_parse_f64(buf_view(&plain), v, NULL);
+    for (size_t i = 0; i < text.n; i++) {
+        /* Go allows underscores between digits. */
+        const bool is_separator = text.p[i] == '_' && i > 0 && i + 1 < text.n &&
+                                  ascii_is_digit(text.p[i - 1]) && ascii_is_digit(text.p[i + 1]);
+        if (!is_separator)
+            buf_byte(&plain, text.p[i]);
+    }
+    bool ok = num_parse_f64(buf_view(&plain), seconds, NULL);
     buf_deinit(&plain);
     return ok;
 }
 
-bool api_duration_parse(struct str s, int64_t *ms, struct err *err)
+bool api_duration_parse(struct str text, int64_t *ms, struct err *err)
 {
-    double v;
-    bool is_number = seconds_parse(s, &v);
+    double seconds;
+    bool is_number = seconds_parse(text, &seconds);
 
     /* Convert through nanoseconds to get upstream's results on amd64: 1.025 s becomes 1024 ms, and
      * NaN becomes negative. */
-    if (is_number && !(fabs(v * 1e9) > 0x1p63)) {
-        *ms = (fabs(v * 1e9) < 0x1p63 ? (int64_t)(v * 1e9) : INT64_MIN) / 1000000;
+    if (is_number && !(fabs(seconds * 1e9) > INT64_BOUND)) {
+        const int64_t ns = fabs(seconds * 1e9) < INT64_BOUND ? (int64_t)(seconds * 1e9) : INT64_MIN;
+        *ms = ns / 1000000;
         return true;
     }
-    if (!is_number && duration_parse(s, ms, err))
+    if (!is_number && duration_parse(text, ms, err))
         return true;
-    return err_set(err, ERR_INVALID, "cannot parse %s to a valid duration%s", go_quoted(s).text,
+    return err_set(err, ERR_INVALID, "cannot parse %s to a valid duration%s", go_quoted(text).text,
                    is_number ? ". It overflows int64" : "");
 }
 
-bool api_time_parse(struct str s, wall_ms *ms)
+/* Rounds to milliseconds and clamps the result. NaN counts as 0. */
+static wall_ms seconds_to_time(double seconds)
 {
-    double v, whole;
+    double whole;
+    const double fraction = modf(isnan(seconds) ? 0 : seconds, &whole);
+    const double ms = round(fraction * 1000) + whole * 1000;
+
+    if (ms <= (double)API_TIME_MIN)
+        return API_TIME_MIN;
+    if (ms >= (double)API_TIME_MAX)
+        return API_TIME_MAX;
+    return (int64_t)ms;
+}
+
+bool api_time_parse(struct str text, wall_ms *ms)
+{
+    double seconds;
     struct wire_time t;
     int32_t offset;
 
-    if (seconds_parse(s, &v)) {
-        v = round(modf(isnan(v) ? 0 : v, &whole) * 1000);
-        v += whole * 1000;
-        *ms = v <= (double)API_TIME_MIN   ? API_TIME_MIN
-              : v >= (double)API_TIME_MAX ? API_TIME_MAX
-                                          : (int64_t)v;
+    if (seconds_parse(text, &seconds)) {
+        *ms = seconds_to_time(seconds);
         return true;
     }
 
     /* Go clients send these extreme times for an open range. Their years are not valid RFC 3339. */
-    if (str_eq(s, STR("-292273086-05-16T16:47:06Z")) ||
-        str_eq(s, STR("292277025-08-18T07:12:54.999999999Z"))) {
-        *ms = s.p[0] == '-' ? API_TIME_MIN : API_TIME_MAX;
+    if (str_eq(text, STR("-292273086-05-16T16:47:06Z")) ||
+        str_eq(text, STR("292277025-08-18T07:12:54.999999999Z"))) {
+        *ms = text.p[0] == '-' ? API_TIME_MIN : API_TIME_MAX;
         return true;
     }
 
-    if (!rfc3339_parse(s, &t, &offset))
+    if (!rfc3339_parse(text, &t, &offset))
         return false;
     *ms = wire_time_to_ms(t);
     return true;
@@ -72,12 +88,12 @@ bool api_time_parse(struct str s, wall_ms *ms)
  * clients could not parse a response that contained it. */
 static bool in_range(struct wire_time t, struct err *err)
 {
-    static const int64_t least = -62167219200, most = 253402300799;
-    return (t.s >= least && t.s <= most) ||
+    static const int64_t earliest_s = -62167219200, latest_s = 253402300799;
+    return (t.s >= earliest_s && t.s <= latest_s) ||
            err_set(err, ERR_INVALID, "year outside of range [0,9999]");
 }
 
-bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, struct err *err)
+bool api_datetime_parse(struct str text, struct wire_time *t, int32_t *offset_s, struct err *err)
 {
     static const char *const layouts[] = {
         "2006-01-02T15:04:05.000000Z0700",
@@ -90,17 +106,17 @@ bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, st
     };
     struct go_time parsed;
 
-    if (s.n == 0) {
+    if (text.n == 0) {
         *t = (struct wire_time){ 0, 0 };
         *offset_s = 0;
         return true;
     }
 
-    if (rfc3339_parse(s, t, offset_s))
+    if (rfc3339_parse(text, t, offset_s))
         return in_range(*t, err);
 
     for (size_t i = 0; i < ARRAY_LEN(layouts); i++) {
-        if (!go_time_parse(str_c(layouts[i]), s, &parsed, err))
+        if (!go_time_parse(str_c(layouts[i]), text, &parsed, err))
             continue;
         *t = parsed.t;
         *offset_s = go_time_offset(&parsed).offset_s;
@@ -109,20 +125,20 @@ bool api_datetime_parse(struct str s, struct wire_time *t, int32_t *offset_s, st
     return false;
 }
 
-bool api_datetime_read(struct json_reader *j, struct wire_time *t, int32_t *offset_s)
+bool api_datetime_read(struct json_reader *reader, struct wire_time *t, int32_t *offset_s)
 {
     struct str text;
     struct err err;
-    return !jr_take_null(j) && jr_str(j, &text) &&
-           (api_datetime_parse(text, t, offset_s, &err) || jr_fail(j, "%s", err.text));
+    return !jr_take_null(reader) && jr_str(reader, &text) &&
+           (api_datetime_parse(text, t, offset_s, &err) || jr_fail(reader, "%s", err.text));
 }
 
-void api_datetime_write(struct buf *b, struct wire_time t, int32_t offset_s)
+void api_datetime_write(struct buf *out, struct wire_time t, int32_t offset_s)
 {
-    rfc3339_write_ms(b, (struct wire_time){ t.s + offset_s, t.ns });
+    rfc3339_write_ms(out, (struct wire_time){ t.s + offset_s, t.ns });
     if (offset_s == 0)
         return;
     int minutes = (offset_s < 0 ? -offset_s : offset_s) / 60;
-    buf_truncate(b, b->n - 1); /* Replace the trailing Z. */
-    buf_printf(b, "%c%02d:%02d", offset_s < 0 ? '-' : '+', minutes / 60, minutes % 60);
+    buf_truncate(out, out->n - 1); /* Replace the trailing Z. */
+    buf_printf(out, "%c%02d:%02d", offset_s < 0 ? '-' : '+', minutes / 60, minutes % 60);
 }

@@ -80,7 +80,11 @@ static void on_stored(struct api_op *op)
     struct api_call *call = op->user;
     const struct ack_call *state = op->state;
     if (!op->ok) {
-        int status = op->err.code == ERR_UNAVAILABLE ? 503 : op->err.code == ERR_IO ? 500 : 400;
+        int status = 400;
+        if (op->err.code == ERR_UNAVAILABLE)
+            status = 503;
+        else if (op->err.code == ERR_IO)
+            status = 500;
         api_respond_failure(call, status, "Failed to create acknowledgement", err_text(&op->err));
         return;
     }
@@ -102,6 +106,7 @@ static bool is_firing(const struct dispatch_alert_row *row, struct wire_time now
     return row->uncertain || wire_time_cmp(row->ends_at, now) > 0;
 }
 
+/* Stores an acknowledgement for those of the requested alerts that are firing. */
 static void on_alerts(struct api_op *op)
 {
     struct api_call *call = op->user;

@@ -17,55 +17,57 @@
 
 #define CHUNK_BYTES (48 * 1024)
 
-/* PREFETCH_BYTES covers most of a typical alert. */
-static const size_t PREFETCH_AHEAD = 8, PREFETCH_BYTES = 320;
+/* PREFETCH_BYTES covers most of a typical alert, and PREFETCH_STRIDE is a cache line. */
+static const size_t PREFETCH_AHEAD = 8, PREFETCH_BYTES = 320, PREFETCH_STRIDE = 64;
 
 void listing_end(void *arg)
 {
-    struct listing *l = arg;
-    matchers_deinit(&l->filters);
-    regex_release(l->receiver);
-    matchers_deinit(&l->receiver_labels);
-    arena_deinit(&l->labels);
-    buf_deinit(&l->ends_at.text);
-    buf_deinit(&l->starts_at.text);
-    buf_deinit(&l->updated_at.text);
-    config_release(l->config);
-    dispatch_view_release(l->view);
+    struct listing *listing = arg;
+    matchers_deinit(&listing->filters);
+    regex_release(listing->receiver);
+    matchers_deinit(&listing->receiver_labels);
+    arena_deinit(&listing->scratch);
+    buf_deinit(&listing->ends_at.text);
+    buf_deinit(&listing->starts_at.text);
+    buf_deinit(&listing->updated_at.text);
+    config_release(listing->config);
+    dispatch_view_release(listing->view);
 }
 
 /* ---- Filtering and sorting ---- */
 
-static bool suppressed(const struct dispatch_alert_row *row)
+static bool is_suppressed(const struct dispatch_alert_row *row)
 {
     return row->inhibited || row->silenced_by_count > 0;
 }
 
-bool listing_matches(struct listing *l, const struct dispatch_alert_row *row)
+bool listing_matches(struct listing *listing, const struct dispatch_alert_row *row)
 {
-    if (!(row->uncertain && l->lists_uncertain) && wire_time_cmp(row->ends_at, l->now) < 0)
+    if (!(row->uncertain && listing->shows.uncertain) &&
+        wire_time_cmp(row->ends_at, listing->now) < 0)
         return false;
-    if (l->filters.n == 0)
+    if (listing->filters.n == 0)
         return true;
-    arena_reset(&l->labels);
-    return api_matches(l->call, &l->filters, alert_labels(row->alert, &l->labels));
+    arena_reset(&listing->scratch);
+    return api_matches(listing->call, &listing->filters,
+                       alert_labels(row->alert, &listing->scratch));
 }
 
-static bool row_passes(struct listing *l, const struct dispatch_alert_row *row)
+static bool row_passes(struct listing *listing, const struct dispatch_alert_row *row)
 {
-    if (!l->active && !suppressed(row))
+    if (!listing->shows.active && !is_suppressed(row))
         return false;
-    if (!l->silenced && row->silenced_by_count > 0)
+    if (!listing->shows.silenced && row->silenced_by_count > 0)
         return false;
-    if (!l->inhibited && row->inhibited)
+    if (!listing->shows.inhibited && row->inhibited)
         return false;
-    return listing_matches(l, row);
+    return listing_matches(listing, row);
 }
 
-static bool routes_pass(const struct listing *l, const struct dispatch_alert_row *row)
+static bool routes_pass(const struct listing *listing, const struct dispatch_alert_row *row)
 {
     for (size_t i = 0; row->routes && i < row->routes->n; i++)
-        if (l->route_passes[row->routes->v[i]])
+        if (listing->selected.routes[row->routes->v[i]])
             return true;
     return false;
 }
@@ -103,6 +105,7 @@ static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort
         for (size_t i = 0; i < n; i++)
             begins[keys[i].fp >> shift & 255]++;
 
+        /* Turn the count of each byte value into the offset of its first key. */
         for (uint32_t b = 0, at = 0; b < 256; b++) {
             uint32_t count = begins[b];
             begins[b] = at;
@@ -118,110 +121,134 @@ static struct sort_key *sorted_by_fingerprint(struct sort_key *keys, struct sort
     return keys;
 }
 
-static void select_alerts(struct listing *l)
+static void select_alerts(struct listing *listing)
 {
-    const struct dispatch_view *v = l->view;
-    struct sort_key *keys = mem_alloc_array(2 * v->alerts_count, sizeof *keys);
-    size_t n = 0;
-    for (size_t i = 0; i < v->alerts_count; i++) {
-        if (i + PREFETCH_AHEAD < v->alerts_count)
-            __builtin_prefetch(v->alerts[i + PREFETCH_AHEAD].alert);
-        if (row_passes(l, &v->alerts[i]) && routes_pass(l, &v->alerts[i]))
-            keys[n++] = (struct sort_key){ v->alerts[i].alert->fp, (uint32_t)i };
+    const struct dispatch_view *view = listing->view;
+    /* The second half is the spare array of the radix sort. */
+    struct sort_key *keys = mem_alloc_array(2 * view->alerts_count, sizeof *keys);
+    size_t count = 0;
+    for (size_t i = 0; i < view->alerts_count; i++) {
+        if (i + PREFETCH_AHEAD < view->alerts_count)
+            __builtin_prefetch(view->alerts[i + PREFETCH_AHEAD].alert);
+        if (row_passes(listing, &view->alerts[i]) && routes_pass(listing, &view->alerts[i]))
+            keys[count++] = (struct sort_key){ view->alerts[i].alert->fp, (uint32_t)i };
     }
 
-    const struct sort_key *sorted = n > 1 ? sorted_by_fingerprint(keys, keys + n, n) : keys;
-    l->rows = arena_alloc_array(l->arena, n, sizeof *l->rows);
-    for (size_t i = 0; i < n; i++)
-        l->rows[i] = sorted[i].row;
-    l->rows_count = n;
+    const struct sort_key *sorted =
+        count > 1 ? sorted_by_fingerprint(keys, keys + count, count) : keys;
+    listing->selected.rows =
+        arena_alloc_array(listing->arena, count, sizeof *listing->selected.rows);
+    for (size_t i = 0; i < count; i++)
+        listing->selected.rows[i] = sorted[i].row;
+    listing->selected.rows_count = count;
     mem_free(keys);
 }
 
 /* Builds, for each alert, the sorted list of receivers of the selected groups that contain it. */
-static void collect_receivers(struct listing *l)
+static void collect_receivers(struct listing *listing)
 {
-    size_t rows = l->view->alerts_count, total = 0;
-    l->receivers_count = arena_alloc_array(l->arena, rows, sizeof *l->receivers_count);
-    l->receivers_of = arena_alloc_array(l->arena, rows, sizeof *l->receivers_of);
-    for (size_t g = 0; g < l->groups_count; g++)
-        for (size_t i = 0; i < l->groups[g].alerts_count; i++, total++)
-            l->receivers_count[l->groups[g].alerts[i]]++;
+    struct listing_selection *selected = &listing->selected;
+    const size_t rows_count = listing->view->alerts_count;
+    uint32_t *counts = arena_alloc_array(listing->arena, rows_count, sizeof *counts);
+    size_t total = 0;
 
-    struct str *names = arena_alloc_array(l->arena, total, sizeof *names);
-    struct str **fill = arena_alloc_array(l->arena, rows, sizeof *fill);
-    for (size_t r = 0, at = 0; r < rows; at += l->receivers_count[r], r++)
-        l->receivers_of[r] = fill[r] = names + at;
+    for (size_t g = 0; g < selected->groups_count; g++) {
+        const struct listed_group *group = &selected->groups[g];
+        for (size_t i = 0; i < group->alerts_count; i++)
+            counts[group->alerts[i]]++;
+        total += group->alerts_count;
+    }
 
-    for (size_t g = 0; g < l->groups_count; g++)
-        for (size_t i = 0; i < l->groups[g].alerts_count; i++)
-            *fill[l->groups[g].alerts[i]]++ = l->groups[g].row->route->receiver;
-    for (size_t r = 0; r < rows; r++)
-        str_sort(fill[r] - l->receivers_count[r], l->receivers_count[r]);
+    /* Each list is a slice of one array. ends[row] points to its next free element. */
+    struct str *names = arena_alloc_array(listing->arena, total, sizeof *names);
+    struct str **ends = arena_alloc_array(listing->arena, rows_count, sizeof *ends);
+    selected->receivers_of =
+        arena_alloc_array(listing->arena, rows_count, sizeof *selected->receivers_of);
+    selected->receivers_count = counts;
+    size_t offset = 0;
+    for (size_t row = 0; row < rows_count; row++) {
+        selected->receivers_of[row] = names + offset;
+        ends[row] = names + offset;
+        offset += counts[row];
+    }
+
+    for (size_t g = 0; g < selected->groups_count; g++) {
+        const struct listed_group *group = &selected->groups[g];
+        for (size_t i = 0; i < group->alerts_count; i++)
+            *ends[group->alerts[i]]++ = group->row->route->receiver;
+    }
+    for (size_t row = 0; row < rows_count; row++)
+        str_sort(ends[row] - counts[row], counts[row]);
 }
 
-static void select_groups(struct listing *l)
+/* Selects and sorts the groups that have at least one alert that passes the filters. */
+static void select_groups(struct listing *listing)
 {
-    const struct dispatch_view *v = l->view;
-    l->groups = arena_alloc_array(l->arena, v->groups_count, sizeof *l->groups);
-    sorted_rows = v->alerts;
+    const struct dispatch_view *view = listing->view;
+    listing->selected.groups =
+        arena_alloc_array(listing->arena, view->groups_count, sizeof *listing->selected.groups);
+    sorted_rows = view->alerts;
 
-    for (size_t g = 0; g < v->groups_count; g++) {
-        const struct dispatch_group_row *row = &v->groups[g];
-        if (!l->route_passes[row->route->index])
+    for (size_t g = 0; g < view->groups_count; g++) {
+        const struct dispatch_group_row *row = &view->groups[g];
+        if (!listing->selected.routes[row->route->index])
             continue;
-        struct listed_group *out = &l->groups[l->groups_count];
+        struct listed_group *out = &listing->selected.groups[listing->selected.groups_count];
         *out = (struct listed_group){ .row = row,
-                                      .alerts = arena_alloc_array(l->arena, row->alerts_count,
+                                      .alerts = arena_alloc_array(listing->arena, row->alerts_count,
                                                                   sizeof *out->alerts) };
         for (size_t i = 0; i < row->alerts_count; i++)
-            if (row_passes(l, &v->alerts[row->alerts[i]]))
+            if (row_passes(listing, &view->alerts[row->alerts[i]]))
                 out->alerts[out->alerts_count++] = row->alerts[i];
         if (out->alerts_count == 0)
             continue;
         qsort(out->alerts, out->alerts_count, sizeof *out->alerts, by_job);
-        l->groups_count++;
+        listing->selected.groups_count++;
     }
 
-    qsort(l->groups, l->groups_count, sizeof *l->groups, by_group);
-    collect_receivers(l); /* Muted groups contribute their receivers even if they are not shown. */
+    qsort(listing->selected.groups, listing->selected.groups_count,
+          sizeof *listing->selected.groups, by_group);
+    collect_receivers(
+        listing); /* Muted groups contribute their receivers even if they are not shown. */
 
     size_t shown = 0;
-    for (size_t g = 0; g < l->groups_count; g++)
-        if (l->muted || l->groups[g].row->muted_by_count == 0)
-            l->groups[shown++] = l->groups[g];
-    l->groups_count = shown;
+    for (size_t g = 0; g < listing->selected.groups_count; g++)
+        if (listing->shows.muted || listing->selected.groups[g].row->muted_by_count == 0)
+            listing->selected.groups[shown++] = listing->selected.groups[g];
+    listing->selected.groups_count = shown;
 }
 
-static bool receiver_passes(const struct listing *l, struct str name)
+static bool receiver_passes(const struct listing *listing, struct str name)
 {
-    if (l->receiver && (api_cancelled(l->call) || !regex_match(l->receiver, name)))
+    if (listing->receiver &&
+        (api_cancelled(listing->call) || !regex_match(listing->receiver, name)))
         return false;
-    if (l->receiver_labels.n == 0)
+    if (listing->receiver_labels.n == 0)
         return true;
-    const struct config_receiver *r = l->config ? config_receiver_find(l->config, name) : NULL;
-    return r && api_matches(l->call, &l->receiver_labels, r->labels);
+    const struct config_receiver *receiver =
+        listing->config ? config_receiver_find(listing->config, name) : NULL;
+    return receiver && api_matches(listing->call, &listing->receiver_labels, receiver->labels);
 }
 
-void listing_prepare(struct listing *l)
+void listing_prepare(struct listing *listing)
 {
-    size_t routes = l->view ? route_tree_count(l->view->routes) : 0;
-    bool *passes = arena_alloc_array(l->arena, routes, sizeof *passes);
-    for (size_t i = 0; i < routes; i++)
-        passes[i] = receiver_passes(l, route_tree_at(l->view->routes, i)->receiver);
-    l->route_passes = passes;
-    if (l->view && l->groups_wanted)
-        select_groups(l);
-    else if (l->view)
-        select_alerts(l);
-    l->prepared = true;
+    size_t routes_count = listing->view ? route_tree_count(listing->view->routes) : 0;
+    bool *passes = arena_alloc_array(listing->arena, routes_count, sizeof *passes);
+    for (size_t i = 0; i < routes_count; i++)
+        passes[i] = receiver_passes(listing, route_tree_at(listing->view->routes, i)->receiver);
+    listing->selected.routes = passes;
+    if (listing->view && listing->groups_wanted)
+        select_groups(listing);
+    else if (listing->view)
+        select_alerts(listing);
+    listing->prepared = true;
 }
 
 /* ---- Encoding ---- */
 
 /* Appends literal JSON. An alert has a fixed shape, so the keys and punctuation between its values
  * are constants. */
-static void write_text(struct json_writer *w, struct str text)
+static void write_literal(struct json_writer *w, struct str text)
 {
     buf_str(w->out, text);
     w->need_comma = false;
@@ -229,9 +256,9 @@ static void write_text(struct json_writer *w, struct str text)
 
 static void write_pairs(struct json_writer *w, struct alert_walk pairs)
 {
-    struct label l;
-    while (alert_walk_next(&pairs, &l))
-        jw_kv(w, l.name, l.value);
+    struct label label;
+    while (alert_walk_next(&pairs, &label))
+        jw_kv(w, label.name, label.value);
 }
 
 static void write_time(struct json_writer *w, struct written_time *last, struct wire_time t,
@@ -255,18 +282,18 @@ static void write_strs(struct json_writer *w, const struct str *v, size_t n)
 static void write_status(struct json_writer *w, const struct dispatch_alert_row *row,
                          const struct str *muted_by, size_t muted_by_count)
 {
-    write_text(w, STR("\"status\":{\"inhibitedBy\":["));
+    write_literal(w, STR("\"status\":{\"inhibitedBy\":["));
     if (row->inhibited) {
         buf_byte(w->out, '"');
         fingerprint_write(w->out, row->inhibited_by);
         buf_byte(w->out, '"');
     }
-    write_text(w, STR("],\"mutedBy\":["));
+    write_literal(w, STR("],\"mutedBy\":["));
     write_strs(w, muted_by, muted_by_count);
-    write_text(w, STR("],\"silencedBy\":["));
+    write_literal(w, STR("],\"silencedBy\":["));
     write_strs(w, row->silenced_by, row->silenced_by_count);
-    write_text(w, suppressed(row) || muted_by_count ? STR("],\"state\":\"suppressed\"}")
-                                                    : STR("],\"state\":\"active\"}"));
+    write_literal(w, is_suppressed(row) || muted_by_count ? STR("],\"state\":\"suppressed\"}")
+                                                          : STR("],\"state\":\"active\"}"));
 }
 
 static void write_receiver_name(struct json_writer *w, struct str name)
@@ -276,119 +303,126 @@ static void write_receiver_name(struct json_writer *w, struct str name)
     jw_object_end(w);
 }
 
-static void write_receivers(struct listing *l, uint32_t index, bool grouped)
+static void write_receivers(struct listing *listing, uint32_t index, bool grouped)
 {
-    const struct dispatch_alert_row *row = &l->view->alerts[index];
+    const struct dispatch_alert_row *row = &listing->view->alerts[index];
     if (grouped)
-        for (size_t i = 0; i < l->receivers_count[index]; i++)
-            write_receiver_name(&l->json, l->receivers_of[index][i]);
+        for (size_t i = 0; i < listing->selected.receivers_count[index]; i++)
+            write_receiver_name(&listing->json, listing->selected.receivers_of[index][i]);
     else
         for (size_t i = 0; row->routes && i < row->routes->n; i++)
-            write_receiver_name(&l->json,
-                                route_tree_at(l->view->routes, row->routes->v[i])->receiver);
+            write_receiver_name(&listing->json,
+                                route_tree_at(listing->view->routes, row->routes->v[i])->receiver);
 }
 
-void listing_write_alert(struct listing *l, uint32_t index, const struct dispatch_group_row *group)
+void listing_write_alert(struct listing *listing, uint32_t index,
+                         const struct dispatch_group_row *group)
 {
-    struct json_writer *w = &l->json;
-    const struct dispatch_alert_row *row = &l->view->alerts[index];
-    const struct alert *a = row->alert;
+    struct json_writer *w = &listing->json;
+    const struct dispatch_alert_row *row = &listing->view->alerts[index];
+    const struct alert *alert = row->alert;
 
     jw_object(w);
-    write_text(w, STR("\"annotations\":{"));
-    write_pairs(w, alert_walk_annotations(a));
-    write_text(w, STR("},\"endsAt\":\""));
-    write_time(w, &l->ends_at, row->ends_at, a->ends_offset_s);
-    write_text(w, STR("\",\"fingerprint\":\""));
-    fingerprint_write(w->out, a->fp);
-    write_text(w, STR("\",\"receivers\":["));
-    write_receivers(l, index, group != NULL);
-    write_text(w, STR("],\"startsAt\":\""));
-    write_time(w, &l->starts_at, a->starts_at, a->starts_offset_s);
-    write_text(w, STR("\","));
+    write_literal(w, STR("\"annotations\":{"));
+    write_pairs(w, alert_walk_annotations(alert));
+    write_literal(w, STR("},\"endsAt\":\""));
+    write_time(w, &listing->ends_at, row->ends_at, alert->ends_offset_s);
+    write_literal(w, STR("\",\"fingerprint\":\""));
+    fingerprint_write(w->out, alert->fp);
+    write_literal(w, STR("\",\"receivers\":["));
+    write_receivers(listing, index, group != NULL);
+    write_literal(w, STR("],\"startsAt\":\""));
+    write_time(w, &listing->starts_at, alert->starts_at, alert->starts_offset_s);
+    write_literal(w, STR("\","));
     write_status(w, row, group ? group->muted_by : NULL, group ? group->muted_by_count : 0);
-    write_text(w, STR(",\"updatedAt\":\""));
-    write_time(w, &l->updated_at, row->updated_at, 0);
-    write_text(w, STR("\","));
+    write_literal(w, STR(",\"updatedAt\":\""));
+    write_time(w, &listing->updated_at, row->updated_at, 0);
+    write_literal(w, STR("\","));
 
-    if (a->schema->generator_url.n) {
-        write_text(w, STR("\"generatorURL\":"));
-        jw_str(w, a->schema->generator_url);
-        write_text(w, STR(","));
+    if (alert->schema->generator_url.n) {
+        write_literal(w, STR("\"generatorURL\":"));
+        jw_str(w, alert->schema->generator_url);
+        write_literal(w, STR(","));
     }
-    write_text(w, STR("\"labels\":{"));
-    write_pairs(w, alert_walk_labels(a));
-    write_text(w, STR("}}"));
+    write_literal(w, STR("\"labels\":{"));
+    write_pairs(w, alert_walk_labels(alert));
+    write_literal(w, STR("}}"));
     w->need_comma = true;
 }
 
 /* Continues writing a group until the output reaches `until` bytes, because a group may have
  * 100,000 alerts. Returns true when the group is complete. */
-static bool write_group(struct listing *l, const struct listed_group *g, size_t until)
+static bool write_group(struct listing *listing, const struct listed_group *group, size_t until)
 {
-    struct json_writer *w = &l->json;
-    if (!l->inside_group) {
+    struct json_writer *w = &listing->json;
+    if (!listing->cursor.inside_group) {
         jw_object(w);
         jw_key_array(w, STR("alerts"));
-        l->inside_group = true;
-        l->alert_at = 0;
+        listing->cursor.inside_group = true;
+        listing->cursor.alert = 0;
     }
 
-    while (l->alert_at < g->alerts_count && w->out->n < until)
-        listing_write_alert(l, g->alerts[l->alert_at++], g->row);
-    if (l->alert_at < g->alerts_count)
+    while (listing->cursor.alert < group->alerts_count && w->out->n < until)
+        listing_write_alert(listing, group->alerts[listing->cursor.alert++], group->row);
+    if (listing->cursor.alert < group->alerts_count)
         return false;
 
-    l->inside_group = false;
+    listing->cursor.inside_group = false;
     jw_array_end(w);
-    api_write_labels(w, STR("labels"), g->row->labels);
+    api_write_labels(w, STR("labels"), group->row->labels);
     jw_key(w, STR("receiver"));
-    write_receiver_name(w, g->row->route->receiver);
+    write_receiver_name(w, group->row->route->receiver);
     jw_key(w, STR("routeLabels"));
-    labels_write_json(w, l->api->route_labels ? l->api->route_labels(l->api->route_labels_arg,
-                                                                     l->arena, l->view, g->row)
-                                              : (struct labels){ 0 });
+    labels_write_json(w, listing->api->route_labels
+                             ? listing->api->route_labels(listing->api->route_labels_arg,
+                                                          listing->arena, listing->view, group->row)
+                             : (struct labels){ 0 });
     jw_object_end(w);
     return true;
 }
 
 /* Writes the next alert. Fingerprint order causes random memory access, so later entries and their
  * alerts are prefetched. */
-static void write_row(struct listing *l, size_t total)
+static void write_row(struct listing *listing, size_t total)
 {
-    const struct dispatch_alert_row *rows = l->view->alerts;
-    if (l->at + 2 * PREFETCH_AHEAD < total)
-        __builtin_prefetch(&rows[l->rows[l->at + 2 * PREFETCH_AHEAD]]);
-    if (l->at + PREFETCH_AHEAD < total) {
-        const char *alert = (const char *)rows[l->rows[l->at + PREFETCH_AHEAD]].alert;
-        for (size_t i = 0; i < PREFETCH_BYTES; i += 64)
+    const struct dispatch_alert_row *rows = listing->view->alerts;
+    if (listing->cursor.item + 2 * PREFETCH_AHEAD < total)
+        __builtin_prefetch(
+            &rows[listing->selected.rows[listing->cursor.item + 2 * PREFETCH_AHEAD]]);
+    if (listing->cursor.item + PREFETCH_AHEAD < total) {
+        const char *alert =
+            (const char *)rows[listing->selected.rows[listing->cursor.item + PREFETCH_AHEAD]].alert;
+        for (size_t i = 0; i < PREFETCH_BYTES; i += PREFETCH_STRIDE)
             __builtin_prefetch(alert + i);
     }
-    listing_write_alert(l, l->rows[l->at], NULL);
+    listing_write_alert(listing, listing->selected.rows[listing->cursor.item], NULL);
 }
 
-static bool listing_pull(void *arg, struct buf *out, bool *done)
+/* Writes the next chunk of the response. The first call also selects and sorts the items. */
+static bool pull_chunk(void *arg, struct buf *out, bool *done)
 {
-    struct listing *l = arg;
-    l->json.out = out;
-    if (!l->prepared) {
-        listing_prepare(l);
-        json_writer_init(&l->json, out);
-        jw_array(&l->json);
+    struct listing *listing = arg;
+    listing->json.out = out;
+    if (!listing->prepared) {
+        listing_prepare(listing);
+        json_writer_init(&listing->json, out);
+        jw_array(&listing->json);
     }
 
-    size_t from = out->n, total = l->groups_wanted ? l->groups_count : l->rows_count;
-    while (l->at < total && out->n - from < CHUNK_BYTES) {
-        if (!l->groups_wanted)
-            write_row(l, total);
-        else if (!write_group(l, &l->groups[l->at], from + CHUNK_BYTES))
+    size_t from = out->n, total = listing->groups_wanted ? listing->selected.groups_count
+                                                         : listing->selected.rows_count;
+    while (listing->cursor.item < total && out->n - from < CHUNK_BYTES) {
+        if (!listing->groups_wanted)
+            write_row(listing, total);
+        else if (!write_group(listing, &listing->selected.groups[listing->cursor.item],
+                              from + CHUNK_BYTES))
             break;
-        l->at++;
+        listing->cursor.item++;
     }
 
-    *done = l->at == total;
+    *done = listing->cursor.item == total;
     if (*done) {
-        jw_array_end(&l->json);
+        jw_array_end(&listing->json);
         buf_byte(out, '\n');
     }
     return true;
@@ -396,75 +430,79 @@ static bool listing_pull(void *arg, struct buf *out, bool *done)
 
 /* ---- Handlers ---- */
 
-static void on_view(struct api_op *q)
+static void on_view(struct api_op *op)
 {
-    struct listing *l = q->state;
-    if (!api_op_ok(q, 500, listing_end))
+    struct listing *listing = op->state;
+    if (!api_op_ok(op, 500, listing_end))
         return;
-    l->view = q->view;
-    l->now = q->now;
+    listing->view = op->view;
+    listing->now = op->now;
 
     /* A slow client can keep a view alive that no other request shares. */
-    if (l->view)
-        api_hold(q->user, l->view->alerts_count * sizeof *l->view->alerts);
-    api_respond_stream(q->user, listing_pull, l, listing_end);
+    if (listing->view)
+        api_hold(op->user, listing->view->alerts_count * sizeof *listing->view->alerts);
+    api_respond_stream(op->user, pull_chunk, listing, listing_end);
 }
 
-bool listing_take_groups(struct listing *l, struct api_op *q, void (*end)(void *state))
+bool listing_take_groups(struct listing *listing, struct api_op *op, void (*end)(void *state))
 {
-    if (q->ok && !q->view)
-        q->ok = err_set(&q->err, ERR_UNAVAILABLE, "the dispatcher has not loaded yet");
-    if (!api_op_ok(q, 503, end))
+    if (op->ok && !op->view)
+        op->ok = err_set(&op->err, ERR_UNAVAILABLE, "the dispatcher has not loaded yet");
+    if (!api_op_ok(op, 503, end))
         return false;
-    l->view = q->view;
-    l->now = q->now;
+    listing->view = op->view;
+    listing->now = op->now;
     return true;
 }
 
-static bool read_receivers(struct api_call *c, struct listing *l, struct err *err)
+static bool read_receivers(struct api_call *call, struct listing *listing, struct err *err)
 {
-    struct str name = http_param_last(&c->params, STR("receiver"));
-    if (name.n && !(l->receiver = regex_compile(name, REGEX_ANCHORED, err)))
-        return err_wrap(err, "failed to parse receiver param");
-    api_hold(c, regex_bytes(l->receiver));
-    return api_param_matchers(c, STR("receiver_matchers"), &l->receiver_labels, err) ||
+    struct str pattern = http_param_last(&call->params, STR("receiver"));
+    if (pattern.n) {
+        listing->receiver = regex_compile(pattern, REGEX_ANCHORED, err);
+        if (!listing->receiver)
+            return err_wrap(err, "failed to parse receiver param");
+    }
+    api_hold(call, regex_bytes(listing->receiver));
+    return api_param_matchers(call, STR("receiver_matchers"), &listing->receiver_labels, err) ||
            err_wrap(err, "failed to parse receiver_matchers param");
 }
 
-bool listing_begin(struct api_call *c, struct listing *l)
+bool listing_begin(struct api_call *call, struct listing *listing)
 {
     struct err err = { 0 };
-    l->call = c;
-    l->api = c->api;
-    l->arena = c->req->arena;
-    arena_init(&l->labels, ARENA_NO_LIMIT);
-    l->active = api_param_bool(c, STR("active"), true);
-    l->silenced = api_param_bool(c, STR("silenced"), true);
-    l->inhibited = api_param_bool(c, STR("inhibited"), true);
-    l->muted = api_param_bool(c, STR("muted"), true);
-    l->config = c->config ? config_retain(c->config) : NULL;
+    listing->call = call;
+    listing->api = call->api;
+    listing->arena = call->req->arena;
+    arena_init(&listing->scratch, ARENA_NO_LIMIT);
+    listing->shows.active = api_param_bool(call, STR("active"), true);
+    listing->shows.silenced = api_param_bool(call, STR("silenced"), true);
+    listing->shows.inhibited = api_param_bool(call, STR("inhibited"), true);
+    listing->shows.muted = api_param_bool(call, STR("muted"), true);
+    listing->config = call->config ? config_retain(call->config) : NULL;
 
-    if (api_param_matchers(c, STR("filter"), &l->filters, &err) && read_receivers(c, l, &err))
+    if (api_param_matchers(call, STR("filter"), &listing->filters, &err) &&
+        read_receivers(call, listing, &err))
         return true;
-    listing_end(l);
-    return api_respond_bad(c, err_text(&err));
+    listing_end(listing);
+    return api_respond_bad(call, err_text(&err));
 }
 
-static void start_listing(struct api_call *c, bool groups)
+static void start_listing(struct api_call *call, bool groups)
 {
-    struct listing *l = ARENA_NEW(c->req->arena, struct listing);
-    l->groups_wanted = groups;
-    c->op.state = l;
-    if (listing_begin(c, l))
-        api_submit(c, groups ? API_GROUPS : API_ALERTS, on_view);
+    struct listing *listing = ARENA_NEW(call->req->arena, struct listing);
+    listing->groups_wanted = groups;
+    call->op.state = listing;
+    if (listing_begin(call, listing))
+        api_submit(call, groups ? API_GROUPS : API_ALERTS, on_view);
 }
 
-void api_get_alerts(struct api_call *c)
+void api_get_alerts(struct api_call *call)
 {
-    start_listing(c, false);
+    start_listing(call, false);
 }
 
-void api_get_groups(struct api_call *c)
+void api_get_groups(struct api_call *call)
 {
-    start_listing(c, true);
+    start_listing(call, true);
 }

@@ -20,7 +20,8 @@ struct pairs {
     size_t n, capacity;
 };
 
-struct posted {
+/* The alert that is being decoded. Its labels and annotations are in the decoder. */
+struct posted_alert {
     bool has_labels, has_starts, has_ends;
     struct wire_time starts_at, ends_at;
     int32_t starts_offset_s, ends_offset_s;
@@ -30,7 +31,7 @@ struct posted {
 struct decoder {
     struct json_reader json;
     struct arena *arena;
-    const struct alerts_decode_options *rules;
+    const struct alerts_decode_options *options;
     struct pairs labels, annotations;
     const struct label **order; /* Scratch space for sorting the annotations. */
     size_t order_capacity;
@@ -40,66 +41,69 @@ struct decoder {
     size_t capacity;
 };
 
-/* Returns true if Go's url.ParseRequestURI would accept s without its fragment. The query can be as
+/* Returns true if Go's url.ParseRequestURI would accept uri without its fragment. The query can be as
  * long as a rule expression, so it is only checked for control characters. */
-static bool uri_valid(struct arena *a, struct str s)
+static bool uri_valid(struct arena *arena, struct str uri)
 {
     struct http_url url;
     struct err err;
-    s = str_sub(s, 0, str_find_byte(s, '#'));
-    for (size_t i = 0; i < s.n; i++)
-        if ((unsigned char)s.p[i] < ' ' || s.p[i] == 0x7f)
+    uri = str_sub(uri, 0, str_find_byte(uri, '#'));
+    for (size_t i = 0; i < uri.n; i++)
+        if ((unsigned char)uri.p[i] < ' ' || uri.p[i] == 0x7f)
             return false;
-    return http_url_parse_request(a, str_sub(s, 0, str_find_byte(s, '?')), &url, &err);
+    return http_url_parse_request(arena, str_sub(uri, 0, str_find_byte(uri, '?')), &url, &err);
 }
 
-/* Appends the members of a JSON object to ps. Returns false if the value is null, which clears the
+/* Appends the members of a JSON object to pairs. Returns false if the value is null, which clears the
  * set. */
-static bool pairs_read(struct decoder *r, struct pairs *ps)
+static bool read_pairs(struct decoder *decoder, struct pairs *pairs)
 {
-    struct json_reader *j = &r->json;
+    struct json_reader *reader = &decoder->json;
     struct str key;
-    if (jr_take_null(j)) {
-        ps->n = 0;
+    if (jr_take_null(reader)) {
+        pairs->n = 0;
         return false;
     }
 
-    jr_object(j);
-    while (jr_member(j, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         struct str value = STR_EMPTY;
-        if (!jr_take_null(j))
-            jr_str(j, &value);
-        if (ps->n == PAIRS_MAX)
-            return jr_fail(j, "more than %d pairs in one set", PAIRS_MAX);
-        ARENA_RESERVE(r->arena, ps->v, ps->capacity, ps->n + 1);
-        ps->v[ps->n++] = (struct label){ key, value };
+        if (!jr_take_null(reader))
+            jr_str(reader, &value);
+        if (pairs->n == PAIRS_MAX)
+            return jr_fail(reader, "more than %d pairs in one set", PAIRS_MAX);
+        ARENA_RESERVE(decoder->arena, pairs->v, pairs->capacity, pairs->n + 1);
+        pairs->v[pairs->n++] = (struct label){ key, value };
     }
     return true;
 }
 
-static bool posted_read(struct decoder *r, struct posted *p)
+static bool read_alert(struct decoder *decoder, struct posted_alert *posted)
 {
-    struct json_reader *j = &r->json;
+    struct json_reader *reader = &decoder->json;
     struct str key;
-    r->annotations.n = r->labels.n = 0;
-    jr_object(j);
-    while (jr_member(j, &key)) {
+    decoder->labels.n = 0;
+    decoder->annotations.n = 0;
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         if (str_eq_nocase(key, STR("labels")))
-            p->has_labels = pairs_read(r, &r->labels);
+            posted->has_labels = read_pairs(decoder, &decoder->labels);
         else if (str_eq_nocase(key, STR("annotations")))
-            pairs_read(r, &r->annotations);
+            read_pairs(decoder, &decoder->annotations);
         else if (str_eq_nocase(key, STR("startsAt")))
-            p->has_starts = api_datetime_read(j, &p->starts_at, &p->starts_offset_s) &&
-                            !wire_time_is_zero(p->starts_at);
+            posted->has_starts =
+                api_datetime_read(reader, &posted->starts_at, &posted->starts_offset_s) &&
+                !wire_time_is_zero(posted->starts_at);
         else if (str_eq_nocase(key, STR("endsAt")))
-            p->has_ends = api_datetime_read(j, &p->ends_at, &p->ends_offset_s) &&
-                          !wire_time_is_zero(p->ends_at);
-        else if (str_eq_nocase(key, STR("generatorURL")) && jr_peek(j) != JR_NULL)
-            jr_str(j, &p->generator_url);
+            posted->has_ends =
+                api_datetime_read(reader, &posted->ends_at, &posted->ends_offset_s) &&
+                !wire_time_is_zero(posted->ends_at);
+        else if (str_eq_nocase(key, STR("generatorURL")) && jr_peek(reader) != JR_NULL)
+            jr_str(reader, &posted->generator_url);
         else
-            jr_skip(j);
+            jr_skip(reader);
     }
-    return !j->failed;
+    return !reader->failed;
 }
 
 static int by_name_and_position(const void *a, const void *b)
@@ -111,164 +115,170 @@ static int by_name_and_position(const void *a, const void *b)
 
 /* Returns a copy of the annotations in the arena, sorted by name and with the last of any duplicates.
  * labels_normalize() is unsuitable because it drops empty values. */
-static struct labels sorted_annotations(struct decoder *r)
+static struct labels sorted_annotations(struct decoder *decoder)
 {
-    const size_t count = r->annotations.n;
+    const size_t count = decoder->annotations.n;
     if (count == 0)
         return (struct labels){ 0 };
 
-    ARENA_RESERVE(r->arena, r->order, r->order_capacity, count);
+    ARENA_RESERVE(decoder->arena, decoder->order, decoder->order_capacity, count);
     for (size_t i = 0; i < count; i++)
-        r->order[i] = &r->annotations.v[i];
-    mem_sort(r->order, count, sizeof *r->order, by_name_and_position);
+        decoder->order[i] = &decoder->annotations.v[i];
+    mem_sort(decoder->order, count, sizeof *decoder->order, by_name_and_position);
 
-    struct label *v = arena_alloc_array(r->arena, count, sizeof *v);
-    size_t n = 0;
+    struct label *unique = arena_alloc_array(decoder->arena, count, sizeof *unique);
+    size_t unique_count = 0;
     for (size_t i = 0; i < count; i++)
-        if (i + 1 == count || !str_eq(r->order[i]->name, r->order[i + 1]->name))
-            v[n++] = *r->order[i];
-    return (struct labels){ v, n };
+        if (i + 1 == count || !str_eq(decoder->order[i]->name, decoder->order[i + 1]->name))
+            unique[unique_count++] = *decoder->order[i];
+    return (struct labels){ unique, unique_count };
 }
 
-static bool set_valid(struct labels ls, const char *what, bool classic, struct err *err)
+static bool check_label_set(struct labels labels, const char *what, bool classic, struct err *err)
 {
-    for (size_t i = 0; i < ls.n; i++) {
-        bool named =
-            classic ? label_name_is_classic(ls.v[i].name) : label_name_is_utf8(ls.v[i].name);
-        if (named && utf8_valid(ls.v[i].value))
+    for (size_t i = 0; i < labels.n; i++) {
+        bool name_is_valid = classic ? label_name_is_classic(labels.v[i].name)
+                                     : label_name_is_utf8(labels.v[i].name);
+        if (name_is_valid && utf8_valid(labels.v[i].value))
             continue;
         return err_set(err, ERR_INVALID, "invalid %s: invalid %s %s", what,
-                       named ? "value" : "name",
-                       go_quoted(named ? ls.v[i].value : ls.v[i].name).text);
+                       name_is_valid ? "value" : "name",
+                       go_quoted(name_is_valid ? labels.v[i].value : labels.v[i].name).text);
     }
     return true;
 }
 
-static bool alert_valid(const struct alert_spec *spec, bool classic, struct err *err)
+static bool check_alert(const struct alert_spec *spec, bool classic, struct err *err)
 {
     if (wire_time_cmp(spec->ends_at, spec->starts_at) < 0)
         return err_set(err, ERR_INVALID, "start time must be before end time");
-    if (!set_valid(spec->labels, "label set", classic, err))
+    if (!check_label_set(spec->labels, "label set", classic, err))
         return false;
     if (spec->labels.n == 0)
         return err_set(err, ERR_INVALID, "at least one label pair required");
-    return set_valid(spec->annotations, "annotations", classic, err);
+    return check_label_set(spec->annotations, "annotations", classic, err);
 }
 
-static struct labels copy_pairs(struct arena *a, struct labels ls)
+static struct labels copy_pairs(struct arena *arena, struct labels labels)
 {
-    if (ls.n == 0)
+    if (labels.n == 0)
         return (struct labels){ 0 };
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
-    memcpy(v, ls.v, ls.n * sizeof *v);
-    return (struct labels){ v, ls.n };
+    struct label *copy = arena_alloc_array(arena, labels.n, sizeof *copy);
+    memcpy(copy, labels.v, labels.n * sizeof *copy);
+    return (struct labels){ copy, labels.n };
 }
 
 /* Applies the default times to a decoded alert, validates it, and appends it or its error to the
  * result. */
-static void add_alert(struct decoder *r, const struct posted *p)
+static void add_alert(struct decoder *decoder, const struct posted_alert *posted)
 {
-    const struct alerts_decode_options *rules = r->rules;
+    const struct alerts_decode_options *options = decoder->options;
     struct alert_spec spec = {
-        .labels = labels_normalize(r->labels.v, r->labels.n),
-        .annotations = sorted_annotations(r),
-        .generator_url = p->generator_url,
-        .source = alert_source_of_url(p->generator_url),
-        .updated_at = rules->now,
-        .starts_at = p->starts_at,
-        .ends_at = p->ends_at,
-        .starts_offset_s = p->starts_offset_s,
-        .ends_offset_s = p->ends_offset_s,
+        .labels = labels_normalize(decoder->labels.v, decoder->labels.n),
+        .annotations = sorted_annotations(decoder),
+        .generator_url = posted->generator_url,
+        .source = alert_source_of_url(posted->generator_url),
+        .updated_at = options->now,
+        .starts_at = posted->starts_at,
+        .ends_at = posted->ends_at,
+        .starts_offset_s = posted->starts_offset_s,
+        .ends_offset_s = posted->ends_offset_s,
     };
 
-    if (!p->has_starts) {
-        spec.starts_at = p->has_ends ? p->ends_at : rules->now;
-        spec.starts_offset_s = p->has_ends ? p->ends_offset_s : 0;
+    if (!posted->has_starts) {
+        spec.starts_at = posted->has_ends ? posted->ends_at : options->now;
+        spec.starts_offset_s = posted->has_ends ? posted->ends_offset_s : 0;
     }
-    if (!p->has_ends) {
-        spec.ends_at = wire_time_add_ms(rules->now, rules->resolve_timeout_ms);
+    if (!posted->has_ends) {
+        spec.ends_at = wire_time_add_ms(options->now, options->resolve_timeout_ms);
         spec.ends_offset_s = 0;
         spec.timeout = true;
     }
 
-    if (wire_time_cmp(spec.ends_at, rules->now) > 0)
-        r->out->firing++;
+    if (wire_time_cmp(spec.ends_at, options->now) > 0)
+        decoder->out->firing++;
     else
-        r->out->resolved++;
+        decoder->out->resolved++;
 
     struct err err = { 0 };
-    if (!alert_valid(&spec, rules->classic_names, &err)) {
-        r->out->invalid++;
-        if (r->errors.n)
-            buf_byte(&r->errors, '\n');
-        buf_str(&r->errors, err_text(&err));
+    if (!check_alert(&spec, options->classic_names, &err)) {
+        decoder->out->invalid++;
+        if (decoder->errors.n)
+            buf_byte(&decoder->errors, '\n');
+        buf_str(&decoder->errors, err_text(&err));
         return;
     }
 
-    spec.labels = copy_pairs(r->arena, spec.labels);
-    ARENA_RESERVE(r->arena, r->specs, r->capacity, r->out->specs_count + 1);
-    r->out->specs = r->specs;
-    r->specs[r->out->specs_count++] = spec;
+    spec.labels = copy_pairs(decoder->arena, spec.labels);
+    ARENA_RESERVE(decoder->arena, decoder->specs, decoder->capacity, decoder->out->specs_count + 1);
+    decoder->out->specs = decoder->specs;
+    decoder->specs[decoder->out->specs_count++] = spec;
 }
 
-/* Checks one alert against the schema and records the error in *first. Such an error rejects the
+/* Checks one alert against the schema and records the error in *schema_error. Such an error rejects the
  * whole body. */
-static void check_schema(struct decoder *r, const struct posted *p, size_t index,
-                         struct api_rejection *first)
+static void check_schema(struct decoder *decoder, const struct posted_alert *posted, size_t index,
+                         struct api_rejection *schema_error)
 {
-    struct arena *a = r->arena;
-    if (p->generator_url.n && !uri_valid(a, p->generator_url))
-        api_reject(first, 422, 601,
-                   arena_printf(a, "%zu.generatorURL in body must be of type uri: %s", index,
-                                api_quoted(a, p->generator_url)));
-    else if (!p->has_labels)
-        api_reject(first, 422, 602, arena_printf(a, "%zu.labels in body is required", index));
+    struct arena *arena = decoder->arena;
+    if (posted->generator_url.n && !uri_valid(arena, posted->generator_url))
+        api_reject(schema_error, 422, API_CODE_INVALID_TYPE,
+                   arena_printf(arena, "%zu.generatorURL in body must be of type uri: %s", index,
+                                api_quoted(arena, posted->generator_url)));
+    else if (!posted->has_labels)
+        api_reject(schema_error, 422, API_CODE_REQUIRED,
+                   arena_printf(arena, "%zu.labels in body is required", index));
 }
 
 /* Decodes the array of alerts. A JSON syntax error takes precedence over a schema error. */
-static bool decode_alerts(struct decoder *r, struct str body, struct api_rejection *rejection)
+static bool decode_alerts(struct decoder *decoder, struct str body, struct api_rejection *rejection)
 {
-    struct json_reader *j = &r->json;
-    struct api_rejection first = { 0 };
+    struct json_reader *reader = &decoder->json;
+    struct api_rejection schema_error = { 0 };
     struct err err = { 0 };
 
-    json_reader_init(j, body, r->arena);
-    bool is_list = !jr_take_null(j) && jr_array(j); /* Go decodes null as an empty list. */
-    for (size_t index = 0; is_list && jr_element(j); index++) {
-        struct posted p = { 0 };
-        if (!posted_read(r, &p))
+    json_reader_init(reader, body, decoder->arena);
+    bool is_list =
+        !jr_take_null(reader) && jr_array(reader); /* Go decodes null as an empty list. */
+    for (size_t index = 0; is_list && jr_element(reader); index++) {
+        struct posted_alert posted = { 0 };
+        if (!read_alert(decoder, &posted))
             break;
-        if (!first.status)
-            check_schema(r, &p, index, &first);
-        if (!first.status)
-            add_alert(r, &p);
-        if (r->rules->bytes_max && r->arena->used_bytes + r->errors.n > r->rules->bytes_max)
+        if (!schema_error.status)
+            check_schema(decoder, &posted, index, &schema_error);
+        if (!schema_error.status)
+            add_alert(decoder, &posted);
+        if (decoder->options->bytes_max &&
+            decoder->arena->used_bytes + decoder->errors.n > decoder->options->bytes_max)
             return api_reject(
                 rejection, 413, 413,
-                arena_printf(r->arena,
+                arena_printf(decoder->arena,
                              "the request has too many alerts for the memory limit of the server; "
                              "send fewer than %zu at a time",
                              index + 1));
     }
 
-    if (!jr_finish_first(j, &err))
-        return api_reject(
-            rejection, 400, 400,
-            arena_printf(r->arena, "parsing alerts body from \"\" failed, because %s", err.text));
-    return !first.status || api_reject(rejection, first.status, first.code, first.message);
+    if (!jr_finish_first(reader, &err))
+        return api_reject(rejection, 400, 400,
+                          arena_printf(decoder->arena,
+                                       "parsing alerts body from \"\" failed, because %s",
+                                       err.text));
+    return !schema_error.status ||
+           api_reject(rejection, schema_error.status, schema_error.code, schema_error.message);
 }
 
-bool alerts_decode(struct arena *a, struct str body, const struct alerts_decode_options *rules,
-                   struct decoded_alerts *out, struct api_rejection *rejection)
+bool alerts_decode(struct arena *arena, struct str body,
+                   const struct alerts_decode_options *options, struct decoded_alerts *out,
+                   struct api_rejection *rejection)
 {
     *out = (struct decoded_alerts){ 0 };
     if (str_trim(body).n == 0)
-        return api_reject(rejection, 422, 602, STR("alerts in body is required"));
+        return api_reject(rejection, 422, API_CODE_REQUIRED, STR("alerts in body is required"));
 
-    struct decoder r = { .arena = a, .rules = rules, .out = out };
-    bool ok = decode_alerts(&r, body, rejection);
+    struct decoder decoder = { .arena = arena, .options = options, .out = out };
+    bool ok = decode_alerts(&decoder, body, rejection);
     if (ok)
-        out->errors = arena_str(a, buf_view(&r.errors));
-    buf_deinit(&r.errors);
+        out->errors = arena_str(arena, buf_view(&decoder.errors));
+    buf_deinit(&decoder.errors);
     return ok;
 }

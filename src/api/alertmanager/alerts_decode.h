@@ -39,8 +39,8 @@ struct alerts_decode_options {
 
 /* Decodes body into *out. On a schema error, returns false and sets *rejection, whose message is in
  * the arena. */
-MUST_CHECK bool alerts_decode(struct arena *a, struct str body,
-                              const struct alerts_decode_options *rules, struct decoded_alerts *out,
-                              struct api_rejection *rejection);
+MUST_CHECK bool alerts_decode(struct arena *arena, struct str body,
+                              const struct alerts_decode_options *options,
+                              struct decoded_alerts *out, struct api_rejection *rejection);
 
 #endif

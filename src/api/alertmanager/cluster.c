@@ -14,107 +14,110 @@ struct majority {
     uint64_t config, rules, silences;
 };
 
-static bool is_reporting(const struct api_node *n)
+static bool is_reporting(const struct api_node *node)
 {
-    return n->tocsin && n->up;
+    return node->tocsin && node->up;
 }
 
-static bool is_reporting_rules(const struct api_node *n)
+static bool is_reporting_rules(const struct api_node *node)
 {
-    return is_reporting(n) && n->rules;
+    return is_reporting(node) && node->rules;
 }
 
-/* The votes_on_*() functions return true if n takes part in the comparison for the given shard. */
-static bool votes_on_config(const struct api_node *n, uint64_t shard)
+/* The votes_on_*() functions return true if node takes part in the comparison for the given shard. */
+static bool votes_on_config(const struct api_node *node, uint64_t shard)
 {
-    return is_reporting(n) && n->shard == shard;
+    return is_reporting(node) && node->shard == shard;
 }
 
-static bool votes_on_rules(const struct api_node *n, uint64_t shard)
+static bool votes_on_rules(const struct api_node *node, uint64_t shard)
 {
-    return is_reporting_rules(n) && n->shard == shard;
+    return is_reporting_rules(node) && node->shard == shard;
 }
 
-static bool votes_on_silences(const struct api_node *n, uint64_t shard)
+static bool votes_on_silences(const struct api_node *node, uint64_t shard)
 {
     (void)shard;
-    return is_reporting(n);
+    return is_reporting(node);
 }
 
 /* Returns the most common value among the replicas that vote. On a tie, this replica's value wins. */
-static uint64_t majority_value(const struct api_op *q, uint64_t shard,
-                               bool (*votes)(const struct api_node *n, uint64_t shard),
-                               uint64_t (*of)(const struct api_node *n))
+static uint64_t majority_value(const struct api_op *op, uint64_t shard,
+                               bool (*votes)(const struct api_node *node, uint64_t shard),
+                               uint64_t (*value_of)(const struct api_node *node))
 {
     uint64_t best = 0;
-    size_t most = 0;
-    for (size_t i = 0; i < q->nodes_count; i++) {
-        const struct api_node *n = &q->nodes[i];
-        if (!votes(n, shard))
+    size_t best_count = 0;
+    for (size_t i = 0; i < op->nodes_count; i++) {
+        const struct api_node *node = &op->nodes[i];
+        if (!votes(node, shard))
             continue;
 
-        size_t same = 0;
-        for (size_t k = 0; k < q->nodes_count; k++)
-            same += votes(&q->nodes[k], shard) && of(&q->nodes[k]) == of(n);
-        if (same > most || (same == most && n->self)) {
-            most = same;
-            best = of(n);
+        size_t count = 0;
+        for (size_t k = 0; k < op->nodes_count; k++)
+            if (votes(&op->nodes[k], shard) && value_of(&op->nodes[k]) == value_of(node))
+                count++;
+        if (count > best_count || (count == best_count && node->self)) {
+            best_count = count;
+            best = value_of(node);
         }
     }
     return best;
 }
 
-static uint64_t rules_of(const struct api_node *n)
+static uint64_t rules_of(const struct api_node *node)
 {
-    return n->rules;
+    return node->rules;
 }
 
-static uint64_t config_of(const struct api_node *n)
+static uint64_t config_of(const struct api_node *node)
 {
-    return n->config;
+    return node->config;
 }
 
-static uint64_t silences_of(const struct api_node *n)
+static uint64_t silences_of(const struct api_node *node)
 {
-    return n->silences;
+    return node->silences;
 }
 
-static struct str clock_problem(struct arena *a, int64_t ms)
+static struct str clock_problem(struct arena *arena, int64_t offset_ms)
 {
-    if (ms <= CLOCK_OFFSET_MAX_MS && ms >= -CLOCK_OFFSET_MAX_MS)
+    if (offset_ms <= CLOCK_OFFSET_MAX_MS && offset_ms >= -CLOCK_OFFSET_MAX_MS)
         return STR_EMPTY;
-    return arena_printf(a, "has a clock that is %.1f s %s", (double)(ms < 0 ? -ms : ms) / 1000,
-                        ms < 0 ? "behind" : "ahead");
+    return arena_printf(arena, "has a clock that is %.1f s %s",
+                        (double)(offset_ms < 0 ? -offset_ms : offset_ms) / 1000,
+                        offset_ms < 0 ? "behind" : "ahead");
 }
 
 /* Reports configured peers that have never joined. Without this check, an instance that is alone by
  * mistake would look like a healthy cluster. Failed members are not counted because they have their
  * own entries. */
-static struct str unreached_peers_problem(const struct api_op *q)
+static struct str unreached_peers_problem(const struct api_op *op)
 {
-    size_t failed = q->cluster.failed_count;
-    for (size_t i = 0; i < q->nodes_count && failed; i++)
-        failed -= !q->nodes[i].up;
-    return failed ? arena_printf(q->arena, "has never reached %zu of its peers", failed)
+    size_t failed = op->cluster.failed_count;
+    for (size_t i = 0; i < op->nodes_count && failed; i++)
+        if (!op->nodes[i].up)
+            failed--;
+    return failed ? arena_printf(op->arena, "has never reached %zu of its peers", failed)
                   : STR_EMPTY;
 }
 
 /* Returns the membership entry of a replica, or NULL if it is not a member. */
-static const struct api_peer *find_peer(const struct api_op *q, const struct api_node *n)
+static const struct api_peer *find_peer(const struct api_op *op, const struct api_node *node)
 {
-    for (size_t i = 0; i < q->cluster.peers_count; i++)
-        if (str_eq(q->cluster.peers[i].name, n->name))
-            return &q->cluster.peers[i];
+    for (size_t i = 0; i < op->cluster.peers_count; i++)
+        if (str_eq(op->cluster.peers[i].name, node->name))
+            return &op->cluster.peers[i];
     return NULL;
 }
 
 /* Reports a tocsin peer that gets no alerts although sharing is on. Within a shard, a different
  * configuration file is already reported, and only for the outlier, so the template files remain as
  * the cause. Between shards, this is the only comparison of the configurations. */
-static struct str sharing_problem(const struct api_op *q, const struct api_node *n)
+static struct str sharing_problem(const struct api_op *op, const struct api_node *node)
 {
-    const struct api_peer *peer = find_peer(q, n);
-    if (!peer || n->self)
+    const struct api_peer *peer = find_peer(op, node);
+    if (!peer || node->self)
         return STR_EMPTY;
     if (str_eq(peer->alert_sharing, STR("unsupported")))
         return STR("runs a version that cannot share alerts with this replica");
@@ -122,37 +125,37 @@ static struct str sharing_problem(const struct api_op *q, const struct api_node 
     if (!str_eq(peer->alert_sharing, STR("different-configuration")))
         return STR_EMPTY;
 
-    for (size_t i = 0; i < q->nodes_count; i++) {
-        const struct api_node *self = &q->nodes[i];
-        if (self->self && self->config == n->config)
+    for (size_t i = 0; i < op->nodes_count; i++) {
+        const struct api_node *local = &op->nodes[i];
+        if (local->self && local->config == node->config)
             return STR("has other template files than this replica, so they share no alerts");
-        if (self->self && self->shard != n->shard)
+        if (local->self && local->shard != node->shard)
             return STR(
                 "has other notification settings than this replica, so they share no alerts");
     }
     return STR_EMPTY;
 }
 
-static struct load_result last_load(const struct api_op *q, enum config_scope component)
+static struct load_result last_load(const struct api_op *op, enum config_scope component)
 {
-    const struct api_call *c = q->user;
-    return load_status_get(c->api->load_status, component, q->arena);
+    const struct api_call *call = op->user;
+    return load_status_get(call->api->load_status, component, op->arena);
 }
 
 /* Only a replica itself knows which of its components failed to load the configuration, and why. */
-static struct str load_problem(const struct api_op *q, enum config_scope component)
+static struct str load_problem(const struct api_op *op, enum config_scope component)
 {
-    const struct str error = last_load(q, component).error;
+    const struct str error = last_load(op, component).error;
     if (error.n == 0)
         return STR_EMPTY;
-    return arena_printf(q->arena, "has an invalid %s configuration: %.*s",
+    return arena_printf(op->arena, "has an invalid %s configuration: %.*s",
                         config_scope_name(component), STR_ARG(error));
 }
 
-static void write_component(struct json_writer *w, const struct api_op *q,
+static void write_component(struct json_writer *w, const struct api_op *op,
                             enum config_scope component)
 {
-    const struct load_result result = last_load(q, component);
+    const struct load_result result = last_load(op, component);
     if (result.at == 0)
         return;
 
@@ -169,60 +172,62 @@ static void write_component(struct json_writer *w, const struct api_op *q,
 }
 
 /* Writes the problems of a replica. Returns true if there is at least one. */
-static bool write_problems(struct json_writer *w, const struct api_op *q, const struct api_node *n,
-                           const struct majority *majority)
+static bool write_problems(struct json_writer *w, const struct api_op *op,
+                           const struct api_node *node, const struct majority *majority)
 {
-    struct arena *a = q->arena;
-    const struct api_peer *peer = find_peer(q, n);
-    bool has_status = is_reporting(n), any = false;
+    struct arena *arena = op->arena;
+    const struct api_peer *peer = find_peer(op, node);
+    bool has_status = is_reporting(node), has_problems = false;
     const struct str problems[] = {
-        n->up ? STR_EMPTY : STR("is unreachable"),
-        has_status && n->last_seen_age_ms > STATUS_STALE_MS
-            ? arena_printf(a, "has not sent its status for %lld s",
-                           (long long)(n->last_seen_age_ms / 1000))
+        node->up ? STR_EMPTY : STR("is unreachable"),
+        has_status && node->last_seen_age_ms > STATUS_STALE_MS
+            ? arena_printf(arena, "has not sent its status for %lld s",
+                           (long long)(node->last_seen_age_ms / 1000))
             : STR_EMPTY,
-        has_status && n->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
-        n->self ? load_problem(q, CONFIG_ALERTMANAGER) : STR_EMPTY,
-        n->self ? load_problem(q, CONFIG_PROMETHEUS) : STR_EMPTY,
-        has_status && n->config != majority->config ? STR("has a different configuration")
-                                                    : STR_EMPTY,
-        is_reporting_rules(n) && n->rules != majority->rules ? STR("has different rules")
-                                                             : STR_EMPTY,
-        has_status && n->silences != majority->silences ? STR("has different silences") : STR_EMPTY,
-        has_status ? sharing_problem(q, n) : STR_EMPTY,
+        has_status && node->reload_failed ? STR("failed to reload its configuration") : STR_EMPTY,
+        node->self ? load_problem(op, CONFIG_ALERTMANAGER) : STR_EMPTY,
+        node->self ? load_problem(op, CONFIG_PROMETHEUS) : STR_EMPTY,
+        has_status && node->config != majority->config ? STR("has a different configuration")
+                                                       : STR_EMPTY,
+        is_reporting_rules(node) && node->rules != majority->rules ? STR("has different rules")
+                                                                   : STR_EMPTY,
+        has_status && node->silences != majority->silences ? STR("has different silences")
+                                                           : STR_EMPTY,
+        has_status ? sharing_problem(op, node) : STR_EMPTY,
         peer && peer->tcp_fallback ? STR("does not respond to UDP, so messages are sent over TCP")
                                    : STR_EMPTY,
-        has_status ? clock_problem(a, n->clock_ms) : STR_EMPTY,
-        has_status ? n->problem : STR_EMPTY,
-        n->self ? unreached_peers_problem(q) : STR_EMPTY,
+        has_status ? clock_problem(arena, node->clock_ms) : STR_EMPTY,
+        has_status ? node->problem : STR_EMPTY,
+        node->self ? unreached_peers_problem(op) : STR_EMPTY,
     };
 
     jw_key_array(w, STR("problems"));
     for (size_t i = 0; i < ARRAY_LEN(problems); i++) {
         if (problems[i].n)
             jw_str(w, problems[i]);
-        any = any || problems[i].n;
+        has_problems = has_problems || problems[i].n;
     }
-    for (size_t i = 0; n->self && i < q->cluster.misconfigurations_count; i++) {
-        jw_str(w, arena_printf(a, "reports: %.*s", STR_ARG(q->cluster.misconfigurations[i])));
-        any = true;
+    for (size_t i = 0; node->self && i < op->cluster.misconfigurations_count; i++) {
+        jw_str(w, arena_printf(arena, "reports: %.*s", STR_ARG(op->cluster.misconfigurations[i])));
+        has_problems = true;
     }
     jw_array_end(w);
-    return any;
+    return has_problems;
 }
 
-static bool write_node(struct json_writer *w, const struct api_op *q, const struct api_node *n,
+/* Writes the status of a replica. Returns true if it has a problem. */
+static bool write_node(struct json_writer *w, const struct api_op *op, const struct api_node *node,
                        const struct majority *majority)
 {
-    const struct api_peer *peer = find_peer(q, n);
+    const struct api_peer *peer = find_peer(op, node);
     jw_object(w);
-    jw_kv(w, STR("name"), n->name);
-    jw_kv(w, STR("address"), n->address);
-    if (peer && peer->host.n && !str_eq(peer->host, n->name))
+    jw_kv(w, STR("name"), node->name);
+    jw_kv(w, STR("address"), node->address);
+    if (peer && peer->host.n && !str_eq(peer->host, node->name))
         jw_kv(w, STR("host"), peer->host);
-    jw_kv_bool(w, STR("self"), n->self);
-    jw_kv_bool(w, STR("up"), n->up);
-    if (peer && !n->self) {
+    jw_kv_bool(w, STR("self"), node->self);
+    jw_kv_bool(w, STR("up"), node->up);
+    if (peer && !node->self) {
         jw_kv(w, STR("alertSharing"), peer->alert_sharing);
         jw_kv_bool(w, STR("tcpFallback"), peer->tcp_fallback);
     }
@@ -233,63 +238,66 @@ static bool write_node(struct json_writer *w, const struct api_op *q, const stru
         jw_array_end(w);
     }
 
-    if (n->tocsin) {
-        jw_kv(w, STR("version"), n->version);
-        if (n->phase.n)
-            jw_kv(w, STR("phase"), n->phase);
-        if (n->shard)
-            jw_kv_u64(w, STR("shard"), n->shard);
+    if (node->tocsin) {
+        jw_kv(w, STR("version"), node->version);
+        if (node->phase.n)
+            jw_kv(w, STR("phase"), node->phase);
+        if (node->shard)
+            jw_kv_u64(w, STR("shard"), node->shard);
         jw_kv(w, STR("configuration"),
-              arena_printf(q->arena, "%012llx", (unsigned long long)n->config));
-        if (n->reload_failed)
+              arena_printf(op->arena, "%012llx", (unsigned long long)node->config));
+        if (node->reload_failed)
             jw_kv_bool(w, STR("reloadFailed"), true);
-        if (n->rules)
-            jw_kv_u64(w, STR("rules"), n->rules_count);
-        jw_kv_u64(w, STR("silences"), n->silences_count);
-        jw_kv_u64(w, STR("alerts"), n->alerts_count);
-        jw_kv_f64(w, STR("clockOffsetSeconds"), (double)n->clock_ms / 1000);
-        jw_kv_f64(w, STR("lastSeenAgeSeconds"), (double)n->last_seen_age_ms / 1000);
+        if (node->rules)
+            jw_kv_u64(w, STR("rules"), node->rules_count);
+        jw_kv_u64(w, STR("silences"), node->silences_count);
+        jw_kv_u64(w, STR("alerts"), node->alerts_count);
+        jw_kv_f64(w, STR("clockOffsetSeconds"), (double)node->clock_ms / 1000);
+        jw_kv_f64(w, STR("lastSeenAgeSeconds"), (double)node->last_seen_age_ms / 1000);
     }
 
-    bool any = write_problems(w, q, n, majority);
+    bool has_problems = write_problems(w, op, node, majority);
     jw_object_end(w);
-    return any;
+    return has_problems;
 }
 
-static void on_nodes(struct api_op *q)
+static void on_nodes(struct api_op *op)
 {
-    struct api_call *c = q->user;
+    struct api_call *call = op->user;
     struct json_writer w;
     bool consistent = true;
-    if (!api_op_ok(q, 503, NULL))
+    if (!api_op_ok(op, 503, NULL))
         return;
 
-    struct majority majority = { .silences = majority_value(q, 0, votes_on_silences, silences_of) };
-    api_body_begin(c, &w);
+    struct majority majority = { .silences =
+                                     majority_value(op, 0, votes_on_silences, silences_of) };
+    api_body_begin(call, &w);
     jw_object(&w);
-    jw_kv(&w, STR("status"), q->cluster.status);
+    jw_kv(&w, STR("status"), op->cluster.status);
     jw_key_array(&w, STR("replicas"));
-    for (size_t i = 0; i < q->nodes_count; i++) {
-        const struct api_node *n = &q->nodes[i];
-        if (i == 0 || n->shard != q->nodes[i - 1].shard) {
-            majority.config = majority_value(q, n->shard, votes_on_config, config_of);
-            majority.rules = majority_value(q, n->shard, votes_on_rules, rules_of);
+    for (size_t i = 0; i < op->nodes_count; i++) {
+        const struct api_node *node = &op->nodes[i];
+        if (i == 0 || node->shard != op->nodes[i - 1].shard) {
+            majority.config = majority_value(op, node->shard, votes_on_config, config_of);
+            majority.rules = majority_value(op, node->shard, votes_on_rules, rules_of);
         }
-        consistent &= !write_node(&w, q, n, &majority);
+        const bool has_problems = write_node(&w, op, node, &majority);
+        if (has_problems)
+            consistent = false;
     }
     jw_array_end(&w);
     jw_kv_bool(&w, STR("consistent"), consistent);
-    if (c->api->load_status) {
+    if (call->api->load_status) {
         jw_key_array(&w, STR("components"));
-        write_component(&w, q, CONFIG_ALERTMANAGER);
-        write_component(&w, q, CONFIG_PROMETHEUS);
+        write_component(&w, op, CONFIG_ALERTMANAGER);
+        write_component(&w, op, CONFIG_PROMETHEUS);
         jw_array_end(&w);
     }
     jw_object_end(&w);
-    api_body_end(c);
+    api_body_end(call);
 }
 
-void api_get_cluster(struct api_call *c)
+void api_get_cluster(struct api_call *call)
 {
-    api_submit(c, API_NODES, on_nodes);
+    api_submit(call, API_NODES, on_nodes);
 }

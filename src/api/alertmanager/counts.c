@@ -8,72 +8,81 @@
 #include "api/alertmanager/listing_int.h"
 
 #include "base/map.h"
+#include "base/minmax.h"
 
 #define HOURS   24
 #define HOUR_MS ((int64_t)3600 * 1000)
 #define IDS_MAX 250
 
-struct counts {
-    struct listing l;
-    void (*write)(struct counts *s);
+struct counts_request {
+    struct listing listing;
+    void (*write)(struct counts_request *request); /* Writes the members of the response. */
     struct history_view *history;
     struct str ids;
 };
 
-static bool is_firing(const struct counts *s, const struct dispatch_alert_row *row)
+static bool is_firing(const struct counts_request *request, const struct dispatch_alert_row *row)
 {
-    return wire_time_cmp(row->ends_at, s->l.now) >= 0;
+    return wire_time_cmp(row->ends_at, request->listing.now) >= 0;
 }
 
-/* ---- routes ---- */
+/* ---- Routes ---- */
 
 struct route_count {
     size_t direct, subtree; /* The alerts on this route, and the distinct alerts in its subtree. */
-    const struct dispatch_alert_row *last;
+    const struct dispatch_alert_row
+        *last_counted; /* Keeps an alert from counting twice in a subtree. */
     bool matched;
 };
 
-static void count_routes(struct counts *s, struct route_count *counts)
+static void count_routes(struct counts_request *request, struct route_count *counts)
 {
-    const struct dispatch_view *v = s->l.view;
-    for (size_t i = 0; i < v->alerts_count; i++) {
-        const struct dispatch_alert_row *row = &v->alerts[i];
-        for (size_t k = 0; row->routes && is_firing(s, row) && k < row->routes->n; k++) {
-            const struct route *r = route_tree_at(v->routes, row->routes->v[k]);
-            counts[r->index].direct++;
-            for (; r && counts[r->index].last != row; r = r->parent) {
-                counts[r->index].subtree++;
-                counts[r->index].last = row;
+    const struct dispatch_view *view = request->listing.view;
+    for (size_t i = 0; i < view->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &view->alerts[i];
+        if (!row->routes || !is_firing(request, row))
+            continue;
+
+        for (size_t k = 0; k < row->routes->n; k++) {
+            const struct route *route = route_tree_at(view->routes, row->routes->v[k]);
+            counts[route->index].direct++;
+            for (; route && counts[route->index].last_counted != row; route = route->parent) {
+                counts[route->index].subtree++;
+                counts[route->index].last_counted = row;
             }
         }
     }
 }
 
-static void write_routes(struct counts *s)
+static void write_routes(struct counts_request *request)
 {
-    const struct route_tree *tree = s->l.view->routes;
-    struct json_writer *w = &s->l.json;
+    const struct route_tree *tree = request->listing.view->routes;
+    struct json_writer *w = &request->listing.json;
     struct buf text = { 0 };
-    size_t n = route_tree_count(tree);
-    struct route_count *counts = arena_alloc_array(s->l.arena, n, sizeof *counts);
-    uint32_t *matched = arena_alloc_array(s->l.arena, n, sizeof *matched);
+    size_t routes_count = route_tree_count(tree);
+    struct route_count *counts =
+        arena_alloc_array(request->listing.arena, routes_count, sizeof *counts);
+    uint32_t *matched = arena_alloc_array(request->listing.arena, routes_count, sizeof *matched);
 
-    count_routes(s, counts);
-    for (size_t i =
-             s->l.filters.n ? route_tree_match(tree, listing_filter_labels(&s->l), matched, n) : 0;
-         i-- > 0;)
-        counts[matched[i]].matched = true;
+    count_routes(request, counts);
+    if (request->listing.filters.n) {
+        const size_t matched_count =
+            route_tree_match(tree, listing_filter_labels(&request->listing), matched, routes_count);
+        for (size_t i = 0; i < matched_count; i++)
+            counts[matched[i]].matched = true;
+    }
 
     jw_key_array(w, STR("routes"));
-    for (size_t i = 0; i < n; i++, buf_reset(&text)) {
-        const struct route *r = route_tree_at(tree, i);
+    for (size_t i = 0; i < routes_count; i++) {
+        const struct route *route = route_tree_at(tree, i);
         jw_object(w);
-        if (r->parent)
-            jw_kv_u64(w, STR("parent"), r->parent->index);
-        matchers_write(&text, &r->matchers);
+        if (route->parent)
+            jw_kv_u64(w, STR("parent"), route->parent->index);
+        buf_reset(&text);
+        matchers_write(&text, &route->matchers);
         jw_kv(w, STR("matchers"), buf_view(&text));
-        jw_kv(w, STR("receiver"), r->receiver);
-        jw_kv_bool(w, STR("continue"), r->continues);
+        jw_kv(w, STR("receiver"), route->receiver);
+        jw_kv_bool(w, STR("continue"), route->continues);
         jw_kv_u64(w, STR("alerts"), counts[i].direct);
         jw_kv_u64(w, STR("subtreeAlerts"), counts[i].subtree);
         jw_kv_bool(w, STR("matched"), counts[i].matched);
@@ -83,59 +92,61 @@ static void write_routes(struct counts *s)
     buf_deinit(&text);
 }
 
-/* ---- mutes ---- */
+/* ---- Mutes ---- */
 
+/* A silence, or an inhibiting alert, with the number of alerts that it mutes. */
 struct muter {
     struct str id;
     size_t count;
 };
 
-static void count_muted(struct map *muters, struct arena *a, struct str id)
+static void count_muted(struct map *muters, struct arena *arena, struct str id)
 {
-    struct muter *m = map_get(muters, id);
-    if (!m) {
-        m = ARENA_NEW(a, struct muter);
-        m->id = arena_str(a, id);
-        map_put(muters, m->id, m);
+    struct muter *muter = map_get(muters, id);
+    if (!muter) {
+        muter = ARENA_NEW(arena, struct muter);
+        muter->id = arena_str(arena, id);
+        map_put(muters, muter->id, muter);
     }
-    m->count++;
+    muter->count++;
 }
 
-static void write_mutes(struct counts *s)
+static void write_mutes(struct counts_request *request)
 {
     struct map muters = { 0 };
     struct buf source = { 0 };
-    const struct muter *m;
-    for (size_t i = 0; i < s->l.view->alerts_count; i++) {
-        const struct dispatch_alert_row *row = &s->l.view->alerts[i];
-        if (!is_firing(s, row))
+    const struct muter *muter;
+    for (size_t i = 0; i < request->listing.view->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &request->listing.view->alerts[i];
+        if (!is_firing(request, row))
             continue;
         for (size_t k = 0; k < row->silenced_by_count; k++)
-            count_muted(&muters, s->l.arena, row->silenced_by[k]);
+            count_muted(&muters, request->listing.arena, row->silenced_by[k]);
         if (row->inhibited) {
             buf_reset(&source);
             fingerprint_write(&source, row->inhibited_by);
-            count_muted(&muters, s->l.arena, buf_view(&source));
+            count_muted(&muters, request->listing.arena, buf_view(&source));
         }
     }
 
-    for (size_t cursor = 0; (m = map_next(&muters, &cursor)) != NULL;)
-        jw_kv_u64(&s->l.json, m->id, m->count);
+    size_t cursor = 0;
+    while ((muter = map_next(&muters, &cursor)))
+        jw_kv_u64(&request->listing.json, muter->id, muter->count);
     buf_deinit(&source);
     map_deinit(&muters);
 }
 
 /* ---- Activity in the last 24 hours ---- */
 
-struct bars {
+struct hourly_counts {
     struct str id;
     uint32_t hours[HOURS];
 };
 struct activity {
-    wall_ms from;
+    wall_ms from; /* The start of the first hour, which is bit 0 of a mask. */
     const struct route_tree *tree;
     uint32_t *routes;
-    struct map64 wanted; /* Maps a requested ID to its struct bars. */
+    struct map64 wanted; /* Maps a requested ID to its struct hourly_counts. */
 
     /* Maps a fingerprint to a bit mask of hours, so that a flapping alert counts once per hour. */
     struct map64 counted;
@@ -144,153 +155,167 @@ struct activity {
 };
 
 /* Returns a mask with one bit for each hour that has ended by time t. */
-static uintptr_t hours_before(const struct activity *d, wall_ms t)
+static uintptr_t hours_before(const struct activity *activity, wall_ms t)
 {
-    int64_t n = t < d->from ? 0 : (t - d->from) / HOUR_MS;
-    return ((uintptr_t)1 << (n < HOURS ? n : HOURS)) - 1;
+    int64_t hours = t < activity->from ? 0 : (t - activity->from) / HOUR_MS;
+    return ((uintptr_t)1 << min_i64(hours, HOURS)) - 1;
 }
 
-static void add_hours(struct activity *d, uint64_t id, uintptr_t hours)
+static void add_hours(struct activity *activity, uint64_t id, uintptr_t hours)
 {
-    struct bars *b = map64_get(&d->wanted, id);
-    for (size_t i = 0; b && i < HOURS; i++)
-        b->hours[i] += (uint32_t)(hours >> i & 1);
+    struct hourly_counts *counts = map64_get(&activity->wanted, id);
+    for (size_t i = 0; counts && i < HOURS; i++)
+        counts->hours[i] += (uint32_t)(hours >> i & 1);
 }
 
 /* Adds the hours in which an alert fired to its own counts and to those of its groups. */
-static void count_hours(struct activity *d, fingerprint fp, struct labels ls, uintptr_t hours)
+static void count_hours(struct activity *activity, fingerprint fp, struct labels labels,
+                        uintptr_t hours)
 {
-    uintptr_t counted = (uintptr_t)map64_get(&d->counted, fp);
+    uintptr_t counted = (uintptr_t)map64_get(&activity->counted, fp);
     hours &= ~counted;
     if (!hours)
         return;
 
-    map64_put(&d->counted, fp, (void *)(counted | hours));
-    add_hours(d, fp, hours);
-    for (size_t i = route_tree_match(d->tree, ls, d->routes, route_tree_count(d->tree)); i-- > 0;) {
-        const struct route *r = route_tree_at(d->tree, d->routes[i]);
-        buf_reset(&d->key);
-        route_group_key_write(&d->key, r, route_group_labels(&d->scratch, r, ls));
-        add_hours(d, listing_group_id(buf_view(&d->key), r->receiver), hours);
+    map64_put(&activity->counted, fp, (void *)(counted | hours));
+    add_hours(activity, fp, hours);
+    const size_t routes_count = route_tree_match(activity->tree, labels, activity->routes,
+                                                 route_tree_count(activity->tree));
+    for (size_t i = 0; i < routes_count; i++) {
+        const struct route *route = route_tree_at(activity->tree, activity->routes[i]);
+        buf_reset(&activity->key);
+        route_group_key_write(&activity->key, route,
+                              route_group_labels(&activity->scratch, route, labels));
+        add_hours(activity, listing_group_id(buf_view(&activity->key), route->receiver), hours);
     }
 }
 
 /* Counts resolved alerts. The history is read backwards, so a resolution is remembered until the
  * matching firing event appears. */
-static void count_history(struct activity *d, struct history_view *history)
+static void count_history(struct activity *activity, struct history_view *history)
 {
     struct map64 ended = { 0 }; /* Maps a fingerprint to the mask of hours up to its resolution. */
-    struct history_event e;
-    for (; history_view_next(history, &d->scratch, &e) && (e.at >= d->from || ended.count);
-         arena_reset(&d->scratch)) {
-        fingerprint fp = labels_fingerprint(e.labels);
-        uintptr_t until =
-            e.kind == HISTORY_RESOLVED ? hours_before(d, history_happened_at(&e) + HOUR_MS) : 0;
-        if (until)
-            map64_put(&ended, fp, (void *)until);
-        else if (e.kind == HISTORY_FIRING)
-            count_hours(d, fp, e.labels,
-                        (uintptr_t)map64_remove(&ended, fp) &
-                            ~hours_before(d, history_happened_at(&e)));
+    struct history_event event;
+    while (history_view_next(history, &activity->scratch, &event)) {
+        if (event.at < activity->from && ended.count == 0)
+            break;
+
+        const fingerprint fp = labels_fingerprint(event.labels);
+        if (event.kind == HISTORY_RESOLVED) {
+            const uintptr_t until_end =
+                hours_before(activity, history_happened_at(&event) + HOUR_MS);
+            if (until_end)
+                map64_put(&ended, fp, (void *)until_end);
+        } else if (event.kind == HISTORY_FIRING) {
+            const uintptr_t until_end = (uintptr_t)map64_remove(&ended, fp);
+            const uintptr_t before_start = hours_before(activity, history_happened_at(&event));
+            count_hours(activity, fp, event.labels, until_end & ~before_start);
+        }
+        arena_reset(&activity->scratch);
     }
     map64_deinit(&ended);
 }
 
-static void write_activity(struct counts *s)
+/* Writes the hourly counts of each requested ID, from the current alerts and the history. */
+static void write_activity(struct counts_request *request)
 {
-    const struct dispatch_view *v = s->l.view;
-    struct activity d = { .from = wire_time_to_ms(s->l.now) + 1 - HOURS * HOUR_MS,
-                          .tree = v->routes };
-    struct bars *b;
+    const struct dispatch_view *view = request->listing.view;
+    struct activity activity = { .from =
+                                     wire_time_to_ms(request->listing.now) + 1 - HOURS * HOUR_MS,
+                                 .tree = view->routes };
+    struct hourly_counts *counts;
     struct str text;
     uint64_t id;
 
-    arena_init(&d.scratch, ARENA_NO_LIMIT);
-    d.routes = arena_alloc_array(s->l.arena, route_tree_count(d.tree), sizeof *d.routes);
-    for (size_t i = 0; i < IDS_MAX && str_split(&s->ids, ',', &text) && listing_parse_id(text, &id);
-         i++) {
-        b = ARENA_NEW(s->l.arena, struct bars);
-        b->id = text;
-        map64_put(&d.wanted, id, b);
+    arena_init(&activity.scratch, ARENA_NO_LIMIT);
+    activity.routes = arena_alloc_array(request->listing.arena, route_tree_count(activity.tree),
+                                        sizeof *activity.routes);
+    for (size_t i = 0; i < IDS_MAX; i++) {
+        if (!str_split(&request->ids, ',', &text) || !listing_parse_id(text, &id))
+            break;
+        counts = ARENA_NEW(request->listing.arena, struct hourly_counts);
+        counts->id = text;
+        map64_put(&activity.wanted, id, counts);
     }
 
-    for (size_t i = 0; i < v->alerts_count && !api_cancelled(s->l.call);
-         i++, arena_reset(&d.scratch)) {
-        const struct alert *a = v->alerts[i].alert;
-        wall_ms end =
-            wire_time_to_ms(is_firing(s, &v->alerts[i]) ? s->l.now : v->alerts[i].ends_at);
-        count_hours(&d, a->fp, alert_labels(a, &d.scratch),
-                    hours_before(&d, end + HOUR_MS) &
-                        ~hours_before(&d, wire_time_to_ms(a->starts_at)));
+    for (size_t i = 0; i < view->alerts_count && !api_cancelled(request->listing.call); i++) {
+        const struct alert *alert = view->alerts[i].alert;
+        wall_ms end = wire_time_to_ms(
+            is_firing(request, &view->alerts[i]) ? request->listing.now : view->alerts[i].ends_at);
+        count_hours(&activity, alert->fp, alert_labels(alert, &activity.scratch),
+                    hours_before(&activity, end + HOUR_MS) &
+                        ~hours_before(&activity, wire_time_to_ms(alert->starts_at)));
+        arena_reset(&activity.scratch);
     }
-    count_history(&d, s->history);
+    count_history(&activity, request->history);
 
-    for (size_t cursor = 0; (b = map64_next(&d.wanted, &cursor)) != NULL;) {
-        jw_key_array(&s->l.json, b->id);
+    size_t cursor = 0;
+    while ((counts = map64_next(&activity.wanted, &cursor))) {
+        jw_key_array(&request->listing.json, counts->id);
         for (size_t i = 0; i < HOURS; i++)
-            jw_i64(&s->l.json, b->hours[i]);
-        jw_array_end(&s->l.json);
+            jw_i64(&request->listing.json, counts->hours[i]);
+        jw_array_end(&request->listing.json);
     }
 
-    map64_deinit(&d.wanted);
-    map64_deinit(&d.counted);
-    arena_deinit(&d.scratch);
-    buf_deinit(&d.key);
+    map64_deinit(&activity.wanted);
+    map64_deinit(&activity.counted);
+    arena_deinit(&activity.scratch);
+    buf_deinit(&activity.key);
 }
 
-/* ---- requests ---- */
+/* ---- Requests ---- */
 
-static void counts_end(void *counts)
+static void counts_end(void *arg)
 {
-    struct counts *s = counts;
-    history_view_free(s->history);
-    listing_end(&s->l);
+    struct counts_request *request = arg;
+    history_view_free(request->history);
+    listing_end(&request->listing);
 }
 
-static void on_view(struct api_op *q)
+static void on_view(struct api_op *op)
 {
-    struct counts *s = q->state;
-    if (!listing_take_groups(&s->l, q, counts_end))
+    struct counts_request *request = op->state;
+    if (!listing_take_groups(&request->listing, op, counts_end))
         return;
-    api_body_begin(q->user, &s->l.json);
-    jw_object(&s->l.json);
-    s->write(s);
-    jw_object_end(&s->l.json);
-    counts_end(s);
-    api_body_end_tagged(q->user);
+    api_body_begin(op->user, &request->listing.json);
+    jw_object(&request->listing.json);
+    request->write(request);
+    jw_object_end(&request->listing.json);
+    counts_end(request);
+    api_body_end_tagged(op->user);
 }
 
-static void on_history(struct api_op *q)
+static void on_history(struct api_op *op)
 {
-    struct counts *s = q->state;
-    if (!api_op_ok(q, 503, counts_end))
+    struct counts_request *request = op->state;
+    if (!api_op_ok(op, 503, counts_end))
         return;
-    s->history = q->history;
-    api_submit(q->user, API_GROUPS, on_view);
+    request->history = op->history;
+    api_submit(op->user, API_GROUPS, on_view);
 }
 
-static void start_request(struct api_call *c, enum api_op_type first,
-                          void (*write)(struct counts *s))
+static void start_request(struct api_call *call, enum api_op_type first,
+                          void (*write)(struct counts_request *request))
 {
-    struct counts *s = ARENA_NEW(c->req->arena, struct counts);
-    s->write = write;
-    s->ids = http_param_get(&c->params, STR("ids"));
-    c->op.state = s;
-    if (listing_begin(c, &s->l))
-        api_submit(c, first, first == API_HISTORY ? on_history : on_view);
+    struct counts_request *request = ARENA_NEW(call->req->arena, struct counts_request);
+    request->write = write;
+    request->ids = http_param_get(&call->params, STR("ids"));
+    call->op.state = request;
+    if (listing_begin(call, &request->listing))
+        api_submit(call, first, first == API_HISTORY ? on_history : on_view);
 }
 
-void api_get_routes(struct api_call *c)
+void api_get_routes(struct api_call *call)
 {
-    start_request(c, API_GROUPS, write_routes);
+    start_request(call, API_GROUPS, write_routes);
 }
 
-void api_get_mutes(struct api_call *c)
+void api_get_mutes(struct api_call *call)
 {
-    start_request(c, API_GROUPS, write_mutes);
+    start_request(call, API_GROUPS, write_mutes);
 }
 
-void api_get_activity(struct api_call *c)
+void api_get_activity(struct api_call *call)
 {
-    start_request(c, API_HISTORY, write_activity);
+    start_request(call, API_HISTORY, write_activity);
 }

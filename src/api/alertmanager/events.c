@@ -25,7 +25,7 @@
 
 static const struct {
     const char *kind, *text;
-} names[HISTORY_KINDS] = {
+} event_types[HISTORY_KINDS] = {
     [HISTORY_FIRING] = { "alert", "firing" },
     [HISTORY_RESOLVED] = { "alert", "resolved" },
     [HISTORY_SENT] = { "notification", "sent to" },
@@ -49,7 +49,7 @@ static const char *const route_kind_suffixes[] = {
  * character. */
 static struct str labels_of_key(struct str key)
 {
-    size_t last = key.n;
+    size_t labels_start = key.n;
     bool quoted = false;
     for (size_t i = 1; i < key.n; i++) {
         if (quoted && key.p[i] == '\\')
@@ -57,66 +57,67 @@ static struct str labels_of_key(struct str key)
         else if (key.p[i] == '"')
             quoted = !quoted;
         else if (!quoted && key.p[i] == '{' && key.p[i - 1] == ':')
-            last = i;
+            labels_start = i;
     }
-    return str_from(key, last);
+    return str_from(key, labels_start);
 }
 
-struct labels listing_event_labels(struct arena *a, const struct history_event *e)
+struct labels listing_event_labels(struct arena *arena, const struct history_event *event)
 {
-    struct matchers ms;
+    struct matchers matchers;
     struct err err = { 0 };
-    if (!e->receiver.n ||
-        !matchers_parse(a, MATCHER_UTF8, labels_of_key(e->group), &ms, NULL, &err))
-        return e->labels;
+    if (!event->receiver.n ||
+        !matchers_parse(arena, MATCHER_UTF8, labels_of_key(event->group), &matchers, NULL, &err))
+        return event->labels;
 
-    struct label *v = arena_alloc_array(a, ms.n, sizeof *v);
-    for (size_t i = 0; i < ms.n; i++)
-        v[i] = (struct label){ ms.v[i].name, ms.v[i].value };
-    struct labels ls = labels_normalize(v, ms.n);
-    matchers_deinit(&ms);
-    return ls;
+    struct label *pairs = arena_alloc_array(arena, matchers.n, sizeof *pairs);
+    for (size_t i = 0; i < matchers.n; i++)
+        pairs[i] = (struct label){ matchers.v[i].name, matchers.v[i].value };
+    struct labels labels = labels_normalize(pairs, matchers.n);
+    matchers_deinit(&matchers);
+    return labels;
 }
 
-void listing_event_counts(struct buf *out, const struct history_event *e)
+void listing_event_counts(struct buf *out, const struct history_event *event)
 {
-    unsigned long long sent = e->count - e->truncated;
+    unsigned long long sent = event->count - event->truncated;
     buf_printf(out, " for %llu alert%s", sent, sent == 1 ? "" : "s");
-    if (e->resolved)
-        buf_printf(out, " (%llu resolved)", (unsigned long long)e->resolved);
-    if (e->truncated)
-        buf_printf(out, " (%llu more truncated by max_alerts)", (unsigned long long)e->truncated);
+    if (event->resolved)
+        buf_printf(out, " (%llu resolved)", (unsigned long long)event->resolved);
+    if (event->truncated)
+        buf_printf(out, " (%llu more truncated by max_alerts)",
+                   (unsigned long long)event->truncated);
 }
 
 /* A silence event that lists alerts is the creation or removal of an acknowledgement. */
-static const char *event_name(const struct history_event *e)
+static const char *event_name(const struct history_event *event)
 {
-    if (e->kind == HISTORY_SILENCED && e->count)
+    if (event->kind == HISTORY_SILENCED && event->count)
         return "acknowledgement";
-    if (e->kind == HISTORY_SILENCE_EXPIRED && e->count)
+    if (event->kind == HISTORY_SILENCE_EXPIRED && event->count)
         return "removed acknowledgement";
-    return names[e->kind].text;
+    return event_types[event->kind].text;
 }
 
-static void event_text(struct buf *out, const struct history_event *e, struct labels ls)
+static void describe_event(struct buf *out, const struct history_event *event, struct labels labels)
 {
-    buf_c(out, event_name(e));
-    if (e->receiver.n)
-        buf_printf(out, " %.*s%s", STR_ARG(e->receiver),
-                   route_kind_suffixes[route_kind_of_key(e->group)]);
-    if (e->count)
-        listing_event_counts(out, e);
-    if (ls.n) {
+    buf_c(out, event_name(event));
+    if (event->receiver.n)
+        buf_printf(out, " %.*s%s", STR_ARG(event->receiver),
+                   route_kind_suffixes[route_kind_of_key(event->group)]);
+    if (event->count)
+        listing_event_counts(out, event);
+    if (labels.n) {
         buf_byte(out, ' ');
-        labels_write(out, ls);
+        labels_write(out, labels);
     }
-    if (e->kind == HISTORY_SENT)
-        buf_printf(out, " in %.3f s", e->seconds);
-    if (e->text.n)
-        buf_printf(out, "%s%.*s", e->kind == HISTORY_FAILED ? ": " : " ", STR_ARG(e->text));
+    if (event->kind == HISTORY_SENT)
+        buf_printf(out, " in %.3f s", event->seconds);
+    if (event->text.n)
+        buf_printf(out, "%s%.*s", event->kind == HISTORY_FAILED ? ": " : " ", STR_ARG(event->text));
 }
 
-struct events {
+struct event_query {
     struct matchers filters;
     struct str kind, receiver;
     uint64_t alert, group; /* A value of 0 matches any ID. */
@@ -133,79 +134,87 @@ struct events {
 
 /* Returns the receiver name. Notification events store the integration, as in
  * "<receiver>/webhook[0]". */
-static struct str receiver_of(const struct history_event *e)
+static struct str receiver_of(const struct history_event *event)
 {
-    if (e->kind == HISTORY_DUE)
-        return e->receiver;
-    size_t n = e->receiver.n;
-    while (n && e->receiver.p[--n] != '/')
-        ;
-    return str_sub(e->receiver, 0, n);
+    if (event->kind == HISTORY_DUE)
+        return event->receiver;
+    for (size_t end = event->receiver.n; end > 0; end--)
+        if (event->receiver.p[end - 1] == '/')
+            return str_sub(event->receiver, 0, end - 1);
+    return STR_EMPTY;
 }
 
 /* Implements latest=true. Returns false if a newer event for the same group and integration has
  * been seen. */
-static bool is_latest(struct events *ev, const struct history_event *e)
+static bool is_latest(struct event_query *query, const struct history_event *event)
 {
-    return !ev->latest || !e->receiver.n ||
-           !map64_put(&ev->seen, str_hash(e->receiver, str_hash(e->group, 0)) | 1, ev);
+    if (!query->latest || !event->receiver.n)
+        return true;
+
+    const uint64_t key = str_hash(event->receiver, str_hash(event->group, 0)) | 1;
+    const bool was_seen = map64_put(&query->seen, key, query) != NULL;
+    return !was_seen;
 }
 
 /* Applies all parameters except filter. */
-static bool passes(struct events *ev, const struct history_event *e)
+static bool passes_parameters(struct event_query *query, const struct history_event *event)
 {
-    if (e->at < ev->from || e->at > ev->to ||
-        (ev->kind.n && !str_eq(ev->kind, str_c(names[e->kind].kind))))
+    if (event->at < query->from || event->at > query->to ||
+        (query->kind.n && !str_eq(query->kind, str_c(event_types[event->kind].kind))))
         return false;
-    if ((ev->alert && ev->alert != labels_fingerprint(e->labels)) ||
-        (ev->receiver.n && !str_eq(ev->receiver, receiver_of(e))))
+    if ((query->alert && query->alert != labels_fingerprint(event->labels)) ||
+        (query->receiver.n && !str_eq(query->receiver, receiver_of(event))))
         return false;
-    if (ev->group && ev->group != listing_group_id(e->group, receiver_of(e)))
+    if (query->group && query->group != listing_group_id(event->group, receiver_of(event)))
         return false;
-    return is_latest(ev, e) && (!ev->failed || e->kind == HISTORY_FAILED);
+    return is_latest(query, event) && (!query->failed || event->kind == HISTORY_FAILED);
 }
 
 /* Applies the filter to an event's labels. A group has only some labels of its alerts, so matchers
  * on other labels are skipped; at least one matcher must apply. */
-static bool labels_pass(const struct matchers *ms, const struct history_event *e, struct labels ls)
+static bool labels_pass(const struct matchers *matchers, const struct history_event *event,
+                        struct labels labels)
 {
     size_t applied = 0;
-    for (size_t i = 0; ls.n && i < ms->n; i++) {
-        if (e->receiver.n && !labels_has(ls, ms->v[i].name))
+    for (size_t i = 0; labels.n && i < matchers->n; i++) {
+        if (event->receiver.n && !labels_has(labels, matchers->v[i].name))
             continue;
-        if (!matchers_match_bounded(&(struct matchers){ .v = &ms->v[i], .n = 1 }, ls, ms->n))
+        if (!matchers_match_bounded(&(struct matchers){ .v = &matchers->v[i], .n = 1 }, labels,
+                                    matchers->n))
             return false;
         applied++;
     }
-    return ms->n == 0 || applied > 0;
+    return matchers->n == 0 || applied > 0;
 }
 
 /* A notification matches if one of its alerts does. The group's labels are used only if some of its
  * alerts are unknown. */
-static bool matches(const struct events *ev, const struct history_event *e, struct labels ls)
+static bool matches_filter(const struct event_query *query, const struct history_event *event,
+                           struct labels labels)
 {
-    bool all_known = ev->filters.n && e->receiver.n && history_list_is_complete(e);
-    for (size_t i = 0; ev->filters.n && i < history_list_count(e) && i < e->count - e->truncated;
+    bool all_known = query->filters.n && event->receiver.n && history_list_is_complete(event);
+    for (size_t i = 0;
+         query->filters.n && i < history_list_count(event) && i < event->count - event->truncated;
          i++) {
         fingerprint fp;
-        history_list_at(e, i, &fp);
-        if (map64_get(&ev->wanted, fp))
+        history_list_at(event, i, &fp);
+        if (map64_get(&query->wanted, fp))
             return true;
-        all_known = all_known && map64_get(&ev->unwanted, fp);
+        all_known = all_known && map64_get(&query->unwanted, fp);
     }
-    return !all_known && labels_pass(&ev->filters, e, ls);
+    return !all_known && labels_pass(&query->filters, event, labels);
 }
 
 /* Writes the distinct names of the alerts that a notification lists, as far as the history has their labels. */
-static void write_alert_names(struct json_writer *w, const struct events *ev,
-                              const struct history_event *e)
+static void write_alert_names(struct json_writer *w, const struct event_query *query,
+                              const struct history_event *event)
 {
     struct map written = { 0 };
     jw_key_array(w, STR("alertNames"));
-    for (size_t i = 0; i < history_list_count(e) && i < e->count - e->truncated; i++) {
+    for (size_t i = 0; i < history_list_count(event) && i < event->count - event->truncated; i++) {
         fingerprint fp;
-        history_list_at(e, i, &fp);
-        struct str *name = map64_get(&ev->alert_names, fp);
+        history_list_at(event, i, &fp);
+        struct str *name = map64_get(&query->alert_names, fp);
         if (name && name->n && !map_put(&written, *name, name))
             jw_str(w, *name);
     }
@@ -213,141 +222,153 @@ static void write_alert_names(struct json_writer *w, const struct events *ev,
     map_deinit(&written);
 }
 
-static void write_event(struct json_writer *w, const struct events *ev,
-                        const struct history_event *e, struct labels ls)
+static void write_event(struct json_writer *w, const struct event_query *query,
+                        const struct history_event *event, struct labels labels)
 {
     struct buf text = { 0 };
     jw_object(w);
-    api_write_time(w, STR("at"), wire_time_from_ms(e->at));
-    jw_kv(w, STR("kind"), str_c(names[e->kind].kind));
-    event_text(&text, e, ls);
+    api_write_time(w, STR("at"), wire_time_from_ms(event->at));
+    jw_kv(w, STR("kind"), str_c(event_types[event->kind].kind));
+    describe_event(&text, event, labels);
     jw_kv(w, STR("text"), buf_view(&text));
-    jw_kv_bool(w, STR("ok"), e->kind != HISTORY_FAILED);
+    jw_kv_bool(w, STR("ok"), event->kind != HISTORY_FAILED);
 
-    if (e->kind == HISTORY_FAILED)
-        jw_kv(w, STR("error"), e->text);
-    if (e->receiver.n) {
-        jw_kv(w, STR("receiver"), e->receiver);
+    if (event->kind == HISTORY_FAILED)
+        jw_kv(w, STR("error"), event->text);
+    if (event->receiver.n) {
+        jw_kv(w, STR("receiver"), event->receiver);
         buf_reset(&text);
-        fingerprint_write(&text, listing_group_id(e->group, receiver_of(e)));
+        fingerprint_write(&text, listing_group_id(event->group, receiver_of(event)));
         jw_kv(w, STR("groupId"), buf_view(&text));
     }
 
-    if (ev->with_names && (e->kind == HISTORY_SENT || e->kind == HISTORY_FAILED))
-        write_alert_names(w, ev, e);
-    if (e->group.n)
-        jw_kv(w, STR("group"), e->group);
-    if (e->node.n)
-        jw_kv(w, STR("node"), e->node);
-    if (e->host.n)
-        jw_kv(w, STR("host"), e->host);
-    api_write_labels(w, STR("labels"), ls);
+    if (query->with_names && (event->kind == HISTORY_SENT || event->kind == HISTORY_FAILED))
+        write_alert_names(w, query, event);
+    if (event->group.n)
+        jw_kv(w, STR("group"), event->group);
+    if (event->node.n)
+        jw_kv(w, STR("node"), event->node);
+    if (event->host.n)
+        jw_kv(w, STR("host"), event->host);
+    api_write_labels(w, STR("labels"), labels);
     jw_object_end(w);
     buf_deinit(&text);
 }
 
-static void events_end(void *events)
+static void events_end(void *arg)
 {
-    struct events *ev = events;
-    map64_deinit(&ev->seen);
-    map64_deinit(&ev->alert_names);
-    map64_deinit(&ev->wanted);
-    map64_deinit(&ev->unwanted);
-    matchers_deinit(&ev->filters);
+    struct event_query *query = arg;
+    map64_deinit(&query->seen);
+    map64_deinit(&query->alert_names);
+    map64_deinit(&query->wanted);
+    map64_deinit(&query->unwanted);
+    matchers_deinit(&query->filters);
 }
 
-static void write_events(struct api_op *q)
+static void write_events(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    struct events *ev = q->state;
+    struct api_call *call = op->user;
+    struct event_query *query = op->state;
     struct json_writer w;
-    struct arena a;
-    struct history_event e;
-    if (!api_op_ok(q, 503, events_end))
+    struct arena scratch;
+    struct history_event event;
+    if (!api_op_ok(op, 503, events_end))
         return;
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    api_body_begin(c, &w);
+    arena_init(&scratch, ARENA_NO_LIMIT);
+    api_body_begin(call, &w);
     jw_object(&w);
     jw_key_array(&w, STR("events"));
-    for (int64_t n = 0; n < ev->limit && !api_cancelled(c) &&
-                        history_view_next(q->history, &a, &e) && e.at >= ev->from - SKEW_MS;
-         arena_reset(&a)) {
-        if (!passes(ev, &e))
+    int64_t written = 0;
+    while (written < query->limit && !api_cancelled(call)) {
+        arena_reset(&scratch);
+        if (!history_view_next(op->history, &scratch, &event) || event.at < query->from - SKEW_MS)
+            break;
+        if (!passes_parameters(query, &event))
             continue;
-        struct labels ls = listing_event_labels(&a, &e);
-        if (!matches(ev, &e, ls))
-            continue;
-        write_event(&w, ev, &e, ls);
-        n++;
+
+        struct labels labels = listing_event_labels(&scratch, &event);
+        if (matches_filter(query, &event, labels)) {
+            write_event(&w, query, &event, labels);
+            written++;
+        }
     }
     jw_array_end(&w);
     jw_object_end(&w);
 
-    history_view_free(q->history);
-    events_end(ev);
-    arena_deinit(&a);
-    api_body_end_tagged(c);
+    history_view_free(op->history);
+    events_end(query);
+    arena_deinit(&scratch);
+    api_body_end_tagged(call);
 }
 
 /* Collects the filter result and the name of each alert. This needs a separate pass because the
  * events with an alert's labels are older than its notifications. */
-static void index_alerts(struct api_op *q)
+static void index_alerts(struct api_op *op)
 {
-    const struct api_call *c = q->user;
-    struct events *ev = q->state;
-    struct arena a;
-    struct history_event e;
-    if (!api_op_ok(q, 503, events_end))
+    const struct api_call *call = op->user;
+    struct event_query *query = op->state;
+    struct arena scratch;
+    struct history_event event;
+    if (!api_op_ok(op, 503, events_end))
         return;
-    for (arena_init(&a, ARENA_NO_LIMIT); history_view_next(q->history, &a, &e); arena_reset(&a)) {
-        if (e.labels.n == 0)
+    arena_init(&scratch, ARENA_NO_LIMIT);
+    for (;;) {
+        arena_reset(&scratch);
+        if (!history_view_next(op->history, &scratch, &event))
+            break;
+        if (event.labels.n == 0)
             continue;
-        fingerprint fp = labels_fingerprint(e.labels);
-        if (ev->filters.n)
-            map64_put(api_matches(c, &ev->filters, e.labels) ? &ev->wanted : &ev->unwanted, fp, ev);
-        if (ev->with_names && !map64_get(&ev->alert_names, fp)) {
-            struct str *name = ARENA_NEW(c->req->arena, struct str);
-            *name = arena_str(c->req->arena, labels_get(e.labels, STR("alertname")));
-            map64_put(&ev->alert_names, fp, name);
+        fingerprint fp = labels_fingerprint(event.labels);
+        if (query->filters.n)
+            map64_put(api_matches(call, &query->filters, event.labels) ? &query->wanted
+                                                                       : &query->unwanted,
+                      fp, query);
+        if (query->with_names && !map64_get(&query->alert_names, fp)) {
+            struct str *name = ARENA_NEW(call->req->arena, struct str);
+            *name = arena_str(call->req->arena, labels_get(event.labels, STR("alertname")));
+            map64_put(&query->alert_names, fp, name);
         }
     }
 
-    arena_deinit(&a);
-    history_view_free(q->history);
-    api_submit(q->user, API_HISTORY, write_events);
+    arena_deinit(&scratch);
+    history_view_free(op->history);
+    api_submit(op->user, API_HISTORY, write_events);
 }
 
-static bool read_time(struct api_call *c, struct str name, int64_t *ms)
+static bool read_time(struct api_call *call, struct str name, int64_t *ms)
 {
-    struct str text = http_param_get(&c->params, name);
+    struct str text = http_param_get(&call->params, name);
     struct wire_time t;
     if (text.n == 0)
         return true;
     if (!rfc3339_parse(text, &t, NULL))
-        return api_respond_bad(c, arena_printf(c->req->arena,
-                                               "%.*s: a time such as 2026-01-31T12:00:00Z",
-                                               STR_ARG(name)));
+        return api_respond_bad(call, arena_printf(call->req->arena,
+                                                  "%.*s: a time such as 2026-01-31T12:00:00Z",
+                                                  STR_ARG(name)));
     *ms = wire_time_to_ms(t);
     return true;
 }
 
-void api_get_events(struct api_call *c)
+void api_get_events(struct api_call *call)
 {
-    struct events *ev = ARENA_NEW(c->req->arena, struct events);
-    ev->kind = http_param_get(&c->params, STR("kind"));
-    ev->receiver = http_param_get(&c->params, STR("receiver"));
-    ev->latest = api_param_bool(c, STR("latest"), false);
-    ev->failed = api_param_bool(c, STR("failed"), false);
-    ev->with_names = api_param_bool(c, STR("alertNames"), false);
-    ev->limit = LIMIT_DEFAULT;
-    ev->to = INT64_MAX;
+    struct event_query *query = ARENA_NEW(call->req->arena, struct event_query);
+    query->kind = http_param_get(&call->params, STR("kind"));
+    query->receiver = http_param_get(&call->params, STR("receiver"));
+    query->latest = api_param_bool(call, STR("latest"), false);
+    query->failed = api_param_bool(call, STR("failed"), false);
+    query->with_names = api_param_bool(call, STR("alertNames"), false);
+    query->limit = LIMIT_DEFAULT;
+    query->to = INT64_MAX;
 
-    if (!listing_param_limit(c, &ev->limit) || !read_time(c, STR("from"), &ev->from) ||
-        !read_time(c, STR("to"), &ev->to) || !listing_param_id(c, STR("fingerprint"), &ev->alert) ||
-        !listing_param_id(c, STR("group"), &ev->group) || !api_param_filter(c, &ev->filters))
+    if (!listing_param_limit(call, &query->limit) || !read_time(call, STR("from"), &query->from) ||
+        !read_time(call, STR("to"), &query->to) ||
+        !listing_param_id(call, STR("fingerprint"), &query->alert) ||
+        !listing_param_id(call, STR("group"), &query->group) ||
+        !api_param_filter(call, &query->filters))
         return;
 
-    c->op.state = ev;
-    api_submit(c, API_HISTORY, ev->filters.n || ev->with_names ? index_alerts : write_events);
+    call->op.state = query;
+    api_submit(call, API_HISTORY,
+               query->filters.n || query->with_names ? index_alerts : write_events);
 }

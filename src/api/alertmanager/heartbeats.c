@@ -4,6 +4,13 @@
  * of another server's webhook. A ping is persisted like a posted alert. */
 #include "api/api.h"
 
+static struct str state_name(const struct heartbeat_status *heartbeat)
+{
+    if (heartbeat->missed)
+        return STR("missed");
+    return heartbeat->received_at ? STR("ok") : STR("waiting");
+}
+
 static void on_heartbeats(struct api_op *op)
 {
     struct api_call *call = op->user;
@@ -14,18 +21,16 @@ static void on_heartbeats(struct api_op *op)
     api_body_begin(call, &writer);
     jw_array(&writer);
     for (size_t i = 0; i < op->heartbeats_count; i++) {
-        const struct heartbeat_status *h = &op->heartbeats[i];
+        const struct heartbeat_status *heartbeat = &op->heartbeats[i];
         jw_object(&writer);
-        jw_kv(&writer, STR("name"), h->name);
-        jw_kv(&writer, STR("state"),
-              h->missed        ? STR("missed")
-              : h->received_at ? STR("ok")
-                               : STR("waiting"));
-        jw_kv_u64(&writer, STR("timeoutSeconds"), (uint64_t)h->timeout_ms / 1000);
-        if (h->received_at)
-            api_write_time(&writer, STR("lastReceivedAt"), wire_time_from_ms(h->received_at));
-        if (h->due_at)
-            api_write_time(&writer, STR("dueAt"), wire_time_from_ms(h->due_at));
+        jw_kv(&writer, STR("name"), heartbeat->name);
+        jw_kv(&writer, STR("state"), state_name(heartbeat));
+        jw_kv_u64(&writer, STR("timeoutSeconds"), (uint64_t)heartbeat->timeout_ms / 1000);
+        if (heartbeat->received_at)
+            api_write_time(&writer, STR("lastReceivedAt"),
+                           wire_time_from_ms(heartbeat->received_at));
+        if (heartbeat->due_at)
+            api_write_time(&writer, STR("dueAt"), wire_time_from_ms(heartbeat->due_at));
         jw_object_end(&writer);
     }
     jw_array_end(&writer);

@@ -22,54 +22,78 @@ struct written_time {
     struct buf text;
 };
 
+/* The states of the alerts that a listing includes. */
+struct listing_states {
+    bool active, silenced, inhibited, muted;
+    bool uncertain; /* Expired alerts are included while they are uncertain. */
+};
+
+/* The parts of the view that pass the filters, in output order. */
+struct listing_selection {
+    const bool *routes; /* Indexed by route: whether its receiver passes the filters. */
+
+    /* For /alerts: the indexes of the alerts in the view. */
+    uint32_t *rows;
+    size_t rows_count;
+
+    /* For /alerts/groups: the groups, and the receiver names of each alert of the view. */
+    struct listed_group *groups;
+    size_t groups_count;
+    const struct str **receivers_of;
+    uint32_t *receivers_count;
+};
+
+/* The position at which the next chunk of a streamed response begins. */
+struct listing_cursor {
+    size_t item;  /* The next selected alert or group. */
+    size_t alert; /* The next alert within the current group. */
+    bool inside_group;
+};
+
 struct listing {
     const struct api_call *call;
     const struct api *api;
     struct arena *arena;
     struct dispatch_view *view;
     struct wire_time now;
+    const struct config *config; /* Retained. It may be NULL. */
+    struct arena scratch;        /* Reset for each alert or event. */
+
+    /* What the request selects. */
     struct matchers filters;
-    bool lists_uncertain;            /* Expired alerts are included while they are uncertain. */
-    const struct config *config;     /* Retained. It may be NULL. */
     struct regex *receiver;          /* NULL matches any receiver. */
     struct matchers receiver_labels; /* An empty list matches any receiver. */
-    bool active, silenced, inhibited, muted;
+    struct listing_states shows;
     bool groups_wanted;
-    bool prepared;
-    struct arena labels; /* Scratch space for the labels of the current alert. */
 
-    const bool *route_passes; /* Indexed by route: whether its receiver passes the filters. */
-    uint32_t *rows;           /* For /alerts: the indexes of the alerts to write. */
-    size_t rows_count;
-    struct listed_group *groups;
-    size_t groups_count;
-    const struct str **receivers_of; /* For /alerts/groups: the receiver names of each alert. */
-    uint32_t *receivers_count;
-    size_t at;       /* The next alert or group to write. */
-    size_t alert_at; /* The next alert within the current group. */
-    bool inside_group;
+    bool prepared; /* listing_prepare() has set `selected`. */
+    struct listing_selection selected;
+
     struct json_writer json;
+    struct listing_cursor cursor;
     struct written_time ends_at, starts_at, updated_at;
 };
 
 /* Parses the filter, receiver and state parameters into a zeroed listing. On failure, responds with
  * 400 and returns false. On success, the caller must call listing_end(). */
-MUST_CHECK bool listing_begin(struct api_call *c, struct listing *l);
+MUST_CHECK bool listing_begin(struct api_call *call, struct listing *listing);
 void listing_end(void *listing);
 
 /* Stores the view from an API_GROUPS result. If the operation failed or the dispatcher has not
  * loaded, calls end, responds with 503 and returns false. */
-MUST_CHECK bool listing_take_groups(struct listing *l, struct api_op *q, void (*end)(void *state));
+MUST_CHECK bool listing_take_groups(struct listing *listing, struct api_op *op,
+                                    void (*end)(void *state));
 
-/* Selects the routes, alerts and groups that pass the filters. Call it after setting l->view. */
-void listing_prepare(struct listing *l);
+/* Selects the routes, alerts and groups that pass the filters. Call it after setting listing->view. */
+void listing_prepare(struct listing *listing);
 
 /* Returns true if the alert is firing and matches the label filters. State and receiver filters are
  * not applied. */
-bool listing_matches(struct listing *l, const struct dispatch_alert_row *row);
+bool listing_matches(struct listing *listing, const struct dispatch_alert_row *row);
 
-/* Writes an alert to l->json in the format of GET /alerts. group is NULL outside a group. */
-void listing_write_alert(struct listing *l, uint32_t row, const struct dispatch_group_row *group);
+/* Writes an alert to listing->json in the format of GET /alerts. group is NULL outside a group. */
+void listing_write_alert(struct listing *listing, uint32_t row,
+                         const struct dispatch_group_row *group);
 
 /* Returns the ID of a group. It includes the receiver because sibling routes with equal matchers
  * have equal group keys. */
@@ -80,20 +104,20 @@ MUST_CHECK bool listing_parse_id(struct str text, uint64_t *id);
 
 /* Parses the limit parameter (1 to 5000) and leaves *limit unchanged if it is absent. On failure,
  * responds with 400 and returns false. */
-MUST_CHECK bool listing_param_limit(struct api_call *c, int64_t *limit);
+MUST_CHECK bool listing_param_limit(struct api_call *call, int64_t *limit);
 
 /* Parses an ID parameter and sets *id to 0 if it is absent. On failure, responds with 400 and
  * returns false. */
-MUST_CHECK bool listing_param_id(struct api_call *c, struct str name, uint64_t *id);
+MUST_CHECK bool listing_param_id(struct api_call *call, struct str name, uint64_t *id);
 
 /* Returns the labels that the filter's equality matchers specify. */
-struct labels listing_filter_labels(struct listing *l);
+struct labels listing_filter_labels(struct listing *listing);
 
 /* Returns the alert's labels for an alert event, and the group's labels for a notification event.
  */
-struct labels listing_event_labels(struct arena *a, const struct history_event *e);
+struct labels listing_event_labels(struct arena *arena, const struct history_event *event);
 
 /* Appends the alert counts of an event, such as " for 3 alerts (1 resolved)". */
-void listing_event_counts(struct buf *out, const struct history_event *e);
+void listing_event_counts(struct buf *out, const struct history_event *event);
 
 #endif

@@ -15,7 +15,7 @@ struct posted_matcher {
     struct str name, value;
 };
 
-struct posted {
+struct posted_silence {
     bool has_comment, has_created_by, has_starts, has_ends, has_matchers;
     struct silence_spec spec; /* The matchers and annotations are collected separately. */
     struct posted_matcher *matchers;
@@ -25,172 +25,181 @@ struct posted {
 };
 
 /* Reads a string. Returns false if the value is null or not a string. */
-static bool read_str(struct json_reader *j, struct str *s)
+static bool read_str(struct json_reader *reader, struct str *s)
 {
-    return !jr_take_null(j) && jr_str(j, s);
+    return !jr_take_null(reader) && jr_str(reader, s);
 }
 
-static void read_matcher(struct json_reader *j, struct posted_matcher *m)
+static void read_matcher(struct json_reader *reader, struct posted_matcher *matcher)
 {
     struct str key;
     bool equal;
-    *m = (struct posted_matcher){ 0 };
-    jr_object(j);
-    while (jr_member(j, &key)) {
+    *matcher = (struct posted_matcher){ 0 };
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         if (str_eq_nocase(key, STR("name")))
-            m->has_name = read_str(j, &m->name);
+            matcher->has_name = read_str(reader, &matcher->name);
         else if (str_eq_nocase(key, STR("value")))
-            m->has_value = read_str(j, &m->value);
+            matcher->has_value = read_str(reader, &matcher->value);
         else if (str_eq_nocase(key, STR("isRegex")))
-            m->has_regex = !jr_take_null(j) && jr_bool(j, &m->is_regex);
+            matcher->has_regex = !jr_take_null(reader) && jr_bool(reader, &matcher->is_regex);
         else if (str_eq_nocase(key, STR("isEqual")))
-            m->is_not_equal = !jr_take_null(j) && jr_bool(j, &equal) && !equal;
+            matcher->is_not_equal = !jr_take_null(reader) && jr_bool(reader, &equal) && !equal;
         else
-            jr_skip(j);
+            jr_skip(reader);
     }
 }
 
-static bool read_matchers(struct json_reader *j, struct posted *p)
+static bool read_matchers(struct json_reader *reader, struct posted_silence *posted)
 {
-    p->matchers_count = 0;
-    if (jr_take_null(j) || !jr_array(j))
+    posted->matchers_count = 0;
+    if (jr_take_null(reader) || !jr_array(reader))
         return false;
 
-    while (jr_element(j)) {
-        if (p->matchers_count == MATCHERS_MAX)
-            return jr_fail(j, "more than %d matchers", MATCHERS_MAX);
-        if (!p->matchers)
-            p->matchers = arena_alloc_array(j->arena, MATCHERS_MAX, sizeof *p->matchers);
-        read_matcher(j, &p->matchers[p->matchers_count++]);
+    while (jr_element(reader)) {
+        if (posted->matchers_count == MATCHERS_MAX)
+            return jr_fail(reader, "more than %d matchers", MATCHERS_MAX);
+        if (!posted->matchers)
+            posted->matchers =
+                arena_alloc_array(reader->arena, MATCHERS_MAX, sizeof *posted->matchers);
+        read_matcher(reader, &posted->matchers[posted->matchers_count++]);
     }
     return true;
 }
 
 /* Reads annotations into an array that is sorted by name. The last of any duplicates applies. */
-static bool read_annotations(struct json_reader *j, struct posted *p)
+static bool read_annotations(struct json_reader *reader, struct posted_silence *posted)
 {
     struct str key;
-    if (jr_take_null(j)) {
-        p->annotations_count = 0;
+    if (jr_take_null(reader)) {
+        posted->annotations_count = 0;
         return true;
     }
 
-    jr_object(j);
-    while (jr_member(j, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         struct str value = STR_EMPTY;
-        read_str(j, &value);
-        if (p->annotations_count == ANNOTATIONS_MAX)
-            return jr_fail(j, "more than %d annotations", ANNOTATIONS_MAX);
-        if (!p->annotations)
-            p->annotations = arena_alloc_array(j->arena, ANNOTATIONS_MAX, sizeof *p->annotations);
+        read_str(reader, &value);
+        if (posted->annotations_count == ANNOTATIONS_MAX)
+            return jr_fail(reader, "more than %d annotations", ANNOTATIONS_MAX);
+        if (!posted->annotations)
+            posted->annotations =
+                arena_alloc_array(reader->arena, ANNOTATIONS_MAX, sizeof *posted->annotations);
 
-        size_t at = p->annotations_count;
-        while (at > 0 && str_cmp(p->annotations[at - 1].name, key) > 0)
+        size_t at = posted->annotations_count;
+        while (at > 0 && str_cmp(posted->annotations[at - 1].name, key) > 0)
             at--;
-        if (at > 0 && str_eq(p->annotations[at - 1].name, key)) {
-            p->annotations[at - 1].value = value;
+        if (at > 0 && str_eq(posted->annotations[at - 1].name, key)) {
+            posted->annotations[at - 1].value = value;
             continue;
         }
-        memmove(&p->annotations[at + 1], &p->annotations[at],
-                (p->annotations_count - at) * sizeof *p->annotations);
-        p->annotations[at] = (struct label){ key, value };
-        p->annotations_count++;
+        memmove(&posted->annotations[at + 1], &posted->annotations[at],
+                (posted->annotations_count - at) * sizeof *posted->annotations);
+        posted->annotations[at] = (struct label){ key, value };
+        posted->annotations_count++;
     }
-    return !j->failed;
+    return !reader->failed;
 }
 
-static void read_silence(struct json_reader *j, struct posted *p)
+static void read_silence(struct json_reader *reader, struct posted_silence *posted)
 {
     struct str key;
     int32_t offset_s;
-    jr_object(j);
-    while (jr_member(j, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         if (str_eq_nocase(key, STR("id")))
-            read_str(j, &p->spec.id);
+            read_str(reader, &posted->spec.id);
         else if (str_eq_nocase(key, STR("comment")))
-            p->has_comment = read_str(j, &p->spec.comment);
+            posted->has_comment = read_str(reader, &posted->spec.comment);
         else if (str_eq_nocase(key, STR("createdBy")))
-            p->has_created_by = read_str(j, &p->spec.created_by);
+            posted->has_created_by = read_str(reader, &posted->spec.created_by);
         else if (str_eq_nocase(key, STR("startsAt")))
-            p->has_starts = api_datetime_read(j, &p->spec.starts_at, &offset_s);
+            posted->has_starts = api_datetime_read(reader, &posted->spec.starts_at, &offset_s);
         else if (str_eq_nocase(key, STR("endsAt")))
-            p->has_ends = api_datetime_read(j, &p->spec.ends_at, &offset_s);
+            posted->has_ends = api_datetime_read(reader, &posted->spec.ends_at, &offset_s);
         else if (str_eq_nocase(key, STR("matchers")))
-            p->has_matchers = read_matchers(j, p);
+            posted->has_matchers = read_matchers(reader, posted);
         else if (str_eq_nocase(key, STR("annotations")))
-            read_annotations(j, p);
+            read_annotations(reader, posted);
         else
-            jr_skip(j);
+            jr_skip(reader);
     }
 }
 
 /* Returns the path of the first missing required member, or an empty string. */
-static struct str first_missing(struct arena *a, const struct posted *p)
+static struct str first_missing(struct arena *arena, const struct posted_silence *posted)
 {
-    if (!p->has_comment)
+    if (!posted->has_comment)
         return STR("comment");
-    if (!p->has_created_by)
+    if (!posted->has_created_by)
         return STR("createdBy");
-    if (!p->has_ends)
+    if (!posted->has_ends)
         return STR("endsAt");
-    if (!p->has_matchers)
+    if (!posted->has_matchers)
         return STR("matchers");
 
-    for (size_t i = 0; i < p->matchers_count; i++) {
-        const struct posted_matcher *m = &p->matchers[i];
-        const char *missing = !m->has_regex   ? "isRegex"
-                              : !m->has_name  ? "name"
-                              : !m->has_value ? "value"
-                                              : NULL;
-        if (missing)
-            return arena_printf(a, "matchers.%zu.%s", i, missing);
+    for (size_t i = 0; i < posted->matchers_count; i++) {
+        const struct posted_matcher *matcher = &posted->matchers[i];
+        if (!matcher->has_regex)
+            return arena_printf(arena, "matchers.%zu.isRegex", i);
+        if (!matcher->has_name)
+            return arena_printf(arena, "matchers.%zu.name", i);
+        if (!matcher->has_value)
+            return arena_printf(arena, "matchers.%zu.value", i);
     }
-    return p->has_starts ? STR_EMPTY : STR("startsAt");
+    return posted->has_starts ? STR_EMPTY : STR("startsAt");
 }
 
-static struct matchers *matchers_of(struct arena *a, const struct posted *p)
+static enum match_op operator_of(const struct posted_matcher *matcher)
 {
-    struct matchers *set = ARENA_NEW(a, struct matchers);
-    *set = (struct matchers){ arena_alloc_array(a, p->matchers_count, sizeof *set->v),
-                              p->matchers_count };
+    if (matcher->is_regex)
+        return matcher->is_not_equal ? MATCH_NRE : MATCH_RE;
+    return matcher->is_not_equal ? MATCH_NE : MATCH_EQ;
+}
+
+static struct matchers *matchers_of(struct arena *arena, const struct posted_silence *posted)
+{
+    struct matchers *set = ARENA_NEW(arena, struct matchers);
+    *set = (struct matchers){ arena_alloc_array(arena, posted->matchers_count, sizeof *set->v),
+                              posted->matchers_count };
     for (size_t i = 0; i < set->n; i++) {
-        const struct posted_matcher *m = &p->matchers[i];
-        enum match_op op = m->is_regex ? (m->is_not_equal ? MATCH_NRE : MATCH_RE)
-                                       : (m->is_not_equal ? MATCH_NE : MATCH_EQ);
-        set->v[i] = (struct matcher){ .op = op, .name = m->name, .value = m->value };
+        const struct posted_matcher *matcher = &posted->matchers[i];
+        set->v[i] = (struct matcher){ .op = operator_of(matcher),
+                                      .name = matcher->name,
+                                      .value = matcher->value };
     }
     return set;
 }
 
-bool silence_decode(struct arena *a, struct str body, struct silence_spec *spec,
+bool silence_decode(struct arena *arena, struct str body, struct silence_spec *spec,
                     struct api_rejection *rejection)
 {
-    struct json_reader j;
-    struct posted p = { .spec = { .id = STR_EMPTY, .sets_count = 1 } };
+    struct json_reader reader;
+    struct posted_silence posted = { .spec = { .id = STR_EMPTY, .sets_count = 1 } };
     struct err err = { 0 };
     if (str_trim(body).n == 0)
-        return api_reject(rejection, 422, 602, STR("silence in body is required"));
+        return api_reject(rejection, 422, API_CODE_REQUIRED, STR("silence in body is required"));
 
-    json_reader_init(&j, body, a);
-    if (!jr_take_null(&j))
-        read_silence(&j, &p);
-    if (!jr_finish_first(&j, &err))
+    json_reader_init(&reader, body, arena);
+    if (!jr_take_null(&reader))
+        read_silence(&reader, &posted);
+    if (!jr_finish_first(&reader, &err))
         return api_reject(
             rejection, 400, 400,
-            arena_printf(a, "parsing silence body from \"\" failed, because %s", err.text));
+            arena_printf(arena, "parsing silence body from \"\" failed, because %s", err.text));
 
-    struct str missing = first_missing(a, &p);
-    bool before_matchers = !p.has_comment || !p.has_created_by || !p.has_ends;
-    if (p.has_matchers && p.matchers_count == 0 && !before_matchers)
-        return api_reject(rejection, 422, 612,
+    struct str missing = first_missing(arena, &posted);
+    bool lacks_earlier_member = !posted.has_comment || !posted.has_created_by || !posted.has_ends;
+    if (posted.has_matchers && posted.matchers_count == 0 && !lacks_earlier_member)
+        return api_reject(rejection, 422, API_CODE_TOO_FEW_ITEMS,
                           STR("matchers in body should have at least 1 items"));
     if (missing.n)
-        return api_reject(rejection, 422, 602,
-                          arena_printf(a, "%.*s in body is required", STR_ARG(missing)));
+        return api_reject(rejection, 422, API_CODE_REQUIRED,
+                          arena_printf(arena, "%.*s in body is required", STR_ARG(missing)));
 
-    *spec = p.spec;
-    spec->sets = matchers_of(a, &p);
-    spec->annotations = (struct labels){ p.annotations, p.annotations_count };
+    *spec = posted.spec;
+    spec->sets = matchers_of(arena, &posted);
+    spec->annotations = (struct labels){ posted.annotations, posted.annotations_count };
     return true;
 }
 

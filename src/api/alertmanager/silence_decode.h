@@ -14,7 +14,7 @@
 
 /* Decodes body and checks the schema: JSON syntax, required members and formats. *spec borrows from
  * the body and the arena. On failure, sets *rejection. */
-MUST_CHECK bool silence_decode(struct arena *a, struct str body, struct silence_spec *spec,
+MUST_CHECK bool silence_decode(struct arena *arena, struct str body, struct silence_spec *spec,
                                struct api_rejection *rejection);
 
 /* Checks that the silence starts before it ends and does not end in the past. Fails with

@@ -11,182 +11,192 @@
 
 #define CHUNK_BYTES (48 * 1024)
 
-static void write_silence(struct json_writer *w, const struct silence *s, struct wire_time now)
+static void write_silence(struct json_writer *w, const struct silence *silence,
+                          struct wire_time now)
 {
     jw_object(w);
-    jw_kv(w, STR("id"), s->id);
+    jw_kv(w, STR("id"), silence->id);
     jw_key_object(w, STR("status"));
-    jw_kv(w, STR("state"), silence_state_text(silence_state_at(s, now)));
-    if (s->too_costly)
+    jw_kv(w, STR("state"), silence_state_text(silence_state_at(silence, now)));
+    if (silence->too_costly)
         jw_kv(w, STR("error"),
               STR("this silence mutes no alerts, because its regular expressions are too costly to "
                   "evaluate"));
     jw_object_end(w);
-    api_write_time(w, STR("updatedAt"), s->updated_at);
-    if (s->annotations.n)
-        api_write_labels(w, STR("annotations"), s->annotations);
-    jw_kv(w, STR("comment"), s->comment);
-    jw_kv(w, STR("createdBy"), s->created_by);
-    api_write_time(w, STR("endsAt"), s->ends_at);
+    api_write_time(w, STR("updatedAt"), silence->updated_at);
+    if (silence->annotations.n)
+        api_write_labels(w, STR("annotations"), silence->annotations);
+    jw_kv(w, STR("comment"), silence->comment);
+    jw_kv(w, STR("createdBy"), silence->created_by);
+    api_write_time(w, STR("endsAt"), silence->ends_at);
     jw_key(w, STR("matchers"));
-    matchers_write_json(w, s->sets_count ? s->sets[0].v : NULL, s->sets_count ? s->sets[0].n : 0);
-    api_write_time(w, STR("startsAt"), s->starts_at);
+    matchers_write_json(w, silence->sets_count ? silence->sets[0].v : NULL,
+                        silence->sets_count ? silence->sets[0].n : 0);
+    api_write_time(w, STR("startsAt"), silence->starts_at);
     jw_object_end(w);
 }
 
-static void reject_multiple_sets(struct api_call *c, const struct silence *s)
+static void reject_multiple_sets(struct api_call *call, const struct silence *silence)
 {
     api_respond_string(
-        c, 500,
+        call, 500,
         arena_printf(
-            c->req->arena,
+            call->req->arena,
             "silence '%.*s' has multiple matcher sets which is not supported by this API version",
-            STR_ARG(s->id)));
+            STR_ARG(silence->id)));
 }
 
 /* ---- Listing silences ---- */
 
-struct listing {
+struct silence_listing {
     const struct api_call *call;
     struct arena *arena;
     struct silence_view *view;
     struct matchers filters;
     bool wanted[3]; /* Indexed by enum silence_state. */
     struct wire_time now;
-    const struct silence **v;
-    size_t n, at;
+    const struct silence **selected; /* NULL until the first chunk is written. */
+    size_t selected_count, written_count;
     struct json_writer json;
 };
 
-static void listing_end(void *arg)
+static void end_listing(void *arg)
 {
-    struct listing *l = arg;
-    matchers_deinit(&l->filters);
-    silence_view_release(l->view);
+    struct silence_listing *listing = arg;
+    matchers_deinit(&listing->filters);
+    silence_view_release(listing->view);
 }
 
 /* Returns true if the silence belongs in the list. A silence with several matcher sets makes the
  * request fail, as in Alertmanager, but here it is skipped once it has expired. */
-static bool is_listed(const struct listing *l, const struct silence *s)
+static bool is_listed(const struct silence_listing *listing, const struct silence *silence)
 {
-    const enum silence_state state = silence_state_at(s, l->now);
-    return !s->uncompiled && l->wanted[state] && (s->sets_count <= 1 || state != SILENCE_EXPIRED) &&
-           !api_cancelled(l->call) && silence_has_matchers(s, &l->filters);
+    const enum silence_state state = silence_state_at(silence, listing->now);
+    return !silence->uncompiled && listing->wanted[state] &&
+           (silence->sets_count <= 1 || state != SILENCE_EXPIRED) &&
+           !api_cancelled(listing->call) && silence_has_matchers(silence, &listing->filters);
 }
 
-static void select_silences(struct listing *l)
+static void select_silences(struct silence_listing *listing)
 {
-    l->v = arena_alloc_array(l->arena, l->view->n, sizeof *l->v);
-    for (size_t i = 0; i < l->view->n; i++)
-        if (is_listed(l, l->view->v[i]))
-            l->v[l->n++] = l->view->v[i];
-    silence_list_sort(l->v, l->n, l->now);
+    listing->selected =
+        arena_alloc_array(listing->arena, listing->view->n, sizeof *listing->selected);
+    for (size_t i = 0; i < listing->view->n; i++)
+        if (is_listed(listing, listing->view->v[i]))
+            listing->selected[listing->selected_count++] = listing->view->v[i];
+    silence_list_sort(listing->selected, listing->selected_count, listing->now);
 }
 
-static bool listing_pull(void *arg, struct buf *out, bool *done)
+static bool pull_chunk(void *arg, struct buf *out, bool *done)
 {
-    struct listing *l = arg;
-    l->json.out = out;
-    if (!l->v) {
-        select_silences(l);
-        json_writer_init(&l->json, out);
-        jw_array(&l->json);
+    struct silence_listing *listing = arg;
+    listing->json.out = out;
+    if (!listing->selected) {
+        select_silences(listing);
+        json_writer_init(&listing->json, out);
+        jw_array(&listing->json);
     }
 
-    for (size_t from = out->n; l->at < l->n && out->n - from < CHUNK_BYTES; l->at++)
-        write_silence(&l->json, l->v[l->at], l->now);
+    for (size_t from = out->n;
+         listing->written_count < listing->selected_count && out->n - from < CHUNK_BYTES;
+         listing->written_count++)
+        write_silence(&listing->json, listing->selected[listing->written_count], listing->now);
 
-    *done = l->at == l->n;
+    *done = listing->written_count == listing->selected_count;
     if (*done) {
-        jw_array_end(&l->json);
+        jw_array_end(&listing->json);
         buf_byte(out, '\n');
     }
     return true;
 }
 
-static void list_done(struct api_op *q)
+/* Starts the response. A silence that the API cannot represent must be found now, because the status cannot change once the body is being streamed. */
+static void on_silences(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    struct listing *l = q->state;
-    l->view = q->silences;
-    l->now = q->now;
-    if (!api_op_ok(q, 500, listing_end))
+    struct api_call *call = op->user;
+    struct silence_listing *listing = op->state;
+    listing->view = op->silences;
+    listing->now = op->now;
+    if (!api_op_ok(op, 500, end_listing))
         return;
 
-    for (size_t i = 0; i < l->view->n; i++)
-        if (l->view->v[i]->sets_count > 1 && is_listed(l, l->view->v[i])) {
-            const struct silence *s = silence_retain(l->view->v[i]);
-            listing_end(l); /* Responding frees the listing's memory, so release it first. */
-            reject_multiple_sets(c, s);
-            silence_release(s);
+    for (size_t i = 0; i < listing->view->n; i++)
+        if (listing->view->v[i]->sets_count > 1 && is_listed(listing, listing->view->v[i])) {
+            const struct silence *silence = silence_retain(listing->view->v[i]);
+            end_listing(listing); /* Responding frees the listing's memory, so release it first. */
+            reject_multiple_sets(call, silence);
+            silence_release(silence);
             return;
         }
 
-    api_respond_stream(c, listing_pull, l, listing_end);
+    api_respond_stream(call, pull_chunk, listing, end_listing);
 }
 
-void api_get_silences(struct api_call *c)
+void api_get_silences(struct api_call *call)
 {
-    struct listing *l = ARENA_NEW(c->req->arena, struct listing);
-    l->call = c;
-    l->arena = c->req->arena;
-    l->wanted[SILENCE_ACTIVE] = api_param_bool(c, STR("active"), true);
-    l->wanted[SILENCE_PENDING] = api_param_bool(c, STR("pending"), true);
-    l->wanted[SILENCE_EXPIRED] = api_param_bool(c, STR("expired"), true);
-    c->op.state = l;
-    if (api_param_filter(c, &l->filters))
-        api_submit(c, API_SILENCES, list_done);
+    struct silence_listing *listing = ARENA_NEW(call->req->arena, struct silence_listing);
+    listing->call = call;
+    listing->arena = call->req->arena;
+    listing->wanted[SILENCE_ACTIVE] = api_param_bool(call, STR("active"), true);
+    listing->wanted[SILENCE_PENDING] = api_param_bool(call, STR("pending"), true);
+    listing->wanted[SILENCE_EXPIRED] = api_param_bool(call, STR("expired"), true);
+    call->op.state = listing;
+    if (api_param_filter(call, &listing->filters))
+        api_submit(call, API_SILENCES, on_silences);
 }
 
 /* ---- Single silences ---- */
 
-static void get_done(struct api_op *q)
+static void on_silence(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    if (!q->ok && q->err.code == ERR_NOT_FOUND) {
-        api_respond_no_silence(c);
+    struct api_call *call = op->user;
+    if (!op->ok && op->err.code == ERR_NOT_FOUND) {
+        api_respond_no_silence(call);
         return;
     }
-    if (!api_op_ok(q, 500, NULL))
+    if (!api_op_ok(op, 500, NULL))
         return;
 
-    /* Responding frees q, so keep the pointer for the release below. */
-    const struct silence *s = q->silence;
-    if (s->sets_count > 1) {
-        reject_multiple_sets(c, s);
+    /* Responding frees op, so keep the pointer for the release below. */
+    const struct silence *silence = op->silence;
+    if (silence->sets_count > 1) {
+        reject_multiple_sets(call, silence);
     } else {
         struct json_writer w;
-        api_body_begin(c, &w);
-        write_silence(&w, s, q->now);
-        api_body_end(c);
+        api_body_begin(call, &w);
+        write_silence(&w, silence, op->now);
+        api_body_end(call);
     }
-    silence_release(s);
+    silence_release(silence);
 }
 
-void api_get_silence(struct api_call *c)
+void api_get_silence(struct api_call *call)
 {
-    c->op.id = http_route_param(&c->route, STR("silenceID"));
-    api_submit(c, API_SILENCE_GET, get_done);
+    call->op.id = http_route_param(&call->route, STR("silenceID"));
+    api_submit(call, API_SILENCE_GET, on_silence);
 }
 
-static void set_done(struct api_op *q)
+static void on_stored(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    silence_spec_deinit(&q->silence_spec);
-    if (!q->ok) {
-        int status = q->err.code == ERR_NOT_FOUND     ? 404
-                     : q->err.code == ERR_UNAVAILABLE ? 503
-                     : q->err.code == ERR_IO          ? 500
-                                                      : 400;
-        api_respond_failure(c, status, "Failed to create silence", err_text(&q->err));
+    struct api_call *call = op->user;
+    silence_spec_deinit(&op->silence_spec);
+    if (!op->ok) {
+        int status = 400;
+        if (op->err.code == ERR_NOT_FOUND)
+            status = 404;
+        else if (op->err.code == ERR_UNAVAILABLE)
+            status = 503;
+        else if (op->err.code == ERR_IO)
+            status = 500;
+        api_respond_failure(call, status, "Failed to create silence", err_text(&op->err));
         return;
     }
 
-    api_audit_detail(c, "silence_id",
-                     arena_printf(c->req->arena, "%.*s", SILENCE_ID_TEXT, q->id_out));
+    api_audit_detail(call, "silence_id",
+                     arena_printf(call->req->arena, "%.*s", SILENCE_ID_TEXT, op->id_out));
     struct str body =
-        arena_printf(c->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, q->id_out);
-    api_respond_json(c, 200, body);
+        arena_printf(call->req->arena, "{\"silenceID\":\"%.*s\"}\n", SILENCE_ID_TEXT, op->id_out);
+    api_respond_json(call, 200, body);
 }
 
 static struct str format_time(struct arena *arena, struct wire_time t)
@@ -196,66 +206,66 @@ static struct str format_time(struct arena *arena, struct wire_time t)
     return arena_str_take(arena, &text);
 }
 
-static void audit_silence(struct api_call *c, const struct silence_spec *spec)
+static void audit_silence(struct api_call *call, const struct silence_spec *spec)
 {
-    struct arena *arena = c->req->arena;
+    struct arena *arena = call->req->arena;
     struct buf matchers = { 0 };
     for (size_t i = 0; i < spec->sets_count; i++)
         matchers_write(&matchers, &spec->sets[i]);
 
-    api_audit_detail(c, "comment", spec->comment);
-    api_audit_detail(c, "previous_id", spec->id);
-    api_audit_detail(c, "matchers", arena_str_take(arena, &matchers));
-    api_audit_detail(c, "fingerprints", ack_submitted_alerts(spec));
-    api_audit_detail(c, "ends_at", format_time(arena, spec->ends_at));
-    api_audit_detail(c, "starts_at", format_time(arena, spec->starts_at));
+    api_audit_detail(call, "comment", spec->comment);
+    api_audit_detail(call, "previous_id", spec->id);
+    api_audit_detail(call, "matchers", arena_str_take(arena, &matchers));
+    api_audit_detail(call, "fingerprints", ack_submitted_alerts(spec));
+    api_audit_detail(call, "ends_at", format_time(arena, spec->ends_at));
+    api_audit_detail(call, "starts_at", format_time(arena, spec->starts_at));
 }
 
-void api_post_silences(struct api_call *c)
+void api_post_silences(struct api_call *call)
 {
     struct api_rejection rejection = { 0 };
     struct err err = { 0 };
-    if (!silence_decode(c->req->arena, c->req->body, &c->op.silence_spec, &rejection)) {
-        api_respond_rejection(c, &rejection);
+    if (!silence_decode(call->req->arena, call->req->body, &call->op.silence_spec, &rejection)) {
+        api_respond_rejection(call, &rejection);
         return;
     }
 
-    const struct silence_spec *spec = &c->op.silence_spec;
-    const struct access_policy *policy = c->access.policy;
-    if (c->audited_route.n)
-        audit_silence(c, spec);
-    if (!silence_check_times(spec, c->now, &err) ||
-        !ack_check_submitted(spec, c->now, c->api->ack_max_age_ms, &err) ||
-        (policy && !silence_policy_check(&policy->silences, spec, c->now, &err))) {
-        api_respond_string(c, 400, err_text(&err));
+    const struct silence_spec *spec = &call->op.silence_spec;
+    const struct access_policy *policy = call->access.policy;
+    if (call->audited_route.n)
+        audit_silence(call, spec);
+    if (!silence_check_times(spec, call->now, &err) ||
+        !ack_check_submitted(spec, call->now, call->api->ack_max_age_ms, &err) ||
+        (policy && !silence_policy_check(&policy->silences, spec, call->now, &err))) {
+        api_respond_string(call, 400, err_text(&err));
         return;
     }
 
-    if (c->user.n)
-        c->op.silence_spec.created_by = c->user;
-    if (silence_spec_compile(&c->op.silence_spec, c->api->mode, &err)) {
-        api_submit(c, API_SILENCE_SET, set_done);
+    if (call->user.n)
+        call->op.silence_spec.created_by = call->user;
+    if (silence_spec_compile(&call->op.silence_spec, call->api->mode, &err)) {
+        api_submit(call, API_SILENCE_SET, on_stored);
         return;
     }
-    silence_spec_deinit(&c->op.silence_spec);
-    api_respond_failure(c, 400, "Failed to create silence", err_text(&err));
+    silence_spec_deinit(&call->op.silence_spec);
+    api_respond_failure(call, 400, "Failed to create silence", err_text(&err));
 }
 
-static void expire_done(struct api_op *q)
+static void on_expired(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    if (q->ok)
-        api_respond_empty(c, 200);
-    else if (q->err.code == ERR_NOT_FOUND)
-        api_respond_no_silence(c);
+    struct api_call *call = op->user;
+    if (op->ok)
+        api_respond_empty(call, 200);
+    else if (op->err.code == ERR_NOT_FOUND)
+        api_respond_no_silence(call);
     else
-        api_respond_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
-                            "Failed to expire silence", err_text(&q->err));
+        api_respond_failure(call, op->err.code == ERR_UNAVAILABLE ? 503 : 500,
+                            "Failed to expire silence", err_text(&op->err));
 }
 
-void api_delete_silence(struct api_call *c)
+void api_delete_silence(struct api_call *call)
 {
-    c->op.id = http_route_param(&c->route, STR("silenceID"));
-    api_audit_detail(c, "silence_id", c->op.id);
-    api_submit(c, API_SILENCE_EXPIRE, expire_done);
+    call->op.id = http_route_param(&call->route, STR("silenceID"));
+    api_audit_detail(call, "silence_id", call->op.id);
+    api_submit(call, API_SILENCE_EXPIRE, on_expired);
 }

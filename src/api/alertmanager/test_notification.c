@@ -27,21 +27,21 @@ struct test_call {
 /* Reads an object of strings, whose members override the one that *set holds. */
 static void read_labels(struct json_reader *reader, struct labels *set)
 {
-    struct label *v = NULL;
-    size_t n = set->n, capacity = 0;
-    ARENA_RESERVE(reader->arena, v, capacity, n + 1);
-    for (size_t i = 0; i < n; i++)
-        v[i] = set->v[i];
+    struct label *pairs = NULL;
+    size_t count = set->n, capacity = 0;
+    ARENA_RESERVE(reader->arena, pairs, capacity, count + 1);
+    for (size_t i = 0; i < count; i++)
+        pairs[i] = set->v[i];
 
     struct label label;
     jr_object(reader);
     while (jr_member(reader, &label.name) && jr_str(reader, &label.value)) {
         if (label.name.n == 0)
             jr_fail(reader, "a name must not be empty");
-        ARENA_RESERVE(reader->arena, v, capacity, n + 1);
-        v[n++] = label;
+        ARENA_RESERVE(reader->arena, pairs, capacity, count + 1);
+        pairs[count++] = label;
     }
-    *set = labels_normalize(v, n);
+    *set = labels_normalize(pairs, count);
 }
 
 bool test_request_parse(struct arena *arena, struct str body, struct test_request *request,
@@ -81,17 +81,21 @@ bool test_request_parse(struct arena *arena, struct str body, struct test_reques
 
 /* Returns the route that provides the grouping and the route labels. That is a route to the receiver,
  * preferably one that matches the labels, or else the root. */
-static const struct route *route_for(struct arena *a, const struct route_tree *tree,
+static const struct route *route_for(struct arena *arena, const struct route_tree *tree,
                                      const struct test_request *request)
 {
     const size_t count = route_tree_count(tree);
-    uint32_t *matched = arena_alloc_array(a, count, sizeof *matched);
+    uint32_t *matched = arena_alloc_array(arena, count, sizeof *matched);
     const size_t matched_count = route_tree_match(tree, request->labels, matched, count);
-    for (size_t i = 0; i < matched_count + count; i++) {
-        const struct route *r =
-            route_tree_at(tree, i < matched_count ? matched[i] : i - matched_count);
-        if (str_eq(r->receiver, request->receiver))
-            return r;
+    for (size_t i = 0; i < matched_count; i++) {
+        const struct route *route = route_tree_at(tree, matched[i]);
+        if (str_eq(route->receiver, request->receiver))
+            return route;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const struct route *route = route_tree_at(tree, i);
+        if (str_eq(route->receiver, request->receiver))
+            return route;
     }
     return route_tree_at(tree, 0);
 }
@@ -101,29 +105,30 @@ static const struct route *route_for(struct arena *a, const struct route_tree *t
 static struct notification *notification_of(const struct test_request *request,
                                             const struct dispatch_view *view, struct wire_time now)
 {
-    struct notification *n = notification_new();
-    const struct route *route = route_for(&n->arena, view->routes, request);
+    struct notification *notification = notification_new();
+    const struct route *route = route_for(&notification->arena, view->routes, request);
     const struct alert_spec spec = { .labels = request->labels,
                                      .annotations = request->annotations,
                                      .generator_url = view->receivers->external_url,
                                      .starts_at = wire_time_add_ms(now, -60 * 1000) };
-    struct notification_alert *alert = ARENA_NEW(&n->arena, struct notification_alert);
+    struct notification_alert *alert = ARENA_NEW(&notification->arena, struct notification_alert);
     *alert = (struct notification_alert){ alert_new(NULL, &spec), now, request->resolved };
 
-    n->alerts = alert;
-    n->alerts_count = 1;
-    n->receiver = arena_str(&n->arena, request->receiver);
-    n->group_labels = labels_copy(&n->arena, route_group_labels(&n->arena, route, request->labels));
-    n->route_labels = labels_copy(&n->arena, route->labels);
-    n->reason = request->resolved ? NOTIFY_REASON_ALL_RESOLVED : NOTIFY_REASON_FIRST;
-    n->external_url = arena_str(&n->arena, view->receivers->external_url);
-    n->now = now;
+    notification->alerts = alert;
+    notification->alerts_count = 1;
+    notification->receiver = arena_str(&notification->arena, request->receiver);
+    notification->group_labels = labels_copy(
+        &notification->arena, route_group_labels(&notification->arena, route, request->labels));
+    notification->route_labels = labels_copy(&notification->arena, route->labels);
+    notification->reason = request->resolved ? NOTIFY_REASON_ALL_RESOLVED : NOTIFY_REASON_FIRST;
+    notification->external_url = arena_str(&notification->arena, view->receivers->external_url);
+    notification->now = now;
 
     struct buf key = { 0 };
     buf_c(&key, "test/");
-    route_group_key_write(&key, route, n->group_labels);
-    n->group_key = arena_str_take(&n->arena, &key);
-    return n;
+    route_group_key_write(&key, route, notification->group_labels);
+    notification->group_key = arena_str_take(&notification->arena, &key);
+    return notification;
 }
 
 /* Counts one finished report, or the end of the submission, and responds after the last. */
@@ -159,7 +164,8 @@ static void on_report(struct test_report *report)
     finish_part(report->arg);
 }
 
-static void submit_attempts(struct api_call *call, struct notification *n)
+/* Starts one attempt for each integration and releases the notification. The submission counts as an unfinished part, so that the call cannot end before the loop does. */
+static void submit_attempts(struct api_call *call, struct notification *notification)
 {
     struct test_call *state = call->op.state;
     const size_t count = state->receiver->n;
@@ -173,7 +179,7 @@ static void submit_attempts(struct api_call *call, struct notification *n)
                                                   .preview = !state->request.send,
                                                   .done = on_report,
                                                   .arg = call };
-        const struct notify_attempt attempt = { .n = notification_retain(n),
+        const struct notify_attempt attempt = { .n = notification_retain(notification),
                                                 .receivers =
                                                     notify_receivers_retain(state->receivers),
                                                 .receiver = state->receiver,
@@ -181,7 +187,7 @@ static void submit_attempts(struct api_call *call, struct notification *n)
                                                 .number = 1 };
         call->api->send_test(call->api->backend.arg, &attempt, &state->reports[i]);
     }
-    notification_release(n);
+    notification_release(notification);
     finish_part(call);
 }
 

@@ -10,6 +10,8 @@
 #include "config/config.h"
 #include "io/http/header.h"
 
+#define RESOLVE_TIMEOUT_DEFAULT_MS (5 * 60 * 1000)
+
 const struct metric_desc api_metrics[] = {
     METRIC(COUNTER, struct api_stats, received_firing, "alertmanager_alerts_received_total",
            "Alerts posted to the API, by whether they were firing or resolved.",
@@ -22,35 +24,35 @@ const struct metric_desc api_metrics[] = {
 };
 const size_t api_metrics_count = ARRAY_LEN(api_metrics);
 
-/* ---- small endpoints ---- */
+/* ---- Small endpoints ---- */
 
-static void write_receiver(struct json_writer *w, const struct config_receiver *r)
+static void write_receiver(struct json_writer *w, const struct config_receiver *receiver)
 {
     jw_object(w);
-    api_write_labels(w, STR("labels"), r->labels);
-    jw_kv(w, STR("name"), r->name);
+    api_write_labels(w, STR("labels"), receiver->labels);
+    jw_kv(w, STR("name"), receiver->name);
     jw_object_end(w);
 }
 
-static void get_receivers(struct api_call *c)
+static void get_receivers(struct api_call *call)
 {
     struct matchers labels;
     struct err err = { 0 };
-    if (!api_param_matchers(c, STR("receiver_matchers"), &labels, &err)) {
+    if (!api_param_matchers(call, STR("receiver_matchers"), &labels, &err)) {
         err_wrap(&err, "failed to parse receiver_matchers param");
-        api_respond_string(c, 400, err_text(&err));
+        api_respond_string(call, 400, err_text(&err));
         return;
     }
 
     struct json_writer w;
-    api_body_begin(c, &w);
+    api_body_begin(call, &w);
     jw_array(&w);
-    for (size_t i = 0; c->config && i < c->config->receivers_count; i++)
-        if (api_matches(c, &labels, c->config->receivers[i].labels))
-            write_receiver(&w, &c->config->receivers[i]);
+    for (size_t i = 0; call->config && i < call->config->receivers_count; i++)
+        if (api_matches(call, &labels, call->config->receivers[i].labels))
+            write_receiver(&w, &call->config->receivers[i]);
     jw_array_end(&w);
     matchers_deinit(&labels);
-    api_body_end(c);
+    api_body_end(call);
 }
 
 static void write_cluster(struct json_writer *w, const struct api_cluster *cluster)
@@ -70,90 +72,92 @@ static void write_cluster(struct json_writer *w, const struct api_cluster *clust
     jw_object_end(w);
 }
 
-static void on_status(struct api_op *q)
+static void on_status(struct api_op *op)
 {
-    struct api_call *c = q->user;
+    struct api_call *call = op->user;
     struct buf text = { 0 };
     struct json_writer w;
 
-    api_body_begin(c, &w);
+    api_body_begin(call, &w);
     jw_object(&w);
-    write_cluster(&w, &q->cluster);
+    write_cluster(&w, &op->cluster);
 
     jw_key_object(&w, STR("config"));
-    if (c->config)
-        config_dump(c->config, &text);
+    if (call->config)
+        config_dump(call->config, &text);
     jw_kv(&w, STR("original"), buf_view(&text));
     jw_object_end(&w);
 
-    api_write_time(&w, STR("uptime"), c->api->backend.started);
+    api_write_time(&w, STR("uptime"), call->api->backend.started);
     jw_key_object(&w, STR("versionInfo"));
     jw_kv(&w, STR("branch"), STR("HEAD"));
     jw_kv(&w, STR("buildDate"), STR_EMPTY);
     jw_kv(&w, STR("buildUser"), STR_EMPTY);
     jw_kv(&w, STR("goVersion"), STR_EMPTY);
-    jw_kv(&w, STR("revision"), c->api->revision);
-    jw_kv(&w, STR("version"), c->api->version);
+    jw_kv(&w, STR("revision"), call->api->revision);
+    jw_kv(&w, STR("version"), call->api->version);
     jw_object_end(&w);
     jw_object_end(&w);
 
     buf_deinit(&text);
-    api_body_end(c);
+    api_body_end(call);
 }
 
-static void get_status(struct api_call *c)
+static void get_status(struct api_call *call)
 {
-    api_submit(c, API_STATUS, on_status);
+    api_submit(call, API_STATUS, on_status);
 }
 
-static void on_alerts_stored(struct api_op *q)
+static void on_alerts_stored(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    const struct decoded_alerts *in = c->op.state;
-    if (!q->ok && q->err.code == ERR_LIMIT)
-        api_respond_failure(c, 429, "Rejected alerts", err_text(&q->err));
-    else if (!q->ok)
-        api_respond_failure(c, q->err.code == ERR_UNAVAILABLE ? 503 : 500,
-                            "Failed to create alerts", err_text(&q->err));
-    else if (in->errors.n)
-        api_respond_failure(c, 400, "Failed to validate alerts", in->errors);
+    struct api_call *call = op->user;
+    const struct decoded_alerts *decoded = call->op.state;
+    if (!op->ok && op->err.code == ERR_LIMIT)
+        api_respond_failure(call, 429, "Rejected alerts", err_text(&op->err));
+    else if (!op->ok)
+        api_respond_failure(call, op->err.code == ERR_UNAVAILABLE ? 503 : 500,
+                            "Failed to create alerts", err_text(&op->err));
+    else if (decoded->errors.n)
+        api_respond_failure(call, 400, "Failed to validate alerts", decoded->errors);
     else
-        api_respond_empty(c, 200);
+        api_respond_empty(call, 200);
 }
 
-static void post_alerts(struct api_call *c)
+/* Stores the valid alerts of the request. Invalid ones are reported afterwards, with status 400. */
+static void post_alerts(struct api_call *call)
 {
-    struct decoded_alerts *in = ARENA_NEW(c->req->arena, struct decoded_alerts);
+    struct decoded_alerts *decoded = ARENA_NEW(call->req->arena, struct decoded_alerts);
     struct api_rejection rejection = { 0 };
-    const struct alerts_decode_options rules = {
-        .now = c->now,
-        .resolve_timeout_ms = c->config ? c->config->global.resolve_timeout_ms : 5 * 60 * 1000,
-        .classic_names = c->api->mode == MATCHER_CLASSIC,
-        .bytes_max = c->api->alerts_bytes_max / 3,
+    const struct alerts_decode_options options = {
+        .now = call->now,
+        .resolve_timeout_ms =
+            call->config ? call->config->global.resolve_timeout_ms : RESOLVE_TIMEOUT_DEFAULT_MS,
+        .classic_names = call->api->mode == MATCHER_CLASSIC,
+        .bytes_max = call->api->alerts_bytes_max / 3,
     };
 
-    if (!alerts_decode(c->req->arena, c->req->body, &rules, in, &rejection)) {
-        api_respond_rejection(c, &rejection);
+    if (!alerts_decode(call->req->arena, call->req->body, &options, decoded, &rejection)) {
+        api_respond_rejection(call, &rejection);
         return;
     }
 
-    counter_add_shared(&c->api->stats.received_firing, in->firing);
-    counter_add_shared(&c->api->stats.received_resolved, in->resolved);
-    counter_add_shared(&c->api->stats.invalid, in->invalid);
+    counter_add_shared(&call->api->stats.received_firing, decoded->firing);
+    counter_add_shared(&call->api->stats.received_resolved, decoded->resolved);
+    counter_add_shared(&call->api->stats.invalid, decoded->invalid);
 
-    c->op.specs = in->specs;
-    c->op.specs_count = in->specs_count;
-    c->op.state = in;
-    if (in->specs_count == 0) {
-        c->op.ok = true;
-        c->op.user = c;
-        on_alerts_stored(&c->op);
+    call->op.specs = decoded->specs;
+    call->op.specs_count = decoded->specs_count;
+    call->op.state = decoded;
+    if (decoded->specs_count == 0) {
+        call->op.ok = true;
+        call->op.user = call;
+        on_alerts_stored(&call->op);
         return;
     }
-    api_submit(c, API_PUT_ALERTS, on_alerts_stored);
+    api_submit(call, API_PUT_ALERTS, on_alerts_stored);
 }
 
-/* ---- routing ---- */
+/* ---- Routing ---- */
 
 static const struct api_route routes[] = {
     { { "GET", "/alerts" }, api_get_alerts, ACCESS_READ, CLASS_READ, 0 },
@@ -197,16 +201,16 @@ static void add_cors_headers(const struct http_request *req, struct http_respons
         http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
 }
 
-static bool header_list_allowed(struct str list)
+static bool cors_headers_allowed(struct str list)
 {
     static const struct str simple[] = { STR_INIT("accept"), STR_INIT("content-type"),
                                          STR_INIT("x-requested-with") };
-    struct str one;
-    while (str_split(&list, ',', &one)) {
+    struct str name;
+    while (str_split(&list, ',', &name)) {
         bool known = false;
-        one = str_trim(one);
+        name = str_trim(name);
         for (size_t i = 0; i < ARRAY_LEN(simple); i++)
-            known = known || one.n == 0 || str_eq_nocase(one, simple[i]);
+            known = known || name.n == 0 || str_eq_nocase(name, simple[i]);
         if (!known)
             return false;
     }
@@ -215,10 +219,10 @@ static bool header_list_allowed(struct str list)
 
 /* Responds to a CORS preflight request. Like the rs/cors package, it always returns 204 and omits
  * the Allow headers if the request is not permitted. */
-static void preflight(struct api_call *c)
+static void respond_to_preflight(struct api_call *call)
 {
-    const struct http_request *req = c->req;
-    struct http_response *res = c->res;
+    const struct http_request *req = call->req;
+    struct http_response *res = call->res;
     struct str method = http_request_header(req, STR("Access-Control-Request-Method"));
     struct str headers = http_request_header(req, STR("Access-Control-Request-Headers"));
     http_response_header(
@@ -226,35 +230,35 @@ static void preflight(struct api_call *c)
         STR("Origin, Access-Control-Request-Method, Access-Control-Request-Headers"));
 
     bool allowed = cors_method_allowed(method);
-    if (http_request_header(req, STR("Origin")).n && allowed && header_list_allowed(headers)) {
+    if (http_request_header(req, STR("Origin")).n && allowed && cors_headers_allowed(headers)) {
         http_response_header(res, STR("Access-Control-Allow-Origin"), STR("*"));
         http_response_header(res, STR("Access-Control-Allow-Methods"), method);
         if (headers.n)
             http_response_header(res, STR("Access-Control-Allow-Headers"), headers);
     }
-    api_respond_empty(c, 204);
+    api_respond_empty(call, 204);
 }
 
-static void reject(struct api_call *c, int status, int code, struct str message)
+static void reject(struct api_call *call, int status, int code, struct str message)
 {
-    api_respond_rejection(c, &(struct api_rejection){ status, code, message });
+    api_respond_rejection(call, &(struct api_rejection){ status, code, message });
 }
 
 /* Responds with 405. go-openapi lists the allowed methods without OPTIONS and without spaces, as in
  * "GET,POST". */
-static void reject_method(struct api_call *c)
+static void reject_method(struct api_call *call)
 {
-    struct arena *a = c->req->arena;
-    struct str rest = c->route.allowed, one, allowed = STR_EMPTY;
-    while (str_split(&rest, ',', &one))
-        if (!str_eq(str_trim(one), STR("OPTIONS")))
-            allowed = arena_printf(a, "%.*s%s%.*s", STR_ARG(allowed), allowed.n ? "," : "",
-                                   STR_ARG(str_trim(one)));
+    struct arena *arena = call->req->arena;
+    struct str rest = call->route.allowed, method, allowed = STR_EMPTY;
+    while (str_split(&rest, ',', &method))
+        if (!str_eq(str_trim(method), STR("OPTIONS")))
+            allowed = arena_printf(arena, "%.*s%s%.*s", STR_ARG(allowed), allowed.n ? "," : "",
+                                   STR_ARG(str_trim(method)));
 
-    http_response_header(c->res, STR("Allow"), allowed);
-    reject(c, 405, 405,
-           arena_printf(a, "method %.*s is not allowed, but [%.*s] are", STR_ARG(c->req->method),
-                        STR_ARG(allowed)));
+    http_response_header(call->res, STR("Allow"), allowed);
+    reject(call, 405, 405,
+           arena_printf(arena, "method %.*s is not allowed, but [%.*s] are",
+                        STR_ARG(call->req->method), STR_ARG(allowed)));
 }
 
 static bool accepts_json(const struct http_request *req)
@@ -267,20 +271,21 @@ static bool accepts_json(const struct http_request *req)
 }
 
 /* Returns true if the request body is declared as JSON. Otherwise it responds with an error. */
-static bool check_content_type(struct api_call *c)
+static bool check_content_type(struct api_call *call)
 {
-    struct str type = http_request_header(c->req, STR("Content-Type"));
+    struct str type = http_request_header(call->req, STR("Content-Type"));
     struct http_media_type media;
     struct err err = { 0 };
     if (type.n == 0)
         type = STR("application/octet-stream");
 
-    if (!http_media_type_parse(c->req->arena, type, &media, &err) ||
-        (str_find_byte(media.type, '/') == STR_NPOS &&
-         !err_set(&err, ERR_INVALID, "mediatype: malformed: \"%.*s\" has no subtype",
-                  STR_ARG(media.type)))) {
-        reject(c, 400, 400,
-               arena_printf(c->req->arena,
+    bool is_valid = http_media_type_parse(call->req->arena, type, &media, &err);
+    if (is_valid && str_find_byte(media.type, '/') == STR_NPOS)
+        is_valid = err_set(&err, ERR_INVALID, "mediatype: malformed: \"%.*s\" has no subtype",
+                           STR_ARG(media.type));
+    if (!is_valid) {
+        reject(call, 400, 400,
+               arena_printf(call->req->arena,
                             "parsing Content-Type header from \"%.*s\" failed, because %s",
                             STR_ARG(type), err.text));
         return false;
@@ -288,8 +293,8 @@ static bool check_content_type(struct api_call *c)
 
     if (str_eq(media.type, STR("application/json")))
         return true;
-    reject(c, 415, 415,
-           arena_printf(c->req->arena,
+    reject(call, 415, 415,
+           arena_printf(call->req->arena,
                         "unsupported media type \"%.*s\", only [application/json] are allowed",
                         STR_ARG(media.type)));
     return false;
@@ -297,20 +302,21 @@ static bool check_content_type(struct api_call *c)
 
 /* The ID format is checked only after the lookup has failed. A peer may have replicated a silence
  * with any ID, and clients must be able to read and expire it. */
-void api_respond_no_silence(struct api_call *c)
+void api_respond_no_silence(struct api_call *call)
 {
-    struct str id = http_route_param(&c->route, STR("silenceID"));
-    struct arena *a = c->req->arena;
+    struct str id = http_route_param(&call->route, STR("silenceID"));
+    struct arena *arena = call->req->arena;
     if (uuid_valid(id))
-        api_respond_empty(c, 404);
+        api_respond_empty(call, 404);
     else
-        reject(c, 422, 601,
-               arena_printf(a, "silenceID in path must be of type uuid: %s", api_quoted(a, id)));
+        reject(call, 422, API_CODE_INVALID_TYPE,
+               arena_printf(arena, "silenceID in path must be of type uuid: %s",
+                            api_quoted(arena, id)));
 }
 
-static struct str upper(struct arena *a, struct str s)
+static struct str to_upper_case(struct arena *arena, struct str s)
 {
-    char *p = arena_alloc(a, s.n);
+    char *p = arena_alloc(arena, s.n);
     for (size_t i = 0; i < s.n; i++)
         p[i] = ascii_upper(s.p[i]);
     return str_of(p, s.n);
@@ -327,33 +333,34 @@ enum http_route_result api_v2_find_route(const struct http_request *req, struct 
     /* go-openapi's router ignores a trailing slash and the case of the method. */
     if (path.n > 1 && path.p[path.n - 1] == '/')
         path.n--;
-    return http_route_exact(HTTP_ROUTES(routes), upper(req->arena, req->method), path, req->arena,
-                            match);
+    return http_route_exact(HTTP_ROUTES(routes), to_upper_case(req->arena, req->method), path,
+                            req->arena, match);
 }
 
-void api_v2_handle(struct api_call *c, struct str requested)
+void api_v2_handle(struct api_call *call, struct str requested)
 {
-    struct arena *a = c->req->arena;
-    c->config = c->api->backend.config(c->api->backend.arg);
-    if (str_eq(c->req->method, STR("OPTIONS")) &&
-        http_request_header(c->req, STR("Access-Control-Request-Method")).n) {
-        preflight(c);
+    struct arena *arena = call->req->arena;
+    call->config = call->api->backend.config(call->api->backend.arg);
+    if (str_eq(call->req->method, STR("OPTIONS")) &&
+        http_request_header(call->req, STR("Access-Control-Request-Method")).n) {
+        respond_to_preflight(call);
         return;
     }
 
-    add_cors_headers(c->req, c->res);
-    enum http_route_result found = api_v2_find_route(c->req, requested, &c->route);
+    add_cors_headers(call->req, call->res);
+    enum http_route_result found = api_v2_find_route(call->req, requested, &call->route);
 
     /* go-openapi ignores Accept if the request has a body, because it offers the body's type for
      * the response. */
-    bool has_body = c->req->body.n > 0;
+    bool has_body = call->req->body.n > 0;
     if (found == HTTP_ROUTE_NOT_FOUND)
-        reject(c, 404, 404, arena_printf(a, "path /api/v2%.*s was not found", STR_ARG(requested)));
+        reject(call, 404, 404,
+               arena_printf(arena, "path /api/v2%.*s was not found", STR_ARG(requested)));
     else if (found != HTTP_ROUTE_FOUND)
-        reject_method(c);
-    else if (!has_body && !accepts_json(c->req))
-        reject(c, 406, 406,
+        reject_method(call);
+    else if (!has_body && !accepts_json(call->req))
+        reject(call, 406, 406,
                STR("unsupported media type requested, only [application/json] are available"));
-    else if (!has_body || check_content_type(c))
-        api_call_dispatch(c);
+    else if (!has_body || check_content_type(call))
+        api_call_dispatch(call);
 }

@@ -15,6 +15,7 @@
  * times when the alerts fired, and then, with their routes known, for the notifications. */
 #include "api/alertmanager/why_int.h"
 #include "api/time_param.h"
+#include "base/minmax.h"
 #include "model/duration.h"
 #include "silence/ack.h"
 
@@ -38,12 +39,13 @@ struct integration_state { /* The newest attempt of each kind for one integratio
     struct str group, name;
     const struct route *route; /* NULL if the alert no longer matches the route. */
     const struct api_nflog_entry *logged;
-    bool no_resolved;
+    bool omits_resolved;
     struct attempt last; /* The last delivered notification, with or without the alert. */
 
     /* Delivered before the current firing period, and may have included the alert. */
     struct attempt earlier;
-    struct attempt notified, cut, unknown, failed; /* Attempts that concern the firing alert. */
+    struct attempt notified, truncated, unknown,
+        failed;              /* Attempts that concern the firing alert. */
     struct attempt previous; /* The delivery before `notified`, used to detect duplicates. */
     struct attempt resolved_notified, resolved_unknown,
         resolved_failed; /* Attempts that concern the resolution. */
@@ -63,13 +65,14 @@ struct route_path {
 struct subject {
     const struct dispatch_alert_row *row; /* NULL if no firing alert has the labels. */
 
-    /* starts is the start time that the client reported. began is the arrival at this replica,
-     * which may be later than at its peers. */
-    wall_ms starts, began;
+    wall_ms starts_at; /* The start time that the client reported. */
+
+    /* The arrival at this replica, which may be later than at its peers. */
+    wall_ms arrived_at;
 
     /* When the last alert with the labels resolved, or 0 if it is firing or unknown. */
     wall_ms resolved_at;
-    wall_ms since; /* Notifications before this time belong to an earlier firing period. */
+    wall_ms period_start; /* Notifications before this time belong to an earlier firing period. */
     bool expired;
 
     /* The alert may have been in a notification of a group that it no longer belongs to. */
@@ -79,50 +82,53 @@ struct subject {
     /* The integrations of the current routes, followed by those of former routes. */
     struct integration_state *integrations, **integrations_end;
     size_t former_count;
-    struct history_event was_muted;
+    struct history_event muted_event;
     struct labels labels;
-    struct str rule;         /* Describes the state of the alerting rule. */
-    struct str muted;        /* Describes the silences and inhibitions that mute it now. */
+    struct str rule_state;   /* Describes the state of the alerting rule. */
+    struct str muted_by;     /* Describes the silences and inhibitions that mute it now. */
     struct str acknowledged; /* see describe_ack() */
     struct route_path *paths;
     size_t paths_count;
 };
+/* The state of one request. */
 struct why {
-    struct listing l;
+    struct listing listing;
     struct subject subjects[ALERTS_MAX];
-    size_t subjects_count, matching;
+    size_t subjects_count, matching_count;
     fingerprint wanted; /* A value of 0 selects any matching alert. */
     struct silence_view *silences;
 };
 
-static void append_time(struct buf *b, const char *before, wall_ms t)
+static void append_time(struct buf *text, const char *prefix, wall_ms t)
 {
-    buf_c(b, before);
-    api_datetime_write(b, wire_time_from_ms(t), 0);
+    buf_c(text, prefix);
+    api_datetime_write(text, wire_time_from_ms(t), 0);
 }
 
-static const struct dispatch_alert_row *row_of(const struct dispatch_view *v, fingerprint fp)
+static const struct dispatch_alert_row *row_of(const struct dispatch_view *view, fingerprint fp)
 {
-    for (size_t i = 0; i < v->alerts_count; i++)
-        if (v->alerts[i].alert->fp == fp)
-            return &v->alerts[i];
+    for (size_t i = 0; i < view->alerts_count; i++)
+        if (view->alerts[i].alert->fp == fp)
+            return &view->alerts[i];
     return NULL;
 }
 
 /* ---- Muting ---- */
 
-static void write_silence(struct buf *text, const struct silence *s)
+static void write_silence(struct buf *text, const struct silence *silence)
 {
     buf_printf(text, "%ssilence %.*s by %.*s, \"%.*s\", until ", text->n ? ", " : "",
-               STR_ARG(s->id), STR_ARG(s->created_by), STR_ARG(s->comment));
-    append_time(text, "", wire_time_to_ms(s->ends_at));
+               STR_ARG(silence->id), STR_ARG(silence->created_by), STR_ARG(silence->comment));
+    append_time(text, "", wire_time_to_ms(silence->ends_at));
 }
 
 /* Describes the acknowledgement that covers the subject. Returns an empty string if there is none. */
-static struct str describe_ack(struct why *w, const struct ack_index *acks, const struct subject *s)
+static struct str describe_ack(struct why *why, const struct ack_index *acks,
+                               const struct subject *subject)
 {
-    const struct ack *ack =
-        s->row ? ack_index_find(acks, s->row->alert->fp, s->row->began_at, w->l.now) : NULL;
+    const struct ack *ack = subject->row ? ack_index_find(acks, subject->row->alert->fp,
+                                                          subject->row->began_at, why->listing.now)
+                                         : NULL;
     if (!ack)
         return STR_EMPTY;
 
@@ -132,32 +138,34 @@ static struct str describe_ack(struct why *w, const struct ack_index *acks, cons
     if (ack->silence->comment.n)
         buf_printf(&text, ", \"%.*s\"", STR_ARG(ack->silence->comment));
     append_time(&text, ", until it resolves or until ", wire_time_to_ms(ack->expires_at));
-    return arena_str_take(w->l.arena, &text);
+    return arena_str_take(why->listing.arena, &text);
 }
 
-static bool would_inhibit(const struct inhibit_rule *r, struct labels source, struct labels target)
+/* Returns true if source would inhibit target, which matches the rule's target side. Alerts that both match both sides do not inhibit each other. */
+static bool would_inhibit(const struct inhibit_rule *rule, struct labels source,
+                          struct labels target)
 {
-    for (size_t i = 0; i < r->equal_count; i++)
-        if (!str_eq(labels_get(source, r->equal[i]), labels_get(target, r->equal[i])))
+    for (size_t i = 0; i < rule->equal_count; i++)
+        if (!str_eq(labels_get(source, rule->equal[i]), labels_get(target, rule->equal[i])))
             return false;
-    return matchers_match(&r->source, source) &&
-           !(matchers_match(&r->source, target) && matchers_match(&r->target, source));
+    return matchers_match(&rule->source, source) &&
+           !(matchers_match(&rule->source, target) && matchers_match(&rule->target, source));
 }
 
 /* Finds a firing alert that would inhibit an alert with the target labels. The inhibitor cannot be
  * used because it only tracks existing alerts. */
-static const struct dispatch_alert_row *find_inhibiting_alert(struct why *w, struct labels target)
+static const struct dispatch_alert_row *find_inhibiting_alert(struct why *why, struct labels target)
 {
-    const struct config *config = w->l.config;
+    const struct config *config = why->listing.config;
     for (size_t r = 0; config && r < config->inhibit_rules_count; r++) {
         struct inhibit_rule rule = inhibit_rule_of(&config->inhibit_rules[r]);
         if (!matchers_match(&rule.target, target))
             continue;
-        for (size_t i = 0; i < w->l.view->alerts_count; i++) {
-            const struct dispatch_alert_row *row = &w->l.view->alerts[i];
-            arena_reset(&w->l.labels);
-            if (wire_time_cmp(row->ends_at, w->l.now) > 0 &&
-                would_inhibit(&rule, alert_labels(row->alert, &w->l.labels), target))
+        for (size_t i = 0; i < why->listing.view->alerts_count; i++) {
+            const struct dispatch_alert_row *row = &why->listing.view->alerts[i];
+            arena_reset(&why->listing.scratch);
+            if (wire_time_cmp(row->ends_at, why->listing.now) > 0 &&
+                would_inhibit(&rule, alert_labels(row->alert, &why->listing.scratch), target))
                 return row;
         }
     }
@@ -166,27 +174,28 @@ static const struct dispatch_alert_row *find_inhibiting_alert(struct why *w, str
 
 /* Describes the silences and the inhibition that mute the subject. Returns an empty string if there
  * are none. */
-static struct str describe_muting(struct why *w, const struct subject *s)
+static struct str describe_muting(struct why *why, const struct subject *subject)
 {
     struct buf text = { 0 };
-    for (size_t i = 0; i < w->silences->n && !api_cancelled(w->l.call); i++)
-        if (silence_state_at(w->silences->v[i], w->l.now) == SILENCE_ACTIVE &&
-            silence_matches(w->silences->v[i], s->labels))
-            write_silence(&text, w->silences->v[i]);
+    for (size_t i = 0; i < why->silences->n && !api_cancelled(why->listing.call); i++)
+        if (silence_state_at(why->silences->v[i], why->listing.now) == SILENCE_ACTIVE &&
+            silence_matches(why->silences->v[i], subject->labels))
+            write_silence(&text, why->silences->v[i]);
 
-    bool inhibited = s->row && s->row->inhibited;
-    const struct dispatch_alert_row *source = inhibited ? row_of(w->l.view, s->row->inhibited_by)
-                                              : s->row  ? NULL
-                                                        : find_inhibiting_alert(w, s->labels);
-
+    bool inhibited = subject->row && subject->row->inhibited;
+    const struct dispatch_alert_row *source = NULL;
+    if (inhibited)
+        source = row_of(why->listing.view, subject->row->inhibited_by);
+    else if (!subject->row)
+        source = find_inhibiting_alert(why, subject->labels);
     if (inhibited || source)
         buf_printf(&text, "%san inhibition rule", text.n ? ", " : "");
     if (source) {
         buf_c(&text, ", because ");
-        labels_write(&text, alert_labels(source->alert, w->l.arena));
+        labels_write(&text, alert_labels(source->alert, why->listing.arena));
         buf_c(&text, " is firing");
     }
-    return arena_str_take(w->l.arena, &text);
+    return arena_str_take(why->listing.arena, &text);
 }
 
 static const struct notify_window *window_at(const struct notify_window *windows, size_t n,
@@ -201,276 +210,324 @@ static const struct notify_window *window_at(const struct notify_window *windows
 
 /* Describes the time intervals that mute a route now. Returns an empty string if the route is
  * active. */
-static struct str describe_time_intervals(struct why *w, const struct route *r)
+static struct str describe_time_intervals(struct why *why, const struct route *route)
 {
     struct buf text = { 0 };
-    const struct notify_window *mute = window_at(r->mute, r->mute_count, w->l.now);
+    const struct notify_window *mute = window_at(route->mute, route->mute_count, why->listing.now);
     if (mute)
         buf_printf(&text, "muted during the time interval %.*s", STR_ARG(mute->name));
-    else if (!window_at(r->active, r->active_count, w->l.now))
-        for (size_t i = 0; i < r->active_count; i++)
+    else if (!window_at(route->active, route->active_count, why->listing.now))
+        for (size_t i = 0; i < route->active_count; i++)
             buf_printf(&text, "%s%.*s", i ? " or " : "active only during the time interval ",
-                       STR_ARG(r->active[i].name));
-    return arena_str_take(w->l.arena, &text);
+                       STR_ARG(route->active[i].name));
+    return arena_str_take(why->listing.arena, &text);
 }
 
 /* ---- Selecting alerts and their routes ---- */
 
 /* Selects up to ALERTS_MAX firing alerts that match the filter. If none matches, derives one
  * subject from the alerting rules or the filter. */
-static void find_subjects(const struct api_call *c, struct why *w)
+static void find_subjects(const struct api_call *call, struct why *why)
 {
-    const struct dispatch_view *v = w->l.view;
-    for (size_t i = 0; i < v->alerts_count; i++) {
-        const struct dispatch_alert_row *row = &v->alerts[i];
-        if ((!w->wanted || w->wanted == row->alert->fp) && listing_matches(&w->l, row) &&
-            w->matching++ < ALERTS_MAX)
-            w->subjects[w->subjects_count++] =
-                (struct subject){ .row = row, .labels = alert_labels(row->alert, w->l.arena) };
+    const struct dispatch_view *view = why->listing.view;
+    for (size_t i = 0; i < view->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &view->alerts[i];
+        if ((why->wanted && why->wanted != row->alert->fp) || !listing_matches(&why->listing, row))
+            continue;
+
+        why->matching_count++;
+        if (why->subjects_count < ALERTS_MAX)
+            why->subjects[why->subjects_count++] =
+                (struct subject){ .row = row,
+                                  .labels = alert_labels(row->alert, why->listing.arena) };
     }
-    if (w->subjects_count)
+    if (why->subjects_count)
         return;
 
-    struct why_rule rule = why_rule_find(c, &w->l);
+    struct why_rule rule = why_rule_find(call, &why->listing);
 
     /* Restrict the history to this alert, and exclude other alerts of the same rule. */
-    if (rule.is_active && !w->wanted)
-        w->wanted = labels_fingerprint(rule.labels);
-    if (rule.is_active && w->wanted != labels_fingerprint(rule.labels))
-        rule = (struct why_rule){ .labels = listing_filter_labels(&w->l) };
-    w->subjects[w->subjects_count++] =
-        (struct subject){ .labels = rule.labels, .rule = rule.description };
+    if (rule.is_active && !why->wanted)
+        why->wanted = labels_fingerprint(rule.labels);
+    if (rule.is_active && why->wanted != labels_fingerprint(rule.labels))
+        rule = (struct why_rule){ .labels = listing_filter_labels(&why->listing) };
+    why->subjects[why->subjects_count++] =
+        (struct subject){ .labels = rule.labels, .rule_state = rule.description };
 }
 
-static void add_integration(struct subject *s, struct integration_state *t)
+static void add_integration(struct subject *subject, struct integration_state *integration)
 {
-    *s->integrations_end = t;
-    s->integrations_end = &t->next;
+    *subject->integrations_end = integration;
+    subject->integrations_end = &integration->next;
 }
 
-static void route_path_init(struct why *w, struct route_path *path, const struct route *route,
-                            struct labels ls)
+/* Prepares the lookups of the alert's group and notification log entries on one route. */
+static void route_path_init(struct why *why, struct route_path *path, const struct route *route,
+                            struct labels labels)
 {
-    const struct notify_receiver *r = &w->l.view->receivers->v[route->receiver_index];
-    struct arena *a = w->l.arena;
+    const struct notify_receiver *receiver =
+        &why->listing.view->receivers->v[route->receiver_index];
+    struct arena *arena = why->listing.arena;
     struct buf key = { 0 };
-    path->lookup = (struct api_alert_route){ .alert = labels_nflog_hash(ls),
-                                             .fp = labels_fingerprint(ls),
-                                             .route = route,
-                                             .group = route_group_labels(a, route, ls),
-                                             .logged = arena_alloc_array(
-                                                 a, r->n, sizeof(struct api_nflog_entry)),
-                                             .logged_count = r->n };
+    path->lookup =
+        (struct api_alert_route){ .alert = labels_nflog_hash(labels),
+                                  .fp = labels_fingerprint(labels),
+                                  .route = route,
+                                  .group = route_group_labels(arena, route, labels),
+                                  .logged = arena_alloc_array(arena, receiver->n,
+                                                              sizeof(struct api_nflog_entry)),
+                                  .logged_count = receiver->n };
 
     route_group_key_write(&key, route, path->lookup.group);
-    path->key = arena_str_take(w->l.arena, &key);
-    path->muted_by_interval = describe_time_intervals(w, route);
-    path->integrations = arena_alloc_array(a, r->n, sizeof *path->integrations);
+    path->key = arena_str_take(why->listing.arena, &key);
+    path->muted_by_interval = describe_time_intervals(why, route);
+    path->integrations = arena_alloc_array(arena, receiver->n, sizeof *path->integrations);
 
-    for (size_t i = 0; i < r->n; i++) {
+    for (size_t i = 0; i < receiver->n; i++) {
         nflog_key_write(&key, path->key,
-                        &(struct nflog_receiver){ r->name, str_c(r->v[i].name), r->v[i].idx });
-        path->lookup.logged[i].key = arena_str_take(w->l.arena, &key);
-        path->integrations[i] =
-            (struct integration_state){ .group = path->key,
-                                        .name = arena_printf(a, "%.*s/%s[%u]", STR_ARG(r->name),
-                                                             r->v[i].name, r->v[i].idx),
-                                        .route = route,
-                                        .logged = &path->lookup.logged[i],
-                                        .no_resolved = !r->v[i].send_resolved };
+                        &(struct nflog_receiver){ receiver->name, str_c(receiver->v[i].name),
+                                                  receiver->v[i].idx });
+        path->lookup.logged[i].key = arena_str_take(why->listing.arena, &key);
+        path->integrations[i] = (struct integration_state){
+            .group = path->key,
+            .name = arena_printf(arena, "%.*s/%s[%u]", STR_ARG(receiver->name), receiver->v[i].name,
+                                 receiver->v[i].idx),
+            .route = route,
+            .logged = &path->lookup.logged[i],
+            .omits_resolved = !receiver->v[i].send_resolved
+        };
     }
 }
 
-static void find_routes(struct why *w, struct subject *s)
+/* Sets the paths of the subject and links their integrations into its list. */
+static void find_routes(struct why *why, struct subject *subject)
 {
-    const struct route_tree *tree = w->l.view->routes;
-    uint32_t *routes = arena_alloc_array(w->l.arena, route_tree_count(tree), sizeof *routes);
-    size_t n = route_tree_match(tree, s->labels, routes, route_tree_count(tree));
-    n = n < CONFIGURED_PATHS_MAX ? n : CONFIGURED_PATHS_MAX;
+    const struct route_tree *tree = why->listing.view->routes;
+    uint32_t *routes =
+        arena_alloc_array(why->listing.arena, route_tree_count(tree), sizeof *routes);
+    size_t configured_count =
+        route_tree_match(tree, subject->labels, routes, route_tree_count(tree));
+    configured_count = min_size(configured_count, CONFIGURED_PATHS_MAX);
 
     /* Each configured route is followed by its derived routes, as far as there is room. */
     const struct route *all[PATHS_MAX];
-    for (size_t i = 0; i < n; i++) {
-        const struct route *r = all[s->paths_count++] = route_tree_at(tree, routes[i]);
-        for (size_t k = 0; k < r->derived_count && s->paths_count + n - i <= PATHS_MAX; k++)
-            all[s->paths_count++] = route_tree_at(tree, r->derived_first + k);
+    for (size_t i = 0; i < configured_count; i++) {
+        const struct route *route = route_tree_at(tree, routes[i]);
+        const size_t configured_left = configured_count - i - 1;
+        all[subject->paths_count++] = route;
+        for (size_t k = 0;
+             k < route->derived_count && subject->paths_count + configured_left < PATHS_MAX; k++)
+            all[subject->paths_count++] = route_tree_at(tree, route->derived_first + k);
     }
 
-    s->paths = arena_alloc_array(w->l.arena, s->paths_count, sizeof *s->paths);
-    s->fp = labels_fingerprint(s->labels);
-    s->integrations_end = &s->integrations;
+    subject->paths =
+        arena_alloc_array(why->listing.arena, subject->paths_count, sizeof *subject->paths);
+    subject->fp = labels_fingerprint(subject->labels);
+    subject->integrations_end = &subject->integrations;
 
-    for (size_t i = 0; i < s->paths_count; i++) {
-        route_path_init(w, &s->paths[i], all[i], s->labels);
-        for (size_t k = 0; k < s->paths[i].lookup.logged_count; k++)
-            add_integration(s, &s->paths[i].integrations[k]);
+    for (size_t i = 0; i < subject->paths_count; i++) {
+        route_path_init(why, &subject->paths[i], all[i], subject->labels);
+        for (size_t k = 0; k < subject->paths[i].lookup.logged_count; k++)
+            add_integration(subject, &subject->paths[i].integrations[k]);
     }
 }
 
 /* ---- History: firing periods ---- */
 
-static struct history_event copy_event(struct why *w, const struct history_event *e)
+/* Copies the fields that the response needs, because the strings of an event last only until the next one is read. */
+static struct history_event copy_event(struct why *why, const struct history_event *event)
 {
-    return (struct history_event){ .at = e->at,
-                                   .count = e->count,
-                                   .resolved = e->resolved,
-                                   .truncated = e->truncated,
-                                   .text = arena_str(w->l.arena, e->text),
-                                   .node = arena_str(w->l.arena, e->node),
-                                   .host = arena_str(w->l.arena, e->host) };
+    return (struct history_event){ .at = event->at,
+                                   .count = event->count,
+                                   .resolved = event->resolved,
+                                   .truncated = event->truncated,
+                                   .text = arena_str(why->listing.arena, event->text),
+                                   .node = arena_str(why->listing.arena, event->node),
+                                   .host = arena_str(why->listing.arena, event->host) };
 }
 
 /* Makes the event's alert the subject if it matches the request. An expiry enters the history only
  * at the group's next flush, so an alert without a resolved event is treated as expired. */
-static void adopt_resolved_alert(struct why *w, struct subject *s, const struct history_event *e)
+static void adopt_resolved_alert(struct why *why, struct subject *subject,
+                                 const struct history_event *event)
 {
-    if (!api_matches(w->l.call, &w->l.filters, e->labels) ||
-        (w->wanted && w->wanted != labels_fingerprint(e->labels)))
+    if (!api_matches(why->listing.call, &why->listing.filters, event->labels) ||
+        (why->wanted && why->wanted != labels_fingerprint(event->labels)))
         return;
 
-    const struct dispatch_alert_row *row = row_of(w->l.view, labels_fingerprint(e->labels));
-    s->expired = e->kind != HISTORY_RESOLVED || e->text.n;
-    s->resolved_at = e->kind == HISTORY_RESOLVED ? history_happened_at(e)
-                                                 : wire_time_to_ms(row ? row->ends_at : w->l.now);
-    s->labels = labels_copy(w->l.arena, e->labels);
+    const struct dispatch_alert_row *row =
+        row_of(why->listing.view, labels_fingerprint(event->labels));
+    subject->expired = event->kind != HISTORY_RESOLVED || event->text.n;
+    if (event->kind == HISTORY_RESOLVED)
+        subject->resolved_at = history_happened_at(event);
+    else
+        subject->resolved_at = wire_time_to_ms(row ? row->ends_at : why->listing.now);
+    subject->labels = labels_copy(why->listing.arena, event->labels);
 }
 
-/* Determines the last firing period of each subject. Events arrive newest first. */
-static void read_firing_periods(struct why *w, struct history_view *history)
+/* Applies an alert event to the subject. Events arrive newest first, so the first firing event begins the last firing period, and a resolution that is read after it ends the period before. */
+static void update_firing_period(struct why *why, struct subject *subject,
+                                 const struct history_event *event)
 {
-    struct history_event e;
-    for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
-        for (struct subject *s = w->subjects; e.labels.n && s < w->subjects + w->subjects_count;
-             s++) {
-            if (!s->row && !s->resolved_at)
-                adopt_resolved_alert(w, s, &e);
-            if (!labels_eq(e.labels, s->labels))
-                continue;
-            if (e.kind == HISTORY_FIRING && !s->began) {
-                s->began = e.at;
-                s->since = s->starts = history_happened_at(&e);
-            } else if (e.kind == HISTORY_MUTED && !s->began) {
-                s->was_muted = copy_event(w, &e);
-            } else if (e.kind == HISTORY_RESOLVED && s->began &&
-                       history_happened_at(&e) > s->since) {
-                s->since = history_happened_at(&e);
-            }
-        }
+    if (!subject->row && !subject->resolved_at)
+        adopt_resolved_alert(why, subject, event);
+    if (!labels_eq(event->labels, subject->labels))
+        return;
+
+    if (event->kind == HISTORY_FIRING && !subject->arrived_at) {
+        subject->arrived_at = event->at;
+        subject->starts_at = history_happened_at(event);
+        subject->period_start = subject->starts_at;
+    } else if (event->kind == HISTORY_MUTED && !subject->arrived_at) {
+        subject->muted_event = copy_event(why, event);
+    } else if (event->kind == HISTORY_RESOLVED && subject->arrived_at) {
+        subject->period_start = max_i64(subject->period_start, history_happened_at(event));
+    }
+}
+
+/* Determines the last firing period of each subject. */
+static void read_firing_periods(struct why *why, struct history_view *history)
+{
+    struct history_event event;
+
+    while (history_view_next(history, &why->listing.scratch, &event)) {
+        if (event.labels.n)
+            for (size_t i = 0; i < why->subjects_count; i++)
+                update_firing_period(why, &why->subjects[i], &event);
+        arena_reset(&why->listing.scratch);
+    }
 }
 
 /* ---- History: notifications ---- */
 
 /* Stores the event if it is newer. Events from other replicas are not strictly ordered by time. */
-static void keep_newest(struct why *w, struct attempt *a, const struct history_event *e,
+static void keep_newest(struct why *why, struct attempt *attempt, const struct history_event *event,
                         enum history_part part)
 {
-    if (e->at > a->at)
-        *a = (struct attempt){ e->at, copy_event(w, e), part };
+    if (event->at > attempt->at)
+        *attempt = (struct attempt){ event->at, copy_event(why, event), part };
 }
 
-static bool begun_after_end(const struct subject *s, const struct history_event *e)
+static bool began_after_resolution(const struct subject *subject, const struct history_event *event)
 {
-    return s->resolved_at && history_happened_at(e) > s->resolved_at;
+    return subject->resolved_at && history_happened_at(event) > subject->resolved_at;
 }
 
 /* Returns true if a notification from before the alert's arrival still applies. This happens if the
  * alert reached other replicas first, or was resolved only between two flushes. */
-static bool still_applies(const struct subject *s, const struct integration_state *t,
-                          const struct history_event *e)
+static bool still_applies(const struct subject *subject,
+                          const struct integration_state *integration,
+                          const struct history_event *event)
 {
-    return s->row && t->route && t->logged->has_alert &&
-           e->at > t->logged->at - t->route->group_interval_ms;
+    return subject->row && integration->route && integration->logged->has_alert &&
+           event->at > integration->logged->at - integration->route->group_interval_ms;
 }
 
 /* Returns the slot for an attempt, or NULL if the attempt is irrelevant to the alert. */
-static struct attempt *attempt_slot(const struct subject *s, struct integration_state *t,
-                                    const struct history_event *e, enum history_part part)
+static struct attempt *attempt_slot(const struct subject *subject,
+                                    struct integration_state *integration,
+                                    const struct history_event *event, enum history_part part)
 {
-    bool sent = e->kind == HISTORY_SENT;
-    if (e->at < s->since && !(sent && still_applies(s, t, e)))
-        return sent && part != HISTORY_PART_NONE ? &t->earlier : NULL;
-    if (!sent && s->row) /* A failed attempt also delays a firing alert that it did not include. */
-        return &t->failed;
+    bool sent = event->kind == HISTORY_SENT;
+    if (event->at < subject->period_start && !(sent && still_applies(subject, integration, event)))
+        return sent && part != HISTORY_PART_NONE ? &integration->earlier : NULL;
+    if (!sent &&
+        subject->row) /* A failed attempt also delays a firing alert that it did not include. */
+        return &integration->failed;
     switch (part) {
     case HISTORY_PART_FIRING:
-        return !sent ? &t->failed : e->at > t->notified.at ? &t->notified : &t->previous;
+        if (!sent)
+            return &integration->failed;
+        return event->at > integration->notified.at ? &integration->notified
+                                                    : &integration->previous;
     case HISTORY_PART_RESOLVED:
-        return sent ? &t->resolved_notified : &t->resolved_failed;
+        return sent ? &integration->resolved_notified : &integration->resolved_failed;
     case HISTORY_PART_TRUNCATED:
-        return &t->cut;
+        return &integration->truncated;
     case HISTORY_PART_UNKNOWN:
-        if (begun_after_end(s, e))
-            return sent ? &t->resolved_unknown : NULL;
-        return sent ? &t->unknown : &t->failed;
+        if (began_after_resolution(subject, event))
+            return sent ? &integration->resolved_unknown : NULL;
+        return sent ? &integration->unknown : &integration->failed;
     case HISTORY_PART_NONE:
         break;
     }
     return NULL;
 }
 
-static void record_attempt(struct why *w, const struct subject *s, struct integration_state *t,
-                           const struct history_event *e, enum history_part part)
+static void record_attempt(struct why *why, const struct subject *subject,
+                           struct integration_state *integration, const struct history_event *event,
+                           enum history_part part)
 {
-    struct attempt *a = attempt_slot(s, t, e, part);
-    if (a == &t->notified)
-        t->previous = t->notified;
-    if (a)
-        keep_newest(w, a, e, part);
-    if (e->kind == HISTORY_SENT)
-        keep_newest(w, &t->last, e, part);
+    struct attempt *attempt = attempt_slot(subject, integration, event, part);
+    if (attempt == &integration->notified)
+        integration->previous = integration->notified;
+    if (attempt)
+        keep_newest(why, attempt, event, part);
+    if (event->kind == HISTORY_SENT)
+        keep_newest(why, &integration->last, event, part);
 }
 
-static bool fits_group(struct why *w, const struct subject *s, const struct history_event *e)
+/* Returns true if the subject has all group labels of a notification event. */
+static bool fits_group(struct why *why, const struct subject *subject,
+                       const struct history_event *event)
 {
-    struct labels group = listing_event_labels(&w->l.labels, e);
+    struct labels group = listing_event_labels(&why->listing.scratch, event);
     for (size_t i = 0; i < group.n; i++)
-        if (!str_eq(group.v[i].value, labels_get(s->labels, group.v[i].name)))
+        if (!str_eq(group.v[i].value, labels_get(subject->labels, group.v[i].name)))
             return false;
     return true;
 }
 
 /* Records a notification event for its integration. Adds the integration if the alert was notified
  * through a route that no longer matches. */
-static void record_notification(struct why *w, struct subject *s, const struct history_event *e)
+static void record_notification(struct why *why, struct subject *subject,
+                                const struct history_event *event)
 {
     static const struct api_nflog_entry not_logged;
-    enum history_part part = history_part_of(e, s->fp);
+    enum history_part part = history_part_of(event, subject->fp);
     bool recorded = false;
 
-    for (struct integration_state *t = s->integrations; t; t = t->next)
-        if (str_eq(t->group, e->group) && str_eq(t->name, e->receiver)) {
-            record_attempt(w, s, t, e, part);
+    for (struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next)
+        if (str_eq(integration->group, event->group) &&
+            str_eq(integration->name, event->receiver)) {
+            record_attempt(why, subject, integration, event, part);
             recorded = true;
         }
 
-    if (recorded || part == HISTORY_PART_NONE || e->at < s->since)
+    if (recorded || part == HISTORY_PART_NONE || event->at < subject->period_start)
         return;
-    if (part == HISTORY_PART_UNKNOWN || s->former_count == FORMER_MAX) {
-        s->unlisted = s->unlisted ||
-                      (e->kind == HISTORY_SENT && !begun_after_end(s, e) && fits_group(w, s, e));
+    if (part == HISTORY_PART_UNKNOWN || subject->former_count == FORMER_MAX) {
+        subject->unlisted = subject->unlisted || (event->kind == HISTORY_SENT &&
+                                                  !began_after_resolution(subject, event) &&
+                                                  fits_group(why, subject, event));
         return;
     }
 
-    struct integration_state *t = ARENA_NEW(w->l.arena, struct integration_state);
-    *t = (struct integration_state){ .group = arena_str(w->l.arena, e->group),
-                                     .name = arena_str(w->l.arena, e->receiver),
-                                     .logged = &not_logged };
-    add_integration(s, t);
-    s->former_count++;
-    record_attempt(w, s, t, e, part);
+    struct integration_state *integration = ARENA_NEW(why->listing.arena, struct integration_state);
+    *integration =
+        (struct integration_state){ .group = arena_str(why->listing.arena, event->group),
+                                    .name = arena_str(why->listing.arena, event->receiver),
+                                    .logged = &not_logged };
+    add_integration(subject, integration);
+    subject->former_count++;
+    record_attempt(why, subject, integration, event, part);
 }
 
-static void read_notifications(struct why *w, struct history_view *history)
+static void read_notifications(struct why *why, struct history_view *history)
 {
-    struct history_event e;
-    for (; history_view_next(history, &w->l.labels, &e); arena_reset(&w->l.labels))
-        for (size_t i = 0;
-             (e.kind == HISTORY_SENT || e.kind == HISTORY_FAILED) && i < w->subjects_count; i++)
-            record_notification(w, &w->subjects[i], &e);
+    struct history_event event;
+    while (history_view_next(history, &why->listing.scratch, &event)) {
+        if (event.kind == HISTORY_SENT || event.kind == HISTORY_FAILED)
+            for (size_t i = 0; i < why->subjects_count; i++)
+                record_notification(why, &why->subjects[i], &event);
+        arena_reset(&why->listing.scratch);
+    }
 }
 
 /* ---- Summary ---- */
 
+/* Whether a step stops the alert or lets it pass. The response has it as "ok": false, true or null. */
 enum outcome { STOPS, PASSES, INFORMATIONAL };
 
 /* The result for one integration. The summary lists results in this order. */
@@ -492,34 +549,41 @@ static const struct {
     [NOT_NOTIFIED] = { "was not notified", INFORMATIONAL },
 };
 
-static bool is_logged(const struct subject *s, const struct integration_state *t)
+/* Returns true if the notification log lists the alert as firing in the subject's firing period. */
+static bool is_logged(const struct subject *subject, const struct integration_state *integration)
 {
-    return t->logged->has_alert && (s->row || t->logged->at >= s->since);
+    return integration->logged->has_alert &&
+           (subject->row || integration->logged->at >= subject->period_start);
 }
 
 /* The notification log also lists alerts that max_alerts removed, so it counts as evidence only if
  * the alert was not truncated. */
-static bool was_notified(const struct subject *s, const struct integration_state *t)
+static bool was_notified(const struct subject *subject, const struct integration_state *integration)
 {
-    return t->notified.at ||
-           (is_logged(s, t) && (!t->last.event.truncated || t->last.part == HISTORY_PART_FIRING));
+    return integration->notified.at ||
+           (is_logged(subject, integration) &&
+            (!integration->last.event.truncated || integration->last.part == HISTORY_PART_FIRING));
 }
 
-static enum delivery_result result_of(const struct subject *s, const struct integration_state *t)
+/* Decides what to report for an integration. A failure that is still going on takes precedence. After that, the strongest evidence of a delivery wins. */
+static enum delivery_result result_of(const struct subject *subject,
+                                      const struct integration_state *integration)
 {
-    if (s->row && t->route && t->failed.at > t->logged->at && t->failed.at > t->last.at)
+    if (subject->row && integration->route && integration->failed.at > integration->logged->at &&
+        integration->failed.at > integration->last.at)
         return FAILED;
-    if (was_notified(s, t))
+    if (was_notified(subject, integration))
         return NOTIFIED;
-    if (t->unknown.at || (is_logged(s, t) && t->last.part == HISTORY_PART_UNKNOWN))
+    if (integration->unknown.at ||
+        (is_logged(subject, integration) && integration->last.part == HISTORY_PART_UNKNOWN))
         return UNKNOWN;
-    if (t->cut.at || is_logged(s, t))
+    if (integration->truncated.at || is_logged(subject, integration))
         return TRUNCATED;
-    if (s->row && t->route)
+    if (subject->row && integration->route)
         return NOT_NOTIFIED;
-    return t->failed.at                             ? FAILED
-           : t->earlier.part == HISTORY_PART_FIRING ? NOTIFIED_EARLIER
-                                                    : NOT_NOTIFIED;
+    if (integration->failed.at)
+        return FAILED;
+    return integration->earlier.part == HISTORY_PART_FIRING ? NOTIFIED_EARLIER : NOT_NOTIFIED;
 }
 
 /* The event of a delivered notification has a text only if one of its templates failed to render. */
@@ -530,123 +594,141 @@ static void append_template_error(struct buf *text, const struct attempt *sent)
 }
 
 /* Describes whether the resolution was sent, and returns the outcome of that step. */
-static enum outcome describe_resolution(const struct integration_state *t, struct buf *text)
+static enum outcome describe_resolution(const struct integration_state *integration,
+                                        struct buf *text)
 {
-    if (t->resolved_notified.at && t->resolved_notified.at >= t->notified.at) {
-        append_time(text, "the resolution was sent at ", t->resolved_notified.at);
-        append_template_error(text, &t->resolved_notified);
-        return t->resolved_notified.event.text.n ? INFORMATIONAL : PASSES;
+    if (integration->resolved_notified.at &&
+        integration->resolved_notified.at >= integration->notified.at) {
+        append_time(text, "the resolution was sent at ", integration->resolved_notified.at);
+        append_template_error(text, &integration->resolved_notified);
+        return integration->resolved_notified.event.text.n ? INFORMATIONAL : PASSES;
     }
-    if (t->resolved_unknown.at) {
+    if (integration->resolved_unknown.at) {
         buf_c(text, "it is unknown whether the resolution was sent");
-    } else if (t->resolved_failed.at) {
+    } else if (integration->resolved_failed.at) {
         buf_printf(text, "the resolution was not delivered: %.*s",
-                   STR_ARG(t->resolved_failed.event.text));
+                   STR_ARG(integration->resolved_failed.event.text));
         return STOPS;
     } else {
-        buf_c(text, t->no_resolved ? "the resolution is not sent (send_resolved: false)"
-                                   : "no notification of the resolution is recorded");
+        buf_c(text, integration->omits_resolved
+                        ? "the resolution is not sent (send_resolved: false)"
+                        : "no notification of the resolution is recorded");
     }
     return INFORMATIONAL;
 }
 
-static bool reports_resolution(const struct subject *s, const struct integration_state *t)
+static bool reports_resolution(const struct subject *subject,
+                               const struct integration_state *integration)
 {
-    return !s->row && (was_notified(s, t) || t->resolved_notified.at || t->resolved_failed.at);
+    return !subject->row && (was_notified(subject, integration) ||
+                             integration->resolved_notified.at || integration->resolved_failed.at);
 }
 
-static void describe_result(const struct subject *s, const struct integration_state *t,
+static void describe_result(const struct subject *subject,
+                            const struct integration_state *integration,
                             enum delivery_result result, struct buf *text)
 {
-    buf_printf(text, "%.*s %s", STR_ARG(t->name), results[result].words);
-    if (!s->row && (result == NOTIFIED || result == NOT_NOTIFIED))
+    buf_printf(text, "%.*s %s", STR_ARG(integration->name), results[result].words);
+    if (!subject->row && (result == NOTIFIED || result == NOT_NOTIFIED))
         buf_c(text, " that the alert fired");
-    if (!t->route)
+    if (!integration->route)
         buf_c(text, " (through a route that no longer matches)");
-    else if (t->route->kind == ROUTE_ESCALATION)
-        buf_printf(text, " (escalation step %u)", t->route->step);
-    else if (t->route->kind == ROUTE_FALLBACK)
-        buf_printf(text, " (as the fallback for %.*s)", STR_ARG(t->route->primary->receiver));
+    else if (integration->route->kind == ROUTE_ESCALATION)
+        buf_printf(text, " (escalation step %u)", integration->route->step);
+    else if (integration->route->kind == ROUTE_FALLBACK)
+        buf_printf(text, " (as the fallback for %.*s)",
+                   STR_ARG(integration->route->primary->receiver));
     if (result == FAILED)
-        buf_printf(text, ": %.*s%s", STR_ARG(t->failed.event.text),
-                   was_notified(s, t) ? "; it was notified of this alert earlier" : "");
+        buf_printf(text, ": %.*s%s", STR_ARG(integration->failed.event.text),
+                   was_notified(subject, integration) ? "; it was notified of this alert earlier"
+                                                      : "");
     if (result == NOTIFIED)
-        append_template_error(text, &t->notified);
-    if (reports_resolution(s, t)) {
+        append_template_error(text, &integration->notified);
+    if (reports_resolution(subject, integration)) {
         buf_c(text, "; ");
-        describe_resolution(t, text);
+        describe_resolution(integration, text);
     }
     buf_c(text, ". ");
 }
 
 /* Explains why no integration was notified, if neither the resolution nor the routes explain it. */
-static void describe_past_delay(const struct subject *s, struct buf *text)
+static void describe_past_delay(const struct subject *subject, struct buf *text)
 {
-    int64_t lasted = s->resolved_at - s->starts;
-    bool open = false, brief = true;
-    for (const struct route_path *path = s->paths; path < s->paths + s->paths_count; path++)
+    int64_t duration_ms = subject->resolved_at - subject->starts_at;
+    bool has_usable_route = false, ended_before_flush = true;
+    for (const struct route_path *path = subject->paths;
+         path < subject->paths + subject->paths_count; path++)
         if (path->lookup.route->kind == ROUTE_CONFIGURED && path->lookup.logged_count &&
             !path->muted_by_interval.n) {
-            open = true;
-            brief = brief && (lasted < path->lookup.route->group_wait_ms ||
-                              lasted < path->lookup.route->group_interval_ms);
+            has_usable_route = true;
+            ended_before_flush =
+                ended_before_flush && (duration_ms < path->lookup.route->group_wait_ms ||
+                                       duration_ms < path->lookup.route->group_interval_ms);
         }
 
-    if (open && s->row && s->was_muted.at)
-        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(s->was_muted.text));
-    else if (open && s->resolved_at && s->began && brief && !s->was_muted.at)
+    if (has_usable_route && subject->row && subject->muted_event.at)
+        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
+    else if (has_usable_route && subject->resolved_at && subject->arrived_at &&
+             ended_before_flush && !subject->muted_event.at)
         buf_c(text, "The alert resolved within its group's group_wait or group_interval. ");
 }
 
 /* Writes one sentence per integration with a relevant attempt, or a single sentence if there is
  * none. */
-static void describe_attempts(const struct subject *s, struct buf *text)
+static void describe_attempts(const struct subject *subject, struct buf *text)
 {
     size_t before = text->n;
     for (enum delivery_result result = FAILED; result <= NOT_NOTIFIED; result++)
-        for (const struct integration_state *t = s->integrations; t; t = t->next)
-            if (result_of(s, t) == result && (result != NOT_NOTIFIED || reports_resolution(s, t)))
-                describe_result(s, t, result, text);
+        for (const struct integration_state *integration = subject->integrations; integration;
+             integration = integration->next)
+            if (result_of(subject, integration) == result &&
+                (result != NOT_NOTIFIED || reports_resolution(subject, integration)))
+                describe_result(subject, integration, result, text);
 
     if (text->n > before)
         return;
-    buf_printf(text, "No notification %s sent%s. ", s->unlisted ? "is known to have been" : "was",
-               s->row ? "" : " while the alert fired");
-    if (!s->unlisted)
-        describe_past_delay(s, text);
+    buf_printf(text, "No notification %s sent%s. ",
+               subject->unlisted ? "is known to have been" : "was",
+               subject->row ? "" : " while the alert fired");
+    if (!subject->unlisted)
+        describe_past_delay(subject, text);
 }
 
 /* Returns true if there is evidence that the alert fired. A peer's notification counts even if this
  * replica never had the alert. */
-static bool is_known(const struct subject *s)
+static bool is_known(const struct subject *subject)
 {
-    for (const struct integration_state *t = s->integrations; t; t = t->next)
-        if (t->notified.at || t->resolved_notified.at)
+    for (const struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next)
+        if (integration->notified.at || integration->resolved_notified.at)
             return true;
-    return s->row || s->resolved_at;
+    return subject->row || subject->resolved_at;
 }
 
 /* Returns true if a derived route has sent the alert, or has tried to. */
-static bool was_used(const struct subject *s, const struct route_path *path)
+static bool was_used(const struct subject *subject, const struct route_path *path)
 {
     for (size_t i = 0; i < path->lookup.logged_count; i++)
-        if (result_of(s, &path->integrations[i]) != NOT_NOTIFIED)
+        if (result_of(subject, &path->integrations[i]) != NOT_NOTIFIED)
             return true;
     return false;
 }
 
 /* Announces the next escalation step, if there is one. */
-static void describe_next_escalation(struct why *w, const struct subject *s, struct buf *text)
+static void describe_next_escalation(struct why *why, const struct subject *subject,
+                                     struct buf *text)
 {
     const struct api_alert_route *next = NULL;
-    for (const struct route_path *path = s->paths; path < s->paths + s->paths_count; path++)
+    for (const struct route_path *path = subject->paths;
+         path < subject->paths + subject->paths_count; path++)
         if (path->lookup.route->kind == ROUTE_ESCALATION &&
-            path->lookup.due > wire_time_to_ms(w->l.now) && (!next || path->lookup.due < next->due))
+            path->lookup.due > wire_time_to_ms(why->listing.now) &&
+            (!next || path->lookup.due < next->due))
             next = &path->lookup;
     if (!next)
         return;
 
-    if (s->acknowledged.n) {
+    if (subject->acknowledged.n) {
         buf_c(text, "It does not escalate while it is acknowledged. ");
         return;
     }
@@ -657,21 +739,22 @@ static void describe_next_escalation(struct why *w, const struct subject *s, str
 }
 
 /* Explains why a route is not notifying now. */
-static void describe_route_delay(struct why *w, const struct subject *s,
+static void describe_route_delay(struct why *why, const struct subject *subject,
                                  const struct route_path *path, struct buf *text)
 {
     struct str receiver = path->lookup.route->receiver;
     bool waits = false;
     for (size_t i = 0; i < path->lookup.logged_count; i++)
-        waits |= s->row && !path->lookup.logged[i].has_alert &&
-                 result_of(s, &path->integrations[i]) != FAILED;
+        if (subject->row && !path->lookup.logged[i].has_alert &&
+            result_of(subject, &path->integrations[i]) != FAILED)
+            waits = true;
 
     if (path->lookup.logged_count == 0) {
         buf_printf(text, "The receiver %.*s has no integration. ", STR_ARG(receiver));
     } else if (path->muted_by_interval.n) {
         buf_printf(text, "The route to %.*s is %.*s. ", STR_ARG(receiver),
                    STR_ARG(path->muted_by_interval));
-    } else if (waits && path->lookup.next_flush <= wire_time_to_ms(w->l.now)) {
+    } else if (waits && path->lookup.next_flush <= wire_time_to_ms(why->listing.now)) {
         buf_printf(text,
                    "The group for %.*s is due and is waiting for the cluster or for the receiver. ",
                    STR_ARG(receiver));
@@ -682,261 +765,283 @@ static void describe_route_delay(struct why *w, const struct subject *s,
     }
 }
 
-static void describe_resolved_alert(const struct subject *s, struct buf *text)
+static void describe_resolved_alert(const struct subject *subject, struct buf *text)
 {
-    append_time(text, "The alert resolved at ", s->resolved_at);
-    buf_c(text, s->expired ? " because no client resent it. " : ". ");
-    if (s->was_muted.at)
-        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(s->was_muted.text));
+    append_time(text, "The alert resolved at ", subject->resolved_at);
+    buf_c(text, subject->expired ? " because no client resent it. " : ". ");
+    if (subject->muted_event.at)
+        buf_printf(text, "The alert was muted %.*s. ", STR_ARG(subject->muted_event.text));
 }
 
 /* Writes the summary, most important fact first. Every sentence ends with a space. */
-static void write_summary(struct why *w, const struct subject *s, struct buf *text)
+static void write_summary(struct why *why, const struct subject *subject, struct buf *text)
 {
-    if (s->row && s->muted.n) {
+    if (subject->row && subject->muted_by.n) {
         buf_printf(text, "No notification is sent: the alert is muted by %.*s. ",
-                   STR_ARG(s->muted));
-        for (const struct integration_state *t = s->integrations; t; t = t->next)
-            if (was_notified(s, t))
-                buf_printf(text, "%.*s was notified earlier. ", STR_ARG(t->name));
+                   STR_ARG(subject->muted_by));
+        for (const struct integration_state *integration = subject->integrations; integration;
+             integration = integration->next)
+            if (was_notified(subject, integration))
+                buf_printf(text, "%.*s was notified earlier. ", STR_ARG(integration->name));
         return;
     }
 
-    if (s->resolved_at)
-        describe_resolved_alert(s, text);
-    else if (!is_known(s))
+    if (subject->resolved_at)
+        describe_resolved_alert(subject, text);
+    else if (!is_known(subject))
         buf_c(text, "No such alert is firing. The steps show how one would be routed. ");
-    else if (!s->row)
+    else if (!subject->row)
         buf_c(text,
               "The alert is not firing. Only other replicas may have a record of when it fired. ");
 
-    if (is_known(s))
-        describe_attempts(s, text);
-    if (s->acknowledged.n)
+    if (is_known(subject))
+        describe_attempts(subject, text);
+    if (subject->acknowledged.n)
         buf_printf(text,
                    "The alert is acknowledged %.*s. Its group is not repeated while all of its "
                    "firing alerts are acknowledged. ",
-                   STR_ARG(s->acknowledged));
-    if (s->rule.n)
-        buf_printf(text, "The alerting rule %.*s. ", STR_ARG(s->rule));
-    if (s->muted.n)
+                   STR_ARG(subject->acknowledged));
+    if (subject->rule_state.n)
+        buf_printf(text, "The alerting rule %.*s. ", STR_ARG(subject->rule_state));
+    if (subject->muted_by.n)
         buf_printf(text, "A new alert with these labels would be muted by %.*s. ",
-                   STR_ARG(s->muted));
+                   STR_ARG(subject->muted_by));
 
-    for (size_t i = 0; i < s->paths_count; i++)
-        if (s->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
-            describe_route_delay(w, s, &s->paths[i], text);
-    describe_next_escalation(w, s, text);
+    for (size_t i = 0; i < subject->paths_count; i++)
+        if (subject->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
+            describe_route_delay(why, subject, &subject->paths[i], text);
+    describe_next_escalation(why, subject, text);
 }
 
 /* ---- Steps ---- */
 
-static void step_begin(struct json_writer *w, const char *name, enum outcome outcome,
+/* Opens the object of a step, and empties text for the next step. */
+static void step_begin(struct json_writer *out, const char *name, enum outcome outcome,
                        struct buf *text)
 {
-    jw_object(w);
-    jw_kv(w, STR("step"), str_c(name));
-    jw_key(w, STR("ok"));
+    jw_object(out);
+    jw_kv(out, STR("step"), str_c(name));
+    jw_key(out, STR("ok"));
     if (outcome == INFORMATIONAL)
-        jw_null(w);
+        jw_null(out);
     else
-        jw_bool(w, outcome == PASSES);
-    jw_kv(w, STR("text"), buf_view(text));
+        jw_bool(out, outcome == PASSES);
+    jw_kv(out, STR("text"), buf_view(text));
     buf_reset(text);
 }
 
-static void step(struct json_writer *w, const char *name, enum outcome outcome, struct buf *text)
+static void write_step(struct json_writer *out, const char *name, enum outcome outcome,
+                       struct buf *text)
 {
-    step_begin(w, name, outcome, text);
-    jw_object_end(w);
+    step_begin(out, name, outcome, text);
+    jw_object_end(out);
 }
 
-static void append_event(struct buf *text, const char *before, const struct history_event *e)
+static void append_event(struct buf *text, const char *prefix, const struct history_event *event)
 {
-    append_time(text, before, e->at);
-    if (e->node.n)
-        buf_printf(text, " by %.*s", STR_ARG(e->host.n ? e->host : e->node));
+    append_time(text, prefix, event->at);
+    if (event->node.n)
+        buf_printf(text, " by %.*s", STR_ARG(event->host.n ? event->host : event->node));
 }
 
 /* Returns true if two replicas sent the same notification within one group interval. */
-static bool has_duplicate(const struct integration_state *t)
+static bool has_duplicate(const struct integration_state *integration)
 {
-    return t->route && t->previous.at && !str_eq(t->previous.event.node, t->notified.event.node) &&
-           t->previous.event.count == t->notified.event.count &&
-           t->notified.at - t->previous.at < t->route->group_interval_ms;
+    return integration->route && integration->previous.at &&
+           !str_eq(integration->previous.event.node, integration->notified.event.node) &&
+           integration->previous.event.count == integration->notified.event.count &&
+           integration->notified.at - integration->previous.at <
+               integration->route->group_interval_ms;
 }
 
 /* Writes the steps for one integration: sent, and if applicable duplicate and resolved. */
-static void write_integration(const struct subject *s, const struct integration_state *t,
-                              struct json_writer *out, struct buf *text)
+static void write_integration(const struct subject *subject,
+                              const struct integration_state *integration, struct json_writer *out,
+                              struct buf *text)
 {
-    enum delivery_result result = result_of(s, t);
-    buf_printf(text, "%.*s: ", STR_ARG(t->name));
+    enum delivery_result result = result_of(subject, integration);
+    buf_printf(text, "%.*s: ", STR_ARG(integration->name));
     if (result == FAILED) {
-        buf_str(text, t->failed.event.text);
-        append_event(text, ", last attempt at ", &t->failed.event);
-        if (was_notified(s, t))
+        buf_str(text, integration->failed.event.text);
+        append_event(text, ", last attempt at ", &integration->failed.event);
+        if (was_notified(subject, integration))
             append_time(text, "; notified earlier at ",
-                        t->notified.at ? t->notified.at : t->logged->at);
-    } else if (result == NOTIFIED && t->notified.at) {
+                        integration->notified.at ? integration->notified.at
+                                                 : integration->logged->at);
+    } else if (result == NOTIFIED && integration->notified.at) {
         buf_c(text, "notification sent");
-        listing_event_counts(text, &t->notified.event);
-        append_event(text, " at ", &t->notified.event);
-        append_template_error(text, &t->notified);
+        listing_event_counts(text, &integration->notified.event);
+        append_event(text, " at ", &integration->notified.event);
+        append_template_error(text, &integration->notified);
     } else if (result == NOTIFIED) {
-        append_time(text, "notified, according to the notification log, at ", t->logged->at);
+        append_time(text, "notified, according to the notification log, at ",
+                    integration->logged->at);
     } else if (result == NOTIFIED_EARLIER) {
-        append_event(text, "notified of an earlier firing at ", &t->earlier.event);
+        append_event(text, "notified of an earlier firing at ", &integration->earlier.event);
     } else if (result != NOT_NOTIFIED) {
         buf_c(text, results[result].words);
-    } else if (s->row && t->last.at) {
+    } else if (subject->row && integration->last.at) {
         append_event(text, "the alert was not in the last notification of its group at ",
-                     &t->last.event);
+                     &integration->last.event);
     } else {
-        buf_c(text, s->row ? "not notified yet" : "not notified");
+        buf_c(text, subject->row ? "not notified yet" : "not notified");
     }
 
-    step(out, "sent",
-         result == NOTIFIED && t->notified.event.text.n ? INFORMATIONAL : results[result].outcome,
-         text);
-    if (result == NOTIFIED && has_duplicate(t)) {
-        buf_str(text, t->name);
-        append_event(text, ": also notified at ", &t->previous.event);
+    write_step(out, "sent",
+               result == NOTIFIED && integration->notified.event.text.n ? INFORMATIONAL
+                                                                        : results[result].outcome,
+               text);
+    if (result == NOTIFIED && has_duplicate(integration)) {
+        buf_str(text, integration->name);
+        append_event(text, ": also notified at ", &integration->previous.event);
         buf_c(text, "; replicas send duplicates if they cannot reach each other in time");
-        step(out, "duplicate", INFORMATIONAL, text);
+        write_step(out, "duplicate", INFORMATIONAL, text);
     }
 
-    if (reports_resolution(s, t)) {
-        buf_printf(text, "%.*s: ", STR_ARG(t->name));
-        step(out, "resolved", describe_resolution(t, text), text);
+    if (reports_resolution(subject, integration)) {
+        buf_printf(text, "%.*s: ", STR_ARG(integration->name));
+        write_step(out, "resolved", describe_resolution(integration, text), text);
     }
 }
 
-static void write_route(struct why *w, const struct subject *s, const struct route_path *path,
-                        struct json_writer *out, struct buf *text)
+/* Writes the route and group steps of a configured route, and the steps of its integrations. */
+static void write_route(struct why *why, const struct subject *subject,
+                        const struct route_path *path, struct json_writer *out, struct buf *text)
 {
-    const struct route *r = path->lookup.route;
-    buf_printf(text, "%.*s -> %.*s", STR_ARG(r->key), STR_ARG(r->receiver));
-    if (r->parent && !str_eq(r->parent->receiver, r->receiver))
-        buf_printf(text, " (the parent route uses %.*s)", STR_ARG(r->parent->receiver));
+    const struct route *route = path->lookup.route;
+    buf_printf(text, "%.*s -> %.*s", STR_ARG(route->key), STR_ARG(route->receiver));
+    if (route->parent && !str_eq(route->parent->receiver, route->receiver))
+        buf_printf(text, " (the parent route uses %.*s)", STR_ARG(route->parent->receiver));
     if (path->muted_by_interval.n)
         buf_printf(text, "; %.*s", STR_ARG(path->muted_by_interval));
     if (path->lookup.logged_count == 0)
         buf_c(text, "; the receiver has no integration");
     step_begin(out, "route",
                path->muted_by_interval.n || path->lookup.logged_count == 0 ? STOPS : PASSES, text);
-    jw_kv_u64(out, STR("route"), r->index);
+    jw_kv_u64(out, STR("route"), route->index);
     jw_object_end(out);
 
     labels_write(text, path->lookup.group);
     buf_c(text, "; group_wait ");
-    duration_write(text, r->group_wait_ms);
+    duration_write(text, route->group_wait_ms);
     buf_c(text, ", group_interval ");
-    duration_write(text, r->group_interval_ms);
+    duration_write(text, route->group_interval_ms);
     buf_c(text, ", repeat_interval ");
-    duration_write(text, r->repeat_interval_ms);
-    if (s->row && path->lookup.next_flush)
+    duration_write(text, route->repeat_interval_ms);
+    if (subject->row && path->lookup.next_flush)
         append_time(text,
-                    path->lookup.next_flush > wire_time_to_ms(w->l.now) ? "; next flush at "
-                                                                        : "; flush due since ",
+                    path->lookup.next_flush > wire_time_to_ms(why->listing.now)
+                        ? "; next flush at "
+                        : "; flush due since ",
                     path->lookup.next_flush);
-    step(out, "group", PASSES, text);
+    write_step(out, "group", PASSES, text);
 
-    for (size_t i = 0; is_known(s) && i < path->lookup.logged_count; i++)
-        write_integration(s, &path->integrations[i], out, text);
+    for (size_t i = 0; is_known(subject) && i < path->lookup.logged_count; i++)
+        write_integration(subject, &path->integrations[i], out, text);
 }
 
 /* Writes the step for an escalation step or a fallback, and those of its integrations if it was used. */
-static void write_derived_route(struct why *w, const struct subject *s,
+static void write_derived_route(struct why *why, const struct subject *subject,
                                 const struct route_path *path, struct json_writer *out,
                                 struct buf *text)
 {
-    const struct route *r = path->lookup.route;
-    const bool is_fallback = r->kind == ROUTE_FALLBACK, used = was_used(s, path);
+    const struct route *route = path->lookup.route;
+    const bool is_fallback = route->kind == ROUTE_FALLBACK, used = was_used(subject, path);
     if (is_fallback)
-        buf_printf(text, "%.*s if delivery to %.*s is rejected or fails for ", STR_ARG(r->receiver),
-                   STR_ARG(r->primary->receiver));
+        buf_printf(text, "%.*s if delivery to %.*s is rejected or fails for ",
+                   STR_ARG(route->receiver), STR_ARG(route->primary->receiver));
     else
-        buf_printf(text, "step %u to %.*s after ", r->step, STR_ARG(r->receiver));
-    duration_write(text, is_fallback ? r->fallback_after_ms : r->step_after_ms);
+        buf_printf(text, "step %u to %.*s after ", route->step, STR_ARG(route->receiver));
+    duration_write(text, is_fallback ? route->fallback_after_ms : route->step_after_ms);
 
     const wall_ms due = path->lookup.due;
-    if (due && r->step && s->acknowledged.n && !used)
+    if (due && route->step && subject->acknowledged.n && !used)
         buf_c(text, "; stopped by the acknowledgement");
     else if (due)
-        append_time(text, due > wire_time_to_ms(w->l.now) ? "; due at " : "; due since ", due);
-    else if (is_fallback && s->row)
+        append_time(text, due > wire_time_to_ms(why->listing.now) ? "; due at " : "; due since ",
+                    due);
+    else if (is_fallback && subject->row)
         buf_c(text, "; not needed now");
-    step(out, is_fallback ? "fallback" : "escalation", used ? PASSES : INFORMATIONAL, text);
+    write_step(out, is_fallback ? "fallback" : "escalation", used ? PASSES : INFORMATIONAL, text);
 
     for (size_t i = 0; used && i < path->lookup.logged_count; i++)
-        write_integration(s, &path->integrations[i], out, text);
+        write_integration(subject, &path->integrations[i], out, text);
 }
 
-static void write_subject(struct why *w, const struct subject *s, struct json_writer *out)
+/* Writes the step for a firing alert, and another one if its state is uncertain. */
+static void write_firing(struct why *why, const struct subject *subject, struct json_writer *out,
+                         struct buf *text)
+{
+    bool starts_in_future = wire_time_cmp(subject->row->alert->starts_at, why->listing.now) > 0;
+    append_time(text, starts_in_future ? "although its start time is in the future, at " : "since ",
+                wire_time_to_ms(subject->row->alert->starts_at));
+    append_time(text, ", last received at ", wire_time_to_ms(subject->row->updated_at));
+    write_step(out, "firing", PASSES, text);
+    if (subject->row->uncertain) {
+        if (wire_time_cmp(subject->row->ends_at, why->listing.now) > 0) {
+            buf_c(text, "one source has resolved it, and another has not reported since");
+        } else {
+            append_time(text, "it stopped firing at ", wire_time_to_ms(subject->row->ends_at));
+            buf_c(text, ", but its source may have been unable to report");
+        }
+        buf_c(text, "; it is neither repeated nor notified as resolved until that is clear");
+        write_step(out, "uncertain", INFORMATIONAL, text);
+    }
+}
+
+/* Writes the explanation for one alert: its summary, its labels and its steps. */
+static void write_subject(struct why *why, const struct subject *subject, struct json_writer *out)
 {
     struct buf text = { 0 };
     jw_object(out);
-    write_summary(w, s, &text);
+    write_summary(why, subject, &text);
     jw_kv(out, STR("summary"), str_trim(buf_view(&text)));
     buf_reset(&text);
-    api_write_labels(out, STR("labels"), s->labels);
+    api_write_labels(out, STR("labels"), subject->labels);
 
     jw_key_array(out, STR("steps"));
-    if (s->row) {
-        bool ahead = wire_time_cmp(s->row->alert->starts_at, w->l.now) > 0;
-        append_time(&text, ahead ? "although its start time is in the future, at " : "since ",
-                    wire_time_to_ms(s->row->alert->starts_at));
-        append_time(&text, ", last received at ", wire_time_to_ms(s->row->updated_at));
-        step(out, "firing", PASSES, &text);
-        if (s->row->uncertain) {
-            if (wire_time_cmp(s->row->ends_at, w->l.now) > 0) {
-                buf_c(&text, "one source has resolved it, and another has not reported since");
-            } else {
-                append_time(&text, "it stopped firing at ", wire_time_to_ms(s->row->ends_at));
-                buf_c(&text, ", but its source may have been unable to report");
-            }
-            buf_c(&text, "; it is neither repeated nor notified as resolved until that is clear");
-            step(out, "uncertain", INFORMATIONAL, &text);
-        }
-    } else if (s->resolved_at && s->began) {
-        append_time(&text, "from ", s->starts);
-        append_time(&text, " until ", s->resolved_at);
-        step(out, "fired", PASSES, &text);
+    if (subject->row) {
+        write_firing(why, subject, out, &text);
+    } else if (subject->resolved_at && subject->arrived_at) {
+        append_time(&text, "from ", subject->starts_at);
+        append_time(&text, " until ", subject->resolved_at);
+        write_step(out, "fired", PASSES, &text);
     }
 
-    if (s->rule.n) {
-        buf_str(&text, s->rule);
-        step(out, "rule", INFORMATIONAL, &text);
+    if (subject->rule_state.n) {
+        buf_str(&text, subject->rule_state);
+        write_step(out, "rule", INFORMATIONAL, &text);
     }
 
-    buf_str(&text, s->muted.n ? s->muted : STR("no silence and no inhibition"));
-    if (s->was_muted.at && !s->muted.n) {
-        append_time(&text, " now; the alert was muted at ", s->was_muted.at);
-        buf_printf(&text, " %.*s", STR_ARG(s->was_muted.text));
+    buf_str(&text, subject->muted_by.n ? subject->muted_by : STR("no silence and no inhibition"));
+    if (subject->muted_event.at && !subject->muted_by.n) {
+        append_time(&text, " now; the alert was muted at ", subject->muted_event.at);
+        buf_printf(&text, " %.*s", STR_ARG(subject->muted_event.text));
     }
-    step(out, "muted by", s->muted.n ? STOPS : PASSES, &text);
-    if (s->acknowledged.n) {
-        buf_str(&text, s->acknowledged);
-        step(out, "ack", INFORMATIONAL, &text);
+    write_step(out, "muted by", subject->muted_by.n ? STOPS : PASSES, &text);
+    if (subject->acknowledged.n) {
+        buf_str(&text, subject->acknowledged);
+        write_step(out, "ack", INFORMATIONAL, &text);
     }
 
-    for (size_t i = 0; i < s->paths_count; i++)
-        if (s->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
-            write_route(w, s, &s->paths[i], out, &text);
+    for (size_t i = 0; i < subject->paths_count; i++)
+        if (subject->paths[i].lookup.route->kind == ROUTE_CONFIGURED)
+            write_route(why, subject, &subject->paths[i], out, &text);
         else
-            write_derived_route(w, s, &s->paths[i], out, &text);
-    for (const struct integration_state *t = s->integrations; t; t = t->next)
-        if (!t->route) {
-            buf_printf(&text, "%.*s, from a route that no longer matches", STR_ARG(t->group));
-            step(out, "group", INFORMATIONAL, &text);
-            write_integration(s, t, out, &text);
+            write_derived_route(why, subject, &subject->paths[i], out, &text);
+    for (const struct integration_state *integration = subject->integrations; integration;
+         integration = integration->next)
+        if (!integration->route) {
+            buf_printf(&text, "%.*s, from a route that no longer matches",
+                       STR_ARG(integration->group));
+            write_step(out, "group", INFORMATIONAL, &text);
+            write_integration(subject, integration, out, &text);
         }
 
-    if (w->matching > ALERTS_MAX && s == &w->subjects[ALERTS_MAX - 1]) {
+    if (why->matching_count > ALERTS_MAX && subject == &why->subjects[ALERTS_MAX - 1]) {
         buf_printf(&text, "%zu alerts match, and %d of them are shown; add more matchers",
-                   w->matching, ALERTS_MAX);
-        step(out, "more", INFORMATIONAL, &text);
+                   why->matching_count, ALERTS_MAX);
+        write_step(out, "more", INFORMATIONAL, &text);
     }
 
     jw_array_end(out);
@@ -944,103 +1049,106 @@ static void write_subject(struct why *w, const struct subject *s, struct json_wr
     buf_deinit(&text);
 }
 
-/* ---- requests ---- */
+/* ---- Requests ---- */
 
-static void why_end(void *why)
+static void why_end(void *arg)
 {
-    struct why *w = why;
-    silence_view_release(w->silences);
-    listing_end(&w->l);
+    struct why *why = arg;
+    silence_view_release(why->silences);
+    listing_end(&why->listing);
 }
 
-static void on_notification_history(struct api_op *q)
+static void on_notification_history(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    struct why *w = q->state;
+    struct api_call *call = op->user;
+    struct why *why = op->state;
     struct json_writer out;
-    if (!api_op_ok(q, 503, why_end))
+    if (!api_op_ok(op, 503, why_end))
         return;
 
-    read_notifications(w, q->history);
-    history_view_free(q->history);
+    read_notifications(why, op->history);
+    history_view_free(op->history);
 
-    api_body_begin(c, &out);
+    api_body_begin(call, &out);
     jw_array(&out);
-    for (size_t i = 0; i < w->subjects_count; i++)
-        write_subject(w, &w->subjects[i], &out);
+    for (size_t i = 0; i < why->subjects_count; i++)
+        write_subject(why, &why->subjects[i], &out);
     jw_array_end(&out);
-    why_end(w);
-    api_body_end_tagged(c);
+    why_end(why);
+    api_body_end_tagged(call);
 }
 
-static void on_firing_history(struct api_op *q)
+/* Completes the subjects, and then requests the history again together with the state of their routes. */
+static void on_firing_history(struct api_op *op)
 {
-    struct why *w = q->state;
-    if (!api_op_ok(q, 503, why_end))
+    struct why *why = op->state;
+    if (!api_op_ok(op, 503, why_end))
         return;
 
-    read_firing_periods(w, q->history);
-    history_view_free(q->history);
+    read_firing_periods(why, op->history);
+    history_view_free(op->history);
 
-    q->alert_routes =
-        arena_alloc_array(w->l.arena, ALERTS_MAX * PATHS_MAX, sizeof(struct api_alert_route *));
-    struct ack_index *acks = ack_index_new(w->silences, w->l.now);
-    for (struct subject *s = w->subjects; s < w->subjects + w->subjects_count; s++) {
-        s->muted = describe_muting(w, s);
-        s->acknowledged = describe_ack(w, acks, s);
-        find_routes(w, s);
-        for (size_t i = 0; i < s->paths_count; i++)
-            q->alert_routes[q->alert_routes_count++] = &s->paths[i].lookup;
+    op->alert_routes = arena_alloc_array(why->listing.arena, ALERTS_MAX * PATHS_MAX,
+                                         sizeof(struct api_alert_route *));
+    struct ack_index *acks = ack_index_new(why->silences, why->listing.now);
+    for (struct subject *subject = why->subjects; subject < why->subjects + why->subjects_count;
+         subject++) {
+        subject->muted_by = describe_muting(why, subject);
+        subject->acknowledged = describe_ack(why, acks, subject);
+        find_routes(why, subject);
+        for (size_t i = 0; i < subject->paths_count; i++)
+            op->alert_routes[op->alert_routes_count++] = &subject->paths[i].lookup;
     }
     ack_index_free(acks);
-    api_submit(q->user, API_HISTORY, on_notification_history);
+    api_submit(op->user, API_HISTORY, on_notification_history);
 }
 
-static void silences_done(struct api_op *q)
+static void on_silences(struct api_op *op)
 {
-    struct why *w = q->state;
-    if (!api_op_ok(q, 503, why_end))
+    struct why *why = op->state;
+    if (!api_op_ok(op, 503, why_end))
         return;
-    w->silences = q->silences;
-    api_submit(q->user, API_HISTORY, on_firing_history);
+    why->silences = op->silences;
+    api_submit(op->user, API_HISTORY, on_firing_history);
 }
 
-static void groups_done(struct api_op *q)
+static void on_groups(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    struct why *w = q->state;
-    w->l.lists_uncertain = true;
-    if (!listing_take_groups(&w->l, q, why_end))
+    struct api_call *call = op->user;
+    struct why *why = op->state;
+    why->listing.shows.uncertain = true;
+    if (!listing_take_groups(&why->listing, op, why_end))
         return;
-    find_subjects(c, w);
-    api_submit(c, API_SILENCES, silences_done);
+    find_subjects(call, why);
+    api_submit(call, API_SILENCES, on_silences);
 }
 
-static void rule_state_fetched(void *call, struct str body)
+static void rule_state_fetched(void *arg, struct str body)
 {
-    struct api_call *c = call;
-    c->fetched = body;
-    api_submit(c, API_GROUPS, groups_done);
+    struct api_call *call = arg;
+    call->fetched = body;
+    api_submit(call, API_GROUPS, on_groups);
 }
 
 /* Requests the state of the rules if they run in another process, and then the alert groups. */
-static void fetch_state(struct api_call *c)
+static void fetch_state(struct api_call *call)
 {
-    if (c->api->fetch)
-        c->api->fetch(
-            c->api->fetch_arg, c,
-            arena_printf(c->req->arena, API_RULE_STATE_PATH "?%.*s", STR_ARG(c->req->query)),
+    if (call->api->fetch)
+        call->api->fetch(
+            call->api->fetch_arg, call,
+            arena_printf(call->req->arena, API_RULE_STATE_PATH "?%.*s", STR_ARG(call->req->query)),
             rule_state_fetched);
     else
-        api_submit(c, API_GROUPS, groups_done);
+        api_submit(call, API_GROUPS, on_groups);
 }
 
-void api_get_why(struct api_call *c)
+void api_get_why(struct api_call *call)
 {
-    struct why *w = ARENA_NEW(c->req->arena, struct why);
-    c->op.state = w;
-    if (!http_param_has(&c->params, STR("filter")))
-        api_respond_bad(c, STR("filter: matchers for the labels of an alert are required"));
-    else if (listing_param_id(c, STR("fingerprint"), &w->wanted) && listing_begin(c, &w->l))
-        fetch_state(c);
+    struct why *why = ARENA_NEW(call->req->arena, struct why);
+    call->op.state = why;
+    if (!http_param_has(&call->params, STR("filter")))
+        api_respond_bad(call, STR("filter: matchers for the labels of an alert are required"));
+    else if (listing_param_id(call, STR("fingerprint"), &why->wanted) &&
+             listing_begin(call, &why->listing))
+        fetch_state(call);
 }

@@ -13,8 +13,10 @@
 enum nearness { NO_RULE, INACTIVE, FAILING, MATCHING };
 
 struct search {
-    struct listing *l;
+    struct listing *listing;
     struct labels requested;
+
+    /* The best candidate so far. */
     enum nearness nearness;
     struct labels labels;
     bool dropped;
@@ -23,126 +25,138 @@ struct search {
 
 /* Records a candidate if it is closer than the best one so far and its relabeled labels match the
  * filter. If this returns true, the caller must describe the rule's state. */
-static bool consider_candidate(struct search *s, enum nearness nearness, struct labels ls)
+static bool consider_candidate(struct search *search, enum nearness nearness, struct labels labels)
 {
-    const struct config *config = s->l->config;
+    const struct config *config = search->listing->config;
     const struct alerting_config *alerting = &config->prometheus.alerting;
     struct labels external = config->global.prometheus.external;
-    struct alert_spec made = { .labels = ls }, sent;
-    if (nearness <= s->nearness)
+    struct alert_spec original = { .labels = labels }, relabeled;
+    if (nearness <= search->nearness)
         return false;
 
     bool dropped = !notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
-                                     external, &s->l->labels, &made, 1, &sent);
+                                     external, &search->listing->scratch, &original, 1, &relabeled);
+
+    /* A dropped alert is still explained, with only the external labels added. */
     if (dropped)
-        notifier_relabel(NULL, 0, external, &s->l->labels, &made, 1, &sent);
-    if (!api_matches(s->l->call, &s->l->filters, sent.labels))
+        notifier_relabel(NULL, 0, external, &search->listing->scratch, &original, 1, &relabeled);
+    if (!api_matches(search->listing->call, &search->listing->filters, relabeled.labels))
         return false;
 
-    s->nearness = nearness;
-    s->dropped = dropped;
-    s->labels = labels_copy(s->l->arena, sent.labels);
-    buf_reset(&s->description);
+    search->nearness = nearness;
+    search->dropped = dropped;
+    search->labels = labels_copy(search->listing->arena, relabeled.labels);
+    buf_reset(&search->description);
     return true;
 }
 
 /* Predicts the labels of the rule's alert from the requested labels and the rule's non-template
  * labels. */
-static struct labels predict_labels(struct search *s, const struct rule_view *r)
+static struct labels predict_labels(struct search *search, const struct rule_view *rule)
 {
-    struct label *v = arena_alloc_array(&s->l->labels, s->requested.n + r->labels.n, sizeof *v);
-    size_t n = 0;
-    for (size_t i = 0; i < s->requested.n; i++)
-        v[n++] = s->requested.v[i];
-    for (size_t i = 0; i < r->labels.n; i++)
-        if (!str_contains(r->labels.v[i].value, STR("{{")))
-            v[n++] = r->labels.v[i];
-    return labels_normalize(v, n);
+    struct label *pairs = arena_alloc_array(&search->listing->scratch,
+                                            search->requested.n + rule->labels.n, sizeof *pairs);
+    size_t count = 0;
+    for (size_t i = 0; i < search->requested.n; i++)
+        pairs[count++] = search->requested.v[i];
+    for (size_t i = 0; i < rule->labels.n; i++)
+        if (!str_contains(rule->labels.v[i].value, STR("{{")))
+            pairs[count++] = rule->labels.v[i];
+    return labels_normalize(pairs, count);
 }
 
-static void describe_active_alert(struct buf *text, const struct rule_view *r,
-                                  const struct rule_alert *a)
+static void describe_active_alert(struct buf *text, const struct rule_view *rule,
+                                  const struct rule_alert *alert)
 {
     buf_c(text, "has matched since ");
-    api_datetime_write(text, wire_time_from_ms(a->active_at / (RULE_NS_PER_SECOND / 1000)), 0);
-    if (a->state == RULE_PENDING) {
+    api_datetime_write(text, wire_time_from_ms(alert->active_at / (RULE_NS_PER_SECOND / 1000)), 0);
+    if (alert->state == RULE_PENDING) {
         buf_c(text, " and fires after it has matched for ");
-        duration_write(text, r->for_ms);
+        duration_write(text, rule->for_ms);
     }
 }
 
-static void on_rule(void *arg, const struct rule_view *r)
+static void on_rule(void *arg, const struct rule_view *rule)
 {
-    struct search *s = arg;
-    if (!r->is_alert || !str_eq(r->name, labels_get(s->requested, STR("alertname"))))
+    struct search *search = arg;
+    if (!rule->is_alert || !str_eq(rule->name, labels_get(search->requested, STR("alertname"))))
         return;
 
-    if (consider_candidate(s, r->last_error.n ? FAILING : INACTIVE, predict_labels(s, r))) {
-        buf_c(&s->description, r->last_error.n ? "failed to evaluate: "
-                               : r->evaluated_at == RULE_NEVER
-                                   ? "has not been evaluated yet"
-                                   : "does not currently match these labels");
-        buf_str(&s->description, r->last_error);
+    if (consider_candidate(search, rule->last_error.n ? FAILING : INACTIVE,
+                           predict_labels(search, rule))) {
+        if (rule->last_error.n)
+            buf_c(&search->description, "failed to evaluate: ");
+        else if (rule->evaluated_at == RULE_NEVER)
+            buf_c(&search->description, "has not been evaluated yet");
+        else
+            buf_c(&search->description, "does not currently match these labels");
+        buf_str(&search->description, rule->last_error);
     }
+    if (rule->last_error.n)
+        return;
 
-    for (size_t i = 0; !r->last_error.n && i < r->alerts_count; i++, arena_reset(&s->l->labels))
-        if (r->alerts[i]->state != RULE_INACTIVE &&
-            consider_candidate(s, MATCHING, r->alerts[i]->labels))
-            describe_active_alert(&s->description, r, r->alerts[i]);
+    for (size_t i = 0; i < rule->alerts_count; i++) {
+        const struct rule_alert *alert = rule->alerts[i];
+        if (alert->state != RULE_INACTIVE && consider_candidate(search, MATCHING, alert->labels))
+            describe_active_alert(&search->description, rule, alert);
+        arena_reset(&search->listing->scratch);
+    }
 }
 
 /* The fields of the protobuf message in which the metrics process returns a struct why_rule. */
 enum { STATE_LABEL = 1, STATE_DESCRIPTION, STATE_IS_ACTIVE, STATE_FIELDS };
+enum { PAIR_NAME = 1, PAIR_VALUE };
 
-static struct why_rule decode_rule_state(struct arena *a, struct str message)
+static struct why_rule decode_rule_state(struct arena *arena, struct str message)
 {
-    struct label *v = arena_alloc_array(a, pb_count(message, STATE_LABEL), sizeof *v);
-    struct pb_field f[STATE_FIELDS];
+    struct label *pairs = arena_alloc_array(arena, pb_count(message, STATE_LABEL), sizeof *pairs);
+    struct pb_field fields[STATE_FIELDS];
     struct pb_reader reader;
     struct str pair;
-    size_t n = 0;
+    size_t count = 0;
 
     pb_reader_init(&reader, message);
     while (pb_next_bytes(&reader, STATE_LABEL, &pair))
-        if (pb_last_fields(pair, f, ARRAY_LEN(f)))
-            v[n++] = (struct label){ f[1].bytes, f[2].bytes };
+        if (pb_last_fields(pair, fields, ARRAY_LEN(fields)))
+            pairs[count++] = (struct label){ fields[PAIR_NAME].bytes, fields[PAIR_VALUE].bytes };
 
-    (void)pb_last_fields(message, f, ARRAY_LEN(f));
-    return (struct why_rule){ labels_normalize(v, n), f[STATE_DESCRIPTION].bytes,
-                              pb_bool(&f[STATE_IS_ACTIVE]) };
+    (void)pb_last_fields(message, fields, ARRAY_LEN(fields));
+    return (struct why_rule){ labels_normalize(pairs, count), fields[STATE_DESCRIPTION].bytes,
+                              pb_bool(&fields[STATE_IS_ACTIVE]) };
 }
 
-void api_get_rule_state(struct api_call *c)
+void api_get_rule_state(struct api_call *call)
 {
-    struct listing l = { 0 };
-    c->config = c->api->backend.config(c->api->backend.arg);
-    if (!listing_begin(c, &l))
+    struct listing listing = { 0 };
+    call->config = call->api->backend.config(call->api->backend.arg);
+    if (!listing_begin(call, &listing))
         return;
 
-    const struct why_rule rule = why_rule_find(c, &l);
-    labels_write_pb(&c->res->body, STATE_LABEL, rule.labels);
-    pb_write_str(&c->res->body, STATE_DESCRIPTION, rule.description);
-    pb_write_bool(&c->res->body, STATE_IS_ACTIVE, rule.is_active);
-    listing_end(&l);
-    c->res->status = 200;
-    api_finish(c);
+    const struct why_rule rule = why_rule_find(call, &listing);
+    labels_write_pb(&call->res->body, STATE_LABEL, rule.labels);
+    pb_write_str(&call->res->body, STATE_DESCRIPTION, rule.description);
+    pb_write_bool(&call->res->body, STATE_IS_ACTIVE, rule.is_active);
+    listing_end(&listing);
+    call->res->status = 200;
+    api_finish(call);
 }
 
-struct why_rule why_rule_find(const struct api_call *c, struct listing *l)
+struct why_rule why_rule_find(const struct api_call *call, struct listing *listing)
 {
-    if (c->fetched.n)
-        return decode_rule_state(l->arena, c->fetched);
+    if (call->fetched.n)
+        return decode_rule_state(listing->arena, call->fetched);
 
-    struct search s = { .l = l, .requested = listing_filter_labels(l) };
-    const bool searchable = c->v1 && c->v1->rules.list && l->config &&
-                            api_check_cheap_matchers(&l->filters, 1, &(struct err){ 0 });
-    struct rule_list *groups = searchable ? c->v1->rules.list(c->v1->rules.list_arg) : NULL;
+    struct search search = { .listing = listing, .requested = listing_filter_labels(listing) };
+    const bool searchable = call->v1 && call->v1->rules.list && listing->config &&
+                            api_check_cheap_matchers(&listing->filters, 1, &(struct err){ 0 });
+    struct rule_list *groups = searchable ? call->v1->rules.list(call->v1->rules.list_arg) : NULL;
     for (size_t i = 0; groups && i < groups->n; i++)
-        rule_group_read(groups->v[i], &(struct rule_reader){ .arg = &s, .rule = on_rule });
+        rule_group_read(groups->v[i], &(struct rule_reader){ .arg = &search, .rule = on_rule });
     rule_list_release(groups);
 
-    if (s.dropped)
-        buf_c(&s.description, "; alert_relabel_configs would drop this alert");
-    return (struct why_rule){ s.nearness == NO_RULE ? s.requested : s.labels,
-                              arena_str_take(l->arena, &s.description), s.nearness == MATCHING };
+    if (search.dropped)
+        buf_c(&search.description, "; alert_relabel_configs would drop this alert");
+    return (struct why_rule){ search.nearness == NO_RULE ? search.requested : search.labels,
+                              arena_str_take(listing->arena, &search.description),
+                              search.nearness == MATCHING };
 }

@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "base/metric_global.h"
+#include "base/minmax.h"
 #include "io/os/log_queue.h"
 
 static struct counter written, suppressed, incomplete;
@@ -72,31 +73,36 @@ static struct str selectors_of(const struct api_call *call)
 struct record {
     struct log_field fields[FIELDS_MAX];
     size_t count;
-    struct api_audit_detail rests[FIELDS_MAX];
-    size_t rests_count;
+    struct api_audit_detail remainders[FIELDS_MAX];
+    size_t remainders_count;
 };
 
 /* Removes up to max_bytes from the start of *text and returns them, without splitting a character. */
 static struct str take_part(struct str *text, size_t max_bytes)
 {
-    size_t n = text->n < max_bytes ? text->n : max_bytes;
-    while (n < text->n && n > max_bytes - 3 && ((uint8_t)text->p[n] & 0xC0) == 0x80)
-        n--;
-    const struct str part = str_sub(*text, 0, n);
-    *text = str_from(*text, n);
+    size_t length = min_size(text->n, max_bytes);
+
+    /* A UTF-8 character has at most three continuation bytes, each of the form 10xxxxxx. */
+    while (length < text->n && length > max_bytes - 3 && ((uint8_t)text->p[length] & 0xC0) == 0x80)
+        length--;
+    const struct str part = str_sub(*text, 0, length);
+    *text = str_from(*text, length);
     return part;
 }
 
-static void add_if_set(struct record *r, const char *key, struct str value)
+static void add_if_set(struct record *record, const char *key, struct str value)
 {
-    ASSERT(r->count < FIELDS_MAX);
+    ASSERT(record->count < FIELDS_MAX);
+    if (value.n == 0)
+        return;
+
+    const struct str first_part = take_part(&value, PART_BYTES);
+    record->fields[record->count++] = LOG_STR(key, first_part);
     if (value.n)
-        r->fields[r->count++] = LOG_STR(key, take_part(&value, PART_BYTES));
-    if (value.n)
-        r->rests[r->rests_count++] = (struct api_audit_detail){ key, value };
+        record->remainders[record->remainders_count++] = (struct api_audit_detail){ key, value };
 }
 
-static void write_rest(int64_t number, struct api_audit_detail rest)
+static void write_continuations(int64_t number, struct api_audit_detail rest)
 {
     for (int i = 0; rest.value.n && i < CONTINUATIONS_MAX && log_queue_has_room(); i++) {
         const struct log_field fields[] = {
@@ -108,23 +114,26 @@ static void write_rest(int64_t number, struct api_audit_detail rest)
         log_write(LOG_INFO, __FILE__, __LINE__, "Audit record continued", fields,
                   ARRAY_LEN(fields));
     }
-    counter_add_shared(&incomplete, rest.value.n > 0);
+    if (rest.value.n > 0)
+        counter_add_shared(&incomplete, 1);
 }
 
-static void write_record(struct record *r, struct arena *arena, bool succeeded)
+/* Logs a record. One with truncated values gets a number, to which its continuations refer. */
+static void write_record(struct record *record, struct arena *arena, bool succeeded)
 {
-    const int64_t number = r->rests_count ? atomic_fetch_add(&last_record_number, 1) + 1 : 0;
-    if (r->rests_count) {
+    const int64_t number =
+        record->remainders_count ? atomic_fetch_add(&last_record_number, 1) + 1 : 0;
+    if (record->remainders_count) {
         struct buf keys = { 0 };
-        for (size_t i = 0; i < r->rests_count; i++)
-            buf_printf(&keys, "%s%s", i ? "," : "", r->rests[i].key);
-        r->fields[r->count++] = LOG_STR("truncated", arena_str_take(arena, &keys));
-        r->fields[r->count++] = LOG_INT("record", number);
+        for (size_t i = 0; i < record->remainders_count; i++)
+            buf_printf(&keys, "%s%s", i ? "," : "", record->remainders[i].key);
+        record->fields[record->count++] = LOG_STR("truncated", arena_str_take(arena, &keys));
+        record->fields[record->count++] = LOG_INT("record", number);
     }
 
-    log_write(LOG_INFO, __FILE__, __LINE__, "Audit record", r->fields, r->count);
-    for (size_t i = 0; succeeded && i < r->rests_count; i++)
-        write_rest(number, r->rests[i]);
+    log_write(LOG_INFO, __FILE__, __LINE__, "Audit record", record->fields, record->count);
+    for (size_t i = 0; succeeded && i < record->remainders_count; i++)
+        write_continuations(number, record->remainders[i]);
 }
 
 void audit_write(struct audit_log *log, const struct api_call *call, struct str route)
@@ -137,7 +146,7 @@ void audit_write(struct audit_log *log, const struct api_call *call, struct str 
         return;
     }
 
-    struct record r = {
+    struct record record = {
         .fields = {
             LOG_STR("component", STR("audit")),
             LOG_STR("outcome", outcome_of(call->res->status)),
@@ -150,20 +159,20 @@ void audit_write(struct audit_log *log, const struct api_call *call, struct str 
         },
         .count = 8,
     };
-    add_if_set(&r, "path", call->req->path);
-    add_if_set(&r, "reason", reason_of(call->res));
+    add_if_set(&record, "path", call->req->path);
+    add_if_set(&record, "reason", reason_of(call->res));
 
     /* The latest detail is the result, such as the ID of a new silence. */
     for (size_t i = call->audit_details_count; i-- > 0;)
-        add_if_set(&r, call->audit_details[i].key, call->audit_details[i].value);
+        add_if_set(&record, call->audit_details[i].key, call->audit_details[i].value);
 
     /* These are the parameters of delete_series, whose handler may run in another process. */
     if (str_ends(route, STR("/delete_series"))) {
-        add_if_set(&r, "start", http_param_get(&call->params, STR("start")));
-        add_if_set(&r, "end", http_param_get(&call->params, STR("end")));
-        add_if_set(&r, "selectors", selectors_of(call));
+        add_if_set(&record, "start", http_param_get(&call->params, STR("start")));
+        add_if_set(&record, "end", http_param_get(&call->params, STR("end")));
+        add_if_set(&record, "selectors", selectors_of(call));
     }
 
-    write_record(&r, call->req->arena, call->res->status < 300);
+    write_record(&record, call->req->arena, call->res->status < 300);
     counter_add_shared(&written, 1);
 }

@@ -1,0 +1,43 @@
+/* Group IDs and the request parameters that the endpoints below /api/v2/tocsin share. */
+#include "api/alertmanager/listing_int.h"
+#include "base/crypto/hash.h"
+#include "base/num.h"
+
+#define LIMIT_MAX 5000
+
+uint64_t listing_group_id(struct str key, struct str receiver)
+{
+    return hash_xxh64(key) ^ hash_xxh64(receiver);
+}
+
+struct labels listing_filter_labels(struct listing *listing)
+{
+    struct label *pairs = arena_alloc_array(listing->arena, listing->filters.n, sizeof *pairs);
+    size_t count = 0;
+    for (size_t i = 0; i < listing->filters.n; i++)
+        if (listing->filters.v[i].op == MATCH_EQ)
+            pairs[count++] =
+                (struct label){ listing->filters.v[i].name, listing->filters.v[i].value };
+    return labels_normalize(pairs, count);
+}
+
+bool listing_parse_id(struct str text, uint64_t *id)
+{
+    *id = 0;
+    return text.n <= FINGERPRINT_TEXT && num_parse_u64(text, 16, id);
+}
+
+bool listing_param_id(struct api_call *call, struct str name, uint64_t *id)
+{
+    struct str text = http_param_get(&call->params, name);
+    return listing_parse_id(text, id) || text.n == 0 ||
+           api_respond_bad(
+               call, arena_printf(call->req->arena, "%.*s: 16 hexadecimal digits", STR_ARG(name)));
+}
+
+bool listing_param_limit(struct api_call *call, int64_t *limit)
+{
+    struct str text = http_param_get(&call->params, STR("limit"));
+    return text.n == 0 || (num_parse_i64(text, 10, limit) && *limit >= 1 && *limit <= LIMIT_MAX) ||
+           api_respond_bad(call, STR("limit: a number from 1 to 5000"));
+}

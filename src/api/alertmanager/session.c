@@ -1,0 +1,48 @@
+/* GET /api/v2/tocsin/session returns the running components, the authenticated user and the user's
+ * roles. GET /api/v2/tocsin/flags returns flag values and defaults. */
+#include "api/api.h"
+#include "io/auth/auth.h"
+
+void api_get_session(struct api_call *call)
+{
+    struct json_writer w;
+    struct str user = call->user, password;
+    if (!user.n &&
+        !http_basic_parse(call->req->arena, http_request_header(call->req, STR("Authorization")),
+                          &user, &password))
+        user = STR_EMPTY;
+
+    api_body_begin(call, &w);
+    jw_object(&w);
+    jw_kv_bool(&w, STR("alerts"), call->api != NULL);
+    jw_kv_bool(&w, STR("metrics"), call->v1 != NULL);
+    jw_kv(&w, STR("version"), STR(TOCSIN_VERSION));
+    jw_key(&w, STR("user"));
+    if (user.n)
+        jw_str(&w, user);
+    else
+        jw_null(&w);
+    jw_key_array(&w, STR("roles"));
+    for (unsigned role = ACCESS_READ; role <= ACCESS_ADMIN; role <<= 1)
+        if (access_permits(&call->access, role))
+            jw_str(&w, access_role_name((enum access_role)role));
+    jw_array_end(&w);
+    jw_object_end(&w);
+    api_body_end(call);
+}
+
+void api_get_flags(struct api_call *call)
+{
+    struct json_writer w;
+    api_body_begin(call, &w);
+    jw_array(&w);
+    for (size_t i = 0; i < call->api->flags_count; i++) {
+        jw_object(&w);
+        jw_kv(&w, STR("name"), call->api->flags[i].name);
+        jw_kv(&w, STR("value"), call->api->flags[i].value);
+        jw_kv(&w, STR("default"), call->api->flags[i].fallback);
+        jw_object_end(&w);
+    }
+    jw_array_end(&w);
+    api_body_end_tagged(call);
+}
