@@ -17,7 +17,6 @@ machine and a temporary directory on a disk.
 import collections
 import contextlib
 import datetime
-import http.server
 import json
 import math
 import os
@@ -26,11 +25,10 @@ import signal
 import ssl
 import statistics
 import subprocess
-import threading
 import time
 from pathlib import Path
 
-from harness import Peer, alertmanager_config, free_port, ratio, scratch
+from harness import HttpHandler, HttpServer, Peer, alertmanager_config, free_port, ratio, scratch
 
 REPLICAS, TEAMS, INHIBIT_RULES, ALERT_NAMES, BATCH = 3, 100, 30, 60, 256
 RESEND_S, LIFETIME_S, GROUP_WAIT_S, POLL_S = 10, 60, 2, 10
@@ -67,7 +65,7 @@ def configuration(receiver):
             dict(matchers=[f'namespace=~"{team}-(api|jobs|web)"'], receiver=team, routes=children)
         )
         slack = dict(
-            api_url=f"https://127.0.0.1:{receiver.server_port}/{team}",
+            api_url=f"https://127.0.0.1:{receiver.port}/{team}",
             channel=f"#{team}",
             send_resolved=True,
             title=TITLE,
@@ -171,28 +169,19 @@ def poll_dashboard(replica):
     return time.monotonic() - started
 
 
-class Receiver(http.server.ThreadingHTTPServer):
+class Receiver(HttpServer):
     """Responds like Slack after 50 ms, and records when each title arrived."""
 
-    request_queue_size = 4096
-
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         protocol_version, wbufsize = "HTTP/1.1", 4096
 
         def do_POST(self):
-            message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            message = json.loads(self.read_body())
             self.server.arrivals[message["attachments"][0]["title"]].append(time.monotonic())
             time.sleep(0.05)
-            self.send_response(200)
-            self.send_header("Content-Length", "2")
-            self.end_headers()
-            self.wfile.write(b"ok")
-
-        def log_message(self, *_):
-            pass
+            self.respond(200, b"ok")
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), self.Handler)
         directory = scratch()
         self.certificate, key = f"{directory}/certificate.pem", f"{directory}/key.pem"
         command = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=receiver".split()
@@ -203,11 +192,8 @@ class Receiver(http.server.ThreadingHTTPServer):
 
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self.certificate, key)
-        self.socket = context.wrap_socket(
-            self.socket, server_side=True, do_handshake_on_connect=False
-        )
         self.arrivals = collections.defaultdict(list)
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        super().__init__(self.Handler, tls=context)
 
     def count(self):
         return sum(map(len, list(self.arrivals.values())))

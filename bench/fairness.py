@@ -7,14 +7,13 @@ also measures the memory that broad inhibition rules add.
 """
 
 import http.client
-import http.server
 import json
 import os
 import statistics
 import threading
 import time
 
-from harness import Peer, alertmanager_config, scratch, show
+from harness import HttpHandler, HttpServer, Peer, alertmanager_config, scratch, show
 
 CONFIG = """
 route:
@@ -46,26 +45,19 @@ def stamp(t):
     return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(t))
 
 
-class Receiver(http.server.ThreadingHTTPServer):
+class Receiver(HttpServer):
     """Records when the notification of each probe, and that of the large group, first arrived."""
 
-    request_queue_size = 1024
-
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         def do_POST(self):
-            body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+            body = json.loads(self.read_body())
             key = body["groupLabels"]["id"] if self.path == "/probe" else "large"
             self.server.arrived.setdefault(key, time.monotonic())
-            self.send_response(200)
-            self.end_headers()
-
-        def log_message(self, *args):
-            pass
+            self.respond_without_length(200)
 
     def __init__(self):
-        super().__init__(("127.0.0.1", 0), self.Handler)
         self.arrived = {}
-        threading.Thread(target=self.serve_forever, daemon=True).start()
+        super().__init__(self.Handler)
 
     def wait_for(self, keys):
         deadline = time.monotonic() + TIMEOUT_S
@@ -127,7 +119,7 @@ def post_alerts(server, name, count, services):
 
 
 def start_with(binary, kind, receiver, routes="", rules=""):
-    config = CONFIG % dict(port=receiver.server_port, routes=routes, rules=rules)
+    config = CONFIG % dict(port=receiver.port, routes=routes, rules=rules)
     flags = [
         f"--config.file={alertmanager_config(scratch(), config)}",
         "--storage.path={directory}/data",

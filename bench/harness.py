@@ -12,8 +12,13 @@ import socket
 import statistics
 import struct
 import subprocess
+import sys
 import tempfile
 import time
+
+# The receivers of the benchmarks use the HTTP server of the tests.
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "tests", "e2e"))
+from http_lib import HttpHandler, HttpServer  # noqa: E402, F401
 
 
 def free_port():

@@ -399,7 +399,7 @@ class Page:
 Target = collections.namedtuple("Target", "pool host labels page")
 
 
-class Cluster:
+class TargetSet:
     """All targets, each on its own loopback address, and their file_sd_configs files."""
 
     def __init__(self, opt, directory):
@@ -1265,7 +1265,7 @@ def main():
             servers.append(Server("prometheus", opt.port + 2, opt, directory))
         if opt.victoria_metrics:
             servers.append(VictoriaMetrics("victoria", opt.port + 3, opt, directory))
-        benchmark = Benchmark(opt, Cluster(opt, directory), servers)
+        benchmark = Benchmark(opt, TargetSet(opt, directory), servers)
         try:
             cpu, rss = benchmark.run(groups, queries)
         finally:

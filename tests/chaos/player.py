@@ -7,7 +7,6 @@ accepted notifications as JSON. Its exit ends all processes of the namespace.
 import collections
 import concurrent.futures
 import datetime
-import http.server
 import json
 import math
 import os
@@ -31,6 +30,9 @@ from cluster import (
 )
 from schedule import GROUP_INTERVAL, LIFETIME, RECEIVER_FAULTS, RESEND, RULE_WAITS, Schedule
 
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "e2e"))
+from http_lib import METRICS_TYPE, HttpHandler, HttpServer  # noqa: E402
+
 RULE_GROUPS = ("app", "team", "site")
 LAG_MAX = 3  # A run is abandoned if the receiver falls this many seconds behind.
 
@@ -47,34 +49,23 @@ def timestamp(offset=0):
     return moment.isoformat(timespec="milliseconds")
 
 
-class Fixture(http.server.ThreadingHTTPServer):
+class Fixture(HttpServer):
     """The scrape target and the webhook receiver."""
 
-    request_queue_size = 2048
-
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         protocol_version = "HTTP/1.1"
 
         def do_GET(self):
-            self.respond(200, self.server.player.metrics() if self.path == "/metrics" else b"")
+            body = self.server.player.metrics() if self.path == "/metrics" else b""
+            self.respond(200, body, Content_Type=METRICS_TYPE)
 
         def do_POST(self):
-            message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-            self.respond(self.server.player.receive(self.path, message), b"")
-
-        def respond(self, status, body):
-            self.send_response(status)
-            self.send_header("Content-Type", "text/plain; version=0.0.4")
-            self.send_header("Content-Length", str(len(body)))
-            self.end_headers()
-            self.wfile.write(body)
-
-        def log_message(self, *_):
-            pass
+            message = json.loads(self.read_body())
+            self.respond(self.server.player.receive(self.path, message))
 
     def __init__(self, player):
-        super().__init__(("127.0.0.1", FIXTURE_PORT), self.Handler)
         self.player = player
+        super().__init__(self.Handler, port=FIXTURE_PORT)
 
     def handle_error(self, *_):
         pass  # Replicas are killed during their requests.
@@ -137,7 +128,7 @@ class Player:
         self.replicas = [Replica(programs, schedule, i) for i in range(schedule.replicas)]
 
     def start(self):
-        background(Fixture(self).serve_forever)
+        self.fixture = Fixture(self)
         self.write_alerting_rules()
         if self.schedule.hourly:
             write_rules("hourly", [dict(record="report", expr="count(up)")], interval="1h")

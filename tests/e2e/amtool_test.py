@@ -287,7 +287,7 @@ def set_up(port):
     return ids
 
 
-class Eraser:
+class OutputNormalizer:
     """Normalizes the output: IDs are numbered in order of appearance, and times become minutes
     since the start of the session.
     """
@@ -363,7 +363,7 @@ def comparable(args, out):
 
 def session(binary, name):
     server = Server(CONFIG, binary=binary, name=name)
-    ids, erase, home, results = set_up(server.port), Eraser(server.port), scratch(), []
+    ids, erase, home, results = set_up(server.port), OutputNormalizer(server.port), scratch(), []
     for args, stdin, keep in COMMANDS:
         real = [re.sub(r"@(\w+)@", lambda m: ids[m[1]], a) for a in args]
         amtool = TOCSINCTL if binary is None and args[:2] == READS_THE_DUMP else "amtool"

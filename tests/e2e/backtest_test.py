@@ -33,7 +33,7 @@ groups:
 """
 
 
-class Combined(Server):
+class BacktestServer(Server):
     shared = True
 
     def __init__(self, interval, group_wait, group_interval, pending):
@@ -81,7 +81,7 @@ def tick_of(server):
 def test_backtest_predicts_the_notifications_of_a_live_run():
     """Groups are flushed halfway between evaluations, so that a busy machine has a second to spare."""
     interval = 2
-    server = Combined("2s", "1s", "2s", "4s")
+    server = BacktestServer("2s", "1s", "2s", "4s")
     begin = int(wait_for("an evaluation", lambda: tick_of(server), 30)) + 2
 
     # The samples are written in advance, so that the time of their arrival cannot matter.
@@ -114,7 +114,7 @@ def test_backtest_predicts_the_notifications_of_a_live_run():
 @functools.cache
 def stored():
     """Returns a server and a range of 50 minutes. `load` is 9 in minutes 5 to 7 and 20 to 34."""
-    server = Combined("1m", "30s", "5m", "0s")
+    server = BacktestServer("1m", "30s", "5m", "0s")
     begin = int(time.time()) - 55 * 60
     high = lambda m: 5 <= m < 8 or 20 <= m < 35
     samples = [((begin + 60 * m) * 1000, 9 if high(m) else 0) for m in range(50)]

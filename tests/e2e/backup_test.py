@@ -8,7 +8,6 @@ archives.
 import contextlib
 import glob
 import hashlib
-import http.server
 import io
 import json
 import os
@@ -38,6 +37,7 @@ from harness import (
     silence,
     wait_for,
 )
+from http_lib import HttpHandler, HttpServer
 
 DEADLINE = 60
 ALERTING = "route: {receiver: r}\nreceivers: [{name: r}]\n"
@@ -384,26 +384,21 @@ def test_failed_backup_keeps_the_previous_archive():
 def test_faulty_response_never_yields_a_valid_archive(archive, fault):
     finished = threading.Event()
 
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def respond(self, body):
-            self.send_response(200)
-            self.end_headers()
-            self.wfile.write(body)
-
+    class Handler(HttpHandler):
         def do_GET(self):
-            self.respond(b'{"alerts": false, "metrics": true}')
+            self.respond_without_length(200, b'{"alerts": false, "metrics": true}')
 
         def do_POST(self):
-            self.respond(archive.replace(b"find", b"hide") if fault == "corrupt" else archive[:-1])
+            self.respond_without_length(
+                200, archive.replace(b"find", b"hide") if fault == "corrupt" else archive[:-1]
+            )
             if fault == "stalled":
                 finished.wait(DEADLINE)
 
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as fake:
-        threading.Thread(target=fake.serve_forever, daemon=True).start()
+    with HttpServer(Handler) as fake:
         timeout = "--timeout=3s" if fault == "stalled" else "--timeout=60s"
-        result = subprocess.run(backup_command(fake.server_port, timeout, "-"), capture_output=True)
+        result = subprocess.run(backup_command(fake.port, timeout, "-"), capture_output=True)
         finished.set()
-        fake.shutdown()
 
     message = {"corrupt": b"checksum", "truncated": b"truncated", "stalled": b"timed out"}[fault]
     assert result.returncode == 1 and message in result.stderr, result.stderr

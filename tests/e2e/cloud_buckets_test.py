@@ -282,7 +282,7 @@ def test_azure_application_authenticates_before_requests():
     ], cloud.logins
 
 
-class Keyed(S3):
+class SessionCheckingS3(S3):
     def serve(self, request, body):
         if (
             "Credential=WEB/" in request.headers["Authorization"]
@@ -318,7 +318,7 @@ def test_s3_uses_web_identity_or_reports_the_error():
             flag(
                 "S3",
                 bucket="b",
-                endpoint=Keyed().address,
+                endpoint=SessionCheckingS3().address,
                 insecure=True,
                 sts_endpoint=endpoint,
                 max_retries=1,
@@ -329,7 +329,7 @@ def test_s3_uses_web_identity_or_reports_the_error():
     assert len(sts.passed) == 1
 
 
-class Endless(S3):
+class EndlessListingS3(S3):
     def list(self, request, _query):
         request.respond(
             200,
@@ -337,7 +337,7 @@ class Endless(S3):
         )
 
 
-class Redirecting(S3):
+class RedirectingS3(S3):
     def serve(self, request, body):
         if request.command == "PUT":
             request.respond(302, Location="/b/")
@@ -346,12 +346,12 @@ class Redirecting(S3):
 
 
 def test_bucket_listing_that_does_not_advance_is_an_error():
-    code, output = compact("--objstore.config=" + Endless().config)
+    code, output = compact("--objstore.config=" + EndlessListingS3().config)
     assert code == 1 and "same page" in output, output
 
 
 def test_redirected_bucket_upload_fails():
-    shipper = server(make_data(2), free_port(), "--objstore.config=" + Redirecting().config)
+    shipper = server(make_data(2), free_port(), "--objstore.config=" + RedirectingS3().config)
     wait_for("the complaint", lambda: "302 Found" in shipper.output())
     assert "Uploaded block to the bucket" not in shipper.output()
 

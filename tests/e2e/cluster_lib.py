@@ -99,8 +99,20 @@ class Node(Server):
 
 
 class Cluster:
+    """Nodes that share a configuration and a receiver. Each of `kinds` is "tocsin" or "am".
+    `directories` maps the index of a node to a prepared directory for its files.
+    """
+
     def __init__(
-        self, *kinds, sink=None, peer_timeout=3, wait="1s", interval="10s", extra=(), config=None
+        self,
+        *kinds,
+        sink=None,
+        peer_timeout=3,
+        wait="1s",
+        interval="10s",
+        extra=(),
+        config=None,
+        directories=None,
     ):
         self.sink, self.peer_timeout = sink or Sink(), peer_timeout
         self.config = config or CONFIG.format(url=self.sink.url, wait=wait, interval=interval)
@@ -108,7 +120,7 @@ class Cluster:
         for i, kind in enumerate(kinds):
             self.nodes.append(Node(self, i, kind, extra=extra))
         for node in self.nodes:
-            node.begin(wait=False)
+            node.begin(wait=False, storage=(directories or {}).get(node.index))
         for node in self.nodes:
             node.wait_ready()
         self.wait_whole()

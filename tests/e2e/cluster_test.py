@@ -130,7 +130,6 @@ def test_two_slowly_failing_replicas_let_the_third_notify():
     c = Cluster(
         "tocsin", "tocsin", "tocsin", sink=Sink(respond=only_the_last_gets_through), peer_timeout=15
     )
-    c.sink.server.handle_error = lambda *_: None
     last = max(c.nodes, key=lambda n: n.status()["name"])
     c.fire(["page"])
     assert through.wait(45), "Alertmanager's peer wait would send it after 31 s"
@@ -150,7 +149,6 @@ def test_notification_is_resent_if_sender_dies_mid_request():
             return 200
 
         c = Cluster(kind, kind, kind, sink=Sink(respond=kill_the_sender))
-        c.sink.server.handle_error = lambda *_: None
         c.fire(["page"])
         wait_for(f"{kind}: the repeated notification", lambda: c.received()["page"] == 2, 30, 0.1)
 
@@ -169,7 +167,6 @@ def test_late_resolved_notification_is_followed_by_firing():
             return 200
 
         c = Cluster(kind, kind, sink=Sink(respond=take), peer_timeout=1, interval="1s")
-        c.sink.server.handle_error = lambda *_: None
         for n in (1, 2, 3):
             c.fire(["page"], ends=time.time() if n == 2 else None)
             wait_for(f"{kind}: word {n}", lambda: len(taken) >= n, 15, 0.05)

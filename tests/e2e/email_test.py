@@ -17,7 +17,7 @@ from net_lib import bind, need_own_mounts, own_mounts
 USER, PASSWORD, SECRET = "am", "pa ss", "cram secret"
 
 
-class Post:
+class SmtpServer:
     """An SMTP server that advertises `mechanisms` verbatim. `tls` enables STARTTLS, or implicit TLS
     if `implicit` is set. `refuse` maps an SMTP command to an error reply.
     """
@@ -185,7 +185,7 @@ def one_of_each(receivers, posts, deadline=20):
 
 
 def test_email_has_expected_parts_and_headers():
-    post, html_only, text_only = Post(), Post(), Post()
+    post, html_only, text_only = SmtpServer(), SmtpServer(), SmtpServer()
     both = mail_to(
         post,
         to="Ops <ops@example.org>, two@example.org",
@@ -249,7 +249,7 @@ def test_email_has_expected_parts_and_headers():
 
 
 def test_emails_of_an_alert_group_share_a_thread():
-    daily, never = Post(), Post()
+    daily, never = SmtpServer(), SmtpServer()
     group = hashlib.sha256(b'{}/{}:{alertname="Mail"}').hexdigest()[:16]
     server = Server(
         configuration(
@@ -291,11 +291,11 @@ def test_email_is_sent_in_plain_text_starttls_and_implicit_tls():
     trust = {"tls_config": {"ca_file": ca.crt}}
     named = Authority.issue(ca, "named", "DNS:mail.inside.example")
     posts = {
-        "plain": Post(),
-        "started": Post(tls=context),
-        "implicit": Post(tls=context, implicit=True),
-        "unverified": Post(tls=context),
-        "named": Post(tls=server_tls(named)),
+        "plain": SmtpServer(),
+        "started": SmtpServer(tls=context),
+        "implicit": SmtpServer(tls=context, implicit=True),
+        "unverified": SmtpServer(tls=context),
+        "named": SmtpServer(tls=server_tls(named)),
     }
     receivers = {
         "plain": mail_to(posts["plain"]),
@@ -323,7 +323,7 @@ def test_email_is_sent_in_plain_text_starttls_and_implicit_tls():
 
 def test_smtp_client_certificate_is_presented():
     ca, clients = Authority("mail"), Authority("clients")
-    post = Post(tls=server_tls(ca.issue("post"), client_ca=clients.crt))
+    post = SmtpServer(tls=server_tls(ca.issue("post"), client_ca=clients.crt))
     crt, key = clients.issue("tocsin")
     one_of_each(
         {
@@ -344,17 +344,17 @@ def test_each_smtp_auth_mechanism_works():
         write(os.path.join(directory, "secret"), SECRET),
     )
     posts = {
-        "plain": Post("PLAIN"),
-        "login": Post("LOGIN"),
-        "cram": Post("CRAM-MD5"),
-        "order": Post("SCRAM-SHA-1 DIGEST-MD5 LOGIN PLAIN"),
-        "file": Post("PLAIN LOGIN"),
-        "secret file": Post("CRAM-MD5 PLAIN"),
-        "both": Post("PLAIN CRAM-MD5"),
-        "both, cram first": Post("CRAM-MD5 PLAIN"),
-        "cram later": Post("CRAM-MD5 PLAIN"),
-        "nobody asks": Post(),
-        "no user": Post("PLAIN"),
+        "plain": SmtpServer("PLAIN"),
+        "login": SmtpServer("LOGIN"),
+        "cram": SmtpServer("CRAM-MD5"),
+        "order": SmtpServer("SCRAM-SHA-1 DIGEST-MD5 LOGIN PLAIN"),
+        "file": SmtpServer("PLAIN LOGIN"),
+        "secret file": SmtpServer("CRAM-MD5 PLAIN"),
+        "both": SmtpServer("PLAIN CRAM-MD5"),
+        "both, cram first": SmtpServer("CRAM-MD5 PLAIN"),
+        "cram later": SmtpServer("CRAM-MD5 PLAIN"),
+        "nobody asks": SmtpServer(),
+        "no user": SmtpServer("PLAIN"),
     }
     known = {"auth_username": USER, "auth_password": PASSWORD}
     receivers = {
@@ -391,14 +391,14 @@ def test_each_smtp_auth_mechanism_works():
 def test_smtp_rejections_are_reported_and_retried_as_upstream():
     ca = Authority("mail")
     posts = {
-        "no starttls": Post(),
-        "wrong password": Post("PLAIN"),
-        "strange authority": Post(tls=server_tls(ca.issue("post"))),
-        "no mail": Post(reject={"MAIL": "451 not now"}),
-        "no recipient": Post(reject={"RCPT": "550 who"}),
-        "no mechanism": Post("XOAUTH2"),
+        "no starttls": SmtpServer(),
+        "wrong password": SmtpServer("PLAIN"),
+        "strange authority": SmtpServer(tls=server_tls(ca.issue("post"))),
+        "no mail": SmtpServer(reject={"MAIL": "451 not now"}),
+        "no recipient": SmtpServer(reject={"RCPT": "550 who"}),
+        "no mechanism": SmtpServer("XOAUTH2"),
     }
-    bodiless = Post()
+    bodiless = SmtpServer()
     receivers = {
         "no starttls": mail_to(posts["no starttls"], require_tls=True),
         "wrong password": mail_to(posts["wrong password"], auth_username=USER, auth_password="no"),
@@ -407,9 +407,9 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
         "no recipient": mail_to(posts["no recipient"]),
         "no mechanism": mail_to(posts["no mechanism"], auth_username=USER, auth_password=PASSWORD),
         "template": mail_to(bodiless, html="{{ .Nope }}"),
-        "address": mail_to(Post(), to="not an address <"),
+        "address": mail_to(SmtpServer(), to="not an address <"),
     }
-    good = Post()
+    good = SmtpServer()
     receivers["good"] = mail_to(good)
     messages = {
         "no starttls": "does not advertise the STARTTLS extension",
@@ -455,7 +455,7 @@ def test_smtp_rejections_are_reported_and_retried_as_upstream():
 
 
 def test_smtp_client_sends_helo_when_ehlo_is_unknown():
-    post = Post(reject={"EHLO": "502 what"})
+    post = SmtpServer(reject={"EHLO": "502 what"})
     sent = one_of_each({"old": mail_to(post)}, {"old": post})["old"]
     assert "HELO localhost" in sent["verbs"] and sent["from"] == "FROM:<am@example.org>", sent
 

@@ -19,6 +19,7 @@ from compact_test import HOUR, START, make_bucket
 from harness import (
     TOCSIN,
     Process,
+    Server,
     Sink,
     call,
     free_port,
@@ -594,46 +595,43 @@ def test_querier_discovers_stores_from_files():
     )
 
 
-class Replica:
+class QueryingServer(Server):
     """One replica of a clustered pair. Each has its own address and the same ports."""
 
     def __init__(self, name, host, ports, peer):
-        self.host, self.port = host, ports[0]
-        directory = scratch()
-        with open(directory + "/tocsin.yml", "w", encoding="utf-8") as f:
-            f.write(f"""global: {{scrape_interval: 500ms, external_labels: {{cluster: c, replica: {name}}}}}
+        web_port, grpc_port, gossip_port = ports
+        config = f"""global: {{scrape_interval: 500ms, external_labels: {{cluster: c, replica: {name}}}}}
 route: {{receiver: r}}
 receivers: [{{name: r}}]
-scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.port}'], labels: {{cluster: own}}}}]}}]
-""")
-        self.argv = [
-            TOCSIN,
-            f"--config.file={directory}/tocsin.yml",
-            f"--storage.path={directory}/a",
-            f"--storage.tsdb.path={directory}/data",
-            f"--web.listen-address={host}:{self.port}",
-            f"--grpc-address={host}:{ports[1]}",
-            f"--cluster.listen-address={host}:{ports[2]}",
-            f"--cluster.peer={peer}:{ports[2]}",
+scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{web_port}'], labels: {{cluster: own}}}}]}}]
+"""
+        flags = [
+            f"--storage.tsdb.path={scratch()}/data",
+            f"--grpc-address={host}:{grpc_port}",
+            f"--cluster.peer={peer}:{gossip_port}",
             "--query.replica-label=replica",
         ]
-        self.start()
-
-    def start(self):
-        self.process = Process(self.argv, name="replica")
+        super().__init__(
+            config,
+            web_host=host,
+            port=web_port,
+            cluster=f"{host}:{gossip_port}",
+            extra=flags,
+            wait=False,
+        )
 
     def times(self, query="up[1m]"):
         status, _, body = call(
             self.port,
             "GET",
             "/api/v1/query?" + urllib.parse.urlencode({"query": query}),
-            host=self.host,
+            host=self.web_host,
         )
         found = json.loads(body)["data"]["result"] if status == 200 else []
         assert len(found) <= 1, found
         return [t for t, _ in found[0]["values"]] if found else []
 
-    def widest(self):
+    def widest_gap(self):
         times = self.times()
         return max(b - a for a, b in zip(times, times[1:])) if len(times) > 1 else 1000
 
@@ -641,29 +639,29 @@ scrape_configs: [{{job_name: j, static_configs: [{{targets: ['127.0.0.2:{self.po
 def test_query_shows_no_gap_for_restarted_replica():
     ports = [free_port() for _ in range(3)]
     stays, goes = (
-        Replica("a", "127.0.0.2", ports, "127.0.0.3"),
-        Replica("b", "127.0.0.3", ports, "127.0.0.2"),
+        QueryingServer("a", "127.0.0.2", ports, "127.0.0.3"),
+        QueryingServer("b", "127.0.0.3", ports, "127.0.0.2"),
     )
     wait_for("samples", lambda: len(stays.times()) > 3 and len(goes.times()) > 3)
-    goes.process.kill()
+    goes.kill()
     last = stays.times()[-1]
     wait_for("time to pass", lambda: stays.times()[-1] > last + 5)
-    goes.start()
+    goes.restart()
     wait_for("new samples", lambda: goes.times() and goes.times()[-1] > last + 6)
-    wait_for("the gap to close", lambda: goes.widest() < 3, deadline=30)
+    wait_for("the gap to close", lambda: goes.widest_gap() < 3, deadline=30)
     assert not goes.times('up{cluster="c"}[1m]')  # Local series do not carry the external labels.
     assert (
         "replica"
-        not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.host)[2])["data"]
+        not in json.loads(call(goes.port, "GET", "/api/v1/labels", host=goes.web_host)[2])["data"]
     )
     assert [t for t in goes.times('up{cluster="own"}[1m]') if last + 1 < t < last + 5]
-    goes.process.kill()
-    goes.start()  # The replica remembers its downtime.
-    wait_for("the gap to close", lambda: goes.widest() < 3, deadline=30)
-    stays.process.kill()
-    wait_for("the gap without the other one", lambda: goes.widest() > 4)
+    goes.kill()
+    goes.restart()  # The replica remembers its downtime.
+    wait_for("the gap to close", lambda: goes.widest_gap() < 3, deadline=30)
+    stays.kill()
+    wait_for("the gap without the other one", lambda: goes.widest_gap() > 4)
     assert (
         b'"warnings":["receive from 127.0.0.2'
-        in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.host)[2]
+        in call(goes.port, "GET", "/api/v1/query?query=up[1m]", host=goes.web_host)[2]
     )
-    assert goes.process.stop() == 0, goes.process.output()
+    assert goes.stop() == 0, goes.output()

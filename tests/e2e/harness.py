@@ -11,7 +11,6 @@ import atexit
 import contextlib
 import ctypes
 import http.client
-import http.server
 import json
 import os
 import re
@@ -26,6 +25,7 @@ import threading
 import time
 
 import pytest
+from http_lib import HttpHandler, HttpServer
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 _processes, _directories = [], []
@@ -142,28 +142,32 @@ class Process:
 
     def __init__(self, argv, name="process", env=None, cwd=None, pass_fds=(), preexec=None):
         self.argv, self.name = command_line(argv), name
-        self.log = os.path.join(scratch(), name + ".log")
-        full = dict(os.environ)
-        full.update(env or {})
 
         def before():
             _die_with_parent()
             if preexec:
                 preexec()
 
+        environment = {**os.environ, **(env or {})}
+        self._options = dict(env=environment, cwd=cwd, pass_fds=pass_fds, preexec_fn=before)
+        self._spawn()
+
+    def _spawn(self):
+        self.log = os.path.join(scratch(), self.name + ".log")
         with open(self.log, "wb") as out:
             self.p = subprocess.Popen(
                 self.argv,
                 stdout=out,
                 stderr=subprocess.STDOUT,
                 stdin=subprocess.DEVNULL,
-                env=full,
-                cwd=cwd,
-                pass_fds=pass_fds,
-                preexec_fn=before,
+                **self._options,
             )
         self.pid = self.p.pid
         _processes.append(self)
+
+    def restart(self):
+        """Starts a process that has ended again, with the same arguments and empty output."""
+        self._spawn()
 
     def alive(self):
         return self.p.poll() is None
@@ -278,18 +282,19 @@ class Server(Process):
         wait=True,
         preexec=None,
         pass_fds=(),
+        web_host="127.0.0.1",
     ):
         self.directory = storage or scratch()
         self.config_path = os.path.join(self.directory, "config.yml")
         with open(self.config_path, "w", encoding="utf-8") as f:
             f.write(config)
-        self.port = port or free_port()
+        self.web_host, self.port = web_host, port or free_port()
         self.storage = os.path.join(self.directory, "data")
         argv = [
             binary or TOCSIN,
             f"--config.file={self.config_path}",
             f"--storage.path={self.storage}",
-            f"--web.listen-address=127.0.0.1:{self.port}",
+            f"--web.listen-address={web_host}:{self.port}",
             f"--cluster.listen-address={cluster}",
             *extra,
         ]
@@ -301,7 +306,7 @@ class Server(Process):
         def ready():
             if not self.alive():
                 raise SystemExit(f"{self.name} ended: {self.output()[-2000:]}")
-            return call(self.port, "GET", "/-/ready", timeout=2)[0] == 200
+            return call(self.port, "GET", "/-/ready", timeout=2, host=self.web_host)[0] == 200
 
         wait_for(f"{self.name} ready", ready, deadline)
 
@@ -313,32 +318,22 @@ class Sink:
         self.calls, self.lock = [], threading.Lock()
         sink = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             protocol_version = "HTTP/1.1"
 
             def do_POST(self):
-                body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+                body = self.read_body()
                 with sink.lock:
                     n = len(sink.calls)
                     sink.calls.append((time.time(), self.path, dict(self.headers), body))
                 if delay:
                     time.sleep(delay)
                 status = respond(n, self.path, body) if respond else 200
-                self.send_response(status)
-                self.send_header("Content-Length", "0")
-                self.end_headers()
+                self.respond(status)
 
-            def log_message(self, *_):
-                pass
-
-        class Listener(http.server.ThreadingHTTPServer):
-            request_queue_size = 1024
-            daemon_threads = True
-
-        self.server = Listener((host, 0), Handler)
-        self.port = self.server.server_address[1]
-        self.url = f"http://{host}:{self.port}/"
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
+        self.server = HttpServer(Handler, host)
+        self.port = self.server.port
+        self.url = self.server.url + "/"
 
     def bodies(self):
         with self.lock:

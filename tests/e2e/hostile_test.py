@@ -421,7 +421,7 @@ def request_text(rng):
     return method, "\r\n".join(lines).encode("latin-1") + b"\r\n\r\n" + (body or b"")
 
 
-class Talker:
+class ReconnectingClient:
     """A keep-alive connection that is reopened when the server closes it."""
 
     def __init__(self, port):
@@ -455,7 +455,7 @@ class Talker:
 
 
 def talk(port, seed, count, problems, figures):
-    rng, talker = random.Random(seed), Talker(port)
+    rng, talker = random.Random(seed), ReconnectingClient(port)
     fresh = True
     for i in range(count):
         method, raw = request_text(rng)

@@ -1,13 +1,12 @@
 """Tests kubeconfig credential plugins with shell scripts and a minimal Kubernetes API server."""
 
-import http.server
 import json
 import os
 import pathlib
-import threading
 
 import pytest
 from harness import TOCSIN, Process, call, free_port, get_json, run, scratch, wait_for
+from http_lib import HttpHandler, HttpServer
 
 VERSION = "client.authentication.k8s.io/v1beta1"
 DEADLINE = 60
@@ -29,22 +28,16 @@ def api_url():
         },
     }
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         def do_GET(self):
             accepted = self.headers["Authorization"] == "Bearer 2"
-            self.send_response(200 if accepted else 401)
-            self.end_headers()
+            self.respond_without_length(200 if accepted else 401)
             if accepted and "watch=true" not in self.path:
                 listing = {"metadata": {"resourceVersion": "1"}, "items": [node]}
                 self.wfile.write(json.dumps(listing).encode())
 
-        def log_message(self, *_):
-            pass
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_address[1]}"
-        server.shutdown()
+    with HttpServer(Handler) as server:
+        yield server.url
 
 
 class Setup:

@@ -3,7 +3,6 @@ requests follow from the list and watch protocol in the Kubernetes manual.
 """
 
 import gzip
-import http.server
 import json
 import pathlib
 import threading
@@ -11,6 +10,7 @@ import urllib.parse
 
 import pytest
 from harness import TOCSIN, Process, call, free_port, get_json, scratch, wait_for
+from http_lib import HttpHandler, HttpServer
 
 DEADLINE = 60
 
@@ -24,14 +24,13 @@ def pod(number):
     }
 
 
-class Handler(http.server.BaseHTTPRequestHandler):
+class Handler(HttpHandler):
     def do_GET(self):
         url = urllib.parse.urlsplit(self.path)
         params = dict(urllib.parse.parse_qsl(url.query))
         is_pods = url.path.endswith("/pods")
-        self.send_response(200)
         if "watch" in params:
-            self.end_headers()
+            self.respond_without_length(200)
             self.watch(int(params["resourceVersion"]), is_pods)
             return
 
@@ -40,9 +39,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = json.dumps({"metadata": {"resourceVersion": str(count)}, "items": items}).encode()
         if is_pods:
             self.server.lists.append(self.headers["Accept-Encoding"])
-        self.send_header("Content-Encoding", "gzip")
-        self.end_headers()
-        self.wfile.write(gzip.compress(body))
+        self.respond_without_length(200, gzip.compress(body), Content_Encoding="gzip")
 
     def watch(self, version, is_pods):
         if is_pods:
@@ -55,21 +52,16 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 except OSError:
                     return
 
-    def log_message(self, *_):
-        pass
-
 
 @pytest.fixture
 def api():
     """An API server with `pods` pods. For pods, it records the accepted encoding of each list and
     the resource version at which each watch starts.
     """
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+    with HttpServer(Handler) as server:
         server.pods, server.lists, server.watches, server.closing = 1, [], [], threading.Event()
-        threading.Thread(target=server.serve_forever, daemon=True).start()
         yield server
         server.closing.set()
-        server.shutdown()
 
 
 class Scraper:
@@ -88,7 +80,7 @@ class Scraper:
         wait_for("ready", lambda: call(self.port, "GET", "/-/ready")[0] == 200, DEADLINE)
 
     def write_config(self, jobs):
-        common = {"api_server": f"http://127.0.0.1:{self.api.server_address[1]}", "role": "pod"}
+        common = {"api_server": self.api.url, "role": "pod"}
         configs = [
             {"job_name": name, "kubernetes_sd_configs": [common | settings]}
             for name, settings in jobs.items()

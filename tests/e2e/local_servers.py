@@ -6,13 +6,13 @@ accepted requests, rejected requests and failed TLS handshakes for the test.
 """
 
 import http.client
-import http.server
 import os
-import socketserver
 import ssl
+import sys
 import threading
 
 from harness import run, scratch
+from http_lib import HttpHandler, HttpServer
 
 
 def write(path, text):
@@ -144,7 +144,7 @@ class Gate:
         self.passed, self.rejected, self.lock = [], [], threading.Lock()
         gate = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             protocol_version = "HTTP/1.1"
             timeout = 30
 
@@ -154,8 +154,8 @@ class Gate:
                     self.request = gate.tls.wrap_socket(self.request, server_side=True)
                 super().setup()
 
-            def take(self):
-                body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+            def verify(self):
+                body = self.read_body()
                 request = Request(self, body)
                 wrong = gate.check(request) if gate.check else None
                 with gate.lock:
@@ -165,35 +165,20 @@ class Gate:
                     status, headers, out = (
                         gate.respond(request) if gate.respond else (200, {}, b"ok")
                     )
-                self.send_response(status)
-                for k, v in headers.items():
-                    self.send_header(k, v)
-                self.send_header("Content-Length", str(len(out)))
-                self.end_headers()
-                self.wfile.write(out)
+                self.respond(status, out, **headers)
 
-            do_GET = do_POST = do_PUT = take
+            do_GET = do_POST = do_PUT = verify
 
             def do_CONNECT(self):
                 gate.tunnel(self)
 
-            def log_message(self, *_):
-                pass
-
-        class Listener(socketserver.ThreadingMixIn, http.server.HTTPServer):
-            daemon_threads, request_queue_size = True, 256
-
+        class RecordingServer(HttpServer):
             def handle_error(self, request, client_address):
-                import sys
-
                 with gate.lock:
                     gate.rejected.append(repr(sys.exc_info()[1]))
 
-        self.server = Listener(("127.0.0.1", 0), Handler)
-        self.port = self.server.server_address[1]
-        threading.Thread(
-            target=self.server.serve_forever, kwargs={"poll_interval": 0.2}, daemon=True
-        ).start()
+        self.server = RecordingServer(Handler)
+        self.port = self.server.port
 
     def url(self, host="127.0.0.1", path="/"):
         return f"{'https' if self.tls else 'http'}://{host}:{self.port}{path}"
@@ -202,8 +187,7 @@ class Gate:
         handler.send_error(405)
 
     def close(self):
-        self.server.shutdown()
-        self.server.server_close()
+        self.server.close()
 
 
 class Proxy(Gate):

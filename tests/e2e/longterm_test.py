@@ -96,7 +96,7 @@ class Pod:
         )
 
 
-class DeadlyS3(S3):
+class CompactorKillingS3(S3):
     """Kills the compactor at a random one of its bucket requests, before or after the request takes
     effect. A kill at a random time would usually find it idle.
     """
@@ -128,7 +128,10 @@ def points(n, start, end):
 
 class Fixture:
     def __init__(self):
-        self.s3, name_server = DeadlyS3(), f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+        self.s3, name_server = (
+            CompactorKillingS3(),
+            f"127.53.{os.getpid() >> 8 & 255}.{os.getpid() & 255}",
+        )
         self.servers, self.stores, self.queriers = (
             [Pod(f"{kind}-{i}", self.s3, name_server) for i in range(2)]
             for kind in ("prometheus", "store", "query")

@@ -12,6 +12,7 @@ import socket
 from pathlib import Path
 
 from harness import *
+from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 from tsdb_lib import write_request
 
 # The supervisor would count the sanitizer's memory and stop the metrics process.
@@ -27,25 +28,18 @@ class Targets:
     def __init__(self, **pages):
         self.pages = pages
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             def do_GET(self):
                 body = pages[self.path[1:]]()
-                self.send_response_only(200)
-                self.send_header("Content-Type", "text/plain; version=0.0.4")
-                self.send_header("Content-Length", len(body))
-                if body.startswith(b"\x1f\x8b"):
-                    self.send_header("Content-Encoding", "gzip")
-                self.end_headers()
-                self.wfile.write(body)
+                headers = {"Content-Encoding": "gzip"} if body.startswith(b"\x1f\x8b") else {}
+                self.respond(200, body, Content_Type=METRICS_TYPE, **headers)
 
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        server.handle_error = lambda *_: None  # The scraper hangs up on oversized responses.
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        server = HttpServer(Handler)
         self.jobs = [
             {
                 "job_name": name,
                 "metrics_path": "/" + name,
-                "static_configs": [{"targets": [f"127.0.0.1:{server.server_port}"]}],
+                "static_configs": [{"targets": [server.address]}],
             }
             for name in pages
         ]

@@ -72,9 +72,8 @@ class NetNode(Node):
 class NetCluster(Cluster):
     def __init__(self, count, start=True, interval="10s"):
         require_program("nft")
-        self.net, self.peer_timeout = Network(NET, count), 5
-        self.sink = Sink(host=f"{NET}.1")
-        self.config = CONFIG.format(url=self.sink.url, wait="1s", interval=interval)
+        self.net = Network(NET, count)
+        super().__init__(sink=Sink(host=f"{NET}.1"), peer_timeout=5, interval=interval)
         self.nodes = [NetNode(self, i) for i in range(count)]
         if start:
             self.start()

@@ -6,6 +6,7 @@ import re
 import struct
 
 from harness import *
+from http_lib import HttpHandler, HttpServer
 
 HEAD = """
 route:
@@ -189,18 +190,18 @@ def test_receiver_outage_ends_with_one_message_per_group():
 # How each kind of failure is counted
 
 
-class Scripted:
+class ScriptedReceiver:
     """A receiver with a scripted behavior for each path. It records the time of each request."""
 
     def __init__(self):
         self.calls, self.lock = {}, threading.Lock()
         outer = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             protocol_version = "HTTP/1.1"
 
             def do_POST(self):
-                body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
+                body = self.read_body()
                 with outer.lock:
                     seen = outer.calls.setdefault(self.path, [])
                     seen.append((time.monotonic(), self.command, body))
@@ -208,29 +209,21 @@ class Scripted:
 
             do_GET = do_POST
 
-            def reply(self, status, body=b"", **headers):
-                self.send_response(status)
-                self.send_header("Content-Length", str(len(body)))
-                for name, value in headers.items():
-                    self.send_header(name.replace("_", "-"), value)
-                self.end_headers()
-                self.wfile.write(body)
-
             def _status(self):
                 status = int(self.path.rsplit("/", 1)[1])
-                self.reply(status, b"" if status == 204 else b"because")
+                self.respond(status, b"" if status == 204 else b"because")
 
             def _redirect(self):
-                self.reply(
+                self.respond(
                     int(self.path.rsplit("/", 1)[1]),
                     Location=f"/landed/{self.path.rsplit('/', 1)[1]}",
                 )
 
             def _landed(self):
-                self.reply(200)
+                self.respond(200)
 
             def _loop(self):
-                self.reply(307, Location=self.path)
+                self.respond(307, Location=self.path)
 
             def _reset(self):
                 self.connection.setsockopt(
@@ -276,18 +269,7 @@ class Scripted:
                 except (OSError, ValueError):
                     pass
 
-            def log_message(self, *_):
-                pass
-
-        class Listener(http.server.ThreadingHTTPServer):
-            request_queue_size, daemon_threads = 1024, True
-
-            def handle_error(self, *_):
-                pass
-
-        server = Listener(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{server.server_address[1]}"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.url = HttpServer(Handler).url
 
     def count(self, path, until):
         with self.lock:
@@ -331,7 +313,7 @@ def resident_mb(server):
 
 
 def test_each_receiver_response_is_retried_and_counted_correctly():
-    sink = Scripted()
+    sink = ScriptedReceiver()
     receivers = [
         (receiver_of(p), '{url: "%s/%s"%s}' % (sink.url, p, more)) for p, more, _, _ in OUTCOMES
     ]

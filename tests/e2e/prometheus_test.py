@@ -2,13 +2,12 @@
 one complete notification for each change.
 """
 
-import http.server
 import os
-import threading
 
 import pytest
 
 from harness import *
+from http_lib import ScrapeTarget
 
 pytestmark = pytest.mark.quick
 
@@ -58,18 +57,7 @@ def test_prometheus_alert_fires_and_resolves_once_each():
     )
     wait_for("the firing call", lambda: sink.bodies(), 60)
 
-    class Metrics(http.server.BaseHTTPRequestHandler):
-        def do_GET(self):
-            self.send_response(200)
-            self.send_header("Content-Type", "text/plain; version=0.0.4")
-            self.end_headers()
-            self.wfile.write(b"up_really 1\n")
-
-        def log_message(self, *_):
-            pass
-
-    scraped = http.server.ThreadingHTTPServer(("127.0.0.1", target), Metrics)
-    threading.Thread(target=scraped.serve_forever, daemon=True).start()
+    scraped = ScrapeTarget(b"up_really 1\n", port=target)
     wait_for("the resolved call", lambda: len(sink.bodies()) >= 2, 60)
     bodies = sink.bodies()
     assert [b["status"] for b in bodies] == ["firing", "resolved"], [b["status"] for b in bodies]
@@ -82,4 +70,4 @@ def test_prometheus_alert_fires_and_resolves_once_each():
     assert alert["annotations"]["summary"].endswith("is down")
     assert alert["generatorURL"].startswith("http") and len(alert["fingerprint"]) == 16
     assert fired["notification_reason"] == "first notification"
-    scraped.shutdown()
+    scraped.close()

@@ -4,18 +4,17 @@ standard output. Blank lines are ignored, because newer versions place them diff
 """
 
 import collections
-import http.server
 import json
 import os
 import re
 import tarfile
-import threading
 import time
 import xml.etree.ElementTree as ET
 
 import pytest
 
 from harness import CASES, TOCSINCTL, Server, Sink, require_program, run, scratch
+from http_lib import HttpHandler, HttpServer
 
 FILES = {
     "prometheus.yml": "global: {scrape_interval: 10m}\nrule_files: [rules.yml]\n"
@@ -232,7 +231,7 @@ def test_pushed_exposition_is_parsed_as_by_pushgateway():
     assert got.returncode == 0, got
 
 
-class Api(http.server.BaseHTTPRequestHandler):
+class QueryApiHandler(HttpHandler):
     """A query API that responds to GET and rejects POST, with 401 below /closed and else 405."""
 
     histogram = {
@@ -245,36 +244,21 @@ class Api(http.server.BaseHTTPRequestHandler):
         {"metric": {"b": "1"}, "histograms": [[2, histogram]]},
     ]
 
-    def respond(self, status, body):
-        self.send_response(status)
-        self.send_header("Content-Length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body.encode())
-
     def do_POST(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
-        self.respond(401 if self.path.startswith("/closed") else 405, "no\n")
+        self.read_body()
+        self.respond(401 if self.path.startswith("/closed") else 405, b"no\n")
 
     def do_GET(self):
         self.respond(
             200,
             json.dumps(
                 {"status": "success", "data": {"resultType": "matrix", "result": self.result}}
-            ),
+            ).encode(),
         )
-
-    def log_message(self, *_):
-        pass
-
-
-def serve(handler):
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
-    return f"http://127.0.0.1:{server.server_port}"
 
 
 def test_query_results_are_formatted_as_by_promtool():
-    at, url = scratch(), serve(Api)
+    at, url = scratch(), HttpServer(QueryApiHandler).url
     got = ctl(at, "query", "range", "--step=0.5s", url, "x")
     assert got.stdout == (
         '{b="1"} =>\nCount: 3.000000, Sum: 4.500000, Buckets: [[-1e-128,1e-128]:1 (1,2]:2] @[2]\n'
@@ -291,11 +275,11 @@ def test_query_results_are_formatted_as_by_promtool():
 
 
 def test_rule_backfill_may_exceed_the_request_timeout():
-    class Slow(Api):
+    class SlowQueryApiHandler(QueryApiHandler):
         result = []
 
         def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
+            self.read_body()
             time.sleep(0.1)
             self.do_GET()
 
@@ -306,7 +290,7 @@ def test_rule_backfill_may_exceed_the_request_timeout():
         "create-blocks-from",
         "rules",
         "--url",
-        serve(Slow),
+        HttpServer(SlowQueryApiHandler).url,
         "--start=0",
         f"--end={32 * 7200}",
         "rules.yml",

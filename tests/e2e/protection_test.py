@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness import *
+from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 from tsdb_lib import write_request
 
 pytestmark = pytest.mark.release
@@ -22,7 +23,7 @@ SANDBOX = {
 }  # The leak checker needs ptrace.
 
 
-class Both:
+class CombinedServer:
     """A server with both components and a rule that alerts on the metric `trouble`. Its files are
     laid out like a mounted ConfigMap.
     """
@@ -80,8 +81,8 @@ class Both:
         wait_for("the server", lambda: call(self.port, "GET", "/-/ready")[0] == 200, PATIENCE)
         return self
 
-    def die(self, of):
-        self.process.signal(of)
+    def stop_with(self, signal_number):
+        self.process.signal(signal_number)
         self.process.p.wait(PATIENCE)
 
     def reload(self):
@@ -94,7 +95,7 @@ class Both:
         )
         return call(self.port, "POST", "/api/v1/write", body, {"Content-Encoding": "snappy"})[0]
 
-    def pages(self, name):
+    def wait_for_notification(self, name):
         wait_for(
             "a page for " + name,
             lambda: any(b["groupLabels"]["alertname"] == name for b in self.sink.bodies()),
@@ -102,7 +103,7 @@ class Both:
         )
 
 
-class Site:
+class RecordingEndpoint:
     """Responds to a GET with page(path), which returns (status, headers, text), and records each
     request.
     """
@@ -110,23 +111,13 @@ class Site:
     def __init__(self, page):
         self.requested = requested = []
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             def do_GET(self):
                 requested.append((self.path, self.headers.get("Authorization")))
                 status, headers, text = page(self.path)
-                self.send_response_only(status)
-                for header in {
-                    "Content-Type": "text/plain; version=0.0.4",
-                    "Content-Length": len(text),
-                    **headers,
-                }.items():
-                    self.send_header(*header)
-                self.end_headers()
-                self.wfile.write(text.encode())
+                self.respond(status, text.encode(), **{"Content-Type": METRICS_TYPE, **headers})
 
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.address = f"127.0.0.1:{server.server_port}"
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.address = HttpServer(Handler).address
 
     def job(self, name):
         return {
@@ -143,7 +134,7 @@ def test_crash_dumps_no_core():
     def allow_cores():
         resource.setrlimit(resource.RLIMIT_CORE, (resource.getrlimit(resource.RLIMIT_CORE)[1],) * 2)
 
-    s = Both()
+    s = CombinedServer()
     for wanted in (True, False):
         pid = s.start(
             preexec=allow_cores, env={"TOCSIN_CORE_DUMPS": str(wanted).lower()}
@@ -151,7 +142,7 @@ def test_crash_dumps_no_core():
         assert int(Path(f"/proc/{pid}/coredump_filter").read_text(), 16) == wanted * int(
             Path("/proc/self/coredump_filter").read_text(), 16
         )
-        s.die(signal.SIGKILL if wanted else signal.SIGABRT)
+        s.stop_with(signal.SIGKILL if wanted else signal.SIGABRT)
     assert s.process.p.returncode == -signal.SIGABRT and not glob.glob(s.data + "/core*")
 
 
@@ -159,7 +150,10 @@ def test_crash_dumps_no_core():
 
 
 def test_sandboxed_config_reload_may_name_new_files():
-    s, endpoint = Both("--enable-feature=event-recorder").start(env=SANDBOX), Path(scratch())
+    s, endpoint = (
+        CombinedServer("--enable-feature=event-recorder").start(env=SANDBOX),
+        Path(scratch()),
+    )
     if "landlock=true seccomp=true" not in s.process.output():
         assert "so the sandbox does not" in s.process.output()
         pytest.skip("the kernel has no Landlock or no seccomp")
@@ -167,7 +161,7 @@ def test_sandboxed_config_reload_may_name_new_files():
     s.configure(
         None,
         {"query_log_file": f"{endpoint}/queries", "scrape_failure_log_file": f"{endpoint}/scrapes"},
-        scrape_configs=[Site(lambda _: (500, {}, "")).job("j")],
+        scrape_configs=[RecordingEndpoint(lambda _: (500, {}, "")).job("j")],
     )
     s.reload()
     for name in ("queries", "scrapes"):
@@ -179,7 +173,7 @@ def test_sandboxed_config_reload_may_name_new_files():
     s.reload()
     s.configure(not_a_section=1)  # The active configuration applies, not the file on disk.
     assert s.write(trouble=1) == 204
-    s.pages("Trouble")
+    s.wait_for_notification("Trouble")
     wait_for("the log of events", (endpoint / "events").read_text, PATIENCE)
     (endpoint / "events").rename(endpoint / "events.1")
     post_alerts(s.port, alert("AfterRotation"))
@@ -205,17 +199,17 @@ def test_missing_landlock_is_reported_and_server_runs():
 
     if platform.machine() not in ("x86_64", "aarch64"):
         pytest.skip("no filter for this processor")
-    s = Both().start(env=SANDBOX, preexec=old_kernel)
+    s = CombinedServer().start(env=SANDBOX, preexec=old_kernel)
     assert "Landlock is unavailable" in s.process.output() and s.write(trouble=1) == 204
-    s.pages("Trouble")
-    assert "sandbox" not in Both("--no-sandbox").start(env=SANDBOX).process.output()
+    s.wait_for_notification("Trouble")
+    assert "sandbox" not in CombinedServer("--no-sandbox").start(env=SANDBOX).process.output()
 
 
 # Outgoing requests
 
 
 def test_alert_labels_affect_only_templated_webhook_urls():
-    s, inner = Both().start(), Sink()
+    s, inner = CombinedServer().start(), Sink()
     post_alerts(
         s.port,
         {
@@ -223,7 +217,7 @@ def test_alert_labels_affect_only_templated_webhook_urls():
             "generatorURL": inner.url,
         },
     )
-    s.pages("Plain")
+    s.wait_for_notification("Plain")
     assert not inner.calls
     s.configure(
         {"url": "{{ .CommonLabels.to }}", "http_config": {"authorization": {"credentials": "hush"}}}
@@ -236,12 +230,14 @@ def test_alert_labels_affect_only_templated_webhook_urls():
 
 
 def test_discovery_response_controls_the_targets():
-    s, inner = Both(), Site(lambda _: (200, {}, ""))
+    s, inner = CombinedServer(), RecordingEndpoint(lambda _: (200, {}, ""))
     groups = [
         {"targets": [inner.address], "labels": {"__metrics_path__": path}}
         for path in ("/admin", "/forbidden")
     ]
-    registry = Site(lambda _: (200, {"Content-Type": "application/json"}, json.dumps(groups)))
+    registry = RecordingEndpoint(
+        lambda _: (200, {"Content-Type": "application/json"}, json.dumps(groups))
+    )
     s.configure(
         scrape_configs=[
             {
@@ -260,13 +256,13 @@ def test_discovery_response_controls_the_targets():
 
 
 def test_http_redirect_may_reach_any_address_but_only_by_http():
-    s, inner = Both(), Site(lambda _: (200, {}, "private page\n"))
+    s, inner = CombinedServer(), RecordingEndpoint(lambda _: (200, {}, "private page\n"))
     places = {
         "http": f"http://{inner.address}/",
         "file": "file:///etc/passwd",
         "gopher": f"gopher://{inner.address}/",
     }
-    target = Site(lambda path: (302, {"Location": places[path[1:]]}, ""))
+    target = RecordingEndpoint(lambda path: (302, {"Location": places[path[1:]]}, ""))
     s.configure(scrape_configs=[target.job(name) for name in places])
     s.start()
 

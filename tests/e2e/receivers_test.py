@@ -9,7 +9,7 @@ import html
 import re
 import urllib.parse
 
-from email_test import Post
+from email_test import SmtpServer
 from harness import *
 from local_servers import Authority, Gate, Proxy, server_tls
 
@@ -278,14 +278,14 @@ def filled(value, url):
     return value.replace("%s", url) if isinstance(value, str) and value.startswith("%s") else value
 
 
-class Side:
+class ServerWithReceivers:
     """Either tocsin or Alertmanager, with a recording server for each integration."""
 
     def __init__(self, binary, name, pair):
         self.received, receivers = {}, []
         for key, (kind, response, fields, proxied) in INTEGRATIONS.items():
             if kind == "email":
-                capture = Post()
+                capture = SmtpServer()
                 own = {**fields, "smarthost": f"127.0.0.1:{capture.port}"}
             else:
                 capture = Gate(respond=response, tls=server_tls(pair) if proxied else None)
@@ -322,7 +322,7 @@ class Side:
 
     def requests(self, key):
         capture = self.received[key]
-        return list(capture.mails if isinstance(capture, Post) else capture.passed)
+        return list(capture.mails if isinstance(capture, SmtpServer) else capture.passed)
 
     def counts(self):
         return {k: len(self.requests(k)) for k in self.received}
@@ -455,7 +455,10 @@ def difference(a, b, path=""):
 
 def test_every_receiver_integration_matches_debian_alertmanager():
     pair = Authority("capture").issue("any")
-    own, peer = Side(None, "tocsin", pair), Side(PEER, "alertmanager", pair)
+    own, peer = (
+        ServerWithReceivers(None, "tocsin", pair),
+        ServerWithReceivers(PEER, "alertmanager", pair),
+    )
     now = int(time.time())
 
     def one(i, ends):

@@ -28,7 +28,7 @@ ROLE = {
 }
 
 
-class Played(Gate):
+class ManualEndpoint(Gate):
     """A fake endpoint that holds each request until the test supplies the response."""
 
     def __init__(self):
@@ -121,7 +121,7 @@ def signer(request):
 
 
 def test_remote_write_caches_aws_role_and_signs_every_request():
-    endpoint, sts = Played(), Played()
+    endpoint, sts = ManualEndpoint(), ManualEndpoint()
     sender = start(
         writing(endpoint, sigv4=ROLE, headers={"X-Scope-OrgID": "t"}),
         AWS_ENDPOINT_URL_STS=sts.url(),
@@ -144,7 +144,7 @@ def test_remote_write_caches_aws_role_and_signs_every_request():
 
 
 def test_remote_write_sigv4_request_survives_a_reload():
-    endpoint = Played()
+    endpoint = ManualEndpoint()
     config = writing(endpoint, sigv4={"region": "r"})
     sender = start(
         config,
@@ -164,7 +164,7 @@ def test_remote_write_sigv4_request_survives_a_reload():
 
 
 def test_remote_write_authentication_errors_are_reported():
-    endpoint, lost = Played(), scratch() + "/lost"
+    endpoint, lost = ManualEndpoint(), scratch() + "/lost"
     ways = {
         "region not configured": {"sigv4": {}},
         "connection refused": {"sigv4": ROLE},
@@ -194,7 +194,7 @@ def entra(endpoint, secret="sesame", **more):
 
 
 def test_remote_write_shards_share_one_oauth_token_request():
-    endpoint, login = Played(), Played()
+    endpoint, login = ManualEndpoint(), ManualEndpoint()
     shards = {"min_shards": 2, "batch_send_deadline": "10ms"}
     sender = start(entra(endpoint, "old", queue_config=shards), AZURE_AUTHORITY_HOST=login.url())
     write(sender.port, [({"__name__": f"m{i}"}, [(NOW, 1)]) for i in range(20)])
@@ -212,7 +212,7 @@ def test_remote_write_shards_share_one_oauth_token_request():
 
 
 def test_google_token_is_retried_after_rejection_then_cached():
-    endpoint, login = Played(), Played()
+    endpoint, login = ManualEndpoint(), ManualEndpoint()
     account = {
         "type": "authorized_user",
         "client_id": "c",
@@ -246,7 +246,7 @@ def test_token_endpoint_gets_no_remote_write_http_config():
     """Headers represent all of http_config here. With the remote write endpoint's CA or
     server_name, no token request would succeed.
     """
-    endpoint, login = Played(), Played()
+    endpoint, login = ManualEndpoint(), ManualEndpoint()
     own = {"http_headers": {"X-Key": {"secrets": ["sesame"]}}}
     for config, response in (
         (entra(endpoint, **own), TOKEN),
@@ -294,7 +294,7 @@ def test_remote_write_2_0_falls_back_to_1_0():
         return request.headers["x-prometheus-remote-write-version"], request.headers["content-type"]
 
     for ignorant in (415, {}, b""), TAKEN:
-        endpoint = Played()
+        endpoint = ManualEndpoint()
         sender = start(writing(endpoint, protobuf_message="io.prometheus.write.v2.Request"))
         for name, response in [
             (f"m{n}", (204, {"X-Prometheus-Remote-Write-Samples-Written": n}, b"")) for n in (1, 0)
@@ -318,7 +318,7 @@ def test_remote_write_2_0_falls_back_to_1_0():
 def test_remote_write_metadata_is_batched_and_retried_like_samples():
     page = b"# HELP a Of a.\n# TYPE a counter\na 1\n# HELP b Of b.\n# TYPE b gauge\nb 1\n"
     endpoint, target = (
-        Played(),
+        ManualEndpoint(),
         Gate(respond=lambda _: (200, {"Content-Type": "text/plain; version=0.0.4"}, page)),
     )
     config = {
@@ -388,7 +388,7 @@ def test_remote_read_covers_times_before_local_storage():
 
 
 def test_remote_read_survives_config_removal_and_errors_only_warn():
-    endpoint, got = Played(), queue.Queue()
+    endpoint, got = ManualEndpoint(), queue.Queue()
     config = {"remote_read": [{"url": endpoint.url(), "headers": {"X-Scope-OrgID": "t"}}]}
     reader = start(config)
     samples = field(
@@ -419,7 +419,7 @@ def test_remote_read_survives_config_removal_and_errors_only_warn():
 
 
 def test_shutdown_cancels_rule_blocked_on_remote_read():
-    endpoint, rule = Played(), {"record": "missed", "expr": "absent(m)"}
+    endpoint, rule = ManualEndpoint(), {"record": "missed", "expr": "absent(m)"}
     rules = write_file(
         scratch() + "/rules.yml",
         json.dumps({"groups": [{"name": "g", "interval": "100ms", "rules": [rule]}]}),

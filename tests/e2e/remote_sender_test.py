@@ -6,6 +6,7 @@ import shutil
 import signal
 import time
 
+from http_lib import HttpHandler, HttpServer
 from tsdb_lib import *
 
 OUTAGE_SCRAPES = 1200 if LONG_RUN else 4  # five minutes, or a second
@@ -220,7 +221,7 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
     """
     script, requested, taken = [], [], []
 
-    class WriteEndpoint(http.server.BaseHTTPRequestHandler):
+    class WriteEndpoint(HttpHandler):
         protocol_version = "HTTP/1.1"
 
         def do_POST(self):
@@ -240,11 +241,13 @@ def test_remote_write_is_the_same_with_and_without_keep_alive():
             if response[0] in "24" and "faulty" not in response:
                 taken.append(body)
 
-    endpoint = http.server.HTTPServer(("127.0.0.1", 0), WriteEndpoint)
-    endpoint.handle_error = lambda *_: None
-    threading.Thread(target=endpoint.serve_forever, daemon=True).start()
+    class SerialServer(HttpServer):
+        def process_request(self, request, client_address):
+            self.process_request_thread(request, client_address)
+
+    endpoint = SerialServer(WriteEndpoint)
     entry = {
-        "url": f"http://localhost:{endpoint.server_port}/push?a=b",
+        "url": f"http://localhost:{endpoint.port}/push?a=b",
         "headers": {"X-Scope-OrgID": "t", "Transfer-Encoding": "chunked"},
         "remote_timeout": "2s",
         "metadata_config": {"send": False},

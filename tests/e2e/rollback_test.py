@@ -37,33 +37,22 @@ def snapshot_of_a_later_alertmanager():
     return varint(len(gossip)) + gossip
 
 
-class Opened(Node):
-    """A node whose data directory is populated before it starts."""
-
-    def begin(self, wait=True, **kept):
-        if "storage" not in kept:
-            kept["storage"] = scratch()
-            os.makedirs(os.path.join(kept["storage"], "data"))
-            with open(os.path.join(kept["storage"], "data", "silences"), "wb") as f:
-                f.write(snapshot_of_a_later_alertmanager())
-        return super().begin(wait, **kept)
-
-
-class Opening(Cluster):
-    def __init__(self):
-        self.sink, self.peer_timeout = Sink(), 5
-        self.config = CONFIG.format(url=self.sink.url, wait="1s", interval="10s")
-        self.nodes = []
-        self.nodes += [Opened(self, 0), Node(self, 1), Node(self, 2)]
-        for node in self.nodes:
-            node.begin(wait=False)
-        for node in self.nodes:
-            node.wait_ready()
-        self.wait_whole()
+def directory_with_later_snapshot():
+    directory = scratch()
+    os.makedirs(os.path.join(directory, "data"))
+    with open(os.path.join(directory, "data", "silences"), "wb") as f:
+        f.write(snapshot_of_a_later_alertmanager())
+    return directory
 
 
 def test_rollback_to_alertmanager_has_no_loss_or_duplicates():
-    c = Opening()
+    c = Cluster(
+        "tocsin",
+        "tocsin",
+        "tocsin",
+        peer_timeout=5,
+        directories={0: directory_with_later_snapshot()},
+    )
     ids = {post_silence(c.nodes[i % 3].port, silence({"tag": f"s{i}"})) for i in range(100)} | {
         ONLY_SETS
     }

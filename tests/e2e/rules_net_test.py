@@ -8,6 +8,7 @@ import contextlib
 import pytest
 
 from net_cluster_lib import *
+from http_lib import METRICS_TYPE, HttpHandler, HttpServer
 
 pytestmark = pytest.mark.release
 
@@ -21,21 +22,18 @@ receivers: [{{name: hook, webhook_configs: [{{url: "{hook}"}}]}}]
 """
 
 
-class Page(http.server.BaseHTTPRequestHandler):
+class TargetHandler(HttpHandler):
     event, hidden_from = None, ()
 
     def do_GET(self):
-        self.send_response(200)
-        self.send_header("Content-Type", "text/plain; version=0.0.4")
-        self.end_headers()
-        shown = Page.event and self.client_address[0] not in Page.hidden_from
-        self.wfile.write(f'trouble{{event="{Page.event}"}} 1\n'.encode() if shown else b"calm 1\n")
-
-    def log_message(self, *_):
-        pass
+        self.respond_without_length(200, Content_Type=METRICS_TYPE)
+        shown = TargetHandler.event and self.client_address[0] not in TargetHandler.hidden_from
+        self.wfile.write(
+            f'trouble{{event="{TargetHandler.event}"}} 1\n'.encode() if shown else b"calm 1\n"
+        )
 
 
-class Replica(NetNode):
+class RuleNode(NetNode):
     def __init__(self, cluster, index, flags):
         super().__init__(
             cluster,
@@ -56,16 +54,14 @@ class Replica(NetNode):
 
 @contextlib.contextmanager
 def cluster(*flags, pending="5s"):
-    Page.event, Page.hidden_from = None, ()
+    TargetHandler.event, TargetHandler.hidden_from = None, ()
     c, rules = NetCluster(3, start=False), os.path.join(scratch(), "rules.yml")
-    page = http.server.ThreadingHTTPServer((f"{NET}.1", 0), Page)
-    page.handle_error = lambda *_: None  # Its clients get killed.
-    threading.Thread(target=page.serve_forever, daemon=True).start()
+    page = HttpServer(TargetHandler, f"{NET}.1")
     with open(rules, "w", encoding="ascii") as f:
         f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: %s}]}]" % pending)
-    c.config = CONFIG.format(rules=rules, page=f"{NET}.1:{page.server_port}", hook=c.sink.url)
+    c.config = CONFIG.format(rules=rules, page=page.address, hook=c.sink.url)
     c.rules = rules
-    c.nodes = [Replica(c, i, flags) for i in range(3)]
+    c.nodes = [RuleNode(c, i, flags) for i in range(3)]
     try:
         c.start()
         yield c
@@ -89,7 +85,7 @@ def test_rule_alert_is_notified_once_under_each_cluster_fault():
             ]
 
         for event, (begin, end) in events.items():
-            Page.event = event
+            TargetHandler.event = event
             wait_for(
                 f"{event}: the first replica has the alert pending",
                 lambda: first.holds(event),
@@ -106,7 +102,7 @@ def test_rule_alert_is_notified_once_under_each_cluster_fault():
                 60,
                 0.1,
             )
-            Page.event = None
+            TargetHandler.event = None
             wait_for(
                 f"{event}: the resolved notification",
                 lambda: "resolved" in notified(event),
@@ -132,12 +128,12 @@ def test_suspended_replica_does_not_renotify_expired_alert():
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
-        Page.event, Page.hidden_from = "sleep", [n.host for n in others]
+        TargetHandler.event, TargetHandler.hidden_from = "sleep", [n.host for n in others]
         wait_for("the notification", notified, 60, 0.1)
         for _ in range(2):
             wait_for("it is re-sent", lambda before=ends_at(): ends_at() > before, 30, 0.1)
         sleeper.signal(signal.SIGSTOP)
-        Page.event, Page.hidden_from = None, ()
+        TargetHandler.event, TargetHandler.hidden_from = None, ()
         wait_for("the resolved notification", lambda: "resolved" in notified(), 60, 0.1)
         sleeper.signal(signal.SIGCONT)
         wait_for(
@@ -159,7 +155,7 @@ def test_alert_stays_firing_while_restarted_replicas_are_pending():
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
-        Page.event, Page.hidden_from = "upgrade", ()
+        TargetHandler.event, TargetHandler.hidden_from = "upgrade", ()
         wait_for("the notification", notified, 60, 0.1)
         for node in c.nodes:
             node.stop()
@@ -180,14 +176,14 @@ def test_alert_stays_firing_while_restarted_replicas_are_pending():
             0.1,
         )
         assert notified() == ["firing"], notified()
-        Page.event = None
+        TargetHandler.event = None
         wait_for("the resolved notification", lambda: notified() == ["firing", "resolved"], 60, 0.1)
 
 
 def test_alert_ending_while_pending_everywhere_resolves_promptly():
     """Otherwise the alert would inhibit others for four more minutes."""
     with cluster(pending="0s") as c:
-        Page.event, Page.hidden_from = "upgrade", ()
+        TargetHandler.event, TargetHandler.hidden_from = "upgrade", ()
         wait_for("the notification", c.sink.bodies, 60, 0.1)
         with open(c.rules, "w", encoding="ascii") as f:
             f.write("groups: [{name: g, rules: [{alert: Trouble, expr: trouble, for: 5m}]}]")
@@ -200,7 +196,7 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
                 30,
                 0.1,
             )
-        Page.event = None
+        TargetHandler.event = None
         wait_for(
             "the resolved notification",
             lambda: [body["status"] for body in c.sink.bodies()] == ["firing", "resolved"],
@@ -209,13 +205,13 @@ def test_alert_ending_while_pending_everywhere_resolves_promptly():
         )
 
 
-def test_restarted_replica_learns_which_peers_fire_an_alert(end=Replica.stop):
+def test_restarted_replica_learns_which_peers_fire_an_alert(end=RuleNode.stop):
     """The replica's own rule resolves, because it no longer sees the data. The other replicas would
     not resend for minutes.
     """
     with cluster(pending="0s") as c:
         first = c.nodes[0]
-        Page.event, Page.hidden_from = "blind", ()
+        TargetHandler.event, TargetHandler.hidden_from = "blind", ()
         wait_for(
             "it fires on all",
             lambda: c.sink.bodies() and all(n.holds("blind") for n in c.nodes),
@@ -230,7 +226,7 @@ def test_restarted_replica_learns_which_peers_fire_an_alert(end=Replica.stop):
             60,
             0.1,
         )
-        Page.hidden_from = [first.host]
+        TargetHandler.hidden_from = [first.host]
         wait_for("its rule has ended", lambda: not first.holds("blind"), 30, 0.1)
         time.sleep(2 * c.peer_timeout)  # This is three group intervals.
         assert [body["status"] for body in c.sink.bodies()] == ["firing"] and first.send_request(
@@ -239,7 +235,7 @@ def test_restarted_replica_learns_which_peers_fire_an_alert(end=Replica.stop):
 
 
 def test_replica_learns_which_peers_fire_after_undetected_kill():
-    test_restarted_replica_learns_which_peers_fire_an_alert(end=Replica.kill)
+    test_restarted_replica_learns_which_peers_fire_an_alert(end=RuleNode.kill)
 
 
 def test_killed_replica_stops_firing_alert_despite_quick_restart():
@@ -248,7 +244,7 @@ def test_killed_replica_stops_firing_alert_despite_quick_restart():
     """
     with cluster(pending="0s") as c:
         last = c.nodes[-1]
-        Page.event, Page.hidden_from = "ghost", ()
+        TargetHandler.event, TargetHandler.hidden_from = "ghost", ()
         wait_for(
             "it fires on all",
             lambda: c.sink.bodies() and all(n.holds("ghost") for n in c.nodes),
@@ -256,7 +252,7 @@ def test_killed_replica_stops_firing_alert_despite_quick_restart():
             0.1,
         )
         last.kill()
-        Page.event = None
+        TargetHandler.event = None
         last.begin()
         wait_for(
             "the resolved notification",
@@ -275,7 +271,7 @@ def test_rule_removed_by_reload_no_longer_keeps_alert_firing():
         def notified():
             return [body["status"] for body in c.sink.bodies()]
 
-        Page.event, Page.hidden_from = "rollout", ()
+        TargetHandler.event, TargetHandler.hidden_from = "rollout", ()
         wait_for(
             "it fires on all",
             lambda: notified() and all(n.holds("rollout") for n in c.nodes),
@@ -300,5 +296,5 @@ def test_rule_removed_by_reload_no_longer_keeps_alert_firing():
         assert notified() == ["firing"] and all(
             n.send_request("GET", "/api/v2/alerts") for n in c.nodes
         ), notified()
-        Page.event = None
+        TargetHandler.event = None
         wait_for("the resolved notification", lambda: notified() == ["firing", "resolved"], 60, 0.1)

@@ -2,14 +2,13 @@
 one replica sees no data.
 """
 
-import http.server
 import os
-import threading
 import time
 
 import pytest
 
 from harness import *
+from http_lib import ScrapeTarget
 
 pytestmark = pytest.mark.release
 
@@ -36,35 +35,13 @@ groups:
 """
 
 
-class Page:
-    """An exporter whose one value the test sets."""
-
-    def __init__(self):
-        self.value = 1
-        page = self
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_GET(self):
-                self.send_response(200)
-                self.send_header("Content-Type", "text/plain; version=0.0.4")
-                self.end_headers()
-                self.wfile.write(f"load {page.value}\n".encode())
-
-            def log_message(self, *_):
-                pass
-
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.port = server.server_address[1]
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-
-
 def start(name, sink, extra=(), cluster="", notifies=None, resend="2s"):
-    page, directory = Page(), scratch()
+    target, directory = ScrapeTarget(b"load 1\n"), scratch()
     with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
         f.write(RULES)
     others = [{"static_configs": [{"targets": [f"127.0.0.1:{notifies.port}"]}]}] if notifies else []
     server = Server(
-        CONFIG % {"name": name, "page": page.port, "hook": sink.url, "tells": others},
+        CONFIG % {"name": name, "page": target.port, "hook": sink.url, "tells": others},
         storage=directory,
         cluster=cluster,
         name=name,
@@ -75,7 +52,7 @@ def start(name, sink, extra=(), cluster="", notifies=None, resend="2s"):
             *extra,
         ],
     )
-    server.page = page
+    server.target = target
     return server
 
 
@@ -86,7 +63,7 @@ def notified(sink):
 def test_rule_fires_and_resolves_with_one_notification_each():
     sink = Sink()
     server = start("alone", sink, ["--alerts.builtin=off"])  # The failed reload would alert too.
-    server.page.value = 75
+    server.target.body = b"load 75\n"
     wait_for("the notification", lambda: notified(sink) == ["firing"], 20)
     alert = sink.bodies()[0]["alerts"][0]
     assert alert["labels"] == {
@@ -103,7 +80,7 @@ def test_rule_fires_and_resolves_with_one_notification_each():
         f.write('  - {record: "bad", expr: "sum("}\n')
     assert call(server.port, "POST", "/-/reload")[0] == 500
     assert "could not parse expression" in server.output()
-    server.page.value = 1
+    server.target.body = b"load 1\n"
     wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
@@ -130,13 +107,13 @@ def test_replica_without_data_does_not_resolve_peers_alert():
             lambda s=server: len(get_json(s.port, "/api/v2/status")["cluster"]["peers"]) == 2,
         )
     for server in pair:
-        server.page.value = 75
+        server.target.body = b"load 75\n"
     wait_for("the notification", lambda: notified(sink) == ["firing"], 30)
     firing = lambda s: (
         [a["state"] for a in get_json(s.port, "/api/v1/alerts")["data"]["alerts"]] == ["firing"]
     )
     wait_for("both see it", lambda: firing(pair[0]) and firing(pair[1]))
-    pair[1].page.value = 1
+    pair[1].target.body = b"load 1\n"
     wait_for(
         "one does not see it any more",
         lambda: get_json(pair[1].port, "/api/v1/alerts")["data"]["alerts"] == [],
@@ -144,7 +121,7 @@ def test_replica_without_data_does_not_resolve_peers_alert():
     time.sleep(6)  # No notification may be sent in these three group intervals.
     assert notified(sink) == ["firing"], notified(sink)
     assert len(get_json(pair[1].port, "/api/v2/alerts")) == 1
-    pair[0].page.value = 1
+    pair[0].target.body = b"load 1\n"
     wait_for("the resolved notification", lambda: notified(sink) == ["firing", "resolved"], 20)
 
 
@@ -169,14 +146,14 @@ def test_departed_replica_delays_resolution_only_as_an_http_client(posts):
         ),
         30,
     )
-    stays.page.value = goes.page.value = 75
+    stays.target.body = goes.target.body = b"load 75\n"
     for server in stays, goes:
         wait_for(
             "it fires", lambda s=server: b'"firing"' in call(s.port, "GET", "/api/v1/alerts")[2], 30
         )
     wait_for("the notification", lambda: notified(sink), 30)
     goes.stop()
-    stays.page.value = 1
+    stays.target.body = b"load 1\n"
     wait_for("the resolved notification", lambda: notified(sink)[-1] == "resolved", 30)
 
 

@@ -2,7 +2,6 @@
 use. Signatures are not verified.
 """
 
-import http.server
 import os
 import threading
 import time
@@ -11,6 +10,7 @@ from email.utils import formatdate
 from xml.sax.saxutils import escape
 
 from harness import scratch
+from http_lib import HttpHandler, HttpServer
 
 
 class S3:
@@ -21,7 +21,7 @@ class S3:
         os.mkdir(self.directory + "/b")
         s3 = self
 
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
 
             def handle_one(self):
@@ -37,29 +37,12 @@ class S3:
 
             do_GET = do_PUT = do_POST = do_HEAD = do_DELETE = handle_one
 
-            def respond(self, status, body=b"", **headers):
-                self.send_response(status)
-                for name, value in headers.items():
-                    self.send_header(name.replace("_", "-"), value)
-                self.send_header("Content-Length", str(len(body)))
-                self.end_headers()
-                if self.command != "HEAD":
-                    self.wfile.write(body)
-
-            def log_message(self, *_):
-                pass
-
-        self.server = http.server.ThreadingHTTPServer((host, 0), Handler)
-        self.server.daemon_threads, self.server.handle_error = (
-            True,
-            lambda *_: None,
-        )  # Clients get killed.
-        self.address = f"{host}:{self.server.server_address[1]}"
+        self.server = HttpServer(Handler, host)
+        self.address = self.server.address
         self.config = (
             f"{{type: S3, config: {{bucket: b, endpoint: '{self.address}', insecure: true, region: r, "
             "access_key: k, secret_key: s}}"
         )
-        threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def bucket(self):
         return self.directory + "/b"

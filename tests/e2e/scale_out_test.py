@@ -118,7 +118,7 @@ def check_failures(shards, reader, backend, victim, while_paused=lambda: None):
     paused_at = time.time()
     backend.signal(signal.SIGSTOP)
     for target in failing:
-        target.healthy = False
+        target.status = 500
     wait_for(
         "the shards to notify without the backend",
         lambda: notified_targets() == {target.address for target in failing},
@@ -145,7 +145,7 @@ def check_failures(shards, reader, backend, victim, while_paused=lambda: None):
     reader.check_samples_between(paused_at, resumed_at)
 
     for target in failing:
-        target.healthy = True
+        target.status = 200
     shards.wait_for_statuses("JobMostlyDown", "firing", "resolved")
     shards.expect_no_notification("JobMostlyDown", QUIET_S)
 

@@ -5,15 +5,14 @@ own loopback address and gets the flags that docs/guides/scale-out.md and the He
 """
 
 import hashlib
-import http.server
 import json
 import os
 import re
-import threading
 import time
 import urllib.parse
 
 from harness import ROOT, TOCSIN, Process, Sink, call, free_port, scratch, wait_for
+from http_lib import ScrapeTarget
 
 EXAMPLES = os.path.join(ROOT, "config", "scale-out")
 SCRAPE_INTERVAL_S = 2
@@ -43,25 +42,11 @@ def wait_until_ready(process, port, host="127.0.0.1", path="/-/ready"):
     wait_for(f"{process.name} to become ready", is_ready, deadline=120, every=0.2)
 
 
-class Target:
-    """An exporter that responds with status 500 while `healthy` is false."""
+class ShardedTarget(ScrapeTarget):
+    """A scrape target that knows which shard scrapes it."""
 
     def __init__(self):
-        target = self
-
-        class Handler(http.server.BaseHTTPRequestHandler):
-            def do_GET(self):
-                self.send_response(200 if target.healthy else 500)
-                self.send_header("Content-Type", "text/plain; version=0.0.4")
-                self.end_headers()
-                self.wfile.write(b"example_value 1\n")
-
-            def log_message(self, *_):
-                pass
-
-        self.healthy = True
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.address = f"127.0.0.1:{self.server.server_address[1]}"
+        super().__init__(b"example_value 1\n")
 
         # Prometheus's hashmod uses the last eight bytes of the MD5 of the joined source labels.
         digest = hashlib.md5(f"{self.address};".encode()).digest()
@@ -72,24 +57,20 @@ def start_targets():
     """Returns a list of TARGETS_PER_SHARD running targets for each shard."""
     shards = [[], []]
     while any(len(targets) < TARGETS_PER_SHARD for targets in shards):
-        target = Target()
+        target = ShardedTarget()
         if len(shards[target.shard]) == TARGETS_PER_SHARD:
-            target.server.server_close()
+            target.close()
             continue
-        threading.Thread(target=target.server.serve_forever, daemon=True).start()
         shards[target.shard].append(target)
     return shards
 
 
-class Replica(Process):
-    """A server of a shard. restart() starts it again with the same directories."""
+class ShardProcess(Process):
+    """A server of a shard. It reads several configuration files, unlike a Server."""
 
     def __init__(self, argv, name, shard, host):
         self.shard, self.host = shard, host
         super().__init__(argv, name=name, env={"SHARD": str(shard), "REPLICA": name})
-
-    def restart(self):
-        self.__init__(self.argv, self.name, self.shard, self.host)
 
 
 class Shards:
@@ -163,7 +144,7 @@ class Shards:
                 f"--cluster.peer-timeout={PEER_TIMEOUT_S}s",
                 *flags,
             ]
-            self.replicas.append(Replica(argv, name, shard, host))
+            self.replicas.append(ShardProcess(argv, name, shard, host))
 
         for replica in self.replicas:
             wait_until_ready(replica, self.port(9090), replica.host)

@@ -57,7 +57,7 @@ def test_shard_does_not_resolve_the_alerts_of_another_shard(rules):
     if rules == "different":
         give_shard_1_other_rules(shards)
     target = shards.targets[1][0]
-    target.healthy = False
+    target.status = 500
 
     # An alert expires 8 seconds after its last evaluation, instead of after 4 minutes.
     shards.start("with-querier.yml", "--rules.alert.resend-delay=2s")
@@ -81,7 +81,7 @@ def test_shard_does_not_resolve_the_alerts_of_another_shard(rules):
     assert shards.statuses("TargetDown") == ["firing"]
 
     # One replica of that shard is enough to resolve the alert for both.
-    target.healthy = True
+    target.status = 200
     shards.replicas[2].restart()
     shards.wait_for_statuses("TargetDown", "firing", "resolved")
 

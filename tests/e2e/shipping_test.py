@@ -199,13 +199,13 @@ def test_sidecar_fails_if_grpc_port_is_in_use():
     assert code == 1 and "Failed to start the StoreAPI server" in err, (code, err)
 
 
-class Unlisted(S3):
+class ListingDeniedS3(S3):
     def list(self, request, _query):
         request.respond(403, b"<Error><Code>AccessDenied</Code></Error>")
 
 
 def test_uploaded_blocks_stay_until_they_are_found_in_the_bucket():
-    data, s3, port = make_data(12), Unlisted(), free_port()
+    data, s3, port = make_data(12), ListingDeniedS3(), free_port()
     process = server(
         data,
         port,
@@ -281,7 +281,7 @@ def test_corrupt_block_download_is_reported_and_fetched_again():
     assert value_at(port, START) == START % 9973
 
 
-class BreakingOff(S3):
+class TruncatingEndpoint(S3):
     def serve(self, request, _body):
         frame = bytes.fromhex("02 cea48653 1000")  # A complete frame without series.
         request.wfile.write(
@@ -296,7 +296,7 @@ def test_remote_read_truncated_between_frames_is_incomplete():
     server(
         scratch(),
         port,
-        sections=f"remote_read: [{{url: 'http://{BreakingOff().address}/', read_recent: true}}]",
+        sections=f"remote_read: [{{url: 'http://{TruncatingEndpoint().address}/', read_recent: true}}]",
     )
     wait_for("the server", ready(port))
     assert get_json(port, "/api/v1/query?query=m").get("warnings")

@@ -28,7 +28,7 @@ receivers:
 SLOW = 5000
 
 
-class Silent:
+class UnresponsiveReceiver:
     """Accepts connections on every local address and never responds."""
 
     def __init__(self):
@@ -79,7 +79,7 @@ def nothing_failed(server):
 
 def test_five_thousand_slow_receivers_do_not_delay_others():
     raise_own_limit(3 * SLOW)
-    sink, silent = Sink(), Silent()
+    sink, silent = Sink(), UnresponsiveReceiver()
     server = Server(CONFIG % (silent.port, sink.url))
     post_slow(server, lambda n: (1 + n // 250, n % 250))
     wait_for(
@@ -95,7 +95,7 @@ def test_five_thousand_slow_receivers_do_not_delay_others():
 
 def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
     files = 1024
-    sink, silent = Sink(), Silent()
+    sink, silent = Sink(), UnresponsiveReceiver()
     server = Server(
         CONFIG % (silent.port, sink.url),
         preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, files)),
@@ -130,7 +130,7 @@ def test_one_dead_receiver_host_leaves_half_of_the_sockets_free():
 
 
 def test_dead_receiver_hosts_leave_a_quarter_of_the_sockets_free():
-    sink, silent = Sink(), Silent()
+    sink, silent = Sink(), UnresponsiveReceiver()
     server = Server(
         CONFIG % (silent.port, sink.url),
         preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 1024)),

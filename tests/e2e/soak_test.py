@@ -11,6 +11,7 @@ import urllib.parse
 import pytest
 
 from harness import *
+from http_lib import HttpHandler, HttpServer
 
 pytestmark = [pytest.mark.release, pytest.mark.long]
 
@@ -91,7 +92,7 @@ def rules():
     )
 
 
-class Fixture(http.server.BaseHTTPRequestHandler):
+class Fixture(HttpHandler):
     """Serves discovery, the targets and the receiver. Every minute it replaces one target and a
     tenth of the other targets' series.
     """
@@ -127,21 +128,18 @@ class Fixture(http.server.BaseHTTPRequestHandler):
             )
 
     def do_POST(self):
-        self.rfile.read(int(self.headers["Content-Length"]))
+        self.read_body()
         Fixture.notified += 1
         self.reply("text/plain", "")
 
 
 def cluster(directory, config=CONFIG, flags=FLAGS):
-    http.server.ThreadingHTTPServer.request_queue_size = 1024
-    fixture = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Fixture)
-    fixture.handle_error = lambda *_: None  # A reload may interrupt a scrape.
-    threading.Thread(target=fixture.serve_forever, daemon=True).start()
+    fixture = HttpServer(Fixture)
     web, gossip = [free_port() for _ in range(3)], [f"127.0.0.1:{free_port()}" for _ in range(3)]
     return [
         Server(
             config.format(
-                index=i, directory=directory, fixture=fixture.server_port, next=web[(i + 1) % 3]
+                index=i, directory=directory, fixture=fixture.port, next=web[(i + 1) % 3]
             ),
             port=web[i],
             cluster=gossip[i],

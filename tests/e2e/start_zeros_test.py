@@ -2,10 +2,9 @@
 every ingestion path. The expected values are those of Prometheus 3.14.
 """
 
-import http.server
-import threading
 import time
 
+from http_lib import HttpHandler, HttpServer
 from tsdb_lib import *
 from tsdb_lib import _double, _field, _number, _varint
 
@@ -45,27 +44,20 @@ scrape_configs:
 """
 
 
-class Exporter(http.server.BaseHTTPRequestHandler):
+class Exporter(HttpHandler):
     def do_GET(self):
         protobuf = self.headers["Accept"].startswith(PROTOBUF)
-        self.send_response(200)
-        self.send_header(
-            "Content-Type", PROTOBUF if protobuf else "application/openmetrics-text;version=1.0.0"
-        )
-        self.end_headers()
+        content_type = PROTOBUF if protobuf else "application/openmetrics-text;version=1.0.0"
+        self.respond_without_length(200, Content_Type=content_type)
         self.wfile.write(_varint(len(FAMILY)) + FAMILY if protobuf else TEXT)
-
-    def log_message(self, *_):
-        pass
 
 
 def test_scrape_and_otlp_start_times_become_zero_samples():
-    exporter = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Exporter)
-    threading.Thread(target=exporter.serve_forever, daemon=True).start()
+    exporter = HttpServer(Exporter)
     store = Store(
         TOCSIN,
         scratch() + "/data",
-        CONFIG % {"target": f"127.0.0.1:{exporter.server_port}"},
+        CONFIG % {"target": exporter.address},
         extra=[
             "--enable-feature=created-timestamp-zero-ingestion,type-and-unit-labels",
             "--web.enable-otlp-receiver",

@@ -225,7 +225,7 @@ class Kube:
         self.net.close()
 
 
-class Flow:
+class AlertSender:
     """Imitates Prometheus: it adds an alert every half second, and resends all firing alerts to
     every pod every two seconds, ignoring failures.
     """
@@ -294,7 +294,7 @@ def test_statefulset_restart_loses_and_duplicates_no_notification():
         kept = kube.pods[0].send_request(
             "POST", "/api/v2/silences", silence({"kept": "over the restart"})
         )["silenceID"]
-        flow = Flow(kube)
+        flow = AlertSender(kube)
         wait_for("the flow is heard", lambda: len(kube.received()) >= 4, 30)
         for pod in reversed(kube.pods):
             before = len(flow.names)

@@ -4,11 +4,11 @@ request in its response, so that a secret that is not redacted shows up in the r
 
 import base64
 import html
-import http.server
 import urllib.parse
 
 import pytest
 from harness import *
+from http_lib import HttpHandler, HttpServer
 
 PATH = "/api/v2/tocsin/receivers/test"
 CONFIG = """
@@ -50,35 +50,24 @@ def start():
     """Returns a server and the list of (path, body) that its receivers have received."""
     received = []
 
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         def do_POST(self):
-            body = self.rfile.read(int(self.headers.get("Content-Length") or 0)).decode()
+            body = self.read_body().decode()
             received.append((self.path, body))
             reply = {"path": self.path, "headers": dict(self.headers), "body": body}
             reply.update(ok=True, success=True, errcode=0)
             if "gettoken" in self.path:
                 reply = {"access_token": "SECRET-fetched"}
-            text = json.dumps(reply).encode()
-            self.send_response(403 if "denied" in self.path else 200)
-            self.send_header("Content-Length", str(len(text)))
-            self.end_headers()
-            self.wfile.write(text)
+            self.respond(403 if "denied" in self.path else 200, json.dumps(reply).encode())
 
         do_GET = do_POST
 
-        def log_message(self, *_):
-            pass
-
-    class Listener(http.server.ThreadingHTTPServer):
-        request_queue_size = 64
-
-    listener = Listener(("127.0.0.1", 0), Handler)
-    threading.Thread(target=listener.serve_forever, daemon=True).start()
+    listener = HttpServer(Handler)
     directory = scratch()
     for name in ("password", "key"):
         with open(os.path.join(directory, name), "w", encoding="utf-8") as f:
             f.write(f"SECRET-<{name}>\n")
-    config = CONFIG.replace("URL", f"http://127.0.0.1:{listener.server_address[1]}")
+    config = CONFIG.replace("URL", listener.url)
     return Server(config.replace("DIRECTORY", directory), storage=directory), received
 
 
@@ -123,9 +112,9 @@ def test_reports_contain_no_secret():
 
 @pytest.mark.parametrize("status", [200, 403])
 def test_partial_and_escaped_quotes_of_secrets_are_redacted(status):
-    class Handler(http.server.BaseHTTPRequestHandler):
+    class Handler(HttpHandler):
         def do_POST(self):
-            self.rfile.read(int(self.headers["Content-Length"]))
+            self.read_body()
             token, proxy = self.headers["Authorization"], self.headers["Proxy-Authorization"]
             quotes = [
                 self.path.split("/")[-1].split("?")[0],
@@ -143,8 +132,7 @@ def test_partial_and_escaped_quotes_of_secrets_are_redacted(status):
             )
             self.wfile.write(f"HTTP/1.0 {status} Status\r\n\r\n{text}".encode())
 
-    proxy = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    threading.Thread(target=proxy.serve_forever, daemon=True).start()
+    proxy = HttpServer(Handler)
     server = Server(f"""
 route: {{receiver: r}}
 receivers:
@@ -153,7 +141,7 @@ receivers:
   - url: http://hooks.example.org/TestNotification/QQpath1234?key=QQquery123
     http_config:
       authorization: {{credentials: "QQa/QQb&QQc/QQd+QQe="}}
-      proxy_url: http://user:QQproxy@127.0.0.1:{proxy.server_port}
+      proxy_url: http://user:QQproxy@127.0.0.1:{proxy.port}
 """)
     [sent] = report(server, "r", send=True)
     [request] = sent["requests"]

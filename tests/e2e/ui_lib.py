@@ -5,14 +5,13 @@ own labels. Screenshots are saved in build/ui-shots for manual review.
 
 import atexit
 import http.client
-import http.server
 import os
 import re
-import threading
 
 import pytest
 
 from harness import *
+from http_lib import HttpHandler, HttpServer
 
 webdriver = pytest.importorskip(
     "selenium.webdriver", reason="optional program is missing: selenium"
@@ -60,36 +59,33 @@ groups:
 """
 
 
-class Replica(Process):
+class UiServer(Server):
+    """A combined server with CONFIG and RULES. It joins `peer` and scrapes it, or else itself."""
+
     shared = True
 
     def __init__(self, sink, peer=None, extra=()):
-        self.directory, self.port, self.gossip = scratch(), free_port(), free_port()
-        with open(os.path.join(self.directory, "rules.yml"), "w", encoding="utf-8") as f:
+        directory, self.port, self.gossip = scratch(), free_port(), free_port()
+        with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
             f.write(RULES)
-        self.path = os.path.join(self.directory, "tocsin.yml")
-        with open(self.path, "w", encoding="utf-8") as f:
-            f.write(CONFIG % {"sink": sink.url, "port": peer.port if peer else self.port})
-        self.flags = [
-            f"--config.file={self.path}",
-            f"--storage.path={self.directory}/a",
-            f"--storage.tsdb.path={self.directory}/p",
-            f"--cluster.listen-address=127.0.0.1:{self.gossip}",
+        config = CONFIG % {"sink": sink.url, "port": peer.port if peer else self.port}
+        flags = [
+            f"--storage.tsdb.path={directory}/tsdb",
             "--cluster.settle-timeout=1s",
             "--cluster.peer-timeout=1s",
             "--cluster.peer-name=" + ("node-b" if peer else "node-a"),
-            f"--web.listen-address=127.0.0.1:{self.port}",
             f"--web.external-url=http://127.0.0.1:{self.port}/",
             *([f"--cluster.peer=127.0.0.1:{peer.gossip}"] if peer else []),
             *extra,
         ]
-        self.begin()
-
-    def begin(self):
-        super().__init__([TOCSIN, *self.flags], name="tocsin")
-
-    def wait_ready(self):
-        wait_for("ready", lambda: call(self.port, "GET", "/-/ready")[0] == 200, 40)
+        super().__init__(
+            config,
+            directory,
+            self.port,
+            cluster=f"127.0.0.1:{self.gossip}",
+            extra=flags,
+            wait=False,
+        )
 
 
 class LoginProxy:
@@ -98,13 +94,12 @@ class LoginProxy:
     """
 
     def __init__(self, port, user):
-        class Handler(http.server.BaseHTTPRequestHandler):
+        class Handler(HttpHandler):
             protocol_version = "HTTP/1.1"
 
             def forward(self):
-                length = int(self.headers.get("Content-Length") or 0)
                 if self.command == "DELETE":
-                    return self.respond(403, [], b"Ask the team that owns it.")
+                    return self.respond(403, b"Ask the team that owns it.")
                 target = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
                 headers = {
                     k: v
@@ -114,33 +109,20 @@ class LoginProxy:
                 target.request(
                     self.command,
                     self.path.removeprefix("/am"),
-                    self.rfile.read(length),
+                    self.read_body(),
                     {**headers, "X-User": user},
                 )
-                respond = target.getresponse()
-                keep = [
-                    (k, v)
-                    for k, v in respond.getheaders()
+                response = target.getresponse()
+                forwarded = {
+                    k: v
+                    for k, v in response.getheaders()
                     if k.lower() not in ("transfer-encoding", "content-length", "connection")
-                ]
-                return self.respond(respond.status, keep, respond.read())
-
-            def respond(self, status, headers, body):
-                self.send_response(status)
-                for k, v in [*headers, ("Content-Length", str(len(body)))]:
-                    self.send_header(k, v)
-                self.end_headers()
-                self.wfile.write(body)
+                }
+                return self.respond(response.status, response.read(), **forwarded)
 
             do_GET = do_POST = do_DELETE = forward
 
-            def log_message(self, *_):
-                pass
-
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        server.daemon_threads = True
-        self.port = server.server_address[1]
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self.port = HttpServer(Handler).port
 
 
 class Browser:

@@ -39,7 +39,7 @@ W = None  # The shared fixture, which the first test creates.
 class Fixture:
     def __init__(self):
         self.sink = Sink(respond=lambda n, path, body: 401 if path == "/chat" else 200)
-        self.a = Replica(
+        self.a = UiServer(
             self.sink,
             extra=[
                 "--web.user-header=X-User",
@@ -48,10 +48,10 @@ class Fixture:
                 "--enable-feature=exemplar-storage",
             ],
         )
-        self.b = Replica(self.sink, self.a)
+        self.b = UiServer(self.sink, self.a)
         self.browser = Browser()
         for node in (self.a, self.b):
-            node.wait_ready()
+            node.wait_ready(40)
         self.port = self.a.port
         if b'id="app"' not in call(self.port, "GET", "/")[2]:
             skip_missing("npm or esbuild, which build the web UI")
@@ -981,9 +981,9 @@ def test_ui_dead_replica_is_reported_and_the_page_recovers(w, b):
     b.refresh()
     b.see("Retry", "DiskFull")
     b.shot("the server is gone")
-    w.b.begin()
-    w.a.begin()
-    w.a.wait_ready()
+    w.b.restart()
+    w.a.restart()
+    w.a.wait_ready(40)
     b.see("DiskFull", "2 replicas in sync", deadline=60)
 
 

@@ -10,9 +10,9 @@ WIDTHS = pytest.mark.parametrize("phone", [False, True], ids=["desktop", "phone"
 @functools.cache
 def fixture():
     sink = Sink(respond=lambda n, path, body: 401 if path == "/chat" else 200)
-    server = Replica(sink)
+    server = UiServer(sink)
     browser = Browser()
-    server.wait_ready()
+    server.wait_ready(40)
     if b'id="app"' not in call(server.port, "GET", "/")[2]:
         skip_missing("npm or esbuild, which build the web UI")
     return sink, server, browser

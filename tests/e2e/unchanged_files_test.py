@@ -2,14 +2,13 @@
 difference that a comparison with Prometheus 3.14 revealed.
 """
 
-import http.server
 import os
 import struct
-import threading
 import time
 import urllib.parse
 
 from harness import *
+from http_lib import HttpHandler, HttpServer
 from protobuf_lib import field, varint
 
 TEXT, OPENMETRICS, PROTOBUF = (
@@ -21,25 +20,21 @@ HISTOGRAM = b'# TYPE h histogram\nh_bucket{le="+Inf"} 3\nh_sum 4\nh_count 3\n'
 PATIENCE = 60
 
 
-class Page(http.server.BaseHTTPRequestHandler):
+class TargetHandler(HttpHandler):
     def do_GET(self):
         kind, page = self.server.response
-        self.send_response_only(200)
-        self.send_header("Content-Type", kind)
-        self.end_headers()
-        self.wfile.write(page)
+        self.respond_without_length(200, page, Content_Type=kind)
 
 
-class Scraped:
+class ScrapingServer:
     """A server with one target, whose response the test can change."""
 
     def __init__(
         self, page, kind=TEXT, job="", rules="", host="127.0.0.1", feature="exemplar-storage"
     ):
-        self.target = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page)
+        self.target = HttpServer(TargetHandler)
         self.target.response = kind, page
-        threading.Thread(target=self.target.serve_forever, daemon=True).start()
-        self.address = f"{host}:{self.target.server_port}"
+        self.address = f"{host}:{self.target.port}"
         directory = scratch()
         with open(os.path.join(directory, "rules.yml"), "w", encoding="utf-8") as f:
             f.write(rules)
@@ -93,34 +88,34 @@ def native(more=b""):
 
 
 def test_scrape_target_with_only_a_port_means_localhost():
-    Scraped(b"a 1\n", host="").finds("a")
+    ScrapingServer(b"a 1\n", host="").finds("a")
 
 
 def test_negative_body_size_limit_means_unlimited():
-    Scraped(b"a 1\n", job="body_size_limit: -1B").finds("a")
+    ScrapingServer(b"a 1\n", job="body_size_limit: -1B").finds("a")
 
 
 def test_exposition_may_end_with_a_nul_byte():
-    Scraped(b"a 1\n\0").finds("a")
+    ScrapingServer(b"a 1\n\0").finds("a")
 
 
 def test_scraped_zero_bucket_bound_has_no_sign():
-    Scraped(b'# TYPE h histogram\nh_bucket{le="-0"} 1\n').finds('h_bucket{le="0.0"}')
+    ScrapingServer(b'# TYPE h histogram\nh_bucket{le="-0"} 1\n').finds('h_bucket{le="0.0"}')
 
 
 def test_metric_type_and_unit_become_labels():
     head = b'plain{__type__="own"} 1\n# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes{__type__="own"} 1\n'
-    s = Scraped(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
+    s = ScrapingServer(head + b"# EOF\n", OPENMETRICS, feature="type-and-unit-labels")
     s.finds('a_bytes{__type__="gauge",__unit__="bytes"} and on() plain{__type__="own",__unit__=""}')
     s.target.response = OPENMETRICS, head + b'a_bytes{comes="later"} 1\n# EOF\n'
     s.finds('a_bytes{comes="later",__type__="gauge",__unit__="bytes"}')
-    s = Scraped(family("h", native()), PROTOBUF, feature="type-and-unit-labels")
+    s = ScrapingServer(family("h", native()), PROTOBUF, feature="type-and-unit-labels")
     s.finds('h_count{__type__="histogram",__unit__="seconds"}')
 
 
 def test_scrape_metadata_is_reparsed_after_format_change():
     page = b"# TYPE a_bytes gauge\n# UNIT a_bytes bytes\na_bytes 1\n"
-    s = Scraped(page)
+    s = ScrapingServer(page)
     s.finds("a_bytes")
     s.target.response = OPENMETRICS, page + b"# EOF\n"
     wait_for(
@@ -130,7 +125,7 @@ def test_scrape_metadata_is_reparsed_after_format_change():
 
 def test_classic_histogram_converted_to_native_keeps_timestamp():
     t = int(time.time()) - 10
-    s = Scraped(
+    s = ScrapingServer(
         b'# TYPE h histogram\nh_bucket{le="+Inf"} 3 %d000\n' % t,
         job="convert_classic_histograms_to_nhcb: true",
     )
@@ -144,13 +139,13 @@ def test_native_histogram_gets_classic_bucket_exemplars():
         + field(3, field(1, int(time.time())))
     )
     bucket = field(3, field(1, 1) + double(2, 1) + field(3, exemplar))
-    s = Scraped(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
+    s = ScrapingServer(family("h", native(bucket)), PROTOBUF, "scrape_native_histograms: true")
     found = wait_for("an exemplar", lambda: s.send_request("query_exemplars", query="h"), PATIENCE)
     assert found[0]["exemplars"][0]["labels"] == {"trace": "x"}, found
 
 
 def test_empty_buckets_and_families_do_not_count_toward_limits():
-    s = Scraped(
+    s = ScrapingServer(
         family("none") + family("h", native()),
         PROTOBUF,
         "scrape_native_histograms: true, native_histogram_bucket_limit: 2",
@@ -160,7 +155,7 @@ def test_empty_buckets_and_families_do_not_count_toward_limits():
 
 
 def test_extra_scrape_metrics_end_when_they_are_switched_off():
-    s = Scraped(b"a 1\n", job="extra_scrape_metrics: true")
+    s = ScrapingServer(b"a 1\n", job="extra_scrape_metrics: true")
     s.finds("scrape_timeout_seconds")
     with open(s.server.config_path, "w", encoding="utf-8") as f:
         f.write(s.config(""))
@@ -196,7 +191,7 @@ def test_huge_scrape_limit_values_are_harmless():
 
 
 def test_default_relabel_regex_is_not_shown():
-    s = Scraped(
+    s = ScrapingServer(
         b"", job="relabel_configs: [{action: keepequal, source_labels: [a], target_label: b}]"
     )
     assert (
@@ -205,7 +200,7 @@ def test_default_relabel_regex_is_not_shown():
 
 
 def test_rule_over_its_limit_creates_no_series():
-    s = Scraped(
+    s = ScrapingServer(
         b'a{n="1"} 1\na{n="2"} 1\n',
         rules="groups: [{name: g, limit: 1, rules: [{record: r, expr: a}]}]",
     )
@@ -218,7 +213,7 @@ def test_rule_over_its_limit_creates_no_series():
 
 
 def test_yaml_merge_keys_in_rule_files_fill_missing_fields():
-    s = Scraped(
+    s = ScrapingServer(
         b"",
         rules="""
 groups:
@@ -235,7 +230,7 @@ groups:
 
 def test_templates_can_read_histograms():
     text = '{{ $value.Count }} {{ (query "last_over_time(h[1h])" | first | value).Sum }}'
-    s = Scraped(
+    s = ScrapingServer(
         HISTOGRAM,
         job="convert_classic_histograms_to_nhcb: true",
         rules="groups: [{name: g, rules: [{alert: A, expr: h, annotations: {a: '%s'}}]}]" % text,
