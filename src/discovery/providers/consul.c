@@ -360,8 +360,10 @@ static void watch_services(struct consul *s)
 {
     const struct consul_config *c = config_of(s);
     bool uses_catalog = c->services.n == 0 || c->tags.n || c->filter.n;
+
+    /* No service has an empty name, and a query without a name would act as the catalog query. */
     for (size_t i = 0; !uses_catalog && i < c->services.n; i++)
-        if (!map_get(&s->services, c->services.v[i]))
+        if (c->services.v[i].n && !map_get(&s->services, c->services.v[i]))
             add_service(s, c->services.v[i]);
     if (uses_catalog)
         send_next_query(s, &s->catalog);

@@ -69,6 +69,19 @@ static void consul_sd_watches_the_services_that_have_the_tags(void **state)
     sd_fixture_end(&h);
 }
 
+static void consul_sd_ignores_an_empty_service_name(void **state)
+{
+    struct sd_fixture h;
+    (void)state;
+    sd_fixture_begin(&h, &consul_kind, "{server: 'r:1', datacenter: dc1, services: ['', shop]}");
+    sd_fixture_start(&h);
+
+    sd_fixture_respond(&h, sd_fixture_pop_request(&h, "http://r:1/v1/health/service/shop"), 200,
+                       "X-Consul-Index", "5", STR("[]"));
+    assert_null(h.m->requests);
+    sd_fixture_end(&h);
+}
+
 static void nomad_sd_requests_each_service(void **state)
 {
     struct sd_fixture h;
@@ -211,6 +224,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(consul_sd_watches_the_services_that_have_the_tags),
+        cmocka_unit_test(consul_sd_ignores_an_empty_service_name),
         cmocka_unit_test(nomad_sd_requests_each_service),
         cmocka_unit_test(eureka_sd_has_a_target_for_each_instance),
         cmocka_unit_test(marathon_sd_reads_ports_from_three_locations),
