@@ -176,7 +176,7 @@ void api_post_backup(struct api_call *c)
 
 static bool add_rules(const struct api_v1 *v, struct backup *b, struct err *err)
 {
-    const struct api_v1_ruler_request request = { .what = RULER_EXPORT };
+    const struct api_v1_ruler_request request = { .action = RULER_EXPORT };
     struct buf bytes = { 0 };
     bool ok = v->rules.configure(v->rules.configure_arg, &request, &bytes, err) &&
               backup_stream_add_bytes(b->stream, STR(BACKUP_RULES), &bytes, err);

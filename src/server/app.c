@@ -23,6 +23,7 @@
 #include "base/url/url.h"
 #include "io/http_server/http_server.h"
 #include "io/os/clock_io.h"
+#include "io/os/fd_limit.h"
 #include "io/os/fs_posix.h"
 #include "io/os/systemd.h"
 #include "model/duration.h"

@@ -16,8 +16,8 @@
 
 #include "base/crypto/aead.h"
 #include "base/url/url.h"
+#include "io/os/fd_limit.h"
 #include "io/os/fs_posix.h"
-#include "io/os/systemd.h"
 #include "longterm/objstore/objstore_config.h"
 #include "server/check.h"
 #include "server/prometheus/shipper.h"

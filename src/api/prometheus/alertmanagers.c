@@ -12,17 +12,18 @@ static void write_urls(struct json_writer *w, struct str key, const struct str *
     jw_array_end(w);
 }
 
-void v1_alertmanagers(struct api_call *c)
+void v1_alertmanagers(struct api_call *call)
 {
     struct notifier_targets targets = { 0 };
     struct json_writer w;
-    if (c->v1->rules.alertmanagers)
-        c->v1->rules.alertmanagers(c->v1->rules.alertmanagers_arg, c->req->arena, &targets);
+    if (call->v1->rules.alertmanagers)
+        call->v1->rules.alertmanagers(call->v1->rules.alertmanagers_arg, call->req->arena,
+                                      &targets);
 
-    v1_begin(c, &w);
+    v1_begin(call, &w);
     jw_object(&w);
     write_urls(&w, STR("activeAlertmanagers"), targets.urls, targets.urls_count);
     write_urls(&w, STR("droppedAlertmanagers"), targets.dropped, targets.dropped_count);
     jw_object_end(&w);
-    v1_end(c, &w);
+    v1_end(call, &w);
 }

@@ -6,66 +6,72 @@
 #define RANGE_DAYS_MAX 90
 #define DAY_MS         INT64_C(86400000)
 
-static void respond(struct api_call *c, const struct api_v1_backtest_request *q)
+static void call_backtest_service(struct api_call *call,
+                                  const struct api_v1_backtest_request *request)
 {
     struct buf status = { 0 };
     struct err err = { 0 };
-    if (c->v1->rules.backtest(c->v1->rules.backtest_arg, c, q, &status, &err))
-        v1_respond(c, buf_view(&status), NULL);
+    if (call->v1->rules.backtest(call->v1->rules.backtest_arg, call, request, &status, &err))
+        v1_respond(call, buf_view(&status), NULL);
     else if (err.code == ERR_NOT_FOUND)
-        v1_error(c, 404, "not_found", "%s", err.text);
+        v1_error(call, 404, "not_found", "%s", err.text);
     else
-        v1_error(c, 409, "unavailable", "%s", err.text);
+        v1_error(call, 409, "unavailable", "%s", err.text);
     buf_deinit(&status);
 }
 
-static bool text_param(struct api_call *c, const char *name, struct str *text)
+static bool text_param(struct api_call *call, const char *name, struct str *text)
 {
-    *text = v1_param(c, name);
+    *text = v1_param(call, name);
     return text->n <= TEXT_BYTES_MAX ||
-           v1_bad(c, "invalid parameter \"%s\": it exceeds %d bytes", name, TEXT_BYTES_MAX);
+           v1_bad_request(call, "invalid parameter \"%s\": it exceeds %d bytes", name,
+                          TEXT_BYTES_MAX);
 }
 
 /* Reads the range. It ends no later than now, because later evaluations would find no samples. */
-static bool range_params(struct api_call *c, struct api_v1_backtest_request *q)
+static bool range_params(struct api_call *call, struct api_v1_backtest_request *request)
 {
-    const wall_ms now_ms = wire_time_to_ms(c->now);
-    if (!v1_needed_time_param(c, "start", &q->start_ms) ||
-        !v1_time_param(c, "end", now_ms, &q->end_ms))
+    const wall_ms now_ms = wire_time_to_ms(call->now);
+    if (!v1_required_time_param(call, "start", &request->start_ms) ||
+        !v1_time_param(call, "end", now_ms, &request->end_ms))
         return false;
-    if (q->end_ms > now_ms)
-        q->end_ms = now_ms;
+    if (request->end_ms > now_ms)
+        request->end_ms = now_ms;
 
-    if (q->start_ms <= 0 || q->start_ms >= q->end_ms)
-        return v1_bad(c, "invalid parameter \"start\": it must be after 1970, before the end, and "
-                         "in the past");
-    return q->end_ms - q->start_ms <= RANGE_DAYS_MAX * DAY_MS ||
-           v1_bad(c, "invalid parameter \"start\": the range exceeds %d days", RANGE_DAYS_MAX);
+    if (request->start_ms <= 0 || request->start_ms >= request->end_ms)
+        return v1_bad_request(
+            call, "invalid parameter \"start\": it must be after 1970, before the end, and "
+                  "in the past");
+    return request->end_ms - request->start_ms <= RANGE_DAYS_MAX * DAY_MS ||
+           v1_bad_request(call, "invalid parameter \"start\": the range exceeds %d days",
+                          RANGE_DAYS_MAX);
 }
 
-void v1_backtest_start(struct api_call *c)
+void v1_backtest_start(struct api_call *call)
 {
-    struct api_v1_backtest_request q = { .what = BACKTEST_START,
-                                         .all_rules = api_param_bool(c, STR("all_rules"), false) };
-    if (!v1_form_valid(c) || !range_params(c, &q) || !text_param(c, "rules", &q.rules) ||
-        !text_param(c, "config", &q.config))
+    struct api_v1_backtest_request request = { .action = BACKTEST_START,
+                                               .all_rules =
+                                                   api_param_bool(call, STR("all_rules"), false) };
+    if (!v1_form_valid(call) || !range_params(call, &request) ||
+        !text_param(call, "rules", &request.rules) || !text_param(call, "config", &request.config))
         return;
 
-    c->config = c->api->backend.config(c->api->backend.arg);
-    if (c->config)
-        respond(c, &q);
+    if (v1_retain_config(call))
+        call_backtest_service(call, &request);
     else
-        v1_error(c, 503, "unavailable", "the configuration is not loaded yet");
+        v1_error(call, 503, "unavailable", "the configuration is not loaded yet");
 }
 
-void v1_backtest_get(struct api_call *c)
+void v1_backtest_get(struct api_call *call)
 {
-    respond(c, &(struct api_v1_backtest_request){ .what = BACKTEST_GET,
-                                                  .id = http_route_param(&c->route, STR("id")) });
+    call_backtest_service(
+        call, &(struct api_v1_backtest_request){ .action = BACKTEST_GET,
+                                                 .id = http_route_param(&call->route, STR("id")) });
 }
 
-void v1_backtest_cancel(struct api_call *c)
+void v1_backtest_cancel(struct api_call *call)
 {
-    respond(c, &(struct api_v1_backtest_request){ .what = BACKTEST_CANCEL,
-                                                  .id = http_route_param(&c->route, STR("id")) });
+    call_backtest_service(
+        call, &(struct api_v1_backtest_request){ .action = BACKTEST_CANCEL,
+                                                 .id = http_route_param(&call->route, STR("id")) });
 }

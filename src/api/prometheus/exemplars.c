@@ -8,87 +8,88 @@ struct selectors {
     size_t n, capacity;
 };
 
-static bool collect_selector(void *arg, const struct promql_node *n)
+static bool collect_selector(void *arg, const struct promql_node *node)
 {
-    struct selectors *s = arg;
-    if (n->kind != NODE_SELECTOR)
+    struct selectors *selectors = arg;
+    if (node->kind != NODE_SELECTOR)
         return true;
-    ARENA_RESERVE(s->arena, s->v, s->capacity, s->n + 1);
-    s->v[s->n++] = n->u.selector.matchers;
+    ARENA_RESERVE(selectors->arena, selectors->v, selectors->capacity, selectors->n + 1);
+    selectors->v[selectors->n++] = node->u.selector.matchers;
     return true;
 }
 
-static void write_series(struct json_writer *w, const struct exemplar_series *s)
+static void write_series(struct json_writer *w, const struct exemplar_series *series)
 {
     jw_object(w);
-    api_write_labels(w, STR("seriesLabels"), s->labels);
+    api_write_labels(w, STR("seriesLabels"), series->labels);
     jw_key_array(w, STR("exemplars"));
-    for (size_t i = 0; i < s->n; i++) {
+    for (size_t i = 0; i < series->n; i++) {
         jw_object(w);
-        api_write_labels(w, STR("labels"), s->v[i].labels);
+        api_write_labels(w, STR("labels"), series->v[i].labels);
         buf_c(w->out, ",\"value\":\"");
-        promql_write_value(w->out, s->v[i].value);
+        promql_write_value(w->out, series->v[i].value);
         buf_c(w->out, "\",\"timestamp\":");
-        v1_write_time(w->out, s->v[i].t);
+        v1_write_time(w->out, series->v[i].t);
         jw_object_end(w);
     }
     jw_array_end(w);
     jw_object_end(w);
 }
 
-static bool respond_exemplars(struct api_call *c, struct querier *q, const struct selectors *s,
-                              struct err *err)
+static bool respond_exemplars(struct api_call *call, struct querier *querier,
+                              const struct selectors *selectors, struct err *err)
 {
-    struct exemplar_series *v;
+    struct exemplar_series *series;
     struct buf json = { 0 };
     struct json_writer w;
-    size_t n;
-    if (!querier_exemplars(q, s->v, s->n, &v, &n, err))
+    size_t series_count;
+    if (!querier_exemplars(querier, selectors->v, selectors->n, &series, &series_count, err))
         return false;
 
     json_writer_init(&w, &json);
     jw_array(&w);
-    for (size_t i = 0; i < n; i++)
-        write_series(&w, &v[i]);
+    for (size_t i = 0; i < series_count; i++)
+        write_series(&w, &series[i]);
     jw_array_end(&w);
 
-    const struct strs warnings = querier_warnings(q);
-    v1_respond(c, buf_view(&json), &(struct str_list){ warnings.v, warnings.n });
+    const struct strs warnings = querier_warnings(querier);
+    v1_respond(call, buf_view(&json), &(struct str_list){ warnings.v, warnings.n });
     buf_deinit(&json);
     return true;
 }
 
-static void work_exemplars(struct api_call *c)
+static void work_exemplars(struct api_call *call)
 {
     struct arena scratch;
-    struct querier *q;
+    struct querier *querier;
     struct err err = { 0 };
-    struct selectors s = { .arena = c->req->arena };
-    promql_walk(promql_root(c->job->expr), collect_selector, &s);
-    if (s.n == 0) { /* Prometheus returns no content if the expression has no selector. */
-        api_respond_empty(c, 204);
+    struct selectors selectors = { .arena = call->req->arena };
+    promql_walk(promql_root(call->job->expr), collect_selector, &selectors);
+    if (selectors.n == 0) { /* Prometheus returns no content if the expression has no selector. */
+        api_respond_empty(call, 204);
         return;
     }
 
     arena_init(&scratch, ARENA_NO_LIMIT);
-    bool ok = storage_querier(c->job->storage, &scratch, c->job->mint, c->job->maxt, &q, &err);
+    bool ok = storage_querier(call->job->storage, &scratch, call->job->mint, call->job->maxt,
+                              &querier, &err);
     if (ok) {
-        ok = respond_exemplars(c, q, &s, &err);
-        querier_close(q);
+        ok = respond_exemplars(call, querier, &selectors, &err);
+        querier_close(querier);
     }
     arena_deinit(&scratch);
     if (!ok)
-        v1_storage_error(c, &err);
+        v1_storage_error(call, &err);
 }
 
-void v1_query_exemplars(struct api_call *c)
+void v1_query_exemplars(struct api_call *call)
 {
-    struct api_v1_job *j = v1_job(c);
-    if (!v1_time_param(c, "start", API_TIME_MIN, &j->mint) ||
-        !v1_time_param(c, "end", API_TIME_MAX, &j->maxt))
+    struct api_v1_job *job = v1_job(call);
+    if (!v1_time_param(call, "start", API_TIME_MIN, &job->mint) ||
+        !v1_time_param(call, "end", API_TIME_MAX, &job->maxt))
         return;
-    if (j->maxt < j->mint)
-        v1_bad(c, "end timestamp must not be before start timestamp");
-    else if (v1_query_param(c, ""))
-        v1_run(c, work_exemplars);
+    if (job->maxt < job->mint)
+        v1_bad_request(call, "end timestamp must not be before start timestamp");
+    else if (v1_query_param(call, ""))
+        v1_run(call, work_exemplars);
 }

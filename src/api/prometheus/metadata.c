@@ -7,24 +7,26 @@
 
 #define METADATA_AGE_MS 3600000
 
-static bool number_param(struct api_call *c, const char *name, int64_t *v)
+/* Reads an optional integer parameter. Its default is -1. */
+static bool number_param(struct api_call *call, const char *name, int64_t *number)
 {
-    struct str s = v1_param(c, name);
-    *v = -1;
-    return s.n == 0 || num_parse_i64(s, 10, v) || v1_bad(c, "%s must be a number", name);
+    struct str text = v1_param(call, name);
+    *number = -1;
+    return text.n == 0 || num_parse_i64(text, 10, number) ||
+           v1_bad_request(call, "%s must be a number", name);
 }
 
 /* The distinct metadata entries of each family. */
 struct families {
-    struct api_call *c;
+    struct api_call *call;
     struct arena *arena;
-    struct map by_name;    /* Maps a name to its struct family. */
-    struct family **order; /* Sorted by name before the response is written. */
+    struct map by_name;   /* Maps a name to its struct family. */
+    struct family **list; /* Sorted by name before the response is written. */
     size_t n, capacity;
 };
 struct family {
     struct str name;
-    struct series_metadata *rows;
+    struct series_metadata *entries;
     size_t n, capacity;
 };
 
@@ -41,123 +43,134 @@ static struct str family_name(struct str series, enum series_type type)
     return series;
 }
 
-static void add_metadata(struct families *f, struct str name, const struct series_metadata *m)
+static void add_metadata(struct families *families, struct str name,
+                         const struct series_metadata *metadata)
 {
-    struct family *family = map_get(&f->by_name, name);
+    struct family *family = map_get(&families->by_name, name);
     if (!family) {
-        family = ARENA_NEW(f->arena, struct family);
-        family->name = arena_str(f->arena, name);
-        map_put(&f->by_name, family->name, family);
-        ARENA_RESERVE(f->arena, f->order, f->capacity, f->n + 1);
-        f->order[f->n++] = family;
+        family = ARENA_NEW(families->arena, struct family);
+        family->name = arena_str(families->arena, name);
+        map_put(&families->by_name, family->name, family);
+        ARENA_RESERVE(families->arena, families->list, families->capacity, families->n + 1);
+        families->list[families->n++] = family;
     }
 
     for (size_t i = 0; i < family->n; i++)
-        if (family->rows[i].type == m->type && str_eq(family->rows[i].unit, m->unit) &&
-            str_eq(family->rows[i].help, m->help))
+        if (family->entries[i].type == metadata->type &&
+            str_eq(family->entries[i].unit, metadata->unit) &&
+            str_eq(family->entries[i].help, metadata->help))
             return;
-    ARENA_RESERVE(f->arena, family->rows, family->capacity, family->n + 1);
-    family->rows[family->n++] = (struct series_metadata){ m->type, arena_str(f->arena, m->unit),
-                                                          arena_str(f->arena, m->help) };
+    ARENA_RESERVE(families->arena, family->entries, family->capacity, family->n + 1);
+    family->entries[family->n++] =
+        (struct series_metadata){ metadata->type, arena_str(families->arena, metadata->unit),
+                                  arena_str(families->arena, metadata->help) };
 }
 
-static void add_target_metadata(void *arg, const struct target_metadata *m)
+static void add_target_metadata(void *arg, const struct target_metadata *metadata)
 {
-    const struct series_metadata row = { m->type, m->unit, m->help };
-    add_metadata(arg, m->family, &row);
+    const struct series_metadata row = { metadata->type, metadata->unit, metadata->help };
+    add_metadata(arg, metadata->family, &row);
 }
 
-static void collect_pool(void *arg, const struct scrape_pool_view *v)
+static void collect_pool(void *arg, const struct scrape_pool_view *pool)
 {
-    const struct families *f = arg;
-    for (size_t i = 0; i < v->active_count; i++)
-        target_metadata_read(v->active[i].target, f->c->job->label, add_target_metadata, arg);
+    const struct families *families = arg;
+    for (size_t i = 0; i < pool->active_count; i++)
+        scrape_target_metadata_read(pool->active[i].target, families->call->job->label,
+                                    add_target_metadata, arg);
 }
 
 /* Adds the metadata of recent series in local storage. */
-static bool collect_families(struct families *f, struct err *err)
+static bool collect_families(struct families *families, struct err *err)
 {
-    struct api_call *c = f->c;
-    struct querier *q;
+    struct api_call *call = families->call;
+    struct querier *querier;
     struct series_set *set;
-    struct series *s = NULL;
+    struct series *series = NULL;
     struct matcher named = { .op = MATCH_NE, .name = STR("__name__"), .value = STR_EMPTY };
-    const struct matchers ms = { &named, 1 };
-    const wall_ms now = wire_time_to_ms(c->now);
+    const struct matchers matchers = { &named, 1 };
+    const wall_ms now = wire_time_to_ms(call->now);
 
-    if (!storage_querier(c->v1->tsdb.storage, f->arena, now - METADATA_AGE_MS,
-                         now + METADATA_AGE_MS, &q, err))
+    if (!storage_querier(call->v1->tsdb.storage, families->arena, now - METADATA_AGE_MS,
+                         now + METADATA_AGE_MS, &querier, err))
         return false;
 
-    bool ok = querier_select(q, &ms, NULL, &set, err);
-    while (ok && (ok = series_set_next(set, &s, err)) && s && (ok = v1_account_memory(c, 0, err))) {
-        struct series_metadata m;
-        struct str name = labels_get(s->labels, STR("__name__"));
-        if (querier_metadata(q, s->labels, &m) &&
-            (c->job->label.n == 0 || str_eq(family_name(name, m.type), c->job->label)))
-            add_metadata(f, family_name(name, m.type), &m);
+    bool ok = querier_select(querier, &matchers, NULL, &set, err);
+    while (ok) {
+        ok = series_set_next(set, &series, err);
+        if (!ok || !series)
+            break;
+        ok = v1_account_memory(call, 0, err); /* Only checks whether the job must stop. */
+        if (!ok)
+            break;
+
+        struct series_metadata metadata;
+        struct str name = labels_get(series->labels, STR("__name__"));
+        if (querier_metadata(querier, series->labels, &metadata) &&
+            (call->job->label.n == 0 || str_eq(family_name(name, metadata.type), call->job->label)))
+            add_metadata(families, family_name(name, metadata.type), &metadata);
     }
-    querier_close(q);
+    querier_close(querier);
     return ok;
 }
 
-static int family_order(const void *a, const void *b)
+static int compare_families(const void *a, const void *b)
 {
     const struct family *const *x = a, *const *y = b;
     return str_cmp((*x)->name, (*y)->name);
 }
 
-static void respond_families(struct api_call *c, const struct families *f)
+static void respond_families(struct api_call *call, const struct families *families)
 {
     struct json_writer w;
-    v1_begin(c, &w);
+    v1_begin(call, &w);
     jw_object(&w);
-    for (size_t i = 0; i < f->n && i < c->job->limit; i++) {
-        const struct family *family = f->order[i];
+    for (size_t i = 0; i < families->n && i < call->job->limit; i++) {
+        const struct family *family = families->list[i];
         jw_key_array(&w, family->name);
-        for (size_t k = 0; k < family->n &&
-                           (c->job->per_metric_limit <= 0 || (int64_t)k < c->job->per_metric_limit);
+        for (size_t k = 0; k < family->n && (call->job->per_metric_limit <= 0 ||
+                                             (int64_t)k < call->job->per_metric_limit);
              k++) {
             jw_object(&w);
-            jw_kv(&w, STR("type"), series_type_text(family->rows[k].type));
-            jw_kv(&w, STR("unit"), family->rows[k].unit);
-            jw_kv(&w, STR("help"), family->rows[k].help);
+            jw_kv(&w, STR("type"), series_type_text(family->entries[k].type));
+            jw_kv(&w, STR("unit"), family->entries[k].unit);
+            jw_kv(&w, STR("help"), family->entries[k].help);
             jw_object_end(&w);
         }
         jw_array_end(&w);
     }
     jw_object_end(&w);
-    v1_end(c, &w);
+    v1_end(call, &w);
 }
 
-static void work_metadata(struct api_call *c)
+static void work_metadata(struct api_call *call)
 {
     struct arena arena;
     struct err err = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct families f = { .c = c, .arena = &arena };
+    struct families families = { .call = call, .arena = &arena };
 
-    if (c->v1->targets.pools)
-        scrape_pools_read(c->v1->targets.pools, collect_pool, &f);
-    bool ok = collect_families(&f, &err);
-    mem_sort(f.order, f.n, sizeof(struct family *), family_order);
+    if (call->v1->targets.pools)
+        scrape_pools_read(call->v1->targets.pools, collect_pool, &families);
+    bool ok = collect_families(&families, &err);
+    mem_sort(families.list, families.n, sizeof(struct family *), compare_families);
 
     if (ok)
-        respond_families(c, &f);
-    map_deinit(&f.by_name);
+        respond_families(call, &families);
+    map_deinit(&families.by_name);
     arena_deinit(&arena);
     if (!ok)
-        v1_storage_error(c, &err);
+        v1_storage_error(call, &err);
 }
 
-void v1_metadata(struct api_call *c)
+void v1_metadata(struct api_call *call)
 {
     int64_t limit;
-    struct api_v1_job *j = v1_job(c);
-    if (!number_param(c, "limit", &limit) ||
-        !number_param(c, "limit_per_metric", &j->per_metric_limit))
+    struct api_v1_job *job = v1_job(call);
+    if (!number_param(call, "limit", &limit) ||
+        !number_param(call, "limit_per_metric", &job->per_metric_limit))
         return;
-    j->limit = limit < 0 ? SIZE_MAX : (size_t)limit;
-    j->label = v1_param(c, "metric");
-    v1_run(c, work_metadata);
+    job->limit = limit < 0 ? SIZE_MAX : (size_t)limit;
+    job->label = v1_param(call, "metric");
+    v1_run(call, work_metadata);
 }

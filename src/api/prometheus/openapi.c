@@ -36,11 +36,11 @@ static const char *schema_of(struct str param)
     return str_ends(param, STR("[]")) ? "{type: array, items: {type: string}}" : "{type: string}";
 }
 
-static void write_param(struct buf *out, struct str name, const char *in, bool required,
+static void write_param(struct buf *out, struct str name, const char *location, bool required,
                         const char *schema)
 {
     buf_printf(out, "        - {name: '%.*s', in: %s, required: %s, schema: %s}\n", STR_ARG(name),
-               in, required ? "true" : "false", schema);
+               location, required ? "true" : "false", schema);
 }
 
 /* Converts a pattern such as "/label/:name/values". Writes the OpenAPI path, or with as_params the
@@ -49,12 +49,12 @@ static void write_path(struct buf *out, struct str pattern, bool as_params)
 {
     struct str rest = str_from(pattern, 1), segment;
     while (str_split(&rest, '/', &segment)) {
-        bool named = str_starts(segment, STR(":"));
-        struct str name = str_from(segment, named);
-        if (as_params && named)
+        bool is_param = str_starts(segment, STR(":"));
+        struct str name = is_param ? str_from(segment, 1) : segment;
+        if (as_params && is_param)
             write_param(out, name, "path", true, schema_of(name));
         else if (!as_params)
-            buf_printf(out, named ? "/{%.*s}" : "/%.*s", STR_ARG(name));
+            buf_printf(out, is_param ? "/{%.*s}" : "/%.*s", STR_ARG(name));
     }
 }
 
@@ -72,7 +72,8 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
     write_path(out, pattern, true);
     while (params.n && str_split(&params, ' ', &name)) {
         bool required = str_ends(name, STR("!"));
-        name.n -= required;
+        if (required)
+            name.n--;
         write_param(out, name, "query", required, schema_of(name));
     }
 
@@ -80,42 +81,50 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
 }
 
 /* Writes the methods of a route, preceded by its path unless the previous route has the same one. */
-static void write_route(struct buf *out, const struct route_doc *n)
+static void write_route(struct buf *out, const struct route_doc *route)
 {
-    struct str methods = str_c(n->at.methods), pattern = str_c(n->at.pattern), method;
-    if (n == route_docs || !str_eq(str_c(n[-1].at.pattern), pattern)) {
+    struct str methods = str_c(route->at.methods), pattern = str_c(route->at.pattern), method;
+    if (route == route_docs || !str_eq(str_c(route[-1].at.pattern), pattern)) {
         buf_c(out, "  ");
         write_path(out, pattern, false);
         buf_c(out, ":\n");
     }
     while (str_split(&methods, ',', &method))
-        write_method(out, method, pattern, n->summary, str_c(n->params));
+        write_method(out, method, pattern, route->summary, str_c(route->params));
 }
 
-void v1_openapi(struct api_call *c)
+void v1_openapi(struct api_call *call)
 {
     struct buf out = { 0 };
     buf_printf(&out,
                "openapi: 3.1.0\ninfo: {title: Prometheus API, version: '%s'}\nservers: [{url: "
                "'%.*s'}]\npaths:\n",
-               TOCSIN_VERSION, STR_ARG(c->base));
+               TOCSIN_VERSION, STR_ARG(call->base));
 
     for (size_t i = 0; i < ARRAY_LEN(route_docs); i++)
-        if (api_v1_serves(c->v1, route_docs[i].group))
+        if (api_v1_serves(call->v1, route_docs[i].group))
             write_route(&out, &route_docs[i]);
 
-    buf_c(&out, "components:\n  responses:\n    result:\n      description: The result or an "
-                "error\n      content:\n"
-                "        application/json:\n          schema:\n            type: object\n          "
-                "  required: [status]\n"
-                "            properties:\n              status: {type: string, enum: [success, "
-                "error]}\n              data: {}\n"
-                "              errorType: {type: string}\n              error: {type: string}\n"
-                "              warnings: {type: array, items: {type: string}}\n              "
-                "infos: {type: array, items: {type: string}}\n");
+    buf_c(&out, "components:\n"
+                "  responses:\n"
+                "    result:\n"
+                "      description: The result or an error\n"
+                "      content:\n"
+                "        application/json:\n"
+                "          schema:\n"
+                "            type: object\n"
+                "            required: [status]\n"
+                "            properties:\n"
+                "              status: {type: string, enum: [success, error]}\n"
+                "              data: {}\n"
+                "              errorType: {type: string}\n"
+                "              error: {type: string}\n"
+                "              warnings: {type: array, items: {type: string}}\n"
+                "              infos: {type: array, items: {type: string}}\n");
 
-    http_response_text(c->res, 200, STR("application/yaml; charset=utf-8"), buf_view(&out));
-    http_response_header(c->res, STR("Cache-Control"), STR("no-cache, no-store, must-revalidate"));
+    http_response_text(call->res, 200, STR("application/yaml; charset=utf-8"), buf_view(&out));
+    http_response_header(call->res, STR("Cache-Control"),
+                         STR("no-cache, no-store, must-revalidate"));
     buf_deinit(&out);
-    api_finish(c);
+    api_finish(call);
 }

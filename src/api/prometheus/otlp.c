@@ -1,97 +1,100 @@
 /* The OTLP metrics receiver. It uses the remote write thread pool, because decompression and disk
  * writes can be slow. */
 #include "api/prometheus/v1_int.h"
+#include "base/minmax.h"
 #include "base/wire/gzip.h"
 #include "config/config.h"
 
-static bool is_json(const struct api_call *c)
+static bool is_json(const struct api_call *call)
 {
-    return str_eq(http_request_header(c->req, STR("Content-Type")), STR("application/json"));
+    return str_eq(http_request_header(call->req, STR("Content-Type")), STR("application/json"));
 }
 
 /* Decompresses the body into plain. Its size is not known in advance, so the reservation doubles until
  * it is enough. On failure, it sets *result. */
-static bool decompress(struct api_call *c, struct memory_reservation *memory, struct buf *plain,
+static bool decompress(struct api_call *call, struct memory_reservation *memory, struct buf *plain,
                        struct write_response *result)
 {
     enum { USUAL_RATIO = 16, FIRST_BYTES_MAX = 2 << 20 };
     struct err err = { 0 };
-    size_t limit = (c->req->body.n + 1) * USUAL_RATIO;
-    if (limit > FIRST_BYTES_MAX)
-        limit = FIRST_BYTES_MAX;
+    size_t limit = min_size((call->req->body.n + 1) * USUAL_RATIO, FIRST_BYTES_MAX);
 
-    while (v1_write_reserve(c, limit, memory, result)) {
+    while (v1_write_reserve(call, limit, memory, result)) {
         buf_reset(plain);
-        if (gzip_decode(c->req->body, limit, plain, &err))
+        if (gzip_decode(call->req->body, limit, plain, &err))
             return true;
         if (err.code != ERR_LIMIT || limit == REMOTE_WRITE_BYTES_MAX) {
-            result->text = arena_str(c->req->arena, err_text(&err));
+            result->text = arena_str(call->req->arena, err_text(&err));
             break;
         }
-        limit = limit < REMOTE_WRITE_BYTES_MAX / 2 ? limit * 2 : REMOTE_WRITE_BYTES_MAX;
+        limit = min_size(limit * 2, REMOTE_WRITE_BYTES_MAX);
     }
     return false;
 }
 
-static void handle_otlp(struct api_call *c)
+/* Converts the body to uncompressed protobuf and stores its samples. A step that fails leaves
+ * its response in `result`. */
+static void handle_otlp(struct api_call *call)
 {
     struct buf plain = { 0 }, message = { 0 };
     struct err err = { 0 };
-    struct str bytes = c->req->body;
+    struct str bytes = call->req->body;
     struct write_response result = { .status = 400 };
-    const struct otlp_settings s = { .config = &c->config->prometheus.otlp,
-                                     .lookback_ms = c->v1->query.lookback_ms,
-                                     .type_and_unit = c->v1->query.features & PROMQL_TYPE_AND_UNIT,
-                                     .delta = c->v1->ingestion.otlp_delta };
+    const struct otlp_settings settings = { .config = &call->config->prometheus.otlp,
+                                            .lookback_ms = call->v1->query.lookback_ms,
+                                            .type_and_unit =
+                                                call->v1->query.features & PROMQL_TYPE_AND_UNIT,
+                                            .delta = call->v1->ingestion.otlp_delta };
 
     struct memory_reservation memory = { 0 };
     bool ok = true;
-    if (http_request_header(c->req, STR("Content-Encoding")).n) {
-        ok = decompress(c, &memory, &plain, &result);
+    if (http_request_header(call->req, STR("Content-Encoding")).n) {
+        ok = decompress(call, &memory, &plain, &result);
         bytes = buf_view(&plain);
     }
-    ok = ok && v1_write_reserve(c, bytes.n, &memory, &result);
+    ok = ok && v1_write_reserve(call, bytes.n, &memory, &result);
 
-    if (ok && is_json(c)) {
-        ok = otlp_from_json(c->req->arena, bytes, &message, &err);
+    if (ok && is_json(call)) {
+        ok = otlp_from_json(call->req->arena, bytes, &message, &err);
         result.text = err_text(&err);
         bytes = buf_view(&message);
     }
     if (ok)
-        receiver_write_otlp(c->v1->ingestion.receiver, &s, c->req->arena, bytes,
-                            wire_time_to_ms(c->now), &result);
+        receiver_write_otlp(call->v1->ingestion.receiver, &settings, call->req->arena, bytes,
+                            wire_time_to_ms(call->now), &result);
     memory_release(&memory, 0);
     buf_deinit(&plain);
     buf_deinit(&message);
 
     if (result.status < 300)
-        api_respond_empty(c, 200);
+        api_respond_empty(call, 200);
     else
-        api_respond_error(c, result.status, result.text);
+        api_respond_error(call, result.status, result.text);
 }
 
-void v1_otlp(struct api_call *c)
+void v1_otlp(struct api_call *call)
 {
-    struct arena *a = c->req->arena;
-    struct str type = http_request_header(c->req, STR("Content-Type")),
-               encoding = http_request_header(c->req, STR("Content-Encoding"));
-    if (!c->v1->ingestion.otlp_enabled)
+    struct arena *a = call->req->arena;
+    struct str type = http_request_header(call->req, STR("Content-Type")),
+               encoding = http_request_header(call->req, STR("Content-Encoding"));
+    if (!call->v1->ingestion.otlp_enabled)
         api_respond_error(
-            c, 404, STR("otlp write receiver needs to be enabled with --web.enable-otlp-receiver"));
-    else if (!is_json(c) && !str_eq(type, STR("application/x-protobuf")))
-        api_respond_error(c, 400,
+            call, 404,
+            STR("otlp write receiver needs to be enabled with --web.enable-otlp-receiver"));
+    else if (!is_json(call) && !str_eq(type, STR("application/x-protobuf")))
+        api_respond_error(call, 400,
                           arena_printf(a,
                                        "unsupported content type: %.*s, supported: "
                                        "[application/json, application/x-protobuf]",
                                        STR_ARG(type)));
     else if (encoding.n && !str_eq(encoding, STR("gzip")))
         api_respond_error(
-            c, 400,
+            call, 400,
             arena_printf(a,
                          "unsupported compression: %.*s. Only \"gzip\" or no compression supported",
                          STR_ARG(encoding)));
-    else if (!(c->config = c->api->backend.config(c->api->backend.arg)))
-        api_respond_error(c, 503, STR("Service Unavailable"));
+    else if (!v1_retain_config(call))
+        api_respond_error(call, 503, STR("Service Unavailable"));
     else
-        v1_run_on(c, API_V1_WRITES, handle_otlp);
+        v1_run_on(call, API_V1_WRITES, handle_otlp);
 }

@@ -2,156 +2,165 @@
  * same order as in Prometheus, because clients see only the first error. */
 #include "api/prometheus/v1_int.h"
 #include "api/time_param.h"
+#include "base/minmax.h"
 
 #define BAD_QUERY "invalid parameter \"query\": "
 
 /* Reads the parameters that instant and range queries share, and copies the server's limits into
  * the job. */
-static bool query_options(struct api_call *c)
+static bool read_common_params(struct api_call *call)
 {
     int64_t ms;
-    struct api_v1_job *j = v1_job(c);
-    if (v1_param(c, "timeout").n) {
-        if (!v1_duration_param(c, "timeout", &ms))
+    struct api_v1_job *job = v1_job(call);
+    if (v1_param(call, "timeout").n) {
+        if (!v1_duration_param(call, "timeout", &ms))
             return false;
         if (ms <= 0) /* The timeout has already expired. */
-            atomic_store_explicit(&j->stop, PROMQL_TIMED_OUT, memory_order_relaxed);
-        else if (ms < j->timeout_ms)
-            j->timeout_ms = ms;
+            atomic_store_explicit(&job->stop, PROMQL_TIMED_OUT, memory_order_relaxed);
+        else if (ms < job->timeout_ms)
+            job->timeout_ms = ms;
     }
 
-    j->run.lookback_ms = c->v1->query.lookback_ms;
-    if (v1_param(c, "lookback_delta").n) {
+    job->run.lookback_ms = call->v1->query.lookback_ms;
+    if (v1_param(call, "lookback_delta").n) {
         struct err err = { 0 };
-        if (!api_duration_parse(v1_param(c, "lookback_delta"), &ms, &err))
-            return v1_bad(c, "error parsing lookback delta duration: %s", err.text);
+        if (!api_duration_parse(v1_param(call, "lookback_delta"), &ms, &err))
+            return v1_bad_request(call, "error parsing lookback delta duration: %s", err.text);
         if (ms > 0) /* Otherwise the server's default applies, as in Prometheus. */
-            j->run.lookback_ms = ms;
+            job->run.lookback_ms = ms;
     }
 
-    j->stats = v1_param(c, "stats");
-    j->run.features = c->v1->query.features;
-    j->run.samples_max = c->v1->query.samples_max;
-    j->run.memory_max_bytes = c->v1->query.memory_max_bytes;
-    j->run.memory = c->v1->memory;
-    j->run.memory_class = MEMORY_QUERIES;
-    j->run.subquery_step_ms = atomic_load_explicit(&c->v1->query.interval_ms, memory_order_relaxed);
-    j->run.stop = &j->stop;
-    j->run.cache = j->stats.n ? NULL : c->v1->query.cache; /* Statistics must cover every step. */
-    j->is_query = true;
+    job->stats = v1_param(call, "stats");
+    job->run.features = call->v1->query.features;
+    job->run.samples_max = call->v1->query.samples_max;
+    job->run.memory_max_bytes = call->v1->query.memory_max_bytes;
+    job->run.memory = call->v1->memory;
+    job->run.memory_class = MEMORY_QUERIES;
+    job->run.subquery_step_ms =
+        atomic_load_explicit(&call->v1->query.interval_ms, memory_order_relaxed);
+    job->run.stop = &job->stop;
+    job->run.cache =
+        job->stats.n ? NULL : call->v1->query.cache; /* Statistics must cover every step. */
+    job->is_query = true;
     return true;
 }
 
-bool v1_query_param(struct api_call *c, const char *before_errors)
+bool v1_query_param(struct api_call *call, const char *error_prefix)
 {
     struct err err = { 0 };
-    struct api_v1_job *j = v1_job(c);
-    j->expr = promql_parse(v1_param(c, "query"), c->v1->query.features, &err);
-    return j->expr || v1_bad(c, "%s%s", before_errors, err.text);
+    struct api_v1_job *job = v1_job(call);
+    job->expr = promql_parse(v1_param(call, "query"), call->v1->query.features, &err);
+    return job->expr || v1_bad_request(call, "%s%s", error_prefix, err.text);
 }
 
-static void work_query(struct api_call *c)
+static void work_query(struct api_call *call)
 {
-    struct promql_result *r;
+    struct promql_result *result;
     struct err err = { 0 };
-    c->job->run.storage = c->job->storage;
-    if (atomic_load_explicit(&c->job->stop, memory_order_relaxed) == PROMQL_TIMED_OUT) {
-        v1_error(c, 503, "timeout", "query timed out in query execution");
+    call->job->run.storage = call->job->storage;
+    if (atomic_load_explicit(&call->job->stop, memory_order_relaxed) == PROMQL_TIMED_OUT) {
+        v1_error(call, 503, "timeout", "query timed out in query execution");
         return;
     }
 
-    if (promql_run(c->job->expr, &c->job->run, &r, &err)) {
-        v1_respond_result(c, r);
+    if (promql_run(call->job->expr, &call->job->run, &result, &err)) {
+        v1_respond_result(call, result);
         return;
     }
 
-    c->job->failed = err;
+    call->job->error = err;
     if (err.code == ERR_CANCELLED)
-        v1_error(c, 499, "canceled", "%s", err.text);
+        v1_error(call, 499, "canceled", "%s", err.text);
     else
-        v1_storage_error(c, &err);
+        v1_storage_error(call, &err);
 }
 
-void v1_query(struct api_call *c)
+void v1_query(struct api_call *call)
 {
-    struct api_v1_job *j = v1_job(c);
-    if (!v1_limit_param(c, &j->limit) ||
-        !v1_time_param(c, "time", wire_time_to_ms(c->now), &j->run.start_ms) || !query_options(c) ||
-        !v1_query_param(c, BAD_QUERY))
+    struct api_v1_job *job = v1_job(call);
+    if (!v1_limit_param(call, &job->limit) ||
+        !v1_time_param(call, "time", wire_time_to_ms(call->now), &job->run.start_ms) ||
+        !read_common_params(call) || !v1_query_param(call, BAD_QUERY))
         return;
-    j->run.end_ms = j->run.start_ms;
-    v1_run(c, work_query);
+    job->run.end_ms = job->run.start_ms;
+    v1_run(call, work_query);
 }
 
-static bool range_params(struct api_call *c)
+/* Reads and checks the limit, the range and the step of a range query. */
+static bool range_params(struct api_call *call)
 {
-    struct api_v1_job *j = v1_job(c);
-    struct promql_run *r = &j->run;
-    if (!v1_limit_param(c, &j->limit) || !v1_needed_time_param(c, "start", &r->start_ms) ||
-        !v1_needed_time_param(c, "end", &r->end_ms))
+    struct api_v1_job *job = v1_job(call);
+    struct promql_run *run = &job->run;
+    if (!v1_limit_param(call, &job->limit) ||
+        !v1_required_time_param(call, "start", &run->start_ms) ||
+        !v1_required_time_param(call, "end", &run->end_ms))
         return false;
-    if (r->end_ms < r->start_ms)
-        return v1_bad(c, "invalid parameter \"end\": end timestamp must not be before start time");
+    if (run->end_ms < run->start_ms)
+        return v1_bad_request(
+            call, "invalid parameter \"end\": end timestamp must not be before start time");
 
     /* As in Thanos, the default step is a whole number of seconds that yields about 250 points. */
-    if (c->v1->query.min_step_ms && v1_param(c, "step").n == 0) {
-        const int64_t step_ms = (r->end_ms - r->start_ms) / 250 / 1000 * 1000;
-        r->step_ms = step_ms > c->v1->query.min_step_ms ? step_ms : c->v1->query.min_step_ms;
-    } else if (!v1_duration_param(c, "step", &r->step_ms)) {
+    if (call->v1->query.min_step_ms && v1_param(call, "step").n == 0) {
+        const int64_t step_ms = (run->end_ms - run->start_ms) / 250 / 1000 * 1000;
+        run->step_ms = max_i64(step_ms, call->v1->query.min_step_ms);
+    } else if (!v1_duration_param(call, "step", &run->step_ms)) {
         return false;
     }
-    if (r->step_ms <= 0)
-        return v1_bad(c, "invalid parameter \"step\": zero or negative query resolution step "
-                         "widths are not accepted. Try a "
-                         "positive integer");
-    if ((r->end_ms - r->start_ms) / r->step_ms > PROMQL_STEPS_MAX)
-        return v1_bad(c, "exceeded maximum resolution of 11,000 points per timeseries. Try "
-                         "decreasing the query resolution "
-                         "(?step=XX)");
+    if (run->step_ms <= 0)
+        return v1_bad_request(call,
+                              "invalid parameter \"step\": zero or negative query resolution step "
+                              "widths are not accepted. Try a "
+                              "positive integer");
+    if ((run->end_ms - run->start_ms) / run->step_ms > PROMQL_STEPS_MAX)
+        return v1_bad_request(call,
+                              "exceeded maximum resolution of 11,000 points per timeseries. Try "
+                              "decreasing the query resolution "
+                              "(?step=XX)");
 
-    r->is_range = true;
+    run->is_range = true;
     return true;
 }
 
-void v1_query_range(struct api_call *c)
+void v1_query_range(struct api_call *call)
 {
-    if (!range_params(c) || !query_options(c) || !v1_query_param(c, BAD_QUERY))
+    if (!range_params(call) || !read_common_params(call) || !v1_query_param(call, BAD_QUERY))
         return;
-    enum promql_type type = promql_expr_type(c->job->expr);
+    enum promql_type type = promql_expr_type(call->job->expr);
     if (type == PROMQL_SCALAR || type == PROMQL_VECTOR)
-        v1_run(c, work_query);
+        v1_run(call, work_query);
     else
-        v1_bad(c,
-               BAD_QUERY
-               "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
-               STR_ARG(promql_type_documented(type)));
+        v1_bad_request(
+            call,
+            BAD_QUERY
+            "invalid expression type \"%.*s\" for range query, must be Scalar or instant Vector",
+            STR_ARG(promql_type_documented(type)));
 }
 
-void v1_format_query(struct api_call *c)
+void v1_format_query(struct api_call *call)
 {
-    if (!v1_query_param(c, BAD_QUERY))
+    if (!v1_query_param(call, BAD_QUERY))
         return;
 
     /* Indentation can make the output hundreds of times larger than the query. */
     struct buf text = { .limit_bytes = 8 * regex_text_limit() };
     struct json_writer w;
-    promql_print_pretty(&text, promql_root(c->job->expr));
+    promql_print_pretty(&text, promql_root(call->job->expr));
     if (text.overflow) {
-        v1_bad(c, BAD_QUERY "the formatted query exceeds %zu bytes", text.limit_bytes);
+        v1_bad_request(call, BAD_QUERY "the formatted query exceeds %zu bytes", text.limit_bytes);
     } else {
-        v1_begin(c, &w);
+        v1_begin(call, &w);
         jw_str(&w, buf_view(&text));
-        v1_end(c, &w);
+        v1_end(call, &w);
     }
     buf_deinit(&text);
 }
 
-void v1_parse_query(struct api_call *c)
+void v1_parse_query(struct api_call *call)
 {
     struct json_writer w;
-    if (!v1_query_param(c, BAD_QUERY))
+    if (!v1_query_param(call, BAD_QUERY))
         return;
-    v1_begin(c, &w);
-    promql_print_json(&w, promql_root(c->job->expr));
-    v1_end(c, &w);
+    v1_begin(call, &w);
+    promql_print_json(&w, promql_root(call->job->expr));
+    v1_end(call, &w);
 }

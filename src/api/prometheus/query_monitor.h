@@ -39,7 +39,7 @@ struct active_query {
     atomic_bool cancelled; /* The monitor sets it. The owner must then stop the query. */
 
     /* The remaining fields are private to the monitor. */
-    char id[17];
+    char id[17]; /* 16 hexadecimal digits and a NUL. */
     TAILQ_ENTRY(active_query) link;
 };
 
@@ -58,21 +58,22 @@ struct query_monitor;
 struct query_monitor *query_monitor_new(uint64_t seed);
 
 /* Frees the monitor, which must have no active queries. */
-void query_monitor_free(struct query_monitor *m);
+void query_monitor_free(struct query_monitor *monitor);
 
-/* Lists q as active and assigns its ID. The monitor borrows q and its strings until
+/* Lists query as active and assigns its ID. The monitor borrows query and its strings until
  * query_monitor_remove() is called. */
-void query_monitor_add(struct query_monitor *m, struct active_query *q);
-void query_monitor_remove(struct query_monitor *m, struct active_query *q);
+void query_monitor_add(struct query_monitor *monitor, struct active_query *query);
+void query_monitor_remove(struct query_monitor *monitor, struct active_query *query);
 
 /* Marks the active query with this ID as cancelled. Returns false if there is no such query. */
-bool query_monitor_cancel(struct query_monitor *m, struct str id);
+bool query_monitor_cancel(struct query_monitor *monitor, struct str id);
 
-/* Copies q into each ranking for which it is expensive enough. */
-void query_monitor_record(struct query_monitor *m, const struct finished_query *q, int64_t now_ms);
+/* Copies query into each ranking for which it is expensive enough. */
+void query_monitor_record(struct query_monitor *monitor, const struct finished_query *query,
+                          int64_t now_ms);
 
 /* Writes the active queries, oldest first, and the rankings as one JSON object. The format is
  * described in docs/guides/expensive-queries.md. */
-void query_monitor_write(struct query_monitor *m, int64_t now_ms, struct json_writer *w);
+void query_monitor_write(struct query_monitor *monitor, int64_t now_ms, struct json_writer *w);
 
 #endif

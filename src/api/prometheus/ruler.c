@@ -21,42 +21,49 @@ static bool is_local(struct str path)
     return depth >= 0;
 }
 
-static void handle_ruler_request(struct api_call *c)
+static int status_of_error(const struct err *err)
 {
-    struct api_v1_ruler_request q = { .space = http_route_param(&c->route, STR("namespace")),
-                                      .group = http_route_param(&c->route, STR("group")),
-                                      .body = c->req->body };
+    if (err->code == ERR_NOT_FOUND)
+        return 404;
+    return err->code == ERR_INVALID || err->code == ERR_LIMIT ? 400 : 500;
+}
+
+static void handle_ruler_request(struct api_call *call)
+{
+    struct api_v1_ruler_request request = { .space =
+                                                http_route_param(&call->route, STR("namespace")),
+                                            .group = http_route_param(&call->route, STR("group")),
+                                            .body = call->req->body };
     struct buf yaml = { 0 };
     struct err err = { 0 };
-    q.what = str_eq(c->req->method, STR("POST"))     ? RULER_SET
-             : str_eq(c->req->method, STR("DELETE")) ? RULER_DELETE
-                                                     : RULER_READ;
+    if (str_eq(call->req->method, STR("POST")))
+        request.action = RULER_SET;
+    else if (str_eq(call->req->method, STR("DELETE")))
+        request.action = RULER_DELETE;
+    else
+        request.action = RULER_READ;
 
-    if (!c->v1->rules.configure(c->v1->rules.configure_arg, &q, &yaml, &err)) {
-        api_respond_error(c,
-                          err.code == ERR_NOT_FOUND                          ? 404
-                          : err.code == ERR_INVALID || err.code == ERR_LIMIT ? 400
-                                                                             : 500,
-                          err_text(&err));
-    } else if (q.what == RULER_READ) {
-        http_response_text(c->res, 200, STR("application/yaml"), buf_view(&yaml));
-        api_finish(c);
+    if (!call->v1->rules.configure(call->v1->rules.configure_arg, &request, &yaml, &err)) {
+        api_respond_error(call, status_of_error(&err), err_text(&err));
+    } else if (request.action == RULER_READ) {
+        http_response_text(call->res, 200, STR("application/yaml"), buf_view(&yaml));
+        api_finish(call);
     } else {
         api_respond_json(
-            c, 202,
+            call, 202,
             STR("{\"status\":\"success\",\"data\":null,\"errorType\":\"\",\"error\":\"\"}"));
     }
     buf_deinit(&yaml);
 }
 
-void v1_ruler(struct api_call *c)
+void v1_ruler(struct api_call *call)
 {
-    for (size_t i = 0; i < c->route.params_count; i++) {
-        if (!is_local(c->route.params[i].value)) {
-            v1_error(c, 400, "bad_data", "invalid %s: path traversal not allowed",
+    for (size_t i = 0; i < call->route.params_count; i++) {
+        if (!is_local(call->route.params[i].value)) {
+            v1_error(call, 400, "bad_data", "invalid %s: path traversal not allowed",
                      i ? "groupname" : "namespace");
             return;
         }
     }
-    v1_run_on(c, API_V1_WRITES, handle_ruler_request);
+    v1_run_on(call, API_V1_WRITES, handle_ruler_request);
 }

@@ -5,9 +5,9 @@
 
 #include <math.h>
 
-struct families {
+struct metrics_response {
     struct json_writer w;
-    struct regex *name; /* NULL matches all names. */
+    struct regex *name_filter; /* NULL matches all names. */
 
     /* The family that is being written, or NULL before the first. */
     const struct metric_desc *family;
@@ -26,8 +26,10 @@ static void write_number(struct json_writer *w, const char *key, double v)
     jw_key(w, str_c(key));
     if (isfinite(v))
         jw_f64(w, v);
+    else if (isnan(v))
+        jw_str(w, STR("NaN"));
     else
-        jw_str(w, isnan(v) ? STR("NaN") : v > 0 ? STR("Infinity") : STR("-Infinity"));
+        jw_str(w, v > 0 ? STR("Infinity") : STR("-Infinity"));
 }
 
 static void write_count(struct json_writer *w, const char *key, uint64_t n)
@@ -38,117 +40,121 @@ static void write_count(struct json_writer *w, const char *key, uint64_t n)
     buf_deinit(&text);
 }
 
-static uint64_t count_of(const struct histogram *h)
+static uint64_t observation_count(const struct histogram *histogram)
 {
     uint64_t n = 0;
-    for (size_t i = 0; i < ARRAY_LEN(h->buckets); i++)
-        n += atomic_load(&h->buckets[i]);
+    for (size_t i = 0; i < ARRAY_LEN(histogram->buckets); i++)
+        n += atomic_load(&histogram->buckets[i]);
     return n;
 }
 
-static void write_buckets(struct json_writer *w, const struct histogram *h)
+static void write_buckets(struct json_writer *w, const struct histogram *histogram)
 {
-    uint64_t below = 0;
+    uint64_t cumulative = 0;
     jw_key_array(w, STR("bucket"));
-    for (size_t i = 0; i < h->bounds_count; i++) {
-        below += atomic_load(&h->buckets[i]);
+    for (size_t i = 0; i < histogram->bounds_count; i++) {
+        cumulative += atomic_load(&histogram->buckets[i]);
         jw_object(w);
-        write_count(w, "cumulativeCount", below);
-        write_number(w, "upperBound", h->bounds[i]);
+        write_count(w, "cumulativeCount", cumulative);
+        write_number(w, "upperBound", histogram->bounds[i]);
         jw_object_end(w);
     }
     jw_array_end(w);
 }
 
-static void write_quantiles(struct json_writer *w, const struct histogram *h)
+static void write_quantiles(struct json_writer *w, const struct histogram *histogram)
 {
     jw_key_array(w, STR("quantile"));
-    for (size_t i = 0; h->sketch && i < h->bounds_count; i++) {
+    for (size_t i = 0; histogram->sketch && i < histogram->bounds_count; i++) {
         jw_object(w);
-        write_number(w, "quantile", h->bounds[i]);
-        write_number(w, "value", histogram_quantile(h, h->bounds[i]));
+        write_number(w, "quantile", histogram->bounds[i]);
+        write_number(w, "value", histogram_quantile(histogram, histogram->bounds[i]));
         jw_object_end(w);
     }
     jw_array_end(w);
 }
 
-static void write_value(struct json_writer *w, const struct metric_sample *s)
+static void write_value(struct json_writer *w, const struct metric_sample *sample)
 {
-    jw_key_object(w, str_c(types[s->desc->type].member));
-    if (s->histogram) {
-        write_count(w, "sampleCount", count_of(s->histogram));
-        write_number(w, "sampleSum", f64_from_bits(atomic_load(&s->histogram->sum_bits)));
-        if (s->desc->type == METRIC_HISTOGRAM)
-            write_buckets(w, s->histogram);
+    jw_key_object(w, str_c(types[sample->desc->type].member));
+    if (sample->histogram) {
+        write_count(w, "sampleCount", observation_count(sample->histogram));
+        write_number(w, "sampleSum", f64_from_bits(atomic_load(&sample->histogram->sum_bits)));
+        if (sample->desc->type == METRIC_HISTOGRAM)
+            write_buckets(w, sample->histogram);
         else
-            write_quantiles(w, s->histogram);
+            write_quantiles(w, sample->histogram);
     } else {
-        write_number(w, "value", s->value);
+        write_number(w, "value", sample->value);
     }
     jw_object_end(w);
 }
 
-static void end_family(struct families *f)
+static void end_family(struct metrics_response *response)
 {
-    if (!f->family)
+    if (!response->family)
         return;
-    jw_array_end(&f->w);
-    jw_object_end(&f->w);
+    jw_array_end(&response->w);
+    jw_object_end(&response->w);
 }
 
-static void begin_family(struct families *f, const struct metric_desc *d)
+static void begin_family(struct metrics_response *response, const struct metric_desc *desc)
 {
-    end_family(f);
-    f->family = d;
-    jw_object(&f->w);
-    jw_kv(&f->w, STR("name"), str_c(d->name));
-    jw_kv(&f->w, STR("help"), str_c(d->help));
-    jw_kv(&f->w, STR("type"), str_c(types[d->type].name));
-    jw_key_array(&f->w, STR("metric"));
+    end_family(response);
+    response->family = desc;
+    jw_object(&response->w);
+    jw_kv(&response->w, STR("name"), str_c(desc->name));
+    jw_kv(&response->w, STR("help"), str_c(desc->help));
+    jw_kv(&response->w, STR("type"), str_c(types[desc->type].name));
+    jw_key_array(&response->w, STR("metric"));
 }
 
 /* Writes one sample, and starts a new family when the metric name changes. */
-static void visit(void *arg, const struct metric_sample *s)
+static void write_sample(void *arg, const struct metric_sample *sample)
 {
-    struct families *f = arg;
-    struct str name = str_c(s->desc->name);
-    if (f->name && !regex_match(f->name, name))
+    struct metrics_response *response = arg;
+    struct str name = str_c(sample->desc->name);
+    if (response->name_filter && !regex_match(response->name_filter, name))
         return;
-    if (!f->family || !str_eq(str_c(f->family->name), name))
-        begin_family(f, s->desc);
+    if (!response->family || !str_eq(str_c(response->family->name), name))
+        begin_family(response, sample->desc);
 
-    jw_object(&f->w);
-    if (s->labels_count) {
-        jw_key_array(&f->w, STR("label"));
-        for (size_t i = 0; i < s->labels_count; i++) {
-            jw_object(&f->w);
-            jw_kv(&f->w, STR("name"), s->label_names[i]);
-            jw_kv(&f->w, STR("value"), s->label_values[i]);
-            jw_object_end(&f->w);
+    jw_object(&response->w);
+    if (sample->labels_count) {
+        jw_key_array(&response->w, STR("label"));
+        for (size_t i = 0; i < sample->labels_count; i++) {
+            jw_object(&response->w);
+            jw_kv(&response->w, STR("name"), sample->label_names[i]);
+            jw_kv(&response->w, STR("value"), sample->label_values[i]);
+            jw_object_end(&response->w);
         }
-        jw_array_end(&f->w);
+        jw_array_end(&response->w);
     }
-    write_value(&f->w, s);
-    jw_object_end(&f->w);
+    write_value(&response->w, sample);
+    jw_object_end(&response->w);
 }
 
-void v1_self_metrics(struct api_call *c)
+void v1_self_metrics(struct api_call *call)
 {
-    struct str pattern = v1_param(c, "metric_name_pattern");
-    struct families f = { 0 };
+    struct str pattern = v1_param(call, "metric_name_pattern");
+    struct metrics_response response = { 0 };
     struct err err = { 0 };
     const struct matchers filter = { &(struct matcher){ .op = MATCH_RE, .value = pattern }, 1 };
-    if (!api_check_cheap_matchers(&filter, 1, &err) ||
-        (pattern.n && !(f.name = regex_compile(pattern, REGEX_ANCHORED, &err)))) {
-        v1_bad(c, "invalid metric_name_pattern: %.*s", STR_ARG(err_text(&err)));
+    bool ok = api_check_cheap_matchers(&filter, 1, &err);
+    if (ok && pattern.n) {
+        response.name_filter = regex_compile(pattern, REGEX_ANCHORED, &err);
+        ok = response.name_filter != NULL;
+    }
+    if (!ok) {
+        v1_bad_request(call, "invalid metric_name_pattern: %.*s", STR_ARG(err_text(&err)));
         return;
     }
 
-    v1_begin(c, &f.w);
-    jw_array(&f.w);
-    metric_registry_walk(c->v1->status.registry, visit, &f);
-    end_family(&f);
-    jw_array_end(&f.w);
-    v1_end(c, &f.w);
-    regex_release(f.name);
+    v1_begin(call, &response.w);
+    jw_array(&response.w);
+    metric_registry_walk(call->v1->status.registry, write_sample, &response);
+    end_family(&response);
+    jw_array_end(&response.w);
+    v1_end(call, &response.w);
+    regex_release(response.name_filter);
 }

@@ -18,7 +18,7 @@ struct targets_response {
 /* ---- targets ---- */
 
 /* Returns the index of the colon before the port in a host such as "[::1]:9090", or STR_NPOS. */
-static size_t port_at(struct str host)
+static size_t find_port_colon(struct str host)
 {
     size_t colon = str_rfind_byte(host, ':'), bracket = str_rfind_byte(host, ']');
     bool is_port = colon != STR_NPOS &&
@@ -28,173 +28,182 @@ static size_t port_at(struct str host)
 
 static struct str host_without_port(struct str host)
 {
-    struct str s = str_sub(host, 0, port_at(host));
-    return s.n > 1 && s.p[0] == '[' && s.p[s.n - 1] == ']' ? str_sub(s, 1, s.n - 2) : s;
+    struct str name = str_sub(host, 0, find_port_colon(host));
+    return name.n > 1 && name.p[0] == '[' && name.p[name.n - 1] == ']'
+               ? str_sub(name, 1, name.n - 2)
+               : name;
 }
 
 /* Writes globalUrl, in which a loopback host is replaced by the server's external address. */
-static void write_global_url(struct targets_response *c, struct str url)
+static void write_global_url(struct targets_response *response, struct str url)
 {
-    static const struct str local[] = { STR_INIT("127.0.0.1"), STR_INIT("localhost"),
-                                        STR_INIT("::1") };
-    const struct api_v1 *t = c->call->v1;
-    struct arena *a = c->call->req->arena;
-    struct http_url u;
+    static const struct str loopback_hosts[] = { STR_INIT("127.0.0.1"), STR_INIT("localhost"),
+                                                 STR_INIT("::1") };
+    const struct api_v1 *api = response->call->v1;
+    struct arena *a = response->call->req->arena;
+    struct http_url parsed;
     struct err ignored;
     struct buf out = { 0 };
     bool is_local = false;
 
-    if (!http_url_parse(a, url, &u, &ignored)) {
-        jw_str(&c->w, url);
+    if (!http_url_parse(a, url, &parsed, &ignored)) {
+        jw_str(&response->w, url);
         return;
     }
 
-    struct str host = host_without_port(u.host),
-               port =
-                   str_from(u.host, port_at(u.host) == STR_NPOS ? u.host.n : port_at(u.host) + 1);
-    for (size_t i = 0; i < ARRAY_LEN(local); i++)
-        is_local |= str_eq(host, local[i]);
-    if (is_local && str_eq(port, t->targets.own_port)) {
-        u.scheme = t->targets.external_scheme;
-        u.host = t->targets.external_host;
+    const size_t colon = find_port_colon(parsed.host);
+    const struct str host = host_without_port(parsed.host);
+    const struct str port = colon == STR_NPOS ? STR_EMPTY : str_from(parsed.host, colon + 1);
+    for (size_t i = 0; i < ARRAY_LEN(loopback_hosts); i++)
+        is_local |= str_eq(host, loopback_hosts[i]);
+    if (is_local && str_eq(port, api->targets.own_port)) {
+        parsed.scheme = api->targets.external_scheme;
+        parsed.host = api->targets.external_host;
     } else if (is_local) {
-        struct str external = host_without_port(t->targets.external_host);
-        bool v6 = str_find_byte(external, ':') != STR_NPOS;
-        u.host = port.n == 0 ? external
-                 : v6        ? arena_printf(a, "[%.*s]:%.*s", STR_ARG(external), STR_ARG(port))
-                             : arena_printf(a, "%.*s:%.*s", STR_ARG(external), STR_ARG(port));
+        struct str external = host_without_port(api->targets.external_host);
+        bool is_ipv6 = str_find_byte(external, ':') != STR_NPOS;
+        if (port.n == 0)
+            parsed.host = external;
+        else if (is_ipv6)
+            parsed.host = arena_printf(a, "[%.*s]:%.*s", STR_ARG(external), STR_ARG(port));
+        else
+            parsed.host = arena_printf(a, "%.*s:%.*s", STR_ARG(external), STR_ARG(port));
     }
 
-    http_url_write(&out, &u);
-    jw_str(&c->w, buf_view(&out));
+    http_url_write(&out, &parsed);
+    jw_str(&response->w, buf_view(&out));
     buf_deinit(&out);
 }
 
-static struct labels discovered(const struct scrape_pool_view *v, struct target_position position,
-                                struct arena *a)
+static struct labels discovered_labels(const struct scrape_pool_view *pool,
+                                       struct target_position position, struct arena *a)
 {
-    return target_discovered(v->config, v->set->groups[position.group], position.at, a);
+    return target_discovered(pool->config, pool->set->groups[position.group], position.at, a);
 }
 
-static void write_active(struct targets_response *c, const struct scrape_pool_view *v,
-                         const struct pool_target *p)
+static void write_active_target(struct targets_response *response,
+                                const struct scrape_pool_view *pool,
+                                const struct pool_target *entry)
 {
-    struct json_writer *w = &c->w;
-    struct target *t = p->target;
+    struct json_writer *w = &response->w;
+    struct target *target = entry->target;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
 
     jw_object(w);
-    api_write_labels(w, STR("discoveredLabels"), discovered(v, p->position, &a));
-    api_write_labels(w, STR("labels"), t->visible);
-    jw_kv(w, STR("scrapePool"), v->name);
-    jw_kv(w, STR("scrapeUrl"), t->url);
+    api_write_labels(w, STR("discoveredLabels"), discovered_labels(pool, entry->position, &a));
+    api_write_labels(w, STR("labels"), target->visible);
+    jw_kv(w, STR("scrapePool"), pool->name);
+    jw_kv(w, STR("scrapeUrl"), target->url);
     jw_key(w, STR("globalUrl"));
-    write_global_url(c, t->url);
+    write_global_url(response, target->url);
 
-    mutex_lock(&t->lock);
-    jw_kv(w, STR("lastError"), t->last_error);
-    jw_time(w, STR("lastScrape"), t->last_scrape);
-    jw_kv_f64(w, STR("lastScrapeDuration"), t->last_duration_s);
-    jw_kv(w, STR("health"), target_health_text(t->health));
-    mutex_unlock(&t->lock);
+    mutex_lock(&target->lock);
+    jw_kv(w, STR("lastError"), target->last_error);
+    jw_time(w, STR("lastScrape"), target->last_scrape);
+    jw_kv_f64(w, STR("lastScrapeDuration"), target->last_duration_s);
+    jw_kv(w, STR("health"), target_health_text(target->health));
+    mutex_unlock(&target->lock);
 
-    jw_kv(w, STR("scrapeInterval"), labels_get(t->labels, STR("__scrape_interval__")));
-    jw_kv(w, STR("scrapeTimeout"), labels_get(t->labels, STR("__scrape_timeout__")));
+    jw_kv(w, STR("scrapeInterval"), labels_get(target->labels, STR("__scrape_interval__")));
+    jw_kv(w, STR("scrapeTimeout"), labels_get(target->labels, STR("__scrape_timeout__")));
     jw_object_end(w);
     arena_deinit(&a);
 }
 
-static bool is_selected_pool(const struct targets_response *c, const struct scrape_pool_view *v)
+static bool is_selected_pool(const struct targets_response *response,
+                             const struct scrape_pool_view *pool)
 {
-    return c->pool.n == 0 || str_eq(c->pool, v->name);
+    return response->pool.n == 0 || str_eq(response->pool, pool->name);
 }
 
-static void active_of_pool(void *arg, const struct scrape_pool_view *v)
+static void write_active_targets(void *arg, const struct scrape_pool_view *pool)
 {
-    struct targets_response *c = arg;
-    for (size_t i = 0; is_selected_pool(c, v) && i < v->active_count; i++)
-        write_active(c, v, &v->active[i]);
+    struct targets_response *response = arg;
+    for (size_t i = 0; is_selected_pool(response, pool) && i < pool->active_count; i++)
+        write_active_target(response, pool, &pool->active[i]);
 }
 
-static void dropped_of_pool(void *arg, const struct scrape_pool_view *v)
+static void write_dropped_targets(void *arg, const struct scrape_pool_view *pool)
 {
-    struct targets_response *c = arg;
+    struct targets_response *response = arg;
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; is_selected_pool(c, v) && i < v->dropped_count; i++) {
+    for (size_t i = 0; is_selected_pool(response, pool) && i < pool->dropped_count; i++) {
         arena_reset(&a);
-        jw_object(&c->w);
-        api_write_labels(&c->w, STR("discoveredLabels"), discovered(v, v->dropped[i], &a));
-        jw_kv(&c->w, STR("scrapePool"), v->name);
-        jw_object_end(&c->w);
+        jw_object(&response->w);
+        api_write_labels(&response->w, STR("discoveredLabels"),
+                         discovered_labels(pool, pool->dropped[i], &a));
+        jw_kv(&response->w, STR("scrapePool"), pool->name);
+        jw_object_end(&response->w);
     }
     arena_deinit(&a);
 }
 
-static void count_of_pool(void *arg, const struct scrape_pool_view *v)
+static void write_dropped_count(void *arg, const struct scrape_pool_view *pool)
 {
-    struct targets_response *c = arg;
-    jw_kv_u64(&c->w, v->name, v->dropped_total);
+    struct targets_response *response = arg;
+    jw_kv_u64(&response->w, pool->name, pool->dropped_total);
 }
 
-static bool shows(struct str state, struct str what)
+/* Returns whether the `state` parameter selects the targets of this kind. */
+static bool state_selects(struct str state, struct str kind)
 {
-    return state.n == 0 || str_eq_nocase(state, STR("any")) || str_eq_nocase(state, what);
+    return state.n == 0 || str_eq_nocase(state, STR("any")) || str_eq_nocase(state, kind);
 }
 
 void v1_targets(struct api_call *call)
 {
-    struct targets_response c = { .call = call, .pool = v1_param(call, "scrapePool") };
+    struct targets_response response = { .call = call, .pool = v1_param(call, "scrapePool") };
     struct str state = v1_param(call, "state");
     struct scrape_pools *pools = call->v1->targets.pools;
-    bool dropped = shows(state, STR("dropped"));
+    bool dropped = state_selects(state, STR("dropped"));
 
-    v1_begin(call, &c.w);
-    jw_object(&c.w);
-    jw_key_array(&c.w, STR("activeTargets"));
-    if (shows(state, STR("active")))
-        scrape_pools_read(pools, active_of_pool, &c);
-    jw_array_end(&c.w);
+    v1_begin(call, &response.w);
+    jw_object(&response.w);
+    jw_key_array(&response.w, STR("activeTargets"));
+    if (state_selects(state, STR("active")))
+        scrape_pools_read(pools, write_active_targets, &response);
+    jw_array_end(&response.w);
 
-    jw_key_array(&c.w, STR("droppedTargets"));
+    jw_key_array(&response.w, STR("droppedTargets"));
     if (dropped)
-        scrape_pools_read(pools, dropped_of_pool, &c);
-    jw_array_end(&c.w);
+        scrape_pools_read(pools, write_dropped_targets, &response);
+    jw_array_end(&response.w);
 
-    jw_key(&c.w, STR("droppedTargetCounts"));
+    jw_key(&response.w, STR("droppedTargetCounts"));
     if (dropped) {
-        jw_object(&c.w);
-        scrape_pools_read(pools, count_of_pool, &c);
-        jw_object_end(&c.w);
+        jw_object(&response.w);
+        scrape_pools_read(pools, write_dropped_count, &response);
+        jw_object_end(&response.w);
     } else {
-        jw_null(&c.w);
+        jw_null(&response.w);
     }
-    jw_object_end(&c.w);
-    v1_end(call, &c.w);
+    jw_object_end(&response.w);
+    v1_end(call, &response.w);
 }
 
-static void name_of_pool(void *arg, const struct scrape_pool_view *v)
+static void write_pool_name(void *arg, const struct scrape_pool_view *pool)
 {
-    struct targets_response *c = arg;
-    jw_str(&c->w, v->name);
+    struct targets_response *response = arg;
+    jw_str(&response->w, pool->name);
 }
 
 void v1_scrape_pools(struct api_call *call)
 {
-    struct targets_response c = { .call = call };
-    v1_begin(call, &c.w);
-    jw_object(&c.w);
-    jw_key_array(&c.w, STR("scrapePools"));
-    scrape_pools_read(call->v1->targets.pools, name_of_pool, &c);
-    jw_array_end(&c.w);
-    jw_object_end(&c.w);
-    v1_end(call, &c.w);
+    struct targets_response response = { .call = call };
+    v1_begin(call, &response.w);
+    jw_object(&response.w);
+    jw_key_array(&response.w, STR("scrapePools"));
+    scrape_pools_read(call->v1->targets.pools, write_pool_name, &response);
+    jw_array_end(&response.w);
+    jw_object_end(&response.w);
+    v1_end(call, &response.w);
 }
 
 /* ---- metadata of targets ---- */
 
-struct metadata_writing {
+struct metadata_response {
     const struct api_call *call;
     struct json_writer w;
     struct matchers matchers;
@@ -203,62 +212,67 @@ struct metadata_writing {
     const struct target *target;
 };
 
-static void write_target_metadata(void *arg, const struct target_metadata *m)
+static void write_target_metadata(void *arg, const struct target_metadata *metadata)
 {
-    struct metadata_writing *tm = arg;
-    struct json_writer *w = &tm->w;
+    struct metadata_response *response = arg;
+    struct json_writer *w = &response->w;
     jw_object(w);
-    api_write_labels(w, STR("target"), tm->target->visible);
-    if (tm->metric.n == 0)
-        jw_kv(w, STR("metric"), m->family);
-    jw_kv(w, STR("type"), series_type_text(m->type));
-    jw_kv(w, STR("help"), m->help);
-    jw_kv(w, STR("unit"), m->unit);
+    api_write_labels(w, STR("target"), response->target->visible);
+    if (response->metric.n == 0)
+        jw_kv(w, STR("metric"), metadata->family);
+    jw_kv(w, STR("type"), series_type_text(metadata->type));
+    jw_kv(w, STR("help"), metadata->help);
+    jw_kv(w, STR("unit"), metadata->unit);
     jw_object_end(w);
-    tm->written++;
+    response->written++;
 }
 
-static void metadata_of_pool(void *arg, const struct scrape_pool_view *v)
+static void write_pool_metadata(void *arg, const struct scrape_pool_view *pool)
 {
-    struct metadata_writing *tm = arg;
-    for (size_t i = 0; i < v->active_count && (tm->limit < 0 || tm->written < tm->limit); i++) {
-        struct target *t = v->active[i].target;
-        tm->target = t;
-        if (api_matches(tm->call, &tm->matchers, t->visible))
-            target_metadata_read(t, tm->metric, write_target_metadata, tm);
+    struct metadata_response *response = arg;
+    for (size_t i = 0;
+         i < pool->active_count && (response->limit < 0 || response->written < response->limit);
+         i++) {
+        struct target *target = pool->active[i].target;
+        response->target = target;
+        if (api_matches(response->call, &response->matchers, target->visible))
+            scrape_target_metadata_read(target, response->metric, write_target_metadata, response);
     }
 }
 
 void v1_target_metadata(struct api_call *call)
 {
-    struct metadata_writing tm = { .call = call, .metric = v1_param(call, "metric"), .limit = -1 };
+    struct metadata_response response = { .call = call,
+                                          .metric = v1_param(call, "metric"),
+                                          .limit = -1 };
     struct str selector = v1_param(call, "match_target"), limit = v1_param(call, "limit");
     struct err err = { 0 };
-    if (limit.n && !num_parse_i64(limit, 10, &tm.limit)) {
-        v1_bad(call, "limit must be a number");
+    if (limit.n && !num_parse_i64(limit, 10, &response.limit)) {
+        v1_bad_request(call, "limit must be a number");
         return;
     }
-    if (selector.n && !promql_parse_selector(call->req->arena, selector, &tm.matchers, &err)) {
-        v1_bad(call, "invalid parameter \"match_target\": %s", err.text);
+    if (selector.n &&
+        !promql_parse_selector(call->req->arena, selector, &response.matchers, &err)) {
+        v1_bad_request(call, "invalid parameter \"match_target\": %s", err.text);
         return;
     }
-    if (!api_check_cheap_matchers(&tm.matchers, 1, &err)) {
-        matchers_deinit(&tm.matchers);
-        v1_bad(call, "invalid parameter \"match_target\": %s", err.text);
+    if (!api_check_cheap_matchers(&response.matchers, 1, &err)) {
+        matchers_deinit(&response.matchers);
+        v1_bad_request(call, "invalid parameter \"match_target\": %s", err.text);
         return;
     }
 
-    v1_begin(call, &tm.w);
-    jw_array(&tm.w);
-    scrape_pools_read(call->v1->targets.pools, metadata_of_pool, &tm);
-    jw_array_end(&tm.w);
-    matchers_deinit(&tm.matchers);
-    v1_end(call, &tm.w);
+    v1_begin(call, &response.w);
+    jw_array(&response.w);
+    scrape_pools_read(call->v1->targets.pools, write_pool_metadata, &response);
+    jw_array_end(&response.w);
+    matchers_deinit(&response.matchers);
+    v1_end(call, &response.w);
 }
 
 /* ---- relabeling, step by step ---- */
 
-struct steps_writing {
+struct steps_response {
     struct json_writer w;
     struct arena *arena;
     struct str pool;
@@ -266,43 +280,45 @@ struct steps_writing {
     bool found;
 };
 
-static void write_rule(struct json_writer *w, const struct relabel_rule *r)
+static void write_rule(struct json_writer *w, const struct relabel_rule *rule)
 {
     jw_object(w);
-    if (r->source_labels_count) {
+    if (rule->source_labels_count) {
         jw_key_array(w, STR("source_labels"));
-        for (size_t i = 0; i < r->source_labels_count; i++)
-            jw_str(w, r->source_labels[i]);
+        for (size_t i = 0; i < rule->source_labels_count; i++)
+            jw_str(w, rule->source_labels[i]);
         jw_array_end(w);
     }
-    jw_kv(w, STR("separator"), r->separator);
-    jw_kv(w, STR("regex"), r->regex_text);
-    if (r->modulus) {
-        jw_kv_u64(w, STR("modulus"), r->modulus);
+    jw_kv(w, STR("separator"), rule->separator);
+    jw_kv(w, STR("regex"), rule->regex_text);
+    if (rule->modulus) {
+        jw_kv_u64(w, STR("modulus"), rule->modulus);
     }
-    if (r->target_label.n)
-        jw_kv(w, STR("target_label"), r->target_label);
-    jw_kv(w, STR("replacement"), r->replacement);
-    jw_kv(w, STR("action"), relabel_action_text(r->action));
+    if (rule->target_label.n)
+        jw_kv(w, STR("target_label"), rule->target_label);
+    jw_kv(w, STR("replacement"), rule->replacement);
+    jw_kv(w, STR("action"), relabel_action_text(rule->action));
     jw_object_end(w);
 }
 
-static void steps_of_pool(void *arg, const struct scrape_pool_view *v)
+/* If this is the requested pool, applies its rules one at a time and writes each result. */
+static void write_relabel_steps(void *arg, const struct scrape_pool_view *pool)
 {
-    struct steps_writing *s = arg;
-    struct json_writer *w = &s->w;
-    struct labels ls = s->labels;
+    struct steps_response *response = arg;
+    struct json_writer *w = &response->w;
+    struct labels labels = response->labels;
     bool keep = true;
-    if (!str_eq(v->name, s->pool))
+    if (!str_eq(pool->name, response->pool))
         return;
 
-    s->found = true;
-    for (size_t i = 0; i < v->config->relabel_count; i++) {
-        keep = keep && relabel_apply(&v->config->relabel[i], 1, ls, s->arena, &ls);
+    response->found = true;
+    for (size_t i = 0; i < pool->config->relabel_count; i++) {
+        keep =
+            keep && relabel_apply(&pool->config->relabel[i], 1, labels, response->arena, &labels);
         jw_object(w);
         jw_key(w, STR("rule"));
-        write_rule(w, &v->config->relabel[i]);
-        api_write_labels(w, STR("output"), keep ? ls : (struct labels){ 0 });
+        write_rule(w, &pool->config->relabel[i]);
+        api_write_labels(w, STR("output"), keep ? labels : (struct labels){ 0 });
         jw_kv_bool(w, STR("keep"), keep);
         jw_object_end(w);
     }
@@ -312,51 +328,53 @@ static void steps_of_pool(void *arg, const struct scrape_pool_view *v)
 static bool read_labels(struct api_call *call, struct str text, struct labels *out)
 {
     struct arena *a = call->req->arena;
-    json_error_t why;
+    json_error_t error;
     const char *name;
-    json_t *value, *root = json_loadb(text.p, text.n, 0, &why);
+    json_t *value, *root = json_loadb(text.p, text.n, 0, &error);
     size_t n = 0;
     bool ok = json_is_object(root);
-    struct label *v = arena_alloc_array(a, json_object_size(root) + 1, sizeof *v);
+    struct label *labels = arena_alloc_array(a, json_object_size(root) + 1, sizeof *labels);
 
     json_object_foreach (root, name, value) {
         ok = ok && json_is_string(value);
         if (ok)
-            v[n++] = (struct label){ arena_str(a, str_c(name)),
-                                     arena_str(a, str_of(json_string_value(value),
-                                                         json_string_length(value))) };
+            labels[n++] = (struct label){ arena_str(a, str_c(name)),
+                                          arena_str(a, str_of(json_string_value(value),
+                                                              json_string_length(value))) };
     }
 
-    *out = labels_normalize(v, n);
+    *out = labels_normalize(labels, n);
     if (!ok)
-        v1_bad(call, "error parsing labels: %s", root ? "expected an object of strings" : why.text);
+        v1_bad_request(call, "error parsing labels: %s",
+                       root ? "expected an object of strings" : error.text);
     json_decref(root);
     return ok;
 }
 
 void v1_relabel_steps(struct api_call *call)
 {
-    struct steps_writing s = { .arena = call->req->arena, .pool = v1_param(call, "scrapePool") };
+    struct steps_response response = { .arena = call->req->arena,
+                                       .pool = v1_param(call, "scrapePool") };
     struct str labels = v1_param(call, "labels");
     struct buf steps = { 0 };
-    if (s.pool.n == 0 || labels.n == 0) {
-        v1_bad(call, "no %s parameter provided", s.pool.n ? "labels" : "scrapePool");
+    if (response.pool.n == 0 || labels.n == 0) {
+        v1_bad_request(call, "no %s parameter provided", response.pool.n ? "labels" : "scrapePool");
         return;
     }
-    if (!read_labels(call, labels, &s.labels))
+    if (!read_labels(call, labels, &response.labels))
         return;
 
-    json_writer_init(&s.w, &steps);
-    jw_object(&s.w);
-    jw_key_array(&s.w, STR("steps"));
-    scrape_pools_read(call->v1->targets.pools, steps_of_pool, &s);
-    jw_array_end(&s.w);
-    jw_object_end(&s.w);
+    json_writer_init(&response.w, &steps);
+    jw_object(&response.w);
+    jw_key_array(&response.w, STR("steps"));
+    scrape_pools_read(call->v1->targets.pools, write_relabel_steps, &response);
+    jw_array_end(&response.w);
+    jw_object_end(&response.w);
 
-    if (s.found)
+    if (response.found)
         v1_respond(call, buf_view(&steps), NULL);
     else
-        v1_bad(call, "error retrieving scrape config: scrape pool %s not found",
-               api_quoted(s.arena, s.pool));
+        v1_bad_request(call, "error retrieving scrape config: scrape pool %s not found",
+                       api_quoted(response.arena, response.pool));
     buf_deinit(&steps);
 }

@@ -1,5 +1,5 @@
 /* Routes requests below /api/v1 and manages the end of their jobs. The endpoints are implemented in
- * v1/ and listed in routes_int.h. */
+ * the other files of this directory and listed in routes_int.h. */
 #include "api/prometheus/v1.h"
 
 #include "api/prometheus/v1_int.h"
@@ -30,45 +30,45 @@ struct http_routes api_v1_ruler_routes(void)
     return HTTP_ROUTES(ruler_routes);
 }
 
-static void others_handle(struct api_call *c);
+static void handle_merged(struct api_call *call);
 
 /* On a querier, these routes take precedence and return the merged responses of its stores. */
-static const struct api_route others[] = {
-    [API_V1_RULES] = { { "GET", "/rules" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
-    [API_V1_ALERTS] = { { "GET", "/alerts" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
-    [API_V1_TARGETS] = { { "GET", "/targets" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
-    [API_V1_METADATA] = { { "GET", "/metadata" }, others_handle, ACCESS_READ, CLASS_READ, 0 },
+static const struct api_route merged_routes[] = {
+    [API_V1_RULES] = { { "GET", "/rules" }, handle_merged, ACCESS_READ, CLASS_READ, 0 },
+    [API_V1_ALERTS] = { { "GET", "/alerts" }, handle_merged, ACCESS_READ, CLASS_READ, 0 },
+    [API_V1_TARGETS] = { { "GET", "/targets" }, handle_merged, ACCESS_READ, CLASS_READ, 0 },
+    [API_V1_METADATA] = { { "GET", "/metadata" }, handle_merged, ACCESS_READ, CLASS_READ, 0 },
 };
 
-static void others_work(struct api_call *c)
+static void work_merged(struct api_call *call)
 {
     struct str_list warnings = { 0 };
     struct buf data = { 0 };
     struct json_writer w;
     struct err err;
     json_writer_init(&w, &data);
+    const enum api_v1_merged_endpoint endpoint =
+        (enum api_v1_merged_endpoint)(api_call_route(call) - merged_routes);
 
-    if (c->v1->stores.write_merged(c->v1->stores.arg, c,
-                                   (enum api_v1_others)(api_call_route(c) - others), &w, &warnings,
-                                   &err))
-        v1_respond(c, buf_view(&data), &warnings);
+    if (call->v1->stores.write_merged(call->v1->stores.arg, call, endpoint, &w, &warnings, &err))
+        v1_respond(call, buf_view(&data), &warnings);
     else if (err.code == ERR_INVALID)
-        v1_bad(c, "%s", err.text);
+        v1_bad_request(call, "%s", err.text);
     else
-        v1_storage_error(c, &err);
+        v1_storage_error(call, &err);
     buf_deinit(&data);
 }
 
-static void others_handle(struct api_call *c)
+static void handle_merged(struct api_call *call)
 {
-    v1_run(c, others_work);
+    v1_run(call, work_merged);
 }
 
-static void add_cors_headers(const struct api_v1 *v, const struct http_request *req,
+static void add_cors_headers(const struct api_v1 *api, const struct http_request *req,
                              struct http_response *res)
 {
     struct str origin = http_request_header(req, STR("Origin"));
-    if (v->no_cors)
+    if (api->no_cors)
         return;
 
     http_response_header(res, STR("Vary"), STR("Origin"));
@@ -79,88 +79,88 @@ static void add_cors_headers(const struct api_v1 *v, const struct http_request *
                          STR("Accept, Authorization, Content-Type, Origin"));
     http_response_header(res, STR("Access-Control-Allow-Methods"), STR("GET, POST, OPTIONS"));
     http_response_header(res, STR("Access-Control-Expose-Headers"), STR("Date"));
-    if (!v->cors_origin || regex_match(v->cors_origin, origin))
+    if (!api->cors_origin || regex_match(api->cors_origin, origin))
         http_response_header(res, STR("Access-Control-Allow-Origin"), origin);
 }
 
-static void respond_unrouted(struct api_call *c, enum http_route_result found)
+static void respond_unrouted(struct api_call *call, enum http_route_result found)
 {
-    http_respond_unrouted(c->res, c->req, found, &c->route, c->base);
-    api_finish(c);
+    http_respond_unrouted(call->res, call->req, found, &call->route, call->base);
+    api_finish(call);
 }
 
 /* Calls the route's handler if the endpoint is available in the current role and state. */
-static void handle(struct api_call *c, enum api_v1_route_group group)
+static void handle_route(struct api_call *call, enum api_v1_route_group group)
 {
-    const struct api_route *r = api_call_route(c);
-    if (!(r->flags & V1_NO_CORS))
-        add_cors_headers(c->v1, c->req, c->res);
-    if (c->v1->is_starting && !(r->flags & V1_EARLY)) {
-        http_response_header(c->res, STR("X-Prometheus-Stopping"), STR("false"));
-        http_response_text(c->res, 503, STR("text/plain; charset=utf-8"),
+    const struct api_route *route = api_call_route(call);
+    if (!(route->flags & V1_NO_CORS))
+        add_cors_headers(call->v1, call->req, call->res);
+    if (call->v1->is_starting && !(route->flags & V1_EARLY)) {
+        http_response_header(call->res, STR("X-Prometheus-Stopping"), STR("false"));
+        http_response_text(call->res, 503, STR("text/plain; charset=utf-8"),
                            STR("Service Unavailable"));
-        api_finish(c);
-    } else if (c->v1->is_agent && (r->flags & V1_SERVER)) {
-        v1_error(c, 422, "execution", "unavailable with Prometheus Agent");
-    } else if (!api_v1_serves(c->v1, group)) {
-        respond_unrouted(c, HTTP_ROUTE_NOT_FOUND);
+        api_finish(call);
+    } else if (call->v1->is_agent && (route->flags & V1_NO_AGENT)) {
+        v1_error(call, 422, "execution", "unavailable with Prometheus Agent");
+    } else if (!api_v1_serves(call->v1, group)) {
+        respond_unrouted(call, HTTP_ROUTE_NOT_FOUND);
     } else {
-        api_call_dispatch(c);
+        api_call_dispatch(call);
     }
 }
 
-void api_v1_handle(struct api_call *c, struct str path)
+void api_v1_handle(struct api_call *call, struct str path)
 {
-    if (str_eq(c->req->method, STR("OPTIONS"))) {
-        add_cors_headers(c->v1, c->req, c->res);
-        api_respond_empty(c, 204);
+    if (str_eq(call->req->method, STR("OPTIONS"))) {
+        add_cors_headers(call->v1, call->req, call->res);
+        api_respond_empty(call, 204);
         return;
     }
 
-    if (api_v1_serves(c->v1, API_V1_GROUP_STORES) &&
-        http_route(HTTP_ROUTES(others), c->req->method, path, c->req->arena, &c->route) ==
-            HTTP_ROUTE_FOUND) {
-        handle(c, API_V1_GROUP_STORES);
+    if (api_v1_serves(call->v1, API_V1_GROUP_STORES) &&
+        http_route(HTTP_ROUTES(merged_routes), call->req->method, path, call->req->arena,
+                   &call->route) == HTTP_ROUTE_FOUND) {
+        handle_route(call, API_V1_GROUP_STORES);
         return;
     }
 
     const enum http_route_result found =
-        http_route(HTTP_ROUTES(routes), c->req->method, path, c->req->arena, &c->route);
+        http_route(HTTP_ROUTES(routes), call->req->method, path, call->req->arena, &call->route);
     if (found == HTTP_ROUTE_FOUND)
-        handle(c, route_groups[api_call_route(c) - routes]);
+        handle_route(call, route_groups[api_call_route(call) - routes]);
     else
-        respond_unrouted(c, found);
+        respond_unrouted(call, found);
 }
 
-void api_v1_handle_ruler(struct api_call *c, struct str path)
+void api_v1_handle_ruler(struct api_call *call, struct str path)
 {
-    enum http_route_result found =
-        http_route(HTTP_ROUTES(ruler_routes), c->req->method, path, c->req->arena, &c->route);
+    enum http_route_result found = http_route(HTTP_ROUTES(ruler_routes), call->req->method, path,
+                                              call->req->arena, &call->route);
     if (found == HTTP_ROUTE_FOUND)
-        api_call_dispatch(c);
+        api_call_dispatch(call);
     else
-        respond_unrouted(c, found);
+        respond_unrouted(call, found);
 }
 
-void api_v1_work(struct api_call *c)
+void api_v1_work(struct api_call *call)
 {
-    c->job->work(c);
+    call->job->work(call);
 }
 
-void api_v1_reject(struct api_call *c, const char *why)
+void api_v1_reject(struct api_call *call, const char *why)
 {
-    v1_error(c, 503, "unavailable", "%s", why);
+    v1_error(call, 503, "unavailable", "%s", why);
 }
 
-bool v1_account_memory(struct api_call *c, size_t bytes, struct err *err)
+bool v1_account_memory(struct api_call *call, size_t bytes, struct err *err)
 {
-    struct api_v1_job *j = c->job;
-    if (atomic_load_explicit(&j->stop, memory_order_relaxed))
+    struct api_v1_job *job = call->job;
+    if (atomic_load_explicit(&job->stop, memory_order_relaxed))
         return err_set(err, ERR_TIMEOUT, "query timed out in query execution");
-    j->held_bytes = bytes;
-    j->memory.policy = c->v1->memory;
-    j->memory.class = MEMORY_QUERIES;
-    return memory_reserve(&j->memory, bytes) || memory_reject(&j->memory, "the request", err);
+    job->held_bytes = bytes;
+    job->memory.policy = call->v1->memory;
+    job->memory.class = MEMORY_QUERIES;
+    return memory_reserve(&job->memory, bytes) || memory_reject(&job->memory, "the request", err);
 }
 
 /* Wraps a streamed body, which outlives its job, and releases the memory reservation when the body
@@ -174,48 +174,48 @@ struct held_body {
 
 static bool pull_held(void *arg, struct buf *out, bool *done)
 {
-    const struct held_body *b = arg;
-    return b->pull(b->arg, out, done);
+    const struct held_body *body = arg;
+    return body->pull(body->arg, out, done);
 }
 
 static void end_held(void *arg)
 {
-    struct held_body *b = arg;
-    if (b->end)
-        b->end(b->arg);
-    memory_release(&b->memory, 0);
+    struct held_body *body = arg;
+    if (body->end)
+        body->end(body->arg);
+    memory_release(&body->memory, 0);
 }
 
 /* Moves the job's memory reservation to the streamed body, or releases it if there is none. */
-static void transfer_reservation(struct api_call *c)
+static void transfer_reservation(struct api_call *call)
 {
-    struct http_response *res = c->res;
-    memory_release(&c->job->memory, res->pull ? c->job->held_bytes : 0);
-    if (c->job->memory.bytes == 0)
+    struct http_response *res = call->res;
+    memory_release(&call->job->memory, res->pull ? call->job->held_bytes : 0);
+    if (call->job->memory.bytes == 0)
         return;
 
-    struct held_body *b = ARENA_NEW(c->req->arena, struct held_body);
-    *b = (struct held_body){ res->pull, res->pull_end, res->pull_arg, c->job->memory };
+    struct held_body *body = ARENA_NEW(call->req->arena, struct held_body);
+    *body = (struct held_body){ res->pull, res->pull_end, res->pull_arg, call->job->memory };
     res->pull = pull_held;
     res->pull_end = end_held;
-    res->pull_arg = b;
+    res->pull_arg = body;
 }
 
-void api_v1_end(struct api_call *c)
+void api_v1_end(struct api_call *call)
 {
-    struct api_v1_job *j = c->job;
-    if (!j)
+    struct api_v1_job *job = call->job;
+    if (!job)
         return;
-    if (j->ended)
-        j->ended(c);
-    transfer_reservation(c);
+    if (job->ended)
+        job->ended(call);
+    transfer_reservation(call);
 
-    promql_expr_free(j->expr);
-    for (size_t i = 0; i < j->sets_count; i++)
-        matchers_deinit(&j->sets[i]);
-    for (size_t i = 0; i < j->view_sets_count; i++) {
-        struct matchers own = j->view_sets[i];
+    promql_expr_free(job->expr);
+    for (size_t i = 0; i < job->sets_count; i++)
+        matchers_deinit(&job->sets[i]);
+    for (size_t i = 0; i < job->view_sets_count; i++) {
+        struct matchers own = job->view_sets[i];
         matchers_deinit(&own);
     }
-    c->job = NULL;
+    call->job = NULL;
 }

@@ -24,19 +24,19 @@
 #include <stdbool.h>
 
 /* The endpoints that a querier serves by merging the responses of its stores. */
-enum api_v1_others { API_V1_RULES, API_V1_ALERTS, API_V1_TARGETS, API_V1_METADATA };
+enum api_v1_merged_endpoint { API_V1_RULES, API_V1_ALERTS, API_V1_TARGETS, API_V1_METADATA };
 
 /* A request to the ruler configuration API. An empty group selects the whole namespace, and an
  * empty namespace selects all rules. RULER_EXPORT returns the contents of the file `groups`. */
 struct api_v1_ruler_request {
-    enum { RULER_READ, RULER_SET, RULER_DELETE, RULER_EXPORT } what;
+    enum { RULER_READ, RULER_SET, RULER_DELETE, RULER_EXPORT } action;
     struct str space, group;
     struct str body; /* For RULER_SET: the rule group as YAML. */
 };
 
 /* A request to /backtests. */
 struct api_v1_backtest_request {
-    enum { BACKTEST_START, BACKTEST_GET, BACKTEST_CANCEL } what;
+    enum { BACKTEST_START, BACKTEST_GET, BACKTEST_CANCEL } action;
     struct str id;
 
     /* For BACKTEST_START; see server/backtest/backtest.h. */
@@ -100,7 +100,7 @@ struct api_v1_stores {
 
     /* Writes the merged responses of the stores as the "data" member. It runs on a query thread,
  * and fails with ERR_INVALID if a parameter is invalid. */
-    bool (*write_merged)(void *arg, struct api_call *c, enum api_v1_others what,
+    bool (*write_merged)(void *arg, struct api_call *c, enum api_v1_merged_endpoint endpoint,
                          struct json_writer *w, struct str_list *warnings, struct err *err);
 };
 
@@ -202,6 +202,7 @@ static inline bool api_v1_serves(const struct api_v1 *api, enum api_v1_route_gro
 
 /* Thread pools. Slow jobs in one pool do not delay the others. */
 enum api_v1_threads { API_V1_QUERIES, API_V1_WRITES, API_V1_READS };
+
 struct api_v1_job {
     void (*work)(struct api_call *c); /* Runs the job and responds to the call. */
     struct storage *storage;          /* The storage that the job reads. */
@@ -222,13 +223,14 @@ struct api_v1_job {
     /* The time spent in the queue. The runner sets it for the query statistics. */
     double queued_s;
 
+    /* The parsed parameters. Each endpoint sets those that it has. */
     struct promql_expr *expr;
     struct promql_run run;
     size_t limit;
     struct str stats;
-    struct str label;
+    struct str label; /* The label name of /label/NAME/values, or the metric name of /metadata. */
     int64_t mint, maxt;
-    struct matchers *sets;
+    struct matchers *sets; /* One for each match[] parameter. */
     size_t sets_count;
     int64_t per_metric_limit;
 
@@ -236,18 +238,18 @@ struct api_v1_job {
     struct memory_reservation memory;
 
     /* The outcome, for logs and metrics. */
-    bool is_query;           /* True for /query and /query_range. */
-    struct err failed;       /* The code is ERR_NONE if the query succeeded. */
-    struct promql_stats ran; /* The statistics of a successful query, without per_step. */
+    bool is_query;                   /* True for /query and /query_range. */
+    struct err error;                /* The code is ERR_NONE if the query succeeded. */
+    struct promql_stats query_stats; /* The statistics of a successful query, without per_step. */
 };
 
-/* Handles a request below /api/v1. path is the normalized remainder, such as "/query". c->v1 and
- * c->params must be set. */
-void api_v1_handle(struct api_call *c, struct str path);
+/* Handles a request below /api/v1. path is the normalized remainder, such as "/query". call->v1 and
+ * call->params must be set. */
+void api_v1_handle(struct api_call *call, struct str path);
 
 /* Handles a request below /config/v1, the path of Mimir's ruler configuration API. Requires
  * API_V1_GROUP_RULER_CONFIG. */
-void api_v1_handle_ruler(struct api_call *c, struct str path);
+void api_v1_handle_ruler(struct api_call *call, struct str path);
 
 /* Return the route tables of the two functions above. Their entries are of type struct api_route. */
 struct http_routes api_v1_routes(void);
@@ -255,19 +257,19 @@ struct http_routes api_v1_ruler_routes(void);
 
 /* Handles GET /federate, which returns the newest sample of each selected series in an exposition
  * format. */
-void api_v1_federate(struct api_call *c);
+void api_v1_federate(struct api_call *call);
 
 /* Runs the call's job. The call has ended when this function returns. */
-void api_v1_work(struct api_call *c);
+void api_v1_work(struct api_call *call);
 
 /* Responds with 503 instead of running the job, for example when the queue is full. */
-void api_v1_reject(struct api_call *c, const char *why);
+void api_v1_reject(struct api_call *call, const char *why);
 
 /* Frees the job's resources. api_finish() calls this function. */
-void api_v1_end(struct api_call *c);
+void api_v1_end(struct api_call *call);
 
 /* Writes the build information that /version returns. */
-void api_v1_write_build(struct json_writer *w, const struct api_v1 *v);
+void api_v1_write_build(struct json_writer *w, const struct api_v1 *api);
 
 /* Writes the stats object of a completed job, for responses and the query log. */
 void api_v1_write_stats(struct json_writer *w, const struct api_v1_job *job);

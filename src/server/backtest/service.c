@@ -156,7 +156,7 @@ bool backtest_service_handle(void *service, struct api_call *c,
 {
     struct backtest_service *s = service;
     mutex_lock(&s->lock);
-    const bool ok = q->what == BACKTEST_START
+    const bool ok = q->action == BACKTEST_START
                         ? start_run(s, c, q, err)
                         : (s->latest && str_eq(s->latest->id, q->id)) ||
                               err_set(err, ERR_NOT_FOUND,
@@ -164,7 +164,7 @@ bool backtest_service_handle(void *service, struct api_call *c,
                                       "the latest one that it ran");
     if (ok) {
         s->latest->polled_ms = clock_mono().ms;
-        if (q->what == BACKTEST_CANCEL)
+        if (q->action == BACKTEST_CANCEL)
             s->latest->cancelled = true;
         write_status(s->latest, out);
     }

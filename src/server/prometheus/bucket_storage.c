@@ -119,9 +119,11 @@ static bool bucket_series_read(struct series *base, int64_t mint, int64_t maxt, 
 
     arena_init(&g.arena, ARENA_NO_LIMIT);
     bool ok = series_chunks(s->inner, mint, maxt, gather, &g, err);
-    const struct view_series v = {
-        .v = g.v, .n = g.n, .aggregate = s->set->aggregate, .mint = mint, .maxt = maxt
-    };
+    const struct view_series v = { .chunks = g.v,
+                                   .chunks_count = g.n,
+                                   .aggregate = s->set->aggregate,
+                                   .mint = mint,
+                                   .maxt = maxt };
     ok = ok && (g.n == 0 || (s->set->spreads ? read_spread(v, out, err)
                                              : view_series_read(&v, mint, maxt, out, err)));
 

@@ -44,8 +44,8 @@ static void ended(struct api_call *c)
     const struct api_v1_job *j = c->job;
     if (j->is_query) {
         const struct query_ran ran = { .description = q->active.description,
-                                       .failed = j->failed.code == ERR_NONE ? NULL : &j->failed,
-                                       .stats = &j->ran,
+                                       .failed = j->error.code == ERR_NONE ? NULL : &j->error,
+                                       .stats = &j->query_stats,
                                        .queued_s = j->queued_s,
                                        .running_s = stopwatch_seconds(q->running),
                                        .arg = c,

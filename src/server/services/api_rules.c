@@ -304,14 +304,14 @@ bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request
     struct buf updates = { 0 };
     bool any = false, ok;
     mutex_lock(&r->lock);
-    if (q->what == RULER_READ) {
+    if (q->action == RULER_READ) {
         ok = read_groups(r, q, out, err);
-    } else if (q->what == RULER_EXPORT) {
+    } else if (q->action == RULER_EXPORT) {
         api_groups_write(&r->groups, out);
         ok = true;
     } else {
-        ok = q->what == RULER_SET ? set_group(r, q, &updates, err)
-                                  : delete_groups(r, q, &updates, err);
+        ok = q->action == RULER_SET ? set_group(r, q, &updates, err)
+                                    : delete_groups(r, q, &updates, err);
 
         /* Save even after an error, so that a "does not exist" response also holds on disk. */
         if (!save(r, &any, err)) {

@@ -130,7 +130,7 @@ static void write_instant(struct json_writer *w, const char *key, int64_t ms)
 /* Appends one line of JSON, with the members in Prometheus's order. */
 static void write_line(struct buf *line, const struct query_ran *q)
 {
-    const struct api_v1_job measured = { .ran = *q->stats, .queued_s = q->queued_s };
+    const struct api_v1_job measured = { .query_stats = *q->stats, .queued_s = q->queued_s };
     struct json_writer w;
     json_writer_init(&w, line);
     jw_object(&w);

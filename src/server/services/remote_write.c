@@ -59,7 +59,7 @@ static void visit_metadata(void *arg, const struct target_metadata *m)
 static void visit_pool(void *arg, const struct scrape_pool_view *p)
 {
     for (size_t i = 0; i < p->active_count; i++)
-        target_metadata_read(p->active[i].target, STR_EMPTY, visit_metadata, arg);
+        scrape_target_metadata_read(p->active[i].target, STR_EMPTY, visit_metadata, arg);
 }
 
 static void list_metadata(void *arg, remote_family_visit *visit, void *visit_arg)

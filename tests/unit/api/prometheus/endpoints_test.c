@@ -70,7 +70,7 @@ static void print_job(struct api_call *c)
     if (j->is_query)
         scenario_print(
             "a query%s that read %llu samples; failure: %s", j->run.memory ? " on a budget" : "",
-            (unsigned long long)j->ran.samples_total, scenario_code_text(j->failed.code));
+            (unsigned long long)j->query_stats.samples_total, scenario_code_text(j->error.code));
 }
 
 static void run(void *arg, struct api_call *c)
@@ -102,8 +102,8 @@ static void stores(void *arg, struct json_writer *json)
     jw_str(json, STR("the stores"));
 }
 
-static bool others(void *arg, struct api_call *c, enum api_v1_others what, struct json_writer *json,
-                   struct str_list *warnings, struct err *err)
+static bool others(void *arg, struct api_call *c, enum api_v1_merged_endpoint what,
+                   struct json_writer *json, struct str_list *warnings, struct err *err)
 {
     static const char *const names[] = { [API_V1_RULES] = "rules",
                                          [API_V1_ALERTS] = "alerts",
@@ -122,7 +122,7 @@ static bool client_rules(void *arg, const struct api_v1_ruler_request *q, struct
         [RULER_READ] = "read", [RULER_SET] = "set", [RULER_DELETE] = "delete"
     };
     (void)arg;
-    scenario_print("%s [%.*s] [%.*s] [%.*s]", commands[q->what], STR_ARG(q->space),
+    scenario_print("%s [%.*s] [%.*s] [%.*s]", commands[q->action], STR_ARG(q->space),
                    STR_ARG(q->group), STR_ARG(q->body));
     buf_c(out, "name: g");
     return !scenario_has("fails") ||
@@ -250,13 +250,13 @@ static void report(struct target *t)
     target_report(t, (struct wire_time){ 990, 5000000 }, 0.25,
                   (uint64_t)scenario_number("left-out", 0), &err);
     t->cache = &w.caches[w.caches_count++];
-    cache_init(t->cache);
+    scrape_cache_init(t->cache);
     for (size_t i = 2; scenario_word(i).n; i++) {
         struct expfmt_parser p = { .meta = scenario_word(i),
                                    .type = (enum expfmt_type)SERIES_GAUGE };
         str_split(&p.meta, '=', &p.family);
-        cache_set_metadata(t->cache, EXPFMT_TYPE, &p);
-        cache_set_metadata(t->cache, EXPFMT_HELP, &p);
+        scrape_cache_set_metadata(t->cache, EXPFMT_TYPE, &p);
+        scrape_cache_set_metadata(t->cache, EXPFMT_HELP, &p);
     }
 }
 
@@ -388,7 +388,7 @@ static void end(void)
 {
     scrape_pools_free(w.v1.targets.pools);
     while (w.caches_count)
-        cache_deinit(&w.caches[--w.caches_count]);
+        scrape_cache_deinit(&w.caches[--w.caches_count]);
     metric_registry_free(w.v1.status.registry);
     metric_stats_deinit(scrape_metrics, scrape_metrics_count, &w.scrape_stats);
     metric_stats_deinit(own_metrics, ARRAY_LEN(own_metrics), &w.own);

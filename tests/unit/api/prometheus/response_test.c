@@ -30,7 +30,7 @@ static void finish(struct api_call *c)
 
 static void ended(struct api_call *c)
 {
-    w.ran = c->job->ran;
+    w.ran = c->job->query_stats;
 }
 
 static struct api_v1_job *begin(void)
