@@ -228,7 +228,7 @@ def role_flags(text):
 def check_role_flags():
     """Checks that each flag of a Thanos role is either read or marked as inactive.
 
-    The code reads flags through a pointer named `o` or `options`. A role must read its own flags in its
+    The code reads flags through a pointer named `options`. A role must read its own flags in its
     own file. A shared flag must be read by the shared code, or else by each role that accepts it.
     """
     shared, shared_code = {}, strip(read("src/cmd/tocsin/roles.c"))
@@ -239,7 +239,7 @@ def check_role_flags():
             shared[macro[1]] = role_flags(macro[0])[0]
 
     def reads(code, field):
-        return bool(re.search(rf"\b(?:o|options)->{re.escape(field)}\b", code))
+        return bool(re.search(rf"\boptions->{re.escape(field)}\b", code))
 
     for path in tracked("src/thanos/*_role.c"):
         own, code = role_flags(read(path))
@@ -250,7 +250,7 @@ def check_role_flags():
         for macro in re.findall(r"\b(ROLE_\w*FLAGS)\(", code):
             for field, name, is_inactive in shared[macro]:
                 group, member = field.split(".")
-                is_passed_on = group == "common" or re.search(rf"\bo->{group}\b(?!\.)", code)
+                is_passed_on = group == "common" or re.search(rf"\boptions->{group}\b(?!\.)", code)
                 is_read = reads(code, field) or bool(is_passed_on and reads(shared_code, member))
                 flags.append((name, is_inactive, is_read))
 

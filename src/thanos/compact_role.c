@@ -9,6 +9,7 @@
 
 #include "base/crypto/aead.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "io/os/clock_io.h"
 #include "io/os/fs_posix.h"
 #include "io/os/periodic_task.h"
@@ -20,7 +21,7 @@
 #include "thanos/role_bucket.h"
 #include "thanos/role_http.h"
 
-struct compact_options_given {
+struct compact_flags {
     struct role_options common;
     struct role_bucket_options bucket;
     struct str data_dir;
@@ -43,9 +44,9 @@ struct compact_options_given {
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
-    ROLE_FLAG(struct compact_options_given, kind, field, name, fallback, help, __VA_ARGS__)
+    ROLE_FLAG(struct compact_flags, kind, field, name, fallback, help, __VA_ARGS__)
 static const struct flag flags[] = {
-    ROLE_BUCKET_FLAGS(struct compact_options_given, bucket),
+    ROLE_BUCKET_FLAGS(struct compact_flags, bucket),
     F(STR, data_dir, "data-dir", "./data",
       "Scratch directory. It needs room for the input and output blocks of the compactions that "
       "run at once.",
@@ -119,8 +120,8 @@ static const struct flag flags[] = {
       "How long a block stays in the bucket after it gets a deletion mark. Store gateways need "
       "this time to switch to its replacement; 0s can make running queries fail."),
 
-    ROLE_FLAGS(struct compact_options_given, common),
-    ROLE_NO_WEB_FLAGS(struct compact_options_given, no_web),
+    ROLE_FLAGS(struct compact_flags, common),
+    ROLE_NO_WEB_FLAGS(struct compact_flags, no_web),
 
     /* The help lists inactive flags under a heading of their own. */
     F(ENUM, discovery, "block-discovery-strategy", "concurrent",
@@ -156,7 +157,7 @@ static const struct command command = {
 };
 
 struct compact_role {
-    const struct compact_options_given *o;
+    const struct compact_flags *options;
     struct role_context context;
     struct role_http http;
     struct role_bucket bucket;
@@ -171,65 +172,70 @@ struct compact_role {
 
 /* ---- rounds ---- */
 
+/* Runs one pass over the bucket. Without --wait, its result becomes the exit code. */
 static int64_t run_round(void *arg)
 {
-    struct compact_role *r = arg;
+    struct compact_role *role = arg;
     struct err err = { 0 };
-    const bool ok = compactor_round(r->compactor, &err);
-    if (runtime_is_quitting(r->context.runtime)) /* Shutdown interrupted the round. */
+    const bool ok = compactor_round(role->compactor, &err);
+    if (runtime_is_quitting(role->context.runtime)) /* Shutdown interrupted the round. */
         return PERIODIC_SUSPEND;
 
     if (!ok)
         log_error("Compactor run failed", LOG_ERR(&err));
-    if (compactor_quarantined_count(r->compactor))
+    if (compactor_quarantined_count(role->compactor))
         log_error("Compaction is halted for corrupt or overlapping blocks until they are repaired "
                   "or deleted",
-                  LOG_INT("count", compactor_quarantined_count(r->compactor)));
+                  LOG_INT("count", compactor_quarantined_count(role->compactor)));
 
-    if (r->o->wait)
-        return r->o->wait_interval_ns / 1000000;
+    if (role->options->wait)
+        return role->options->wait_interval_ns / 1000000;
 
-    if (!ok || compactor_quarantined_count(r->compactor))
-        runtime_fail(r->context.runtime);
+    if (!ok || compactor_quarantined_count(role->compactor))
+        runtime_fail(role->context.runtime);
     else
-        runtime_quit(r->context.runtime);
+        runtime_quit(role->context.runtime);
     return PERIODIC_SUSPEND;
 }
 
 static bool start_rounds(void *arg, struct err *err)
 {
-    struct compact_role *r = arg;
+    struct compact_role *role = arg;
     log_info("Starting the bucket compactor");
-    return periodic_task_start(&r->rounds, "compact", run_round, r, err);
+    return periodic_task_start(&role->rounds, "compact", run_round, role, err);
 }
 
 static void stop_rounds(void *arg)
 {
-    struct compact_role *r = arg;
-    compactor_stop(r->compactor);
-    bucket_stop(r->bucket.bucket);
-    periodic_task_stop(&r->rounds);
+    struct compact_role *role = arg;
+    compactor_stop(role->compactor);
+    bucket_stop(role->bucket.bucket);
+    periodic_task_stop(&role->rounds);
 }
 
 /* ---- start ---- */
 
-#define LEAST_RAW_MS (40 * INT64_C(3600000))
-#define LEAST_5M_MS  (240 * INT64_C(3600000))
+/* A block is downsampled only once it covers this long a range. With a shorter retention, its data
+ * would be deleted first. */
+#define RETENTION_RAW_MS_MIN (40 * INT64_C(3600000))
+#define RETENTION_5M_MS_MIN  (240 * INT64_C(3600000))
 
-static bool check_options(const struct compact_options_given *o, struct err *err)
+static bool check_options(const struct compact_flags *options, struct err *err)
 {
-    if (str_eq(o->dedup_func, STR("penalty")) && o->replica_labels.n == 0)
+    if (str_eq(options->dedup_func, STR("penalty")) && options->replica_labels.n == 0)
         return err_set(err, ERR_INVALID,
                        "penalty based deduplication needs at least one replica label specified");
-    if (o->wait && o->wait_interval_ns <= 0)
+    if (options->wait && options->wait_interval_ns <= 0)
         return err_set(err, ERR_INVALID, "--wait-interval must be greater than 0");
-    if (o->max_compaction_level < 0 || o->max_compaction_level >= PLAN_LEVELS)
+    if (options->max_compaction_level < 0 || options->max_compaction_level >= PLAN_LEVELS)
         return err_set(err, ERR_INVALID, "level is bigger then default set of %d", PLAN_LEVELS);
-    if (!o->downsampling_disabled && o->retention_raw_ms && o->retention_raw_ms < LEAST_RAW_MS)
+    if (!options->downsampling_disabled && options->retention_raw_ms &&
+        options->retention_raw_ms < RETENTION_RAW_MS_MIN)
         return err_set(err, ERR_INVALID,
                        "raw resolution must be higher than the minimum block size after which 5m "
                        "resolution downsampling will occur (40 hours)");
-    if (!o->downsampling_disabled && o->retention_5m_ms && o->retention_5m_ms < LEAST_5M_MS)
+    if (!options->downsampling_disabled && options->retention_5m_ms &&
+        options->retention_5m_ms < RETENTION_5M_MS_MIN)
         return err_set(err, ERR_INVALID,
                        "5m resolution retention must be higher than the minimum block size after "
                        "which 1h resolution downsampling will occur (10 days)");
@@ -262,105 +268,108 @@ static bool check_series_rule(const struct series_retention *rule,
     return true;
 }
 
-static bool read_series_rules(struct compact_role *r, struct err *err)
+static bool read_series_rules(struct compact_role *role, struct err *err)
 {
-    const struct str_list *rules = &r->o->series_retention;
-    r->series_retention =
-        arena_alloc_array(r->context.arena, rules->n, sizeof *r->series_retention);
+    const struct str_list *rules = &role->options->series_retention;
+    role->series_retention =
+        arena_alloc_array(role->context.arena, rules->n, sizeof *role->series_retention);
     for (size_t i = 0; i < rules->n; i++) {
-        if (!read_series_rule(r->context.arena, rules->v[i], &r->series_retention[i], err))
+        if (!read_series_rule(role->context.arena, rules->v[i], &role->series_retention[i], err))
             return false;
-        r->series_retention_count++;
-        if (!check_series_rule(&r->series_retention[i], &r->replica_labels, err))
+        role->series_retention_count++;
+        if (!check_series_rule(&role->series_retention[i], &role->replica_labels, err))
             return false;
     }
     return true;
 }
 
-static bool make_compactor(struct compact_role *r, struct err *err)
+/* Parses the flags that select blocks and series, and creates the compactor. */
+static bool create_compactor(struct compact_role *role, struct err *err)
 {
-    const struct compact_options_given *o = r->o;
+    const struct compact_flags *options = role->options;
     uint64_t seed;
     crypto_random(&seed, sizeof seed);
-    r->concurrency =
-        o->concurrency > o->downsample_concurrency ? o->concurrency : o->downsample_concurrency;
-    r->replica_labels = role_split_lists(r->context.arena, &o->replica_labels);
+    role->concurrency = max_i64(options->concurrency, options->downsample_concurrency);
+    role->replica_labels = role_split_lists(role->context.arena, &options->replica_labels);
 
-    if (!read_series_rules(r, err) || !writable_dir(o->data_dir, err))
+    if (!read_series_rules(role, err) || !writable_dir(options->data_dir, err))
         return false;
-    struct compactor_options c = {
-        .bucket = r->bucket.bucket,
+    struct compactor_options compactor_options = {
+        .bucket = role->bucket.bucket,
         .fs = fs_posix(),
-        .dir = o->data_dir,
+        .dir = options->data_dir,
         .now = clock_wall_ms,
         .seed = seed,
         .parallel = role_bucket_parallel,
-        .parallel_arg = &r->bucket,
+        .parallel_arg = &role->bucket,
         .workers = role_workers,
-        .workers_arg = &r->concurrency,
-        .replica_labels = r->replica_labels,
-        .vertical = o->vertical || r->replica_labels.n > 0,
-        .penalty = str_eq(o->dedup_func, STR("penalty")),
-        .downsamples = !o->downsampling_disabled,
-        .hashes = o->hash_func.n > 0,
-        .level_max = (int)o->max_compaction_level,
-        .index_bytes_max = (uint64_t)o->index_bytes_max,
-        .retention_ms = { o->retention_raw_ms, o->retention_5m_ms, o->retention_1h_ms },
-        .series_retention = r->series_retention,
-        .series_retention_count = r->series_retention_count,
-        .delete_delay_ms = o->delete_delay_ms,
-        .filter = { .delay_ms = o->consistency_delay_ns / 1000000 },
+        .workers_arg = &role->concurrency,
+        .replica_labels = role->replica_labels,
+        .vertical = options->vertical || role->replica_labels.n > 0,
+        .penalty = str_eq(options->dedup_func, STR("penalty")),
+        .downsamples = !options->downsampling_disabled,
+        .hashes = options->hash_func.n > 0,
+        .level_max = (int)options->max_compaction_level,
+        .index_bytes_max = (uint64_t)options->index_bytes_max,
+        .retention_ms = { options->retention_raw_ms, options->retention_5m_ms,
+                          options->retention_1h_ms },
+        .series_retention = role->series_retention,
+        .series_retention_count = role->series_retention_count,
+        .delete_delay_ms = options->delete_delay_ms,
+        .filter = { .delay_ms = options->consistency_delay_ns / 1000000 },
     };
 
-    if (!role_time("min-time", o->min_time, &c.filter.mint, &c.filter.mint_moves, err) ||
-        !role_time("max-time", o->max_time, &c.filter.maxt, &c.filter.maxt_moves, err) ||
-        !role_selector_read(&r->selector, o->relabel, o->relabel_file, err))
+    if (!role_parse_time("min-time", options->min_time, &compactor_options.filter.mint,
+                         &compactor_options.filter.mint_moves, err) ||
+        !role_parse_time("max-time", options->max_time, &compactor_options.filter.maxt,
+                         &compactor_options.filter.maxt_moves, err) ||
+        !role_selector_read(&role->selector, options->relabel, options->relabel_file, err))
         return false;
-    c.filter.rules = r->selector.rules;
-    c.filter.rules_count = r->selector.count;
+    compactor_options.filter.rules = role->selector.rules;
+    compactor_options.filter.rules_count = role->selector.count;
 
-    r->compactor = compactor_new(&c);
-    metric_registry_add(r->context.registry, compactor_metrics, compactor_metrics_count,
-                        compactor_stats(r->compactor), NULL, NULL);
+    role->compactor = compactor_new(&compactor_options);
+    metric_registry_add(role->context.registry, compactor_metrics, compactor_metrics_count,
+                        compactor_stats(role->compactor), NULL, NULL);
     return true;
 }
 
-static bool configure(struct compact_role *r, struct err *err)
+static bool configure(struct compact_role *role, struct err *err)
 {
-    r->http.context = &r->context;
-    return check_options(r->o, err) &&
-           role_bucket_open(&r->bucket, &r->o->bucket, r->context.registry, "compact",
-                            (int)r->o->meta_concurrency, err) &&
-           make_compactor(r, err);
+    role->http.context = &role->context;
+    return check_options(role->options, err) &&
+           role_bucket_open(&role->bucket, &role->options->bucket, role->context.registry,
+                            "compact", (int)role->options->meta_concurrency, err) &&
+           create_compactor(role, err);
 }
 
-static int run_components(struct compact_role *r)
+static int run_components(struct compact_role *role)
 {
     const struct component components[] = {
-        role_http_component(&r->http),
-        role_ready_component(&r->context),
-        { r, .serve = start_rounds, .drain = stop_rounds },
+        role_http_component(&role->http),
+        role_ready_component(&role->context),
+        { role, .serve = start_rounds, .drain = stop_rounds },
     };
-    const struct str dirs[] = { r->o->data_dir, role_bucket_dir(&r->bucket) };
-    return role_run(&r->context,
+    const struct str dirs[] = { role->options->data_dir, role_bucket_dir(&role->bucket) };
+    return role_run(&role->context,
                     (struct runtime_mode){ .components = components,
                                            .components_count = ARRAY_LEN(components),
                                            .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
 }
 
-static int run(const struct command_line *cl)
+static int run(const struct command_line *command_line)
 {
-    struct compact_role r = { .o = cl->values };
+    struct compact_role role = { .options = command_line->values };
     struct err err = { 0 };
-    role_context_init(&r.context, cl, NULL);
-    const int code = configure(&r, &err) ? run_components(&r) : role_report_failure(&err);
+    role_context_init(&role.context, command_line, NULL);
+    const int code = configure(&role, &err) ? run_components(&role) : role_report_failure(&err);
 
-    compactor_free(r.compactor);
-    role_bucket_close(&r.bucket);
-    role_selector_release(&r.selector);
-    for (size_t i = 0; i < r.series_retention_count; i++)
-        matchers_deinit(&r.series_retention[i].matchers);
-    role_context_deinit(&r.context);
+    compactor_free(role.compactor);
+    role_bucket_close(&role.bucket);
+    role_selector_release(&role.selector);
+    for (size_t i = 0; i < role.series_retention_count; i++)
+        matchers_deinit(&role.series_retention[i].matchers);
+    role_context_deinit(&role.context);
     return code;
 }
 
@@ -371,6 +380,6 @@ const struct role compact_role = {
             "resolution, and deletes data that has passed its retention. It accepts the flags of "
             "\"thanos compact\".",
     .flags = &command,
-    .options_bytes = sizeof(struct compact_options_given),
+    .options_bytes = sizeof(struct compact_flags),
     .run = run,
 };

@@ -18,16 +18,17 @@
 #define RESPONSE_BYTES_MAX ((size_t)256 << 20)
 #define SERIES_PER_MESSAGE 64
 
+/* The queriers of one configuration entry, with their resolved addresses. */
 struct peer {
-    const struct ruler_peers *given;
+    const struct ruler_peers *config;
     struct names names, grpc_names;
 };
 struct queriers_stats {
-    struct metric_vec *warned;
+    struct metric_vec *evaluations_with_warnings;
     struct counter lookups, lookup_failures;
 };
 struct queriers {
-    struct queriers_options o;
+    struct queriers_options options;
     struct grpc_client *grpc;
     struct arena arena;
     struct peer *peers;
@@ -38,9 +39,10 @@ struct queriers {
     struct mutex lock;
 };
 
-static const struct metric_desc descs[] = {
+static const struct metric_desc metrics[] = {
     METRIC_VEC(
-        COUNTER, struct queriers_stats, warned, "thanos_rule_evaluation_with_warnings_total",
+        COUNTER, struct queriers_stats, evaluations_with_warnings,
+        "thanos_rule_evaluation_with_warnings_total",
         "Rule queries for which the querier returned warnings. Their results may be incomplete.",
         "strategy"),
     METRIC(COUNTER, struct queriers_stats, lookups, "thanos_rule_query_apis_dns_lookups_total",
@@ -52,34 +54,36 @@ static const struct metric_desc descs[] = {
 
 /* ---- one query ---- */
 
-static void write_form(const struct queriers *s, const struct rule_remote_query *q,
+static void write_form(const struct queriers *queriers, const struct rule_remote_query *query,
                        struct buf *form)
 {
-    http_form_add(form, "query", q->query);
-    buf_printf(form, "&time=%lld.%03lld", (long long)(q->at_ms / 1000),
-               (long long)(q->at_ms % 1000));
-    if (!s->o.plain)
-        buf_printf(form, "&dedup=true&partial_response=%s", q->partial ? "true" : "false");
+    http_form_add(form, "query", query->query);
+    buf_printf(form, "&time=%lld.%03lld", (long long)(query->at_ms / 1000),
+               (long long)(query->at_ms % 1000));
+    if (!queriers->options.only_prometheus_params)
+        buf_printf(form, "&dedup=true&partial_response=%s", query->partial ? "true" : "false");
 }
 
-static void report_warnings(struct queriers *s, const struct rule_remote_query *q,
+/* Logs the warnings of a response. A PromQL annotation does not make it a partial response. */
+static void report_warnings(struct queriers *queriers, const struct rule_remote_query *query,
                             const struct str_list *warnings)
 {
     bool partial = false;
     for (size_t i = 0; i < warnings->n; i++) {
         log_warn("Querier returned a warning for a rule query", LOG_STR("warning", warnings->v[i]),
-                 LOG_STR("query", q->query));
+                 LOG_STR("query", query->query));
         partial |= !str_starts(warnings->v[i], STR("PromQL "));
     }
     if (partial)
         counter_add_shared(
-            metric_vec_counter(s->stats.warned,
-                               (struct str[]){ q->partial ? STR("warn") : STR("abort") }),
+            metric_vec_counter(queriers->stats.evaluations_with_warnings,
+                               (struct str[]){ query->partial ? STR("warn") : STR("abort") }),
             1);
 }
 
-static bool query_http(struct queriers *s, const struct peer *p, struct str address,
-                       const struct rule_remote_query *q, struct arena *a,
+/* Sends an instant query to /api/v1/query at one address. The result is in the arena. */
+static bool query_http(struct queriers *queriers, const struct peer *peer, struct str address,
+                       const struct rule_remote_query *query, struct arena *a,
                        struct rule_elements *out, struct err *err)
 {
     static const struct http_header form_type = { STR_INIT("Content-Type"),
@@ -88,28 +92,31 @@ static bool query_http(struct queriers *s, const struct peer *p, struct str addr
     struct str_list warnings;
     struct http_blocking_result result = { 0 };
 
-    write_form(s, q, &form);
-    struct str prefix = str_trim_set(p->given->path_prefix, STR("/"));
-    struct str url = arena_printf(a, "%.*s://%.*s%s%.*s/api/v1/query", STR_ARG(p->given->scheme),
-                                  STR_ARG(address), prefix.n ? "/" : "", STR_ARG(prefix));
+    write_form(queriers, query, &form);
+    struct str prefix = str_trim_set(peer->config->path_prefix, STR("/"));
+    struct str url =
+        arena_printf(a, "%.*s://%.*s%s%.*s/api/v1/query", STR_ARG(peer->config->scheme),
+                     STR_ARG(address), prefix.n ? "/" : "", STR_ARG(prefix));
     struct http_call call = { .method = STR("POST"),
                               .url = url,
                               .headers = &form_type,
                               .headers_count = 1,
                               .body = buf_view(&form),
-                              .config = &p->given->client.http,
-                              .timeout_ms = s->o.timeout_ms,
+                              .config = &peer->config->client.http,
+                              .timeout_ms = queriers->options.timeout_ms,
                               .fail_if_truncated = true,
                               .response_bytes_max = RESPONSE_BYTES_MAX,
                               .body_into = &body };
-    if (s->o.get) {
+    if (queriers->options.use_get) {
         call.method = STR("GET");
         call.url = arena_printf(a, "%.*s?%.*s", STR_ARG(url), STR_ARG(buf_view(&form)));
         call.headers_count = 0;
         call.body = STR_EMPTY;
     }
 
-    bool ended = http_blocking_request(s->o.client, &call, s->o.stop, &result), ok = false;
+    bool ended =
+        http_blocking_request(queriers->options.client, &call, queriers->options.stop, &result);
+    bool ok = false;
     if (!ended)
         err_set(err, ERR_CANCELLED, "the process ends");
     else if (!result.arrived)
@@ -120,43 +127,45 @@ static bool query_http(struct queriers *s, const struct peer *p, struct str addr
         ok = result.status / 100 == 2 ||
              err_set(err, ERR_UNAVAILABLE, "%.*s answers %d", STR_ARG(address), result.status);
     if (ok)
-        report_warnings(s, q, &warnings);
+        report_warnings(queriers, query, &warnings);
 
     buf_deinit(&form);
     buf_deinit(&body);
     return ok;
 }
 
-static bool query_grpc(struct queriers *s, struct str address, const struct rule_remote_query *q,
-                       struct arena *a, struct rule_elements *out, struct err *err)
+/* Sends an instant query to the thanos.Query service at one address. The result is in the arena. */
+static bool query_grpc(struct queriers *queriers, struct str address,
+                       const struct rule_remote_query *query, struct arena *a,
+                       struct rule_elements *out, struct err *err)
 {
-    const struct query_request given = { .query = q->query,
-                                         .start_s = q->at_ms / 1000,
-                                         .timeout_s = s->o.timeout_ms / 1000,
-                                         .dedup = true,
-                                         .partial = q->partial,
-                                         .batch = SERIES_PER_MESSAGE };
-    struct buf request = { 0 };
-    query_request_write(&request, &given);
+    const struct query_request request = { .query = query->query,
+                                           .start_s = query->at_ms / 1000,
+                                           .timeout_s = queriers->options.timeout_ms / 1000,
+                                           .dedup = true,
+                                           .partial = query->partial,
+                                           .batch = SERIES_PER_MESSAGE };
+    struct buf encoded = { 0 };
+    query_request_write(&encoded, &request);
     struct grpc_request call = { .target = address,
                                  .method = STR(QUERY_INSTANT),
-                                 .message = buf_view(&request),
-                                 .timeout_ms = s->o.timeout_ms,
+                                 .message = buf_view(&encoded),
+                                 .timeout_ms = queriers->options.timeout_ms,
                                  .bytes_max = RESPONSE_BYTES_MAX };
 
-    struct query_found found = { 0 };
-    bool ok = grpc_request_all(s->grpc, &call, 1, s->o.stop) ||
+    struct query_instant_result found = { 0 };
+    bool ok = grpc_request_all(queriers->grpc, &call, 1, queriers->options.stop) ||
               err_set(err, ERR_CANCELLED, "the process ends");
     ok = ok && (call.ok || err_copy(err, &call.err));
     struct str rest = buf_view(&call.messages), message;
     while (ok && grpc_next(&rest, &message))
-        ok = query_found_read(a, message, &found, err);
+        ok = query_instant_result_read(a, message, &found, err);
 
     if (ok)
-        report_warnings(s, q, &found.warnings);
+        report_warnings(queriers, query, &found.warnings);
     *out = (struct rule_elements){ found.v, found.n };
     buf_deinit(&call.messages);
-    buf_deinit(&request);
+    buf_deinit(&encoded);
     return ok;
 }
 
@@ -168,71 +177,73 @@ struct query_target {
 };
 
 /* Returns the static addresses and those from discovery files. */
-static struct str_list addresses_of(const struct peer *p, struct arena *a)
+static struct str_list addresses_of(const struct peer *peer, struct arena *a)
 {
-    struct str_list out = p->given->addresses;
+    struct str_list out = peer->config->addresses;
     struct err err;
-    for (size_t i = 0; i < p->given->files_count; i++)
-        if (!sd_files_read_targets(fs_posix(), a, &p->given->files[i].files, &out, &err))
+    for (size_t i = 0; i < peer->config->files_count; i++)
+        if (!sd_files_read_targets(fs_posix(), a, &peer->config->files[i].files, &out, &err))
             log_warn("Failed to read querier discovery file", LOG_ERR(&err));
     return out;
 }
 
-static void refresh(struct queriers *s, struct peer *p)
+static void resolve_names(struct queriers *queriers, struct peer *peer)
 {
     struct arena a;
-    names_refresh(&p->grpc_names, &p->given->grpc.addresses, s->o.dns_ms);
-    if (p->names.looked_up.ms && clock_mono().ms - p->names.looked_up.ms < s->o.dns_ms)
+    names_refresh(&peer->grpc_names, &peer->config->grpc.addresses, queriers->options.dns_ms);
+    if (peer->names.looked_up.ms &&
+        clock_mono().ms - peer->names.looked_up.ms < queriers->options.dns_ms)
         return;
     arena_init(&a, ARENA_NO_LIMIT);
-    struct str_list all = addresses_of(p, &a);
-    names_refresh(&p->names, &all, 0);
+    struct str_list all = addresses_of(peer, &a);
+    names_refresh(&peer->names, &all, 0);
     arena_deinit(&a);
 }
 
 static void add_targets(struct arena *a, const struct names *names, const struct peer *peer,
-                        struct query_target *v, size_t *n)
+                        struct query_target *targets, size_t *n)
 {
     for (size_t i = 0; i < names->found.n; i++)
-        v[(*n)++] = (struct query_target){ peer, arena_str(a, names->found.v[i]) };
+        targets[(*n)++] = (struct query_target){ peer, arena_str(a, names->found.v[i]) };
 }
 
-static struct query_target *current_targets(struct queriers *s, struct arena *a, size_t *n)
+/* Returns the addresses of all queriers in the arena, after resolving the names that are due. */
+static struct query_target *current_targets(struct queriers *queriers, struct arena *a, size_t *n)
 {
     size_t count = 0;
     *n = 0;
-    mutex_lock(&s->lock);
-    for (size_t i = 0; i < s->o.peers.n; i++) {
-        refresh(s, &s->peers[i]);
-        count += s->peers[i].names.found.n + s->peers[i].grpc_names.found.n;
+    mutex_lock(&queriers->lock);
+    for (size_t i = 0; i < queriers->options.peers.n; i++) {
+        resolve_names(queriers, &queriers->peers[i]);
+        count += queriers->peers[i].names.found.n + queriers->peers[i].grpc_names.found.n;
     }
 
-    struct query_target *v = arena_alloc_array(a, count, sizeof *v);
-    for (size_t i = 0; i < s->o.peers.n; i++) {
-        add_targets(a, &s->peers[i].names, &s->peers[i], v, n);
-        add_targets(a, &s->peers[i].grpc_names, NULL, v, n);
+    struct query_target *targets = arena_alloc_array(a, count, sizeof *targets);
+    for (size_t i = 0; i < queriers->options.peers.n; i++) {
+        add_targets(a, &queriers->peers[i].names, &queriers->peers[i], targets, n);
+        add_targets(a, &queriers->peers[i].grpc_names, NULL, targets, n);
     }
-    mutex_unlock(&s->lock);
-    return v;
+    mutex_unlock(&queriers->lock);
+    return targets;
 }
 
-bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_query *q,
+bool queriers_query(void *arg, struct arena *a, const struct rule_remote_query *query,
                     struct rule_elements *out, struct err *err)
 {
-    struct queriers *s = queriers;
-    size_t n, first = atomic_fetch_add(&s->next_index, 1);
-    const struct query_target *targets = current_targets(s, a, &n);
+    struct queriers *queriers = arg;
+    size_t targets_count, first = atomic_fetch_add(&queriers->next_index, 1);
+    const struct query_target *targets = current_targets(queriers, a, &targets_count);
     err_set(err, ERR_UNAVAILABLE, "no address is known");
 
-    for (size_t i = 0; i < n; i++) {
-        const struct query_target *p = &targets[(first + i) % n];
-        if (p->peer ? query_http(s, p->peer, p->address, q, a, out, err)
-                    : query_grpc(s, p->address, q, a, out, err))
+    for (size_t i = 0; i < targets_count; i++) {
+        const struct query_target *target = &targets[(first + i) % targets_count];
+        if (target->peer ? query_http(queriers, target->peer, target->address, query, a, out, err)
+                         : query_grpc(queriers, target->address, query, a, out, err))
             return true;
         if (err->code == ERR_CANCELLED)
             return false;
-        log_error("Request to querier failed", LOG_STR("address", p->address),
-                  LOG_STR("query", q->query), LOG_ERR(err));
+        log_error("Request to querier failed", LOG_STR("address", target->address),
+                  LOG_STR("query", query->query), LOG_ERR(err));
     }
 
     err->code = ERR_UNAVAILABLE;
@@ -241,51 +252,53 @@ bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_qu
 
 /* ---- creation and destruction ---- */
 
-static bool peer_init(struct peer *p, const struct ruler_peers *given, struct queriers_stats *stats,
-                      struct err *err)
+static bool peer_init(struct peer *peer, const struct ruler_peers *config,
+                      struct queriers_stats *stats, struct err *err)
 {
-    p->given = given;
-    p->names.lookups = p->grpc_names.lookups = &stats->lookups;
-    p->names.failures = p->grpc_names.failures = &stats->lookup_failures;
-    role_client_warn(&given->client);
-    return http_client_config_check_build(&given->client.http, err);
+    peer->config = config;
+    peer->names.lookups = peer->grpc_names.lookups = &stats->lookups;
+    peer->names.failures = peer->grpc_names.failures = &stats->lookup_failures;
+    role_client_warn(&config->client);
+    return http_client_config_check_build(&config->client.http, err);
 }
 
-struct queriers *queriers_new(const struct queriers_options *o, struct err *err)
+struct queriers *queriers_new(const struct queriers_options *options, struct err *err)
 {
-    struct queriers *s = MEM_NEW(struct queriers);
-    s->o = *o;
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    mutex_init(&s->lock);
-    s->grpc = grpc_client_new();
-    metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
-    metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+    struct queriers *queriers = MEM_NEW(struct queriers);
+    queriers->options = *options;
+    arena_init(&queriers->arena, ARENA_NO_LIMIT);
+    mutex_init(&queriers->lock);
+    queriers->grpc = grpc_client_new();
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &queriers->stats);
+    metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &queriers->stats, NULL,
+                        NULL);
 
     /* rate() does not see the first warning unless the series exists before it. */
-    (void)metric_vec_counter(s->stats.warned, &STR("abort"));
-    (void)metric_vec_counter(s->stats.warned, &STR("warn"));
+    (void)metric_vec_counter(queriers->stats.evaluations_with_warnings, &STR("abort"));
+    (void)metric_vec_counter(queriers->stats.evaluations_with_warnings, &STR("warn"));
 
-    s->peers = arena_alloc_array(&s->arena, o->peers.n, sizeof *s->peers);
-    for (size_t i = 0; i < o->peers.n; i++) {
-        if (!peer_init(&s->peers[i], &o->peers.v[i], &s->stats, err)) {
-            queriers_free(s);
+    queriers->peers =
+        arena_alloc_array(&queriers->arena, options->peers.n, sizeof *queriers->peers);
+    for (size_t i = 0; i < options->peers.n; i++) {
+        if (!peer_init(&queriers->peers[i], &options->peers.v[i], &queriers->stats, err)) {
+            queriers_free(queriers);
             return NULL;
         }
     }
-    return s;
+    return queriers;
 }
 
-void queriers_free(struct queriers *s)
+void queriers_free(struct queriers *queriers)
 {
-    if (!s)
+    if (!queriers)
         return;
-    for (size_t i = 0; i < s->o.peers.n; i++) {
-        names_deinit(&s->peers[i].names);
-        names_deinit(&s->peers[i].grpc_names);
+    for (size_t i = 0; i < queriers->options.peers.n; i++) {
+        names_deinit(&queriers->peers[i].names);
+        names_deinit(&queriers->peers[i].grpc_names);
     }
-    metric_stats_deinit(descs, ARRAY_LEN(descs), &s->stats);
-    grpc_client_free(s->grpc);
-    mutex_deinit(&s->lock);
-    arena_deinit(&s->arena);
-    mem_free(s);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &queriers->stats);
+    grpc_client_free(queriers->grpc);
+    mutex_deinit(&queriers->lock);
+    arena_deinit(&queriers->arena);
+    mem_free(queriers);
 }

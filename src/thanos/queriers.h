@@ -14,22 +14,25 @@ struct http_blocking;
 struct queriers_options {
     struct ruler_peers_list peers; /* Everything that the options point to must outlive the set. */
     struct http_blocking *client;
-    bool get;                 /* Use GET instead of POST. */
-    bool plain;               /* Omit the parameters that are specific to Thanos. */
-    int64_t dns_ms;           /* The interval between DNS lookups. */
-    int64_t timeout_ms;       /* The timeout of one request to one querier. */
-    const _Atomic bool *stop; /* Setting it cancels the requests in progress. */
+    bool use_get;                /* Use GET instead of POST. */
+    bool only_prometheus_params; /* Omit the parameters that are specific to Thanos. */
+    int64_t dns_ms;              /* The interval between DNS lookups. */
+    int64_t timeout_ms;          /* The timeout of one request to one querier. */
+    const _Atomic bool *stop;    /* Setting it cancels the requests in progress. */
     struct metric_registry *registry;
 };
 struct queriers;
-MUST_CHECK struct queriers *queriers_new(const struct queriers_options *o, struct err *err);
+
+/* Creates the set and registers its metrics, on the main thread. Returns NULL with err if the HTTP
+ * client settings of an entry are unusable. */
+MUST_CHECK struct queriers *queriers_new(const struct queriers_options *options, struct err *err);
 
 /* Frees the set, which may be NULL. */
-void queriers_free(struct queriers *q);
+void queriers_free(struct queriers *queriers);
 
 /* Runs a query for the rule engine. Fails with ERR_UNAVAILABLE if no querier returned a result, or
  * with ERR_CANCELLED. */
-bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_query *q,
+bool queriers_query(void *queriers, struct arena *a, const struct rule_remote_query *query,
                     struct rule_elements *out, struct err *err);
 
 #endif

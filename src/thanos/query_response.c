@@ -11,120 +11,121 @@ struct element_list {
     size_t n, capacity;
 };
 
-static struct rule_element *add_element(struct arena *a, struct element_list *l)
+static struct rule_element *add_element(struct arena *a, struct element_list *elements)
 {
-    ARENA_RESERVE(a, l->v, l->capacity, l->n + 1);
-    l->v[l->n] = (struct rule_element){ 0 };
-    return &l->v[l->n++];
+    ARENA_RESERVE(a, elements->v, elements->capacity, elements->n + 1);
+    elements->v[elements->n] = (struct rule_element){ 0 };
+    return &elements->v[elements->n++];
 }
 
 /* Parses a point of the form [time, "value"]. */
-static void read_point(struct json_reader *r, double *v)
+static void read_point(struct json_reader *reader, double *value)
 {
     struct str text = STR_EMPTY;
-    double t;
-    size_t n = 0;
-    jr_array(r);
-    for (; jr_element(r); n++) {
-        if (n == 0)
-            jr_f64(r, &t);
+    double ignored_time;
+    size_t count = 0;
+    jr_array(reader);
+    for (; jr_element(reader); count++) {
+        if (count == 0)
+            jr_f64(reader, &ignored_time);
         else
-            jr_str(r, &text);
+            jr_str(reader, &text);
     }
 
-    if (n != 2)
-        jr_fail(r, "a time and a value are expected");
-    else if (!r->failed && !num_parse_f64(text, v, NULL))
-        jr_fail(r, "\"%.*s\" is not a valid number", STR_ARG(text));
+    if (count != 2)
+        jr_fail(reader, "a time and a value are expected");
+    else if (!reader->failed && !num_parse_f64(text, value, NULL))
+        jr_fail(reader, "\"%.*s\" is not a valid number", STR_ARG(text));
 }
 
-static void read_sample(struct json_reader *r, struct arena *a, struct element_list *l)
+static void read_sample(struct json_reader *reader, struct arena *a, struct element_list *elements)
 {
-    struct rule_element *x = add_element(a, l);
+    struct rule_element *element = add_element(a, elements);
     struct str key;
     bool is_float = false;
 
-    jr_object(r);
-    while (jr_member(r, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         if (str_eq(key, STR("metric"))) {
-            labels_read_json(r, a, &x->labels);
+            labels_read_json(reader, a, &element->labels);
         } else if (str_eq(key, STR("value"))) {
-            read_point(r, &x->v);
+            read_point(reader, &element->v);
             is_float = true;
         } else {
-            jr_skip(r);
+            jr_skip(reader);
         }
     }
-    l->n -= !is_float;
+    if (!is_float) /* Histograms are omitted. */
+        elements->n--;
 }
 
-static bool read_result(struct arena *a, struct str type, struct str result, struct element_list *l,
-                        struct err *err)
+static bool read_result(struct arena *a, struct str type, struct str result,
+                        struct element_list *elements, struct err *err)
 {
-    struct json_reader r;
-    json_reader_init(&r, result, a);
+    struct json_reader reader;
+    json_reader_init(&reader, result, a);
     if (str_eq(type, STR("scalar"))) {
-        read_point(&r, &add_element(a, l)->v);
+        read_point(&reader, &add_element(a, elements)->v);
     } else if (str_eq(type, STR("vector"))) {
-        jr_array(&r);
-        while (jr_element(&r))
-            read_sample(&r, a, l);
+        jr_array(&reader);
+        while (jr_element(&reader))
+            read_sample(&reader, a, elements);
     } else {
         return err_set(err, ERR_INVALID, "unknown response type: '%.*s'", STR_ARG(type));
     }
-    return jr_finish(&r, err);
+    return jr_finish(&reader, err);
 }
 
-static void read_warnings(struct json_reader *r, struct arena *a, struct str_list *out)
+static void read_warnings(struct json_reader *reader, struct arena *a, struct str_list *out)
 {
-    struct str one;
-    if (jr_peek(r) != JR_ARRAY) {
-        jr_skip(r);
+    struct str warning;
+    if (jr_peek(reader) != JR_ARRAY) {
+        jr_skip(reader);
         return;
     }
-    jr_array(r);
-    struct str *v = arena_alloc_array(a, WARNINGS_MAX, sizeof *v);
-    out->v = v;
-    while (jr_element(r) && jr_str(r, &one))
+    jr_array(reader);
+    struct str *warnings = arena_alloc_array(a, WARNINGS_MAX, sizeof *warnings);
+    out->v = warnings;
+    while (jr_element(reader) && jr_str(reader, &warning))
         if (out->n < WARNINGS_MAX)
-            v[out->n++] = one;
+            warnings[out->n++] = warning;
 }
 
 bool query_response_read(struct arena *a, struct str body, struct rule_elements *out,
                          struct str_list *warnings, struct err *err)
 {
-    struct json_reader r;
+    struct json_reader reader;
     struct str key, type = STR_EMPTY, result = STR_EMPTY, error_text = STR_EMPTY;
-    struct element_list l = { 0 };
+    struct element_list elements = { 0 };
     *warnings = (struct str_list){ 0 };
 
-    json_reader_init(&r, body, a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
-        if (str_eq(key, STR("error")) && jr_peek(&r) == JR_STRING) {
-            jr_str(&r, &error_text);
+    json_reader_init(&reader, body, a);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
+        if (str_eq(key, STR("error")) && jr_peek(&reader) == JR_STRING) {
+            jr_str(&reader, &error_text);
         } else if (str_eq(key, STR("warnings"))) {
-            read_warnings(&r, a, warnings);
-        } else if (str_eq(key, STR("data")) && jr_peek(&r) == JR_OBJECT) {
-            jr_object(&r);
-            while (jr_member(&r, &key))
+            read_warnings(&reader, a, warnings);
+        } else if (str_eq(key, STR("data")) && jr_peek(&reader) == JR_OBJECT) {
+            jr_object(&reader);
+            while (jr_member(&reader, &key))
                 if (str_eq(key, STR("resultType")))
-                    jr_str(&r, &type);
+                    jr_str(&reader, &type);
                 else if (str_eq(key, STR("result")))
-                    jr_raw(&r, &result);
+                    jr_raw(&reader, &result);
                 else
-                    jr_skip(&r);
+                    jr_skip(&reader);
         } else {
-            jr_skip(&r);
+            jr_skip(&reader);
         }
     }
 
-    if (!jr_finish(&r, err))
+    if (!jr_finish(&reader, err))
         return false;
     if (error_text.n)
         return err_set(err, ERR_INVALID, "%.*s", STR_ARG(error_text));
 
-    bool ok = read_result(a, type, result, &l, err);
-    *out = (struct rule_elements){ l.v, l.n };
+    bool ok = read_result(a, type, result, &elements, err);
+    *out = (struct rule_elements){ elements.v, elements.n };
     return ok;
 }

@@ -6,6 +6,7 @@
 #include "api/prometheus/v1.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "io/grpc/grpc_server.h"
 #include "io/os/clock_io.h"
@@ -21,7 +22,7 @@
 #include "thanos/role_http.h"
 #include "thanos/ruler_config.h"
 
-struct query_options_given {
+struct query_flags {
     struct role_options common;
     struct role_grpc_options grpc;
     struct role_web_options web;
@@ -34,17 +35,17 @@ struct query_options_given {
         alert_url, tenant, tenant_header, tenant_label, tenant_certificate, compression,
         request_log, request_log_file, strategy, relabel, relabel_file;
     struct str client_cert, client_key, client_ca, client_name, client_min_version;
-    bool client_tls, client_insecure, automatic, partial, rule_partial, target_partial,
-        metadata_partial, exemplar_partial, x_functions, dynamic_lookback, enforce_tenancy, cache,
-        status_partial, no_fallback;
+    bool client_tls, client_insecure, auto_downsampling, partial, rule_partial, target_partial,
+        metadata_partial, exemplar_partial, x_functions, dynamic_lookback, enforce_tenancy,
+        overlapping_interval, status_partial, no_fallback;
     int64_t timeout_ms, concurrency, select_concurrency, lookback_ns, interval_ms, step_ms,
         instant_resolution_ms, metadata_range_ns;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms, response_timeout_ms, sd_ms, sd_config_ms, batch,
-        buffered;
+        buffered_responses;
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
-    ROLE_FLAG(struct query_options_given, kind, field, name, fallback, help, __VA_ARGS__)
+    ROLE_FLAG(struct query_flags, kind, field, name, fallback, help, __VA_ARGS__)
 #define NOT_TUNABLE "This behavior is not configurable."
 static const struct flag flags[] = {
     FLAGS_HEADING("Endpoints"),
@@ -142,7 +143,7 @@ static const struct flag flags[] = {
     F(GO_DURATION, metadata_range_ns, "query.metadata.default-time-range", "0s",
       "How far back a request for labels or series searches if it has no start parameter. With 0s, "
       "it searches all data."),
-    F(BOOL, automatic, "query.auto-downsampling", "false",
+    F(BOOL, auto_downsampling, "query.auto-downsampling", "false",
       "Choose the resolution from the query's step when a request has no max_source_resolution "
       "parameter."),
     F(PROM_DURATION, instant_resolution_ms, "query.instant.default.max_source_resolution", "0s",
@@ -175,10 +176,10 @@ static const struct flag flags[] = {
     F(STR, tenant_label, "query.tenant-label-name", "tenant_id",
       "Label that holds the tenant ID of a series."),
 
-    ROLE_GRPC_FLAGS(struct query_options_given, grpc),
+    ROLE_GRPC_FLAGS(struct query_flags, grpc),
 
-    ROLE_FLAGS(struct query_options_given, common),
-    ROLE_WEB_FLAGS(struct query_options_given, web),
+    ROLE_FLAGS(struct query_flags, common),
+    ROLE_WEB_FLAGS(struct query_flags, web),
     F(STR, external_prefix, "web.external-prefix", "",
       "Path under which the querier serves its API and web UI if --web.route-prefix is not set.",
       .placeholder = "PATH"),
@@ -198,7 +199,7 @@ static const struct flag flags[] = {
       "The querier does not serve TSDB statistics.", .hidden = true, .inactive = true),
     F(BOOL, no_fallback, "query.disable-fallback", "false", "There is only one PromQL engine.",
       .hidden = true, .inactive = true),
-    F(I64, buffered, "query.lazy-retrieval-max-buffered-responses", "20", NOT_TUNABLE,
+    F(I64, buffered_responses, "query.lazy-retrieval-max-buffered-responses", "20", NOT_TUNABLE,
       .hidden = true, .inactive = true),
     F(ENUM, strategy, "grpc.proxy-strategy", "eager", NOT_TUNABLE, .choices = "eager,lazy",
       .hidden = true, .inactive = true),
@@ -210,7 +211,7 @@ static const struct flag flags[] = {
       "The querier keeps no file of active queries.", .inactive = true),
     F(STRS, connection_labels, "query.conn-metric.label", NULL,
       "The metric that it configures is not exported.", .inactive = true),
-    F(BOOL, cache, "query.distributed-with-overlapping-interval", "false",
+    F(BOOL, overlapping_interval, "query.distributed-with-overlapping-interval", "false",
       "Queries are always evaluated locally.", .hidden = true, .inactive = true),
     F(I64, batch, "query.series-response-batch-size", "0", NOT_TUNABLE, .hidden = true,
       .inactive = true),
@@ -241,7 +242,7 @@ static const struct command command = {
 struct querier_stats {
     struct counter dns_lookups, dns_failures;
 };
-static const struct metric_desc descs[] = {
+static const struct metric_desc querier_metrics[] = {
     METRIC(COUNTER, struct querier_stats, dns_lookups, "thanos_query_store_apis_dns_lookups_total",
            "Endpoint names that the querier tried to resolve."),
     METRIC(COUNTER, struct querier_stats, dns_failures,
@@ -250,7 +251,7 @@ static const struct metric_desc descs[] = {
 };
 
 struct query_role {
-    const struct query_options_given *o;
+    const struct query_flags *options;
     struct role_context context;
     struct role_http http;
     struct grpc_client *client;
@@ -269,10 +270,11 @@ struct query_role {
 
 /* Returns the tenant label of a request. Only the configured header is trusted, because a proxy
  * that sets it does not filter other headers. */
-static struct label tenant_of(const struct query_options_given *o, const struct http_request *req)
+static struct label tenant_of(const struct query_flags *options, const struct http_request *req)
 {
-    const struct str named = http_request_header(req, o->tenant_header);
-    return (struct label){ o->tenant_label, named.n ? arena_str(req->arena, named) : o->tenant };
+    const struct str named = http_request_header(req, options->tenant_header);
+    return (struct label){ options->tenant_label,
+                           named.n ? arena_str(req->arena, named) : options->tenant };
 }
 
 /* Reads the stop signal of a job in the query pool. */
@@ -290,173 +292,192 @@ static struct fanout_interrupt interrupt_of(const _Atomic int *stop)
     return (struct fanout_interrupt){ stop ? check_stop : NULL, stop };
 }
 
-static bool choose_view(void *arg, struct api_call *c, struct err *err)
+static bool choose_view(void *arg, struct api_call *call, struct err *err)
 {
-    struct query_role *r = arg;
-    struct api_v1_job *j = c->job;
-    struct view_options o;
-    bool ok = query_params_read(&c->params, &r->defaults, j->run.is_range ? j->run.step_ms : 0,
-                                c->req->arena, &o, err);
-    if (r->o->enforce_tenancy)
-        o.tenant = tenant_of(r->o, c->req);
-    o.interrupt = interrupt_of(&j->stop);
-    j->view_sets = o.store_match;
-    j->view_sets_count = o.store_match_count;
+    struct query_role *role = arg;
+    struct api_v1_job *job = call->job;
+    struct view_options view_options;
+    bool ok =
+        query_params_read(&call->params, &role->defaults, job->run.is_range ? job->run.step_ms : 0,
+                          call->req->arena, &view_options, err);
+    if (role->options->enforce_tenancy)
+        view_options.tenant = tenant_of(role->options, call->req);
+    view_options.interrupt = interrupt_of(&job->stop);
+    job->view_sets = view_options.store_match;
+    job->view_sets_count = view_options.store_match_count;
 
     if (ok) {
-        j->storage = view_storage(&r->view, c->req->arena, &o);
-        if (r->o->dynamic_lookback)
-            j->run.lookback_ms = query_lookback(j->run.lookback_ms, o.resolution_ms);
+        job->storage = view_storage(&role->view, call->req->arena, &view_options);
+        if (role->options->dynamic_lookback)
+            job->run.lookback_ms =
+                query_params_lookback(job->run.lookback_ms, view_options.resolution_ms);
     }
     return ok;
 }
 
-static void write_endpoint(struct json_writer *w, const struct endpoint *e)
+static void write_endpoint(struct json_writer *w, const struct endpoint *endpoint)
 {
     jw_object(w);
-    jw_kv(w, STR("name"), e->address);
-    jw_time(w, STR("lastCheck"), e->last_probe ? wire_time_from_ms(e->last_probe) : WIRE_TIME_ZERO);
+    jw_kv(w, STR("name"), endpoint->address);
+    jw_time(w, STR("lastCheck"),
+            endpoint->last_probe ? wire_time_from_ms(endpoint->last_probe) : WIRE_TIME_ZERO);
     jw_key(w, STR("lastError"));
-    if (e->error.n)
-        jw_str(w, e->error);
+    if (endpoint->error.n)
+        jw_str(w, endpoint->error);
     else
         jw_null(w);
     jw_key_array(w, STR("labelSets"));
-    for (size_t i = 0; i < e->info.spans_count; i++)
-        labels_write_json(w, e->info.spans[i].labels);
+    for (size_t i = 0; i < endpoint->info.spans_count; i++)
+        labels_write_json(w, endpoint->info.spans[i].labels);
     jw_array_end(w);
-    jw_kv_i64(w, STR("minTime"), e->info.mint);
-    jw_kv_i64(w, STR("maxTime"), e->info.maxt);
+    jw_kv_i64(w, STR("minTime"), endpoint->info.mint);
+    jw_kv_i64(w, STR("maxTime"), endpoint->info.maxt);
     jw_object_end(w);
 }
 
-static struct str kind_of(const struct endpoint *e)
+static struct str kind_of(const struct endpoint *endpoint)
 {
-    return e->known && e->info.component.n ? e->info.component : STR("unknown");
+    return endpoint->known && endpoint->info.component.n ? endpoint->info.component
+                                                         : STR("unknown");
 }
 
+/* Writes the endpoints, grouped by the kind of their component. */
 static void write_stores(void *arg, struct json_writer *w)
 {
-    struct query_role *r = arg;
-    struct endpoints_view *v = endpoints_acquire(r->endpoints);
+    struct query_role *role = arg;
+    struct endpoints_view *endpoints = endpoints_acquire(role->endpoints);
 
     jw_object(w);
-    for (size_t i = 0; i < v->n; i++) {
-        bool first = true;
+    for (size_t i = 0; i < endpoints->n; i++) {
+        bool is_first_of_kind = true;
         for (size_t k = 0; k < i; k++)
-            first &= !str_eq(kind_of(&v->v[k]), kind_of(&v->v[i]));
-        if (!first)
+            is_first_of_kind &= !str_eq(kind_of(&endpoints->v[k]), kind_of(&endpoints->v[i]));
+        if (!is_first_of_kind)
             continue;
-        jw_key_array(w, kind_of(&v->v[i]));
-        for (size_t k = i; k < v->n; k++)
-            if (str_eq(kind_of(&v->v[k]), kind_of(&v->v[i])))
-                write_endpoint(w, &v->v[k]);
+        jw_key_array(w, kind_of(&endpoints->v[i]));
+        for (size_t k = i; k < endpoints->n; k++)
+            if (str_eq(kind_of(&endpoints->v[k]), kind_of(&endpoints->v[i])))
+                write_endpoint(w, &endpoints->v[k]);
         jw_array_end(w);
     }
     jw_object_end(w);
-    endpoints_release(v);
+    endpoints_release(endpoints);
 }
 
 /* Finds the value of a parameter in `words`, ignoring case. The index is the value of the protobuf
  * enum. */
-static bool parse_choice(const struct api_call *c, const char *param, const char *what,
+static bool parse_choice(const struct api_call *call, const char *param, const char *api_name,
                          const struct str *words, size_t n, uint64_t *out, struct err *err)
 {
-    struct str given = http_param_get(&c->params, str_c(param));
-    for (*out = 0; given.n && *out < n && !str_eq_nocase(given, words[*out]); ++*out)
-        continue;
-    return *out < n ||
-           err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", what, param, STR_ARG(given));
+    struct str given = http_param_get(&call->params, str_c(param));
+    *out = 0;
+    while (given.n && *out < n && !str_eq_nocase(given, words[*out]))
+        ++*out;
+    return *out < n || err_set(err, ERR_INVALID, "invalid %s parameter %s='%.*s'", api_name, param,
+                               STR_ARG(given));
 }
 
-static bool call_api(struct query_role *r, struct api_call *c, enum metadata_api api,
-                     const ProtobufCMessage *request, struct view_api_result *out, struct err *err)
+/* Sends a request to all endpoints. A failed endpoint causes a warning, or an error if partial
+ * responses are disabled for this API. */
+static bool call_endpoints(struct query_role *role, struct api_call *call, enum metadata_api api,
+                           const ProtobufCMessage *request, struct view_api_result *out,
+                           struct err *err)
 {
-    struct fanout fanout = view_fanout(&r->view, c->req->arena, interrupt_of(&c->job->stop));
-    const bool allows_partial = api == METADATA_API_RULES     ? r->o->rule_partial
-                                : api == METADATA_API_TARGETS ? r->o->target_partial
-                                                              : r->o->metadata_partial;
-    if (!view_api_request(&r->view, &fanout, api, request, out, err))
+    struct fanout fanout =
+        view_fanout(&role->view, call->req->arena, interrupt_of(&call->job->stop));
+    bool allows_partial = role->options->metadata_partial;
+    if (api == METADATA_API_RULES)
+        allows_partial = role->options->rule_partial;
+    else if (api == METADATA_API_TARGETS)
+        allows_partial = role->options->target_partial;
+
+    if (!view_api_request(&role->view, &fanout, api, request, out, err))
         return false;
     return allows_partial || out->warnings.n == 0 ||
            err_set(err, ERR_UNAVAILABLE, "%.*s", STR_ARG(out->warnings.v[0]));
 }
 
-static bool write_rules(struct query_role *r, struct api_call *c, bool alerts_only,
-                        struct json_writer *w, struct view_api_result *t, struct err *err)
+/* Writes the merged rules or alerts of all endpoints. The filters are applied here. */
+static bool write_rules(struct query_role *role, struct api_call *call, bool alerts_only,
+                        struct json_writer *w, struct view_api_result *result, struct err *err)
 {
     static const struct str types[] = { STR_INIT("all"), STR_INIT("alert"), STR_INIT("record") };
-    struct arena *a = c->req->arena;
-    const struct str_list selectors = http_param_all(c->req->arena, &c->params, STR("match[]"));
+    struct arena *a = call->req->arena;
+    const struct str_list selectors =
+        http_param_all(call->req->arena, &call->params, STR("match[]"));
     struct matchers *sets = arena_alloc_array(a, selectors.n, sizeof *sets);
-    struct view_rules_filter f = {
-        .replica_labels = r->defaults.replica_labels,
-        .names = http_param_all(c->req->arena, &c->params, STR("rule_name[]")),
-        .groups = http_param_all(c->req->arena, &c->params, STR("rule_group[]")),
-        .files = http_param_all(c->req->arena, &c->params, STR("file[]")),
+    struct view_rules_filter filter = {
+        .replica_labels = role->defaults.replica_labels,
+        .names = http_param_all(call->req->arena, &call->params, STR("rule_name[]")),
+        .groups = http_param_all(call->req->arena, &call->params, STR("rule_group[]")),
+        .files = http_param_all(call->req->arena, &call->params, STR("file[]")),
         .sets = sets
     };
 
     uint64_t type;
-    bool ok = parse_choice(c, "type", "rules", types, ARRAY_LEN(types), &type, err) &&
-              query_params_selectors(a, selectors, sets, &f.sets_count, err);
+    bool ok = parse_choice(call, "type", "rules", types, ARRAY_LEN(types), &type, err) &&
+              query_params_selectors(a, selectors, sets, &filter.sets_count, err);
     if (ok) {
         Thanos__RulesRequest request = THANOS__RULES_REQUEST__INIT;
         request.type =
             alerts_only ? THANOS__RULES_REQUEST__TYPE__ALERT : (Thanos__RulesRequest__Type)type;
-        ok = call_api(r, c, METADATA_API_RULES, &request.base, t, err);
+        ok = call_endpoints(role, call, METADATA_API_RULES, &request.base, result, err);
     }
     if (ok)
-        view_rules_write(a, t->v, t->n, &f, alerts_only, w);
+        view_rules_write(a, result->v, result->n, &filter, alerts_only, w);
 
-    for (size_t i = 0; i < f.sets_count; i++)
+    for (size_t i = 0; i < filter.sets_count; i++)
         matchers_deinit(&sets[i]);
     return ok;
 }
 
-static bool write_targets(struct query_role *r, struct api_call *c, struct json_writer *w,
-                          struct view_api_result *t, struct err *err)
+static bool write_targets(struct query_role *role, struct api_call *call, struct json_writer *w,
+                          struct view_api_result *result, struct err *err)
 {
     static const struct str states[] = { STR_INIT("any"), STR_INIT("active"), STR_INIT("dropped") };
-    struct arena *a = c->req->arena;
+    struct arena *a = call->req->arena;
     uint64_t state;
-    if (!parse_choice(c, "state", "targets", states, ARRAY_LEN(states), &state, err))
+    if (!parse_choice(call, "state", "targets", states, ARRAY_LEN(states), &state, err))
         return false;
 
     Thanos__TargetsRequest request = THANOS__TARGETS_REQUEST__INIT;
     request.state = (Thanos__TargetsRequest__State)state;
-    if (!call_api(r, c, METADATA_API_TARGETS, &request.base, t, err))
+    if (!call_endpoints(role, call, METADATA_API_TARGETS, &request.base, result, err))
         return false;
-    view_targets_write(a, t->v, t->n, &r->defaults.replica_labels, w);
+    view_targets_write(a, result->v, result->n, &role->defaults.replica_labels, w);
     return true;
 }
 
-static bool write_metadata(struct query_role *r, struct api_call *c, struct json_writer *w,
-                           struct view_api_result *t, struct err *err)
+static bool write_metadata(struct query_role *role, struct api_call *call, struct json_writer *w,
+                           struct view_api_result *result, struct err *err)
 {
-    struct arena *a = c->req->arena;
-    struct str given = http_param_get(&c->params, STR("limit"));
+    struct arena *a = call->req->arena;
+    struct str given = http_param_get(&call->params, STR("limit"));
     int64_t limit = -1;
     if (given.n && (!num_parse_i64(given, 10, &limit) || limit > INT32_MAX || limit < INT32_MIN))
         return err_set(err, ERR_INVALID, "invalid metric metadata limit='%.*s'", STR_ARG(given));
 
     Thanos__MetricMetadataRequest request = THANOS__METRIC_METADATA_REQUEST__INIT;
-    request.metric = proto_from_str(http_param_get(&c->params, STR("metric")));
+    request.metric = proto_from_str(http_param_get(&call->params, STR("metric")));
     request.limit = (int32_t)limit;
-    if (!call_api(r, c, METADATA_API_METADATA, &request.base, t, err))
+    if (!call_endpoints(role, call, METADATA_API_METADATA, &request.base, result, err))
         return false;
-    view_metadata_write(a, t->v, t->n, limit, w);
+    view_metadata_write(a, result->v, result->n, limit, w);
     return true;
 }
 
-static bool write_others(void *arg, struct api_call *c, enum api_v1_others what,
+static bool write_merged(void *arg, struct api_call *call, enum api_v1_merged_endpoint endpoint,
                          struct json_writer *w, struct str_list *warnings, struct err *err)
 {
-    struct view_api_result t = { 0 };
-    bool ok = what == API_V1_TARGETS    ? write_targets(arg, c, w, &t, err)
-              : what == API_V1_METADATA ? write_metadata(arg, c, w, &t, err)
-                                        : write_rules(arg, c, what == API_V1_ALERTS, w, &t, err);
-    *warnings = t.warnings;
+    struct view_api_result result = { 0 };
+    bool ok;
+    if (endpoint == API_V1_TARGETS)
+        ok = write_targets(arg, call, w, &result, err);
+    else if (endpoint == API_V1_METADATA)
+        ok = write_metadata(arg, call, w, &result, err);
+    else
+        ok = write_rules(arg, call, endpoint == API_V1_ALERTS, w, &result, err);
+    *warnings = result.warnings;
     return ok;
 }
 
@@ -468,27 +489,31 @@ static const struct config *no_config(void *arg)
 
 /* ---- StoreAPI for higher-level queriers ---- */
 
-static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
+static bool open_parts(void *arg, struct arena *a, const struct store_request *request,
                        struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
-    struct query_role *r = arg;
-    const struct view_options o = { .replica_labels = { q->without.v, q->without.n },
-                                    .dedup = q->without.n > 0,
-                                    .partial = !q->abort,
-                                    .resolution_ms = q->resolution_ms,
-                                    .interrupt = interrupt_of(q->stop),
-                                    .aggregates = q->aggregates | 1u << STORE_RAW };
+    struct query_role *role = arg;
+    const struct view_options view_options = {
+        .replica_labels = { request->without.v, request->without.n },
+        .dedup = request->without.n > 0,
+        .partial = !request->abort,
+        .resolution_ms = request->resolution_ms,
+        .interrupt = interrupt_of(request->stop),
+        .aggregates = request->aggregates | 1u << STORE_RAW
+    };
     (void)warnings;
     *parts = ARENA_NEW(a, struct store_part);
-    *n = storage_querier(view_storage(&r->view, a, &o), a, q->mint, q->maxt, &(*parts)->querier,
-                         err);
-    return *n == 1;
+    const bool ok = storage_querier(view_storage(&role->view, a, &view_options), a, request->mint,
+                                    request->maxt, &(*parts)->querier, err);
+    *n = ok ? 1 : 0;
+    return ok;
 }
 
-static void write_info(void *arg, struct arena *a, struct store_info *out)
+/* Announces the label sets and the combined time range of all stores behind this querier. */
+static void describe_store(void *arg, struct arena *a, struct store_info *out)
 {
-    struct query_role *r = arg;
-    struct endpoints_view *v = endpoints_acquire(r->endpoints);
+    struct query_role *role = arg;
+    struct endpoints_view *endpoints = endpoints_acquire(role->endpoints);
     size_t count = 0;
     *out = (struct store_info){ .component = STR("query"),
                                 .has_store = true,
@@ -496,96 +521,101 @@ static void write_info(void *arg, struct arena *a, struct store_info *out)
                                 .has_targets = true,
                                 .has_metadata = true,
                                 .has_query = true,
-                                .has_exemplars = !r->o->enforce_tenancy,
+                                .has_exemplars = !role->options->enforce_tenancy,
                                 .strips_replicas = true,
                                 .mint = INT64_MAX,
                                 .maxt = INT64_MIN };
 
-    for (size_t i = 0; i < v->n; i++)
-        count += v->v[i].info.spans_count;
+    for (size_t i = 0; i < endpoints->n; i++)
+        count += endpoints->v[i].info.spans_count;
     out->spans = arena_alloc_array(a, count + 1, sizeof *out->spans);
 
-    for (size_t i = 0; i < v->n; i++) {
-        const struct store_info *s = &v->v[i].info;
-        if (!v->v[i].known || !s->has_store)
+    for (size_t i = 0; i < endpoints->n; i++) {
+        const struct store_info *store = &endpoints->v[i].info;
+        if (!endpoints->v[i].known || !store->has_store)
             continue;
-        for (size_t k = 0; k < s->spans_count; k++) {
-            out->spans[out->spans_count] = s->spans[k];
+        for (size_t k = 0; k < store->spans_count; k++) {
+            out->spans[out->spans_count] = store->spans[k];
             out->spans[out->spans_count++].labels =
-                selector_labels_add(a, r->selector_labels, s->spans[k].labels);
+                selector_labels_add(a, role->selector_labels, store->spans[k].labels);
         }
-        out->mint = s->mint < out->mint ? s->mint : out->mint;
-        out->maxt = s->maxt > out->maxt ? s->maxt : out->maxt;
+        out->mint = min_i64(out->mint, store->mint);
+        out->maxt = max_i64(out->maxt, store->maxt);
     }
-    if (out->spans_count == 0 && r->selector_labels.n)
+    if (out->spans_count == 0 && role->selector_labels.n)
         out->spans[out->spans_count++] =
-            (struct store_span){ r->selector_labels, out->mint, out->maxt };
-    endpoints_release(v);
+            (struct store_span){ role->selector_labels, out->mint, out->maxt };
+    endpoints_release(endpoints);
 }
 
 static bool get_local_api(void *arg, struct arena *a, struct str path, struct str *data,
                           struct labels *external, struct err *err)
 {
-    struct query_role *r = arg;
+    struct query_role *role = arg;
     *external = (struct labels){ 0 };
-    return local_api_get(&r->web.api, NULL, a, path, data, err);
+    return local_api_get(&role->web.api, NULL, a, path, data, err);
 }
 
 /* ---- gRPC queries from rulers and other queriers ---- */
 
-static bool run_query(struct query_role *r, struct arena *a, const struct query_request *q,
+/* Evaluates a query that arrived over gRPC. The flags supply the values that it leaves out. */
+static bool run_query(struct query_role *role, struct arena *a, const struct query_request *request,
                       const _Atomic int *stop, struct promql_result **out, struct err *err)
 {
     const int64_t resolution_ms =
-                      q->resolution_s ? q->resolution_s * 1000 : r->defaults.instant_resolution_ms,
-                  now_ms = clock_wall_ms();
-    const struct view_options o = { .replica_labels = q->replica_labels.n
-                                                          ? q->replica_labels
-                                                          : r->defaults.replica_labels,
-                                    .dedup = q->dedup,
-                                    .partial = q->partial,
-                                    .resolution_ms = resolution_ms,
-                                    .interrupt = interrupt_of(stop) };
+        request->resolution_s ? request->resolution_s * 1000 : role->defaults.instant_resolution_ms;
+    const int64_t now_ms = clock_wall_ms();
+    const struct view_options view_options = { .replica_labels =
+                                                   request->replica_labels.n
+                                                       ? request->replica_labels
+                                                       : role->defaults.replica_labels,
+                                               .dedup = request->dedup,
+                                               .partial = request->partial,
+                                               .resolution_ms = resolution_ms,
+                                               .interrupt = interrupt_of(stop) };
 
     struct promql_run run = {
-        .storage = view_storage(&r->view, a, &o),
-        .start_ms = q->start_s ? q->start_s * 1000 : now_ms,
-        .is_range = q->is_range,
-        .lookback_ms = query_lookback(
-            q->lookback_s ? q->lookback_s * 1000 : r->web.api.query.lookback_ms, resolution_ms),
+        .storage = view_storage(&role->view, a, &view_options),
+        .start_ms = request->start_s ? request->start_s * 1000 : now_ms,
+        .is_range = request->is_range,
+        .lookback_ms = query_params_lookback(request->lookback_s ? request->lookback_s * 1000
+                                                                 : role->web.api.query.lookback_ms,
+                                             resolution_ms),
         .subquery_step_ms =
-            atomic_load_explicit(&r->web.api.query.interval_ms, memory_order_relaxed),
+            atomic_load_explicit(&role->web.api.query.interval_ms, memory_order_relaxed),
         .stop = stop
     };
-    run.end_ms = q->is_range ? q->end_s * 1000 : run.start_ms;
-    run.step_ms = q->step_s * 1000;
-    if (q->is_range && (run.step_ms <= 0 || run.end_ms < run.start_ms))
+    run.end_ms = request->is_range ? request->end_s * 1000 : run.start_ms;
+    run.step_ms = request->step_s * 1000;
+    if (request->is_range && (run.step_ms <= 0 || run.end_ms < run.start_ms))
         return err_set(err, ERR_INVALID, "a range from %lld to %lld by steps of %lld s",
-                       (long long)q->start_s, (long long)q->end_s, (long long)q->step_s);
+                       (long long)request->start_s, (long long)request->end_s,
+                       (long long)request->step_s);
 
-    struct promql_expr *e = promql_parse(q->query, r->web.api.query.features, err);
-    bool ok = e && promql_run(e, &run, out, err);
-    promql_expr_free(e);
+    struct promql_expr *expr = promql_parse(request->query, role->web.api.query.features, err);
+    bool ok = expr && promql_run(expr, &run, out, err);
+    promql_expr_free(expr);
     return ok;
 }
 
+/* Handles a call of the thanos.Query service. Returns false if the method is another one. */
 static bool serve_query(void *arg, struct str method, struct str message, const _Atomic int *stop,
                         store_send *send, void *send_arg, int *status, struct err *err)
 {
     const bool is_range = str_eq(method, STR(QUERY_RANGE));
-    struct query_request q;
+    struct query_request request;
     struct promql_result *result = NULL;
     struct arena a;
     if (!is_range && !str_eq(method, STR(QUERY_INSTANT)))
         return false;
 
     arena_init(&a, ARENA_NO_LIMIT);
-    if (!query_request_read(&a, is_range, message, &q, err)) {
+    if (!query_request_read(&a, is_range, message, &request, err)) {
         *status = GRPC_INVALID_ARGUMENT;
-    } else if (!run_query(arg, &a, &q, stop, &result, err)) {
+    } else if (!run_query(arg, &a, &request, stop, &result, err)) {
         *status = GRPC_ABORTED;
     } else {
-        query_result_send(result, q.batch, send, send_arg);
+        query_result_send(result, request.batch, send, send_arg);
         promql_result_free(result);
     }
     arena_deinit(&a);
@@ -594,34 +624,35 @@ static bool serve_query(void *arg, struct str method, struct str message, const 
 
 /* ---- start ---- */
 
-static bool add_endpoints(struct query_role *r, struct endpoints_options *e, struct err *err)
+static bool add_endpoints(struct query_role *role, struct endpoints_options *endpoints_options,
+                          struct err *err)
 {
-    const struct query_options_given *o = r->o;
+    const struct query_flags *options = role->options;
     const struct {
         struct str_list given;
         bool strict, group;
-    } kinds[] = { { o->endpoints, false, false },    { o->stores, false, false },
-                  { o->rules, false, false },        { o->targets, false, false },
-                  { o->metadata, false, false },     { o->exemplars, false, false },
-                  { o->groups, false, true },        { o->strict, true, false },
-                  { o->strict_stores, true, false }, { o->strict_groups, true, true } };
+    } kinds[] = { { options->endpoints, false, false },    { options->stores, false, false },
+                  { options->rules, false, false },        { options->targets, false, false },
+                  { options->metadata, false, false },     { options->exemplars, false, false },
+                  { options->groups, false, true },        { options->strict, true, false },
+                  { options->strict_stores, true, false }, { options->strict_groups, true, true } };
     for (size_t k = 0; k < ARRAY_LEN(kinds); k++)
         for (size_t i = 0; i < kinds[k].given.n; i++)
-            if (!sd_files_add_endpoint(r->context.arena, kinds[k].given.v[i], kinds[k].strict,
-                                       kinds[k].group, &e->specs, err))
+            if (!sd_files_add_endpoint(role->context.arena, kinds[k].given.v[i], kinds[k].strict,
+                                       kinds[k].group, &endpoints_options->specs, err))
                 return false;
     return true;
 }
 
-static bool check_tenancy(const struct query_options_given *o, struct err *err)
+static bool check_tenancy(const struct query_flags *options, struct err *err)
 {
-    if (!o->enforce_tenancy)
+    if (!options->enforce_tenancy)
         return true;
-    if (o->tenant_certificate.n)
+    if (options->tenant_certificate.n)
         return err_set(err, ERR_INVALID,
                        "--query.tenant-certificate-field is not supported: tenants are named by "
                        "--query.tenant-header");
-    return o->tenant_label.n ||
+    return options->tenant_label.n ||
            err_set(err, ERR_INVALID, "--query.enforce-tenancy needs a --query.tenant-label-name");
 }
 
@@ -635,59 +666,67 @@ static void count_ended_call(void *metrics, struct str method, int status, doubl
     call_metrics_handled(metrics, method, status, seconds);
 }
 
+/* Starts the discovery and health checks of the endpoints, and sets up the view that queries
+ * them. */
 static bool start_endpoints(void *arg, struct err *err)
 {
-    struct query_role *r = arg;
-    const struct query_options_given *o = r->o;
-    const struct http_tls_config tls = { .ca_file = o->client_ca,
-                                         .cert_file = o->client_cert,
-                                         .key_file = o->client_key,
-                                         .server_name = o->client_name,
-                                         .insecure_skip_verify = o->client_insecure,
-                                         .min_version = store_tls_version(o->client_min_version) };
+    struct query_role *role = arg;
+    const struct query_flags *options = role->options;
+    const struct http_tls_config tls = { .ca_file = options->client_ca,
+                                         .cert_file = options->client_cert,
+                                         .key_file = options->client_key,
+                                         .server_name = options->client_name,
+                                         .insecure_skip_verify = options->client_insecure,
+                                         .min_version =
+                                             store_tls_version(options->client_min_version) };
 
     /* Report invalid files at startup even if no endpoint is known yet. */
-    struct tls_client *checked = o->client_tls ? tls_client_load(&tls, fs_posix(), err) : NULL;
-    if (o->client_tls && !checked)
+    struct tls_client *checked =
+        options->client_tls ? tls_client_load(&tls, fs_posix(), err) : NULL;
+    if (options->client_tls && !checked)
         return false;
     tls_client_release(checked);
 
-    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
-    r->client_calls = call_metrics_new(r->context.registry, CALL_CLIENT);
-    r->client = grpc_client_new();
-    grpc_client_observe(
-        r->client, (struct grpc_observer){ count_started_call, count_ended_call, r->client_calls });
+    metric_registry_add(role->context.registry, querier_metrics, ARRAY_LEN(querier_metrics),
+                        &role->stats, NULL, NULL);
+    role->client_calls = call_metrics_new(role->context.registry, CALL_CLIENT);
+    role->client = grpc_client_new();
+    grpc_client_observe(role->client, (struct grpc_observer){ count_started_call, count_ended_call,
+                                                              role->client_calls });
 
-    struct endpoints_options e = {
+    struct endpoints_options endpoints_options = {
         .files = { .fs = fs_posix(),
-                   .config = o->sd_config,
-                   .config_file = o->sd_config_file,
-                   .patterns = o->sd_files },
-        .info_timeout_ms = o->info_timeout_ms,
-        .unhealthy_ms = o->unhealthy_ms,
-        .dns_ms = o->dns_ms,
-        .selector = r->selector.rules,
-        .selector_count = r->selector.count,
-        .dns_lookups = &r->stats.dns_lookups,
-        .dns_failures = &r->stats.dns_failures,
-        .client = r->client,
-        .tls = { o->client_tls, tls },
+                   .config = options->sd_config,
+                   .config_file = options->sd_config_file,
+                   .patterns = options->sd_files },
+        .info_timeout_ms = options->info_timeout_ms,
+        .unhealthy_ms = options->unhealthy_ms,
+        .dns_ms = options->dns_ms,
+        .selector = role->selector.rules,
+        .selector_count = role->selector.count,
+        .dns_lookups = &role->stats.dns_lookups,
+        .dns_failures = &role->stats.dns_failures,
+        .client = role->client,
+        .tls = { options->client_tls, tls },
     };
-    r->endpoints = add_endpoints(r, &e, err) ? endpoints_start(&e, err) : NULL;
+    role->endpoints = add_endpoints(role, &endpoints_options, err)
+                          ? endpoints_start(&endpoints_options, err)
+                          : NULL;
 
-    r->view = (struct view){ .endpoints = r->endpoints,
-                             .client = r->client,
-                             .timeout_ms = o->timeout_ms,
-                             .idle_timeout_ms = o->response_timeout_ms,
-                             .selector_labels = r->selector_labels,
-                             .exemplars_abort = !o->exemplar_partial,
-                             .by_interval = !str_eq(o->dedup_func, STR("penalty")) };
-    r->defaults = (struct query_defaults){ .replica_labels = role_split_lists(r->context.arena,
-                                                                              &o->replica_labels),
-                                           .partial = o->partial,
-                                           .auto_downsampling = o->automatic,
-                                           .instant_resolution_ms = o->instant_resolution_ms };
-    return r->endpoints != NULL;
+    role->view = (struct view){ .endpoints = role->endpoints,
+                                .client = role->client,
+                                .timeout_ms = options->timeout_ms,
+                                .idle_timeout_ms = options->response_timeout_ms,
+                                .selector_labels = role->selector_labels,
+                                .exemplars_abort = !options->exemplar_partial,
+                                .by_interval = !str_eq(options->dedup_func, STR("penalty")) };
+    role->defaults =
+        (struct query_defaults){ .replica_labels = role_split_lists(role->context.arena,
+                                                                    &options->replica_labels),
+                                 .partial = options->partial,
+                                 .auto_downsampling = options->auto_downsampling,
+                                 .instant_resolution_ms = options->instant_resolution_ms };
+    return role->endpoints != NULL;
 }
 
 /* Delays readiness until the first queries can see all reachable endpoints. */
@@ -700,39 +739,42 @@ static bool await_endpoints(void *arg, struct err *err)
 
 static void stop_endpoints(void *arg)
 {
-    struct query_role *r = arg;
-    endpoints_stop(r->endpoints);
-    grpc_client_free(r->client);
+    struct query_role *role = arg;
+    endpoints_stop(role->endpoints);
+    grpc_client_free(role->client);
 }
 
 static bool start_queries(void *arg, struct err *err)
 {
-    struct query_role *r = arg;
-    const struct query_options_given *o = r->o;
-    const struct query_pool_options q = { .watchdog = r->context.watchdog,
-                                          .concurrency = o->concurrency > 0 ? (size_t)o->concurrency
-                                                                            : QUERIES_RUNNING_MAX,
-                                          .registry = r->context.registry,
-                                          .is_querier = true };
-    struct api_v1 *api = &r->web.api;
-    role_web_init(&r->web, &r->context, &command,
-                  o->web.route_prefix.n ? o->web.route_prefix : o->external_prefix,
-                  o->web.cors_disabled, &o->features);
+    struct query_role *role = arg;
+    const struct query_flags *options = role->options;
+    const struct query_pool_options pool_options = { .watchdog = role->context.watchdog,
+                                                     .concurrency =
+                                                         options->concurrency > 0
+                                                             ? (size_t)options->concurrency
+                                                             : QUERIES_RUNNING_MAX,
+                                                     .registry = role->context.registry,
+                                                     .is_querier = true };
+    struct api_v1 *api = &role->web.api;
+    role_web_init(&role->web, &role->context, &command,
+                  options->web.route_prefix.n ? options->web.route_prefix
+                                              : options->external_prefix,
+                  options->web.cors_disabled, &options->features);
 
     api->route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_ACTIVE_QUERIES | API_V1_GROUP_STORES |
                         API_V1_GROUP_RULES | API_V1_GROUP_STATUS;
-    api->query.lookback_ms = o->lookback_ns / 1000000;
-    api->query.timeout_ms = o->timeout_ms;
-    api->query.min_step_ms = o->step_ms > 1000 ? o->step_ms : 1000;
-    api->query.metadata_range_ms = o->metadata_range_ns / 1000000;
-    api->query.features |= o->x_functions ? PROMQL_X_FUNCTIONS : 0;
-    atomic_store(&api->query.interval_ms, o->interval_ms);
+    api->query.lookback_ms = options->lookback_ns / 1000000;
+    api->query.timeout_ms = options->timeout_ms;
+    api->query.min_step_ms = max_i64(options->step_ms, 1000);
+    api->query.metadata_range_ms = options->metadata_range_ns / 1000000;
+    api->query.features |= options->x_functions ? PROMQL_X_FUNCTIONS : 0;
+    atomic_store(&api->query.interval_ms, options->interval_ms);
     api->stores.select_view = choose_view;
     api->stores.write_list = write_stores;
-    api->stores.write_merged = write_others;
-    api->stores.arg = r;
-    r->web.control.backend.config = no_config;
-    return query_pool_start(&q, &r->web.queries.pools[API_V1_QUERIES], err);
+    api->stores.write_merged = write_merged;
+    api->stores.arg = role;
+    role->web.control.backend.config = no_config;
+    return query_pool_start(&pool_options, &role->web.queries.pools[API_V1_QUERIES], err);
 }
 
 static void stop_queries(void *arg)
@@ -745,55 +787,56 @@ static void free_queries(void *arg)
     role_web_deinit(&((struct query_role *)arg)->web);
 }
 
-static int run_components(struct query_role *r)
+static int run_components(struct query_role *role)
 {
-    r->http = (struct role_http){ .context = &r->context, .router = &r->web.router };
-    r->grpc = (struct role_grpc){ .context = &r->context,
-                                  .options = r->o->grpc,
-                                  .source = { .open = open_parts,
-                                              .info = write_info,
-                                              .api_get = get_local_api,
-                                              .query = serve_query,
-                                              .arg = r },
-                                  .concurrency = r->o->concurrency };
+    role->http = (struct role_http){ .context = &role->context, .router = &role->web.router };
+    role->grpc = (struct role_grpc){ .context = &role->context,
+                                     .options = role->options->grpc,
+                                     .source = { .open = open_parts,
+                                                 .info = describe_store,
+                                                 .api_get = get_local_api,
+                                                 .query = serve_query,
+                                                 .arg = role },
+                                     .concurrency = role->options->concurrency };
 
     /* The querier writes no files. */
     const struct component components[] = {
-        { r, start_endpoints, .stop = stop_endpoints },
-        { r, start_queries, .stop = stop_queries, .free = free_queries },
-        role_http_component(&r->http),
-        role_grpc_component(&r->grpc),
-        { r, .serve = await_endpoints },
-        role_ready_component(&r->context),
+        { role, start_endpoints, .stop = stop_endpoints },
+        { role, start_queries, .stop = stop_queries, .free = free_queries },
+        role_http_component(&role->http),
+        role_grpc_component(&role->grpc),
+        { role, .serve = await_endpoints },
+        role_ready_component(&role->context),
     };
-    return role_run(&r->context,
+    return role_run(&role->context,
                     (struct runtime_mode){ .components = components,
                                            .components_count = ARRAY_LEN(components) });
 }
 
-static bool configure(struct query_role *r, struct err *err)
+static bool configure(struct query_role *role, struct err *err)
 {
-    const struct query_options_given *o = r->o;
-    if (o->metadata_range_ns < 0)
+    const struct query_flags *options = role->options;
+    if (options->metadata_range_ns < 0)
         return err_set(err, ERR_INVALID, "--query.metadata.default-time-range may not be negative");
-    return check_tenancy(o, err) &&
-           role_selector_read(&r->selector, o->relabel, o->relabel_file, err) &&
-           (ruler_labels_parse(r->context.arena, &o->selector_labels, &r->selector_labels, err) ||
+    return check_tenancy(options, err) &&
+           role_selector_read(&role->selector, options->relabel, options->relabel_file, err) &&
+           (ruler_labels_parse(role->context.arena, &options->selector_labels,
+                               &role->selector_labels, err) ||
             err_wrap(err, "--selector-label"));
 }
 
-static int run(const struct command_line *cl)
+static int run(const struct command_line *command_line)
 {
-    struct query_role *r = MEM_NEW(struct query_role);
+    struct query_role *role = MEM_NEW(struct query_role);
     struct err err = { 0 };
-    r->o = cl->values;
-    role_context_init(&r->context, cl, NULL);
-    const int code = configure(r, &err) ? run_components(r) : role_report_failure(&err);
+    role->options = command_line->values;
+    role_context_init(&role->context, command_line, NULL);
+    const int code = configure(role, &err) ? run_components(role) : role_report_failure(&err);
 
-    role_selector_release(&r->selector);
-    role_context_deinit(&r->context);
-    call_metrics_free(r->client_calls);
-    mem_free(r);
+    role_selector_release(&role->selector);
+    role_context_deinit(&role->context);
+    call_metrics_free(role->client_calls);
+    mem_free(role);
     return code;
 }
 
@@ -803,6 +846,6 @@ const struct role query_role = {
             "The querier serves the Prometheus HTTP API. It reads series from all of its endpoints "
             "and merges those that come from replicas. It accepts the flags of \"thanos query\".",
     .flags = &command,
-    .options_bytes = sizeof(struct query_options_given),
+    .options_bytes = sizeof(struct query_flags),
     .run = run,
 };

@@ -5,6 +5,7 @@
 
 #include "base/crypto/hash.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
@@ -17,13 +18,14 @@
 
 #define POLL_INTERVAL_MS 1000
 #define FILE_BYTES_MAX   ((size_t)64 << 20)
+#define COMM_BYTES_MAX   15 /* The kernel keeps this much of a process name. */
 #define DEPTH_MAX        16
 
 struct reloader_stats {
     struct counter reloads, failures, applies, apply_failures;
-    struct gauge ok, at;
+    struct gauge last_reload_ok, last_success_time;
 };
-static const struct metric_desc descs[] = {
+static const struct metric_desc metrics[] = {
     METRIC(COUNTER, struct reloader_stats, reloads, "thanos_sidecar_reloader_reloads_total",
            "Attempts to make Prometheus reload its configuration."),
     METRIC(COUNTER, struct reloader_stats, failures, "thanos_sidecar_reloader_reloads_failed_total",
@@ -34,15 +36,16 @@ static const struct metric_desc descs[] = {
     METRIC(COUNTER, struct reloader_stats, apply_failures,
            "thanos_sidecar_reloader_config_apply_operations_failed_total",
            "Checks of the watched files that could not read or expand them."),
-    METRIC(GAUGE, struct reloader_stats, ok, "thanos_sidecar_reloader_last_reload_successful",
+    METRIC(GAUGE, struct reloader_stats, last_reload_ok,
+           "thanos_sidecar_reloader_last_reload_successful",
            "1 if the latest attempt to make Prometheus reload succeeded, otherwise 0."),
-    METRIC(GAUGE, struct reloader_stats, at,
+    METRIC(GAUGE, struct reloader_stats, last_success_time,
            "thanos_sidecar_reloader_last_reload_success_timestamp_seconds",
            "Unix time at which the sidecar last made Prometheus reload."),
 };
 
 struct reloader {
-    struct reloader_options o;
+    struct reloader_options options;
 
     /* The file sizes and times at the last check, and the content hashes at the last successful
      * reload. */
@@ -54,58 +57,60 @@ struct reloader {
 
 /* ---- files ---- */
 
-typedef bool visit_file(struct reloader *r, struct str path, const struct fs_stat *st,
+typedef bool visit_file(struct reloader *reloader, struct str path, const struct fs_stat *st,
                         struct buf *out, struct err *err);
 
-static bool walk(struct reloader *r, struct str path, int depth, visit_file *visit, struct buf *out,
-                 struct err *err)
+/* Visits the file at `path`, or all files below it if it is a directory. */
+static bool walk(struct reloader *reloader, struct str path, int depth, visit_file *visit,
+                 struct buf *out, struct err *err)
 {
-    struct fs *fs = r->o.fs;
+    struct fs *fs = reloader->options.fs;
     struct fs_stat st;
     struct buf names = { 0 };
-    struct path below = { 0 };
+    struct path child = { 0 };
     struct str rest, name;
 
     if (!fs->stat(fs, path, &st, err))
         return false;
     if (!st.is_dir)
-        return visit(r, path, &st, out, err);
+        return visit(reloader, path, &st, out, err);
 
     bool ok = depth < DEPTH_MAX ? fs->list(fs, path, &names, err)
                                 : err_set(err, ERR_LIMIT, "%.*s: directories are nested too deeply",
                                           STR_ARG(path));
     for (rest = buf_view(&names); ok && names_next(&rest, &name);)
-        ok = walk(r, path_set(&below, "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), depth + 1, visit,
-                  out, err);
-    path_deinit(&below);
+        ok = walk(reloader, path_set(&child, "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), depth + 1,
+                  visit, out, err);
+    path_deinit(&child);
     buf_deinit(&names);
     return ok;
 }
 
-static bool walk_all(struct reloader *r, visit_file *visit, struct buf *out, struct err *err)
+static bool walk_all(struct reloader *reloader, visit_file *visit, struct buf *out, struct err *err)
 {
-    bool ok = r->o.config_file.n == 0 || walk(r, r->o.config_file, 0, visit, out, err);
-    for (size_t i = 0; ok && i < r->o.rule_dirs.n; i++)
-        ok = walk(r, r->o.rule_dirs.v[i], 0, visit, out, err);
+    bool ok = reloader->options.config_file.n == 0 ||
+              walk(reloader, reloader->options.config_file, 0, visit, out, err);
+    for (size_t i = 0; ok && i < reloader->options.rule_dirs.n; i++)
+        ok = walk(reloader, reloader->options.rule_dirs.v[i], 0, visit, out, err);
     return ok;
 }
 
-static bool add_file_stat(struct reloader *r, struct str path, const struct fs_stat *st,
+static bool add_file_stat(struct reloader *reloader, struct str path, const struct fs_stat *st,
                           struct buf *out, struct err *err)
 {
-    (void)r;
+    (void)reloader;
     (void)err;
     buf_printf(out, "%.*s %llu %lld\n", STR_ARG(path), (unsigned long long)st->size_bytes,
                (long long)st->mtime_ms);
     return true;
 }
 
-static bool add_content(struct reloader *r, struct str path, const struct fs_stat *st,
-                        struct buf *out, struct err *err)
+static bool add_content_hash(struct reloader *reloader, struct str path, const struct fs_stat *st,
+                             struct buf *out, struct err *err)
 {
     struct buf text = { 0 };
     (void)st;
-    bool ok = fs_read_file(r->o.fs, path, FILE_BYTES_MAX, &text, err);
+    bool ok = fs_read_file(reloader->options.fs, path, FILE_BYTES_MAX, &text, err);
     buf_printf(out, "%.*s ", STR_ARG(path));
     hash_sha256_hex(buf_view(&text), out);
     buf_byte(out, '\n');
@@ -113,17 +118,20 @@ static bool add_content(struct reloader *r, struct str path, const struct fs_sta
     return ok;
 }
 
-static bool write_output(struct reloader *r, struct err *err)
+/* Writes the copy of the configuration in which environment variables are expanded. */
+static bool write_output(struct reloader *reloader, struct err *err)
 {
     struct buf text = { 0 }, out = { 0 };
-    if (r->o.config_file.n == 0 || r->o.output_file.n == 0)
+    if (reloader->options.config_file.n == 0 || reloader->options.output_file.n == 0)
         return true;
-    bool ok = fs_read_file(r->o.fs, r->o.config_file, FILE_BYTES_MAX, &text, err) &&
-              (!str_starts(buf_view(&text), STR("\x1f\x8b")) ||
-               err_set(err, ERR_INVALID, "%.*s is compressed, which is not supported",
-                       STR_ARG(r->o.config_file))) &&
-              objstore_expand(buf_view(&text), env_get, &out, err) &&
-              fs_replace_file(r->o.fs, r->o.output_file, buf_view(&out), err);
+    bool ok = fs_read_file(reloader->options.fs, reloader->options.config_file, FILE_BYTES_MAX,
+                           &text, err);
+    const struct str gzip_magic = STR("\x1f\x8b");
+    if (ok && str_starts(buf_view(&text), gzip_magic))
+        ok = err_set(err, ERR_INVALID, "%.*s is compressed, which is not supported",
+                     STR_ARG(reloader->options.config_file));
+    ok = ok && objstore_expand(buf_view(&text), env_get, &out, err) &&
+         fs_replace_file(reloader->options.fs, reloader->options.output_file, buf_view(&out), err);
     buf_deinit(&text);
     buf_deinit(&out);
     return ok;
@@ -131,55 +139,59 @@ static bool write_output(struct reloader *r, struct err *err)
 
 /* ---- triggering a reload ---- */
 
-static bool has_name(struct fs *fs, struct str pid, struct str name)
+static bool process_has_name(struct fs *fs, struct str pid, struct str name)
 {
     struct path path = { 0 };
     struct buf comm = { 0 };
     struct err ignored;
-    /* The kernel keeps 15 bytes of a name. */
+
     bool same =
         fs_read_file(fs, path_set(&path, "/proc/%.*s/comm", STR_ARG(pid)), 64, &comm, &ignored) &&
-        str_eq(str_trim(buf_view(&comm)), str_sub(name, 0, name.n < 15 ? name.n : 15));
+        str_eq(str_trim(buf_view(&comm)), str_sub(name, 0, min_size(name.n, COMM_BYTES_MAX)));
     path_deinit(&path);
     buf_deinit(&comm);
     return same;
 }
 
-static bool signal_process(struct reloader *r, struct err *err)
+/* Sends SIGHUP to the first process in /proc that has the configured name. */
+static bool signal_process(struct reloader *reloader, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
-    uint64_t pid = 0, n;
-    if (!r->o.fs->list(r->o.fs, STR("/proc"), &names, err)) {
+    uint64_t pid = 0, number;
+    if (!reloader->options.fs->list(reloader->options.fs, STR("/proc"), &names, err)) {
         buf_deinit(&names);
         return false;
     }
 
     for (rest = buf_view(&names); !pid && names_next(&rest, &name);)
-        if (num_parse_u64(name, 10, &n) && has_name(r->o.fs, name, r->o.process_name))
-            pid = n;
+        if (num_parse_u64(name, 10, &number) &&
+            process_has_name(reloader->options.fs, name, reloader->options.process_name))
+            pid = number;
     buf_deinit(&names);
 
     if (!pid)
         return err_set(err, ERR_NOT_FOUND, "failed to find process matching \"%.*s\"",
-                       STR_ARG(r->o.process_name));
+                       STR_ARG(reloader->options.process_name));
     return kill((pid_t)pid, SIGHUP) == 0 ||
            err_errno(err, errno, "signal process %llu", (unsigned long long)pid);
 }
 
-static bool trigger_reload(struct reloader *r)
+static bool trigger_reload(struct reloader *reloader)
 {
     struct err err;
-    counter_add(&r->stats.reloads, 1);
-    bool ok = r->o.process_name.n ? signal_process(r, &err) : prometheus_api_reload(r->o.api, &err);
-    gauge_set(&r->stats.ok, ok);
+    counter_add(&reloader->stats.reloads, 1);
+    bool ok = reloader->options.process_name.n ? signal_process(reloader, &err)
+                                               : prometheus_api_reload(reloader->options.api, &err);
+    gauge_set(&reloader->stats.last_reload_ok, ok);
 
     if (ok) {
-        gauge_set(&r->stats.at, (double)clock_wall_ms() / 1000);
+        gauge_set(&reloader->stats.last_success_time, (double)clock_wall_ms() / 1000);
         log_info("Triggered a reload of Prometheus after its configuration changed",
-                 LOG_STR("cfg_in", r->o.config_file), LOG_STR("cfg_out", r->o.output_file));
+                 LOG_STR("cfg_in", reloader->options.config_file),
+                 LOG_STR("cfg_out", reloader->options.output_file));
     } else if (err.code != ERR_CANCELLED) {
-        counter_add(&r->stats.failures, 1);
+        counter_add(&reloader->stats.failures, 1);
         log_error("Failed to trigger a reload of Prometheus, retrying", LOG_ERR(&err));
     }
     return ok;
@@ -189,69 +201,72 @@ static bool trigger_reload(struct reloader *r)
 
 /* Reloads Prometheus if the contents have changed. Returns false if the attempt must be repeated.
  */
-static bool apply(struct reloader *r)
+static bool reload_if_changed(struct reloader *reloader)
 {
     struct buf content = { 0 };
     struct err err;
-    counter_add(&r->stats.applies, 1);
-    bool ok = walk_all(r, add_content, &content, &err) && write_output(r, &err);
+    counter_add(&reloader->stats.applies, 1);
+    bool ok = walk_all(reloader, add_content_hash, &content, &err) && write_output(reloader, &err);
     if (!ok) {
-        counter_add(&r->stats.apply_failures, 1);
+        counter_add(&reloader->stats.apply_failures, 1);
         log_error("Failed to read or write the Prometheus configuration files", LOG_ERR(&err));
     }
 
-    ok = ok && (str_eq(buf_view(&content), buf_view(&r->content)) || trigger_reload(r));
+    ok = ok &&
+         (str_eq(buf_view(&content), buf_view(&reloader->content)) || trigger_reload(reloader));
 
     /* After a failure, the next attempt reloads even if the files were reverted. */
-    buf_reset(&r->content);
+    buf_reset(&reloader->content);
     if (ok)
-        buf_str(&r->content, buf_view(&content));
+        buf_str(&reloader->content, buf_view(&content));
     buf_deinit(&content);
     return ok;
 }
 
 static int64_t poll_files(void *arg)
 {
-    struct reloader *r = arg;
+    struct reloader *reloader = arg;
     struct buf current = { 0 };
-    struct err ignored; /* apply() logs the error. */
-    const bool same = walk_all(r, add_file_stat, &current, &ignored) &&
-                      str_eq(buf_view(&current), buf_view(&r->file_stats));
+    struct err ignored; /* reload_if_changed() logs the error. */
+    const bool same = walk_all(reloader, add_file_stat, &current, &ignored) &&
+                      str_eq(buf_view(&current), buf_view(&reloader->file_stats));
 
     bool ok = true;
-    if (!same || clock_mono().ms >= r->next_apply.ms) {
-        ok = apply(r);
-        r->next_apply = mono_add(clock_mono(), r->o.watch_ms);
-        buf_reset(&r->file_stats);
+    if (!same || clock_mono().ms >= reloader->next_apply.ms) {
+        ok = reload_if_changed(reloader);
+        reloader->next_apply = mono_add(clock_mono(), reloader->options.watch_ms);
+        buf_reset(&reloader->file_stats);
         if (ok)
-            buf_str(&r->file_stats, buf_view(&current));
+            buf_str(&reloader->file_stats, buf_view(&current));
     }
 
     buf_deinit(&current);
-    return ok ? POLL_INTERVAL_MS : r->o.retry_ms;
+    return ok ? POLL_INTERVAL_MS : reloader->options.retry_ms;
 }
 
-bool reloader_start(struct reloader *r, struct err *err)
+bool reloader_start(struct reloader *reloader, struct err *err)
 {
-    return !r || periodic_task_start(&r->periodic, "reload", poll_files, r, err);
+    return !reloader ||
+           periodic_task_start(&reloader->periodic, "reload", poll_files, reloader, err);
 }
 
-void reloader_stop(struct reloader *r)
+void reloader_stop(struct reloader *reloader)
 {
-    if (!r)
+    if (!reloader)
         return;
-    periodic_task_stop(&r->periodic);
-    buf_deinit(&r->file_stats);
-    buf_deinit(&r->content);
+    periodic_task_stop(&reloader->periodic);
+    buf_deinit(&reloader->file_stats);
+    buf_deinit(&reloader->content);
 }
 
-struct reloader *reloader_new(struct arena *a, const struct reloader_options *o)
+struct reloader *reloader_new(struct arena *a, const struct reloader_options *options)
 {
-    if (o->config_file.n == 0 && o->rule_dirs.n == 0)
+    if (options->config_file.n == 0 && options->rule_dirs.n == 0)
         return NULL;
-    struct reloader *r = ARENA_NEW(a, struct reloader);
-    r->o = *o;
-    r->next_apply = mono_add(clock_mono(), o->watch_ms);
-    metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
-    return r;
+    struct reloader *reloader = ARENA_NEW(a, struct reloader);
+    reloader->options = *options;
+    reloader->next_apply = mono_add(clock_mono(), options->watch_ms);
+    metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &reloader->stats, NULL,
+                        NULL);
+    return reloader;
 }

@@ -25,12 +25,12 @@ struct reloader_options {
 struct reloader;
 
 /* Creates a reloader in the arena, or returns NULL if there is nothing to watch. */
-struct reloader *reloader_new(struct arena *a, const struct reloader_options *o);
+struct reloader *reloader_new(struct arena *a, const struct reloader_options *options);
 
-/* Starts watching the files, and fails if the thread cannot be created. r may be NULL. */
-MUST_CHECK bool reloader_start(struct reloader *r, struct err *err);
+/* Starts watching the files, and fails if the thread cannot be created. reloader may be NULL. */
+MUST_CHECK bool reloader_start(struct reloader *reloader, struct err *err);
 
-/* Ends the thread. The caller must first cancel the requests of `api`. r may be NULL. */
-void reloader_stop(struct reloader *r);
+/* Ends the thread. The caller must first cancel the requests of `api`. reloader may be NULL. */
+void reloader_stop(struct reloader *reloader);
 
 #endif

@@ -14,7 +14,7 @@
 
 /* ---- running ---- */
 
-void role_context_init(struct role_context *c, const struct command_line *cl,
+void role_context_init(struct role_context *context, const struct command_line *command_line,
                        const struct reload_options *reload)
 {
     struct runtime_options options = { 0 };
@@ -22,24 +22,24 @@ void role_context_init(struct role_context *c, const struct command_line *cl,
         options.reload = *reload;
 
     crypto_init();
-    *c = (struct role_context){ .options = cl->values,
-                                .arena = cl->arena,
-                                .runtime = runtime_new(&options),
-                                .watchdog = query_watchdog_new() };
-    c->registry = runtime_registry(c->runtime);
+    *context = (struct role_context){ .options = command_line->values,
+                                      .arena = command_line->arena,
+                                      .runtime = runtime_new(&options),
+                                      .watchdog = query_watchdog_new() };
+    context->registry = runtime_registry(context->runtime);
 }
 
-void role_context_deinit(struct role_context *c)
+void role_context_deinit(struct role_context *context)
 {
-    query_watchdog_free(c->watchdog);
-    runtime_free(c->runtime);
+    query_watchdog_free(context->watchdog);
+    runtime_free(context->runtime);
 }
 
-int role_run(struct role_context *c, struct runtime_mode mode)
+int role_run(struct role_context *context, struct runtime_mode mode)
 {
-    mode.sandbox = c->options->sandbox;
+    mode.sandbox = context->options->sandbox;
     mode.failure_message = FAILURE_MESSAGE;
-    return runtime_run(c->runtime, &mode);
+    return runtime_run(context->runtime, &mode);
 }
 
 int role_report_failure(const struct err *err)
@@ -48,18 +48,18 @@ int role_report_failure(const struct err *err)
     return 1;
 }
 
-void role_set_ready(struct role_context *c, bool ready)
+void role_set_ready(struct role_context *context, bool ready)
 {
-    if (runtime_is_quitting(c->runtime) || atomic_exchange(&c->ready, ready) == ready)
+    if (runtime_is_quitting(context->runtime) || atomic_exchange(&context->ready, ready) == ready)
         return;
     log_info("Readiness status changed", LOG_CSTR("status", ready ? "ready" : "not-ready"));
     if (ready)
         (void)systemd_notify(STR("READY=1"));
 }
 
-bool role_is_ready(const struct role_context *c)
+bool role_is_ready(const struct role_context *context)
 {
-    return atomic_load(&c->ready) && !runtime_is_quitting(c->runtime);
+    return atomic_load(&context->ready) && !runtime_is_quitting(context->runtime);
 }
 
 static bool become_ready(void *context, struct err *err)
@@ -69,9 +69,9 @@ static bool become_ready(void *context, struct err *err)
     return true;
 }
 
-struct component role_ready_component(struct role_context *c)
+struct component role_ready_component(struct role_context *context)
 {
-    return (struct component){ c, .serve = become_ready };
+    return (struct component){ context, .serve = become_ready };
 }
 
 /* ---- flag values ---- */
@@ -95,55 +95,57 @@ struct str_list role_split_lists(struct arena *a, const struct str_list *lists)
     size_t n = 0, commas = 0;
     for (size_t i = 0; i < lists->n; i++)
         for (size_t k = 0; k < lists->v[i].n; k++)
-            commas += lists->v[i].p[k] == ',';
+            if (lists->v[i].p[k] == ',')
+                commas++;
 
-    struct str *v = arena_alloc_array(a, lists->n + commas, sizeof *v), part;
+    struct str *values = arena_alloc_array(a, lists->n + commas, sizeof *values), part;
     for (size_t i = 0; i < lists->n; i++)
         for (struct str rest = lists->v[i]; str_split(&rest, ',', &part);)
             if (str_trim(part).n)
-                v[n++] = str_trim(part);
-    return (struct str_list){ v, n };
+                values[n++] = str_trim(part);
+    return (struct str_list){ values, n };
 }
 
-bool role_text(struct arena *a, const char *flag, struct str text, struct str file, struct str *out,
-               struct err *err)
+bool role_read_text(struct arena *a, const char *flag, struct str text, struct str file,
+                    struct str *out, struct err *err)
 {
-    struct buf b = { 0 };
+    struct buf contents = { 0 };
     if (text.n && file.n)
         return err_set(err, ERR_INVALID, "both --%s and --%s-file are given", flag, flag);
-    buf_str(&b, text);
-    bool ok = !file.n || fs_read_file(fs_posix(), file, TEXT_BYTES_MAX, &b, err);
-    *out = arena_str_take(a, &b);
+    buf_str(&contents, text);
+    bool ok = !file.n || fs_read_file(fs_posix(), file, TEXT_BYTES_MAX, &contents, err);
+    *out = arena_str_take(a, &contents);
     return ok || err_wrap(err, "--%s-file", flag);
 }
 
-bool role_text_expanded(struct arena *a, const char *flag, struct str text, struct str file,
-                        struct str *out, struct err *err)
+bool role_read_text_expanded(struct arena *a, const char *flag, struct str text, struct str file,
+                             struct str *out, struct err *err)
 {
-    struct buf b = { 0 };
-    bool ok = role_text(a, flag, text, file, out, err) &&
-              (objstore_expand(*out, env_get, &b, err) || err_wrap(err, "--%s", flag));
-    *out = arena_str_take(a, &b);
+    struct buf contents = { 0 };
+    bool ok = role_read_text(a, flag, text, file, out, err) &&
+              (objstore_expand(*out, env_get, &contents, err) || err_wrap(err, "--%s", flag));
+    *out = arena_str_take(a, &contents);
     return ok;
 }
 
-bool role_time(const char *flag, struct str text, int64_t *t, bool *moves, struct err *err)
+bool role_parse_time(const char *flag, struct str text, int64_t *time_ms, bool *is_relative,
+                     struct err *err)
 {
-    struct wire_time at;
+    struct wire_time timestamp;
     int32_t offset;
     int64_t ms;
-    bool back = text.n > 0 && text.p[0] == '-';
+    bool is_negative = text.n > 0 && text.p[0] == '-';
     struct err ignored;
-    *moves = !rfc3339_parse(text, &at, &offset);
-    if (!*moves) {
-        *t = wire_time_to_ms(at);
+    *is_relative = !rfc3339_parse(text, &timestamp, &offset);
+    if (!*is_relative) {
+        *time_ms = wire_time_to_ms(timestamp);
         return true;
     }
 
-    if (!duration_parse(back ? str_from(text, 1) : text, &ms, &ignored))
+    if (!duration_parse(is_negative ? str_from(text, 1) : text, &ms, &ignored))
         return err_set(err, ERR_INVALID,
                        "--%s: \"%.*s\" is neither a time (RFC 3339) nor a duration", flag,
                        STR_ARG(text));
-    *t = back ? -ms : ms;
+    *time_ms = is_negative ? -ms : ms;
     return true;
 }

@@ -25,9 +25,9 @@
 /* ---- the table ---- */
 
 struct role {
-    const char *name;            /* the first word of the command line */
-    const char *help;            /* a one-line summary, a blank line, then details */
-    const struct command *flags; /* a command without a name */
+    const char *name;            /* The first word of the command line. */
+    const char *help;            /* A one-line summary, a blank line, then details. */
+    const struct command *flags; /* A command without a name. */
 
     /* The size of the options struct, which begins with struct role_options. */
     size_t options_bytes;
@@ -133,26 +133,26 @@ struct role_context {
 
 /* Creates the runtime. `reload` describes what SIGHUP loads, and is NULL in a role without reloads.
  */
-void role_context_init(struct role_context *c, const struct command_line *cl,
+void role_context_init(struct role_context *context, const struct command_line *command_line,
                        const struct reload_options *reload);
 
 /* Frees the runtime. */
-void role_context_deinit(struct role_context *c);
+void role_context_deinit(struct role_context *context);
 
 /* Runs the mode, in the sandbox if --sandbox is set, and returns the exit code. The caller leaves
  * the `sandbox` and `failure_message` fields unset. */
-int role_run(struct role_context *c, struct runtime_mode mode);
+int role_run(struct role_context *context, struct runtime_mode mode);
 
 /* Logs an error that occurred before role_run(), and returns the exit code. */
 int role_report_failure(const struct err *err);
 
 /* Sets the result of the readiness probe, which is initially false. Once the shutdown has been
  * requested, the probe always fails. May be called on any thread. */
-void role_set_ready(struct role_context *c, bool ready);
-bool role_is_ready(const struct role_context *c);
+void role_set_ready(struct role_context *context, bool ready);
+bool role_is_ready(const struct role_context *context);
 
 /* Returns a component that makes the role ready as soon as those before it are serving. */
-struct component role_ready_component(struct role_context *c);
+struct component role_ready_component(struct role_context *context);
 
 /* ---- flag values ---- */
 
@@ -171,16 +171,16 @@ struct str_list role_split_lists(struct arena *a, const struct str_list *lists);
 
 /* Returns, in the arena, the value of --FLAG or the contents of the file that --FLAG-file names.
  * The result is empty if neither is given. Fails with ERR_INVALID if both are. */
-MUST_CHECK bool role_text(struct arena *a, const char *flag, struct str text, struct str file,
-                          struct str *out, struct err *err);
+MUST_CHECK bool role_read_text(struct arena *a, const char *flag, struct str text, struct str file,
+                               struct str *out, struct err *err);
 
-/* Like role_text(), but also replaces each $(NAME) from the environment. */
-MUST_CHECK bool role_text_expanded(struct arena *a, const char *flag, struct str text,
-                                   struct str file, struct str *out, struct err *err);
+/* Like role_read_text(), but also replaces each $(NAME) from the environment. */
+MUST_CHECK bool role_read_text_expanded(struct arena *a, const char *flag, struct str text,
+                                        struct str file, struct str *out, struct err *err);
 
 /* Parses a time flag into milliseconds. It is either an RFC 3339 timestamp or a duration such as
- * "-2w". For a duration, *moves is set and *t is relative to the current time. */
-MUST_CHECK bool role_time(const char *flag, struct str text, int64_t *t, bool *moves,
-                          struct err *err);
+ * "-2w". For a duration, *is_relative is set and *time_ms is relative to the current time. */
+MUST_CHECK bool role_parse_time(const char *flag, struct str text, int64_t *time_ms,
+                                bool *is_relative, struct err *err);
 
 #endif

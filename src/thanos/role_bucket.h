@@ -31,16 +31,17 @@ struct role_bucket {
 
 /* Opens the bucket and registers its metrics under the component name `name`. The registry must
  * outlive it. Fails with ERR_INVALID unless exactly one flag supplies a valid configuration. */
-MUST_CHECK bool role_bucket_open(struct role_bucket *b, const struct role_bucket_options *o,
+MUST_CHECK bool role_bucket_open(struct role_bucket *bucket,
+                                 const struct role_bucket_options *options,
                                  struct metric_registry *registry, const char *name,
                                  int concurrency, struct err *err);
 
 /* Returns the directory of a FILESYSTEM bucket, for the sandbox. The result is empty for other types
  * and if no bucket is open. */
-struct str role_bucket_dir(const struct role_bucket *b);
+struct str role_bucket_dir(const struct role_bucket *bucket);
 
 /* Closes the bucket. No call on it may be in progress. */
-void role_bucket_close(struct role_bucket *b);
+void role_bucket_close(struct role_bucket *bucket);
 
 /* Runs small reads on up to `concurrency` threads. Its argument is the struct role_bucket. */
 bucket_parallel role_bucket_parallel;
@@ -55,10 +56,13 @@ struct role_selector {
     struct relabel_rule *rules;
     size_t count;
 };
-MUST_CHECK bool role_selector_read(struct role_selector *s, struct str text, struct str file,
+
+/* Parses the rules from the value of one of the two flags. The caller releases the selector, even
+ * after a failure. */
+MUST_CHECK bool role_selector_read(struct role_selector *selector, struct str text, struct str file,
                                    struct err *err);
 
 /* Frees the selector, which may also be merely zeroed. */
-void role_selector_release(struct role_selector *s);
+void role_selector_release(struct role_selector *selector);
 
 #endif

@@ -61,7 +61,7 @@ struct role_grpc {
 };
 
 /* Returns a component that listens from the serve phase until the drain phase. */
-struct component role_grpc_component(struct role_grpc *g);
+struct component role_grpc_component(struct role_grpc *grpc);
 
 /* The callbacks of that component, for a role that starts listening later. Their argument is the
  * struct role_grpc. Starting fails if a flag is invalid or the address cannot be bound. Stopping

@@ -15,36 +15,37 @@
 
 /* ---- listener ---- */
 
-static void serve_metrics(const struct role_http *h, struct http_exchange *x)
+static void serve_metrics(const struct role_http *http, struct http_exchange *exchange)
 {
-    struct expfmt_choice choice = expfmt_negotiate(http_request_header(&x->request, STR("Accept")));
-    x->response.status = 200;
-    http_response_set_header(&x->response, STR("Content-Type"), choice.content_type);
-    expfmt_write(&x->response.body, h->context->registry);
-    http_response_compress(&x->request, &x->response);
+    struct expfmt_choice choice =
+        expfmt_negotiate(http_request_header(&exchange->request, STR("Accept")));
+    exchange->response.status = 200;
+    http_response_set_header(&exchange->response, STR("Content-Type"), choice.content_type);
+    expfmt_write(&exchange->response.body, http->context->registry);
+    http_response_compress(&exchange->request, &exchange->response);
 }
 
-static void serve_probe(struct http_exchange *x, bool ok)
+static void serve_probe(struct http_exchange *exchange, bool ok)
 {
-    http_response_text(&x->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
+    http_response_text(&exchange->response, ok ? 200 : 503, STR("text/plain; charset=utf-8"),
                        ok ? STR("OK") : STR("NOT OK"));
 }
 
-static void serve_healthy(const struct role_http *h, struct http_exchange *x)
+static void serve_healthy(const struct role_http *http, struct http_exchange *exchange)
 {
-    (void)h;
-    serve_probe(x, true);
+    (void)http;
+    serve_probe(exchange, true);
 }
 
-static void serve_ready(const struct role_http *h, struct http_exchange *x)
+static void serve_ready(const struct role_http *http, struct http_exchange *exchange)
 {
-    serve_probe(x, role_is_ready(h->context));
+    serve_probe(exchange, role_is_ready(http->context));
 }
 
-static void serve_not_found(const struct role_http *h, struct http_exchange *x)
+static void serve_not_found(const struct role_http *http, struct http_exchange *exchange)
 {
-    (void)h;
-    http_respond_not_found(&x->response);
+    (void)http;
+    http_respond_not_found(&exchange->response);
 }
 
 /* As in Thanos, these paths accept every method and lie outside the route prefix. */
@@ -63,88 +64,89 @@ static const struct own_route no_route = { .serve = serve_not_found,
                                            .class = CLASS_READ };
 
 /* Returns the route of a request, or NULL if it belongs to the router. */
-static const struct own_route *find_own_route(const struct role_http *h,
-                                              const struct http_exchange *x)
+static const struct own_route *find_own_route(const struct role_http *http,
+                                              const struct http_exchange *exchange)
 {
     for (size_t i = 0; i < ARRAY_LEN(own_routes); i++)
-        if (str_eq(x->request.path, own_routes[i].path))
+        if (str_eq(exchange->request.path, own_routes[i].path))
             return &own_routes[i];
-    return h->router ? NULL : &no_route;
+    return http->router ? NULL : &no_route;
 }
 
-static enum request_class admit(void *arg, struct http_exchange *x)
+static enum request_class admit(void *arg, struct http_exchange *exchange)
 {
-    const struct role_http *h = arg;
-    const struct own_route *route = find_own_route(h, x);
+    const struct role_http *http = arg;
+    const struct own_route *route = find_own_route(http, exchange);
     if (!route)
-        return web_access_admit(h->router, x);
-    if (access_permits(&x->access, route->roles))
+        return web_access_admit(http->router, exchange);
+    if (access_permits(&exchange->access, route->roles))
         return route->class;
-    access_respond_denied(&x->access, route->roles, &x->response);
+    access_respond_denied(&exchange->access, route->roles, &exchange->response);
     return CLASS_NONE;
 }
 
-static void handle(void *arg, struct http_exchange *x)
+static void handle(void *arg, struct http_exchange *exchange)
 {
-    const struct role_http *h = arg;
-    const struct own_route *route = find_own_route(h, x);
+    const struct role_http *http = arg;
+    const struct own_route *route = find_own_route(http, exchange);
     if (!route) {
-        web_access_serve(h->router, x);
+        web_access_serve(http->router, exchange);
         return;
     }
-    route->serve(h, x);
-    http_exchange_finish(x);
+    route->serve(http, exchange);
+    http_exchange_finish(exchange);
 }
 
-static void audit_rejection(void *arg, struct http_exchange *x)
+static void audit_rejection(void *arg, struct http_exchange *exchange)
 {
-    const struct role_http *h = arg;
-    if (h->router)
-        web_access_rejected(h->router, x);
+    const struct role_http *http = arg;
+    if (http->router)
+        web_access_rejected(http->router, exchange);
 }
 
 static bool start_listener(void *arg, struct err *err)
 {
-    struct role_http *h = arg;
-    const struct role_options *o = h->context->options;
-    h->context->access = web_access_open(fs_posix(), o->http_config, err);
-    if (!h->context->access)
+    struct role_http *http = arg;
+    const struct role_options *options = http->context->options;
+    http->context->access = web_access_open(fs_posix(), options->http_config, err);
+    if (!http->context->access)
         return err_wrap(err, "--http.config");
 
-    const struct http_listener listener = { .address = o->http_address, .fd = -1 };
+    const struct http_listener listener = { .address = options->http_address, .fd = -1 };
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
-                                               .hooks = web_access_hooks(h->context->access),
+                                               .hooks = web_access_hooks(http->context->access),
                                                .handle = handle,
                                                .rejected = audit_rejection,
-                                               .arg = h,
+                                               .arg = http,
                                                .admit = admit };
-    h->server = http_server_new(&config, err);
-    if (!h->server || !http_server_start(h->server, err))
+    http->server = http_server_new(&config, err);
+    if (!http->server || !http_server_start(http->server, err))
         return false;
 
     log_info("Listening for HTTP requests", LOG_CSTR("service", "http/server"),
-             LOG_STR("address", http_server_address(h->server, 0)));
+             LOG_STR("address", http_server_address(http->server, 0)));
     return true;
 }
 
 static void drain_listener(void *arg)
 {
-    struct role_http *h = arg;
-    if (h->server)
-        (void)http_server_stop(h->server, h->context->options->http_grace_ms);
+    struct role_http *http = arg;
+    if (http->server)
+        (void)http_server_stop(http->server, http->context->options->http_grace_ms);
 }
 
 static void free_listener(void *arg)
 {
-    struct role_http *h = arg;
-    http_server_free(h->server);
-    web_access_close(h->context->access);
+    struct role_http *http = arg;
+    http_server_free(http->server);
+    web_access_close(http->context->access);
 }
 
-struct component role_http_component(struct role_http *h)
+struct component role_http_component(struct role_http *http)
 {
-    return (struct component){ h, start_listener, .drain = drain_listener, .free = free_listener };
+    return (struct component){ http, start_listener, .drain = drain_listener,
+                               .free = free_listener };
 }
 
 /* ---- API and web UI ---- */
@@ -172,7 +174,7 @@ static void observe_request(void *arg, const struct str labels[3], double second
         { STR_INIT("status/flags"), STR_INIT("status_flags") },
         { STR_INIT("status/runtimeinfo"), STR_INIT("status_runtime") },
     };
-    const struct role_web *w = arg;
+    const struct role_web *web = arg;
     const struct str base = STR("/api/v1/");
     if (!str_starts(labels[0], base))
         return;
@@ -181,50 +183,50 @@ static void observe_request(void *arg, const struct str labels[3], double second
     for (size_t i = 0; i < ARRAY_LEN(renamed); i++)
         if (str_eq(values[0], renamed[i].route))
             values[0] = renamed[i].handler;
-    counter_add_shared(metric_vec_counter(w->requests, values), 1);
-    histogram_observe(metric_vec_histogram(w->durations, values), seconds);
+    counter_add_shared(metric_vec_counter(web->requests, values), 1);
+    histogram_observe(metric_vec_histogram(web->durations, values), seconds);
 }
 
-void role_web_init(struct role_web *w, struct role_context *context, const struct command *flags,
+void role_web_init(struct role_web *web, struct role_context *context, const struct command *flags,
                    struct str prefix, bool no_cors, const struct str_list *features)
 {
     const struct str_list names = role_split_lists(context->arena, features);
-    w->api = (struct api_v1){ .status.registry = context->registry,
-                              .run = api_queries_run,
-                              .run_arg = &w->queries,
-                              .no_cors = no_cors,
-                              .status.version = STR(VERSION_OF_PROMETHEUS),
-                              .status.started = clock_wall() };
+    web->api = (struct api_v1){ .status.registry = context->registry,
+                                .run = api_queries_run,
+                                .run_arg = &web->queries,
+                                .no_cors = no_cors,
+                                .status.version = STR(VERSION_OF_PROMETHEUS),
+                                .status.started = clock_wall() };
     for (size_t i = 0; i < names.n; i++) {
         if (!promql_feature(names.v[i]))
             log_warn("Ignoring feature that has no effect in this component",
                      LOG_STR("feature", names.v[i]));
-        w->api.query.features |= promql_feature(names.v[i]);
+        web->api.query.features |= promql_feature(names.v[i]);
     }
 
-    w->api.status.flags =
-        flag_values(context->arena, flags, context->options, &w->api.status.flags_count);
-    w->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);
-    w->api.query.monitor = query_log_monitor(w->queries.log);
+    web->api.status.flags =
+        flag_values(context->arena, flags, context->options, &web->api.status.flags_count);
+    web->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);
+    web->api.query.monitor = query_log_monitor(web->queries.log);
 
-    w->router = (struct web){ .v1 = &w->api,
-                              .control = &w->control,
-                              .get_limit = INT32_MAX,
-                              .observe = observe_request,
-                              .observe_arg = w,
-                              .registry = context->registry,
-                              .version = STR(TOCSIN_VERSION),
-                              .prefix = web_prefix(context->arena, prefix) };
-    metric_stats_init(web_metrics, web_metrics_count, &w->router.stats);
-    metric_stats_init(request_metrics, ARRAY_LEN(request_metrics), w);
-    metric_registry_add(context->registry, request_metrics, ARRAY_LEN(request_metrics), w, NULL,
+    web->router = (struct web){ .v1 = &web->api,
+                                .control = &web->control,
+                                .get_limit = INT32_MAX,
+                                .observe = observe_request,
+                                .observe_arg = web,
+                                .registry = context->registry,
+                                .version = STR(TOCSIN_VERSION),
+                                .prefix = web_prefix(context->arena, prefix) };
+    metric_stats_init(web_metrics, web_metrics_count, &web->router.stats);
+    metric_stats_init(request_metrics, ARRAY_LEN(request_metrics), web);
+    metric_registry_add(context->registry, request_metrics, ARRAY_LEN(request_metrics), web, NULL,
                         NULL);
-    web_open(&w->router);
+    web_open(&web->router);
 }
 
-void role_web_deinit(struct role_web *w)
+void role_web_deinit(struct role_web *web)
 {
-    query_log_free(w->queries.log);
-    metric_stats_deinit(request_metrics, ARRAY_LEN(request_metrics), w);
-    metric_stats_deinit(web_metrics, web_metrics_count, &w->router.stats);
+    query_log_free(web->queries.log);
+    metric_stats_deinit(request_metrics, ARRAY_LEN(request_metrics), web);
+    metric_stats_deinit(web_metrics, web_metrics_count, &web->router.stats);
 }

@@ -21,7 +21,7 @@ struct role_http {
 /* Returns the component that listens on --http-address. It serves requests from its start, so it
  * must follow the components that the router uses. At shutdown, it waits up to --http-grace-period
  * for the requests in progress. */
-struct component role_http_component(struct role_http *h);
+struct component role_http_component(struct role_http *http);
 
 /* The Prometheus HTTP API and the web UI, for roles that serve them. */
 struct role_web {
@@ -34,10 +34,10 @@ struct role_web {
 
 /* Initializes the fields that all roles set alike. `flags` is the table that filled the options of
  * the role. */
-void role_web_init(struct role_web *w, struct role_context *context, const struct command *flags,
+void role_web_init(struct role_web *web, struct role_context *context, const struct command *flags,
                    struct str prefix, bool no_cors, const struct str_list *features);
 
 /* Call this after the HTTP server and the queries have stopped. */
-void role_web_deinit(struct role_web *w);
+void role_web_deinit(struct role_web *web);
 
 #endif

@@ -35,7 +35,10 @@
 #define ALERT_BATCH_SIZE     100
 #define DRAIN_MS             10000
 
-struct rule_options_given {
+/* The WAL that is kept for a remote write endpoint that has fallen behind. */
+#define STATELESS_WAL_BYTES_MAX (UINT64_C(4) << 30)
+
+struct rule_flags {
     struct role_options common;
     struct role_grpc_options grpc;
     struct role_web_options web;
@@ -57,7 +60,7 @@ struct rule_options_given {
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
-    ROLE_FLAG(struct rule_options_given, kind, field, name, fallback, help, __VA_ARGS__)
+    ROLE_FLAG(struct rule_flags, kind, field, name, fallback, help, __VA_ARGS__)
 static const struct flag flags[] = {
     FLAGS_HEADING("Rules"),
     F(STRS, rule_files, "rule-file", "rules/",
@@ -158,7 +161,7 @@ static const struct flag flags[] = {
     F(STR, write_config, "remote-write.config", "", "Inline form of --remote-write.config-file.",
       .secret = true, .placeholder = "YAML"),
 
-    ROLE_BUCKET_FLAGS(struct rule_options_given, bucket),
+    ROLE_BUCKET_FLAGS(struct rule_flags, bucket),
     F(BOOL, upload_compacted, "shipper.upload-compacted", "false",
       "Also upload compacted blocks that are in --data-dir, unless they overlap blocks in the "
       "bucket."),
@@ -170,10 +173,10 @@ static const struct flag flags[] = {
       "Set to SHA256 to record a checksum of each uploaded file in meta.json.",
       .choices = ",SHA256"),
 
-    ROLE_GRPC_FLAGS(struct rule_options_given, grpc),
+    ROLE_GRPC_FLAGS(struct rule_flags, grpc),
 
-    ROLE_FLAGS(struct rule_options_given, common),
-    ROLE_WEB_FLAGS(struct rule_options_given, web),
+    ROLE_FLAGS(struct rule_flags, common),
+    ROLE_WEB_FLAGS(struct rule_flags, web),
 
     /* The help lists inactive flags under a heading of their own. */
     F(STR, external_prefix, "web.external-prefix", "", "The links of the web UI are relative.",
@@ -207,7 +210,7 @@ struct ruler_stats {
     struct gauge reload_ok, reload_time;
     struct metric_vec *loaded;
 };
-static const struct metric_desc descs[] = {
+static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct ruler_stats, reload_ok, "thanos_rule_config_last_reload_successful",
            "1 if the latest attempt to load the rule files succeeded, 0 if the previous rules are "
            "still in use."),
@@ -219,7 +222,7 @@ static const struct metric_desc descs[] = {
 };
 
 /* The ruler uses service discovery only to find Alertmanagers. */
-static const struct metric_desc discovery_descs[] = {
+static const struct metric_desc discovery_metrics[] = {
     METRIC(COUNTER, struct discovery_stats, dns_lookups,
            "thanos_rule_alertmanagers_dns_lookups_total",
            "Alertmanager names that the ruler tried to resolve."),
@@ -229,7 +232,7 @@ static const struct metric_desc discovery_descs[] = {
 };
 
 struct rule_role {
-    const struct rule_options_given *o;
+    const struct rule_flags *options;
     struct role_context context;
     struct role_http http;
     struct role_bucket bucket;
@@ -243,7 +246,7 @@ struct rule_role {
 
     /* Remote write is configured, so the TSDB keeps only the state of pending alerts. */
     bool is_stateless;
-    struct remote_write_service *sending;
+    struct remote_write_service *remote_write;
     struct discovery_stats *discovery;
     struct alert_delivery *delivery;
     struct rules_thread *rules;
@@ -256,66 +259,68 @@ struct rule_role {
 
 /* ---- metrics ---- */
 
-static void count_group(void *arg, const struct rule_group_view *g)
+static void count_group(void *arg, const struct rule_group_view *group)
 {
-    const struct str label_values[] = { g->file, g->name, g->partial ? STR("warn") : STR("abort") };
-    gauge_set(metric_vec_gauge(arg, label_values), (double)g->rules_count);
+    const struct str label_values[] = { group->file, group->name,
+                                        group->partial ? STR("warn") : STR("abort") };
+    gauge_set(metric_vec_gauge(arg, label_values), (double)group->rules_count);
 }
 
 static void count_rules(void *stats, void *arg)
 {
-    const struct rule_role *r = arg;
+    const struct rule_role *role = arg;
     const struct rule_reader reader = { .arg = ((struct ruler_stats *)stats)->loaded,
                                         .group = count_group };
-    struct rule_list *l = r->rules ? rules_thread_list(r->rules) : NULL;
+    struct rule_list *groups = role->rules ? rules_thread_list(role->rules) : NULL;
     metric_vec_clear(reader.arg);
-    for (size_t i = 0; l && i < l->n; i++)
-        rule_group_read(l->v[i], &reader);
-    rule_list_release(l);
+    for (size_t i = 0; groups && i < groups->n; i++)
+        rule_group_read(groups->v[i], &reader);
+    rule_list_release(groups);
 }
 
 /* ---- HTTP ---- */
 
-static const struct config *config_now(void *arg)
+static const struct config *active_config(void *arg)
 {
     return reload_config(runtime_reload(((struct rule_role *)arg)->context.runtime));
 }
 
-static void handle_control(void *arg, struct api_op *q)
+static void handle_control(void *arg, struct api_op *op)
 {
-    struct rule_role *r = arg;
-    if (q->type == API_RELOAD) {
-        reload_request(runtime_reload(r->context.runtime), q);
+    struct rule_role *role = arg;
+    if (op->type == API_RELOAD) {
+        reload_request(runtime_reload(role->context.runtime), op);
         return;
     }
-    q->ok = err_set(&q->err, ERR_UNAVAILABLE, "this operation is not supported by a ruler");
-    q->done(q);
+    op->ok = err_set(&op->err, ERR_UNAVAILABLE, "this operation is not supported by a ruler");
+    op->done(op);
 }
 
 /* ---- StoreAPI ---- */
 
-static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
-                       struct store_part **v, size_t *n, struct strs *warnings, struct err *err)
+static bool open_parts(void *arg, struct arena *a, const struct store_request *request,
+                       struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
-    struct rule_role *r = arg;
+    struct rule_role *role = arg;
     struct store_part *part = ARENA_NEW(a, struct store_part);
     (void)warnings;
-    part->external = r->labels;
-    *v = part;
+    part->external = role->labels;
+    *parts = part;
     *n = 1;
-    return storage_querier(r->web.api.tsdb.storage, a, q->mint, q->maxt, &part->querier, err);
+    return storage_querier(role->web.api.tsdb.storage, a, request->mint, request->maxt,
+                           &part->querier, err);
 }
 
-static void get_info(void *arg, struct arena *a, struct store_info *out)
+static void describe_store(void *arg, struct arena *a, struct store_info *out)
 {
-    struct rule_role *r = arg;
+    struct rule_role *role = arg;
     struct store_span *span = ARENA_NEW(a, struct store_span);
-    if (r->is_stateless) {
+    if (role->is_stateless) {
         *out = (struct store_info){ .component = STR("rule"), .has_rules = true };
         return;
     }
-    *span = (struct store_span){ .labels = r->labels, .maxt = INT64_MAX };
-    if (!storage_start_time(r->web.api.tsdb.storage, &span->mint))
+    *span = (struct store_span){ .labels = role->labels, .maxt = INT64_MAX };
+    if (!storage_start_time(role->web.api.tsdb.storage, &span->mint))
         span->mint = INT64_MIN;
     *out = (struct store_info){ .component = STR("rule"),
                                 .spans = span,
@@ -331,9 +336,9 @@ static void get_info(void *arg, struct arena *a, struct store_info *out)
 static bool get_local_api(void *arg, struct arena *a, struct str path, struct str *data,
                           struct labels *external, struct err *err)
 {
-    struct rule_role *r = arg;
-    *external = r->labels;
-    return local_api_get(&r->web.api, NULL, a, path, data, err);
+    struct rule_role *role = arg;
+    *external = role->labels;
+    return local_api_get(&role->web.api, NULL, a, path, data, err);
 }
 
 /* ---- flags ---- */
@@ -344,91 +349,95 @@ static bool read_input(struct arena *a, const char *flag, struct str text, struc
 {
     out->name = file.n ? arena_printf(a, "--%s-file: %.*s", flag, STR_ARG(file))
                        : arena_printf(a, "--%s", flag);
-    return role_text_expanded(a, flag, text, file, &out->yaml, err);
+    return role_read_text_expanded(a, flag, text, file, &out->yaml, err);
 }
 
-static bool read_queriers(struct rule_role *r, struct ruler_peers_list *out, struct err *err)
+/* Lists the queriers from --query.config, or else from the individual flags. */
+static bool read_queriers(struct rule_role *role, struct ruler_peers_list *out, struct err *err)
 {
-    const struct rule_options_given *o = r->o;
+    const struct rule_flags *options = role->options;
     struct ruler_input input;
-    if (!read_input(r->context.arena, "query.config", o->query_config, o->query_config_file, &input,
-                    err))
+    if (!read_input(role->context.arena, "query.config", options->query_config,
+                    options->query_config_file, &input, err))
         return false;
 
-    if (input.yaml.n && (o->queries.n || o->query_files.n || o->grpc_queries.n))
+    if (input.yaml.n && (options->queries.n || options->query_files.n || options->grpc_queries.n))
         return err_set(err, ERR_INVALID,
                        "--query/--query.sd-files/--grpc-query-endpoint and --query.config* "
                        "parameters cannot be defined at the same time");
     if (input.yaml.n)
-        return ruler_queriers_read(r->context.arena, &r->queriers_doc, input.yaml, out, err) ||
+        return ruler_queriers_read(role->context.arena, &role->queriers_doc, input.yaml, out,
+                                   err) ||
                ruler_input_error(&input, err);
-    if (o->queries.n == 0 && o->query_files.n == 0 && o->grpc_queries.n == 0)
+    if (options->queries.n == 0 && options->query_files.n == 0 && options->grpc_queries.n == 0)
         return err_set(err, ERR_INVALID, "no query configuration parameter was given");
 
-    out->v = arena_alloc_array(r->context.arena, o->queries.n + 2, sizeof *out->v);
-    for (; out->n < o->queries.n; out->n++) {
-        if (str_among(o->queries.v, out->n, o->queries.v[out->n]))
+    /* Each --query is an entry. The discovery files and the gRPC queriers add one each. */
+    out->v = arena_alloc_array(role->context.arena, options->queries.n + 2, sizeof *out->v);
+    for (; out->n < options->queries.n; out->n++) {
+        if (str_among(options->queries.v, out->n, options->queries.v[out->n]))
             return err_set(err, ERR_INVALID, "Address %.*s is duplicated for --query flag.",
-                           STR_ARG(o->queries.v[out->n]));
-        if (!ruler_querier_parse(r->context.arena, o->queries.v[out->n], &out->v[out->n], err))
+                           STR_ARG(options->queries.v[out->n]));
+        if (!ruler_querier_parse(role->context.arena, options->queries.v[out->n], &out->v[out->n],
+                                 err))
             return false;
     }
 
-    if (o->query_files.n) {
-        struct ruler_files *files = ARENA_NEW(r->context.arena, struct ruler_files);
-        files->files = o->query_files;
+    if (options->query_files.n) {
+        struct ruler_files *files = ARENA_NEW(role->context.arena, struct ruler_files);
+        files->files = options->query_files;
         struct ruler_peers *peers = &out->v[out->n++];
         *peers = (struct ruler_peers){ .scheme = STR("http"), .files = files, .files_count = 1 };
         http_client_config_init(&peers->client.http);
     }
-    if (o->grpc_queries.n)
-        out->v[out->n++] = (struct ruler_peers){ .grpc.addresses = o->grpc_queries };
+    if (options->grpc_queries.n)
+        out->v[out->n++] = (struct ruler_peers){ .grpc.addresses = options->grpc_queries };
     return true;
 }
 
-static bool build_config(struct rule_role *r, struct err *err)
+static bool build_config(struct rule_role *role, struct err *err)
 {
-    const struct rule_options_given *o = r->o;
-    struct arena *a = r->context.arena;
+    const struct rule_flags *options = role->options;
+    struct arena *a = role->context.arena;
     struct ruler_config ruler = {
-        .labels = r->labels,
-        .rule_files = o->rule_files,
-        .interval_ms = o->interval_ns / 1000000,
-        .query_offset_ms = o->offset_ns / 1000000,
-        .alertmanager_urls = o->alertmanagers,
-        .send_timeout_ms = o->alert_timeout_ns / 1000000,
-        .dns_ms = o->alert_dns_ns / 1000000,
-        .dropped = o->label_drop,
+        .labels = role->labels,
+        .rule_files = options->rule_files,
+        .interval_ms = options->interval_ns / 1000000,
+        .query_offset_ms = options->offset_ns / 1000000,
+        .alertmanager_urls = options->alertmanagers,
+        .send_timeout_ms = options->alert_timeout_ns / 1000000,
+        .dns_ms = options->alert_dns_ns / 1000000,
+        .dropped = options->label_drop,
     };
-    if (!read_input(a, "alertmanagers.config", o->alert_config, o->alert_config_file,
+    if (!read_input(a, "alertmanagers.config", options->alert_config, options->alert_config_file,
                     &ruler.alertmanagers, err) ||
-        !read_input(a, "alert.relabel-config", o->relabel, o->relabel_file, &ruler.alert_relabel,
-                    err) ||
-        !read_input(a, "remote-write.config", o->write_config, o->write_config_file,
+        !read_input(a, "alert.relabel-config", options->relabel, options->relabel_file,
+                    &ruler.alert_relabel, err) ||
+        !read_input(a, "remote-write.config", options->write_config, options->write_config_file,
                     &ruler.remote_write, err))
         return false;
 
     if (ruler.alertmanagers.yaml.n == 0 && ruler.alertmanager_urls.n == 0)
         log_warn("No Alertmanager is configured, so alerts from rules are not sent");
-    r->is_stateless = str_trim(ruler.remote_write.yaml).n > 0;
-    r->config = ruler_config_build(&ruler, err);
-    return r->config != NULL;
+    role->is_stateless = str_trim(ruler.remote_write.yaml).n > 0;
+    role->config = ruler_config_build(&ruler, err);
+    return role->config != NULL;
 }
 
-static bool load(void *arg, struct config **config, struct err *err)
+static bool retain_config(void *arg, struct config **config, struct err *err)
 {
-    struct rule_role *r = arg;
+    struct rule_role *role = arg;
     (void)err;
-    config_retain(r->config);
-    *config = r->config;
+    config_retain(role->config);
+    *config = role->config;
     return true;
 }
 
-static void reloaded(void *arg, bool ok, wall_ms at)
+static void record_reload(void *arg, bool ok, wall_ms at)
 {
-    struct rule_role *r = arg;
-    gauge_set(&r->stats.reload_ok, ok);
-    gauge_set(&r->stats.reload_time, (double)at / 1000);
+    struct rule_role *role = arg;
+    gauge_set(&role->stats.reload_ok, ok);
+    gauge_set(&role->stats.reload_time, (double)at / 1000);
 }
 
 /* ---- storage ---- */
@@ -440,78 +449,84 @@ static bool external_labels(void *arg, struct arena *a, struct labels *out)
     return true;
 }
 
-static bool open_bucket(struct rule_role *r, struct err *err)
+/* Opens the bucket and creates the uploader, if blocks are to be uploaded. */
+static bool open_bucket(struct rule_role *role, struct err *err)
 {
-    const struct rule_options_given *o = r->o;
-    if (r->is_stateless) {
+    const struct rule_flags *options = role->options;
+    if (role->is_stateless) {
         log_info("Remote write is configured, block uploads are disabled");
-    } else if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
+    } else if (options->bucket.config.n == 0 && options->bucket.config_file.n == 0) {
         log_info("No object storage bucket is configured, block uploads are disabled");
     } else {
-        if (!role_bucket_open(&r->bucket, &o->bucket, r->context.registry, "rule", 1, err))
+        if (!role_bucket_open(&role->bucket, &options->bucket, role->context.registry, "rule", 1,
+                              err))
             return false;
-        const struct shipper_options ship = { .fs = fs_posix(),
-                                              .dir = o->data_dir,
-                                              .file_name = o->meta_file,
-                                              .bucket = r->bucket.bucket,
-                                              .source = STR("ruler"),
-                                              .compacted = o->upload_compacted,
-                                              .allow_out_of_order = o->allow_out_of_order,
-                                              .hashes = o->hash_func.n > 0,
-                                              .registry = r->context.registry };
-        r->uploader = uploader_new(&(struct uploader_options){
-            .shipper = ship, .external_labels = external_labels, .arg = r });
+        const struct shipper_options shipper = { .fs = fs_posix(),
+                                                 .dir = options->data_dir,
+                                                 .file_name = options->meta_file,
+                                                 .bucket = role->bucket.bucket,
+                                                 .source = STR("ruler"),
+                                                 .compacted = options->upload_compacted,
+                                                 .allow_out_of_order = options->allow_out_of_order,
+                                                 .hashes = options->hash_func.n > 0,
+                                                 .registry = role->context.registry };
+        role->uploader = uploader_new(&(struct uploader_options){
+            .shipper = shipper, .external_labels = external_labels, .arg = role });
     }
     return true;
 }
 
+/* Opens the TSDB. A stateless ruler opens it in agent mode and sends its WAL by remote write. */
 static bool open_storage(void *arg, struct err *err)
 {
-    struct rule_role *r = arg;
-    const struct rule_options_given *o = r->o;
-    const struct tsdb_options t = { .fs = fs_posix(),
-                                    .dir = o->data_dir,
-                                    .block_ms = o->block_ms,
-                                    .block_max_ms = o->block_ms,
-                                    .retention_ms = o->retention_ms,
-                                    .no_lock = o->no_lock,
-                                    .compression = o->wal_compression ? TSDB_SNAPPY : TSDB_PLAIN,
-                                    .seed = (uint64_t)clock_wall().ns,
-                                    .is_held = r->uploader ? uploader_holds_block : NULL,
-                                    .held_arg = r->uploader,
-                                    .agent_mode = r->is_stateless,
-                                    .wal_max_bytes = r->is_stateless ? UINT64_C(4) << 30 : 0 };
+    struct rule_role *role = arg;
+    const struct rule_flags *options = role->options;
+    const struct tsdb_options tsdb_options = {
+        .fs = fs_posix(),
+        .dir = options->data_dir,
+        .block_ms = options->block_ms,
+        .block_max_ms = options->block_ms,
+        .retention_ms = options->retention_ms,
+        .no_lock = options->no_lock,
+        .compression = options->wal_compression ? TSDB_SNAPPY : TSDB_PLAIN,
+        .seed = (uint64_t)clock_wall().ns,
+        .is_held = role->uploader ? uploader_holds_block : NULL,
+        .held_arg = role->uploader,
+        .agent_mode = role->is_stateless,
+        .wal_max_bytes = role->is_stateless ? STATELESS_WAL_BYTES_MAX : 0
+    };
 
-    if (!fs_mkdir_all(fs_posix(), o->data_dir, err) || !tsdb_open(&t, clock_wall_ms(), &r->db, err))
+    if (!fs_mkdir_all(fs_posix(), options->data_dir, err) ||
+        !tsdb_open(&tsdb_options, clock_wall_ms(), &role->db, err))
         return err_wrap(err, "open TSDB");
-    tsdb_register_metrics(r->db, r->context.registry);
-    if (!r->is_stateless)
+    tsdb_register_metrics(role->db, role->context.registry);
+    if (!role->is_stateless)
         return true;
 
     const struct remote_write_options remote_write = {
         .fs = fs_posix(),
-        .reload = runtime_reload(r->context.runtime),
-        .registry = r->context.registry,
-        .db = r->db,
-        .tsdb_dir = o->data_dir,
+        .reload = runtime_reload(role->context.runtime),
+        .registry = role->context.registry,
+        .db = role->db,
+        .tsdb_dir = options->data_dir,
         .flush_deadline_ms = DRAIN_MS,
     };
-    return remote_write_start(&remote_write, &r->sending, err);
+    return remote_write_start(&remote_write, &role->remote_write, err);
 }
 
 static bool start_storage_tasks(void *arg, struct err *err)
 {
-    struct rule_role *r = arg;
-    return maintenance_start(&r->maintenance, r->db, MAINTENANCE_INTERVAL_MS, err) &&
-           uploader_start(r->uploader, err);
+    struct rule_role *role = arg;
+    return maintenance_start(&role->maintenance, role->db, MAINTENANCE_INTERVAL_MS, err) &&
+           uploader_start(role->uploader, err);
 }
 
 static void stop_storage(void *arg)
 {
-    struct rule_role *r = arg;
-    uploader_stop(r->uploader);
-    remote_write_stop(r->sending);
-    maintenance_stop(&r->maintenance);
+    struct rule_role *role = arg;
+    uploader_stop(role->uploader);
+    remote_write_stop(role->remote_write);
+    maintenance_stop(&role->maintenance);
 }
 
 static void close_storage(void *arg)
@@ -523,178 +538,185 @@ static void close_storage(void *arg)
 
 static bool start_queries(void *arg, struct err *err)
 {
-    struct rule_role *r = arg;
-    const struct rule_options_given *o = r->o;
+    struct rule_role *role = arg;
+    const struct rule_flags *options = role->options;
     struct ruler_peers_list peers = { 0 };
-    if (!read_queriers(r, &peers, err))
+    if (!read_queriers(role, &peers, err))
         return false;
-    const struct queriers_options q = { .peers = peers,
-                                        .client = r->http_client,
-                                        .get = str_eq(o->query_method, STR("GET")),
-                                        .plain = o->only_prometheus,
-                                        .dns_ms = o->query_dns_ns / 1000000,
-                                        .timeout_ms = QUERY_TIMEOUT_MS,
-                                        .stop = &r->stop,
-                                        .registry = r->context.registry };
-    r->queriers = queriers_new(&q, err);
+    const struct queriers_options queriers_options = {
+        .peers = peers,
+        .client = role->http_client,
+        .use_get = str_eq(options->query_method, STR("GET")),
+        .only_prometheus_params = options->only_prometheus,
+        .dns_ms = options->query_dns_ns / 1000000,
+        .timeout_ms = QUERY_TIMEOUT_MS,
+        .stop = &role->stop,
+        .registry = role->context.registry
+    };
+    role->queriers = queriers_new(&queriers_options, err);
 
-    const struct query_pool_options pool = { .watchdog = r->context.watchdog,
+    const struct query_pool_options pool = { .watchdog = role->context.watchdog,
                                              .concurrency = SERIES_CONCURRENT,
                                              .rule_threads = SERIES_CONCURRENT,
-                                             .registry = r->context.registry };
-    return r->queriers && query_pool_start(&pool, &r->web.queries.pools[API_V1_QUERIES], err);
+                                             .registry = role->context.registry };
+    return role->queriers && query_pool_start(&pool, &role->web.queries.pools[API_V1_QUERIES], err);
 }
 
 static void stop_queries(void *arg)
 {
-    struct rule_role *r = arg;
-    query_pool_stop(r->web.queries.pools[API_V1_QUERIES]);
-    queriers_free(r->queriers);
+    struct rule_role *role = arg;
+    query_pool_stop(role->web.queries.pools[API_V1_QUERIES]);
+    queriers_free(role->queriers);
 }
 
 /* ---- rules ---- */
 
+/* Starts the delivery of alerts, and the rule engine that produces them. */
 static bool start_rules(void *arg, struct err *err)
 {
-    struct rule_role *r = arg;
+    struct rule_role *role = arg;
     struct rules_thread_options rules = { .fs = fs_posix(),
-                                          .reload = runtime_reload(r->context.runtime),
-                                          .registry = r->context.registry,
+                                          .reload = runtime_reload(role->context.runtime),
+                                          .registry = role->context.registry,
                                           .seed = (uint64_t)clock_wall().ns,
-                                          .resend_ms = r->o->resend_ns / 1000000,
-                                          .outage_tolerance_ms = r->o->outage_ns / 1000000,
-                                          .grace_ms = r->o->grace_ns / 1000000,
+                                          .resend_ms = role->options->resend_ns / 1000000,
+                                          .outage_tolerance_ms = role->options->outage_ns / 1000000,
+                                          .grace_ms = role->options->grace_ns / 1000000,
                                           .query_timeout_ms = QUERY_TIMEOUT_MS,
-                                          .external_url = r->o->alert_url,
-                                          .features = r->web.api.query.features,
-                                          .concurrent = r->o->concurrency > 1,
-                                          .concurrent_max = r->o->concurrency,
-                                          .storage = tsdb_storage(r->db),
+                                          .external_url = role->options->alert_url,
+                                          .features = role->web.api.query.features,
+                                          .concurrent = role->options->concurrency > 1,
+                                          .concurrent_max = role->options->concurrency,
+                                          .storage = tsdb_storage(role->db),
                                           .query = queriers_query,
-                                          .query_arg = r->queriers,
-                                          .restore_ignored_labels = r->o->ignored_labels,
-                                          .queries = &r->web.queries };
-    if (!ruler_template_split(r->o->alert_template, &rules.graph_before, &rules.graph_after, err))
+                                          .query_arg = role->queriers,
+                                          .restore_ignored_labels = role->options->ignored_labels,
+                                          .queries = &role->web.queries };
+    if (!ruler_template_split(role->options->alert_template, &rules.graph_before,
+                              &rules.graph_after, err))
         return false;
 
-    r->discovery = discovery_stats_new(r->context.registry);
-    metric_registry_add(r->context.registry, discovery_descs, ARRAY_LEN(discovery_descs),
-                        r->discovery, NULL, NULL);
+    role->discovery = discovery_stats_new(role->context.registry);
+    metric_registry_add(role->context.registry, discovery_metrics, ARRAY_LEN(discovery_metrics),
+                        role->discovery, NULL, NULL);
     const struct alert_delivery_options delivery = {
         .fs = fs_posix(),
-        .reload = runtime_reload(r->context.runtime),
-        .registry = r->context.registry,
-        .discovery = r->discovery,
+        .reload = runtime_reload(role->context.runtime),
+        .registry = role->context.registry,
+        .discovery = role->discovery,
         .is_ruler = true,
         .queue_capacity = ALERT_QUEUE_CAPACITY,
         .batch_size = ALERT_BATCH_SIZE,
         .drain_on_shutdown = true,
     };
-    r->delivery = alert_delivery_start(&delivery, err);
-    if (!r->delivery)
+    role->delivery = alert_delivery_start(&delivery, err);
+    if (!role->delivery)
         return false;
-    rules.sink = alert_delivery_sink(r->delivery);
-    r->rules = rules_thread_start(&rules, err);
-    return r->rules != NULL;
+    rules.sink = alert_delivery_sink(role->delivery);
+    role->rules = rules_thread_start(&rules, err);
+    return role->rules != NULL;
 }
 
 static void stop_rules(void *arg)
 {
-    struct rule_role *r = arg;
-    atomic_store(&r->stop, true);
-    rules_thread_stop(r->rules);
-    alert_delivery_stop(r->delivery, DRAIN_MS);
-    discovery_stats_free(r->discovery);
+    struct rule_role *role = arg;
+    atomic_store(&role->stop, true);
+    rules_thread_stop(role->rules);
+    alert_delivery_stop(role->delivery, DRAIN_MS);
+    discovery_stats_free(role->discovery);
 }
 
 /* ---- startup ---- */
 
 static bool connect_api(void *arg, struct err *err)
 {
-    struct rule_role *r = arg;
-    struct api_v1 *api = &r->web.api;
+    struct rule_role *role = arg;
+    struct api_v1 *api = &role->web.api;
     (void)err;
     api->route_groups = API_V1_GROUP_QUERY | API_V1_GROUP_ACTIVE_QUERIES | API_V1_GROUP_TSDB |
                         API_V1_GROUP_INGESTION | API_V1_GROUP_RULES | API_V1_GROUP_ALERTMANAGERS |
                         API_V1_GROUP_STATUS;
-    api->query.storage = tsdb_storage(r->db);
-    api->tsdb.storage = tsdb_storage(r->db);
-    api->rules.ruler_labels = &r->labels;
+    api->query.storage = tsdb_storage(role->db);
+    api->tsdb.storage = tsdb_storage(role->db);
+    api->rules.ruler_labels = &role->labels;
     api->rules.list = rules_thread_list;
-    api->rules.list_arg = r->rules;
+    api->rules.list_arg = role->rules;
     api->rules.alertmanagers = alert_delivery_targets;
-    api->rules.alertmanagers_arg = r->delivery;
-    r->web.control.backend =
-        (struct api_backend){ .arg = r, .submit = handle_control, .config = config_now };
-    r->web.router.lifecycle_open = true;
+    api->rules.alertmanagers_arg = role->delivery;
+    role->web.control.backend =
+        (struct api_backend){ .arg = role, .submit = handle_control, .config = active_config };
+    role->web.router.lifecycle_open = true;
     return true;
 }
 
-/* Reads the flags. On success, the caller owns a reference to the first configuration, *c. */
-static bool configure(struct rule_role *r, struct config **c, struct err *err)
+/* Reads the flags. On success, the caller owns a reference to the first configuration, *config. */
+static bool configure(struct rule_role *role, struct config **config, struct err *err)
 {
-    role_web_init(&r->web, &r->context, &command, r->o->web.route_prefix, r->o->web.cors_disabled,
-                  &r->o->features);
-    r->web.api.query.features |= r->o->x_functions ? PROMQL_X_FUNCTIONS : 0;
-    reload_add(runtime_reload(r->context.runtime),
-               &(struct reload_participant){ .arg = r, .ended = reloaded });
-    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, count_rules, r);
+    role_web_init(&role->web, &role->context, &command, role->options->web.route_prefix,
+                  role->options->web.cors_disabled, &role->options->features);
+    role->web.api.query.features |= role->options->x_functions ? PROMQL_X_FUNCTIONS : 0;
+    reload_add(runtime_reload(role->context.runtime),
+               &(struct reload_participant){ .arg = role, .ended = record_reload });
+    metric_registry_add(role->context.registry, metrics, ARRAY_LEN(metrics), &role->stats,
+                        count_rules, role);
 
-    return ruler_labels_parse(r->context.arena, &r->o->labels, &r->labels, err) &&
-           build_config(r, err) && open_bucket(r, err) && load(r, c, err);
+    return ruler_labels_parse(role->context.arena, &role->options->labels, &role->labels, err) &&
+           build_config(role, err) && open_bucket(role, err) && retain_config(role, config, err);
 }
 
-static int run_components(struct rule_role *r, struct config *c)
+static int run_components(struct rule_role *role, struct config *config)
 {
-    r->http = (struct role_http){ .context = &r->context, .router = &r->web.router };
-    r->grpc = (struct role_grpc){ .context = &r->context,
-                                  .options = r->o->grpc,
-                                  .source = { .open = open_parts,
-                                              .info = get_info,
-                                              .api_get = get_local_api,
-                                              .arg = r,
-                                              .is_leaf = true },
-                                  .concurrency = SERIES_CONCURRENT };
+    role->http = (struct role_http){ .context = &role->context, .router = &role->web.router };
+    role->grpc = (struct role_grpc){ .context = &role->context,
+                                     .options = role->options->grpc,
+                                     .source = { .open = open_parts,
+                                                 .info = describe_store,
+                                                 .api_get = get_local_api,
+                                                 .arg = role,
+                                                 .is_leaf = true },
+                                     .concurrency = SERIES_CONCURRENT };
 
     const struct component components[] = {
-        { r, start_queries, .stop = stop_queries },
-        { r, open_storage, start_storage_tasks, .stop = stop_storage, .free = close_storage },
-        { r, start_rules, .stop = stop_rules },
-        { r, .start = connect_api },
-        role_http_component(&r->http),
-        role_grpc_component(&r->grpc),
-        role_ready_component(&r->context),
+        { role, start_queries, .stop = stop_queries },
+        { role, open_storage, start_storage_tasks, .stop = stop_storage, .free = close_storage },
+        { role, start_rules, .stop = stop_rules },
+        { role, .start = connect_api },
+        role_http_component(&role->http),
+        role_grpc_component(&role->grpc),
+        role_ready_component(&role->context),
     };
-    const struct str dirs[] = { r->o->data_dir, role_bucket_dir(&r->bucket) };
-    return role_run(&r->context,
+    const struct str dirs[] = { role->options->data_dir, role_bucket_dir(&role->bucket) };
+    return role_run(&role->context,
                     (struct runtime_mode){ .components = components,
                                            .components_count = ARRAY_LEN(components),
-                                           .config = c,
+                                           .config = config,
                                            .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
 }
 
-static int run(const struct command_line *cl)
+static int run(const struct command_line *command_line)
 {
-    struct rule_role *r = MEM_NEW(struct rule_role);
-    struct config *c;
+    struct rule_role *role = MEM_NEW(struct rule_role);
+    struct config *config;
     struct err err = { 0 };
-    r->o = cl->values;
-    metric_stats_init(descs, ARRAY_LEN(descs), &r->stats);
-    role_context_init(&r->context, cl,
-                      &(struct reload_options){ .load = load, .arg = r, .path = STR("flags") });
-    r->http_client = http_blocking_new("rule", STR("thanos-rule/" TOCSIN_VERSION));
-    const int code = configure(r, &c, &err) ? run_components(r, c) : role_report_failure(&err);
+    role->options = command_line->values;
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &role->stats);
+    role_context_init(
+        &role->context, command_line,
+        &(struct reload_options){ .load = retain_config, .arg = role, .path = STR("flags") });
+    role->http_client = http_blocking_new("rule", STR("thanos-rule/" TOCSIN_VERSION));
+    const int code =
+        configure(role, &config, &err) ? run_components(role, config) : role_report_failure(&err);
 
-    role_web_deinit(&r->web);
-    uploader_free(r->uploader);
-    role_bucket_close(&r->bucket);
-    http_blocking_free(r->http_client);
-    metric_stats_deinit(descs, ARRAY_LEN(descs), &r->stats);
-    role_context_deinit(&r->context);
+    role_web_deinit(&role->web);
+    uploader_free(role->uploader);
+    role_bucket_close(&role->bucket);
+    http_blocking_free(role->http_client);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &role->stats);
+    role_context_deinit(&role->context);
 
-    yaml_doc_deinit(&r->queriers_doc);
-    config_release(r->config);
-    mem_free(r);
+    yaml_doc_deinit(&role->queriers_doc);
+    config_release(role->config);
+    mem_free(role);
     return code;
 }
 
@@ -704,6 +726,6 @@ const struct role rule_role = {
             "The ruler sends alerts to Alertmanagers. It stores recorded series in its own TSDB or "
             "sends them by remote write. It accepts the flags of \"thanos rule\".",
     .flags = &command,
-    .options_bytes = sizeof(struct rule_options_given),
+    .options_bytes = sizeof(struct rule_flags),
     .run = run,
 };

@@ -8,6 +8,7 @@
 
 #include "base/lock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/http_client/http_blocking.h"
 #include "io/os/clock_io.h"
@@ -23,7 +24,7 @@
 #define SERIES_CONCURRENT 20
 #define HEALTH_CHECK_MS   5000 /* The longest interval between two requests to Prometheus. */
 
-struct sidecar_options {
+struct sidecar_flags {
     struct role_options common;
     struct role_grpc_options grpc;
     struct role_bucket_options bucket;
@@ -38,7 +39,7 @@ struct sidecar_options {
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
-    ROLE_FLAG(struct sidecar_options, kind, field, name, fallback, help, __VA_ARGS__)
+    ROLE_FLAG(struct sidecar_flags, kind, field, name, fallback, help, __VA_ARGS__)
 static const struct flag flags[] = {
     FLAGS_HEADING("Prometheus"),
     F(STR, url, "prometheus.url", "http://localhost:9090",
@@ -79,7 +80,7 @@ static const struct flag flags[] = {
     F(STR, reload_process, "reloader.process-name", "prometheus",
       "Name of the process that receives SIGHUP with --reloader.method=signal."),
 
-    ROLE_BUCKET_FLAGS(struct sidecar_options, bucket),
+    ROLE_BUCKET_FLAGS(struct sidecar_flags, bucket),
     F(BOOL, upload_compacted, "shipper.upload-compacted", "false",
       "Also upload blocks that Prometheus has compacted, unless they overlap blocks in the "
       "bucket."),
@@ -95,9 +96,9 @@ static const struct flag flags[] = {
       "Set to SHA256 to record a checksum of each uploaded file in meta.json.",
       .choices = ",SHA256"),
 
-    ROLE_GRPC_FLAGS(struct sidecar_options, grpc),
+    ROLE_GRPC_FLAGS(struct sidecar_flags, grpc),
 
-    ROLE_FLAGS(struct sidecar_options, common),
+    ROLE_FLAGS(struct sidecar_flags, common),
 
     /* The help lists inactive flags under a heading of their own. */
     F(GO_DURATION, ready_timeout_ns, "prometheus.ready_timeout", "10m",
@@ -119,7 +120,7 @@ static const struct command command = {
 struct sidecar_stats {
     struct gauge up, last_heartbeat;
 };
-static const struct metric_desc descs[] = {
+static const struct metric_desc metrics[] = {
     METRIC(GAUGE, struct sidecar_stats, up, "thanos_sidecar_prometheus_up",
            "1 if Prometheus responded to the sidecar's latest health check, otherwise 0."),
     METRIC(GAUGE, struct sidecar_stats, last_heartbeat,
@@ -128,7 +129,7 @@ static const struct metric_desc descs[] = {
 };
 
 struct sidecar {
-    const struct sidecar_options *o;
+    const struct sidecar_flags *options;
     struct role_context context;
     struct role_http http;
     struct role_bucket bucket;
@@ -140,56 +141,65 @@ struct sidecar {
     struct uploader *uploader; /* NULL without a bucket. */
     struct reloader *reloader; /* NULL if there are no files to watch. */
     struct periodic_task monitor;
-    struct loop_call known; /* Posted when the external labels are first known. */
+    struct loop_call start_call; /* Posted when the external labels are first known. */
     struct sidecar_stats stats;
-    int64_t mint_given;
-    bool mint_moves;
+
+    int64_t min_time_ms; /* --min-time */
+    bool min_time_is_relative;
+
     struct mutex lock;    /* Protects `labels` and `mint`. Rank: 10. */
     struct labels labels; /* Owned; created by labels_dup(). */
-    int64_t mint;
-    _Atomic bool stop, serving;
-    bool flags_valid, start_posted; /* These fields belong to the monitor thread. */
-    mono_ms next_fetch;             /* When the identity is fetched again. */
-    struct err failed;              /* The error that was logged last. */
+    int64_t mint;         /* The oldest sample of Prometheus. */
+
+    _Atomic bool stop;    /* Cancels the requests to Prometheus. */
+    _Atomic bool serving; /* The StoreAPI server has started. */
+
+    /* These fields belong to the monitor thread. */
+    bool flags_valid, start_posted;
+    mono_ms next_fetch;    /* When the identity is fetched again. */
+    struct err last_error; /* The error that was logged last. */
 };
 
 /* ---- StoreAPI ---- */
 
-static wall_ms min_time(const struct sidecar *s)
+static wall_ms min_time(const struct sidecar *sidecar)
 {
-    return s->mint_given + (s->mint_moves ? clock_wall_ms() : 0);
+    return sidecar->min_time_ms + (sidecar->min_time_is_relative ? clock_wall_ms() : 0);
 }
 
-static struct labels copy_identity(struct sidecar *s, struct arena *a, int64_t *mint)
+/* Returns the external labels in the arena. If mint is not NULL, it receives the time of the
+ * oldest sample that the sidecar serves. */
+static struct labels copy_identity(struct sidecar *sidecar, struct arena *a, int64_t *mint)
 {
-    mutex_lock(&s->lock);
-    struct labels ls = labels_copy(a, s->labels);
+    mutex_lock(&sidecar->lock);
+    struct labels labels = labels_copy(a, sidecar->labels);
     if (mint)
-        *mint = s->mint > min_time(s) ? s->mint : min_time(s);
-    mutex_unlock(&s->lock);
-    return ls;
+        *mint = max_i64(sidecar->mint, min_time(sidecar));
+    mutex_unlock(&sidecar->lock);
+    return labels;
 }
 
-static bool open_parts(void *arg, struct arena *a, const struct store_request *q,
-                       struct store_part **v, size_t *n, struct strs *warnings, struct err *err)
+static bool open_parts(void *arg, struct arena *a, const struct store_request *request,
+                       struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
-    struct sidecar *s = arg;
-    const wall_ms mint = min_time(s);
+    struct sidecar *sidecar = arg;
+    const wall_ms mint = min_time(sidecar);
     struct store_part *part = ARENA_NEW(a, struct store_part);
     (void)warnings;
     (void)err;
-    part->external = copy_identity(s, a, NULL);
-    part->querier = prometheus_api_querier(s->api, a, q->mint > mint ? q->mint : mint, q->maxt);
-    *v = part;
+    part->external = copy_identity(sidecar, a, NULL);
+    part->querier =
+        prometheus_api_querier(sidecar->api, a, max_i64(request->mint, mint), request->maxt);
+    *parts = part;
     *n = 1;
     return true;
 }
 
-static void get_info(void *arg, struct arena *a, struct store_info *out)
+static void describe_store(void *arg, struct arena *a, struct store_info *out)
 {
-    struct sidecar *s = arg;
+    struct sidecar *sidecar = arg;
     struct store_span *span = ARENA_NEW(a, struct store_span);
-    span->labels = copy_identity(s, a, &span->mint);
+    span->labels = copy_identity(sidecar, a, &span->mint);
     span->maxt = INT64_MAX;
     *out = (struct store_info){ .component = STR("sidecar"),
                                 .spans = span,
@@ -203,88 +213,97 @@ static void get_info(void *arg, struct arena *a, struct store_info *out)
                                 .has_targets = true,
                                 .has_exemplars = true,
                                 .has_status = true,
-                                .is_unready = !role_is_ready(&s->context) };
+                                .is_unready = !role_is_ready(&sidecar->context) };
 }
 
 static bool get_prometheus_api(void *arg, struct arena *a, struct str path, struct str *data,
                                struct labels *external, struct err *err)
 {
-    struct sidecar *s = arg;
-    *external = copy_identity(s, a, NULL);
-    return prometheus_api_get(s->api, a, path, data, err);
+    struct sidecar *sidecar = arg;
+    *external = copy_identity(sidecar, a, NULL);
+    return prometheus_api_get(sidecar->api, a, path, data, err);
 }
 
 /* Starts the StoreAPI server on the main loop once the external labels are known. */
-static void serve(void *arg)
+static void start_store_api(void *arg)
 {
-    struct sidecar *s = arg;
+    struct sidecar *sidecar = arg;
     struct err err;
-    if (runtime_is_quitting(s->context.runtime))
+    if (runtime_is_quitting(sidecar->context.runtime))
         return;
 
-    if (!role_grpc_start(&s->grpc, &err)) {
+    if (!role_grpc_start(&sidecar->grpc, &err)) {
         log_error("Failed to start the StoreAPI server", LOG_ERR(&err));
-        runtime_fail(s->context.runtime);
+        runtime_fail(sidecar->context.runtime);
         return;
     }
 
-    atomic_store(&s->serving, true);
-    role_set_ready(&s->context, true);
+    atomic_store(&sidecar->serving, true);
+    role_set_ready(&sidecar->context, true);
 }
 
 /* ---- Prometheus ---- */
 
 /* Checks that Prometheus does not compact blocks before they are uploaded, which would leave gaps
  * in the bucket. */
-static bool check_flags(struct sidecar *s, struct arena *a, struct err *err)
+static bool check_prometheus_flags(struct sidecar *sidecar, struct arena *a, struct err *err)
 {
-    struct str delay, shortest, longest,
-        own = arena_printf(a, "%.*s/%.*s", STR_ARG(s->o->tsdb_path), STR_ARG(s->o->meta_file));
-    if (!prometheus_api_flag(s->api, a, STR("storage.tsdb.delay-compact-file.path"), &delay, err) ||
-        !prometheus_api_flag(s->api, a, STR("storage.tsdb.min-block-duration"), &shortest, err) ||
-        !prometheus_api_flag(s->api, a, STR("storage.tsdb.max-block-duration"), &longest, err))
+    struct str delay_file, min_duration, max_duration;
+    const struct str upload_list = arena_printf(
+        a, "%.*s/%.*s", STR_ARG(sidecar->options->tsdb_path), STR_ARG(sidecar->options->meta_file));
+    if (!prometheus_api_flag(sidecar->api, a, STR("storage.tsdb.delay-compact-file.path"),
+                             &delay_file, err) ||
+        !prometheus_api_flag(sidecar->api, a, STR("storage.tsdb.min-block-duration"), &min_duration,
+                             err) ||
+        !prometheus_api_flag(sidecar->api, a, STR("storage.tsdb.max-block-duration"), &max_duration,
+                             err))
         return false;
 
-    if (delay.n && !str_eq(http_path_clean(a, delay), http_path_clean(a, own)))
+    if (delay_file.n && !str_eq(http_path_clean(a, delay_file), http_path_clean(a, upload_list)))
         return err_set(err, ERR_INVALID,
                        "Prometheus runs with --storage.tsdb.delay-compact-file.path=%.*s, but the "
                        "list of uploads is %.*s",
-                       STR_ARG(delay), STR_ARG(own));
-    if (!delay.n && !str_eq(shortest, longest) && !s->o->ignore_block_size)
+                       STR_ARG(delay_file), STR_ARG(upload_list));
+    if (!delay_file.n && !str_eq(min_duration, max_duration) &&
+        !sidecar->options->ignore_block_size)
         return err_set(
             err, ERR_INVALID,
             "Prometheus may compact blocks before they are uploaded: its maximum block duration is "
             "%.*s and its "
             "minimum is %.*s. Compaction needs to be disabled by giving both flags the same value",
-            STR_ARG(longest), STR_ARG(shortest));
+            STR_ARG(max_duration), STR_ARG(min_duration));
 
-    if (!str_eq(shortest, STR("2h")))
+    if (!str_eq(min_duration, STR("2h")))
         log_warn("Set --storage.tsdb.min-block-duration=2h in Prometheus, because the compactor "
                  "expects blocks of two hours",
-                 LOG_STR("block-time", shortest));
+                 LOG_STR("block-time", min_duration));
     return true;
 }
 
-static bool fetch_identity(struct sidecar *s, struct arena *a, struct err *err)
+/* Fetches and stores the external labels of Prometheus and the time of its oldest sample. */
+static bool fetch_identity(struct sidecar *sidecar, struct arena *a, struct err *err)
 {
     struct labels labels;
     int64_t mint;
-    if (s->bucket.bucket && !s->flags_valid && !(s->flags_valid = check_flags(s, a, err)))
-        return false;
-    if (!prometheus_api_lowest_time(s->api, &mint, err) ||
-        !prometheus_api_external_labels(s->api, a, &labels, err))
+    if (sidecar->bucket.bucket && !sidecar->flags_valid) {
+        if (!check_prometheus_flags(sidecar, a, err))
+            return false;
+        sidecar->flags_valid = true;
+    }
+    if (!prometheus_api_lowest_time(sidecar->api, &mint, err) ||
+        !prometheus_api_external_labels(sidecar->api, a, &labels, err))
         return false;
     if (labels.n == 0)
         return err_set(err, ERR_INVALID,
                        "no external labels are configured in Prometheus; they are required to "
                        "identify its samples");
 
-    mutex_lock(&s->lock);
-    struct labels before = s->labels;
+    mutex_lock(&sidecar->lock);
+    struct labels before = sidecar->labels;
     bool same = labels_eq(before, labels);
-    s->labels = labels_dup(labels);
-    s->mint = mint;
-    mutex_unlock(&s->lock);
+    sidecar->labels = labels_dup(labels);
+    sidecar->mint = mint;
+    mutex_unlock(&sidecar->lock);
     labels_free(before);
 
     if (!same) {
@@ -298,51 +317,52 @@ static bool fetch_identity(struct sidecar *s, struct arena *a, struct err *err)
 }
 
 /* Fetches the identity if it is due or the last check failed, and otherwise makes a cheaper request. */
-static bool check_prometheus(struct sidecar *s, struct arena *a, struct err *err)
+static bool check_prometheus(struct sidecar *sidecar, struct arena *a, struct err *err)
 {
-    if (s->failed.code == ERR_NONE && mono_before(clock_mono(), s->next_fetch))
-        return prometheus_api_check_health(s->api, err);
+    if (sidecar->last_error.code == ERR_NONE && mono_before(clock_mono(), sidecar->next_fetch))
+        return prometheus_api_check_health(sidecar->api, err);
 
-    s->next_fetch = mono_add(clock_mono(), s->o->config_interval_ns / 1000000);
-    return fetch_identity(s, a, err);
+    sidecar->next_fetch = mono_add(clock_mono(), sidecar->options->config_interval_ns / 1000000);
+    return fetch_identity(sidecar, a, err);
 }
 
+/* Checks Prometheus and updates the readiness. The first success starts the StoreAPI server. */
 static int64_t poll_prometheus(void *arg)
 {
-    struct sidecar *s = arg;
-    const int64_t fetch_ms = s->o->config_interval_ns / 1000000;
-    const int64_t interval_ms = fetch_ms < HEALTH_CHECK_MS ? fetch_ms : HEALTH_CHECK_MS;
+    struct sidecar *sidecar = arg;
+    const int64_t fetch_ms = sidecar->options->config_interval_ns / 1000000;
+    const int64_t interval_ms = min_i64(fetch_ms, HEALTH_CHECK_MS);
     struct arena a;
     struct err err = { 0 };
     arena_init(&a, ARENA_NO_LIMIT);
-    bool up = check_prometheus(s, &a, &err);
+    bool up = check_prometheus(sidecar, &a, &err);
     arena_deinit(&a);
 
-    gauge_set(&s->stats.up, up);
+    gauge_set(&sidecar->stats.up, up);
     if (up) {
-        gauge_set(&s->stats.last_heartbeat, (double)clock_wall_ms() / 1000);
-        s->failed = (struct err){ 0 };
-        if (atomic_load(&s->serving))
-            role_set_ready(&s->context, true);
-        else if (!s->start_posted)
-            loop_post(runtime_loop(s->context.runtime), &s->known);
-        s->start_posted = true;
+        gauge_set(&sidecar->stats.last_heartbeat, (double)clock_wall_ms() / 1000);
+        sidecar->last_error = (struct err){ 0 };
+        if (atomic_load(&sidecar->serving))
+            role_set_ready(&sidecar->context, true);
+        else if (!sidecar->start_posted)
+            loop_post(runtime_loop(sidecar->context.runtime), &sidecar->start_call);
+        sidecar->start_posted = true;
         return interval_ms;
     }
 
-    role_set_ready(&s->context, false);
+    role_set_ready(&sidecar->context, false);
 
     /* A repeated error is logged only once. */
-    if (err.code != ERR_CANCELLED && !str_eq(err_text(&s->failed), err_text(&err)))
+    if (err.code != ERR_CANCELLED && !str_eq(err_text(&sidecar->last_error), err_text(&err)))
         log_warn("Failed to get a usable configuration from Prometheus, will retry", LOG_ERR(&err));
-    s->failed = err;
+    sidecar->last_error = err;
     return interval_ms;
 }
 
 static bool start_monitor(void *arg, struct err *err)
 {
-    struct sidecar *s = arg;
-    return periodic_task_start(&s->monitor, "prometheus", poll_prometheus, s, err);
+    struct sidecar *sidecar = arg;
+    return periodic_task_start(&sidecar->monitor, "prometheus", poll_prometheus, sidecar, err);
 }
 
 /* Cancels all requests to Prometheus, including those of the reloader and of StoreAPI calls. */
@@ -353,9 +373,10 @@ static void cancel_requests(void *arg)
 
 static void stop_monitor(void *arg)
 {
-    struct sidecar *s = arg;
-    periodic_task_stop(&s->monitor);
-    loop_run_once(runtime_loop(s->context.runtime), 0); /* The `known` call may still be queued. */
+    struct sidecar *sidecar = arg;
+    periodic_task_stop(&sidecar->monitor);
+    loop_run_once(runtime_loop(sidecar->context.runtime),
+                  0); /* The `start_call` call may still be queued. */
 }
 
 static bool start_reloader(void *reloader, struct err *err)
@@ -388,128 +409,136 @@ static void stop_uploader(void *uploader)
 
 /* ---- startup and shutdown ---- */
 
-static bool read_client(struct sidecar *s, struct err *err)
+static bool read_client(struct sidecar *sidecar, struct err *err)
 {
-    const struct sidecar_options *o = s->o;
+    const struct sidecar_flags *options = sidecar->options;
     struct str yaml;
-    struct binding b = { .arena = s->context.arena, .ignores_unknown = true };
-    bool ok = role_text(s->context.arena, "prometheus.http-client", o->client, o->client_file,
-                        &yaml, err) &&
-              yaml_parse(&s->client_doc, yaml, err) &&
-              bind_document(&b, &role_client_bind, s->client_doc.root, &s->client, err) &&
-              http_client_config_check(&b, &s->client.http, err) &&
-              http_client_config_check_build(&s->client.http, err);
-    role_client_warn(&s->client);
+    struct binding b = { .arena = sidecar->context.arena, .ignores_unknown = true };
+    bool ok =
+        role_read_text(sidecar->context.arena, "prometheus.http-client", options->client,
+                       options->client_file, &yaml, err) &&
+        yaml_parse(&sidecar->client_doc, yaml, err) &&
+        bind_document(&b, &role_client_bind, sidecar->client_doc.root, &sidecar->client, err) &&
+        http_client_config_check(&b, &sidecar->client.http, err) &&
+        http_client_config_check_build(&sidecar->client.http, err);
+    role_client_warn(&sidecar->client);
     return ok || err_wrap(err, "--prometheus.http-client");
 }
 
-static bool open_bucket(struct sidecar *s, struct err *err)
+static bool open_bucket(struct sidecar *sidecar, struct err *err)
 {
-    const struct sidecar_options *o = s->o;
-    if (o->bucket.config.n == 0 && o->bucket.config_file.n == 0) {
+    const struct sidecar_flags *options = sidecar->options;
+    if (options->bucket.config.n == 0 && options->bucket.config_file.n == 0) {
         log_info("No object storage bucket is configured, block uploads are disabled");
         return true;
     }
 
-    if (!role_bucket_open(&s->bucket, &o->bucket, s->context.registry, "sidecar", 1, err))
+    if (!role_bucket_open(&sidecar->bucket, &options->bucket, sidecar->context.registry, "sidecar",
+                          1, err))
         return false;
-    const struct shipper_options ship = { .fs = fs_posix(),
-                                          .dir = o->tsdb_path,
-                                          .file_name = o->meta_file,
-                                          .bucket = s->bucket.bucket,
-                                          .source = STR("sidecar"),
-                                          .staged = true,
-                                          .compacted = o->upload_compacted,
-                                          .allow_out_of_order = o->allow_out_of_order,
-                                          .hashes = o->hash_func.n > 0,
-                                          .registry = s->context.registry };
-    s->uploader = uploader_new(&(struct uploader_options){
-        .shipper = ship, .external_labels = external_labels, .arg = s });
+    const struct shipper_options shipper = { .fs = fs_posix(),
+                                             .dir = options->tsdb_path,
+                                             .file_name = options->meta_file,
+                                             .bucket = sidecar->bucket.bucket,
+                                             .source = STR("sidecar"),
+                                             .staged = true,
+                                             .compacted = options->upload_compacted,
+                                             .allow_out_of_order = options->allow_out_of_order,
+                                             .hashes = options->hash_func.n > 0,
+                                             .registry = sidecar->context.registry };
+    sidecar->uploader = uploader_new(&(struct uploader_options){
+        .shipper = shipper, .external_labels = external_labels, .arg = sidecar });
     return true;
 }
 
-static bool configure(struct sidecar *s, struct err *err)
+/* Checks the flags and creates the Prometheus client, the uploader and the reloader. */
+static bool configure(struct sidecar *sidecar, struct err *err)
 {
-    const struct sidecar_options *o = s->o;
-    if (!role_time("min-time", o->min_time, &s->mint_given, &s->mint_moves, err) ||
-        !read_client(s, err) || !open_bucket(s, err))
+    const struct sidecar_flags *options = sidecar->options;
+    if (!role_parse_time("min-time", options->min_time, &sidecar->min_time_ms,
+                         &sidecar->min_time_is_relative, err) ||
+        !read_client(sidecar, err) || !open_bucket(sidecar, err))
         return false;
 
-    const struct prometheus_api_options api = { .client = s->http_client,
-                                                .url = o->url,
-                                                .http = &s->client.http,
-                                                .timeout_ms = o->config_timeout_ns / 1000000,
-                                                .stop = &s->stop };
-    s->api = prometheus_api_new(s->context.arena, &api);
-    metric_registry_add(s->context.registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
+    const struct prometheus_api_options api = { .client = sidecar->http_client,
+                                                .url = options->url,
+                                                .http = &sidecar->client.http,
+                                                .timeout_ms = options->config_timeout_ns / 1000000,
+                                                .stop = &sidecar->stop };
+    sidecar->api = prometheus_api_new(sidecar->context.arena, &api);
+    metric_registry_add(sidecar->context.registry, metrics, ARRAY_LEN(metrics), &sidecar->stats,
+                        NULL, NULL);
 
     const struct reloader_options reload = {
         .fs = fs_posix(),
-        .config_file = o->reload_config,
-        .output_file = o->reload_output,
-        .rule_dirs = o->reload_rules,
-        .watch_ms = o->reload_watch_ns / 1000000,
-        .retry_ms = o->reload_retry_ns / 1000000,
-        .api = s->api,
-        .process_name = str_eq(o->reload_method, STR("signal")) ? o->reload_process : STR_EMPTY,
-        .registry = s->context.registry,
+        .config_file = options->reload_config,
+        .output_file = options->reload_output,
+        .rule_dirs = options->reload_rules,
+        .watch_ms = options->reload_watch_ns / 1000000,
+        .retry_ms = options->reload_retry_ns / 1000000,
+        .api = sidecar->api,
+        .process_name =
+            str_eq(options->reload_method, STR("signal")) ? options->reload_process : STR_EMPTY,
+        .registry = sidecar->context.registry,
     };
-    s->reloader = reloader_new(s->context.arena, &reload);
+    sidecar->reloader = reloader_new(sidecar->context.arena, &reload);
     return true;
 }
 
-static int run_components(struct sidecar *s)
+static int run_components(struct sidecar *sidecar)
 {
-    const struct sidecar_options *o = s->o;
-    s->http.context = &s->context;
-    s->grpc = (struct role_grpc){ .context = &s->context,
-                                  .options = o->grpc,
-                                  .source = { .open = open_parts,
-                                              .info = get_info,
-                                              .api_get = get_prometheus_api,
-                                              .arg = s,
-                                              .is_leaf = true },
-                                  .concurrency = SERIES_CONCURRENT };
+    const struct sidecar_flags *options = sidecar->options;
+    sidecar->http.context = &sidecar->context;
+    sidecar->grpc = (struct role_grpc){ .context = &sidecar->context,
+                                        .options = options->grpc,
+                                        .source = { .open = open_parts,
+                                                    .info = describe_store,
+                                                    .api_get = get_prometheus_api,
+                                                    .arg = sidecar,
+                                                    .is_leaf = true },
+                                        .concurrency = SERIES_CONCURRENT };
 
     const struct component components[] = {
-        role_http_component(&s->http),
-        { &s->grpc, .drain = role_grpc_stop,
-          .free = role_grpc_free }, /* serve() starts this server. */
-        { s, start_monitor, .drain = cancel_requests, .stop = stop_monitor },
-        { s->reloader, start_reloader, .stop = stop_reloader },
-        { s->uploader, start_uploader, .stop = stop_uploader },
+        role_http_component(&sidecar->http),
+        { &sidecar->grpc, .drain = role_grpc_stop,
+          .free = role_grpc_free }, /* start_store_api() starts this server. */
+        { sidecar, start_monitor, .drain = cancel_requests, .stop = stop_monitor },
+        { sidecar->reloader, start_reloader, .stop = stop_reloader },
+        { sidecar->uploader, start_uploader, .stop = stop_uploader },
     };
 
     /* Uploads are staged and recorded in the TSDB directory. The expanded configuration is replaced
      * by a rename, which requires access to its directory. */
     const struct str dirs[] = {
-        s->uploader ? o->tsdb_path : STR_EMPTY,
-        role_bucket_dir(&s->bucket),
-        o->reload_config.n && o->reload_output.n ? fs_dir_of(o->reload_output) : STR_EMPTY,
+        sidecar->uploader ? options->tsdb_path : STR_EMPTY,
+        role_bucket_dir(&sidecar->bucket),
+        options->reload_config.n && options->reload_output.n ? fs_dir_of(options->reload_output)
+                                                             : STR_EMPTY,
     };
-    return role_run(&s->context,
+    return role_run(&sidecar->context,
                     (struct runtime_mode){ .components = components,
                                            .components_count = ARRAY_LEN(components),
                                            .writable_dirs = { dirs, ARRAY_LEN(dirs) } });
 }
 
-static int run(const struct command_line *cl)
+static int run(const struct command_line *command_line)
 {
-    struct sidecar s = { .o = cl->values };
+    struct sidecar sidecar = { .options = command_line->values };
     struct err err = { 0 };
-    s.known = (struct loop_call){ .run = serve, .arg = &s };
-    mutex_init(&s.lock);
-    role_context_init(&s.context, cl, NULL);
-    s.http_client = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
-    const int code = configure(&s, &err) ? run_components(&s) : role_report_failure(&err);
+    sidecar.start_call = (struct loop_call){ .run = start_store_api, .arg = &sidecar };
+    mutex_init(&sidecar.lock);
+    role_context_init(&sidecar.context, command_line, NULL);
+    sidecar.http_client = http_blocking_new("sidecar", STR("thanos-sidecar/" TOCSIN_VERSION));
+    const int code =
+        configure(&sidecar, &err) ? run_components(&sidecar) : role_report_failure(&err);
 
-    uploader_free(s.uploader);
-    role_bucket_close(&s.bucket);
-    http_blocking_free(s.http_client);
-    labels_free(s.labels);
-    mutex_deinit(&s.lock);
-    yaml_doc_deinit(&s.client_doc);
-    role_context_deinit(&s.context);
+    uploader_free(sidecar.uploader);
+    role_bucket_close(&sidecar.bucket);
+    http_blocking_free(sidecar.http_client);
+    labels_free(sidecar.labels);
+    mutex_deinit(&sidecar.lock);
+    yaml_doc_deinit(&sidecar.client_doc);
+    role_context_deinit(&sidecar.context);
     return code;
 }
 
@@ -521,6 +550,6 @@ const struct role sidecar_role = {
         "StoreAPI, copies finished blocks to a bucket, and can reload Prometheus when its files "
         "change. It accepts the flags of \"thanos sidecar\".",
     .flags = &command,
-    .options_bytes = sizeof(struct sidecar_options),
+    .options_bytes = sizeof(struct sidecar_flags),
     .run = run,
 };

@@ -13,7 +13,7 @@
 #include "thanos/role_grpc.h"
 #include "thanos/role_http.h"
 
-struct store_options_given {
+struct store_flags {
     struct role_options common;
     struct role_bucket_options bucket;
     struct role_grpc_options grpc;
@@ -31,10 +31,10 @@ struct store_options_given {
 };
 
 #define F(kind, field, name, fallback, help, ...)                                                  \
-    ROLE_FLAG(struct store_options_given, kind, field, name, fallback, help, __VA_ARGS__)
-#define MAPPED "Block files are memory-mapped from --data-dir."
+    ROLE_FLAG(struct store_flags, kind, field, name, fallback, help, __VA_ARGS__)
+#define MMAP_HELP "Block files are memory-mapped from --data-dir."
 static const struct flag flags[] = {
-    ROLE_BUCKET_FLAGS(struct store_options_given, bucket),
+    ROLE_BUCKET_FLAGS(struct store_flags, bucket),
     F(STR, data_dir, "data-dir", "./data",
       "Directory that caches indexes and chunks from the bucket. Its contents can be deleted while "
       "the gateway is stopped.",
@@ -66,7 +66,7 @@ static const struct flag flags[] = {
     F(STR, relabel, "selector.relabel-config", "", "Inline form of --selector.relabel-config-file.",
       .placeholder = "YAML"),
 
-    ROLE_GRPC_FLAGS(struct store_options_given, grpc),
+    ROLE_GRPC_FLAGS(struct store_flags, grpc),
     F(I64, concurrency, "store.grpc.series-max-concurrency", "20",
       "Number of StoreAPI requests that may be served at once. 0 selects 1024."),
     F(I64, touched_max, "store.grpc.touched-series-limit", "0",
@@ -74,8 +74,8 @@ static const struct flag flags[] = {
     F(I64, old_samples_max, "store.grpc.series-sample-limit", "0",
       "Older name of --store.limits.request-samples."),
 
-    ROLE_FLAGS(struct store_options_given, common),
-    ROLE_NO_WEB_FLAGS(struct store_options_given, no_web),
+    ROLE_FLAGS(struct store_flags, common),
+    ROLE_NO_WEB_FLAGS(struct store_flags, no_web),
 
     /* The help lists inactive flags under a heading of their own. */
     F(I64, sync_concurrency, "block-sync-concurrency", "20",
@@ -85,17 +85,18 @@ static const struct flag flags[] = {
       .inactive = true),
     F(BYTES, downloaded_max, "store.grpc.downloaded-bytes-limit", "0",
       "Use the --store.limits flags to bound a request.", .inactive = true),
-    F(BOOL, cached_headers, "cache-index-header", "true", MAPPED, .inactive = true),
+    F(BOOL, cached_headers, "cache-index-header", "true", MMAP_HELP, .inactive = true),
     F(I64, matchers_max, "matcher-cache-size", "0", "Matchers are not cached.", .inactive = true),
-    F(BYTES, index_cache_bytes, "index-cache-size", "250MB", MAPPED, .inactive = true),
-    F(STR, index_cache, "index-cache.config", "", MAPPED, .inactive = true),
-    F(STR, index_cache_file, "index-cache.config-file", "", MAPPED, .inactive = true),
-    F(STR, caching_bucket, "store.caching-bucket.config", "", MAPPED, .inactive = true),
-    F(STR, caching_bucket_file, "store.caching-bucket.config-file", "", MAPPED, .inactive = true),
-    F(BYTES, chunk_pool_bytes, "chunk-pool-size", "2GB", MAPPED, .inactive = true),
+    F(BYTES, index_cache_bytes, "index-cache-size", "250MB", MMAP_HELP, .inactive = true),
+    F(STR, index_cache, "index-cache.config", "", MMAP_HELP, .inactive = true),
+    F(STR, index_cache_file, "index-cache.config-file", "", MMAP_HELP, .inactive = true),
+    F(STR, caching_bucket, "store.caching-bucket.config", "", MMAP_HELP, .inactive = true),
+    F(STR, caching_bucket_file, "store.caching-bucket.config-file", "", MMAP_HELP,
+      .inactive = true),
+    F(BYTES, chunk_pool_bytes, "chunk-pool-size", "2GB", MMAP_HELP, .inactive = true),
     F(BOOL, lazy, "store.enable-index-header-lazy-reader", "false",
       "A block is opened when a query first needs it.", .inactive = true),
-    F(GO_DURATION, lazy_idle_ns, "store.index-header-lazy-reader-idle-timeout", "5m", MAPPED,
+    F(GO_DURATION, lazy_idle_ns, "store.index-header-lazy-reader-idle-timeout", "5m", MMAP_HELP,
       .hidden = true, .inactive = true),
     F(BOOL, lazy_postings, "store.enable-lazy-expanded-postings", "false",
       "Index lookups are not tunable.", .inactive = true),
@@ -107,9 +108,9 @@ static const struct flag flags[] = {
       "Index lookups are not tunable.", .hidden = true, .inactive = true),
     F(I64, batch, "debug.series-batch-size", "0", "Index lookups are not tunable.", .hidden = true,
       .inactive = true),
-    F(I64, chunk_bytes, "debug.estimated-max-chunk-size", "0", MAPPED, .hidden = true,
+    F(I64, chunk_bytes, "debug.estimated-max-chunk-size", "0", MMAP_HELP, .hidden = true,
       .inactive = true),
-    F(I64, series_bytes, "debug.estimated-max-series-size", "0", MAPPED, .hidden = true,
+    F(I64, series_bytes, "debug.estimated-max-series-size", "0", MMAP_HELP, .hidden = true,
       .inactive = true),
     F(STR, request_log, "request.logging-config", "", "Requests are not logged.", .inactive = true),
     F(STR, request_log_file, "request.logging-config-file", "", "Requests are not logged.",
@@ -129,14 +130,14 @@ struct store_stats {
     struct histogram series_wait;
 };
 static const double wait_bounds[] = { 0.01, 0.1, 0.3, 0.6, 1, 3, 6, 9, 20, 30, 60, 120 };
-static const struct metric_desc descs[] = {
+static const struct metric_desc metrics[] = {
     METRIC(HISTOGRAM, struct store_stats, series_wait,
            "thanos_bucket_store_series_gate_duration_seconds",
            "Time that Series calls waited because of --store.grpc.series-max-concurrency."),
 };
 
 struct store_role {
-    const struct store_options_given *o;
+    const struct store_flags *options;
     struct role_context context;
     struct role_http http;
     struct role_bucket bucket;
@@ -153,64 +154,69 @@ struct store_role {
 
 static int64_t sync_blocks(void *arg)
 {
-    struct store_role *r = arg;
+    struct store_role *role = arg;
     struct err err = { 0 };
-    const bool ok = bucket_store_sync(r->store, clock_wall_ms(), &err);
-    if (runtime_is_quitting(r->context.runtime))
+    const bool ok = bucket_store_sync(role->store, clock_wall_ms(), &err);
+    if (runtime_is_quitting(role->context.runtime))
         return PERIODIC_SUSPEND;
 
     if (ok)
-        role_set_ready(&r->context, true);
+        role_set_ready(&role->context, true);
     else
         log_error("Failed to refresh the list of blocks in the bucket, retrying", LOG_ERR(&err));
-    return role_is_ready(&r->context) ? r->o->sync_ns / 1000000 : RETRY_MS;
+    return role_is_ready(&role->context) ? role->options->sync_ns / 1000000 : RETRY_MS;
 }
 
 static bool start_syncing(void *arg, struct err *err)
 {
-    struct store_role *r = arg;
-    return periodic_task_start(&r->sync, "sync", sync_blocks, r, err);
+    struct store_role *role = arg;
+    return periodic_task_start(&role->sync, "sync", sync_blocks, role, err);
 }
 
 /* Stopping the bucket also ends the StoreAPI calls that wait for it. */
 static void stop_syncing(void *arg)
 {
-    struct store_role *r = arg;
-    bucket_stop(r->bucket.bucket);
-    periodic_task_stop(&r->sync);
+    struct store_role *role = arg;
+    bucket_stop(role->bucket.bucket);
+    periodic_task_stop(&role->sync);
 }
 
 /* ---- startup ---- */
 
+/* Checks the flags that select blocks and creates the store. It does not read the bucket yet. */
 static bool open_store(void *arg, struct err *err)
 {
-    struct store_role *r = arg;
-    const struct store_options_given *o = r->o;
-    struct bucket_store_options s = { .bucket = r->bucket.bucket,
-                                      .fs = fs_posix(),
-                                      .dir = o->data_dir,
-                                      .parallel = role_bucket_parallel,
-                                      .parallel_arg = &r->bucket,
-                                      .registry = r->context.registry };
-    s.filter = (struct block_filter){ .delay_ms = o->consistency_delay_ms,
-                                      .deletion_delay_s = o->marks_delay_ms / 1000,
-                                      .rules = r->selector.rules,
-                                      .rules_count = r->selector.count };
+    struct store_role *role = arg;
+    const struct store_flags *options = role->options;
+    struct bucket_store_options store_options = { .bucket = role->bucket.bucket,
+                                                  .fs = fs_posix(),
+                                                  .dir = options->data_dir,
+                                                  .parallel = role_bucket_parallel,
+                                                  .parallel_arg = &role->bucket,
+                                                  .registry = role->context.registry };
+    store_options.filter =
+        (struct block_filter){ .delay_ms = options->consistency_delay_ms,
+                               .deletion_delay_s = options->marks_delay_ms / 1000,
+                               .rules = role->selector.rules,
+                               .rules_count = role->selector.count };
 
-    if (!role_time("min-time", o->min_time, &s.filter.mint, &s.filter.mint_moves, err) ||
-        !role_time("max-time", o->max_time, &s.filter.maxt, &s.filter.maxt_moves, err) ||
-        !writable_dir(o->data_dir, err) || !fs_mkdir_all(s.fs, o->data_dir, err))
+    if (!role_parse_time("min-time", options->min_time, &store_options.filter.mint,
+                         &store_options.filter.mint_moves, err) ||
+        !role_parse_time("max-time", options->max_time, &store_options.filter.maxt,
+                         &store_options.filter.maxt_moves, err) ||
+        !writable_dir(options->data_dir, err) ||
+        !fs_mkdir_all(store_options.fs, options->data_dir, err))
         return false;
 
     const wall_ms now = clock_wall_ms();
-    if (s.filter.mint + (s.filter.mint_moves ? now : 0) >
-        s.filter.maxt + (s.filter.maxt_moves ? now : 0))
+    if (store_options.filter.mint + (store_options.filter.mint_moves ? now : 0) >
+        store_options.filter.maxt + (store_options.filter.maxt_moves ? now : 0))
         return err_set(err, ERR_INVALID, "--min-time can't be greater than --max-time");
-    if (o->sync_ns <= 0)
+    if (options->sync_ns <= 0)
         return err_set(err, ERR_INVALID, "--sync-block-duration must be greater than 0");
 
-    r->store = bucket_store_new(&s);
-    r->grpc.source = bucket_store_source(r->store);
+    role->store = bucket_store_new(&store_options);
+    role->grpc.source = bucket_store_source(role->store);
     return true;
 }
 
@@ -219,48 +225,50 @@ static void free_store(void *arg)
     bucket_store_free(((struct store_role *)arg)->store);
 }
 
-static bool configure(struct store_role *r, struct err *err)
+static bool configure(struct store_role *role, struct err *err)
 {
-    const struct store_options_given *o = r->o;
-    struct role_grpc_options grpc = o->grpc;
-    grpc.series_max = grpc.series_max ? grpc.series_max : o->touched_max;
-    grpc.samples_max = grpc.samples_max ? grpc.samples_max : o->old_samples_max;
-    r->grpc = (struct role_grpc){ .context = &r->context,
-                                  .options = grpc,
-                                  .concurrency = o->concurrency,
-                                  .series_wait = &r->stats.series_wait };
-    histogram_init(&r->stats.series_wait, wait_bounds, ARRAY_LEN(wait_bounds));
-    metric_registry_add(r->context.registry, descs, ARRAY_LEN(descs), &r->stats, NULL, NULL);
-    r->http.context = &r->context;
+    const struct store_flags *options = role->options;
+    struct role_grpc_options grpc = options->grpc;
+    grpc.series_max = grpc.series_max ? grpc.series_max : options->touched_max;
+    grpc.samples_max = grpc.samples_max ? grpc.samples_max : options->old_samples_max;
+    role->grpc = (struct role_grpc){ .context = &role->context,
+                                     .options = grpc,
+                                     .concurrency = options->concurrency,
+                                     .series_wait = &role->stats.series_wait };
+    histogram_init(&role->stats.series_wait, wait_bounds, ARRAY_LEN(wait_bounds));
+    metric_registry_add(role->context.registry, metrics, ARRAY_LEN(metrics), &role->stats, NULL,
+                        NULL);
+    role->http.context = &role->context;
 
-    return role_bucket_open(&r->bucket, &o->bucket, r->context.registry, "store",
-                            (int)o->meta_concurrency, err) &&
-           role_selector_read(&r->selector, o->relabel, o->relabel_file, err);
+    return role_bucket_open(&role->bucket, &options->bucket, role->context.registry, "store",
+                            (int)options->meta_concurrency, err) &&
+           role_selector_read(&role->selector, options->relabel, options->relabel_file, err);
 }
 
-static int run_components(struct store_role *r)
+static int run_components(struct store_role *role)
 {
     const struct component components[] = {
-        { r, open_store, .free = free_store },
-        role_http_component(&r->http),
-        role_grpc_component(&r->grpc),
-        { r, .serve = start_syncing, .drain = stop_syncing },
+        { role, open_store, .free = free_store },
+        role_http_component(&role->http),
+        role_grpc_component(&role->grpc),
+        { role, .serve = start_syncing, .drain = stop_syncing },
     };
-    return role_run(&r->context, (struct runtime_mode){ .components = components,
-                                                        .components_count = ARRAY_LEN(components),
-                                                        .writable_dirs = { &r->o->data_dir, 1 } });
+    return role_run(&role->context,
+                    (struct runtime_mode){ .components = components,
+                                           .components_count = ARRAY_LEN(components),
+                                           .writable_dirs = { &role->options->data_dir, 1 } });
 }
 
-static int run(const struct command_line *cl)
+static int run(const struct command_line *command_line)
 {
-    struct store_role r = { .o = cl->values };
+    struct store_role role = { .options = command_line->values };
     struct err err = { 0 };
-    role_context_init(&r.context, cl, NULL);
-    const int code = configure(&r, &err) ? run_components(&r) : role_report_failure(&err);
+    role_context_init(&role.context, command_line, NULL);
+    const int code = configure(&role, &err) ? run_components(&role) : role_report_failure(&err);
 
-    role_selector_release(&r.selector);
-    role_bucket_close(&r.bucket);
-    role_context_deinit(&r.context);
+    role_selector_release(&role.selector);
+    role_bucket_close(&role.bucket);
+    role_context_deinit(&role.context);
     return code;
 }
 
@@ -270,6 +278,6 @@ const struct role store_role = {
             "The store gateway downloads the parts of a block that queries need and serves them "
             "over the StoreAPI. It accepts the flags of \"thanos store\".",
     .flags = &command,
-    .options_bytes = sizeof(struct store_options_given),
+    .options_bytes = sizeof(struct store_flags),
     .run = run,
 };

@@ -29,7 +29,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     const struct str text = str_of((const char *)data, n);
     const struct rule_file_options options = { .of_ruler = true };
     struct rule_elements found;
-    struct query_found by_grpc = { 0 };
+    struct query_instant_result by_grpc = { 0 };
     struct query_request request;
     struct str_list warnings;
     struct rule_file f;
@@ -37,7 +37,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     struct err err;
     arena_init(&a, ARENA_NO_LIMIT);
     (void)!query_response_read(&a, text, &found, &warnings, &err);
-    (void)!query_found_read(&a, text, &by_grpc, &err);
+    (void)!query_instant_result_read(&a, text, &by_grpc, &err);
     (void)!query_request_read(&a, n & 1, text, &request, &err);
     read_ruler_inputs(&a, text);
     (void)!rule_file_parse(&f, text, &options);

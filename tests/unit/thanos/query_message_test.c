@@ -57,7 +57,7 @@ static void thanos_grpc_queries_round_trip_and_invalid_ones_fail(void **state)
 
 struct reading {
     struct arena arena;
-    struct query_found found;
+    struct query_instant_result found;
     size_t messages;
 };
 static bool take(void *arg, struct str message)
@@ -65,7 +65,7 @@ static bool take(void *arg, struct str message)
     struct reading *r = arg;
     struct err err;
     r->messages++;
-    assert_true(query_found_read(&r->arena, message, &r->found, &err));
+    assert_true(query_instant_result_read(&r->arena, message, &r->found, &err));
     return true;
 }
 
@@ -101,7 +101,7 @@ static void thanos_grpc_query_responses_are_encoded_and_decoded(void **state)
     query_result_send(&(struct promql_result){ .type = PROMQL_SCALAR, .t = t, .scalar = 5 }, 0,
                       take, &r);
     assert_true(r.found.n == 1 && r.found.v[0].v == 5 && r.found.v[0].labels.n == 0);
-    assert_false(query_found_read(&r.arena, STR("\x12\x03\x0a\x7f\x00"), &r.found, &err));
+    assert_false(query_instant_result_read(&r.arena, STR("\x12\x03\x0a\x7f\x00"), &r.found, &err));
     arena_deinit(&r.arena);
 }
 

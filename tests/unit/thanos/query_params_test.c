@@ -45,10 +45,10 @@ static void thanos_query_parameters_are_parsed_and_validated(void **state)
 static void query_lookback_is_extended_for_coarse_resolutions(void **state)
 {
     (void)state;
-    assert_int_equal(query_lookback(300000, 0), 300000);
-    assert_int_equal(query_lookback(300000, 300000), 300000);
-    assert_int_equal(query_lookback(60000, 300000), 300000);
-    assert_int_equal(query_lookback(300000, 3600000), 3600000);
+    assert_int_equal(query_params_lookback(300000, 0), 300000);
+    assert_int_equal(query_params_lookback(300000, 300000), 300000);
+    assert_int_equal(query_params_lookback(60000, 300000), 300000);
+    assert_int_equal(query_params_lookback(300000, 3600000), 3600000);
 }
 
 int main(void)

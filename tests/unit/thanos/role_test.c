@@ -14,15 +14,16 @@ static void time_flag_accepts_timestamp_or_duration(void **state)
     struct err err;
     int64_t t;
     bool moves;
-    assert_true(role_time("min-time", STR("2025-03-01T00:00:01Z"), &t, &moves, &err) && !moves &&
-                t == 1740787201000);
-    assert_true(role_time("min-time", STR("-2w"), &t, &moves, &err) && moves &&
+    assert_true(role_parse_time("min-time", STR("2025-03-01T00:00:01Z"), &t, &moves, &err) &&
+                !moves && t == 1740787201000);
+    assert_true(role_parse_time("min-time", STR("-2w"), &t, &moves, &err) && moves &&
                 t == -14 * 86400000);
-    assert_true(role_time("min-time", STR("1h30m"), &t, &moves, &err) && moves && t == 5400000);
-    assert_true(role_time("min-time", STR("0000-01-01T00:00:00Z"), &t, &moves, &err) && !moves &&
-                t < 0);
-    assert_false(role_time("min-time", STR("-"), &t, &moves, &err));
-    assert_false(role_time("min-time", STR("yesterday"), &t, &moves, &err));
+    assert_true(role_parse_time("min-time", STR("1h30m"), &t, &moves, &err) && moves &&
+                t == 5400000);
+    assert_true(role_parse_time("min-time", STR("0000-01-01T00:00:00Z"), &t, &moves, &err) &&
+                !moves && t < 0);
+    assert_false(role_parse_time("min-time", STR("-"), &t, &moves, &err));
+    assert_false(role_parse_time("min-time", STR("yesterday"), &t, &moves, &err));
     assert_int_equal(err.code, ERR_INVALID);
 }
 
