@@ -45,7 +45,7 @@ set(TOCSIN_LIBS_base m Threads::Threads)
 set(TOCSIN_LIBS_base_json PkgConfig::JANSSON PkgConfig::EXPAT)
 set(TOCSIN_LIBS_base_yaml PkgConfig::YAML ${UNISTRING_LIBRARY})
 set(TOCSIN_LIBS_base_wire PkgConfig::ZSTD PkgConfig::ZLIB ${SNAPPY_LIBRARY})
-if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64") # src/base/wire/unpack.c gives the reason.
+if(CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64") # src/base/wire/decompress.c gives the reason.
   pkg_check_modules(ISAL REQUIRED IMPORTED_TARGET libisal)
   list(APPEND TOCSIN_LIBS_base_wire PkgConfig::ISAL)
 endif()

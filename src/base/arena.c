@@ -17,6 +17,7 @@
 
 #include "base/buf.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <sanitizer/asan_interface.h>
 #include <stdatomic.h>
@@ -45,11 +46,14 @@ static void block_clear(struct arena_block *block)
 }
 
 /* Removes a block from the shared pool and clears it. Returns NULL if the pool is empty. */
-static struct arena_block *pool_get(void)
+static struct arena_block *take_pooled_block(void)
 {
     for (size_t i = 0; i < POOL_BLOCKS; i++) {
-        struct arena_block *block = atomic_load_explicit(&pool[i], memory_order_relaxed);
-        if (!block || !(block = atomic_exchange_explicit(&pool[i], NULL, memory_order_acquire)))
+        /* A load is much cheaper than an exchange if the slot is empty. */
+        if (!atomic_load_explicit(&pool[i], memory_order_relaxed))
+            continue;
+        struct arena_block *block = atomic_exchange_explicit(&pool[i], NULL, memory_order_acquire);
+        if (!block)
             continue;
         block_clear(block);
         return block;
@@ -58,7 +62,7 @@ static struct arena_block *pool_get(void)
 }
 
 /* Adds a block to the shared pool. Returns false if the pool is full. */
-static bool pool_put(struct arena_block *block)
+static bool put_pooled_block(struct arena_block *block)
 {
     for (size_t i = 0; i < POOL_BLOCKS; i++) {
         struct arena_block *none = NULL;
@@ -69,155 +73,160 @@ static bool pool_put(struct arena_block *block)
     return false;
 }
 
-static void block_free(const struct arena *a, struct arena_block *block)
+static void block_free(const struct arena *arena, struct arena_block *block)
 {
-    if (!a->recycles || block->size != BLOCK_BYTES_MAX || !pool_put(block))
+    if (!arena->recycles || block->size != BLOCK_BYTES_MAX || !put_pooled_block(block))
         mem_free(block);
 }
 
-void arena_init(struct arena *a, size_t limit_bytes)
+void arena_init(struct arena *arena, size_t limit_bytes)
 {
-    *a = (struct arena){ .limit_bytes = limit_bytes, .block_bytes = BLOCK_BYTES_MIN };
+    *arena = (struct arena){ .limit_bytes = limit_bytes, .block_bytes = BLOCK_BYTES_MIN };
 }
 
-void arena_init_recycled(struct arena *a, size_t limit_bytes)
+void arena_init_recycled(struct arena *arena, size_t limit_bytes)
 {
-    *a = (struct arena){ .limit_bytes = limit_bytes,
-                         .block_bytes = BLOCK_BYTES_MAX,
-                         .recycles = true };
+    *arena = (struct arena){ .limit_bytes = limit_bytes,
+                             .block_bytes = BLOCK_BYTES_MAX,
+                             .recycles = true };
 }
 
-void arena_deinit(struct arena *a)
+void arena_deinit(struct arena *arena)
 {
-    struct arena_block *block = a->head;
+    struct arena_block *block = arena->head;
     while (block) {
         struct arena_block *older = block->older;
-        block_free(a, block);
+        block_free(arena, block);
         block = older;
     }
-    *a = (struct arena){ .limit_bytes = a->limit_bytes,
-                         .block_bytes = a->recycles ? BLOCK_BYTES_MAX : BLOCK_BYTES_MIN,
-                         .recycles = a->recycles };
+    *arena = (struct arena){ .limit_bytes = arena->limit_bytes,
+                             .block_bytes = arena->recycles ? BLOCK_BYTES_MAX : BLOCK_BYTES_MIN,
+                             .recycles = arena->recycles };
 }
 
-void arena_reset(struct arena *a)
+void arena_reset(struct arena *arena)
 {
-    a->used_bytes = 0;
-    if (!a->head)
+    arena->used_bytes = 0;
+    if (!arena->head)
         return;
 
-    while (a->head->older) {
-        struct arena_block *older = a->head->older;
-        block_free(a, a->head);
-        a->head = older;
+    while (arena->head->older) {
+        struct arena_block *older = arena->head->older;
+        block_free(arena, arena->head);
+        arena->head = older;
     }
 
-    block_clear(a->head);
-    a->block_bytes = a->head->size < BLOCK_BYTES_MAX ? a->head->size * 2 : BLOCK_BYTES_MAX;
+    block_clear(arena->head);
+    arena->block_bytes =
+        arena->head->size < BLOCK_BYTES_MAX ? arena->head->size * 2 : BLOCK_BYTES_MAX;
 }
 
 /* Starts a block of at least min_bytes. Inlining it would enlarge every allocation's stack frame.
  */
-static __attribute__((noinline)) struct arena_block *add_block(struct arena *a, size_t min_bytes)
+static __attribute__((noinline)) struct arena_block *add_block(struct arena *arena,
+                                                               size_t min_bytes)
 {
-    size_t size = a->block_bytes ? a->block_bytes : BLOCK_BYTES_MIN;
-    if (size < min_bytes)
-        size = min_bytes;
+    const size_t size =
+        max_size(arena->block_bytes ? arena->block_bytes : BLOCK_BYTES_MIN, min_bytes);
 
-    struct arena_block *block = a->recycles && size == BLOCK_BYTES_MAX ? pool_get() : NULL;
+    struct arena_block *block =
+        arena->recycles && size == BLOCK_BYTES_MAX ? take_pooled_block() : NULL;
     if (!block)
         block = mem_alloc(sizeof *block + size);
 
     ASAN_POISON_MEMORY_REGION(block->data, size);
     block->size = size;
-    block->older = a->head;
-    a->block_bytes = size < BLOCK_BYTES_MAX / 2 ? size * 2 : BLOCK_BYTES_MAX;
-    return a->head = block;
+    block->older = arena->head;
+    arena->block_bytes = size < BLOCK_BYTES_MAX / 2 ? size * 2 : BLOCK_BYTES_MAX;
+    arena->head = block;
+    return block;
 }
 
-static void *bump_alloc(struct arena *a, size_t n, size_t rounded)
+static void *bump_alloc(struct arena *arena, size_t n, size_t rounded)
 {
-    struct arena_block *block = a->head;
+    struct arena_block *block = arena->head;
     if (UNLIKELY(!block || block->size - block->used < rounded))
-        block = add_block(a, rounded);
+        block = add_block(arena, rounded);
     void *p = block->data + block->used;
     ASAN_UNPOISON_MEMORY_REGION(p, n);
     block->used += rounded;
-    a->used_bytes += rounded;
+    arena->used_bytes += rounded;
     return p;
 }
 
-void *arena_try_alloc(struct arena *a, size_t n)
+void *arena_try_alloc(struct arena *arena, size_t n)
 {
     const size_t align = _Alignof(max_align_t);
+
+    /* Rounding and the block header must not overflow the size. */
     if (UNLIKELY(n > SIZE_MAX - 4 * align - sizeof(struct arena_block)))
         return NULL;
     size_t rounded = ((n ? n : 1) + align - 1) & ~(align - 1);
-    if (UNLIKELY(rounded > a->limit_bytes || a->used_bytes > a->limit_bytes - rounded))
+    if (UNLIKELY(rounded > arena->limit_bytes || arena->used_bytes > arena->limit_bytes - rounded))
         return NULL;
-    return bump_alloc(a, n, rounded);
+    return bump_alloc(arena, n, rounded);
 }
 
-void *arena_try_alloc_array(struct arena *a, size_t count, size_t size)
+void *arena_try_alloc_array(struct arena *arena, size_t count, size_t size)
 {
     size_t n;
-    return __builtin_mul_overflow(count, size, &n) ? NULL : arena_try_alloc(a, n);
+    return __builtin_mul_overflow(count, size, &n) ? NULL : arena_try_alloc(arena, n);
 }
 
-void *arena_alloc(struct arena *a, size_t n)
+void *arena_alloc(struct arena *arena, size_t n)
 {
-    void *p = arena_try_alloc(a, n);
+    void *p = arena_try_alloc(arena, n);
     ASSERT(p != NULL);
     return p;
 }
 
-void *arena_alloc_array(struct arena *a, size_t count, size_t size)
+void *arena_alloc_array(struct arena *arena, size_t count, size_t size)
 {
-    void *p = arena_try_alloc_array(a, count, size);
+    void *p = arena_try_alloc_array(arena, count, size);
     ASSERT(p != NULL);
     return p;
 }
 
-void *arena_grow(struct arena *a, const void *v, size_t *capacity, size_t need, size_t size)
+void *arena_grow(struct arena *arena, const void *v, size_t *capacity, size_t need, size_t size)
 {
     const size_t old_capacity = *capacity;
     *capacity = mem_grow(old_capacity, need);
-    void *grown = arena_alloc_array(a, *capacity, size);
+    void *grown = arena_alloc_array(arena, *capacity, size);
     if (old_capacity)
         memcpy(grown, v, old_capacity * size);
     return grown;
 }
 
-struct str arena_str(struct arena *a, struct str s)
+struct str arena_str(struct arena *arena, struct str s)
 {
-    char *p = arena_alloc(a, s.n + 1);
+    char *p = arena_alloc(arena, s.n + 1);
     if (s.n)
         memcpy(p, s.p, s.n);
     return str_of(p, s.n);
 }
 
-struct str arena_str_take(struct arena *a, struct buf *b)
+struct str arena_str_take(struct arena *arena, struct buf *b)
 {
-    struct str s = arena_str(a, buf_view(b));
+    struct str s = arena_str(arena, buf_view(b));
     buf_deinit(b);
     return s;
 }
 
-struct str arena_lower(struct arena *a, struct str s)
+struct str arena_lower(struct arena *arena, struct str s)
 {
-    char *p = arena_alloc(a, s.n + 1);
+    char *p = arena_alloc(arena, s.n + 1);
     for (size_t i = 0; i < s.n; i++)
         p[i] = ascii_lower(s.p[i]);
     return str_of(p, s.n);
 }
 
-struct str arena_concat(struct arena *a, const struct str *parts, size_t count)
+struct str arena_concat(struct arena *arena, const struct str *parts, size_t count)
 {
     size_t n = 0;
     for (size_t i = 0; i < count; i++)
         n += parts[i].n;
 
-    char *p = arena_alloc(a, n + 1), *end = p;
+    char *p = arena_alloc(arena, n + 1), *end = p;
     for (size_t i = 0; i < count; i++) {
         if (parts[i].n)
             memcpy(end, parts[i].p, parts[i].n);
@@ -226,28 +235,28 @@ struct str arena_concat(struct arena *a, const struct str *parts, size_t count)
     return str_of(p, n);
 }
 
-struct str arena_vprintf(struct arena *a, const char *fmt, va_list ap)
+struct str arena_vprintf(struct arena *arena, const char *fmt, va_list ap)
 {
     va_list ap_copy;
     va_copy(ap_copy, ap);
     int n = vsnprintf(NULL, 0, fmt, ap);
     ASSERT(n >= 0);
-    char *p = arena_alloc(a, (size_t)n + 1);
+    char *p = arena_alloc(arena, (size_t)n + 1);
     vsnprintf(p, (size_t)n + 1, fmt, ap_copy);
     va_end(ap_copy);
     return str_of(p, (size_t)n);
 }
 
-struct str arena_printf(struct arena *a, const char *fmt, ...)
+struct str arena_printf(struct arena *arena, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    struct str s = arena_vprintf(a, fmt, ap);
+    struct str s = arena_vprintf(arena, fmt, ap);
     va_end(ap);
     return s;
 }
 
-const char *arena_cstr(struct arena *a, struct str s)
+const char *arena_cstr(struct arena *arena, struct str s)
 {
-    return arena_str(a, s).p;
+    return arena_str(arena, s).p;
 }

@@ -32,26 +32,26 @@ struct arena {
 #define ARENA_NO_LIMIT SIZE_MAX
 
 /* Initializes an empty arena. Does not allocate. */
-void arena_init(struct arena *a, size_t limit_bytes);
+void arena_init(struct arena *arena, size_t limit_bytes);
 
 /* Initializes an arena that borrows its blocks from a small process-wide pool and returns them
  * there. Successive short tasks that need a few MiB thus reuse memory that is already mapped, even
  * if they run on different threads. */
-void arena_init_recycled(struct arena *a, size_t limit_bytes);
+void arena_init_recycled(struct arena *arena, size_t limit_bytes);
 
 /* Releases all blocks. The arena keeps its limit and can be used again. */
-void arena_deinit(struct arena *a);
+void arena_deinit(struct arena *arena);
 
 /* Invalidates all allocations. Keeps the first block for reuse and releases the others. */
-void arena_reset(struct arena *a);
+void arena_reset(struct arena *arena);
 
 /* Return zeroed memory that is aligned for any type. Both functions abort at the limit. */
-void *arena_alloc(struct arena *a, size_t n);
-void *arena_alloc_array(struct arena *a, size_t count, size_t size);
+void *arena_alloc(struct arena *arena, size_t n);
+void *arena_alloc_array(struct arena *arena, size_t count, size_t size);
 
 /* These variants return NULL if the size overflows or exceeds the limit. */
-MUST_CHECK void *arena_try_alloc(struct arena *a, size_t n);
-MUST_CHECK void *arena_try_alloc_array(struct arena *a, size_t count, size_t size);
+MUST_CHECK void *arena_try_alloc(struct arena *arena, size_t n);
+MUST_CHECK void *arena_try_alloc_array(struct arena *arena, size_t count, size_t size);
 
 /* Allocates one zeroed object of the given type. */
 #define ARENA_NEW(a, type) ((type *)arena_alloc((a), sizeof(type)))
@@ -64,25 +64,25 @@ MUST_CHECK void *arena_try_alloc_array(struct arena *a, size_t count, size_t siz
                              sizeof *(v)); /* NOLINT(bugprone-sizeof-expression) */                \
     } while (0)
 /* Implements ARENA_RESERVE(). Returns a larger copy of v and updates *capacity. */
-void *arena_grow(struct arena *a, const void *v, size_t *capacity, size_t need, size_t size);
+void *arena_grow(struct arena *arena, const void *v, size_t *capacity, size_t need, size_t size);
 
 /* Returns a copy of s. This and all following functions store a NUL after the result. */
-struct str arena_str(struct arena *a, struct str s);
+struct str arena_str(struct arena *arena, struct str s);
 
 /* Returns a copy of the contents of b and frees b. */
-struct str arena_str_take(struct arena *a, struct buf *b);
+struct str arena_str_take(struct arena *arena, struct buf *b);
 
 /* Returns a copy of s with ASCII letters in lower case. */
-struct str arena_lower(struct arena *a, struct str s);
+struct str arena_lower(struct arena *arena, struct str s);
 
 /* Returns the concatenation of the parts. */
-struct str arena_concat(struct arena *a, const struct str *parts, size_t count);
+struct str arena_concat(struct arena *arena, const struct str *parts, size_t count);
 
 /* Return a string formatted as by printf. */
-struct str arena_printf(struct arena *a, const char *fmt, ...) PRINTF_LIKE(2, 3);
-struct str arena_vprintf(struct arena *a, const char *fmt, va_list ap) PRINTF_LIKE(2, 0);
+struct str arena_printf(struct arena *arena, const char *fmt, ...) PRINTF_LIKE(2, 3);
+struct str arena_vprintf(struct arena *arena, const char *fmt, va_list ap) PRINTF_LIKE(2, 0);
 
 /* Returns a copy of s as a C string. */
-const char *arena_cstr(struct arena *a, struct str s);
+const char *arena_cstr(struct arena *arena, struct str s);
 
 #endif

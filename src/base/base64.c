@@ -2,6 +2,8 @@
  * Only the last group may be shorter, and it must be padded exactly if the variant uses padding. */
 #include "base/base64.h"
 
+#include "base/minmax.h"
+
 #include <stdint.h>
 
 static const char std_alphabet[] =
@@ -23,15 +25,15 @@ void base64_encode(struct str in, enum base64_shape shape, struct buf *out)
 {
     const char *alphabet = is_url(shape) ? url_alphabet : std_alphabet;
     for (size_t i = 0; i < in.n; i += 3) {
-        size_t left = in.n - i < 3 ? in.n - i : 3;
-        uint32_t v = 0;
+        size_t group_bytes = min_size(in.n - i, 3);
+        uint32_t bits = 0;
         for (size_t k = 0; k < 3; k++)
-            v = v << 8 | (k < left ? (uint8_t)in.p[i + k] : 0);
+            bits = bits << 8 | (k < group_bytes ? (uint8_t)in.p[i + k] : 0);
 
         char quantum[4];
         for (size_t k = 0; k < 4; k++)
-            quantum[k] = k <= left ? alphabet[v >> (18 - 6 * k) & 63] : '=';
-        buf_append(out, quantum, is_padded(shape) ? 4 : left + 1);
+            quantum[k] = k <= group_bytes ? alphabet[bits >> (18 - 6 * k) & 63] : '=';
+        buf_append(out, quantum, is_padded(shape) ? 4 : group_bytes + 1);
     }
 }
 
@@ -46,7 +48,9 @@ static int decode_char(char c, bool url)
         return c - '0' + 52;
     if (c == (url ? '-' : '+'))
         return 62;
-    return c == (url ? '_' : '/') ? 63 : -1;
+    if (c == (url ? '_' : '/'))
+        return 63;
+    return -1;
 }
 
 static size_t skip_line_breaks(struct str in, size_t at)
@@ -77,15 +81,17 @@ static size_t check_end(struct str in, size_t at, size_t count, bool padded)
 size_t base64_decode_until(struct str in, enum base64_shape shape, struct buf *out)
 {
     for (size_t at = skip_line_breaks(in, 0);;) {
-        uint32_t v = 0;
+        uint32_t bits = 0;
         size_t count = 0;
-        for (int x; count < 4 && at < in.n && (x = decode_char(in.p[at], is_url(shape))) >= 0;
-             count++) {
-            v |= (uint32_t)x << (18 - 6 * count);
+        for (; count < 4 && at < in.n; count++) {
+            const int sextet = decode_char(in.p[at], is_url(shape));
+            if (sextet < 0)
+                break;
+            bits |= (uint32_t)sextet << (18 - 6 * count);
             at = skip_line_breaks(in, at + 1);
         }
 
-        const char bytes[] = { (char)(v >> 16), (char)(v >> 8), (char)v };
+        const char bytes[] = { (char)(bits >> 16), (char)(bits >> 8), (char)bits };
         buf_append(out, bytes, count ? count - 1 : 0);
         if (count < 4)
             return check_end(in, at, count, is_padded(shape));

@@ -38,7 +38,10 @@ static bool make_room(struct buf *b, size_t extra)
     }
 
     if (UNLIKELY(need >= b->capacity)) {
-        b->capacity = mem_grow(b->capacity < 56 ? 28 : b->capacity, need + 1);
+        /* mem_grow() doubles its argument, so a small buffer goes straight to the minimum. */
+        enum { CAPACITY_MIN = 56 };
+        b->capacity =
+            mem_grow(b->capacity < CAPACITY_MIN ? CAPACITY_MIN / 2 : b->capacity, need + 1);
         b->p = mem_realloc(b->p, b->capacity);
     }
     return true;
@@ -47,7 +50,8 @@ static bool make_room(struct buf *b, size_t extra)
 void buf_reserve(struct buf *b, size_t extra)
 {
     size_t need;
-    ASSERT(!__builtin_add_overflow(b->n, extra, &need));
+    const bool overflows = __builtin_add_overflow(b->n, extra, &need);
+    ASSERT(!overflows);
     if (need < b->capacity)
         return;
     b->capacity = mem_grow(b->capacity, need + 1);
@@ -98,10 +102,10 @@ void buf_str(struct buf *b, struct str s)
     buf_append(b, s.p, s.n);
 }
 
-void buf_c(struct buf *b, const char *z)
+void buf_c(struct buf *b, const char *text)
 {
-    if (z)
-        buf_append(b, z, strlen(z));
+    if (text)
+        buf_append(b, text, strlen(text));
 }
 
 void buf_byte(struct buf *b, char c)

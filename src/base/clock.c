@@ -7,9 +7,12 @@
 #include "base/clock.h"
 
 #include "base/compiler.h"
+#include "base/minmax.h"
 
 static const int64_t NS_PER_S = 1000000000;
 static const int64_t DAY_S = 86400;
+static const int64_t ERA_DAYS = 146097;   /* The days in 400 years. */
+static const int64_t EPOCH_DAYS = 719468; /* From 0000-03-01 to 1970-01-01. */
 
 static int64_t floor_div(int64_t a, int64_t b)
 {
@@ -27,8 +30,8 @@ static int64_t saturating_add(int64_t a, int64_t b)
 
 struct wire_time wire_time_from_ms(wall_ms t)
 {
-    int64_t s = floor_div(t, 1000);
-    return (struct wire_time){ s, (int32_t)(t - s * 1000) * 1000000 };
+    int64_t seconds = floor_div(t, 1000);
+    return (struct wire_time){ seconds, (int32_t)(t - seconds * 1000) * 1000000 };
 }
 
 wall_ms wire_time_to_ms(struct wire_time t)
@@ -41,20 +44,20 @@ wall_ms wire_time_to_ms(struct wire_time t)
 
 struct wire_time wire_time_add_ns(struct wire_time t, int64_t ns)
 {
-    int64_t s = floor_div(ns, NS_PER_S);
-    int64_t rest = ns - s * NS_PER_S + t.ns;
+    int64_t seconds = floor_div(ns, NS_PER_S);
+    int64_t rest = ns - seconds * NS_PER_S + t.ns;
     if (rest >= NS_PER_S) {
         rest -= NS_PER_S;
-        s++;
+        seconds++;
     }
-    return (struct wire_time){ saturating_add(t.s, s), (int32_t)rest };
+    return (struct wire_time){ saturating_add(t.s, seconds), (int32_t)rest };
 }
 
 struct wire_time wire_time_add_ms(struct wire_time t, int64_t ms)
 {
-    int64_t s = floor_div(ms, 1000);
-    struct wire_time sum = wire_time_add_ns(t, (ms - s * 1000) * 1000000);
-    sum.s = saturating_add(sum.s, s);
+    int64_t seconds = floor_div(ms, 1000);
+    struct wire_time sum = wire_time_add_ns(t, (ms - seconds * 1000) * 1000000);
+    sum.s = saturating_add(sum.s, seconds);
     return sum;
 }
 
@@ -69,12 +72,14 @@ int64_t wire_time_sub_ns(struct wire_time a, struct wire_time b)
 /* Returns the days from 1970-01-01 to a date. month must be 1 to 12; day may be out of range. */
 static int64_t days_from_civil(int64_t year, int month, int64_t day)
 {
-    year -= month <= 2;
+    /* These years start on 1 March, so the leap day is last. Every five months then have 153 days. */
+    if (month <= 2)
+        year--;
     int64_t era = floor_div(year, 400);
     int64_t year_of_era = year - era * 400;
     int64_t day_of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5;
     int64_t day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    return era * 146097 + day_of_era - 719468 + (day - 1);
+    return era * ERA_DAYS + day_of_era - EPOCH_DAYS + (day - 1);
 }
 
 void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil *out)
@@ -88,15 +93,19 @@ void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil 
         second_of_day += DAY_S;
 
     /* Find the era, the year and the day. These years start on 1 March. */
-    int64_t shifted = days + 719468;
-    int64_t era = floor_div(shifted, 146097);
-    int64_t day_of_era = shifted - era * 146097;
+    int64_t shifted = days + EPOCH_DAYS;
+    int64_t era = floor_div(shifted, ERA_DAYS);
+    int64_t day_of_era = shifted - era * ERA_DAYS;
+
+    /* Without the leap days of every 4, 100 and 400 years, all years have 365 days. */
     int64_t year_of_era =
         (day_of_era - day_of_era / 1460 + day_of_era / 36524 - day_of_era / 146096) / 365;
     int64_t day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
     int64_t month_index = (5 * day_of_year + 2) / 153;
     int month = (int)(month_index < 10 ? month_index + 3 : month_index - 9);
-    int64_t year = year_of_era + era * 400 + (month <= 2);
+    int64_t year = year_of_era + era * 400;
+    if (month <= 2)
+        year++;
     int64_t weekday = (days + 4) % 7; /* 1970-01-01 was a Thursday. */
     *out = (struct civil){
         .year = year,
@@ -112,14 +121,14 @@ void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil 
     };
 }
 
-int64_t civil_to_unix(const struct civil *c)
+int64_t civil_to_unix(const struct civil *civil)
 {
-    int64_t months = (int64_t)c->month - 1;
-    int64_t year = c->year + floor_div(months, 12);
+    int64_t months = (int64_t)civil->month - 1;
+    int64_t year = civil->year + floor_div(months, 12);
     int month = (int)(months - floor_div(months, 12) * 12) + 1;
-    int64_t days = days_from_civil(year, month, c->day);
-    return days * DAY_S + (int64_t)c->hour * 3600 + (int64_t)c->minute * 60 + c->second -
-           c->offset_s;
+    int64_t days = days_from_civil(year, month, civil->day);
+    return days * DAY_S + (int64_t)civil->hour * 3600 + (int64_t)civil->minute * 60 +
+           civil->second - civil->offset_s;
 }
 
 /* RFC 3339 */
@@ -174,8 +183,10 @@ static bool parse_fraction(struct str s, size_t *at, int32_t *ns)
         return false;
 
     int32_t scale = 100000000;
-    for (; i < s.n && ascii_is_digit(s.p[i]); i++, scale /= 10)
+    for (; i < s.n && ascii_is_digit(s.p[i]); i++) {
         *ns += (s.p[i] - '0') * scale;
+        scale /= 10;
+    }
     *at = i;
     return true;
 }
@@ -189,7 +200,8 @@ static bool parse_zone(struct str s, size_t *at, int32_t *offset_s)
 
     if (*at >= s.n || (s.p[*at] != '+' && s.p[*at] != '-'))
         return false;
-    bool west = s.p[(*at)++] == '-';
+    bool west = s.p[*at] == '-';
+    (*at)++;
     int hours, minutes;
     if (!parse_digits(s, at, 2, &hours) || !accept_char(s, at, ':') ||
         !parse_digits(s, at, 2, &minutes))
@@ -203,32 +215,33 @@ static bool parse_zone(struct str s, size_t *at, int32_t *offset_s)
 bool rfc3339_parse(struct str s, struct wire_time *t, int32_t *offset_s)
 {
     int year;
-    struct civil c = { 0 };
+    struct civil civil = { 0 };
     int32_t ns, offset;
     size_t at = 0;
 
     bool ok = parse_digits(s, &at, 4, &year) && accept_char(s, &at, '-') &&
-              parse_digits(s, &at, 2, &c.month) && accept_char(s, &at, '-') &&
-              parse_digits(s, &at, 2, &c.day) && accept_char(s, &at, 'T');
+              parse_digits(s, &at, 2, &civil.month) && accept_char(s, &at, '-') &&
+              parse_digits(s, &at, 2, &civil.day) && accept_char(s, &at, 'T');
     if (!ok)
         return false;
 
     /* Go also accepts an hour with one digit. */
-    if (!parse_digits(s, &at, 2, &c.hour) && !parse_digits(s, &at, 1, &c.hour))
+    if (!parse_digits(s, &at, 2, &civil.hour) && !parse_digits(s, &at, 1, &civil.hour))
         return false;
-    ok = accept_char(s, &at, ':') && parse_digits(s, &at, 2, &c.minute) &&
-         accept_char(s, &at, ':') && parse_digits(s, &at, 2, &c.second) &&
+    ok = accept_char(s, &at, ':') && parse_digits(s, &at, 2, &civil.minute) &&
+         accept_char(s, &at, ':') && parse_digits(s, &at, 2, &civil.second) &&
          parse_fraction(s, &at, &ns) && parse_zone(s, &at, &offset);
     if (!ok || at != s.n)
         return false;
 
-    if (c.month < 1 || c.month > 12 || c.day < 1 || c.day > days_in_month(year, c.month) ||
-        c.hour > 23 || c.minute > 59 || c.second > 59)
+    if (civil.month < 1 || civil.month > 12 || civil.day < 1 ||
+        civil.day > days_in_month(year, civil.month) || civil.hour > 23 || civil.minute > 59 ||
+        civil.second > 59)
         return false;
 
-    c.year = year;
-    c.offset_s = offset;
-    *t = (struct wire_time){ civil_to_unix(&c), ns };
+    civil.year = year;
+    civil.offset_s = offset;
+    *t = (struct wire_time){ civil_to_unix(&civil), ns };
     if (offset_s)
         *offset_s = offset;
     return true;
@@ -237,22 +250,24 @@ bool rfc3339_parse(struct str s, struct wire_time *t, int32_t *offset_s)
 static void write_padded(struct buf *b, uint64_t v, int width)
 {
     char text[20];
-    for (int i = width - 1; i >= 0; i--, v /= 10)
+    for (int i = width - 1; i >= 0; i--) {
         text[i] = (char)('0' + v % 10);
+        v /= 10;
+    }
     buf_append(b, text, (size_t)width);
 }
 
-static void write_date_time(struct buf *b, const struct civil *c)
+static void write_date_time(struct buf *b, const struct civil *civil)
 {
-    uint64_t year = c->year < 0 ? 0 - (uint64_t)c->year : (uint64_t)c->year;
-    if (c->year < 0)
+    uint64_t year = civil->year < 0 ? 0 - (uint64_t)civil->year : (uint64_t)civil->year;
+    if (civil->year < 0)
         buf_byte(b, '-');
     if (year > 9999)
         buf_u64(b, year);
     else
         write_padded(b, year, 4);
 
-    const int parts[] = { c->month, c->day, c->hour, c->minute, c->second };
+    const int parts[] = { civil->month, civil->day, civil->hour, civil->minute, civil->second };
     const char separators[] = { '-', '-', 'T', ':', ':' };
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
         buf_byte(b, separators[i]);
@@ -269,11 +284,11 @@ static void write_two_digits(char *p, unsigned v)
 
 void rfc3339_write_ms(struct buf *b, struct wire_time t)
 {
-    struct civil c;
-    civil_from_unix(t.s, t.ns, 0, &c);
+    struct civil civil;
+    civil_from_unix(t.s, t.ns, 0, &civil);
     const unsigned ms = (unsigned)t.ns / 1000000;
-    if (UNLIKELY(c.year < 0 || c.year > 9999)) {
-        write_date_time(b, &c);
+    if (UNLIKELY(civil.year < 0 || civil.year > 9999)) {
+        write_date_time(b, &civil);
         buf_byte(b, '.');
         write_padded(b, ms, 3);
         buf_byte(b, 'Z');
@@ -282,13 +297,13 @@ void rfc3339_write_ms(struct buf *b, struct wire_time t)
 
     /* Fill in a template for speed: the API writes three timestamps for each alert. */
     char text[] = "yyyy-mm-ddThh:mm:ss.mmmZ";
-    write_two_digits(text, (unsigned)c.year / 100);
-    write_two_digits(text + 2, (unsigned)c.year % 100);
-    write_two_digits(text + 5, (unsigned)c.month);
-    write_two_digits(text + 8, (unsigned)c.day);
-    write_two_digits(text + 11, (unsigned)c.hour);
-    write_two_digits(text + 14, (unsigned)c.minute);
-    write_two_digits(text + 17, (unsigned)c.second);
+    write_two_digits(text, (unsigned)civil.year / 100);
+    write_two_digits(text + 2, (unsigned)civil.year % 100);
+    write_two_digits(text + 5, (unsigned)civil.month);
+    write_two_digits(text + 8, (unsigned)civil.day);
+    write_two_digits(text + 11, (unsigned)civil.hour);
+    write_two_digits(text + 14, (unsigned)civil.minute);
+    write_two_digits(text + 17, (unsigned)civil.second);
     text[20] = (char)('0' + ms / 100);
     write_two_digits(text + 21, ms % 100);
     buf_append(b, text, sizeof text - 1);
@@ -296,9 +311,9 @@ void rfc3339_write_ms(struct buf *b, struct wire_time t)
 
 void rfc3339_write_nano(struct buf *b, struct wire_time t, int32_t offset_s)
 {
-    struct civil c;
-    civil_from_unix(t.s, t.ns, offset_s, &c);
-    write_date_time(b, &c);
+    struct civil civil;
+    civil_from_unix(t.s, t.ns, offset_s, &civil);
+    write_date_time(b, &civil);
 
     if (t.ns) {
         buf_byte(b, '.');
@@ -316,7 +331,7 @@ void rfc3339_write_nano(struct buf *b, struct wire_time t, int32_t offset_s)
     uint64_t minutes = (uint64_t)(offset_s < 0 ? -offset_s : offset_s) / 60;
 
     /* An offset of 24:60 must not be written as 25:00, which the parser rejects. */
-    uint64_t hours = minutes / 60 > 24 ? 24 : minutes / 60;
+    uint64_t hours = min_u64(minutes / 60, 24);
     buf_byte(b, offset_s < 0 ? '-' : '+');
     write_padded(b, hours, 2);
     buf_byte(b, ':');

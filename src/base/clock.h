@@ -91,9 +91,9 @@ struct civil {
 /* Converts a Unix time to the date and time at offset_s seconds east of UTC. */
 void civil_from_unix(int64_t unix_s, int32_t ns, int32_t offset_s, struct civil *out);
 
-/* Returns the Unix time in seconds, applying c->offset_s. A day or month that is out of range
+/* Returns the Unix time in seconds, applying civil->offset_s. A day or month that is out of range
  * carries over, so month 13 is January of the next year. */
-int64_t civil_to_unix(const struct civil *c);
+int64_t civil_to_unix(const struct civil *civil);
 bool year_is_leap(int64_t year);
 
 /* Returns the length of a month, which must be 1 to 12. */

@@ -10,15 +10,22 @@
 /* Removes an incomplete UTF-8 sequence from the end of a truncated text of n bytes. */
 static void trim_partial_rune(char *text, size_t n)
 {
-    size_t back = 0;
-    while (back < 3 && back < n && ((uint8_t)text[n - 1 - back] & 0xC0) == 0x80)
-        back++;
-    if (back >= n)
+    size_t continuations = 0;
+    while (continuations < 3 && continuations < n &&
+           ((uint8_t)text[n - 1 - continuations] & 0xC0) == 0x80)
+        continuations++;
+    if (continuations >= n)
         return;
-    uint8_t lead = (uint8_t)text[n - 1 - back];
-    size_t rune_size = lead >= 0xF0 ? 4 : lead >= 0xE0 ? 3 : lead >= 0xC0 ? 2 : 1;
-    if (rune_size > back + 1)
-        text[n - 1 - back] = 0;
+    uint8_t lead = (uint8_t)text[n - 1 - continuations];
+    size_t rune_size = 1;
+    if (lead >= 0xF0)
+        rune_size = 4;
+    else if (lead >= 0xE0)
+        rune_size = 3;
+    else if (lead >= 0xC0)
+        rune_size = 2;
+    if (rune_size > continuations + 1)
+        text[n - 1 - continuations] = 0;
 }
 
 PRINTF_LIKE(3, 0) static void format(char *out, size_t capacity, const char *fmt, va_list ap)
@@ -36,7 +43,8 @@ bool err_vset(struct err *err, enum err_code code, const char *fmt, va_list ap)
     char text[ERR_TEXT_MAX]; /* Format into a copy, because an argument may point into *err. */
     format(text, sizeof text, fmt, ap);
     err->code = code;
-    err->line = err->column = 0;
+    err->line = 0;
+    err->column = 0;
     memcpy(err->text, text, strlen(text) + 1);
     return false;
 }

@@ -9,13 +9,13 @@ enum { TREE_DEPTH_MAX = 64 };
 bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf *out,
                   struct err *err)
 {
-    struct fs_file *f;
-    if (!fs->open(fs, path, FS_READ, &f, err))
+    struct fs_file *file;
+    if (!fs->open(fs, path, FS_READ, &file, err))
         return false;
 
     size_t old_length = out->n;
     uint64_t size;
-    bool ok = fs->size(fs, f, &size, err);
+    bool ok = fs->size(fs, file, &size, err);
     if (ok && size > limit_bytes)
         ok = err_set(err, ERR_LIMIT, "%.*s: size of %llu bytes exceeds the limit of %zu",
                      STR_ARG(path), (unsigned long long)size, limit_bytes);
@@ -23,14 +23,14 @@ bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf
     /* The size is only a hint, since files in /proc report 0. Read until the end of the file. */
     size_t total = 0;
     while (ok) {
-        size_t want = total < size ? (size_t)size - total + 1 : 4096;
-        size_t got = 0;
-        buf_reserve(out, want);
-        ok = fs->read(fs, f, total, out->p + out->n, want, &got, err);
-        if (!ok || got == 0)
+        size_t wanted_bytes = total < size ? (size_t)size - total + 1 : 4096;
+        size_t read_bytes = 0;
+        buf_reserve(out, wanted_bytes);
+        ok = fs->read(fs, file, total, out->p + out->n, wanted_bytes, &read_bytes, err);
+        if (!ok || read_bytes == 0)
             break;
-        total += got;
-        out->n += got;
+        total += read_bytes;
+        out->n += read_bytes;
         out->p[out->n] = 0;
         if (total > limit_bytes)
             ok = err_set(err, ERR_LIMIT, "%.*s: size exceeds the limit of %zu bytes", STR_ARG(path),
@@ -39,7 +39,7 @@ bool fs_read_file(struct fs *fs, struct str path, size_t limit_bytes, struct buf
 
     if (!ok && out->p)
         buf_truncate(out, old_length);
-    fs->close(fs, f);
+    fs->close(fs, file);
     return ok;
 }
 
@@ -59,23 +59,23 @@ struct str fs_name_of(struct str path)
 
 /* Creates a file exclusively, after removing any leftover of an interrupted write. O_EXCL ensures
  * that a symbolic link at this path is not followed. */
-static bool create_exclusive(struct fs *fs, struct str path, struct fs_file **f, struct err *err)
+static bool create_exclusive(struct fs *fs, struct str path, struct fs_file **file, struct err *err)
 {
     const unsigned flags = FS_WRITE | FS_CREATE | FS_EXCLUSIVE;
     struct err ignored;
-    if (fs->open(fs, path, flags, f, &ignored))
+    if (fs->open(fs, path, flags, file, &ignored))
         return true;
     (void)!fs->remove(fs, path, &ignored);
-    return fs->open(fs, path, flags, f, err);
+    return fs->open(fs, path, flags, file, err);
 }
 
 static bool write_synced(struct fs *fs, struct str path, struct str bytes, struct err *err)
 {
-    struct fs_file *f;
-    if (!create_exclusive(fs, path, &f, err))
+    struct fs_file *file;
+    if (!create_exclusive(fs, path, &file, err))
         return false;
-    bool ok = fs->write(fs, f, 0, bytes.p, bytes.n, err) && fs->sync(fs, f, err);
-    fs->close(fs, f);
+    bool ok = fs->write(fs, file, 0, bytes.p, bytes.n, err) && fs->sync(fs, file, err);
+    fs->close(fs, file);
     return ok;
 }
 
@@ -103,17 +103,17 @@ static bool remove_tree(struct fs *fs, struct buf *path, int depth, struct err *
     if (depth > TREE_DEPTH_MAX)
         return err_set(err, ERR_LIMIT, "%.*s: more than %d directories deep",
                        STR_ARG(buf_view(path)), TREE_DEPTH_MAX);
-    struct fs_stat st;
+    struct fs_stat status;
     struct err ignored;
 
     /* Try a plain removal first, so that a symbolic link is removed instead of followed. */
     if (fs->remove(fs, buf_view(path), &ignored))
         return true;
 
-    if (!fs->stat(fs, buf_view(path), &st, err))
+    if (!fs->stat(fs, buf_view(path), &status, err))
         return false;
     bool ok = true;
-    if (st.is_dir) {
+    if (status.is_dir) {
         struct buf names = { 0 };
         size_t length = path->n;
         ok = fs->list(fs, buf_view(path), &names, err);
@@ -134,10 +134,10 @@ bool fs_remove_tree(struct fs *fs, struct str path, struct err *err)
 {
     if (!fs_exists(fs, path))
         return true;
-    struct buf at = { 0 };
-    buf_str(&at, path);
-    bool ok = remove_tree(fs, &at, 0, err);
-    buf_deinit(&at);
+    struct buf current = { 0 };
+    buf_str(&current, path);
+    bool ok = remove_tree(fs, &current, 0, err);
+    buf_deinit(&current);
     return ok;
 }
 
@@ -152,7 +152,7 @@ bool fs_mkdir_all(struct fs *fs, struct str path, struct err *err)
 
 bool fs_exists(struct fs *fs, struct str path)
 {
-    struct fs_stat st;
+    struct fs_stat status;
     struct err ignored;
-    return fs->stat(fs, path, &st, &ignored);
+    return fs->stat(fs, path, &status, &ignored);
 }

@@ -46,11 +46,12 @@ static bool translate_component(struct str rest, struct buf *out)
 
     while (rest.n > 0) {
         char c = rest.p[0];
+        const bool is_operator = in_set ? c == ']' || c == '-' : c == '[' || c == '*' || c == '?';
         if (!in_set && str_starts(rest, STR("[^"))) {
             buf_c(out, "[!");
             rest = str_from(rest, 2);
             in_set = true;
-        } else if (in_set ? c == ']' || c == '-' : c == '[' || c == '*' || c == '?') {
+        } else if (is_operator) {
             buf_byte(out, c);
             rest = str_from(rest, 1);
             in_set = c == '[' || c == '-';
@@ -79,7 +80,8 @@ static bool check_pattern(struct str pattern, struct err *err)
 
     while (valid && str_split(&pattern, '/', &component)) {
         valid = translate_component(component, &scratch);
-        wildcards += has_wildcard(component);
+        if (has_wildcard(component))
+            wildcards++;
     }
     buf_deinit(&scratch);
 

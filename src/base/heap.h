@@ -24,23 +24,23 @@ struct timer_heap {
 };
 
 /* Disarms all timers and frees the heap's array. */
-void timer_heap_deinit(struct timer_heap *h);
+void timer_heap_deinit(struct timer_heap *heap);
 
-/* Schedules t for the deadline. If t is already armed, it must be in h and is rescheduled. */
-void timer_arm(struct timer_heap *h, struct timer_entry *t, mono_ms deadline);
+/* Schedules timer for the deadline. If timer is already armed, it must be in heap and is rescheduled. */
+void timer_arm(struct timer_heap *heap, struct timer_entry *timer, mono_ms deadline);
 
-/* Removes t from the heap. Does nothing if t is not armed. */
-void timer_disarm(struct timer_heap *h, struct timer_entry *t);
+/* Removes timer from the heap. Does nothing if timer is not armed. */
+void timer_disarm(struct timer_heap *heap, struct timer_entry *timer);
 
 /* Returns the earliest deadline, or MONO_NEVER if the heap is empty. */
-mono_ms timer_next(const struct timer_heap *h);
+mono_ms timer_next(const struct timer_heap *heap);
 
 /* Disarms and returns the earliest timer whose deadline is at or before now, or returns NULL. */
-struct timer_entry *timer_pop(struct timer_heap *h, mono_ms now);
+struct timer_entry *timer_pop(struct timer_heap *heap, mono_ms now);
 
-static inline int timer_is_armed(const struct timer_entry *t)
+static inline bool timer_is_armed(const struct timer_entry *timer)
 {
-    return t->at != 0;
+    return timer->at != 0;
 }
 
 #endif

@@ -18,20 +18,20 @@ struct rwlock {
 /* Initializer for a mutex with static storage duration. */
 #define MUTEX_INIT { PTHREAD_MUTEX_INITIALIZER }
 
-void mutex_init(struct mutex *l);
-void mutex_deinit(struct mutex *l);
-void mutex_lock(struct mutex *l);
-void mutex_unlock(struct mutex *l);
+void mutex_init(struct mutex *lock);
+void mutex_deinit(struct mutex *lock);
+void mutex_lock(struct mutex *lock);
+void mutex_unlock(struct mutex *lock);
 
-void rwlock_init(struct rwlock *l);
+void rwlock_init(struct rwlock *lock);
 
 /* Initializes a lock whose new readers wait behind a waiting writer. With rwlock_init(), readers
  * that overlap can exclude writers for ever. */
-void rwlock_init_preferring_writers(struct rwlock *l);
-void rwlock_deinit(struct rwlock *l);
-void rwlock_read_lock(struct rwlock *l);
-void rwlock_read_unlock(struct rwlock *l);
-void rwlock_write_lock(struct rwlock *l);
-void rwlock_write_unlock(struct rwlock *l);
+void rwlock_init_preferring_writers(struct rwlock *lock);
+void rwlock_deinit(struct rwlock *lock);
+void rwlock_read_lock(struct rwlock *lock);
+void rwlock_read_unlock(struct rwlock *lock);
+void rwlock_write_lock(struct rwlock *lock);
+void rwlock_write_unlock(struct rwlock *lock);
 
 #endif

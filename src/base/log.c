@@ -152,25 +152,24 @@ static bool needs_quoting(struct str s)
     return false;
 }
 
-static void write_text(struct buf *b, struct str s)
+static void write_text(struct buf *out, struct str s)
 {
     if (needs_quoting(s))
-        go_quote(b, s);
+        go_quote(out, s);
     else
-        buf_str(b, s);
+        buf_str(out, s);
 }
 
-/* Appends the first rune of `at` with JSON escaping and sets *size to its input length. */
-static void write_json_rune(struct buf *b, struct str at, size_t *size)
+/* Appends the first rune of the text with JSON escaping and sets *size to its input length. */
+static void write_json_rune(struct buf *b, struct str text, size_t *size)
 {
     static const char hex[] = "0123456789abcdef";
-    rune r = utf8_decode(at, size);
-    if (r == '"' || r == '\\') {
+    static const char letters[] = "\"\\nrtbf";
+    rune r = utf8_decode(text, size);
+    const size_t escape = str_find_byte(STR("\"\\\n\r\t\b\f"), text.p[0]);
+    if (escape != STR_NPOS) {
         buf_byte(b, '\\');
-        buf_byte(b, (char)r);
-    } else if (r == '\n' || r == '\r' || r == '\t' || r == '\b' || r == '\f') {
-        buf_byte(b, '\\');
-        buf_byte(b, r == '\n' ? 'n' : r == '\r' ? 'r' : r == '\t' ? 't' : r == '\b' ? 'b' : 'f');
+        buf_byte(b, letters[escape]);
     } else if (r < 0x20 || r == 0x2028 || r == 0x2029) {
         const char out[] = { '\\',       'u', hex[r >> 12], hex[r >> 8 & 15], hex[r >> 4 & 15],
                              hex[r & 15] };
@@ -178,26 +177,26 @@ static void write_json_rune(struct buf *b, struct str at, size_t *size)
     } else if (r == RUNE_ERROR && *size == 1) {
         buf_c(b, "\\ufffd");
     } else {
-        buf_append(b, at.p, *size);
+        buf_append(b, text.p, *size);
     }
 }
 
-static void write_json(struct buf *b, struct str s)
+static void write_json(struct buf *out, struct str s)
 {
-    buf_byte(b, '"');
+    buf_byte(out, '"');
     while (s.n) {
         size_t run = 0;
         while (run < s.n && is_safe_in_json(s.p[run]))
             run++;
-        buf_append(b, s.p, run);
+        buf_append(out, s.p, run);
         s = str_from(s, run);
         if (s.n == 0)
             break;
         size_t size;
-        write_json_rune(b, s, &size);
+        write_json_rune(out, s, &size);
         s = str_from(s, size);
     }
-    buf_byte(b, '"');
+    buf_byte(out, '"');
 }
 
 /* Truncates a value to VALUE_BYTES_MAX at a rune boundary. */
@@ -211,82 +210,91 @@ static struct str truncate_value(struct str s)
     return str_of(s.p, n);
 }
 
-/* The longest duration that fits into int64 nanoseconds. */
-#define DUR_MS_MAX (INT64_MAX / 1000000)
-
-static void write_float(struct buf *b, enum log_format format, double v)
+/* Converts milliseconds to nanoseconds, and saturates on overflow. */
+static int64_t duration_ns(int64_t ms)
 {
-    if (format == LOG_LOGFMT)
-        num_write_f64(b, v, 'g', -1);
-    else if (isfinite(v))
-        num_write_json_f64(b, v);
-    else
-        buf_c(b, isnan(v) ? "\"NaN\"" : v > 0 ? "\"+Inf\"" : "\"-Inf\"");
+    int64_t ns;
+    if (__builtin_mul_overflow(ms, 1000000, &ns))
+        return ms < 0 ? INT64_MIN : INT64_MAX;
+    return ns;
 }
 
-static void write_value(struct buf *b, enum log_format format, const struct log_field *f)
+static void write_float(struct buf *out, enum log_format format, double v)
+{
+    if (format == LOG_LOGFMT)
+        num_write_f64(out, v, 'g', -1);
+    else if (isfinite(v))
+        num_write_json_f64(out, v);
+    else if (isnan(v))
+        buf_c(out, "\"NaN\"");
+    else
+        buf_c(out, v > 0 ? "\"+Inf\"" : "\"-Inf\"");
+}
+
+static void write_value(struct buf *out, enum log_format format, const struct log_field *field)
 {
     const char *quote = format == LOG_JSON ? "\"" : "";
-    switch (f->kind) {
+    switch (field->kind) {
     case LOG_KIND_STR:
-        (format == LOG_JSON ? write_json : write_text)(b, truncate_value(f->u.s));
+        if (format == LOG_JSON)
+            write_json(out, truncate_value(field->u.s));
+        else
+            write_text(out, truncate_value(field->u.s));
         break;
     case LOG_KIND_I64:
-        buf_i64(b, f->u.i);
+        buf_i64(out, field->u.i);
         break;
     case LOG_KIND_F64:
-        write_float(b, format, f->u.f);
+        write_float(out, format, field->u.f);
         break;
     case LOG_KIND_BOOL:
-        buf_c(b, f->u.b ? "true" : "false");
+        buf_c(out, field->u.b ? "true" : "false");
         break;
     case LOG_KIND_DURATION_MS:
-        buf_c(b, quote);
-        go_duration_write(b, f->u.i > DUR_MS_MAX    ? INT64_MAX
-                             : f->u.i < -DUR_MS_MAX ? INT64_MIN
-                                                    : f->u.i * 1000000);
-        buf_c(b, quote);
+        buf_c(out, quote);
+        go_duration_write(out, duration_ns(field->u.i));
+        buf_c(out, quote);
         break;
     case LOG_KIND_TIME:
-        buf_c(b, quote);
+        buf_c(out, quote);
         if (format == LOG_JSON || atomic_load(&log_go_kit))
-            rfc3339_write_nano(b, f->u.t, 0);
+            rfc3339_write_nano(out, field->u.t, 0);
         else
-            rfc3339_write_ms(b, f->u.t);
-        buf_c(b, quote);
+            rfc3339_write_ms(out, field->u.t);
+        buf_c(out, quote);
         break;
     }
 }
 
 /* Lines */
 
-static void write_key(struct buf *b, enum log_format format, struct str key)
+static void write_key(struct buf *out, enum log_format format, struct str key)
 {
     if (format == LOG_JSON) {
-        buf_byte(b, b->n == 0 ? '{' : ',');
-        write_json(b, key);
-        buf_byte(b, ':');
+        buf_byte(out, out->n == 0 ? '{' : ',');
+        write_json(out, key);
+        buf_byte(out, ':');
     } else {
-        if (b->n)
-            buf_byte(b, ' ');
-        write_text(b, key);
-        buf_byte(b, '=');
+        if (out->n)
+            buf_byte(out, ' ');
+        write_text(out, key);
+        buf_byte(out, '=');
     }
 }
 
 /* Appends a field, or nothing if the whole field does not fit. */
-static void write_field(struct buf *b, enum log_format format, const struct log_field *f)
+static void write_field(struct buf *out, enum log_format format, const struct log_field *field)
 {
-    size_t before = b->n;
-    write_key(b, format, str_c(f->key));
-    write_value(b, format, f);
-    if (b->overflow) {
-        b->overflow = false;
-        buf_truncate(b, before);
+    size_t before = out->n;
+    write_key(out, format, str_c(field->key));
+    write_value(out, format, field);
+    if (out->overflow) {
+        out->overflow = false;
+        buf_truncate(out, before);
     }
 }
 
-static void write_source(struct buf *b, enum log_format format, const char *key, const char *file,
+static void write_source(struct buf *out, enum log_format format, const char *key, const char *file,
                          int line)
 {
     char text[256];
@@ -294,7 +302,7 @@ static void write_source(struct buf *b, enum log_format format, const char *key,
     buf_str(&source, fs_name_of(str_c(file)));
     buf_byte(&source, ':');
     buf_i64(&source, line);
-    write_field(b, format, &LOG_STR(key, buf_view(&source)));
+    write_field(out, format, &LOG_STR(key, buf_view(&source)));
 }
 
 /* Writes all bytes, retrying after a signal or a full pipe. Other errors are ignored, because they
@@ -303,10 +311,12 @@ static void write_all(int fd, const char *p, size_t n)
 {
     while (n > 0) {
         ssize_t written = write(fd, p, n);
-        if (written < 0 &&
-            (errno == EINTR || (errno == EAGAIN &&
-                                poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, -1) != 0)))
+        if (written < 0 && errno == EINTR)
             continue;
+        if (written < 0 && errno == EAGAIN) {
+            (void)poll(&(struct pollfd){ .fd = fd, .events = POLLOUT }, 1, -1);
+            continue;
+        }
         if (written <= 0)
             return;
         p += written;
@@ -358,8 +368,8 @@ void log_write(enum log_level level, const char *file, int line, const char *msg
 
     /* Reserve room for the priority prefix, and for the closing brace, the newline and the NUL. */
     char text[LINE_BYTES_MAX];
-    struct buf b = { .p = text + PRIORITY_BYTES, .capacity = sizeof text - PRIORITY_BYTES };
-    b.limit_bytes = b.capacity - 3;
+    struct buf out = { .p = text + PRIORITY_BYTES, .capacity = sizeof text - PRIORITY_BYTES };
+    out.limit_bytes = out.capacity - 3;
 
     enum log_format format =
         (enum log_format)atomic_load_explicit(&current_format, memory_order_relaxed);
@@ -367,26 +377,29 @@ void log_write(enum log_level level, const char *file, int line, const char *msg
     bool go_kit = atomic_load(&log_go_kit);
 
     if (now)
-        write_field(&b, format, &LOG_TIME(go_kit ? "ts" : "time", now()));
+        write_field(&out, format, &LOG_TIME(go_kit ? "ts" : "time", now()));
     if (go_kit)
-        write_source(&b, format, "caller", file, line);
-    write_field(&b, format, &LOG_STR("level", (go_kit ? level_flags : level_names)[level]));
+        write_source(&out, format, "caller", file, line);
+    write_field(&out, format, &LOG_STR("level", (go_kit ? level_flags : level_names)[level]));
     if (!go_kit)
-        write_source(&b, format, "source", file, line);
-    write_field(&b, format, &LOG_CSTR("msg", msg));
+        write_source(&out, format, "source", file, line);
+    write_field(&out, format, &LOG_CSTR("msg", msg));
     for (size_t i = 0; i < fields_count; i++)
-        write_field(&b, format, &fields[i]);
+        write_field(&out, format, &fields[i]);
 
-    b.limit_bytes = 0;
-    ASSERT(b.n + 2 < b.capacity);
+    out.limit_bytes = 0;
+    ASSERT(out.n + 2 < out.capacity);
     if (format == LOG_JSON)
-        buf_byte(&b, '}');
-    buf_byte(&b, '\n');
+        buf_byte(&out, '}');
+    buf_byte(&out, '\n');
 
     bool priority = atomic_load_explicit(&log_priorities, memory_order_relaxed);
     memcpy(text, (const char[]){ '<', priorities[level], '>' }, PRIORITY_BYTES);
     const struct log_output *output = atomic_load(&log_output);
-    struct str whole = priority ? str_of(text, PRIORITY_BYTES + b.n) : buf_view(&b);
-    (output ? output->append : log_output_write)(whole);
+    struct str whole = priority ? str_of(text, PRIORITY_BYTES + out.n) : buf_view(&out);
+    if (output)
+        output->append(whole);
+    else
+        log_output_write(whole);
     errno = saved_errno;
 }

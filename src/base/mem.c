@@ -4,6 +4,7 @@
 #include "base/mem.h"
 
 #include "base/log_output.h"
+#include "base/minmax.h"
 
 #include <limits.h>
 #include <malloc.h>
@@ -80,10 +81,10 @@ void *mem_alloc_huge(size_t n)
 
 void *mem_realloc(void *p, size_t n)
 {
-    void *q = realloc(p, n ? n : 1);
-    if (UNLIKELY(!q))
+    void *resized = realloc(p, n ? n : 1);
+    if (UNLIKELY(!resized))
         out_of_memory(n);
-    return q;
+    return resized;
 }
 
 void *mem_realloc_array(void *p, size_t count, size_t size)
@@ -93,12 +94,12 @@ void *mem_realloc_array(void *p, size_t count, size_t size)
 
 void *mem_dup(const void *p, size_t n)
 {
-    void *q = malloc(n ? n : 1);
-    if (UNLIKELY(!q))
+    void *copy = malloc(n ? n : 1);
+    if (UNLIKELY(!copy))
         out_of_memory(n);
     if (n)
-        memcpy(q, p, n);
-    return q;
+        memcpy(copy, p, n);
+    return copy;
 }
 
 void mem_free(void *p)
@@ -114,12 +115,11 @@ void mem_sort(void *v, size_t n, size_t size, int (*compare)(const void *, const
 
 size_t mem_grow(size_t capacity, size_t need)
 {
+    enum { CAPACITY_MIN = 8 };
     if (need <= capacity)
         return capacity;
     size_t grown = capacity > SIZE_MAX / 2 ? SIZE_MAX : capacity * 2;
-    if (grown < 8)
-        grown = 8;
-    return grown < need ? need : grown;
+    return max_size(max_size(grown, CAPACITY_MIN), need);
 }
 
 uint32_t u32_from_size(size_t n)

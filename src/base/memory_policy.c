@@ -10,6 +10,7 @@
 
 #include "base/lock.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 enum {
     HEADROOM_DIVISOR = 4,
@@ -94,59 +95,60 @@ enum memory_verdict memory_decide(enum memory_class class, uint64_t size_bytes, 
 
 /* ---- Measuring. The caller holds the lock. ---- */
 
-static uint64_t lowest_base(const struct memory_policy *p)
+static uint64_t lowest_base(const struct memory_policy *policy)
 {
-    return subtract_or_zero(p->measured_bytes, p->reserved_bytes + p->peak_bytes);
+    return subtract_or_zero(policy->measured_bytes, policy->reserved_bytes + policy->peak_bytes);
 }
 
-static void measure(struct memory_policy *p, mono_ms now)
+static void measure(struct memory_policy *policy, mono_ms now)
 {
-    p->measure_at = mono_add(now, MEASURE_INTERVAL_MS);
-    p->measured_bytes = p->probe.measure(p->probe.arg);
+    policy->measure_at = mono_add(now, MEASURE_INTERVAL_MS);
+    policy->measured_bytes = policy->probe.measure(policy->probe.arg);
 
     /* State with a peak size is taken to occupy at least a quarter of that. */
-    const uint64_t highest_base = subtract_or_zero(p->measured_bytes, p->peak_bytes / 4);
-    if (p->base_bytes > highest_base)
-        p->base_bytes = highest_base;
-    if (p->base_bytes < lowest_base(p))
-        p->base_bytes = lowest_base(p);
+    const uint64_t highest_base = subtract_or_zero(policy->measured_bytes, policy->peak_bytes / 4);
+    policy->base_bytes = max_u64(min_u64(policy->base_bytes, highest_base), lowest_base(policy));
 }
 
-static void reclaim(struct memory_policy *p, mono_ms now)
+/* Empties the caches, returns freed memory to the system and measures again. */
+static void reclaim(struct memory_policy *policy, mono_ms now)
 {
-    if (p->clear_cache)
-        p->clear_cache(p->cache_arg);
-    p->probe.trim(p->probe.arg);
+    if (policy->clear_cache)
+        policy->clear_cache(policy->cache_arg);
+    policy->probe.trim(policy->probe.arg);
 
-    const mono_ms end = p->probe.now(p->probe.arg);
-    p->reclaim_at = mono_add(end, RECLAIM_INTERVAL_MS + RECLAIM_PAUSE_FACTOR * (end.ms - now.ms));
-    measure(p, end);
+    const mono_ms end = policy->probe.now(policy->probe.arg);
+    policy->reclaim_at =
+        mono_add(end, RECLAIM_INTERVAL_MS + RECLAIM_PAUSE_FACTOR * (end.ms - now.ms));
+    measure(policy, end);
 }
 
 /* Returns the use as the holder of a reservation of own_bytes sees it. */
-static struct memory_usage usage_of(struct memory_policy *p, mono_ms now, uint64_t own_bytes)
+static struct memory_usage usage_of(struct memory_policy *policy, mono_ms now, uint64_t own_bytes)
 {
-    if (!mono_before(now, p->measure_at))
-        measure(p, now);
+    if (!mono_before(now, policy->measure_at))
+        measure(policy, now);
 
     /* A base above its lower bound may be memory that was freed and is now part of a reservation. */
-    const uint64_t uncertain_bytes = subtract_or_zero(p->base_bytes, lowest_base(p));
+    const uint64_t uncertain_bytes = subtract_or_zero(policy->base_bytes, lowest_base(policy));
     return (struct memory_usage){
-        .limit_bytes = p->limit_bytes,
-        .used_bytes = p->base_bytes + p->reserved_bytes + p->peak_bytes + p->other_process_bytes,
-        .transient_bytes = p->reserved_bytes - own_bytes + uncertain_bytes,
+        .limit_bytes = policy->limit_bytes,
+        .used_bytes = policy->base_bytes + policy->reserved_bytes + policy->peak_bytes +
+                      policy->other_process_bytes,
+        .transient_bytes = policy->reserved_bytes - own_bytes + uncertain_bytes,
     };
 }
 
-static enum memory_verdict decide(struct memory_policy *p, enum memory_class class,
+/* Applies memory_decide(), and reclaims memory before it accepts a refusal. */
+static enum memory_verdict decide(struct memory_policy *policy, enum memory_class class,
                                   uint64_t size_bytes, uint64_t more_bytes, uint64_t own_bytes)
 {
-    const mono_ms now = p->probe.now(p->probe.arg);
+    const mono_ms now = policy->probe.now(policy->probe.arg);
     enum memory_verdict verdict =
-        memory_decide(class, size_bytes, more_bytes, usage_of(p, now, own_bytes));
-    if (verdict != MEMORY_GRANT && !mono_before(now, p->reclaim_at)) {
-        reclaim(p, now);
-        verdict = memory_decide(class, size_bytes, more_bytes, usage_of(p, now, own_bytes));
+        memory_decide(class, size_bytes, more_bytes, usage_of(policy, now, own_bytes));
+    if (verdict != MEMORY_GRANT && !mono_before(now, policy->reclaim_at)) {
+        reclaim(policy, now);
+        verdict = memory_decide(class, size_bytes, more_bytes, usage_of(policy, now, own_bytes));
     }
     return verdict;
 }
@@ -155,196 +157,200 @@ static enum memory_verdict decide(struct memory_policy *p, enum memory_class cla
 
 struct memory_policy *memory_policy_new(uint64_t limit_bytes, const struct memory_probe *probe)
 {
-    struct memory_policy *p = MEM_NEW(struct memory_policy);
-    p->probe = *probe;
-    p->limit_bytes = limit_bytes;
-    mutex_init(&p->lock);
-    return p;
+    struct memory_policy *policy = MEM_NEW(struct memory_policy);
+    policy->probe = *probe;
+    policy->limit_bytes = limit_bytes;
+    mutex_init(&policy->lock);
+    return policy;
 }
 
-void memory_policy_free(struct memory_policy *p)
+void memory_policy_free(struct memory_policy *policy)
 {
-    if (p)
-        mutex_deinit(&p->lock);
-    mem_free(p);
+    if (policy)
+        mutex_deinit(&policy->lock);
+    mem_free(policy);
 }
 
-uint64_t memory_limit_bytes(const struct memory_policy *p)
+uint64_t memory_limit_bytes(const struct memory_policy *policy)
 {
-    return p->limit_bytes;
+    return policy->limit_bytes;
 }
 
-void memory_set_cache(struct memory_policy *p, void (*clear)(void *arg), void *arg)
+void memory_set_cache(struct memory_policy *policy, void (*clear)(void *arg), void *arg)
 {
-    mutex_lock(&p->lock);
-    p->clear_cache = clear;
-    p->cache_arg = arg;
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    policy->clear_cache = clear;
+    policy->cache_arg = arg;
+    mutex_unlock(&policy->lock);
 }
 
-void memory_set_other_process(struct memory_policy *p, uint64_t bytes)
+void memory_set_other_process(struct memory_policy *policy, uint64_t bytes)
 {
-    mutex_lock(&p->lock);
-    p->other_process_bytes = bytes;
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    policy->other_process_bytes = bytes;
+    mutex_unlock(&policy->lock);
 }
 
-void memory_set_peak(struct memory_policy *p, uint64_t bytes)
+void memory_set_peak(struct memory_policy *policy, uint64_t bytes)
 {
-    mutex_lock(&p->lock);
-    p->peak_bytes = bytes;
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    policy->peak_bytes = bytes;
+    mutex_unlock(&policy->lock);
 }
 
-struct memory_usage memory_get_usage(struct memory_policy *p)
+struct memory_usage memory_get_usage(struct memory_policy *policy)
 {
-    if (!p)
+    if (!policy)
         return (struct memory_usage){ 0 };
 
-    mutex_lock(&p->lock);
-    const struct memory_usage usage = usage_of(p, p->probe.now(p->probe.arg), 0);
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    const struct memory_usage usage = usage_of(policy, policy->probe.now(policy->probe.arg), 0);
+    mutex_unlock(&policy->lock);
     return usage;
 }
 
-enum memory_verdict memory_check(struct memory_policy *p, enum memory_class class,
+enum memory_verdict memory_check(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
-    mutex_lock(&p->lock);
-    const enum memory_verdict verdict = decide(p, class, size_bytes, more_bytes, 0);
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    const enum memory_verdict verdict = decide(policy, class, size_bytes, more_bytes, 0);
+    mutex_unlock(&policy->lock);
     return verdict;
 }
 
-enum memory_verdict memory_admit(struct memory_policy *p, enum memory_class class,
+enum memory_verdict memory_admit(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes)
 {
-    mutex_lock(&p->lock);
-    const enum memory_verdict verdict = decide(p, class, size_bytes, more_bytes, 0);
+    mutex_lock(&policy->lock);
+    const enum memory_verdict verdict = decide(policy, class, size_bytes, more_bytes, 0);
     if (verdict == MEMORY_GRANT) {
-        p->base_bytes += more_bytes;
-        p->measured_bytes += more_bytes;
+        policy->base_bytes += more_bytes;
+        policy->measured_bytes += more_bytes;
     }
-    mutex_unlock(&p->lock);
+    mutex_unlock(&policy->lock);
     return verdict;
 }
 
-void memory_count_rejection(struct memory_policy *p, enum memory_class class)
+void memory_count_rejection(struct memory_policy *policy, enum memory_class class)
 {
-    if (!p)
+    if (!policy)
         return;
 
-    mutex_lock(&p->lock);
-    p->rejections[class]++;
-    p->rejected_at[class] = p->probe.now(p->probe.arg);
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    policy->rejections[class]++;
+    policy->rejected_at[class] = policy->probe.now(policy->probe.arg);
+    mutex_unlock(&policy->lock);
 }
 
-struct memory_rejections memory_get_rejections(struct memory_policy *p, enum memory_class class)
+struct memory_rejections memory_get_rejections(struct memory_policy *policy,
+                                               enum memory_class class)
 {
-    mutex_lock(&p->lock);
-    const uint64_t count = p->rejections[class];
-    const int64_t age_ms = p->probe.now(p->probe.arg).ms - p->rejected_at[class].ms;
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    const uint64_t count = policy->rejections[class];
+    const int64_t age_ms = policy->probe.now(policy->probe.arg).ms - policy->rejected_at[class].ms;
+    mutex_unlock(&policy->lock);
     return (struct memory_rejections){ count, count > 0 && age_ms < RECENT_MS };
 }
 
 /* ---- Reservations ---- */
 
-static bool is_small(const struct memory_policy *p, uint64_t bytes)
+static bool is_small(const struct memory_policy *policy, uint64_t bytes)
 {
-    return bytes <= p->limit_bytes / 100;
+    return bytes <= policy->limit_bytes / 100;
 }
 
-/* Decides whether r may grow to `bytes`. The caller holds the lock. */
-static enum memory_verdict decide_growth(const struct memory_reservation *r, size_t bytes)
+/* Decides whether reservation may grow to `bytes`. The caller holds the lock. */
+static enum memory_verdict decide_growth(const struct memory_reservation *reservation, size_t bytes)
 {
-    struct memory_policy *p = r->policy;
-    const uint64_t size = (uint64_t)bytes + r->kept_bytes;
-    const enum memory_class class = is_small(p, size) ? MEMORY_SMALL : r->class;
-    const enum memory_verdict verdict = decide(p, class, size, bytes - r->bytes, r->bytes);
+    struct memory_policy *policy = reservation->policy;
+    const uint64_t size = (uint64_t)bytes + reservation->kept_bytes;
+    const enum memory_class class = is_small(policy, size) ? MEMORY_SMALL : reservation->class;
+    const enum memory_verdict verdict =
+        decide(policy, class, size, bytes - reservation->bytes, reservation->bytes);
 
     /* Otherwise a stream of queries could keep taking the memory that a rule is waiting for. */
-    const mono_ms now = p->probe.now(p->probe.arg);
-    if (verdict == MEMORY_WAIT && r->class != MEMORY_QUERIES)
-        p->queries_yield_until = mono_add(now, YIELD_MS);
+    const mono_ms now = policy->probe.now(policy->probe.arg);
+    if (verdict == MEMORY_WAIT && reservation->class != MEMORY_QUERIES)
+        policy->queries_yield_until = mono_add(now, YIELD_MS);
     if (verdict == MEMORY_GRANT && class == MEMORY_QUERIES &&
-        mono_before(now, p->queries_yield_until))
+        mono_before(now, policy->queries_yield_until))
         return MEMORY_WAIT;
     return verdict;
 }
 
-bool memory_reserve(struct memory_reservation *r, size_t bytes)
+bool memory_reserve(struct memory_reservation *reservation, size_t bytes)
 {
-    struct memory_policy *p = r->policy;
-    if (!p || bytes <= r->bytes)
+    struct memory_policy *policy = reservation->policy;
+    if (!policy || bytes <= reservation->bytes)
         return true;
 
-    mutex_lock(&p->lock);
-    const enum memory_verdict verdict = decide_growth(r, bytes);
+    mutex_lock(&policy->lock);
+    const enum memory_verdict verdict = decide_growth(reservation, bytes);
     if (verdict == MEMORY_GRANT) {
-        const size_t ahead = bytes < AHEAD_BYTES ? bytes : AHEAD_BYTES;
-        p->reserved_bytes += bytes + ahead - r->bytes;
-        r->bytes = bytes + ahead;
+        const size_t ahead = min_size(bytes, AHEAD_BYTES);
+        policy->reserved_bytes += bytes + ahead - reservation->bytes;
+        reservation->bytes = bytes + ahead;
     } else {
-        r->refused_bytes = bytes;
-        r->refusal = verdict;
+        reservation->refused_bytes = bytes;
+        reservation->refusal = verdict;
     }
-    mutex_unlock(&p->lock);
+    mutex_unlock(&policy->lock);
     return verdict == MEMORY_GRANT;
 }
 
-void memory_release(struct memory_reservation *r, size_t bytes)
+void memory_release(struct memory_reservation *reservation, size_t bytes)
 {
-    struct memory_policy *p = r->policy;
-    if (bytes >= r->bytes)
+    struct memory_policy *policy = reservation->policy;
+    if (bytes >= reservation->bytes)
         return;
 
     /* After a large release, the last measurement and the last trim are out of date. */
-    mutex_lock(&p->lock);
-    if (!is_small(p, r->bytes - bytes))
-        p->measure_at = p->reclaim_at = (mono_ms){ 0 };
-    p->reserved_bytes -= r->bytes - bytes;
-    r->bytes = bytes;
-    mutex_unlock(&p->lock);
+    mutex_lock(&policy->lock);
+    if (!is_small(policy, reservation->bytes - bytes)) {
+        policy->measure_at = (mono_ms){ 0 };
+        policy->reclaim_at = (mono_ms){ 0 };
+    }
+    policy->reserved_bytes -= reservation->bytes - bytes;
+    reservation->bytes = bytes;
+    mutex_unlock(&policy->lock);
 }
 
 /* Returns what to reserve for the next attempt of work that was refused at needed_bytes. Its final
  * size is unknown. Doubling keeps the number of attempts low, as far as that would fit. */
-static size_t next_attempt_bytes(const struct memory_reservation *r, size_t needed_bytes)
+static size_t next_attempt_bytes(const struct memory_reservation *reservation, size_t needed_bytes)
 {
-    const struct memory_usage usage = memory_get_usage(r->policy);
-    const uint64_t threshold = memory_threshold_bytes(r->class, usage.limit_bytes);
+    const struct memory_usage usage = memory_get_usage(reservation->policy);
+    const uint64_t threshold = memory_threshold_bytes(reservation->class, usage.limit_bytes);
     const uint64_t alone_bytes =
         size_within(subtract_or_zero(threshold, usage.used_bytes - usage.transient_bytes));
     const uint64_t spare_bytes = subtract_or_zero(alone_bytes, needed_bytes) / 2;
-    return needed_bytes + (spare_bytes < needed_bytes ? (size_t)spare_bytes : needed_bytes);
+    return needed_bytes + (size_t)min_u64(spare_bytes, needed_bytes);
 }
 
-bool memory_wait(struct memory_reservation *r, int64_t *wait_ms, const _Atomic int *stop)
+bool memory_wait(struct memory_reservation *reservation, int64_t *wait_ms, const _Atomic int *stop)
 {
-    ASSERT(r->bytes == 0);
-    const size_t needed_bytes = r->refused_bytes;
-    while (r->refusal == MEMORY_WAIT && *wait_ms > 0 && !(stop && *stop)) {
-        r->policy->probe.sleep_ms(r->policy->probe.arg, WAIT_POLL_MS);
+    ASSERT(reservation->bytes == 0);
+    const size_t needed_bytes = reservation->refused_bytes;
+    while (reservation->refusal == MEMORY_WAIT && *wait_ms > 0 && !(stop && *stop)) {
+        reservation->policy->probe.sleep_ms(reservation->policy->probe.arg, WAIT_POLL_MS);
         *wait_ms -= WAIT_POLL_MS;
 
-        if (memory_reserve(r, next_attempt_bytes(r, needed_bytes)) ||
-            (r->refusal == MEMORY_NEVER && memory_reserve(r, needed_bytes))) {
-            r->refused_bytes = 0;
-            r->refusal = MEMORY_GRANT;
+        if (memory_reserve(reservation, next_attempt_bytes(reservation, needed_bytes)) ||
+            (reservation->refusal == MEMORY_NEVER && memory_reserve(reservation, needed_bytes))) {
+            reservation->refused_bytes = 0;
+            reservation->refusal = MEMORY_GRANT;
             return true;
         }
     }
-    r->refused_bytes = needed_bytes;
+    reservation->refused_bytes = needed_bytes;
     return false;
 }
 
-bool memory_reject(const struct memory_reservation *r, const char *what, struct err *err)
+bool memory_reject(const struct memory_reservation *reservation, const char *what, struct err *err)
 {
-    memory_count_rejection(r->policy, r->class);
+    memory_count_rejection(reservation->policy, reservation->class);
     return err_set(err, ERR_LIMIT,
                    "not enough memory: %s needs at least %zu bytes%s (limited by --memory.limit)",
-                   what, r->refused_bytes,
-                   r->refusal == MEMORY_WAIT ? ", which other work is using" : "");
+                   what, reservation->refused_bytes,
+                   reservation->refusal == MEMORY_WAIT ? ", which other work is using" : "");
 }

@@ -74,41 +74,42 @@ struct memory_policy;
 /* Creates the account of this process with a copy of the probe. limit_bytes must be positive. */
 struct memory_policy *memory_policy_new(uint64_t limit_bytes, const struct memory_probe *probe);
 
-/* Frees p, which may be NULL. */
-void memory_policy_free(struct memory_policy *p);
+/* Frees policy, which may be NULL. */
+void memory_policy_free(struct memory_policy *policy);
 
-uint64_t memory_limit_bytes(const struct memory_policy *p);
+uint64_t memory_limit_bytes(const struct memory_policy *policy);
 
 /* Sets the function that empties the caches, or NULL. It runs under the policy's lock. */
-void memory_set_cache(struct memory_policy *p, void (*clear)(void *arg), void *arg);
+void memory_set_cache(struct memory_policy *policy, void (*clear)(void *arg), void *arg);
 
 /* Sets the use of the server's other process. */
-void memory_set_other_process(struct memory_policy *p, uint64_t bytes);
+void memory_set_other_process(struct memory_policy *policy, uint64_t bytes);
 
 /* Sets the peak size of lasting state that is mostly smaller. It counts as used, like a reservation,
  * but no work waits for it. */
-void memory_set_peak(struct memory_policy *p, uint64_t bytes);
+void memory_set_peak(struct memory_policy *policy, uint64_t bytes);
 
-/* Returns the use of the whole server. If p is NULL, the result has no limit. */
-struct memory_usage memory_get_usage(struct memory_policy *p);
+/* Returns the use of the whole server. If policy is NULL, the result has no limit. */
+struct memory_usage memory_get_usage(struct memory_policy *policy);
 
 /* Applies memory_decide() to the current use. Before a refusal, it empties the caches and trims the
  * allocator, unless it has just done so. */
-enum memory_verdict memory_check(struct memory_policy *p, enum memory_class class,
+enum memory_verdict memory_check(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes);
 
 /* Like memory_check(), but a grant counts as used until the next measurement. */
-enum memory_verdict memory_admit(struct memory_policy *p, enum memory_class class,
+enum memory_verdict memory_admit(struct memory_policy *policy, enum memory_class class,
                                  uint64_t size_bytes, uint64_t more_bytes);
 
-/* Records that work has failed for lack of memory. p may be NULL. */
-void memory_count_rejection(struct memory_policy *p, enum memory_class class);
+/* Records that work has failed for lack of memory. policy may be NULL. */
+void memory_count_rejection(struct memory_policy *policy, enum memory_class class);
 
 struct memory_rejections {
     uint64_t count;
     bool is_recent; /* There was one in the last five minutes. */
 };
-struct memory_rejections memory_get_rejections(struct memory_policy *p, enum memory_class class);
+struct memory_rejections memory_get_rejections(struct memory_policy *policy,
+                                               enum memory_class class);
 
 /* ---- Reservations ---- */
 
@@ -129,19 +130,19 @@ struct memory_reservation {
 
 /* Raises a reservation to at least `bytes`. If that is refused, it returns false and leaves the size
  * unchanged. The caller then waits or calls memory_reject(). */
-MUST_CHECK bool memory_reserve(struct memory_reservation *r, size_t bytes);
+MUST_CHECK bool memory_reserve(struct memory_reservation *reservation, size_t bytes);
 
 /* Lowers a reservation to at most `bytes`. Its owner must finally lower it to 0. */
-void memory_release(struct memory_reservation *r, size_t bytes);
+void memory_release(struct memory_reservation *reservation, size_t bytes);
 
 /* Blocks after a refusal until the refused size, and room to grow, has been reserved. The caller must
- * have freed its memory and released r, so that waiters cannot block each other. Returns false if
+ * have freed its memory and released reservation, so that waiters cannot block each other. Returns false if
  * waiting cannot help, when *wait_ms has been used up, or when *stop is not 0. stop may be NULL. */
-MUST_CHECK bool memory_wait(struct memory_reservation *r, int64_t *wait_ms,
+MUST_CHECK bool memory_wait(struct memory_reservation *reservation, int64_t *wait_ms,
                             const _Atomic int *stop);
 
 /* Counts the last refusal as a rejection, describes it as ERR_LIMIT, and returns false. `what` is
  * the work, such as "the query". */
-bool memory_reject(const struct memory_reservation *r, const char *what, struct err *err);
+bool memory_reject(const struct memory_reservation *reservation, const char *what, struct err *err);
 
 #endif

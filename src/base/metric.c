@@ -77,18 +77,18 @@ void histogram_init(struct histogram *h, const double *bounds, size_t bounds_cou
     h->bounds_count = bounds_count;
 }
 
-static void sketch_add(struct quantile_sketch *s, double v);
+static void sketch_add(struct quantile_sketch *sketch, double v);
 
 void histogram_observe(struct histogram *h, double v)
 {
     size_t i = 0;
-    if (h->sketch)
+    if (h->sketch) {
         sketch_add(h->sketch, v);
-
-    /* NaN is counted in the +Inf bucket. */
-    else
+    } else {
+        /* The negated comparison counts NaN in the +Inf bucket. */
         while (i < h->bounds_count && !(v <= h->bounds[i]))
             i++;
+    }
     atomic_fetch_add_explicit(&h->buckets[i], 1, memory_order_relaxed);
     bits_add(&h->sum_bits, v);
 }
@@ -126,13 +126,14 @@ static void summary_init(struct histogram *h, const double *quantiles, size_t n)
 /* Returns the bucket for v, from its exponent and the top three bits of its mantissa. */
 static size_t sketch_bucket(double v)
 {
+    enum { MANTISSA_BITS = 52, EXPONENT_BIAS = 1023, PART_SHIFT = MANTISSA_BITS - 3 };
     uint64_t bits = f64_bits(v);
-    int64_t octave = (int64_t)(bits >> 52) - 1023 - OCTAVE_FIRST;
+    int64_t octave = (int64_t)(bits >> MANTISSA_BITS) - EXPONENT_BIAS - OCTAVE_FIRST;
     if (!(v > 0) || octave < 0)
         return 0;
     if (octave >= OCTAVES)
         return SKETCH_VALUES - 1;
-    return (size_t)octave * OCTAVE_PARTS + (size_t)(bits >> 49 & (OCTAVE_PARTS - 1));
+    return (size_t)octave * OCTAVE_PARTS + (size_t)(bits >> PART_SHIFT & (OCTAVE_PARTS - 1));
 }
 
 /* Returns the midpoint of a bucket. */
@@ -144,51 +145,54 @@ static double sketch_value(size_t bucket)
 
 /* Swaps the windows if the current one has expired. The first thread to notice does the work.
  * Clears both windows if two periods have passed. */
-static void sketch_rotate(struct quantile_sketch *s)
+static void sketch_rotate(struct quantile_sketch *sketch)
 {
     int64_t now = stopwatch_start().start_ns,
-            began = atomic_load_explicit(&s->began_ns, memory_order_relaxed);
-    if (now - began < WINDOW_NS || !atomic_compare_exchange_strong(&s->began_ns, &began, now))
+            began = atomic_load_explicit(&sketch->began_ns, memory_order_relaxed);
+    if (now - began < WINDOW_NS || !atomic_compare_exchange_strong(&sketch->began_ns, &began, now))
         return;
 
-    unsigned next = atomic_load(&s->filling) ^ 1;
+    unsigned next = atomic_load(&sketch->filling) ^ 1;
     for (size_t i = 0; i < SKETCH_VALUES; i++) {
-        atomic_store_explicit(&s->counts[next][i], 0, memory_order_relaxed);
+        atomic_store_explicit(&sketch->counts[next][i], 0, memory_order_relaxed);
         if (now - began >= 2 * WINDOW_NS)
-            atomic_store_explicit(&s->counts[next ^ 1][i], 0, memory_order_relaxed);
+            atomic_store_explicit(&sketch->counts[next ^ 1][i], 0, memory_order_relaxed);
     }
-    atomic_store(&s->filling, next);
+    atomic_store(&sketch->filling, next);
 }
 
-static void sketch_add(struct quantile_sketch *s, double v)
+static void sketch_add(struct quantile_sketch *sketch, double v)
 {
-    sketch_rotate(s);
-    atomic_fetch_add_explicit(
-        &s->counts[atomic_load_explicit(&s->filling, memory_order_relaxed)][sketch_bucket(v)], 1,
-        memory_order_relaxed);
+    sketch_rotate(sketch);
+    atomic_fetch_add_explicit(&sketch->counts[atomic_load_explicit(
+                                  &sketch->filling, memory_order_relaxed)][sketch_bucket(v)],
+                              1, memory_order_relaxed);
 }
 
-static uint32_t sketch_count(const struct quantile_sketch *s, size_t bucket)
+static uint32_t sketch_count(const struct quantile_sketch *sketch, size_t bucket)
 {
-    return atomic_load_explicit(&s->counts[0][bucket], memory_order_relaxed) +
-           atomic_load_explicit(&s->counts[1][bucket], memory_order_relaxed);
+    return atomic_load_explicit(&sketch->counts[0][bucket], memory_order_relaxed) +
+           atomic_load_explicit(&sketch->counts[1][bucket], memory_order_relaxed);
 }
 
 double histogram_quantile(const struct histogram *h, double q)
 {
-    struct quantile_sketch *s = h->sketch;
+    struct quantile_sketch *sketch = h->sketch;
     uint64_t total = 0, below = 0;
     size_t bucket = 0;
-    sketch_rotate(s);
+    sketch_rotate(sketch);
 
     for (size_t i = 0; i < SKETCH_VALUES; i++)
-        total += sketch_count(s, i);
+        total += sketch_count(sketch, i);
     if (total == 0)
         return (double)__builtin_nanf("");
 
-    while (bucket < SKETCH_VALUES - 1 &&
-           (below += sketch_count(s, bucket)) < (uint64_t)(q * (double)total + 0.5))
-        bucket++;
+    const uint64_t rank = (uint64_t)(q * (double)total + 0.5);
+    for (; bucket < SKETCH_VALUES - 1; bucket++) {
+        below += sketch_count(sketch, bucket);
+        if (below >= rank)
+            break;
+    }
     return sketch_value(bucket);
 }
 
@@ -226,29 +230,29 @@ static size_t split_names(const char *text, struct str *names)
 
 static struct metric_vec *vec_new(const struct metric_desc *desc)
 {
-    struct metric_vec *v = MEM_NEW(struct metric_vec);
-    v->desc = desc;
-    v->labels_count = split_names(desc->vec_labels, v->label_names);
-    ASSERT(v->labels_count > 0);
-    mutex_init(&v->lock);
-    return v;
+    struct metric_vec *vec = MEM_NEW(struct metric_vec);
+    vec->desc = desc;
+    vec->labels_count = split_names(desc->vec_labels, vec->label_names);
+    ASSERT(vec->labels_count > 0);
+    mutex_init(&vec->lock);
+    return vec;
 }
 
-static void vec_free(struct metric_vec *v)
+static void vec_free(struct metric_vec *vec)
 {
-    if (!v)
+    if (!vec)
         return;
-    metric_vec_clear(v);
-    mem_free(v->children);
-    mutex_deinit(&v->lock);
-    mem_free(v);
+    metric_vec_clear(vec);
+    mem_free(vec->children);
+    mutex_deinit(&vec->lock);
+    mem_free(vec);
 }
 
-static int compare_values(const struct metric_vec *v, const struct child *c,
+static int compare_values(const struct metric_vec *vec, const struct child *child,
                           const struct str *values)
 {
-    for (size_t i = 0; i < v->labels_count; i++) {
-        int order = str_cmp(c->values[i], values[i]);
+    for (size_t i = 0; i < vec->labels_count; i++) {
+        int order = str_cmp(child->values[i], values[i]);
         if (order)
             return order;
     }
@@ -257,12 +261,12 @@ static int compare_values(const struct metric_vec *v, const struct child *c,
 
 /* Returns the index of the child with these values, or the index at which to insert it. The caller
  * must hold the lock. */
-static size_t vec_search(const struct metric_vec *v, const struct str *values, bool *found)
+static size_t vec_search(const struct metric_vec *vec, const struct str *values, bool *found)
 {
-    size_t lo = 0, hi = v->count;
+    size_t lo = 0, hi = vec->count;
     while (lo < hi) {
         size_t mid = lo + (hi - lo) / 2;
-        int order = compare_values(v, v->children[mid], values);
+        int order = compare_values(vec, vec->children[mid], values);
         if (order == 0) {
             *found = true;
             return mid;
@@ -277,113 +281,115 @@ static size_t vec_search(const struct metric_vec *v, const struct str *values, b
     return lo;
 }
 
-static struct child *child_new(const struct metric_vec *v, const struct str *values)
+static struct child *child_new(const struct metric_vec *vec, const struct str *values)
 {
     size_t bytes = sizeof(struct child);
-    for (size_t i = 0; i < v->labels_count; i++)
+    for (size_t i = 0; i < vec->labels_count; i++)
         bytes += values[i].n;
 
-    struct child *c = mem_alloc(bytes);
-    char *text = (char *)(c + 1);
-    for (size_t i = 0; i < v->labels_count; i++) {
+    struct child *child = mem_alloc(bytes);
+    char *text = (char *)(child + 1);
+    for (size_t i = 0; i < vec->labels_count; i++) {
         if (values[i].n)
             memcpy(text, values[i].p, values[i].n);
-        c->values[i] = str_of(text, values[i].n);
+        child->values[i] = str_of(text, values[i].n);
         text += values[i].n;
     }
 
-    if (v->desc->type == METRIC_HISTOGRAM)
-        histogram_init(&c->u.histogram, v->desc->bounds, v->desc->bounds_count);
-    else if (v->desc->type == METRIC_SUMMARY)
-        summary_init(&c->u.histogram, v->desc->bounds, v->desc->bounds_count);
-    return c;
+    if (vec->desc->type == METRIC_HISTOGRAM)
+        histogram_init(&child->u.histogram, vec->desc->bounds, vec->desc->bounds_count);
+    else if (vec->desc->type == METRIC_SUMMARY)
+        summary_init(&child->u.histogram, vec->desc->bounds, vec->desc->bounds_count);
+    return child;
 }
 
-static void child_free(const struct metric_vec *v, struct child *c)
+static void child_free(const struct metric_vec *vec, struct child *child)
 {
-    if (v->desc->type == METRIC_SUMMARY)
-        mem_free(c->u.histogram.sketch);
-    mem_free(c);
+    if (vec->desc->type == METRIC_SUMMARY)
+        mem_free(child->u.histogram.sketch);
+    mem_free(child);
 }
 
 /* Returns the child with these values, and creates it if necessary. */
-static struct child *vec_get(struct metric_vec *v, const struct str *values)
+static struct child *vec_get(struct metric_vec *vec, const struct str *values)
 {
-    mutex_lock(&v->lock);
+    mutex_lock(&vec->lock);
     bool found;
-    size_t at = vec_search(v, values, &found);
+    size_t at = vec_search(vec, values, &found);
     if (!found) {
-        MEM_RESERVE(v->children, v->capacity, v->count + 1);
-        memmove(v->children + at + 1, v->children + at, (v->count - at) * sizeof *v->children);
-        v->children[at] = child_new(v, values);
-        v->count++;
+        MEM_RESERVE(vec->children, vec->capacity, vec->count + 1);
+        memmove(vec->children + at + 1, vec->children + at,
+                (vec->count - at) * sizeof *vec->children);
+        vec->children[at] = child_new(vec, values);
+        vec->count++;
     }
 
-    struct child *c = v->children[at];
-    mutex_unlock(&v->lock);
-    return c;
+    struct child *child = vec->children[at];
+    mutex_unlock(&vec->lock);
+    return child;
 }
 
-struct counter *metric_vec_counter(struct metric_vec *v, const struct str *values)
+struct counter *metric_vec_counter(struct metric_vec *vec, const struct str *values)
 {
-    ASSERT(v->desc->type == METRIC_COUNTER);
-    return &vec_get(v, values)->u.counter;
+    ASSERT(vec->desc->type == METRIC_COUNTER);
+    return &vec_get(vec, values)->u.counter;
 }
 
-struct gauge *metric_vec_gauge(struct metric_vec *v, const struct str *values)
+struct gauge *metric_vec_gauge(struct metric_vec *vec, const struct str *values)
 {
-    ASSERT(v->desc->type == METRIC_GAUGE);
-    return &vec_get(v, values)->u.gauge;
+    ASSERT(vec->desc->type == METRIC_GAUGE);
+    return &vec_get(vec, values)->u.gauge;
 }
 
-struct histogram *metric_vec_histogram(struct metric_vec *v, const struct str *values)
+struct histogram *metric_vec_histogram(struct metric_vec *vec, const struct str *values)
 {
-    ASSERT(v->desc->type == METRIC_HISTOGRAM || v->desc->type == METRIC_SUMMARY);
-    return &vec_get(v, values)->u.histogram;
+    ASSERT(vec->desc->type == METRIC_HISTOGRAM || vec->desc->type == METRIC_SUMMARY);
+    return &vec_get(vec, values)->u.histogram;
 }
 
-void metric_vec_clear(struct metric_vec *v)
+void metric_vec_clear(struct metric_vec *vec)
 {
-    mutex_lock(&v->lock);
-    for (size_t i = 0; i < v->count; i++)
-        child_free(v, v->children[i]);
-    v->count = 0;
-    mutex_unlock(&v->lock);
+    mutex_lock(&vec->lock);
+    for (size_t i = 0; i < vec->count; i++)
+        child_free(vec, vec->children[i]);
+    vec->count = 0;
+    mutex_unlock(&vec->lock);
 }
 
-void metric_vec_remove(struct metric_vec *v, const struct str *values)
+void metric_vec_remove(struct metric_vec *vec, const struct str *values)
 {
-    mutex_lock(&v->lock);
+    mutex_lock(&vec->lock);
     bool found;
-    size_t at = vec_search(v, values, &found);
+    size_t at = vec_search(vec, values, &found);
     if (found) {
-        child_free(v, v->children[at]);
-        v->count--;
-        memmove(v->children + at, v->children + at + 1, (v->count - at) * sizeof *v->children);
+        child_free(vec, vec->children[at]);
+        vec->count--;
+        memmove(vec->children + at, vec->children + at + 1,
+                (vec->count - at) * sizeof *vec->children);
     }
-    mutex_unlock(&v->lock);
+    mutex_unlock(&vec->lock);
 }
 
-static struct metric_vec **vec_field(const struct metric_desc *d, void *stats)
+static struct metric_vec **vec_field(const struct metric_desc *desc, void *stats)
 {
-    return (struct metric_vec **)(void *)((char *)stats + d->offset);
+    return (struct metric_vec **)(void *)((char *)stats + desc->offset);
 }
 
-static struct histogram *histogram_field(const struct metric_desc *d, void *stats)
+static struct histogram *histogram_field(const struct metric_desc *desc, void *stats)
 {
-    return (struct histogram *)(void *)((char *)stats + d->offset);
+    return (struct histogram *)(void *)((char *)stats + desc->offset);
 }
 
 void metric_stats_init(const struct metric_desc *descs, size_t count, void *stats)
 {
     for (size_t i = 0; i < count; i++) {
-        const struct metric_desc *d = &descs[i];
-        if (d->vec_labels)
-            *vec_field(d, stats) = vec_new(d);
-        else if (d->type == METRIC_HISTOGRAM && d->bounds)
-            histogram_init(histogram_field(d, stats), d->bounds, d->bounds_count);
-        else if (d->type == METRIC_SUMMARY && d->bounds)
-            summary_init(histogram_field(d, stats), d->bounds, d->bounds_count);
+        const struct metric_desc *desc = &descs[i];
+        if (desc->vec_labels)
+            *vec_field(desc, stats) = vec_new(desc);
+        else if (desc->type == METRIC_HISTOGRAM && desc->bounds)
+            histogram_init(histogram_field(desc, stats), desc->bounds, desc->bounds_count);
+        else if (desc->type == METRIC_SUMMARY && desc->bounds)
+            summary_init(histogram_field(desc, stats), desc->bounds, desc->bounds_count);
     }
 }
 
@@ -423,108 +429,109 @@ struct metric_registry {
 
 struct metric_registry *metric_registry_new(void)
 {
-    struct metric_registry *r = MEM_NEW(struct metric_registry);
-    mutex_init(&r->lock);
-    return r;
+    struct metric_registry *registry = MEM_NEW(struct metric_registry);
+    mutex_init(&registry->lock);
+    return registry;
 }
 
-void metric_registry_free(struct metric_registry *r)
+void metric_registry_free(struct metric_registry *registry)
 {
-    if (!r)
+    if (!registry)
         return;
-    mutex_deinit(&r->lock);
-    mem_free(r->groups);
-    mem_free(r->entries);
-    mem_free(r);
+    mutex_deinit(&registry->lock);
+    mem_free(registry->groups);
+    mem_free(registry->entries);
+    mem_free(registry);
 }
 
 /* Inserts a descriptor after all those whose name is less or equal. */
-static void add_entry(struct metric_registry *r, const struct metric_desc *desc, void *stats)
+static void add_entry(struct metric_registry *registry, const struct metric_desc *desc, void *stats)
 {
-    MEM_RESERVE(r->entries, r->entries_capacity, r->entries_count + 1);
-    size_t at = r->entries_count++;
-    for (; at > 0 && strcmp(r->entries[at - 1].desc->name, desc->name) > 0; at--)
-        r->entries[at] = r->entries[at - 1];
-    r->entries[at] = (struct registry_entry){ desc, stats };
+    MEM_RESERVE(registry->entries, registry->entries_capacity, registry->entries_count + 1);
+    size_t at = registry->entries_count++;
+    for (; at > 0 && strcmp(registry->entries[at - 1].desc->name, desc->name) > 0; at--)
+        registry->entries[at] = registry->entries[at - 1];
+    registry->entries[at] = (struct registry_entry){ desc, stats };
 }
 
-void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count,
-                         void *stats, void (*collect)(void *stats, void *arg), void *arg)
+void metric_registry_add(struct metric_registry *registry, const struct metric_desc *descs,
+                         size_t count, void *stats, void (*collect)(void *stats, void *arg),
+                         void *arg)
 {
-    mutex_lock(&r->lock);
-    MEM_RESERVE(r->groups, r->groups_capacity, r->groups_count + 1);
-    r->groups[r->groups_count++] = (struct group){ stats, collect, arg };
+    mutex_lock(&registry->lock);
+    MEM_RESERVE(registry->groups, registry->groups_capacity, registry->groups_count + 1);
+    registry->groups[registry->groups_count++] = (struct group){ stats, collect, arg };
     for (size_t i = 0; i < count; i++)
-        add_entry(r, &descs[i], stats);
-    mutex_unlock(&r->lock);
+        add_entry(registry, &descs[i], stats);
+    mutex_unlock(&registry->lock);
 }
 
-static void read_value(struct metric_sample *s, const void *p)
+static void read_value(struct metric_sample *sample, const void *p)
 {
-    s->value = 0;
-    s->histogram = NULL;
-    switch (s->desc->type) {
+    sample->value = 0;
+    sample->histogram = NULL;
+    switch (sample->desc->type) {
     case METRIC_COUNTER:
-        s->value = (double)counter_get(p);
+        sample->value = (double)counter_get(p);
         break;
     case METRIC_FCOUNTER:
-        s->value = fcounter_get(p);
+        sample->value = fcounter_get(p);
         break;
     case METRIC_GAUGE:
-        s->value = gauge_get(p);
+        sample->value = gauge_get(p);
         break;
     case METRIC_HISTOGRAM:
     case METRIC_SUMMARY:
-        s->histogram = p;
+        sample->histogram = p;
         break;
     }
 }
 
-static void visit_vec(const struct metric_desc *d, struct metric_vec *v, metric_visit *visit,
+static void visit_vec(const struct metric_desc *desc, struct metric_vec *vec, metric_visit *visit,
                       void *arg)
 {
-    struct metric_sample s = { .desc = d, .labels_count = v->labels_count };
-    memcpy(s.label_names, v->label_names, sizeof s.label_names);
-    mutex_lock(&v->lock);
-    for (size_t i = 0; i < v->count; i++) {
-        memcpy(s.label_values, v->children[i]->values, sizeof s.label_values);
-        read_value(&s, &v->children[i]->u);
-        visit(arg, &s);
+    struct metric_sample sample = { .desc = desc, .labels_count = vec->labels_count };
+    memcpy(sample.label_names, vec->label_names, sizeof sample.label_names);
+    mutex_lock(&vec->lock);
+    for (size_t i = 0; i < vec->count; i++) {
+        memcpy(sample.label_values, vec->children[i]->values, sizeof sample.label_values);
+        read_value(&sample, &vec->children[i]->u);
+        visit(arg, &sample);
     }
-    mutex_unlock(&v->lock);
+    mutex_unlock(&vec->lock);
 }
 
 /* Visits all children of a vector, or a single metric with its constant labels. */
 static void visit_entry(const struct registry_entry *entry, metric_visit *visit, void *arg)
 {
-    const struct metric_desc *d = entry->desc;
-    if (d->vec_labels) {
-        struct metric_vec *v = *vec_field(d, entry->stats);
-        ASSERT(v != NULL); /* The owner must have called metric_stats_init(). */
-        visit_vec(d, v, visit, arg);
+    const struct metric_desc *desc = entry->desc;
+    if (desc->vec_labels) {
+        struct metric_vec *vec = *vec_field(desc, entry->stats);
+        ASSERT(vec != NULL); /* The owner must have called metric_stats_init(). */
+        visit_vec(desc, vec, visit, arg);
         return;
     }
 
-    struct metric_sample s = { .desc = d };
-    struct str rest = str_c(d->labels), pair;
+    struct metric_sample sample = { .desc = desc };
+    struct str rest = str_c(desc->labels), pair;
     while (rest.n && str_split(&rest, ',', &pair)) {
         size_t eq = str_find_byte(pair, '=');
-        ASSERT(eq != STR_NPOS && s.labels_count < METRIC_LABELS_MAX);
-        s.label_names[s.labels_count] = str_of(pair.p, eq);
-        s.label_values[s.labels_count++] = str_from(pair, eq + 1);
+        ASSERT(eq != STR_NPOS && sample.labels_count < METRIC_LABELS_MAX);
+        sample.label_names[sample.labels_count] = str_of(pair.p, eq);
+        sample.label_values[sample.labels_count++] = str_from(pair, eq + 1);
     }
 
-    read_value(&s, (const char *)entry->stats + d->offset);
-    visit(arg, &s);
+    read_value(&sample, (const char *)entry->stats + desc->offset);
+    visit(arg, &sample);
 }
 
-void metric_registry_walk(struct metric_registry *r, metric_visit *visit, void *arg)
+void metric_registry_walk(struct metric_registry *registry, metric_visit *visit, void *arg)
 {
-    mutex_lock(&r->lock);
-    for (size_t i = 0; i < r->groups_count; i++)
-        if (r->groups[i].collect)
-            r->groups[i].collect(r->groups[i].stats, r->groups[i].arg);
-    for (size_t i = 0; i < r->entries_count; i++)
-        visit_entry(&r->entries[i], visit, arg);
-    mutex_unlock(&r->lock);
+    mutex_lock(&registry->lock);
+    for (size_t i = 0; i < registry->groups_count; i++)
+        if (registry->groups[i].collect)
+            registry->groups[i].collect(registry->groups[i].stats, registry->groups[i].arg);
+    for (size_t i = 0; i < registry->entries_count; i++)
+        visit_entry(&registry->entries[i], visit, arg);
+    mutex_unlock(&registry->lock);
 }

@@ -152,26 +152,27 @@ void metric_stats_deinit(const struct metric_desc *descs, size_t count, void *st
 /* Return the child for the label values, and create it with the value zero if necessary. `values`
  * has one element per label name and is copied. The pointer is valid until the child is removed.
  * May be called on any thread. */
-struct counter *metric_vec_counter(struct metric_vec *v, const struct str *values);
-struct gauge *metric_vec_gauge(struct metric_vec *v, const struct str *values);
-struct histogram *metric_vec_histogram(struct metric_vec *v, const struct str *values);
+struct counter *metric_vec_counter(struct metric_vec *vec, const struct str *values);
+struct gauge *metric_vec_gauge(struct metric_vec *vec, const struct str *values);
+struct histogram *metric_vec_histogram(struct metric_vec *vec, const struct str *values);
 
 /* Frees all children, which invalidates pointers to them. */
-void metric_vec_clear(struct metric_vec *v);
+void metric_vec_clear(struct metric_vec *vec);
 
 /* Frees the child with these label values, if it exists. */
-void metric_vec_remove(struct metric_vec *v, const struct str *values);
+void metric_vec_remove(struct metric_vec *vec, const struct str *values);
 
 /* The metrics of a process, sorted by name. A lock serializes access, so any thread may use it. */
 struct metric_registry;
 struct metric_registry *metric_registry_new(void);
-void metric_registry_free(struct metric_registry *r);
+void metric_registry_free(struct metric_registry *registry);
 
 /* Registers the metrics in *stats. descs and stats must outlive the registry. A field may appear in
  * several tables under different names. If collect is not NULL, it is called before the values are
  * read, on the thread that walks the registry. */
-void metric_registry_add(struct metric_registry *r, const struct metric_desc *descs, size_t count,
-                         void *stats, void (*collect)(void *stats, void *arg), void *arg);
+void metric_registry_add(struct metric_registry *registry, const struct metric_desc *descs,
+                         size_t count, void *stats, void (*collect)(void *stats, void *arg),
+                         void *arg);
 
 /* One series as passed to a visitor. It is valid only during the callback. */
 struct metric_sample {
@@ -182,10 +183,10 @@ struct metric_sample {
     const struct histogram *histogram; /* Set for histograms and summaries. */
 };
 
-typedef void metric_visit(void *arg, const struct metric_sample *s);
+typedef void metric_visit(void *arg, const struct metric_sample *sample);
 
 /* Calls visit for each series, in order of metric name, so the series of a family are adjacent. The
  * callbacks run with the registry's lock held and must not call into the registry. */
-void metric_registry_walk(struct metric_registry *r, metric_visit *visit, void *arg);
+void metric_registry_walk(struct metric_registry *registry, metric_visit *visit, void *arg);
 
 #endif

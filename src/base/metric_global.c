@@ -11,8 +11,8 @@ void metric_global_register(struct metric_global *m)
     global_metrics = m;
 }
 
-void metric_registry_add_globals(struct metric_registry *r)
+void metric_registry_add_globals(struct metric_registry *registry)
 {
     for (const struct metric_global *m = global_metrics; m; m = m->next)
-        metric_registry_add(r, &m->desc, 1, m->variable, NULL, NULL);
+        metric_registry_add(registry, &m->desc, 1, m->variable, NULL, NULL);
 }

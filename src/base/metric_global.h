@@ -38,6 +38,6 @@ void metric_global_register(struct metric_global *m);
                                                        .variable = &(variable_) }
 
 /* Registers the process-wide metrics of all linked files. May be called on any thread. */
-void metric_registry_add_globals(struct metric_registry *r);
+void metric_registry_add_globals(struct metric_registry *registry);
 
 #endif

@@ -12,6 +12,7 @@
 
 /* Integers */
 
+/* Returns the value of a digit in a base up to 36. Any other character exceeds every base. */
 static int digit_value(char c)
 {
     if (ascii_is_digit(c))
@@ -22,9 +23,9 @@ static int digit_value(char c)
 }
 
 /* Returns true if each underscore is between two digits, or between the base prefix and a digit. */
-static bool underscores_ok(struct str s, bool prefix)
+static bool underscores_ok(struct str s, bool has_prefix)
 {
-    bool digit_before = prefix;
+    bool digit_before = has_prefix;
     for (size_t i = 0; i < s.n; i++) {
         if (s.p[i] != '_') {
             digit_before = true;
@@ -39,9 +40,9 @@ static bool underscores_ok(struct str s, bool prefix)
 
 /* Determines the base and removes its prefix from *s. Returns false if nothing follows the prefix.
  */
-static bool detect_base(struct str *s, int *base, bool *prefix)
+static bool detect_base(struct str *s, int *base, bool *has_prefix)
 {
-    *prefix = false;
+    *has_prefix = false;
     *base = 10;
     if (s->n < 2 || s->p[0] != '0')
         return true;
@@ -59,7 +60,7 @@ static bool detect_base(struct str *s, int *base, bool *prefix)
         skip = 1;
     }
 
-    *prefix = true;
+    *has_prefix = true;
     *s = str_from(*s, skip);
     return s->n > 0;
 }
@@ -69,8 +70,8 @@ bool num_parse_u64(struct str s, int base, uint64_t *v)
     ASSERT(base == 0 || (base >= 2 && base <= 36));
     bool go_literal = base == 0;
     if (go_literal) {
-        bool prefix;
-        if (!detect_base(&s, &base, &prefix) || !underscores_ok(s, prefix))
+        bool has_prefix;
+        if (!detect_base(&s, &base, &has_prefix) || !underscores_ok(s, has_prefix))
             return false;
     }
     if (s.n == 0)
@@ -80,9 +81,9 @@ bool num_parse_u64(struct str s, int base, uint64_t *v)
     for (size_t i = 0; i < s.n; i++) {
         if (s.p[i] == '_' && go_literal)
             continue;
-        int d = digit_value(s.p[i]);
-        if (d >= base || __builtin_mul_overflow(sum, (uint64_t)base, &sum) ||
-            __builtin_add_overflow(sum, (uint64_t)d, &sum))
+        int digit = digit_value(s.p[i]);
+        if (digit >= base || __builtin_mul_overflow(sum, (uint64_t)base, &sum) ||
+            __builtin_add_overflow(sum, (uint64_t)digit, &sum))
             return false;
     }
 
@@ -96,12 +97,13 @@ bool num_parse_i64(struct str s, int base, int64_t *v)
     if (s.n && (s.p[0] == '-' || s.p[0] == '+'))
         s = str_from(s, 1);
 
-    uint64_t u;
-    if (!num_parse_u64(s, base, &u))
+    uint64_t magnitude;
+    if (!num_parse_u64(s, base, &magnitude))
         return false;
-    if (u > (uint64_t)INT64_MAX + negative)
+    const uint64_t magnitude_max = negative ? (uint64_t)INT64_MAX + 1 : INT64_MAX;
+    if (magnitude > magnitude_max)
         return false;
-    *v = negative ? (int64_t)(0 - u) : (int64_t)u;
+    *v = negative ? (int64_t)(0 - magnitude) : (int64_t)magnitude;
     return true;
 }
 
@@ -127,7 +129,8 @@ static bool is_hex_float(struct str s)
 bool num_parse_f64(struct str s, double *v, bool *range)
 {
     bool negative = s.n && s.p[0] == '-', in_range;
-    struct str body = str_from(s, negative || (s.n && s.p[0] == '+'));
+    const bool has_sign = negative || (s.n && s.p[0] == '+');
+    struct str body = str_from(s, has_sign ? 1 : 0);
     bool finite = body.n && (ascii_is_digit(body.p[0]) || body.p[0] == '.');
     double magnitude = HUGE_VAL;
     if (range)
@@ -135,9 +138,11 @@ bool num_parse_f64(struct str s, double *v, bool *range)
 
     if (LIKELY(finite)) {
         bool decimal = num_from_chars(body.p, body.n, &magnitude, &in_range);
-        if (UNLIKELY(!decimal || !in_range) &&
-            !((decimal || is_hex_float(body)) && parse_by_libc(body, &magnitude)))
-            return false;
+        if (UNLIKELY(!decimal || !in_range)) {
+            const bool is_number = decimal || is_hex_float(body);
+            if (!is_number || !parse_by_libc(body, &magnitude))
+                return false;
+        }
     } else if (str_eq_nocase(s, STR("nan"))) {
         /* Go and Prometheus use this bit pattern for an ordinary NaN. */
         magnitude = f64_from_bits(0x7FF8000000000001ull);
@@ -158,7 +163,7 @@ bool num_parse_bool(struct str s, bool *v)
                                          "false", "true", "FALSE", "TRUE", "False", "True" };
     for (size_t i = 0; i < ARRAY_LEN(words); i++)
         if (str_eq(s, str_c(words[i]))) {
-            *v = i % 2;
+            *v = i % 2 == 1; /* The words alternate between false and true. */
             return true;
         }
     return false;

@@ -9,6 +9,7 @@
  * whole numbers below 2^53, and fractions from 2^-20 up. Neither allocates. */
 #include "base/num.h"
 
+#include "base/bytes.h"
 #include "base/num_int.h"
 
 #include <endian.h>
@@ -87,18 +88,11 @@ char *num_put_u64(char *p, uint64_t v)
 
 /* ---- Choosing the digits of a double ---- */
 
-static inline uint64_t bits_of(double v)
-{
-    uint64_t bits;
-    memcpy(&bits, &v, sizeof bits);
-    return bits;
-}
-
 /* Returns true if v is a whole number in [+0, 2^53). Comparing the bit patterns also excludes
  * negative numbers, -0 and NaN. */
 static inline bool is_small_integer(double v)
 {
-    return bits_of(v) < bits_of(0x1p53) && bits_of((double)(int64_t)v) == bits_of(v);
+    return f64_bits(v) < f64_bits(0x1p53) && f64_bits((double)(int64_t)v) == f64_bits(v);
 }
 
 /* Returns true if v is in [2^-20, 2^52) and is not a whole number. */
@@ -134,9 +128,9 @@ static inline uint64_t power_of_ten(unsigned k)
 static inline struct num_decimal fraction_to_decimal(double v)
 {
     const uint64_t implicit_bit = UINT64_C(1) << 52;
-    uint64_t m = (bits_of(v) & (implicit_bit - 1)) | implicit_bit;
-    unsigned s = 1075 - (unsigned)(bits_of(v) >> 52);
-    unsigned k = s * 1233 / 4096 + 1; /* 1233 / 4096 approximates log10(2). */
+    uint64_t m = (f64_bits(v) & (implicit_bit - 1)) | implicit_bit;
+    unsigned s = 1075 - (unsigned)(f64_bits(v) >> 52); /* 1075 is the bias plus 52. */
+    unsigned k = s * 1233 / 4096 + 1;                  /* 1233 / 4096 approximates log10(2). */
 
     /* Both are fixed-point numbers with `point` fractional bits. */
     unsigned point = (s - k + 1) % 64;
@@ -343,9 +337,11 @@ void num_write_f64(struct buf *b, double v, char fmt, int precision)
         return;
     }
 
-    struct notation notation = general ? general_notation
-                               : fixed ? fixed_notation
-                                       : scientific_notation;
+    struct notation notation = scientific_notation;
+    if (general)
+        notation = general_notation;
+    else if (fixed)
+        notation = fixed_notation;
     char text[FIXED_BYTES_MAX];
     buf_append(b, text, (size_t)(put_shortest(text, v, notation, upper ? 'E' : 'e') - text));
 }

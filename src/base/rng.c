@@ -4,12 +4,14 @@
 #include "base/rng.h"
 
 #include "base/compiler.h"
+#include "base/minmax.h"
 
 #include <string.h>
 
 static uint64_t splitmix(uint64_t *x)
 {
-    uint64_t z = (*x += 0x9E3779B97F4A7C15ull);
+    *x += 0x9E3779B97F4A7C15ull;
+    uint64_t z = *x;
     z = (z ^ (z >> 30)) * 0xBF58476D1CE4E5B9ull;
     z = (z ^ (z >> 27)) * 0x94D049BB133111EBull;
     return z ^ (z >> 31);
@@ -64,7 +66,7 @@ void rng_bytes(struct rng *r, void *p, size_t n)
 {
     for (char *at = p; n > 0;) {
         uint64_t v = rng_u64(r);
-        size_t length = n < sizeof v ? n : sizeof v;
+        size_t length = min_size(n, sizeof v);
         memcpy(at, &v, length);
         at += length;
         n -= length;

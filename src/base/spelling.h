@@ -17,6 +17,6 @@ struct spelling {
  * whether it did. An edit inserts, deletes or replaces a byte, or swaps two adjacent bytes. A name
  * never matches if it takes as many edits as the word has bytes, or if either text is longer than
  * 48 bytes. */
-bool spelling_consider(struct spelling *s, struct str name);
+bool spelling_consider(struct spelling *search, struct str name);
 
 #endif

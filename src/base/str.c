@@ -4,6 +4,7 @@
 #include "base/str.h"
 
 #include "base/bytes.h"
+#include "base/minmax.h"
 
 #include <stdlib.h>
 
@@ -65,9 +66,9 @@ char ascii_upper(char c)
     return c >= 'a' && c <= 'z' ? (char)(c - ('a' - 'A')) : c;
 }
 
-struct str str_c(const char *z)
+struct str str_c(const char *text)
 {
-    return z ? str_of(z, strlen(z)) : STR_EMPTY;
+    return text ? str_of(text, strlen(text)) : STR_EMPTY;
 }
 
 bool str_eq_nocase(struct str a, struct str b)
@@ -82,10 +83,10 @@ bool str_eq_nocase(struct str a, struct str b)
 
 int str_cmp(struct str a, struct str b)
 {
-    size_t n = a.n < b.n ? a.n : b.n;
-    int c = n ? memcmp(a.p, b.p, n) : 0;
-    if (c != 0)
-        return c < 0 ? -1 : 1;
+    size_t n = min_size(a.n, b.n);
+    int order = n ? memcmp(a.p, b.p, n) : 0;
+    if (order != 0)
+        return order < 0 ? -1 : 1;
     return a.n < b.n ? -1 : a.n > b.n;
 }
 
@@ -184,7 +185,7 @@ struct str str_from(struct str s, size_t at)
 struct str str_sub(struct str s, size_t at, size_t n)
 {
     struct str rest = str_from(s, at);
-    return str_of(rest.p, n < rest.n ? n : rest.n);
+    return str_of(rest.p, min_size(n, rest.n));
 }
 
 struct str str_trim(struct str s)
@@ -231,14 +232,14 @@ static uint64_t fold(uint64_t a, uint64_t b)
 /* Packs up to seven bytes into an integer. */
 static uint64_t read_short(const char *p, size_t n)
 {
-    uint32_t from, to;
+    uint32_t front, back;
     if (n == 0)
         return 0;
     if (n < 4)
         return (uint64_t)(uint8_t)p[0] << 16 | (uint64_t)(uint8_t)p[n / 2] << 8 | (uint8_t)p[n - 1];
-    memcpy(&from, p, sizeof from);
-    memcpy(&to, p + n - sizeof to, sizeof to);
-    return (uint64_t)from << 32 | to;
+    memcpy(&front, p, sizeof front);
+    memcpy(&back, p + n - sizeof back, sizeof back);
+    return (uint64_t)front << 32 | back;
 }
 
 /* This is a multiply-and-fold hash in the style of wyhash. It is not cryptographic, and is meant

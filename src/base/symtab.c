@@ -18,169 +18,169 @@ struct symtab {
 
 struct symtab *symtab_new(void)
 {
-    struct symtab *t = MEM_NEW(struct symtab);
-    t->entries_capacity = 16;
-    t->entries = mem_alloc_array(t->entries_capacity, sizeof *t->entries);
-    t->entries[0].p = mem_alloc(1);
-    t->entries_count = 1;
-    t->index_capacity = 16;
-    t->index = mem_alloc_array(t->index_capacity, sizeof *t->index);
-    return t;
+    struct symtab *table = MEM_NEW(struct symtab);
+    table->entries_capacity = 16;
+    table->entries = mem_alloc_array(table->entries_capacity, sizeof *table->entries);
+    table->entries[0].p = mem_alloc(1);
+    table->entries_count = 1;
+    table->index_capacity = 16;
+    table->index = mem_alloc_array(table->index_capacity, sizeof *table->index);
+    return table;
 }
 
-void symtab_free(struct symtab *t)
+void symtab_free(struct symtab *table)
 {
-    if (!t)
+    if (!table)
         return;
-    for (size_t i = 0; i < t->entries_count; i++)
-        mem_free(t->entries[i].p);
-    mem_free(t->entries);
-    mem_free(t->index);
-    mem_free(t);
+    for (size_t i = 0; i < table->entries_count; i++)
+        mem_free(table->entries[i].p);
+    mem_free(table->entries);
+    mem_free(table->index);
+    mem_free(table);
 }
 
 /* Returns the index slot that holds s, or the free slot where it would be inserted. */
-static size_t find_slot(const struct symtab *t, struct str s, uint32_t hash)
+static size_t find_slot(const struct symtab *table, struct str s, uint32_t hash)
 {
-    size_t mask = t->index_capacity - 1;
+    size_t mask = table->index_capacity - 1;
     size_t i = hash & mask;
     for (;; i = (i + 1) & mask) {
-        uint32_t id = t->index[i];
+        uint32_t id = table->index[i];
         if (id == 0)
             return i;
-        const struct symtab_entry *e = &t->entries[id];
-        if (e->hash == hash && str_eq(str_of(e->p, e->n), s))
+        const struct symtab_entry *entry = &table->entries[id];
+        if (entry->hash == hash && str_eq(str_of(entry->p, entry->n), s))
             return i;
     }
 }
 
-static void grow_index(struct symtab *t)
+static void grow_index(struct symtab *table)
 {
-    uint32_t *old = t->index;
-    size_t old_capacity = t->index_capacity;
-    t->index_capacity *= 2;
-    t->index = mem_alloc_array(t->index_capacity, sizeof *t->index);
+    uint32_t *old = table->index;
+    size_t old_capacity = table->index_capacity;
+    table->index_capacity *= 2;
+    table->index = mem_alloc_array(table->index_capacity, sizeof *table->index);
 
-    size_t mask = t->index_capacity - 1;
+    size_t mask = table->index_capacity - 1;
     for (size_t i = 0; i < old_capacity; i++) {
         if (!old[i])
             continue;
-        size_t to = t->entries[old[i]].hash & mask;
-        while (t->index[to])
+        size_t to = table->entries[old[i]].hash & mask;
+        while (table->index[to])
             to = (to + 1) & mask;
-        t->index[to] = old[i];
+        table->index[to] = old[i];
     }
 
     mem_free(old);
 }
 
 /* Returns an unused symbol, from the free list if possible. */
-static uint32_t new_entry(struct symtab *t)
+static uint32_t new_entry(struct symtab *table)
 {
-    if (t->first_free) {
-        uint32_t id = t->first_free;
-        t->first_free = t->entries[id].next_free;
+    if (table->first_free) {
+        uint32_t id = table->first_free;
+        table->first_free = table->entries[id].next_free;
         return id;
     }
-    MEM_RESERVE(t->entries, t->entries_capacity, t->entries_count + 1);
-    uint32_t id = u32_from_size(t->entries_count++);
+    MEM_RESERVE(table->entries, table->entries_capacity, table->entries_count + 1);
+    uint32_t id = u32_from_size(table->entries_count++);
     ASSERT(id != UINT32_MAX); /* symtab_find() reserves this value for "not found". */
     return id;
 }
 
-sym symtab_intern(struct symtab *t, struct str s)
+sym symtab_intern(struct symtab *table, struct str s)
 {
     if (s.n == 0)
         return 0;
 
     uint32_t hash = (uint32_t)str_hash(s, 0);
-    size_t slot = find_slot(t, s, hash);
-    if (t->index[slot]) {
-        struct symtab_entry *e = &t->entries[t->index[slot]];
-        ASSERT(e->count < UINT32_MAX);
-        e->count++;
-        return t->index[slot];
+    size_t slot = find_slot(table, s, hash);
+    if (table->index[slot]) {
+        struct symtab_entry *entry = &table->entries[table->index[slot]];
+        ASSERT(entry->count < UINT32_MAX);
+        entry->count++;
+        return table->index[slot];
     }
 
-    if (t->count + 1 > t->index_capacity - t->index_capacity / 4) {
-        grow_index(t);
-        slot = find_slot(t, s, hash);
+    if (table->count + 1 > table->index_capacity - table->index_capacity / 4) {
+        grow_index(table);
+        slot = find_slot(table, s, hash);
     }
 
-    uint32_t id = new_entry(t);
-    t->entries[id] = (struct symtab_entry){
+    uint32_t id = new_entry(table);
+    table->entries[id] = (struct symtab_entry){
         .p = mem_dup(s.p, s.n), .n = u32_from_size(s.n), .count = 1, .hash = hash
     };
-    t->index[slot] = id;
-    t->count++;
+    table->index[slot] = id;
+    table->count++;
     return id;
 }
 
-sym symtab_find(const struct symtab *t, struct str s)
+sym symtab_find(const struct symtab *table, struct str s)
 {
     if (s.n == 0)
         return 0;
-    uint32_t id = t->index[find_slot(t, s, (uint32_t)str_hash(s, 0))];
+    uint32_t id = table->index[find_slot(table, s, (uint32_t)str_hash(s, 0))];
     return id ? id : UINT32_MAX;
 }
 
-void symtab_retain(struct symtab *t, sym s)
+void symtab_retain(struct symtab *table, sym symbol)
 {
-    if (s == 0)
+    if (symbol == 0)
         return;
-    ASSERT(s < t->entries_count);
-    struct symtab_entry *e = &t->entries[s];
-    ASSERT(e->count > 0 && e->count < UINT32_MAX);
-    e->count++;
+    ASSERT(symbol < table->entries_count);
+    struct symtab_entry *entry = &table->entries[symbol];
+    ASSERT(entry->count > 0 && entry->count < UINT32_MAX);
+    entry->count++;
 }
 
 /* Frees a slot and shifts the following ones back, so that probing still finds them. */
-static void index_remove(struct symtab *t, size_t hole)
+static void index_remove(struct symtab *table, size_t hole)
 {
-    size_t mask = t->index_capacity - 1;
-    for (size_t i = (hole + 1) & mask; t->index[i]; i = (i + 1) & mask) {
-        size_t home = t->entries[t->index[i]].hash & mask;
+    size_t mask = table->index_capacity - 1;
+    for (size_t i = (hole + 1) & mask; table->index[i]; i = (i + 1) & mask) {
+        size_t home = table->entries[table->index[i]].hash & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
-            t->index[hole] = t->index[i];
+            table->index[hole] = table->index[i];
             hole = i;
         }
     }
-    t->index[hole] = 0;
+    table->index[hole] = 0;
 }
 
-void symtab_release(struct symtab *t, sym s)
+void symtab_release(struct symtab *table, sym symbol)
 {
-    if (s == 0)
+    if (symbol == 0)
         return;
 
-    ASSERT(s < t->entries_count);
-    struct symtab_entry *e = &t->entries[s];
-    ASSERT(e->count > 0); /* A failure means that the symbol was released too often. */
-    if (--e->count > 0)
+    ASSERT(symbol < table->entries_count);
+    struct symtab_entry *entry = &table->entries[symbol];
+    ASSERT(entry->count > 0); /* A failure means that the symbol was released too often. */
+    if (--entry->count > 0)
         return;
 
-    index_remove(t, find_slot(t, str_of(e->p, e->n), e->hash));
-    mem_free(e->p);
-    *e = (struct symtab_entry){ .next_free = t->first_free };
-    t->first_free = s;
-    t->count--;
+    index_remove(table, find_slot(table, str_of(entry->p, entry->n), entry->hash));
+    mem_free(entry->p);
+    *entry = (struct symtab_entry){ .next_free = table->first_free };
+    table->first_free = symbol;
+    table->count--;
 }
 
-struct str symtab_str(const struct symtab *t, sym s)
+struct str symtab_str(const struct symtab *table, sym symbol)
 {
-    if (s == 0)
+    if (symbol == 0)
         return STR_EMPTY;
-    ASSERT(s < t->entries_count);
-    ASSERT(t->entries[s].count > 0);
-    return str_of(t->entries[s].p, t->entries[s].n);
+    ASSERT(symbol < table->entries_count);
+    ASSERT(table->entries[symbol].count > 0);
+    return str_of(table->entries[symbol].p, table->entries[symbol].n);
 }
 
-const struct symtab_entry *symtab_entries(const struct symtab *t)
+const struct symtab_entry *symtab_entries(const struct symtab *table)
 {
-    return t->entries;
+    return table->entries;
 }
 
-size_t symtab_count(const struct symtab *t)
+size_t symtab_count(const struct symtab *table)
 {
-    return t->count;
+    return table->count;
 }

@@ -17,24 +17,24 @@ struct symtab;
 
 struct symtab *symtab_new(void);
 
-/* Frees the table and all strings, even if they are still referenced. t may be NULL. */
-void symtab_free(struct symtab *t);
+/* Frees the table and all strings, even if they are still referenced. table may be NULL. */
+void symtab_free(struct symtab *table);
 
 /* Returns the symbol for s, copying s if it is new. The caller must release the reference. */
-sym symtab_intern(struct symtab *t, struct str s);
+sym symtab_intern(struct symtab *table, struct str s);
 
 /* Returns the symbol for s without adding a reference, or UINT32_MAX if s is not interned. */
-sym symtab_find(const struct symtab *t, struct str s);
+sym symtab_find(const struct symtab *table, struct str s);
 
 /* Adds a reference to a symbol that already has one. */
-void symtab_retain(struct symtab *t, sym s);
-void symtab_release(struct symtab *t, sym s);
+void symtab_retain(struct symtab *table, sym symbol);
+void symtab_release(struct symtab *table, sym symbol);
 
 /* Returns the string, which is valid while the symbol is referenced. */
-struct str symtab_str(const struct symtab *t, sym s);
+struct str symtab_str(const struct symtab *table, sym symbol);
 
 /* Returns the number of interned strings, excluding the empty string. */
-size_t symtab_count(const struct symtab *t);
+size_t symtab_count(const struct symtab *table);
 
 struct symtab_entry {
     char *p; /* The bytes, owned by the table. */
@@ -46,6 +46,6 @@ struct symtab_entry {
 
 /* Returns the entries indexed by symbol, for callers that resolve many symbols at once. The array
  * is valid until the next symtab_intern(). */
-const struct symtab_entry *symtab_entries(const struct symtab *t);
+const struct symtab_entry *symtab_entries(const struct symtab *table);
 
 #endif

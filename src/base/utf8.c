@@ -4,13 +4,19 @@
 #include "base/utf8.h"
 
 #include "base/arena.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/unicode_int.h"
 
-static rune invalid(size_t *size)
+static rune invalid_byte(size_t *size)
 {
     *size = 1;
     return RUNE_ERROR;
+}
+
+static bool is_surrogate(rune r)
+{
+    return r >= 0xD800 && r <= 0xDFFF;
 }
 
 static bool is_continuation(char c)
@@ -18,7 +24,7 @@ static bool is_continuation(char c)
     return ((uint8_t)c & 0xC0) == 0x80;
 }
 
-static uint32_t low6(char c)
+static uint32_t payload_bits(char c)
 {
     return (uint8_t)c & 0x3F;
 }
@@ -32,28 +38,30 @@ rune utf8_decode(struct str s, size_t *size)
         return lead;
     }
 
+    /* The ranges of the first byte are those of RFC 3629, section 4. */
     if (lead < 0xC2 || lead > 0xF4 || s.n < 2 || !is_continuation(s.p[1]))
-        return invalid(size);
+        return invalid_byte(size);
     if (lead < 0xE0) {
         *size = 2;
-        return ((lead & 0x1Fu) << 6) | low6(s.p[1]);
+        return ((lead & 0x1Fu) << 6) | payload_bits(s.p[1]);
     }
 
     if (s.n < 3 || !is_continuation(s.p[2]))
-        return invalid(size);
+        return invalid_byte(size);
     if (lead < 0xF0) {
-        rune r = ((lead & 0x0Fu) << 12) | (low6(s.p[1]) << 6) | low6(s.p[2]);
-        if (r < 0x800 || (r >= 0xD800 && r <= 0xDFFF))
-            return invalid(size);
+        rune r = ((lead & 0x0Fu) << 12) | (payload_bits(s.p[1]) << 6) | payload_bits(s.p[2]);
+        if (r < 0x800 || is_surrogate(r))
+            return invalid_byte(size);
         *size = 3;
         return r;
     }
 
     if (s.n < 4 || !is_continuation(s.p[3]))
-        return invalid(size);
-    rune r = ((lead & 0x07u) << 18) | (low6(s.p[1]) << 12) | (low6(s.p[2]) << 6) | low6(s.p[3]);
+        return invalid_byte(size);
+    rune r = ((lead & 0x07u) << 18) | (payload_bits(s.p[1]) << 12) | (payload_bits(s.p[2]) << 6) |
+             payload_bits(s.p[3]);
     if (r < 0x10000 || r > 0x10FFFF)
-        return invalid(size);
+        return invalid_byte(size);
     *size = 4;
     return r;
 }
@@ -61,19 +69,19 @@ rune utf8_decode(struct str s, size_t *size)
 rune utf8_decode_last(struct str s, size_t *size)
 {
     ASSERT(s.n > 0);
-    size_t back_max = s.n < 4 ? s.n : 4;
+    size_t back_max = min_size(s.n, 4);
     for (size_t back = 1; back <= back_max; back++) {
         if (is_continuation(s.p[s.n - back]))
             continue;
-        size_t got;
-        rune r = utf8_decode(str_from(s, s.n - back), &got);
-        if (got != back)
+        size_t rune_bytes;
+        rune r = utf8_decode(str_from(s, s.n - back), &rune_bytes);
+        if (rune_bytes != back)
             break;
-        *size = got;
+        *size = rune_bytes;
         return r;
     }
 
-    return invalid(size);
+    return invalid_byte(size);
 }
 
 /* Returns the length of the ASCII prefix of s. Checks eight bytes at a time. */
@@ -119,7 +127,7 @@ size_t utf8_count(struct str s)
 
 void utf8_append(struct buf *b, rune r)
 {
-    if (r > 0x10FFFF || (r >= 0xD800 && r <= 0xDFFF))
+    if (r > 0x10FFFF || is_surrogate(r))
         r = RUNE_ERROR;
 
     char out[4];
@@ -147,20 +155,20 @@ void utf8_append(struct buf *b, rune r)
 
 void utf8_append_valid(struct buf *b, struct str s)
 {
-    size_t clean = 0, at = 0;
+    size_t copied = 0, at = 0;
     while (at < s.n) {
         size_t size;
         rune r = utf8_decode(str_from(s, at), &size);
         if (r == RUNE_ERROR && size == 1) {
-            buf_append(b, s.p + clean, at - clean);
+            buf_append(b, s.p + copied, at - copied);
             utf8_append(b, RUNE_ERROR);
-            clean = at + 1;
+            copied = at + 1;
         }
         at += size;
     }
 
-    if (clean < s.n)
-        buf_append(b, s.p + clean, s.n - clean);
+    if (copied < s.n)
+        buf_append(b, s.p + copied, s.n - copied);
 }
 
 struct str utf8_prefix(struct str s, size_t runes)
@@ -273,11 +281,11 @@ void go_quote_rune(struct buf *b, struct str one)
     buf_byte(b, '\'');
 }
 
-struct str go_quote_in(struct arena *a, struct str s)
+struct str go_quote_in(struct arena *arena, struct str s)
 {
     struct buf b = { 0 };
     go_quote(&b, s);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
 struct go_quoted go_quoted(struct str s)
@@ -285,7 +293,7 @@ struct go_quoted go_quoted(struct str s)
     struct go_quoted q = { 0 };
     struct buf b = { 0 };
     go_quote(&b, str_sub(s, 0, sizeof q.text));
-    memcpy(q.text, b.p, b.n < sizeof q.text ? b.n : sizeof q.text - 1);
+    memcpy(q.text, b.p, min_size(b.n, sizeof q.text - 1));
     buf_deinit(&b);
     return q;
 }
@@ -305,18 +313,23 @@ static bool unescape(struct buf *b, struct str *s, char quote)
 
     /* The remaining escapes are numeric: \xHH, \uHHHH, \UHHHHHHHH or three octal digits. */
     bool is_rune = c == 'u' || c == 'U', is_hex = is_rune || c == 'x';
-    size_t count = c == 'U' ? 8 : c == 'u' ? 4 : c == 'x' ? 2 : 3;
-    struct str digits = str_sub(*s, is_hex, count);
+    size_t count = 3;
+    if (is_rune)
+        count = c == 'U' ? 8 : 4;
+    else if (is_hex)
+        count = 2;
+    const size_t digits_at = is_hex ? 1 : 0;
+    struct str digits = str_sub(*s, digits_at, count);
     uint64_t v;
     if (digits.n < count || !num_parse_u64(digits, is_hex ? 16 : 8, &v) ||
-        v > (is_rune ? 0x10FFFFu : 0xFFu) || (v >= 0xD800 && v <= 0xDFFF))
+        v > (is_rune ? 0x10FFFFu : 0xFFu) || is_surrogate((rune)v))
         return false;
 
     if (is_rune)
         utf8_append(b, (rune)v);
     else
         buf_byte(b, (char)v);
-    *s = str_from(*s, is_hex + count);
+    *s = str_from(*s, digits_at + count);
     return true;
 }
 

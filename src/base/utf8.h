@@ -49,7 +49,7 @@ void go_quote(struct buf *b, struct str s);
 struct arena;
 
 /* Like go_quote(), but returns a NUL-terminated string in the arena. */
-struct str go_quote_in(struct arena *a, struct str s);
+struct str go_quote_in(struct arena *arena, struct str s);
 
 /* Appends the first character of `one` as a Go rune literal in single quotes. */
 void go_quote_rune(struct buf *b, struct str one);

@@ -27,11 +27,11 @@
 #include "base/num.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
-#include "base/wire/unpack.h"
+#include "base/wire/decompress.h"
 #include "io/http_client/http_client.h"
 #include "io/http_client/keepalive_client.h"
 #include "io/os/clock_io.h"
-#include "io/os/systemd.h"
+#include "io/os/fd_limit.h"
 #include "io/os/thread.h"
 #include "model/duration.h"
 #include "model/sample.h"
@@ -52,7 +52,7 @@
 #define LINES_PER_SLICE 4000
 
 /* Bytes decompressed per slice. */
-#define UNPACK_BYTES ((size_t)1 << 20)
+#define DECOMPRESS_SLICE_BYTES ((size_t)1 << 20)
 /* The largest buffers that are kept for reuse. Huge pages make larger ones cheap to allocate. */
 #define KEEP_BODY_BYTES  ((size_t)1 << 20)
 #define KEEP_PLAIN_BYTES MEM_HUGE_BYTES
@@ -98,8 +98,8 @@ struct response_state {
     struct response_state *next; /* Links the free list. */
     struct buf body, plain;      /* The body as received, and after decompression. */
     struct buf content_type;
-    struct unpacker *unpacker;
-    enum packing packing;
+    struct decompressor *decompressor;
+    enum decompress_format compression;
     struct scrape_appender scrape_appender;
 };
 
@@ -195,7 +195,7 @@ static struct response_state *response_state_acquire(struct shard *shard)
     }
 
     response = MEM_NEW(struct response_state);
-    response->unpacker = unpacker_new_sliced();
+    response->decompressor = decompressor_new_sliced();
     scrape_append_init(&response->scrape_appender, shard->scraper->options.seed);
     return response;
 }
@@ -206,7 +206,7 @@ static void response_state_free(struct response_state *response)
     buf_deinit(&response->body);
     buf_deinit(&response->plain);
     buf_deinit(&response->content_type);
-    unpacker_free(response->unpacker);
+    decompressor_free(response->decompressor);
     mem_free(response);
 }
 
@@ -646,28 +646,28 @@ static void begin_reading(struct scrape *scrape, struct str body, struct str con
     parse_next_slice(scrape);
 }
 
-/* Decompresses the next UNPACK_BYTES, and then starts parsing or yields to the event loop. */
+/* Decompresses the next DECOMPRESS_SLICE_BYTES, and then starts parsing or yields to the event loop. */
 static void decompress_next_slice(void *arg)
 {
     struct scrape *scrape = arg;
     struct shard *shard = scrape->shard;
     struct response_state *response = scrape->run.response;
     struct err err = { 0 };
-    enum unpack_state state =
-        unpacker_step(response->unpacker, UNPACK_BYTES, &response->plain, &err);
+    enum decompress_state state =
+        decompressor_step(response->decompressor, DECOMPRESS_SLICE_BYTES, &response->plain, &err);
 
     if (!reserve_memory(scrape, 0)) {
         fail_budget(scrape);
         fail_fetch(scrape);
-    } else if (state == UNPACK_DONE) {
+    } else if (state == DECOMPRESS_DONE) {
         begin_reading(scrape, buf_view(&response->plain), buf_view(&response->content_type));
-    } else if (state == UNPACK_MORE) {
+    } else if (state == DECOMPRESS_MORE) {
         scrape->timer.fire = decompress_next_slice;
         loop_timer_in(shard->loop, &scrape->timer, 0);
     } else {
         if (err.code != ERR_INVALID)
             fail_body_size_limit(scrape);
-        else if (response->packing == PACKING_GZIP)
+        else if (response->compression == DECOMPRESS_GZIP)
             gzip_error(scrape, buf_view(&response->body), &err);
         else
             scrape->run.err = err;
@@ -704,10 +704,10 @@ static void on_fetch_done(struct scrape *scrape, const struct fetch_result *resu
 
     buf_reset(&response->content_type);
     buf_str(&response->content_type, result->type);
-    response->packing = gzip ? PACKING_GZIP : PACKING_ZSTD;
+    response->compression = gzip ? DECOMPRESS_GZIP : DECOMPRESS_ZSTD;
     expect_size(&response->plain, scrape->previous_plain_bytes);
-    unpacker_begin(response->unpacker, response->packing, buf_view(&response->body),
-                   scrape->request.body_max);
+    decompressor_begin(response->decompressor, response->compression, buf_view(&response->body),
+                       scrape->request.body_max);
     decompress_next_slice(scrape);
 }
 

@@ -1,9 +1,9 @@
 /* Fuzzes the snappy, zstd, gzip and deflate decoders. The first byte selects one. Input must decode
  * within the size limit or be rejected. */
 #include "base/base64.h"
+#include "base/wire/decompress.h"
 #include "base/wire/gzip.h"
 #include "base/wire/snappy.h"
-#include "base/wire/unpack.h"
 #include "base/wire/zstd.h"
 #include "lib/zlib_decode.h"
 
@@ -16,14 +16,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 /* Checks that the scraper's gzip decoder keeps the limit, and agrees with zlib if both succeed. */
 static void compare_sliced(struct str in, size_t limit, bool valid, struct str expected)
 {
-    struct unpacker *u = unpacker_new_sliced();
+    struct decompressor *u = decompressor_new_sliced();
     struct buf out = { 0 };
     struct err err;
-    unpacker_begin(u, PACKING_GZIP, in, limit);
-    const bool ok = unpacker_step(u, SIZE_MAX, &out, &err) == UNPACK_DONE;
+    decompressor_begin(u, DECOMPRESS_GZIP, in, limit);
+    const bool ok = decompressor_step(u, SIZE_MAX, &out, &err) == DECOMPRESS_DONE;
     if (out.n > limit || (ok && valid && !str_eq(buf_view(&out), expected)))
         abort();
-    unpacker_free(u);
+    decompressor_free(u);
     buf_deinit(&out);
 }
 

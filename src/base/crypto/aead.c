@@ -44,27 +44,27 @@ struct aead *aead_new(struct str key, struct err *err)
         return NULL;
     }
 
-    struct aead *a = MEM_NEW(struct aead);
-    guarded_set(&a->key, key);
-    gnutls_datum_t datum = { a->key.p, (unsigned)a->key.n };
-    int rc = gnutls_aead_cipher_init(&a->cipher, algorithm, &datum);
+    struct aead *aead = MEM_NEW(struct aead);
+    guarded_set(&aead->key, key);
+    gnutls_datum_t datum = { aead->key.p, (unsigned)aead->key.n };
+    int rc = gnutls_aead_cipher_init(&aead->cipher, algorithm, &datum);
     if (rc != 0) {
         err_set(err, ERR_UNAVAILABLE, "AES-GCM: %s", gnutls_strerror(rc));
-        guarded_free(&a->key);
-        mem_free(a);
+        guarded_free(&aead->key);
+        mem_free(aead);
         return NULL;
     }
 
-    return a;
+    return aead;
 }
 
-void aead_free(struct aead *a)
+void aead_free(struct aead *aead)
 {
-    if (!a)
+    if (!aead)
         return;
-    gnutls_aead_cipher_deinit(a->cipher);
-    guarded_free(&a->key);
-    mem_free(a);
+    gnutls_aead_cipher_deinit(aead->cipher);
+    guarded_free(&aead->key);
+    mem_free(aead);
 }
 
 static const void *bytes_of(struct str s)
@@ -72,14 +72,14 @@ static const void *bytes_of(struct str s)
     return s.n ? s.p : "";
 }
 
-void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+void aead_seal(struct aead *aead, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
                struct str plain, struct buf *out)
 {
     size_t n = plain.n + AEAD_TAG_BYTES;
     buf_reserve(out, n);
 
     int rc =
-        gnutls_aead_cipher_encrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
+        gnutls_aead_cipher_encrypt(aead->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
                                    AEAD_TAG_BYTES, bytes_of(plain), plain.n, out->p + out->n, &n);
     ASSERT(rc == 0);
     ASSERT(n == plain.n + AEAD_TAG_BYTES);
@@ -88,7 +88,7 @@ void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str
     out->p[out->n] = 0;
 }
 
-bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+bool aead_open(struct aead *aead, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
                struct str sealed, struct buf *out)
 {
     if (sealed.n < AEAD_TAG_BYTES)
@@ -96,7 +96,7 @@ bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str
 
     size_t n = sealed.n - AEAD_TAG_BYTES;
     buf_reserve(out, n + 1);
-    int rc = gnutls_aead_cipher_decrypt(a->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
+    int rc = gnutls_aead_cipher_decrypt(aead->cipher, nonce, AEAD_NONCE_BYTES, bytes_of(aad), aad.n,
                                         AEAD_TAG_BYTES, sealed.p, sealed.n, out->p + out->n, &n);
 
     if (rc == 0)
@@ -115,7 +115,7 @@ void crypto_random(void *p, size_t n)
     randombytes_buf(p, n);
 }
 
-void guarded_set(struct guarded *g, struct str bytes)
+void guarded_set(struct guarded *secret, struct str bytes)
 {
     uint8_t *p = NULL;
     if (bytes.n) {
@@ -123,14 +123,14 @@ void guarded_set(struct guarded *g, struct str bytes)
         ASSERT(p != NULL);
         memcpy(p, bytes.p, bytes.n);
     }
-    guarded_free(g);
-    *g = (struct guarded){ p, bytes.n };
+    guarded_free(secret);
+    *secret = (struct guarded){ p, bytes.n };
 }
 
-void guarded_free(struct guarded *g)
+void guarded_free(struct guarded *secret)
 {
-    sodium_free(g->p);
-    *g = (struct guarded){ 0 };
+    sodium_free(secret->p);
+    *secret = (struct guarded){ 0 };
 }
 
 void crypto_wipe(void *p, size_t n)

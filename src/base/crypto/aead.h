@@ -29,17 +29,17 @@ struct aead;
  * ERR_UNAVAILABLE if GnuTLS fails. */
 MUST_CHECK struct aead *aead_new(struct str key, struct err *err);
 
-/* Wipes the key and frees the cipher. a may be NULL. */
-void aead_free(struct aead *a);
+/* Wipes the key and frees the cipher. It may be NULL. */
+void aead_free(struct aead *aead);
 
 /* Encrypts `plain` and appends the ciphertext and the tag, which also authenticates aad. The nonce
  * should be random and must never be reused with the same key. */
-void aead_seal(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+void aead_seal(struct aead *aead, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
                struct str plain, struct buf *out);
 
 /* Decrypts `sealed` and appends the plaintext. Returns false and appends nothing if authentication
  * fails. */
-MUST_CHECK bool aead_open(struct aead *a, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
+MUST_CHECK bool aead_open(struct aead *aead, const uint8_t nonce[AEAD_NONCE_BYTES], struct str aad,
                           struct str sealed, struct buf *out);
 
 /* Returns true if a equals b. The running time depends only on the lengths. */
@@ -54,11 +54,11 @@ struct guarded {
     size_t n;
 };
 
-/* Replaces the secret with a copy of `bytes`. g must be zeroed before its first use. */
-void guarded_set(struct guarded *g, struct str bytes);
+/* Replaces the secret with a copy of `bytes`. secret must be zeroed before its first use. */
+void guarded_set(struct guarded *secret, struct str bytes);
 
-/* Wipes and frees the secret. g may be empty. */
-void guarded_free(struct guarded *g);
+/* Wipes and frees the secret. secret may be empty. */
+void guarded_free(struct guarded *secret);
 
 /* Zeroes memory in a way that the compiler cannot optimize away. */
 void crypto_wipe(void *p, size_t n);

@@ -5,6 +5,7 @@
 
 #include "base/crypto/aead.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <crypt.h>
 
@@ -41,12 +42,11 @@ bool bcrypt_check(struct str hash, struct str password)
     char setting[HASH_BYTES + 1] = { 0 }, phrase[PASSWORD_BYTES_MAX + 1] = { 0 };
     memcpy(setting, hash.p, HASH_BYTES);
     if (password.n)
-        memcpy(phrase, password.p,
-               password.n < PASSWORD_BYTES_MAX ? password.n : PASSWORD_BYTES_MAX);
+        memcpy(phrase, password.p, min_size(password.n, PASSWORD_BYTES_MAX));
 
     struct crypt_data *work = MEM_NEW(struct crypt_data);
-    const char *got = crypt_r(phrase, setting, work);
-    bool same = got && got[0] != '*' && crypto_equal(str_c(got), hash);
+    const char *computed = crypt_r(phrase, setting, work);
+    bool same = computed && computed[0] != '*' && crypto_equal(str_c(computed), hash);
 
     crypto_wipe(work, sizeof *work);
     crypto_wipe(phrase, sizeof phrase);

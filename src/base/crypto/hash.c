@@ -3,6 +3,8 @@
  * process. */
 #include "base/crypto/hash.h"
 
+#include "base/base64.h"
+
 #include <gnutls/crypto.h>
 #include <gnutls/gnutls.h>
 
@@ -108,13 +110,9 @@ void hmac_sha256(struct str key, struct str in, uint8_t out[SHA256_BYTES])
 
 void hash_sha256_hex(struct str in, struct buf *out)
 {
-    static const char hex[] = "0123456789abcdef";
     uint8_t raw[SHA256_BYTES];
     hash_sha256(in, raw);
-    for (size_t i = 0; i < sizeof raw; i++) {
-        buf_byte(out, hex[raw[i] >> 4]);
-        buf_byte(out, hex[raw[i] & 15]);
-    }
+    hex_encode(str_of((const char *)raw, sizeof raw), out);
 }
 
 uint64_t hash_xxh64(struct str in)
@@ -125,19 +123,19 @@ uint64_t hash_xxh64(struct str in)
 _Static_assert(sizeof(XXH64_state_t) <= sizeof(struct xxh64_stream),
                "the caller's storage is large enough");
 
-void xxh64_start(struct xxh64_stream *x)
+void xxh64_start(struct xxh64_stream *stream)
 {
-    XXH64_reset((void *)x->state, 0);
+    XXH64_reset((void *)stream->state, 0);
 }
 
-void xxh64_add(struct xxh64_stream *x, struct str in)
+void xxh64_add(struct xxh64_stream *stream, struct str in)
 {
-    XXH64_update((void *)x->state, bytes_of(in), in.n);
+    XXH64_update((void *)stream->state, bytes_of(in), in.n);
 }
 
-uint64_t xxh64_value(const struct xxh64_stream *x)
+uint64_t xxh64_value(const struct xxh64_stream *stream)
 {
-    return XXH64_digest((const void *)x->state);
+    return XXH64_digest((const void *)stream->state);
 }
 
 /* The 64-bit FNV-1a hash by Glenn Fowler, Landon Curt Noll and Kiem-Phong Vo. */

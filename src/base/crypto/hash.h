@@ -46,11 +46,11 @@ struct xxh64_stream {
     _Alignas(8) unsigned char state[96];
 };
 
-void xxh64_start(struct xxh64_stream *x);
-void xxh64_add(struct xxh64_stream *x, struct str in);
+void xxh64_start(struct xxh64_stream *stream);
+void xxh64_add(struct xxh64_stream *stream, struct str in);
 
 /* Returns the hash of the bytes added so far. More may be added afterwards. */
-uint64_t xxh64_value(const struct xxh64_stream *x);
+uint64_t xxh64_value(const struct xxh64_stream *stream);
 
 /* The initial value of the 64-bit FNV-1a hash. Pass it, or a previous result, as h below. */
 #define FNV1A64_START 14695981039346656037ull

@@ -48,8 +48,10 @@ void ulid_text(wall_ms t, const uint8_t random[10], char out[ULID_TEXT_BYTES + 1
     unsigned __int128 v = (unsigned __int128)(uint64_t)t << 80;
     for (size_t i = 0; i < 10; i++)
         v |= (unsigned __int128)random[i] << (72 - 8 * i);
-    for (size_t i = ULID_TEXT_BYTES; i > 0; i--, v >>= 5)
+    for (size_t i = ULID_TEXT_BYTES; i > 0; i--) {
         out[i - 1] = crockford[(size_t)(v & 31)];
+        v >>= 5;
+    }
     out[ULID_TEXT_BYTES] = 0;
 }
 
@@ -66,7 +68,7 @@ bool ulid_text_valid(struct str s)
 wall_ms ulid_text_time(const char text[ULID_TEXT_BYTES])
 {
     wall_ms t = 0;
-    for (int i = 0; i < 10; i++) {
+    for (int i = 0; i < 10; i++) { /* The time fills the first ten digits. */
         const char *digit = strchr(crockford, text[i]);
         t = t << 5 | (digit ? digit - crockford : 0);
     }

@@ -22,7 +22,8 @@ void json_reader_init(struct json_reader *r, struct str text, struct arena *aren
     r->at = 0;
     r->arena = arena;
     r->depth = 0;
-    r->failed = r->syntax = false;
+    r->failed = false;
+    r->syntax = false;
     r->frames[0] = 0;
     r->err.code = ERR_NONE;
     r->err.text[0] = 0;
@@ -64,13 +65,13 @@ static bool fail_token(struct json_reader *r, size_t at, const char *context)
     if (r->failed)
         return false;
 
-    struct buf one = { 0 }, quoted = { 0 };
+    struct buf character = { 0 }, quoted = { 0 };
 
     /* Go's message treats the byte as a code point. */
-    utf8_append(&one, at < r->text.n ? (uint8_t)r->text.p[at] : ' ');
-    go_quote_rune(&quoted, buf_view(&one));
+    utf8_append(&character, at < r->text.n ? (uint8_t)r->text.p[at] : ' ');
+    go_quote_rune(&quoted, buf_view(&character));
     err_set(&r->err, ERR_INVALID, "invalid character %s %s", quoted.p, context);
-    buf_deinit(&one);
+    buf_deinit(&character);
     buf_deinit(&quoted);
 
     r->syntax = true;
@@ -204,16 +205,16 @@ enum jr_type jr_peek(struct json_reader *r)
 }
 
 /* Returns true if the next value has the wanted type. Otherwise records an error. */
-static bool expect(struct json_reader *r, enum jr_type want)
+static bool expect(struct json_reader *r, enum jr_type wanted)
 {
     static const char *const names[] = { "nothing",  "null",     "a boolean", "a number",
                                          "a string", "an array", "an object" };
-    enum jr_type got = jr_peek(r);
-    if (LIKELY(got == want))
+    enum jr_type found = jr_peek(r);
+    if (LIKELY(found == wanted))
         return true;
-    if (got == JR_NONE)
+    if (found == JR_NONE)
         return fail_end(r);
-    return jr_fail(r, "expected %s, got %s", names[want], names[got]);
+    return jr_fail(r, "expected %s, got %s", names[wanted], names[found]);
 }
 
 static bool enter_container(struct json_reader *r, enum jr_type type)
@@ -329,7 +330,8 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
         }
 
         *plain = false;
-        if (++at >= n)
+        at++;
+        if (at >= n)
             return fail_token(r, at, "in string escape code");
         if (p[at] == 'u') {
             for (size_t i = 1; i <= 4; i++)
@@ -348,7 +350,7 @@ static bool scan_string(struct json_reader *r, struct str *body, bool *plain)
     return true;
 }
 
-static uint32_t hex4(const char *p)
+static uint32_t parse_four_hex_digits(const char *p)
 {
     uint32_t v = 0;
     for (int i = 0; i < 4; i++)
@@ -359,14 +361,14 @@ static uint32_t hex4(const char *p)
 /* Decodes the \u escape whose digits start at *at. An unpaired surrogate becomes U+FFFD. */
 static rune unescape_rune(struct str body, size_t *at)
 {
-    uint32_t v = hex4(body.p + *at);
+    uint32_t v = parse_four_hex_digits(body.p + *at);
     *at += 4;
     if (v < 0xD800 || v > 0xDFFF)
         return v;
 
     struct str rest = str_from(body, *at);
     if (v < 0xDC00 && rest.n >= 6 && rest.p[0] == '\\' && rest.p[1] == 'u') {
-        uint32_t low = hex4(rest.p + 2);
+        uint32_t low = parse_four_hex_digits(rest.p + 2);
         if (low >= 0xDC00 && low <= 0xDFFF) {
             *at += 6;
             return 0x10000 + ((v - 0xD800) << 10) + (low - 0xDC00);
@@ -397,10 +399,11 @@ static char unescape_char(char c)
  * the three bytes of U+FFFD. */
 static bool unescape(struct json_reader *r, struct str body, struct str *s)
 {
-    size_t bad = 0;
+    size_t non_ascii = 0;
     for (size_t i = 0; i < body.n; i++)
-        bad += (uint8_t)body.p[i] >= 0x80;
-    size_t capacity = body.n + 2 * bad + 1;
+        if ((uint8_t)body.p[i] >= 0x80)
+            non_ascii++;
+    size_t capacity = body.n + 2 * non_ascii + 1;
     char *out = arena_try_alloc(r->arena, capacity);
     if (!out) {
         err_set(&r->err, ERR_LIMIT, "decoded text exceeds the memory limit");
@@ -526,7 +529,7 @@ static bool is_at(const struct json_reader *r, size_t at, char c)
     return at < r->text.n && r->text.p[at] == c;
 }
 
-static bool parse_number(struct json_reader *r, struct str *text)
+static bool scan_number(struct json_reader *r, struct str *text)
 {
     size_t at = r->at, end;
     if (is_at(r, at, '-'))
@@ -562,7 +565,7 @@ static bool parse_number(struct json_reader *r, struct str *text)
 
 bool jr_number(struct json_reader *r, struct str *text)
 {
-    return expect(r, JR_NUMBER) && parse_number(r, text);
+    return expect(r, JR_NUMBER) && scan_number(r, text);
 }
 
 bool jr_f64(struct json_reader *r, double *v)
@@ -593,7 +596,7 @@ static bool skip_scalar(struct json_reader *r, enum jr_type type)
     case JR_STRING:
         return scan_string(r, &ignored, &plain);
     case JR_NUMBER:
-        return parse_number(r, &ignored);
+        return scan_number(r, &ignored);
     case JR_BOOL:
         return parse_literal(r, r->text.p[r->at] == 't' ? STR("true") : STR("false"));
     case JR_NULL:
@@ -619,7 +622,7 @@ static bool skip_to_entry(struct json_reader *r)
 
 bool jr_skip(struct json_reader *r)
 {
-    int outside = r->depth;
+    int outer_depth = r->depth;
     do {
         enum jr_type type = jr_peek(r);
         if (type == JR_OBJECT || type == JR_ARRAY) {
@@ -630,10 +633,10 @@ bool jr_skip(struct json_reader *r)
         }
 
         /* Leave finished containers until one has another value. */
-        while (r->depth > outside && !skip_to_entry(r))
+        while (r->depth > outer_depth && !skip_to_entry(r))
             if (r->failed)
                 return false;
-    } while (r->depth > outside);
+    } while (r->depth > outer_depth);
     return true;
 }
 

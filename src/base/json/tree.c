@@ -6,6 +6,7 @@
 #include "base/num.h"
 #include "base/utf8.h"
 
+#define ESCAPE_BYTES   6 /* A backslash, "u" and four digits. */
 #define TREE_BYTES_MAX ((size_t)512 << 20)
 
 /* Estimates the memory that jansson needs for the document, excluding strings. For example, "{},"
@@ -23,7 +24,7 @@ static size_t tree_bytes(struct str text)
  * one of `digits`. */
 static bool is_surrogate(struct str text, size_t at, const char *digits)
 {
-    return at + 6 <= text.n && str_starts(str_from(text, at), STR("\\u")) &&
+    return at + ESCAPE_BYTES <= text.n && str_starts(str_from(text, at), STR("\\u")) &&
            (text.p[at + 2] == 'd' || text.p[at + 2] == 'D') && text.p[at + 3] != '\0' &&
            strchr(digits, text.p[at + 3]);
 }
@@ -35,10 +36,10 @@ static void repair_unicode(struct buf *out, struct str text)
     utf8_append_valid(out, text);
     text = buf_view(out);
     for (size_t at = 0; at < text.n; at++) {
-        if (is_surrogate(text, at, "89abAB") && is_surrogate(text, at + 6, "cdefCDEF"))
-            at += 11;
+        if (is_surrogate(text, at, "89abAB") && is_surrogate(text, at + ESCAPE_BYTES, "cdefCDEF"))
+            at += 2 * ESCAPE_BYTES - 1;
         else if (is_surrogate(text, at, "89abcdefABCDEF"))
-            memcpy(out->p + at, "\\ufffd", 6);
+            memcpy(out->p + at, "\\ufffd", ESCAPE_BYTES);
         else if (text.p[at] == '\\')
             at++;
     }
@@ -46,26 +47,28 @@ static void repair_unicode(struct buf *out, struct str text)
 
 json_t *js_parse(struct str text, struct err *err)
 {
-    json_error_t e;
+    json_error_t error;
     size_t flags = JSON_DECODE_ANY | JSON_ALLOW_NUL;
+
+    /* No byte costs more than UINT8_MAX, so a short text needs no estimate. */
     if (text.n > TREE_BYTES_MAX / UINT8_MAX && tree_bytes(text) > TREE_BYTES_MAX) {
         err_set(err, ERR_LIMIT, "the JSON would take more than %zu MiB of memory",
                 TREE_BYTES_MAX >> 20);
         return NULL;
     }
 
-    json_t *document = json_loadb(text.n ? text.p : "", text.n, flags, &e);
+    json_t *document = json_loadb(text.n ? text.p : "", text.n, flags, &error);
     if (!document && text.n > 0) {
         struct buf valid = { 0 };
         repair_unicode(&valid, text);
-        document = json_loadb(valid.p, valid.n, flags, &e);
-        if (!document && json_error_code(&e) == json_error_numeric_overflow)
-            document = json_loadb(valid.p, valid.n, flags | JSON_DECODE_INT_AS_REAL, &e);
+        document = json_loadb(valid.p, valid.n, flags, &error);
+        if (!document && json_error_code(&error) == json_error_numeric_overflow)
+            document = json_loadb(valid.p, valid.n, flags | JSON_DECODE_INT_AS_REAL, &error);
         buf_deinit(&valid);
     }
 
     if (!document)
-        err_set(err, ERR_INVALID, "invalid JSON: line %d: %s", e.line, e.text);
+        err_set(err, ERR_INVALID, "invalid JSON: line %d: %s", error.line, error.text);
     return document;
 }
 
@@ -78,24 +81,26 @@ json_t *js_parse_object(struct str text, struct err *err)
     return NULL;
 }
 
-bool js_next(struct js_cursor *c)
+bool js_next(struct js_cursor *cursor)
 {
-    json_t *object = (json_t *)(uintptr_t)c->object; /* Iteration does not modify the object. */
-    c->position =
-        c->position ? json_object_iter_next(object, c->position) : json_object_iter(object);
-    if (!c->position)
+    json_t *object =
+        (json_t *)(uintptr_t)cursor->object; /* Iteration does not modify the object. */
+    cursor->position = cursor->position ? json_object_iter_next(object, cursor->position)
+                                        : json_object_iter(object);
+    if (!cursor->position)
         return false;
-    c->name = str_of(json_object_iter_key(c->position), json_object_iter_key_len(c->position));
-    c->value = json_object_iter_value(c->position);
+    cursor->name =
+        str_of(json_object_iter_key(cursor->position), json_object_iter_key_len(cursor->position));
+    cursor->value = json_object_iter_value(cursor->position);
     return true;
 }
 
 const json_t *js_field(const json_t *object, const char *key)
 {
     const json_t *found = json_object_get(object, key);
-    for (struct js_cursor c = { .object = object }; !found && js_next(&c);)
-        if (str_eq_nocase(c.name, str_c(key)))
-            found = c.value;
+    for (struct js_cursor cursor = { .object = object }; !found && js_next(&cursor);)
+        if (str_eq_nocase(cursor.name, str_c(key)))
+            found = cursor.value;
     return found;
 }
 
@@ -113,12 +118,12 @@ bool js_member(const json_t *object, const char *key, json_type type, const json
            err_set(err, ERR_INVALID, "%s: expected %s", key, names[type]);
 }
 
-bool js_read_str(struct arena *a, const json_t *object, const char *key, struct str *out,
+bool js_read_str(struct arena *arena, const json_t *object, const char *key, struct str *out,
                  struct err *err)
 {
     const json_t *value;
     bool ok = js_member(object, key, JSON_STRING, &value, err);
-    *out = arena_str(a, js_text(value));
+    *out = arena_str(arena, js_text(value));
     return ok;
 }
 
@@ -138,9 +143,9 @@ bool js_read_bool(const json_t *object, const char *key, bool *out, struct err *
            err_set(err, ERR_INVALID, "%s: expected a boolean", key);
 }
 
-struct str js_copy(struct arena *a, const json_t *object, const char *key)
+struct str js_copy(struct arena *arena, const json_t *object, const char *key)
 {
-    return arena_str(a, js_text(js_field(object, key)));
+    return arena_str(arena, js_text(js_field(object, key)));
 }
 
 static int append_text(const char *text, size_t size, void *out)
@@ -149,12 +154,12 @@ static int append_text(const char *text, size_t size, void *out)
     return 0;
 }
 
-struct str js_format(struct arena *a, const json_t *value)
+struct str js_format(struct arena *arena, const json_t *value)
 {
     struct buf text = { 0 };
     if (value && !json_is_null(value))
         json_dump_callback(value, append_text, &text, JSON_COMPACT | JSON_ENCODE_ANY);
-    return arena_str_take(a, &text);
+    return arena_str_take(arena, &text);
 }
 
 bool js_expect(const json_t *value, json_type type, struct err *err)
@@ -207,32 +212,34 @@ const json_t *js_find(const json_t *array, const char *key, struct str text)
     return NULL;
 }
 
-const char *js_quote(struct arena *a, struct str text)
+const char *js_quote(struct arena *arena, struct str text)
 {
     struct buf b = { 0 };
     struct json_writer w;
     json_writer_init(&w, &b);
     jw_str(&w, text);
-    return arena_str_take(a, &b).p;
+    return arena_str_take(arena, &b).p;
 }
 
-struct str js_any(struct arena *a, const json_t *value)
+struct str js_any(struct arena *arena, const json_t *value)
 {
+    if (json_is_boolean(value))
+        return json_is_true(value) ? STR("true") : STR("false");
     if (!json_is_number(value))
-        return json_is_boolean(value) ? (json_is_true(value) ? STR("true") : STR("false"))
-                                      : js_text(value);
+        return js_text(value);
     struct buf b = { 0 };
     num_write_f64(&b, json_number_value(value), 'g', -1);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
-struct str js_scalar(struct arena *a, const json_t *value)
+struct str js_scalar(struct arena *arena, const json_t *value)
 {
-    return json_is_integer(value) ? arena_printf(a, "%lld", (long long)json_integer_value(value))
-                                  : js_any(a, value);
+    return json_is_integer(value)
+               ? arena_printf(arena, "%lld", (long long)json_integer_value(value))
+               : js_any(arena, value);
 }
 
-struct str js_tags(struct arena *a, const json_t *array, struct str separator)
+struct str js_tags(struct arena *arena, const json_t *array, struct str separator)
 {
     struct buf b = { 0 };
     size_t n = json_array_size(array);
@@ -242,12 +249,14 @@ struct str js_tags(struct arena *a, const json_t *array, struct str separator)
     }
     if (n)
         buf_str(&b, separator);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
 size_t js_count(const json_t *list)
 {
-    return json_is_array(list) ? json_array_size(list) : list != NULL;
+    if (!list)
+        return 0;
+    return json_is_array(list) ? json_array_size(list) : 1;
 }
 
 const json_t *js_item(const json_t *list, size_t i)

@@ -30,7 +30,7 @@ struct js_cursor {
 };
 
 /* Advances to the next member. Returns false after the last one. */
-bool js_next(struct js_cursor *c);
+bool js_next(struct js_cursor *cursor);
 
 /* Stores the member `key` in *value, or NULL if it is missing or null. A name that
  * differs only in case also matches, as in the Go programs that define these files. Fails with ERR_INVALID and
@@ -39,8 +39,8 @@ MUST_CHECK bool js_member(const json_t *object, const char *key, json_type type,
                           const json_t **value, struct err *err);
 
 /* Like js_member(), for a string, which is copied to the arena, an integer and a boolean. */
-MUST_CHECK bool js_read_str(struct arena *a, const json_t *object, const char *key, struct str *out,
-                            struct err *err);
+MUST_CHECK bool js_read_str(struct arena *arena, const json_t *object, const char *key,
+                            struct str *out, struct err *err);
 MUST_CHECK bool js_read_i64(const json_t *object, const char *key, int64_t *out, struct err *err);
 MUST_CHECK bool js_read_bool(const json_t *object, const char *key, bool *out, struct err *err);
 
@@ -48,10 +48,10 @@ MUST_CHECK bool js_read_bool(const json_t *object, const char *key, bool *out, s
 const json_t *js_field(const json_t *object, const char *key);
 
 /* Returns a copy of the string member `key`, which outlives the document. The name may differ in case. */
-struct str js_copy(struct arena *a, const json_t *object, const char *key);
+struct str js_copy(struct arena *arena, const json_t *object, const char *key);
 
 /* Returns a value as compact JSON text, or an empty string for NULL and null. */
-struct str js_format(struct arena *a, const json_t *value);
+struct str js_format(struct arena *arena, const json_t *value);
 
 /* Checks that value is null or has the given type, JSON_ARRAY or JSON_OBJECT. This prevents another
  * kind of response, such as a proxy error, from being read as an empty target list. */
@@ -70,11 +70,11 @@ const json_t *js_at(const json_t *object, const char *path);
 
 /* Formats a string, number or boolean as text. Returns an empty string for null, arrays and
  * objects. */
-struct str js_scalar(struct arena *a, const json_t *value);
+struct str js_scalar(struct arena *arena, const json_t *value);
 
 /* Like js_scalar(), but formats every number as a float ("1e+06"), as Go does for values decoded
  * without a type. */
-struct str js_any(struct arena *a, const json_t *value);
+struct str js_any(struct arena *arena, const json_t *value);
 
 /* Returns the length of a list, or 0 for NULL. A value that is not an array counts as one element,
  * because xml_to_json() represents a one-element list by that element. */
@@ -90,10 +90,10 @@ const json_t *js_get(const json_t *object, struct str key);
 const json_t *js_find(const json_t *array, const char *key, struct str text);
 
 /* Returns text as a quoted JSON string, for use in a request body. */
-const char *js_quote(struct arena *a, struct str text);
+const char *js_quote(struct arena *arena, struct str text);
 
 /* Joins the strings of an array, with the separator also at both ends (",a,b,"), as in tag labels.
  * An empty array gives an empty string. */
-struct str js_tags(struct arena *a, const json_t *array, struct str separator);
+struct str js_tags(struct arena *arena, const json_t *array, struct str separator);
 
 #endif

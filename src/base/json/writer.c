@@ -72,14 +72,14 @@ static void before_value(struct json_writer *w)
     w->need_comma = true;
 }
 
-static void open(struct json_writer *w, char bracket)
+static void open_container(struct json_writer *w, char bracket)
 {
     before_value(w);
     buf_byte(w->out, bracket);
     w->need_comma = false;
 }
 
-static void close(struct json_writer *w, char bracket)
+static void close_container(struct json_writer *w, char bracket)
 {
     buf_byte(w->out, bracket);
     w->need_comma = true;
@@ -87,22 +87,22 @@ static void close(struct json_writer *w, char bracket)
 
 void jw_object(struct json_writer *w)
 {
-    open(w, '{');
+    open_container(w, '{');
 }
 
 void jw_object_end(struct json_writer *w)
 {
-    close(w, '}');
+    close_container(w, '}');
 }
 
 void jw_array(struct json_writer *w)
 {
-    open(w, '[');
+    open_container(w, '[');
 }
 
 void jw_array_end(struct json_writer *w)
 {
-    close(w, ']');
+    close_container(w, ']');
 }
 
 void jw_str(struct json_writer *w, struct str s)
@@ -143,11 +143,10 @@ void jw_f64(struct json_writer *w, double v)
 
 bool jw_f64_checked(struct json_writer *w, double v, struct err *err)
 {
-    if (!isfinite(v))
-        return err_set(err, ERR_INVALID, "json: unsupported value: %s",
-                       isnan(v) ? "NaN"
-                       : v > 0  ? "+Inf"
-                                : "-Inf");
+    if (isnan(v))
+        return err_set(err, ERR_INVALID, "json: unsupported value: NaN");
+    if (isinf(v))
+        return err_set(err, ERR_INVALID, "json: unsupported value: %s", v > 0 ? "+Inf" : "-Inf");
     jw_f64(w, v);
     return true;
 }
@@ -193,7 +192,9 @@ void jw_kv(struct json_writer *w, struct str key, struct str value)
     if (w->need_comma)
         *p++ = ',';
     *p++ = '"';
-    p = copy_str(copy_str(copy_str(p, key), STR("\":\"")), value);
+    p = copy_str(p, key);
+    p = copy_str(p, STR("\":\""));
+    p = copy_str(p, value);
     *p++ = '"';
 
     *p = 0;

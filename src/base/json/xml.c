@@ -39,36 +39,36 @@ static void XMLCALL on_start(void *arg, const char *name, const char **attribute
         return;
     }
 
-    struct xml_node *n = ARENA_NEW(r->arena, struct xml_node);
-    n->name = arena_str(r->arena, local_name(name));
+    struct xml_node *node = ARENA_NEW(r->arena, struct xml_node);
+    node->name = arena_str(r->arena, local_name(name));
     for (size_t i = 0; attributes[i]; i += 2)
         if (str_eq(str_c(attributes[i]), STR("enabled")))
-            n->enabled = arena_str(r->arena, str_c(attributes[i + 1]));
+            node->enabled = arena_str(r->arena, str_c(attributes[i + 1]));
 
     if (r->depth) {
         struct open_element *parent = &r->open[r->depth - 1];
-        *parent->next = n;
-        parent->next = &n->next;
+        *parent->next = node;
+        parent->next = &node->next;
     } else {
-        r->root = n;
+        r->root = node;
     }
 
     size_t end =
         (size_t)XML_GetCurrentByteIndex(r->parser) + (size_t)XML_GetCurrentByteCount(r->parser);
-    r->open[r->depth++] = (struct open_element){ .node = n, .next = &n->first, .inner = end };
+    r->open[r->depth++] = (struct open_element){ .node = node, .next = &node->first, .inner = end };
 }
 
 static void XMLCALL on_end(void *arg, const char *name)
 {
     struct reader *r = arg;
-    struct open_element *o = &r->open[--r->depth];
+    struct open_element *element = &r->open[--r->depth];
     size_t end = (size_t)XML_GetCurrentByteIndex(r->parser);
     (void)name;
 
-    o->node->text = arena_str(r->arena, buf_view(&o->text));
-    if (end > o->inner && end <= r->source.n)
-        o->node->inner = str_sub(r->source, o->inner, end - o->inner);
-    buf_deinit(&o->text);
+    element->node->text = arena_str(r->arena, buf_view(&element->text));
+    if (end > element->inner && end <= r->source.n)
+        element->node->inner = str_sub(r->source, element->inner, end - element->inner);
+    buf_deinit(&element->text);
 }
 
 static void XMLCALL on_text(void *arg, const char *text, int n)
@@ -78,9 +78,9 @@ static void XMLCALL on_text(void *arg, const char *text, int n)
         buf_append(&r->open[r->depth - 1].text, text, (size_t)n);
 }
 
-const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *err)
+const struct xml_node *xml_parse(struct arena *arena, struct str text, struct err *err)
 {
-    struct reader r = { .parser = XML_ParserCreate(NULL), .arena = a, .source = text };
+    struct reader r = { .parser = XML_ParserCreate(NULL), .arena = arena, .source = text };
     ASSERT(r.parser);
     XML_SetUserData(r.parser, &r);
     XML_SetElementHandler(r.parser, on_start, on_end);
@@ -99,30 +99,31 @@ const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *e
     return ok ? r.root : NULL;
 }
 
-const struct xml_node *xml_child(const struct xml_node *n, const char *name)
+const struct xml_node *xml_child(const struct xml_node *node, const char *name)
 {
-    const struct xml_node *c = n ? n->first : NULL;
-    while (c && !str_eq(c->name, str_c(name)))
-        c = c->next;
-    return c;
+    const struct xml_node *child = node ? node->first : NULL;
+    while (child && !str_eq(child->name, str_c(name)))
+        child = child->next;
+    return child;
 }
 
-struct str xml_text(const struct xml_node *n, const char *name)
+struct str xml_text(const struct xml_node *node, const char *name)
 {
-    const struct xml_node *c = xml_child(n, name);
-    return c ? c->text : STR_EMPTY;
+    const struct xml_node *child = xml_child(node, name);
+    return child ? child->text : STR_EMPTY;
 }
 
-json_t *xml_to_json(const struct xml_node *n)
+json_t *xml_to_json(const struct xml_node *node)
 {
-    if (!n->first)
-        return json_stringn(n->text.p ? n->text.p : "", n->text.n);
+    if (!node->first)
+        return json_stringn(node->text.p ? node->text.p : "", node->text.n);
 
     json_t *object = json_object();
-    for (const struct xml_node *c = n->first; c; c = c->next) {
-        json_t *value = xml_to_json(c), *existing = json_object_getn(object, c->name.p, c->name.n);
+    for (const struct xml_node *child = node->first; child; child = child->next) {
+        json_t *value = xml_to_json(child),
+               *existing = json_object_getn(object, child->name.p, child->name.n);
         if (!existing) {
-            json_object_setn_new(object, c->name.p, c->name.n, value);
+            json_object_setn_new(object, child->name.p, child->name.n, value);
             continue;
         }
 
@@ -130,7 +131,7 @@ json_t *xml_to_json(const struct xml_node *n)
         if (!json_is_array(existing)) {
             json_t *list = json_array();
             json_array_append(list, existing);
-            json_object_setn_new(object, c->name.p, c->name.n, list);
+            json_object_setn_new(object, child->name.p, child->name.n, list);
             existing = list;
         }
         json_array_append_new(existing, value);

@@ -23,16 +23,16 @@ struct xml_node {
 };
 
 /* Returns the root element, or NULL with ERR_INVALID. */
-const struct xml_node *xml_parse(struct arena *a, struct str text, struct err *err);
+const struct xml_node *xml_parse(struct arena *arena, struct str text, struct err *err);
 
-/* Returns the first child with this name, or NULL. n may be NULL. */
-const struct xml_node *xml_child(const struct xml_node *n, const char *name);
+/* Returns the first child with this name, or NULL. node may be NULL. */
+const struct xml_node *xml_child(const struct xml_node *node, const char *name);
 
 /* Returns the text of the first child with this name, or an empty string. */
-struct str xml_text(const struct xml_node *n, const char *name);
+struct str xml_text(const struct xml_node *node, const char *name);
 
 /* Converts an element to JSON. An element without children becomes its text, and any other becomes
  * an object in which children of the same name form an array. The caller owns the reference. */
-json_t *xml_to_json(const struct xml_node *n);
+json_t *xml_to_json(const struct xml_node *node);
 
 #endif

@@ -10,6 +10,7 @@
 #include "base/regex/effort.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 enum {
     VALUE_BYTES = REGEX_COST_VALUE_BYTES,
@@ -43,66 +44,58 @@ struct group {
     bool has_alternatives;
 };
 
-static uint64_t least(uint64_t a, uint64_t b)
-{
-    return a < b ? a : b;
-}
-
-static uint64_t greatest(uint64_t a, uint64_t b)
-{
-    return a > b ? a : b;
-}
-
 static struct fragment concatenate(struct fragment a, struct fragment b)
 {
     return (struct fragment){
         .size = a.size + b.size,
         .states = a.states + b.states,
-        .steps = a.steps + least(b.steps + b.states * a.slack, b.states * VALUE_BYTES),
-        .length = least(a.length + b.length, VALUE_BYTES),
-        .slack = least(a.slack + b.slack, VALUE_BYTES),
+        .steps = a.steps + min_u64(b.steps + b.states * a.slack, b.states * VALUE_BYTES),
+        .length = min_u64(a.length + b.length, VALUE_BYTES),
+        .slack = min_u64(a.slack + b.slack, VALUE_BYTES),
     };
 }
 
 static struct fragment alternate(struct fragment a, struct fragment b)
 {
-    const uint64_t shortest = least(a.length, b.length);
-    const uint64_t longest = greatest(a.length + a.slack, b.length + b.slack);
+    const uint64_t shortest = min_u64(a.length, b.length);
+    const uint64_t longest = max_u64(a.length + a.slack, b.length + b.slack);
     return (struct fragment){
         .size = a.size + b.size + 1,
-        .states = a.states + greatest(b.states, 1),
-        .steps = a.steps + greatest(b.steps, 1),
+        .states = a.states + max_u64(b.states, 1),
+        .steps = a.steps + max_u64(b.steps, 1),
         .length = shortest,
-        .slack = least(longest - shortest, VALUE_BYTES),
+        .slack = min_u64(longest - shortest, VALUE_BYTES),
     };
 }
 
-static struct fragment repeat(struct fragment f, uint64_t min, uint64_t max)
+static struct fragment repeat(struct fragment item, uint64_t min, uint64_t max)
 {
-    const uint64_t copies = greatest(max == UNBOUNDED ? min : max, 1);
-    const uint64_t states = least(greatest(f.states, 1) * copies, COUNT_MAX);
-    const bool at_any_offset = max == UNBOUNDED || (f.slack > 0 && copies > 1);
+    const uint64_t copies = max_u64(max == UNBOUNDED ? min : max, 1);
+    const uint64_t states = min_u64(max_u64(item.states, 1) * copies, COUNT_MAX);
+    const uint64_t branch_size = min == max ? 0 : 1;
+    const bool at_any_offset = max == UNBOUNDED || (item.slack > 0 && copies > 1);
     return (struct fragment){
-        .size = least((f.size + (min != max)) * copies, COUNT_MAX),
+        .size = min_u64((item.size + branch_size) * copies, COUNT_MAX),
         .states = states,
-        .steps =
-            at_any_offset ? states * VALUE_BYTES : least(greatest(f.steps, 1) * copies, COUNT_MAX),
-        .length = least(f.length * min, VALUE_BYTES),
-        .slack = max == UNBOUNDED ? VALUE_BYTES
-                                  : least(f.slack * max + f.length * (max - min), VALUE_BYTES),
+        .steps = at_any_offset ? states * VALUE_BYTES
+                               : min_u64(max_u64(item.steps, 1) * copies, COUNT_MAX),
+        .length = min_u64(item.length * min, VALUE_BYTES),
+        .slack = max == UNBOUNDED
+                     ? VALUE_BYTES
+                     : min_u64(item.slack * max + item.length * (max - min), VALUE_BYTES),
     };
 }
 
-static void add_item(struct group *g, struct fragment item)
+static void add_item(struct group *group, struct fragment item)
 {
-    g->sequence = concatenate(g->sequence, g->item);
-    g->item = item;
+    group->sequence = concatenate(group->sequence, group->item);
+    group->item = item;
 }
 
-static struct fragment close_group(const struct group *g)
+static struct fragment close_group(const struct group *group)
 {
-    const struct fragment last = concatenate(g->sequence, g->item);
-    return g->has_alternatives ? alternate(g->alternatives, last) : last;
+    const struct fragment last = concatenate(group->sequence, group->item);
+    return group->has_alternatives ? alternate(group->alternatives, last) : last;
 }
 
 /* ---- Scanning ---- */
@@ -118,7 +111,7 @@ static bool skip(struct str *rest, const char *prefix)
 /* Skips up to and including the terminator, and returns the number of bytes before it. */
 static size_t skip_past(struct str *rest, const char *terminator)
 {
-    const size_t n = least(str_find(*rest, str_c(terminator)), rest->n);
+    const size_t n = min_u64(str_find(*rest, str_c(terminator)), rest->n);
     *rest = str_from(*rest, n + strlen(terminator));
     return n;
 }
@@ -127,7 +120,7 @@ static bool read_count(struct str *rest, uint64_t *count)
 {
     size_t n = 0;
     for (*count = 0; n < rest->n && ascii_is_digit(rest->p[n]); n++)
-        *count = least(*count * 10 + (uint64_t)(rest->p[n] - '0'), REPEAT_MAX);
+        *count = min_u64(*count * 10 + (uint64_t)(rest->p[n] - '0'), REPEAT_MAX);
     *rest = str_from(*rest, n);
     return n > 0;
 }
@@ -135,7 +128,7 @@ static bool read_count(struct str *rest, uint64_t *count)
 static bool read_quantifier(struct str *rest, uint64_t *min, uint64_t *max)
 {
     struct str s = *rest;
-    *min = s.p[0] == '+';
+    *min = s.p[0] == '+' ? 1 : 0;
     *max = s.p[0] == '?' ? 1 : UNBOUNDED;
     if (!skip(&s, "*") && !skip(&s, "+") && !skip(&s, "?")) {
         if (!skip(&s, "{") || !read_count(&s, min))
@@ -264,9 +257,9 @@ struct regex_cost regex_cost(struct str pattern)
         whole = concatenate(close_group(&outer[--depth]), whole);
     mem_free(outer);
 
-    const uint64_t size = least(whole.size, COUNT_MAX);
-    const uint64_t unexplained = size - least(size, FREE_SIZE_PER_BYTE * pattern.n);
-    return (struct regex_cost){ .match_steps = least(whole.steps, COUNT_MAX),
+    const uint64_t size = min_u64(whole.size, COUNT_MAX);
+    const uint64_t unexplained = size - min_u64(size, FREE_SIZE_PER_BYTE * pattern.n);
+    return (struct regex_cost){ .match_steps = min_u64(whole.steps, COUNT_MAX),
                                 .compile_steps = unexplained * COMPILE_STEPS_PER_INSTRUCTION,
                                 .instructions = size };
 }

@@ -90,7 +90,7 @@ std::unique_ptr<RE2> compile_with_re2(const struct regex *re, StringPiece progra
     return std::make_unique<RE2>(program, options);
 }
 
-void build(struct regex *re)
+void build_automaton(struct regex *re)
 {
     re->automaton = compile_with_re2(re, re->program);
     if (!re->automaton->ok())
@@ -101,12 +101,12 @@ void build(struct regex *re)
 }
 
 /* Compiles the automaton if that has not happened yet, and returns re. */
-const struct regex *built(const struct regex *re)
+const struct regex *ensure_automaton(const struct regex *re)
 {
     auto *writable = const_cast<struct regex *>(re);
     std::call_once(writable->once, [writable] {
         if (!writable->automaton)
-            build(writable);
+            build_automaton(writable);
     });
     return re;
 }
@@ -142,7 +142,7 @@ bool report_failure(const RE2 &failed, struct str source, struct err *err)
 }
 
 /* Adds the anchors. Unless REGEX_ALONE is set, error messages quote this form, as in Go. */
-std::string wrap(struct str text, unsigned flags)
+std::string add_anchors(struct str text, unsigned flags)
 {
     std::string body(text.p == nullptr ? "" : text.p, text.n);
     if ((flags & REGEX_ANCHORED) == 0)
@@ -155,7 +155,7 @@ bool prepare(struct regex *re, struct str text, struct err *err)
 {
     re->text.assign(text.p == nullptr ? "" : text.p, text.n);
     const bool alone = (re->flags & REGEX_ALONE) != 0;
-    const std::string source = alone ? re->text : wrap(text, re->flags);
+    const std::string source = alone ? re->text : add_anchors(text, re->flags);
 
     struct buf out = {};
     bool ok = regex_translate(view(source), &out, &re->effort, err);
@@ -163,13 +163,13 @@ bool prepare(struct regex *re, struct str text, struct err *err)
     buf_deinit(&out);
     if (!ok)
         return false;
-    re->program = alone ? wrap(view(translated), re->flags) : translated;
+    re->program = alone ? add_anchors(view(translated), re->flags) : translated;
     re->may_split_rune = str_contains(view(translated), str_c("\\B"));
 
     if ((re->flags & REGEX_ANCHORED) != 0 && (re->flags & REGEX_FOLD) == 0)
         regex_simple_parse(&re->arena, view(re->text), &re->simple);
     if (re->simple.kind == SIMPLE_NONE) {
-        build(re);
+        build_automaton(re);
         if (!re->automaton->ok()) {
             /* With REGEX_ALONE a syntax error must describe the pattern without the anchors around it. */
             if (alone && re->automaton->error_code() != RE2::ErrorPatternTooLarge)
@@ -255,7 +255,7 @@ bool find_valid(const struct regex *re, struct str s, size_t at, struct str *gro
     StringPiece few[16];
     std::vector<StringPiece> many;
     StringPiece *found = few;
-    if (count > 16) {
+    if (count > ARRAY_LEN(few)) {
         many.resize(count);
         found = many.data();
     }
@@ -465,13 +465,13 @@ bool regex_match(const struct regex *re, struct str s)
 
 size_t regex_groups_count(const struct regex *re)
 {
-    return built(re)->names.size();
+    return ensure_automaton(re)->names.size();
 }
 
 bool regex_find(const struct regex *re, struct str s, size_t at, struct str *groups,
                 size_t groups_count)
 {
-    built(re);
+    ensure_automaton(re);
     if (!re->automaton->ok() || at > s.n)
         return false;
 
@@ -489,7 +489,7 @@ bool regex_find(const struct regex *re, struct str s, size_t at, struct str *gro
 void regex_expand(const struct regex *re, struct str replacement, const struct str *groups,
                   size_t groups_count, struct buf *out)
 {
-    built(re);
+    ensure_automaton(re);
     struct str rest = replacement;
     while (rest.n > 0) {
         size_t dollar = str_find_byte(rest, '$');
@@ -543,7 +543,7 @@ void regex_replace_all(const struct regex *re, struct str s, struct str replacem
         size_t size = 1;
         if (at < s.n)
             (void)utf8_decode(str_from(s, at), &size);
-        at = at + size > end ? at + size : end;
+        at = std::max(at + size, end);
     }
 
     buf_str(out, str_from(s, copied));

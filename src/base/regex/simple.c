@@ -40,22 +40,23 @@ static bool is_meta(char c)
     return c != '\0' && strchr("\\.+*?()|[]{}^$", c) != NULL;
 }
 
-static void set_add(struct parser *p, struct set *s, struct str literal)
+static void set_add(struct parser *parser, struct set *s, struct str literal)
 {
-    ARENA_RESERVE(p->arena, s->v, s->capacity, s->n + 1);
+    ARENA_RESERVE(parser->arena, s->v, s->capacity, s->n + 1);
     s->v[s->n++] = literal;
     s->bytes += literal.n;
 }
 
-static bool set_is_bounded(const struct parser *p, size_t literals, size_t bytes)
+/* Returns whether a set of this size is allowed. A long pattern may have a literal for every 16 bytes. */
+static bool set_is_bounded(const struct parser *parser, size_t literals, size_t bytes)
 {
-    return (literals <= SIMPLE_LITERALS_MAX || literals <= p->text.n / 16) &&
-           (bytes <= SIMPLE_BYTES_MAX || bytes <= p->text.n);
+    return (literals <= SIMPLE_LITERALS_MAX || literals <= parser->text.n / 16) &&
+           (bytes <= SIMPLE_BYTES_MAX || bytes <= parser->text.n);
 }
 
 /* Replaces left with the concatenations of each left and each right literal. Returns false if the
  * result would exceed a limit. */
-static bool set_multiply(struct parser *p, struct set *left, const struct set *right)
+static bool set_multiply(struct parser *parser, struct set *left, const struct set *right)
 {
     if (left->n == 1 && left->bytes == 0) {
         *left = *right;
@@ -64,63 +65,65 @@ static bool set_multiply(struct parser *p, struct set *left, const struct set *r
 
     size_t literals = left->n * right->n;
     size_t bytes = left->bytes * right->n + right->bytes * left->n;
-    p->work_bytes += bytes + literals * sizeof(struct str);
-    if (!set_is_bounded(p, literals, bytes) || p->work_bytes > WORK_BYTES_MAX)
+    parser->work_bytes += bytes + literals * sizeof(struct str);
+    if (!set_is_bounded(parser, literals, bytes) || parser->work_bytes > WORK_BYTES_MAX)
         return false;
 
     struct set product = { 0 };
     for (size_t i = 0; i < left->n; i++)
         for (size_t j = 0; j < right->n; j++)
-            set_add(p, &product,
-                    arena_concat(p->arena, (const struct str[]){ left->v[i], right->v[j] }, 2));
+            set_add(
+                parser, &product,
+                arena_concat(parser->arena, (const struct str[]){ left->v[i], right->v[j] }, 2));
     *left = product;
     return true;
 }
 
 /* Parses a class of letters, digits and some punctuation, such as [a-z_]. Returns false for other
  * classes, which are left to RE2. */
-static bool parse_class(struct parser *p, struct set *out)
+static bool parse_class(struct parser *parser, struct set *out)
 {
     bool any = false;
-    for (p->pos++; p->pos < p->text.n && p->text.p[p->pos] != ']'; any = true) {
-        char low = p->text.p[p->pos], high = low;
+    for (parser->pos++; parser->pos < parser->text.n && parser->text.p[parser->pos] != ']';
+         any = true) {
+        char low = parser->text.p[parser->pos], high = low;
         bool plain = ascii_is_alnum(low) || strchr("_:/,;=@#% ", low) != NULL;
         if (!plain || low == '\0')
             return false;
 
-        p->pos++;
-        if (p->pos + 1 < p->text.n && p->text.p[p->pos] == '-') {
-            high = p->text.p[p->pos + 1];
-            bool same =
+        parser->pos++;
+        if (parser->pos + 1 < parser->text.n && parser->text.p[parser->pos] == '-') {
+            high = parser->text.p[parser->pos + 1];
+            bool is_same_class =
                 (ascii_is_digit(low) && ascii_is_digit(high)) ||
                 (ascii_is_alpha(low) && ascii_is_alpha(high) && (low >= 'a') == (high >= 'a'));
-            if (!same || high < low)
+            if (!is_same_class || high < low)
                 return false;
-            p->pos += 2;
+            parser->pos += 2;
         }
 
         for (char c = low; c <= high; c++)
-            set_add(p, out, arena_str(p->arena, str_of(&c, 1)));
+            set_add(parser, out, arena_str(parser->arena, str_of(&c, 1)));
     }
 
-    if (p->pos >= p->text.n || !any)
+    if (parser->pos >= parser->text.n || !any)
         return false;
-    p->pos++;
+    parser->pos++;
     return true;
 }
 
 /* Parses and unescapes the longest literal at pos. Returns false if there is none. */
-static bool parse_run(struct parser *p, struct str *run)
+static bool parse_run(struct parser *parser, struct str *run)
 {
-    char *bytes = p->runs + p->pos;
+    char *bytes = parser->runs + parser->pos;
     size_t n = 0;
-    while (p->pos < p->text.n) {
-        char c = p->text.p[p->pos];
+    while (parser->pos < parser->text.n) {
+        char c = parser->text.p[parser->pos];
         size_t size = 1;
         if (c == '\\') {
-            if (p->pos + 1 >= p->text.n)
+            if (parser->pos + 1 >= parser->text.n)
                 break;
-            c = p->text.p[p->pos + 1];
+            c = parser->text.p[parser->pos + 1];
             if ((unsigned char)c >= 128 || c == '\0' || ascii_is_alnum(c))
                 break;
             size = 2;
@@ -128,83 +131,88 @@ static bool parse_run(struct parser *p, struct str *run)
             break;
         }
         bytes[n++] = c;
-        p->pos += size;
+        parser->pos += size;
     }
     *run = str_of(bytes, n);
     return n > 0;
 }
 
-static bool at_quantifier(const struct parser *p)
+static bool at_quantifier(const struct parser *parser)
 {
-    return p->pos < p->text.n && strchr("*+?{", p->text.p[p->pos]) != NULL &&
-           p->text.p[p->pos] != '\0';
+    return parser->pos < parser->text.n && strchr("*+?{", parser->text.p[parser->pos]) != NULL &&
+           parser->text.p[parser->pos] != '\0';
 }
 
-static bool parse_alternatives(struct parser *p, struct set *out);
+static bool parse_alternatives(struct parser *parser, struct set *out);
 
-static bool parse_group(struct parser *p, struct set *out)
+static bool parse_group(struct parser *parser, struct set *out)
 {
-    if (++p->depth > GROUP_DEPTH_MAX)
+    parser->depth++;
+    if (parser->depth > GROUP_DEPTH_MAX)
         return false;
-    p->pos++;
-    if (p->pos < p->text.n && p->text.p[p->pos] == '?') {
-        if (!str_starts(str_from(p->text, p->pos), STR("?:")))
+    parser->pos++;
+    if (parser->pos < parser->text.n && parser->text.p[parser->pos] == '?') {
+        if (!str_starts(str_from(parser->text, parser->pos), STR("?:")))
             return false;
-        p->pos += 2;
+        parser->pos += 2;
     }
 
-    if (!parse_alternatives(p, out) || p->pos >= p->text.n || p->text.p[p->pos] != ')')
+    if (!parse_alternatives(parser, out) || parser->pos >= parser->text.n ||
+        parser->text.p[parser->pos] != ')')
         return false;
-    p->pos++;
-    p->depth--;
+    parser->pos++;
+    parser->depth--;
     return true;
 }
 
-static bool parse_sequence(struct parser *p, struct set *out)
+/* Parses one alternative into the set of its literals. Returns false if it is outside the grammar. */
+static bool parse_sequence(struct parser *parser, struct set *out)
 {
     *out = (struct set){ 0 };
-    set_add(p, out, STR_EMPTY);
-    while (p->pos < p->text.n && p->text.p[p->pos] != '|' && p->text.p[p->pos] != ')') {
+    set_add(parser, out, STR_EMPTY);
+    while (parser->pos < parser->text.n && parser->text.p[parser->pos] != '|' &&
+           parser->text.p[parser->pos] != ')') {
         struct set part = { 0 };
-        char c = p->text.p[p->pos];
+        char c = parser->text.p[parser->pos];
         bool ok;
-        p->work_bytes += sizeof part;
+        parser->work_bytes += sizeof part;
         if (c == '(') {
-            ok = parse_group(p, &part);
+            ok = parse_group(parser, &part);
         } else if (c == '[') {
-            ok = parse_class(p, &part);
+            ok = parse_class(parser, &part);
         } else {
             struct str run;
-            ok = parse_run(p, &run);
+            ok = parse_run(parser, &run);
             if (ok)
-                set_add(p, &part, run);
+                set_add(parser, &part, run);
         }
 
-        if (!ok || at_quantifier(p) || !set_multiply(p, out, &part))
+        if (!ok || at_quantifier(parser) || !set_multiply(parser, out, &part))
             return false;
     }
     return true;
 }
 
-static bool parse_alternatives(struct parser *p, struct set *out)
+static bool parse_alternatives(struct parser *parser, struct set *out)
 {
     *out = (struct set){ 0 };
     for (;;) {
-        struct set one;
-        if (!parse_sequence(p, &one) || !set_is_bounded(p, out->n + one.n, out->bytes + one.bytes))
+        struct set alternative;
+        if (!parse_sequence(parser, &alternative) ||
+            !set_is_bounded(parser, out->n + alternative.n, out->bytes + alternative.bytes))
             return false;
-        for (size_t i = 0; i < one.n; i++)
-            set_add(p, out, one.v[i]);
-        if (p->pos >= p->text.n || p->text.p[p->pos] != '|')
+        for (size_t i = 0; i < alternative.n; i++)
+            set_add(parser, out, alternative.v[i]);
+        if (parser->pos >= parser->text.n || parser->text.p[parser->pos] != '|')
             return true;
-        p->pos++;
+        parser->pos++;
     }
 }
 
-static bool parse_set(struct parser *p, struct simple_regex *out)
+static bool parse_set(struct parser *parser, struct simple_regex *out)
 {
     struct set set;
-    if (!parse_alternatives(p, &set) || p->pos != p->text.n)
+    if (!parse_alternatives(parser, &set) || parser->pos != parser->text.n)
         return false;
 
     const size_t unique = str_sort_unique(set.v, set.n, 0);
@@ -221,31 +229,31 @@ static bool parse_set(struct parser *p, struct simple_regex *out)
     return true;
 }
 
-static enum simple_gap parse_gap(struct parser *p)
+static enum simple_gap parse_gap(struct parser *parser)
 {
-    struct str rest = str_from(p->text, p->pos);
+    struct str rest = str_from(parser->text, parser->pos);
     bool any = str_starts(rest, STR(".*"));
     if (!any && !str_starts(rest, STR(".+")))
         return GAP_NONE;
-    p->pos += 2;
+    parser->pos += 2;
     return any ? GAP_ANY : GAP_SOME;
 }
 
-static bool parse_affix(struct parser *p, struct simple_regex *out)
+static bool parse_affix(struct parser *parser, struct simple_regex *out)
 {
-    out->lead = parse_gap(p);
+    out->lead = parse_gap(parser);
     out->tail = GAP_NONE;
     out->middle = STR_EMPTY;
 
-    if (at_quantifier(p))
+    if (at_quantifier(parser))
         return false;
-    if (parse_run(p, &out->middle)) {
-        if (at_quantifier(p))
+    if (parse_run(parser, &out->middle)) {
+        if (at_quantifier(parser))
             return false;
-        out->tail = parse_gap(p);
+        out->tail = parse_gap(parser);
     }
 
-    if (p->pos != p->text.n)
+    if (parser->pos != parser->text.n)
         return false;
     out->kind = SIMPLE_AFFIX;
     out->prefix = out->lead == GAP_NONE ? out->middle : STR_EMPTY;
@@ -291,19 +299,19 @@ static bool has_alternatives(struct str text)
 
 /* Returns true if a quantifier may apply to the preceding character. In a(?i)*, the quantifier
  * skips the flags and applies to "a". */
-static bool may_reach_quantifier(const struct parser *p)
+static bool may_reach_quantifier(const struct parser *parser)
 {
-    struct str rest = str_from(p->text, p->pos);
-    return at_quantifier(p) || (str_starts(rest, STR("(?")) && !str_starts(rest, STR("(?:")));
+    struct str rest = str_from(parser->text, parser->pos);
+    return at_quantifier(parser) || (str_starts(rest, STR("(?")) && !str_starts(rest, STR("(?:")));
 }
 
 /* Returns the literal that every match must start with, which may be empty. */
-static struct str parse_prefix(struct parser *p)
+static struct str parse_prefix(struct parser *parser)
 {
     struct str run;
-    if (has_alternatives(p->text) || !parse_run(p, &run))
+    if (has_alternatives(parser->text) || !parse_run(parser, &run))
         return STR_EMPTY;
-    if (may_reach_quantifier(p)) { /* The last character may be repeated or absent. */
+    if (may_reach_quantifier(parser)) { /* The last character may be repeated or absent. */
         size_t size;
         (void)utf8_decode_last(run, &size);
         run.n -= size;
@@ -311,7 +319,7 @@ static struct str parse_prefix(struct parser *p)
     return run;
 }
 
-void regex_simple_parse(struct arena *a, struct str text, struct simple_regex *out)
+void regex_simple_parse(struct arena *arena, struct str text, struct simple_regex *out)
 {
     *out = (struct simple_regex){ .kind = SIMPLE_NONE, .prefix = STR_EMPTY };
 
@@ -319,16 +327,16 @@ void regex_simple_parse(struct arena *a, struct str text, struct simple_regex *o
     if (!utf8_valid(text) || str_contains(text, STR("\xEF\xBF\xBD")))
         return;
 
-    char *runs = arena_alloc(a, text.n + 1);
-    struct parser set = { .arena = a, .text = text, .runs = runs };
+    char *runs = arena_alloc(arena, text.n + 1);
+    struct parser set = { .arena = arena, .text = text, .runs = runs };
     if (parse_set(&set, out))
         return;
 
-    struct parser affix = { .arena = a, .text = text, .runs = runs };
+    struct parser affix = { .arena = arena, .text = text, .runs = runs };
     if (parse_affix(&affix, out))
         return;
 
-    struct parser prefix = { .arena = a, .text = text, .runs = runs };
+    struct parser prefix = { .arena = arena, .text = text, .runs = runs };
     *out = (struct simple_regex){ .kind = SIMPLE_NONE };
     out->prefix = parse_prefix(&prefix);
 }

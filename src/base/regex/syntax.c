@@ -23,6 +23,7 @@
  * https://github.com/google/re2/wiki/Syntax. */
 #include "base/regex/syntax_int.h"
 
+#include "base/minmax.h"
 #include "base/regex/effort.h"
 #include "base/utf8.h"
 
@@ -161,7 +162,11 @@ static void write_class_name(struct buf *out, struct str name)
 static void translate_unicode_class(struct translation *t)
 {
     bool braces = peek(t, 2) == '{', caret = braces && peek(t, 3) == '^';
-    size_t from = 2 + (size_t)braces + (size_t)caret;
+    size_t from = 2;
+    if (braces)
+        from++;
+    if (caret)
+        from++;
     size_t to = braces ? skip_set(t, from, LETTERS " _-") : from + 1;
     t->unicode_classes++;
     if (braces ? peek(t, to) != '}' : !ascii_is_alpha(peek(t, from))) {
@@ -178,7 +183,7 @@ static void translate_unicode_class(struct translation *t)
         write_class_name(t->out, name);
         buf_c(t->out, braces ? "}" : "");
     }
-    t->rest = str_from(t->rest, to + (size_t)braces);
+    t->rest = str_from(t->rest, braces ? to + 1 : to);
 }
 
 /* ---- Characters and bracket expressions ---- */
@@ -200,7 +205,8 @@ static void copy_character(struct translation *t)
 {
     size_t size;
     if (utf8_decode(t->rest, &size) == '\\') {
-        t->has_byte_escape |= peek(t, 1) == 'C';
+        if (peek(t, 1) == 'C')
+            t->has_byte_escape = true;
         size = escape_length(t);
     }
     copy(t, size);
@@ -268,7 +274,7 @@ static uint64_t read_count(const struct translation *t, size_t *i)
     uint64_t count = 0;
     for (; ascii_is_digit(peek(t, *i)); ++*i) {
         count = count * 10 + (uint64_t)(peek(t, *i) - '0');
-        count = count < COUNT_MAX ? count : COUNT_MAX;
+        count = min_u64(count, COUNT_MAX);
     }
     return count;
 }
@@ -284,11 +290,12 @@ static bool translate_repetition(struct translation *t)
     size_t last = 0;
     if (peek(t, 0) == '{' && ascii_is_digit(peek(t, 1))) {
         last = 1;
-        copies = required = read_count(t, &last);
+        required = read_count(t, &last);
+        copies = required;
         if (peek(t, last) == ',') {
             last++;
             uint64_t most = read_count(t, &last);
-            copies = most > required ? most : required;
+            copies = max_u64(most, required);
         }
         if (peek(t, last) != '}')
             return false;
@@ -297,7 +304,7 @@ static bool translate_repetition(struct translation *t)
     }
     copy(t, peek(t, last + 1) == '?' ? last + 2 : last + 1);
 
-    uint64_t expanded = t->operand_optional * (copies > 0 ? copies : 1) + (copies - required);
+    uint64_t expanded = t->operand_optional * max_u64(copies, 1) + (copies - required);
     t->optional += expanded - t->operand_optional;
     t->operand_optional = expanded;
     return true;

@@ -51,6 +51,6 @@ struct simple_regex {
 
 /* Analyzes a pattern and allocates the resulting strings in the arena. Never fails; an unsupported
  * pattern yields SIMPLE_NONE. */
-void regex_simple_parse(struct arena *a, struct str text, struct simple_regex *out);
+void regex_simple_parse(struct arena *arena, struct str text, struct simple_regex *out);
 
 #endif

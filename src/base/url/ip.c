@@ -35,17 +35,17 @@ bool ip_parse(struct str s, struct ip *ip)
     return true;
 }
 
-bool ip_prefix_parse(struct str s, struct ip_prefix *p)
+bool ip_prefix_parse(struct str s, struct ip_prefix *prefix)
 {
     struct str length = s, address;
     uint64_t bits;
-    if (!str_split(&length, '/', &address) || !ip_parse(address, &p->ip))
+    if (!str_split(&length, '/', &address) || !ip_parse(address, &prefix->ip))
         return false;
 
     bool has_leading_zero = length.n > 1 && length.p[0] == '0';
-    if (has_leading_zero || !num_parse_u64(length, 10, &bits) || bits > p->ip.n * 8u)
+    if (has_leading_zero || !num_parse_u64(length, 10, &bits) || bits > prefix->ip.n * 8u)
         return false;
-    p->bits = (unsigned)bits;
+    prefix->bits = (unsigned)bits;
     return true;
 }
 
@@ -76,13 +76,14 @@ bool ip_eq(const struct ip *a, const struct ip *b)
     return a->n == b->n && memcmp(a->b, b->b, a->n) == 0;
 }
 
-bool ip_prefix_contains(const struct ip_prefix *p, const struct ip *ip)
+bool ip_prefix_contains(const struct ip_prefix *prefix, const struct ip *ip)
 {
-    size_t whole_bytes = p->bits / 8;
-    unsigned extra_bits = p->bits % 8;
-    if (ip->n != p->ip.n || memcmp(ip->b, p->ip.b, whole_bytes) != 0)
+    size_t whole_bytes = prefix->bits / 8;
+    unsigned extra_bits = prefix->bits % 8;
+    if (ip->n != prefix->ip.n || memcmp(ip->b, prefix->ip.b, whole_bytes) != 0)
         return false;
-    return extra_bits == 0 || (ip->b[whole_bytes] ^ p->ip.b[whole_bytes]) >> (8 - extra_bits) == 0;
+    return extra_bits == 0 ||
+           (ip->b[whole_bytes] ^ prefix->ip.b[whole_bytes]) >> (8 - extra_bits) == 0;
 }
 
 static bool in_any_prefix(const struct ip *ip, const struct ip_prefix *prefixes, size_t count)

@@ -24,7 +24,7 @@ struct ip_prefix {
 MUST_CHECK bool ip_parse(struct str s, struct ip *ip);
 
 /* Parses CIDR notation such as "10.0.0.0/8". The host bits need not be zero. */
-MUST_CHECK bool ip_prefix_parse(struct str s, struct ip_prefix *p);
+MUST_CHECK bool ip_prefix_parse(struct str s, struct ip_prefix *prefix);
 
 /* Appends the canonical text of an address (RFC 5952). ip->n must not be 0. */
 void ip_write(struct buf *b, const struct ip *ip);
@@ -34,7 +34,7 @@ struct ip ip_unmap(const struct ip *ip);
 
 /* These comparisons treat an IPv4 address and its IPv4-mapped form as different. */
 bool ip_eq(const struct ip *a, const struct ip *b);
-bool ip_prefix_contains(const struct ip_prefix *p, const struct ip *ip);
+bool ip_prefix_contains(const struct ip_prefix *prefix, const struct ip *ip);
 
 /* These tests classify an IPv4-mapped address like the IPv4 address that it contains. */
 bool ip_is_loopback(const struct ip *ip);

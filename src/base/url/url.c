@@ -53,26 +53,27 @@ static bool is_scheme(struct str s)
 
 static struct components split_reference(struct str s, enum url_syntax syntax)
 {
-    struct components c = { 0 };
+    struct components components = { 0 };
     if (syntax == SYNTAX_REFERENCE)
-        c.fragment = split_off(&s, '#');
-    c.query = split_off(&s, '?');
+        components.fragment = split_off(&s, '#');
+    components.query = split_off(&s, '?');
 
     struct str before_colon = s, after_colon = split_off(&before_colon, ':');
     if (after_colon.p && is_scheme(before_colon)) {
-        c.scheme = before_colon;
+        components.scheme = before_colon;
         s = after_colon;
     }
 
     /* Without a scheme, a request target is a path, and so is a text that starts with "///". */
-    bool path_only = !c.scheme.p && (syntax == SYNTAX_REQUEST_TARGET || str_starts(s, STR("///")));
+    bool path_only =
+        !components.scheme.p && (syntax == SYNTAX_REQUEST_TARGET || str_starts(s, STR("///")));
     if (!path_only && str_starts(s, STR("//"))) {
         s = str_from(s, 2);
-        c.authority = str_sub(s, 0, str_find_byte(s, '/'));
-        s = str_from(s, c.authority.n);
+        components.authority = str_sub(s, 0, str_find_byte(s, '/'));
+        s = str_from(s, components.authority.n);
     }
-    c.path = s;
-    return c;
+    components.path = s;
+    return components;
 }
 
 static bool is_digits(struct str s)
@@ -151,16 +152,16 @@ static bool check_host(struct str host, struct err *err)
            check_host_bytes(host, STR_NPOS, err);
 }
 
-static bool decode_authority(struct arena *a, struct str authority, struct http_url *u,
+static bool decode_authority(struct arena *arena, struct str authority, struct http_url *url,
                              struct err *err)
 {
     /* The last "@" ends the userinfo, so a password may contain unescaped ones. */
     size_t at = str_rfind_byte(authority, '@');
-    u->has_user = at != STR_NPOS;
-    struct str host = u->has_user ? str_from(authority, at + 1) : authority;
-    if (!check_host(host, err) || !url_decode(a, host, &u->host, err))
+    url->has_user = at != STR_NPOS;
+    struct str host = url->has_user ? str_from(authority, at + 1) : authority;
+    if (!check_host(host, err) || !url_decode(arena, host, &url->host, err))
         return false;
-    if (!u->has_user)
+    if (!url->has_user)
         return true;
 
     struct str user = str_sub(authority, 0, at);
@@ -168,8 +169,9 @@ static bool decode_authority(struct arena *a, struct str authority, struct http_
         return err_set(err, ERR_INVALID, "net/url: invalid userinfo");
 
     struct str password = split_off(&user, ':');
-    u->has_password = password.p != NULL;
-    return url_decode(a, user, &u->user, err) && url_decode(a, password, &u->password, err);
+    url->has_password = password.p != NULL;
+    return url_decode(arena, user, &url->user, err) &&
+           url_decode(arena, password, &url->password, err);
 }
 
 /* ---- Path and fragment ----
@@ -215,24 +217,26 @@ static bool is_usable_spelling(struct str raw, struct str decoded, unsigned char
         struct err ignored;
         if (c == '%' && !url_decode_escape(str_from(raw, i), &c, &ignored))
             return false;
-        if (matched == decoded.n || decoded.p[matched++] != c)
+        if (matched == decoded.n || decoded.p[matched] != c)
             return false;
+        matched++;
     }
     return matched == decoded.n;
 }
 
-static bool decode_path(struct arena *a, struct str raw, struct http_url *u, struct err *err)
+static bool decode_path(struct arena *arena, struct str raw, struct http_url *url, struct err *err)
 {
-    if (!url_decode(a, raw, &u->path, err))
+    if (!url_decode(arena, raw, &url->path, err))
         return false;
-    u->raw_path = is_default_spelling(raw, path_charset(u->path)) ? STR_EMPTY : raw;
+    url->raw_path = is_default_spelling(raw, path_charset(url->path)) ? STR_EMPTY : raw;
     return true;
 }
 
-static bool decode_fragment(struct arena *a, struct str raw, struct http_url *u, struct err *err)
+static bool decode_fragment(struct arena *arena, struct str raw, struct http_url *url,
+                            struct err *err)
 {
-    u->raw_fragment = is_default_spelling(raw, URL_FRAGMENT) ? STR_EMPTY : raw;
-    return url_decode(a, raw, &u->fragment, err);
+    url->raw_fragment = is_default_spelling(raw, URL_FRAGMENT) ? STR_EMPTY : raw;
+    return url_decode(arena, raw, &url->fragment, err);
 }
 
 static void write_spelling(struct buf *b, struct str raw, struct str decoded, unsigned charset)
@@ -255,80 +259,84 @@ static bool has_control_byte(struct str s)
 }
 
 /* Returns the reason why the components do not form a URL of the given syntax, or NULL. */
-static const char *find_structure_error(struct str s, const struct components *c,
+static const char *find_structure_error(struct str s, const struct components *components,
                                         enum url_syntax syntax)
 {
     /* A fragment is never sent, and is escaped when it is written. */
-    if (has_control_byte(str_sub(s, 0, s.n - c->fragment.n)))
+    if (has_control_byte(str_sub(s, 0, s.n - components->fragment.n)))
         return "net/url: invalid control character in URL";
-    if (c->scheme.p || c->authority.p || str_starts(c->path, STR("/")) || str_eq(s, STR("*")))
+    if (components->scheme.p || components->authority.p || str_starts(components->path, STR("/")) ||
+        str_eq(s, STR("*")))
         return NULL;
 
-    if (str_starts(c->path, STR(":")))
+    if (str_starts(components->path, STR(":")))
         return "missing protocol scheme";
     if (syntax == SYNTAX_REQUEST_TARGET)
         return s.n == 0 ? "empty url" : "invalid URI for request";
-    if (first_segment_has_colon(c->path))
+    if (first_segment_has_colon(components->path))
         return "first path segment in URL cannot contain colon";
     return NULL;
 }
 
-static bool decode_components(struct arena *a, const struct components *c, struct http_url *u,
-                              struct err *err)
+static bool decode_components(struct arena *arena, const struct components *components,
+                              struct http_url *url, struct err *err)
 {
-    *u = (struct http_url){
-        .scheme = c->scheme.p ? arena_lower(a, c->scheme) : STR_EMPTY,
+    *url = (struct http_url){
+        .scheme = components->scheme.p ? arena_lower(arena, components->scheme) : STR_EMPTY,
         .opaque = STR_EMPTY,
         .user = STR_EMPTY,
         .password = STR_EMPTY,
-        .raw_query = c->query.p ? c->query : STR_EMPTY,
-        .force_query = c->query.p && c->query.n == 0,
+        .raw_query = components->query.p ? components->query : STR_EMPTY,
+        .force_query = components->query.p && components->query.n == 0,
     };
 
-    struct str path = c->path;
-    if (c->scheme.p && !c->authority.p) {
-        u->omit_host = str_starts(path, STR("/"));
-        if (!u->omit_host) {
-            u->opaque = path;
+    struct str path = components->path;
+    if (components->scheme.p && !components->authority.p) {
+        url->omit_host = str_starts(path, STR("/"));
+        if (!url->omit_host) {
+            url->opaque = path;
             path = STR_EMPTY;
         }
     }
-    return decode_authority(a, c->authority, u, err) && decode_path(a, path, u, err) &&
-           decode_fragment(a, c->fragment, u, err);
+    return decode_authority(arena, components->authority, url, err) &&
+           decode_path(arena, path, url, err) &&
+           decode_fragment(arena, components->fragment, url, err);
 }
 
-static bool parse(struct arena *a, struct str s, enum url_syntax syntax, struct http_url *u,
+static bool parse(struct arena *arena, struct str s, enum url_syntax syntax, struct http_url *url,
                   struct err *err)
 {
     if (s.n > HTTP_URL_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "URL is longer than %d bytes", HTTP_URL_BYTES_MAX);
 
-    struct components c = split_reference(s, syntax);
-    const char *problem = find_structure_error(s, &c, syntax);
-    bool ok = problem ? err_set(err, ERR_INVALID, "%s", problem) : decode_components(a, &c, u, err);
+    struct components components = split_reference(s, syntax);
+    const char *problem = find_structure_error(s, &components, syntax);
+    bool ok = problem ? err_set(err, ERR_INVALID, "%s", problem)
+                      : decode_components(arena, &components, url, err);
     return ok || err_wrap(err, "parse %s", go_quoted(s).text);
 }
 
-bool http_url_parse(struct arena *a, struct str s, struct http_url *u, struct err *err)
+bool http_url_parse(struct arena *arena, struct str s, struct http_url *url, struct err *err)
 {
-    return parse(a, s, SYNTAX_REFERENCE, u, err);
+    return parse(arena, s, SYNTAX_REFERENCE, url, err);
 }
 
-bool http_url_parse_request(struct arena *a, struct str s, struct http_url *u, struct err *err)
+bool http_url_parse_request(struct arena *arena, struct str s, struct http_url *url,
+                            struct err *err)
 {
-    return parse(a, s, SYNTAX_REQUEST_TARGET, u, err);
+    return parse(arena, s, SYNTAX_REQUEST_TARGET, url, err);
 }
 
-struct str http_url_port(const struct http_url *u)
+struct str http_url_port(const struct http_url *url)
 {
-    size_t colon = str_rfind_byte(u->host, ':');
-    struct str port = colon == STR_NPOS ? STR_EMPTY : str_from(u->host, colon + 1);
+    size_t colon = str_rfind_byte(url->host, ':');
+    struct str port = colon == STR_NPOS ? STR_EMPTY : str_from(url->host, colon + 1);
     return is_digits(port) ? port : STR_EMPTY;
 }
 
-struct str http_url_hostname(const struct http_url *u)
+struct str http_url_hostname(const struct http_url *url)
 {
-    struct str name = str_sub(u->host, 0, u->host.n - http_url_port(u).n);
+    struct str name = str_sub(url->host, 0, url->host.n - http_url_port(url).n);
     if (str_ends(name, STR(":")))
         name.n--;
 
@@ -338,78 +346,78 @@ struct str http_url_hostname(const struct http_url *u)
 
 /* ---- Writing (RFC 3986, section 5.3) ---- */
 
-static bool has_authority(const struct http_url *u)
+static bool has_authority(const struct http_url *url)
 {
-    return u->host.n > 0 || u->has_user;
+    return url->host.n > 0 || url->has_user;
 }
 
-static void write_authority(struct buf *b, const struct http_url *u)
+static void write_authority(struct buf *b, const struct http_url *url)
 {
     buf_c(b, "//");
-    if (u->has_user) {
-        url_encode(b, u->user, URL_USERINFO);
-        if (u->has_password) {
+    if (url->has_user) {
+        url_encode(b, url->user, URL_USERINFO);
+        if (url->has_password) {
             buf_byte(b, ':');
-            url_encode(b, u->password, URL_USERINFO);
+            url_encode(b, url->password, URL_USERINFO);
         }
         buf_byte(b, '@');
     }
-    url_encode(b, u->host, URL_HOST);
+    url_encode(b, url->host, URL_HOST);
 }
 
 /* Returns the text that must precede the path for it to be parsed as a path again. */
-static const char *path_prefix(const struct http_url *u)
+static const char *path_prefix(const struct http_url *url)
 {
-    if (has_authority(u))
-        return u->host.n > 0 && u->path.n > 0 && u->path.p[0] != '/' ? "/" : "";
-    if (u->scheme.n > 0)
-        return u->path.n > 0 && !u->omit_host ? "//" : "";
+    if (has_authority(url))
+        return url->host.n > 0 && url->path.n > 0 && url->path.p[0] != '/' ? "/" : "";
+    if (url->scheme.n > 0)
+        return url->path.n > 0 && !url->omit_host ? "//" : "";
 
-    bool verbatim = is_usable_spelling(u->raw_path, u->path, URL_PATH);
-    return first_segment_has_colon(verbatim ? u->raw_path : u->path) ? "./" : "";
+    bool verbatim = is_usable_spelling(url->raw_path, url->path, URL_PATH);
+    return first_segment_has_colon(verbatim ? url->raw_path : url->path) ? "./" : "";
 }
 
-void http_url_escaped_path(struct buf *b, const struct http_url *u)
+void http_url_escaped_path(struct buf *b, const struct http_url *url)
 {
-    write_spelling(b, u->raw_path, u->path, path_charset(u->path));
+    write_spelling(b, url->raw_path, url->path, path_charset(url->path));
 }
 
-void http_url_write(struct buf *b, const struct http_url *u)
+void http_url_write(struct buf *b, const struct http_url *url)
 {
-    if (u->scheme.n > 0) {
-        buf_str(b, u->scheme);
+    if (url->scheme.n > 0) {
+        buf_str(b, url->scheme);
         buf_byte(b, ':');
     }
 
-    if (u->opaque.n > 0) {
-        buf_str(b, u->opaque);
+    if (url->opaque.n > 0) {
+        buf_str(b, url->opaque);
     } else {
-        if (has_authority(u))
-            write_authority(b, u);
-        buf_c(b, path_prefix(u));
-        http_url_escaped_path(b, u);
+        if (has_authority(url))
+            write_authority(b, url);
+        buf_c(b, path_prefix(url));
+        http_url_escaped_path(b, url);
     }
 
-    if (u->raw_query.n > 0 || u->force_query) {
+    if (url->raw_query.n > 0 || url->force_query) {
         buf_byte(b, '?');
-        buf_str(b, u->raw_query);
+        buf_str(b, url->raw_query);
     }
-    if (u->fragment.n > 0) {
+    if (url->fragment.n > 0) {
         buf_byte(b, '#');
-        write_spelling(b, u->raw_fragment, u->fragment, URL_FRAGMENT);
+        write_spelling(b, url->raw_fragment, url->fragment, URL_FRAGMENT);
     }
 }
 
-struct str http_url_text(struct arena *a, const struct http_url *u)
+struct str http_url_text(struct arena *arena, const struct http_url *url)
 {
     struct buf text = { 0 };
-    http_url_write(&text, u);
-    return arena_str_take(a, &text);
+    http_url_write(&text, url);
+    return arena_str_take(arena, &text);
 }
 
-void http_url_write_redacted(struct buf *b, const struct http_url *u)
+void http_url_write_redacted(struct buf *b, const struct http_url *url)
 {
-    struct http_url redacted = *u;
+    struct http_url redacted = *url;
     redacted.password = STR("xxxxx");
     http_url_write(b, &redacted);
 }
@@ -417,7 +425,7 @@ void http_url_write_redacted(struct buf *b, const struct http_url *u)
 /* ---- Reference resolution (RFC 3986, section 5.2) ---- */
 
 /* Returns the escaped path that a reference without scheme and authority selects. */
-static struct str merge_paths(struct arena *a, const struct http_url *base,
+static struct str merge_paths(struct arena *arena, const struct http_url *base,
                               const struct http_url *ref)
 {
     struct buf base_path = { 0 }, ref_path = { 0 };
@@ -431,13 +439,13 @@ static struct str merge_paths(struct arena *a, const struct http_url *base,
     while (parts[1].n > 0 && parts[0].n > 0 && !str_ends(parts[0], STR("/")))
         parts[0].n--;
 
-    struct str merged = arena_concat(a, parts, ARRAY_LEN(parts));
+    struct str merged = arena_concat(arena, parts, ARRAY_LEN(parts));
     buf_deinit(&base_path);
     buf_deinit(&ref_path);
     return merged;
 }
 
-void http_url_resolve(struct arena *a, const struct http_url *base, const struct http_url *ref,
+void http_url_resolve(struct arena *arena, const struct http_url *base, const struct http_url *ref,
                       struct http_url *out)
 {
     /* A reference with a scheme or an authority inherits at most the scheme. */
@@ -461,8 +469,8 @@ void http_url_resolve(struct arena *a, const struct http_url *base, const struct
 
     /* Dot segments are removed from the escaped path, where "%2F" does not separate segments. */
     struct err ignored;
-    struct str path = merge_paths(a, self_contained ? &(struct http_url){ 0 } : base, ref);
-    bool decoded = decode_path(a, url_remove_dot_segments(a, path), &target, &ignored);
+    struct str path = merge_paths(arena, self_contained ? &(struct http_url){ 0 } : base, ref);
+    bool decoded = decode_path(arena, url_remove_dot_segments(arena, path), &target, &ignored);
     ASSERT(decoded);
     *out = target;
 }

@@ -31,46 +31,47 @@ struct http_url {
     struct str raw_fragment; /* like raw_path */
 };
 
-/* Parses an absolute URL or a relative reference. The fields of *u point into the arena or into s,
+/* Parses an absolute URL or a relative reference. The fields of *url point into the arena or into s,
  * so both must outlive it. Fails with ERR_LIMIT if s is longer than HTTP_URL_BYTES_MAX, and
  * otherwise with ERR_INVALID and `parse "<s>": <reason>`. That message includes any password. */
-MUST_CHECK bool http_url_parse(struct arena *a, struct str s, struct http_url *u, struct err *err);
+MUST_CHECK bool http_url_parse(struct arena *arena, struct str s, struct http_url *url,
+                               struct err *err);
 
 /* Like http_url_parse(), for the target of an HTTP request: an absolute URL, an absolute path or
  * "*". A "#" has no special meaning, and a leading "//" is part of the path. */
-MUST_CHECK bool http_url_parse_request(struct arena *a, struct str s, struct http_url *u,
+MUST_CHECK bool http_url_parse_request(struct arena *arena, struct str s, struct http_url *url,
                                        struct err *err);
 
 /* Appends the URL as text. Uses raw_path and raw_fragment only if they are properly escaped and
  * still match the decoded fields. */
-void http_url_write(struct buf *b, const struct http_url *u);
+void http_url_write(struct buf *b, const struct http_url *url);
 
 /* Returns the text of http_url_write() in the arena. */
-struct str http_url_text(struct arena *a, const struct http_url *u);
+struct str http_url_text(struct arena *arena, const struct http_url *url);
 
 /* Like http_url_write(), with "xxxxx" in place of the password. */
-void http_url_write_redacted(struct buf *b, const struct http_url *u);
+void http_url_write_redacted(struct buf *b, const struct http_url *url);
 
 /* Appends only the escaped path. */
-void http_url_escaped_path(struct buf *b, const struct http_url *u);
+void http_url_escaped_path(struct buf *b, const struct http_url *url);
 
-/* Return slices of u->host: the name or address without brackets, and the digits of the port. */
-struct str http_url_hostname(const struct http_url *u);
-struct str http_url_port(const struct http_url *u);
+/* Return slices of url->host: the name or address without brackets, and the digits of the port. */
+struct str http_url_hostname(const struct http_url *url);
+struct str http_url_port(const struct http_url *url);
 
 /* Resolves ref against base (RFC 3986, section 5.2). *out shares strings with both arguments and
  * with the arena. out may be the same pointer as base or ref. */
-void http_url_resolve(struct arena *a, const struct http_url *base, const struct http_url *ref,
+void http_url_resolve(struct arena *arena, const struct http_url *base, const struct http_url *ref,
                       struct http_url *out);
 
 /* Returns the shortest equivalent of a URL path or file path, without repeated or trailing slashes
  * and with dot segments resolved. An empty path becomes ".". The result is NUL-terminated and lives
  * at least as long as the arena. */
-struct str http_path_clean(struct arena *a, struct str path);
+struct str http_path_clean(struct arena *arena, struct str path);
 
 /* Decodes a request path for routing. The escapes of '/' and '%' stay, so that %2F does not start a
  * new segment. *plain is `raw` itself or is in the arena. Fails as http_path_unescape(). */
-MUST_CHECK bool http_path_plain(struct arena *a, struct str raw, struct str *plain,
+MUST_CHECK bool http_path_plain(struct arena *arena, struct str raw, struct str *plain,
                                 struct err *err);
 
 /* Appends a result of http_path_plain(), escaped for use in a URL. */

@@ -92,13 +92,13 @@ static bool decode_in_place(char *p, size_t *n, char plus, struct err *err)
     return true;
 }
 
-bool url_decode(struct arena *a, struct str s, struct str *out, struct err *err)
+bool url_decode(struct arena *arena, struct str s, struct str *out, struct err *err)
 {
     *out = STR_EMPTY;
     if (s.n == 0)
         return true;
 
-    char *copy = memcpy(arena_alloc(a, s.n + 1), s.p, s.n);
+    char *copy = memcpy(arena_alloc(arena, s.n + 1), s.p, s.n);
     *out = str_of(copy, s.n);
     return !memchr(s.p, '%', s.n) || decode_in_place(copy, &out->n, '+', err);
 }

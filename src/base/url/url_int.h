@@ -51,10 +51,10 @@ MUST_CHECK bool url_decode_escape(struct str s, char *byte, struct err *err);
 bool url_reject_escape(struct str s, struct err *err);
 
 /* Sets *out to a copy of s in the arena, with all escapes decoded. */
-MUST_CHECK bool url_decode(struct arena *a, struct str s, struct str *out, struct err *err);
+MUST_CHECK bool url_decode(struct arena *arena, struct str s, struct str *out, struct err *err);
 
 /* Resolves the "." and ".." segments of a path (RFC 3986, section 5.2.4). The result is in the
  * arena and starts with a slash, unless the path is empty. */
-struct str url_remove_dot_segments(struct arena *a, struct str path);
+struct str url_remove_dot_segments(struct arena *arena, struct str path);
 
 #endif

@@ -12,9 +12,9 @@ struct reversed_path {
 };
 
 /* Allocates room for the segments of `path`, with a slash before each and a NUL at the end. */
-static struct reversed_path reversed_path_for(struct arena *a, struct str path)
+static struct reversed_path reversed_path_for(struct arena *arena, struct str path)
 {
-    return (struct reversed_path){ .start = (char *)arena_alloc(a, path.n + 2) + path.n + 1 };
+    return (struct reversed_path){ .start = (char *)arena_alloc(arena, path.n + 2) + path.n + 1 };
 }
 
 /* Prepends a slash and the segment. */
@@ -50,9 +50,9 @@ static void prepend_resolved(struct reversed_path *out, struct str path, enum em
     }
 }
 
-struct str http_path_clean(struct arena *a, struct str path)
+struct str http_path_clean(struct arena *arena, struct str path)
 {
-    struct reversed_path out = reversed_path_for(a, path);
+    struct reversed_path out = reversed_path_for(arena, path);
     prepend_resolved(&out, path, EMPTY_SEGMENTS_DROP);
     if (str_starts(path, STR("/")))
         return out.length > 0 ? str_of(out.start, out.length) : STR("/");
@@ -63,30 +63,31 @@ struct str http_path_clean(struct arena *a, struct str path)
     return out.length > 0 ? str_of(out.start + 1, out.length - 1) : STR(".");
 }
 
-struct str url_remove_dot_segments(struct arena *a, struct str path)
+struct str url_remove_dot_segments(struct arena *arena, struct str path)
 {
     if (path.n == 0)
         return STR_EMPTY;
 
     /* A final dot segment names a directory, so the result ends with a slash. */
-    struct reversed_path out = reversed_path_for(a, path);
+    struct reversed_path out = reversed_path_for(arena, path);
     size_t slash = str_rfind_byte(path, '/');
     struct str last = slash == STR_NPOS ? path : str_from(path, slash + 1);
     if (str_eq(last, STR(".")) || str_eq(last, STR("..")))
         prepend_segment(&out, STR_EMPTY);
 
-    prepend_resolved(&out, str_from(path, path.p[0] == '/'), EMPTY_SEGMENTS_KEEP);
+    const struct str relative = path.p[0] == '/' ? str_from(path, 1) : path;
+    prepend_resolved(&out, relative, EMPTY_SEGMENTS_KEEP);
     return str_of(out.start, out.length);
 }
 
-bool http_path_plain(struct arena *a, struct str raw, struct str *plain, struct err *err)
+bool http_path_plain(struct arena *arena, struct str raw, struct str *plain, struct err *err)
 {
     if (str_find_byte(raw, '%') == STR_NPOS) {
         *plain = raw;
         return true;
     }
 
-    char *out = arena_alloc(a, raw.n + 1);
+    char *out = arena_alloc(arena, raw.n + 1);
     size_t n = 0;
     for (size_t i = 0; i < raw.n; i++) {
         char c = raw.p[i];

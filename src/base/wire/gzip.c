@@ -1,35 +1,40 @@
 /* Adapts the compressors of zlib and ISA-L to struct buf. On amd64, level 1 uses ISA-L, which is
- * several times faster. Decompression is implemented in unpack.c. */
+ * several times faster. Decompression is implemented in decompress.c. */
 #include "base/wire/gzip.h"
 
 #include "base/mem.h"
-#include "base/wire/unpack.h"
+#include "base/wire/decompress.h"
 
 #include <zlib.h>
 #ifdef __x86_64__
 #include <isa-l/igzip_lib.h>
 #endif
 
-enum { WINDOW_GZIP = 15 + 16, WINDOW_ZLIB = 15, OUTPUT_STEP_BYTES = 8 * 1024 };
+enum {
+    WINDOW_ZLIB = 15,
+    WINDOW_GZIP = WINDOW_ZLIB + 16, /* zlib selects the gzip format through this offset. */
+    MEMORY_LEVEL = 8,               /* zlib's default. */
+    OUTPUT_STEP_BYTES = 8 * 1024,
+};
 
 void gzip_encode(struct str in, int level, struct buf *out)
 {
-    struct deflater *d = deflater_new(DEFLATE_GZIP, level);
-    deflater_write(d, in, true, out);
-    deflater_free(d);
+    struct deflater *deflater = deflater_new(DEFLATE_GZIP, level);
+    deflater_write(deflater, in, true, out);
+    deflater_free(deflater);
 }
 
 bool gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    struct unpacker *u = unpacker_new();
-    unpacker_begin(u, PACKING_GZIP, in, limit_bytes);
-    bool ok = unpacker_step(u, SIZE_MAX, out, err) == UNPACK_DONE;
-    unpacker_free(u);
+    struct decompressor *decompressor = decompressor_new();
+    decompressor_begin(decompressor, DECOMPRESS_GZIP, in, limit_bytes);
+    bool ok = decompressor_step(decompressor, SIZE_MAX, out, err) == DECOMPRESS_DONE;
+    decompressor_free(decompressor);
     return ok;
 }
 
 struct deflater {
-    z_stream z;
+    z_stream zlib;
     struct isal_zstream *isal; /* If it is not NULL, it is used instead of z. */
 };
 
@@ -67,49 +72,49 @@ static void write_with_isal(struct isal_zstream *stream, struct str in, bool las
 
 struct deflater *deflater_new(enum deflate_format format, int level)
 {
-    struct deflater *d = MEM_NEW(struct deflater);
+    struct deflater *deflater = MEM_NEW(struct deflater);
 #ifdef __x86_64__
     if (level == 1) {
-        d->isal = new_isal_stream(format);
-        return d;
+        deflater->isal = new_isal_stream(format);
+        return deflater;
     }
 #endif
-    int rc =
-        deflateInit2(&d->z, level, Z_DEFLATED, format == DEFLATE_GZIP ? WINDOW_GZIP : WINDOW_ZLIB,
-                     8, Z_DEFAULT_STRATEGY);
+    int rc = deflateInit2(&deflater->zlib, level, Z_DEFLATED,
+                          format == DEFLATE_GZIP ? WINDOW_GZIP : WINDOW_ZLIB, MEMORY_LEVEL,
+                          Z_DEFAULT_STRATEGY);
     ASSERT(rc == Z_OK);
-    return d;
+    return deflater;
 }
 
-void deflater_write(struct deflater *d, struct str in, bool last, struct buf *out)
+void deflater_write(struct deflater *deflater, struct str in, bool last, struct buf *out)
 {
     ASSERT(in.n <= UINT32_MAX);
 #ifdef __x86_64__
-    if (d->isal) {
-        write_with_isal(d->isal, in, last, out);
+    if (deflater->isal) {
+        write_with_isal(deflater->isal, in, last, out);
         return;
     }
 #endif
-    d->z.next_in = (z_const Bytef *)(uintptr_t)in.p;
-    d->z.avail_in = (uInt)in.n;
+    deflater->zlib.next_in = (z_const Bytef *)(uintptr_t)in.p;
+    deflater->zlib.avail_in = (uInt)in.n;
 
     do {
         buf_reserve(out, OUTPUT_STEP_BYTES);
-        d->z.next_out = (Bytef *)out->p + out->n;
-        d->z.avail_out = OUTPUT_STEP_BYTES;
-        int rc = deflate(&d->z, last ? Z_FINISH : Z_SYNC_FLUSH);
+        deflater->zlib.next_out = (Bytef *)out->p + out->n;
+        deflater->zlib.avail_out = OUTPUT_STEP_BYTES;
+        int rc = deflate(&deflater->zlib, last ? Z_FINISH : Z_SYNC_FLUSH);
         ASSERT(rc == Z_OK || rc == Z_STREAM_END || rc == Z_BUF_ERROR);
-        out->n += OUTPUT_STEP_BYTES - d->z.avail_out;
+        out->n += OUTPUT_STEP_BYTES - deflater->zlib.avail_out;
         out->p[out->n] = 0;
-    } while (d->z.avail_out == 0);
+    } while (deflater->zlib.avail_out == 0);
 }
 
-void deflater_free(struct deflater *d)
+void deflater_free(struct deflater *deflater)
 {
-    if (!d)
+    if (!deflater)
         return;
-    if (!d->isal)
-        deflateEnd(&d->z);
-    mem_free(d->isal);
-    mem_free(d);
+    if (!deflater->isal)
+        deflateEnd(&deflater->zlib);
+    mem_free(deflater->isal);
+    mem_free(deflater);
 }

@@ -20,8 +20,8 @@ struct deflater;
 struct deflater *deflater_new(enum deflate_format format, int level);
 
 /* Compresses `in` and flushes all of it to out. `last` ends the stream; no write may follow. */
-void deflater_write(struct deflater *d, struct str in, bool last, struct buf *out);
+void deflater_write(struct deflater *deflater, struct str in, bool last, struct buf *out);
 
-void deflater_free(struct deflater *d);
+void deflater_free(struct deflater *deflater);
 
 #endif

@@ -44,35 +44,35 @@ struct trie {
 
 /* Empties the trie for a segment of at most text_bytes. A packet needs only a part of the table,
  * and clearing all of it would take longer than compressing the packet. */
-static void trie_reset(struct trie *t, size_t text_bytes)
+static void trie_reset(struct trie *trie, size_t text_bytes)
 {
-    t->slot_bits = 6;
-    while (t->slot_bits < SLOT_BITS_MAX && (size_t)1 << t->slot_bits < 4 * text_bytes)
-        t->slot_bits++;
-    memset(t->slot, 0, sizeof t->slot[0] << t->slot_bits);
+    trie->slot_bits = 6;
+    while (trie->slot_bits < SLOT_BITS_MAX && (size_t)1 << trie->slot_bits < 4 * text_bytes)
+        trie->slot_bits++;
+    memset(trie->slot, 0, sizeof trie->slot[0] << trie->slot_bits);
 }
 
 /* Consumes the longest prefix of the text at *next that has a code, and returns that code. If a
  * byte follows the prefix, their concatenation becomes the entry `new_code`. */
-static inline unsigned trie_match(struct trie *t, const uint8_t **next, const uint8_t *end,
+static inline unsigned trie_match(struct trie *trie, const uint8_t **next, const uint8_t *end,
                                   unsigned new_code)
 {
-    const uint32_t shift = 32 - t->slot_bits, mask = UINT32_MAX >> shift;
+    const uint32_t shift = 32 - trie->slot_bits, mask = UINT32_MAX >> shift;
     const uint8_t *p = *next;
     unsigned code = *p++;
 
     for (; p < end; p++) {
         const uint32_t edge = code << 8 | *p;
         uint32_t i = edge * 0x9e3779b1u >> shift; /* Fibonacci hashing */
-        while (t->slot[i] != 0 && t->edge[t->slot[i]] != edge)
+        while (trie->slot[i] != 0 && trie->edge[trie->slot[i]] != edge)
             i = (i + 1) & mask;
 
-        if (t->slot[i] == 0) {
-            t->slot[i] = (uint16_t)new_code;
-            t->edge[new_code] = edge;
+        if (trie->slot[i] == 0) {
+            trie->slot[i] = (uint16_t)new_code;
+            trie->edge[new_code] = edge;
             break;
         }
-        code = t->slot[i];
+        code = trie->slot[i];
     }
 
     *next = p;
@@ -86,15 +86,15 @@ struct code_writer {
     unsigned bits_count;
 };
 
-static inline void write_code(struct code_writer *w, unsigned code, unsigned position)
+static inline void write_code(struct code_writer *writer, unsigned code, unsigned position)
 {
-    w->bits |= code << w->bits_count;
-    w->bits_count += code_width(position);
-    put_le32(w->next, w->bits);
+    writer->bits |= code << writer->bits_count;
+    writer->bits_count += code_width(position);
+    put_le32(writer->next, writer->bits);
 
-    w->next += w->bits_count / 8;
-    w->bits >>= w->bits_count & ~7u;
-    w->bits_count %= 8;
+    writer->next += writer->bits_count / 8;
+    writer->bits >>= writer->bits_count & ~7u;
+    writer->bits_count %= 8;
 }
 
 void lzw_encode(struct str in, struct buf *out)
@@ -104,20 +104,22 @@ void lzw_encode(struct str in, struct buf *out)
     /* At worst each byte takes a code of 12 bits. The rest covers the clear codes, the end code and
      * the four bytes that write_code() stores. */
     buf_reserve(out, in.n + in.n / 2 + in.n / 1024 + 16);
-    struct code_writer w = { .next = out->p + out->n };
+    struct code_writer writer = { .next = out->p + out->n };
     const uint8_t *next = (const uint8_t *)in.p, *end = in.n > 0 ? next + in.n : next;
 
     struct trie trie;
     unsigned position = 1;
     do {
-        write_code(&w, CODE_CLEAR, position);
+        write_code(&writer, CODE_CLEAR, position);
         trie_reset(&trie, (size_t)(end - next));
         for (position = 1; position <= POSITION_MAX && next != end; position++)
-            write_code(&w, trie_match(&trie, &next, end, CODE_END + position), position);
+            write_code(&writer, trie_match(&trie, &next, end, CODE_END + position), position);
     } while (position > POSITION_MAX);
-    write_code(&w, CODE_END, position);
+    write_code(&writer, CODE_END, position);
 
-    out->n = (size_t)(w.next - out->p) + (w.bits_count > 0);
+    out->n = (size_t)(writer.next - out->p);
+    if (writer.bits_count > 0)
+        out->n++;
     out->p[out->n] = '\0';
 }
 
@@ -130,23 +132,23 @@ struct lzw_decoder {
     size_t text_at[POSITION_MAX + 3]; /* by position: offset of its text in the output buffer */
 };
 
-static void decoder_init(struct lzw_decoder *d, size_t limit_bytes)
+static void decoder_init(struct lzw_decoder *decoder, size_t limit_bytes)
 {
-    d->bit = 0;
-    d->position = 1;
-    d->budget_bytes = limit_bytes;
+    decoder->bit = 0;
+    decoder->position = 1;
+    decoder->budget_bytes = limit_bytes;
 }
 
 struct lzw_decoder *lzw_decoder_new(size_t limit_bytes)
 {
-    struct lzw_decoder *d = MEM_NEW(struct lzw_decoder);
-    decoder_init(d, limit_bytes);
-    return d;
+    struct lzw_decoder *decoder = MEM_NEW(struct lzw_decoder);
+    decoder_init(decoder, limit_bytes);
+    return decoder;
 }
 
-void lzw_decoder_free(struct lzw_decoder *d)
+void lzw_decoder_free(struct lzw_decoder *decoder)
 {
-    mem_free(d);
+    mem_free(decoder);
 }
 
 /* Returns the code at a bit offset. The caller has checked that it lies within the input. */
@@ -180,35 +182,36 @@ static inline void copy_entry(struct buf *out, size_t from, size_t length)
     to[length - 1] = text[length - 1];
 }
 
-static enum lzw_result decode_slice(struct lzw_decoder *d, struct str in, size_t slice_bytes,
+/* Implements lzw_decoder_step(), except that it does not terminate the output with a NUL. */
+static enum lzw_result decode_slice(struct lzw_decoder *decoder, struct str in, size_t slice_bytes,
                                     struct buf *out, struct err *err)
 {
     for (const size_t start = out->n; out->n - start < slice_bytes;) {
-        const unsigned position = d->position, width = code_width(position);
-        if (d->bit + width > in.n * 8)
+        const unsigned position = decoder->position, width = code_width(position);
+        if (decoder->bit + width > in.n * 8)
             return failed(err, ERR_INVALID, "unexpected EOF");
-        const unsigned code = read_code(in, d->bit, width);
-        d->bit += width;
+        const unsigned code = read_code(in, decoder->bit, width);
+        decoder->bit += width;
 
         if (code == CODE_END)
             return LZW_DONE;
         if (code == CODE_CLEAR) {
-            d->position = 1;
+            decoder->position = 1;
             continue;
         }
 
         /* An entry reaches from the text of its position to the first byte of the next one. */
-        d->text_at[position] = out->n;
+        decoder->text_at[position] = out->n;
         size_t from = 0, length = 1;
         if (code > CODE_END) {
             const unsigned defined_at = code - CODE_END;
             if (defined_at >= position)
                 return failed(err, ERR_INVALID, "invalid code");
-            from = d->text_at[defined_at];
-            length = d->text_at[defined_at + 1] - from + 1;
+            from = decoder->text_at[defined_at];
+            length = decoder->text_at[defined_at + 1] - from + 1;
         }
 
-        if (length > d->budget_bytes)
+        if (length > decoder->budget_bytes)
             return failed(err, ERR_LIMIT, "decompressed data exceeds the size limit");
         if (out->capacity - out->n <= length + COPY_BYTES)
             buf_reserve(out, length + COPY_BYTES);
@@ -218,17 +221,18 @@ static enum lzw_result decode_slice(struct lzw_decoder *d, struct str in, size_t
         else
             out->p[out->n] = (char)code;
         out->n += length;
-        d->budget_bytes -= length;
-        d->position += position <= POSITION_MAX + 1;
+        decoder->budget_bytes -= length;
+        if (position <= POSITION_MAX + 1)
+            decoder->position++;
     }
     return LZW_MORE;
 }
 
-enum lzw_result lzw_decoder_step(struct lzw_decoder *d, struct str in, size_t slice_bytes,
+enum lzw_result lzw_decoder_step(struct lzw_decoder *decoder, struct str in, size_t slice_bytes,
                                  struct buf *out, struct err *err)
 {
     ASSERT(out->limit_bytes == 0);
-    const enum lzw_result result = decode_slice(d, in, slice_bytes, out, err);
+    const enum lzw_result result = decode_slice(decoder, in, slice_bytes, out, err);
     if (out->p)
         out->p[out->n] = '\0';
     return result;
@@ -236,11 +240,11 @@ enum lzw_result lzw_decoder_step(struct lzw_decoder *d, struct str in, size_t sl
 
 bool lzw_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    struct lzw_decoder d;
-    decoder_init(&d, limit_bytes);
+    struct lzw_decoder decoder;
+    decoder_init(&decoder, limit_bytes);
 
     const size_t before = out->n;
-    if (lzw_decoder_step(&d, in, SIZE_MAX, out, err) == LZW_DONE)
+    if (lzw_decoder_step(&decoder, in, SIZE_MAX, out, err) == LZW_DONE)
         return true;
     buf_truncate(out, before);
     return false;

@@ -27,14 +27,14 @@ enum lzw_result { LZW_MORE, LZW_DONE, LZW_FAILED };
 struct lzw_decoder *lzw_decoder_new(size_t limit_bytes);
 
 /* Frees a decoder. NULL is allowed. */
-void lzw_decoder_free(struct lzw_decoder *d);
+void lzw_decoder_free(struct lzw_decoder *decoder);
 
 /* Continues decoding until at least slice_bytes have been appended (LZW_MORE) or the input ends.
  *
  * Each call must pass the same complete input and the same `out`. The decoder reads its earlier
  * output, so the caller must not change `out` between calls. After LZW_FAILED, `err` is set as by
  * lzw_decode() and `out` holds the partial result. */
-enum lzw_result lzw_decoder_step(struct lzw_decoder *d, struct str in, size_t slice_bytes,
+enum lzw_result lzw_decoder_step(struct lzw_decoder *decoder, struct str in, size_t slice_bytes,
                                  struct buf *out, struct err *err);
 
 #endif

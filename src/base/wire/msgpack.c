@@ -5,7 +5,15 @@
 
 #include "base/mem.h"
 
+/* The first byte of a value. The "fix" ranges hold a small value or length in their low bits. */
 enum {
+    FIXINT_LAST = 0x7F,
+    FIXMAP = 0x80,
+    FIXMAP_LAST = 0x8F,
+    FIXARRAY = 0x90,
+    FIXARRAY_LAST = 0x9F,
+    FIXSTR = 0xA0,
+    FIXSTR_LAST = 0xBF,
     NIL = 0xC0,
     FALSE_ = 0xC2,
     TRUE_ = 0xC3,
@@ -34,6 +42,7 @@ enum {
     ARRAY32,
     MAP16 = 0xDE,
     MAP32,
+    NEGATIVE_FIXINT = 0xE0,
 };
 
 void msgpack_reader_init(struct msgpack_reader *r, struct str text)
@@ -98,12 +107,12 @@ static size_t read_container_header(struct msgpack_reader *r, uint8_t fix, uint8
 
 size_t msgpack_map(struct msgpack_reader *r)
 {
-    return read_container_header(r, 0x80, MAP16, 2);
+    return read_container_header(r, FIXMAP, MAP16, 2);
 }
 
 size_t msgpack_array(struct msgpack_reader *r)
 {
-    return read_container_header(r, 0x90, ARRAY16, 1);
+    return read_container_header(r, FIXARRAY, ARRAY16, 1);
 }
 
 /* Returns true if type is a string or binary format with a length field, and sets its size. */
@@ -132,16 +141,17 @@ bool msgpack_str(struct msgpack_reader *r, struct str *s)
     uint8_t type;
     if (!read_type(r, &type))
         return false;
-    if (type >= 0xA0 && type <= 0xBF)
+    if (type >= FIXSTR && type <= FIXSTR_LAST)
         return read_bytes(r, type & 0x1F, s);
     if (type == NIL) {
         *s = str_of(NULL, 0);
         return true;
     }
 
-    size_t field;
+    size_t length_bytes;
     uint64_t n;
-    return length_field(type, &field) ? read_be(r, field, &n) && read_bytes(r, n, s) : fail(r);
+    return length_field(type, &length_bytes) ? read_be(r, length_bytes, &n) && read_bytes(r, n, s)
+                                             : fail(r);
 }
 
 static int64_t sign_extend(uint64_t v, size_t bytes)
@@ -159,9 +169,9 @@ static bool read_integer(struct msgpack_reader *r, uint64_t *v, bool *negative)
     if (!read_type(r, &type))
         return false;
 
-    if (type <= 0x7F || type >= 0xE0) {
+    if (type <= FIXINT_LAST || type >= NEGATIVE_FIXINT) {
         *v = (uint64_t)(int64_t)(int8_t)type;
-        *negative = type >= 0xE0;
+        *negative = type >= NEGATIVE_FIXINT;
         return true;
     }
 
@@ -181,25 +191,25 @@ static bool read_integer(struct msgpack_reader *r, uint64_t *v, bool *negative)
 
 bool msgpack_u64(struct msgpack_reader *r, uint64_t max, uint64_t *v)
 {
-    uint64_t got;
+    uint64_t bits;
     bool negative;
-    if (!read_integer(r, &got, &negative))
+    if (!read_integer(r, &bits, &negative))
         return false;
-    if (negative || got > max)
+    if (negative || bits > max)
         return fail(r);
-    *v = got;
+    *v = bits;
     return true;
 }
 
 bool msgpack_i64(struct msgpack_reader *r, int64_t *v)
 {
-    uint64_t got;
+    uint64_t bits;
     bool negative;
-    if (!read_integer(r, &got, &negative))
+    if (!read_integer(r, &bits, &negative))
         return false;
-    if (!negative && got > INT64_MAX)
+    if (!negative && bits > INT64_MAX)
         return fail(r);
-    *v = (int64_t)got;
+    *v = (int64_t)bits;
     return true;
 }
 
@@ -218,15 +228,16 @@ bool msgpack_bool(struct msgpack_reader *r, bool *v)
  * containers and invalid types. */
 static bool scalar_bytes(struct msgpack_reader *r, uint8_t type, uint64_t *n)
 {
-    size_t field;
+    size_t length_bytes;
     *n = 0;
-    if (type <= 0x7F || type >= 0xE0 || type == NIL || type == FALSE_ || type == TRUE_)
+    if (type <= FIXINT_LAST || type >= NEGATIVE_FIXINT || type == NIL || type == FALSE_ ||
+        type == TRUE_)
         return true;
 
-    if (type >= 0xA0 && type <= 0xBF)
+    if (type >= FIXSTR && type <= FIXSTR_LAST)
         *n = type & 0x1F;
-    else if (length_field(type, &field))
-        return read_be(r, field, n);
+    else if (length_field(type, &length_bytes))
+        return read_be(r, length_bytes, n);
     else if (type >= EXT8 && type <= EXT32) {
         if (!read_be(r, (size_t)1 << (type - EXT8), n))
             return false;
@@ -246,12 +257,12 @@ static bool scalar_bytes(struct msgpack_reader *r, uint8_t type, uint64_t *n)
 
 static bool is_container(uint8_t type)
 {
-    return (type >= 0x80 && type <= 0x9F) || (type >= ARRAY16 && type <= MAP32);
+    return (type >= FIXMAP && type <= FIXARRAY_LAST) || (type >= ARRAY16 && type <= MAP32);
 }
 
 static bool is_map(uint8_t type)
 {
-    return (type >= 0x80 && type <= 0x8F) || type == MAP16 || type == MAP32;
+    return (type >= FIXMAP && type <= FIXMAP_LAST) || type == MAP16 || type == MAP32;
 }
 
 bool msgpack_skip(struct msgpack_reader *r)
@@ -270,7 +281,8 @@ bool msgpack_skip(struct msgpack_reader *r)
             return fail(r);
         uint8_t type = (uint8_t)r->rest.p[0];
         if (is_container(type)) {
-            if (++depth == MSGPACK_DEPTH_MAX)
+            depth++;
+            if (depth == MSGPACK_DEPTH_MAX)
                 return fail(r);
             left[depth] = is_map(type) ? 2 * msgpack_map(r) : msgpack_array(r);
             if (r->failed)
@@ -309,7 +321,7 @@ static void write_wide(struct buf *b, unsigned wide, uint32_t n)
 void msgpack_write_map(struct buf *b, uint32_t pairs)
 {
     if (pairs < 16)
-        write_type(b, 0x80 | pairs);
+        write_type(b, FIXMAP | pairs);
     else
         write_wide(b, MAP16, pairs);
 }
@@ -317,7 +329,7 @@ void msgpack_write_map(struct buf *b, uint32_t pairs)
 void msgpack_write_str(struct buf *b, struct str s)
 {
     if (s.n < 32)
-        write_type(b, 0xA0 | (unsigned)s.n);
+        write_type(b, FIXSTR | (unsigned)s.n);
     else
         write_wide(b, RAW16, u32_from_size(s.n));
     buf_str(b, s);
@@ -325,7 +337,7 @@ void msgpack_write_str(struct buf *b, struct str s)
 
 void msgpack_write_u64(struct buf *b, uint64_t v)
 {
-    if (v <= 0x7F) {
+    if (v <= FIXINT_LAST) {
         write_type(b, (unsigned)v);
     } else if (v <= UINT8_MAX) {
         write_type(b, UINT8);

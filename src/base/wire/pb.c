@@ -38,37 +38,37 @@ static inline bool read_varint(struct str *s, uint64_t *v)
     return uvarint_take(s, v);
 }
 
-/* Reads a tag and its value. For a group, reads only the tag. */
-static bool read_field(struct pb_reader *r, struct pb_field *f)
+/* Reads a tag, which is the field number above three bits of wire type, and its value. For a group, reads only the tag. */
+static bool read_field(struct pb_reader *r, struct pb_field *field)
 {
     uint64_t tag, length;
     if (!read_varint(&r->rest, &tag) || tag >> 3 == 0 || tag >> 3 > FIELD_MAX)
         return fail(r);
 
-    f->number = (uint32_t)(tag >> 3);
-    f->type = (enum pb_type)(tag & 7);
-    f->value = 0;
-    f->bytes = STR_EMPTY;
+    field->number = (uint32_t)(tag >> 3);
+    field->type = (enum pb_type)(tag & 7);
+    field->value = 0;
+    field->bytes = STR_EMPTY;
 
     switch ((unsigned)(tag & 7)) {
     case PB_VARINT:
-        return read_varint(&r->rest, &f->value) || fail(r);
+        return read_varint(&r->rest, &field->value) || fail(r);
     case PB_I64:
         if (r->rest.n < 8)
             return fail(r);
-        f->value = get_le64(r->rest.p);
+        field->value = get_le64(r->rest.p);
         r->rest = str_from(r->rest, 8);
         return true;
     case PB_I32:
         if (r->rest.n < 4)
             return fail(r);
-        f->value = get_le32(r->rest.p);
+        field->value = get_le32(r->rest.p);
         r->rest = str_from(r->rest, 4);
         return true;
     case PB_LEN:
         if (!read_varint(&r->rest, &length) || length > r->rest.n)
             return fail(r);
-        f->bytes = str_of(r->rest.p, (size_t)length);
+        field->bytes = str_of(r->rest.p, (size_t)length);
         r->rest = str_from(r->rest, (size_t)length);
         return true;
     case PB_GROUP:
@@ -85,30 +85,32 @@ static bool skip_group(struct pb_reader *r, uint32_t number)
     uint32_t open[GROUP_DEPTH_MAX] = { number };
     int depth = 1;
     while (depth > 0) {
-        struct pb_field f;
-        if (!read_field(r, &f))
+        struct pb_field field;
+        if (!read_field(r, &field))
             return false;
-        if (f.type == PB_GROUP) {
+        if (field.type == PB_GROUP) {
             if (depth == GROUP_DEPTH_MAX)
                 return fail(r);
-            open[depth++] = f.number;
-        } else if (f.type == PB_GROUP_END && open[--depth] != f.number) {
-            return fail(r);
+            open[depth++] = field.number;
+        } else if (field.type == PB_GROUP_END) {
+            depth--;
+            if (open[depth] != field.number)
+                return fail(r);
         }
     }
     return true;
 }
 
-bool pb_next_any(struct pb_reader *r, struct pb_field *f)
+bool pb_next_any(struct pb_reader *r, struct pb_field *field)
 {
     while (!r->failed && r->rest.n > 0) {
-        if (!read_field(r, f))
+        if (!read_field(r, field))
             return false;
-        if (f->type == PB_GROUP_END)
+        if (field->type == PB_GROUP_END)
             return fail(r);
-        if (f->type != PB_GROUP)
+        if (field->type != PB_GROUP)
             return true;
-        if (!skip_group(r, f->number))
+        if (!skip_group(r, field->number))
             return false;
     }
     return false;
@@ -117,30 +119,31 @@ bool pb_next_any(struct pb_reader *r, struct pb_field *f)
 bool pb_last_fields(struct str message, struct pb_field *v, size_t n)
 {
     struct pb_reader r;
-    struct pb_field f;
+    struct pb_field field;
     for (size_t i = 0; i < n; i++)
         v[i] = (struct pb_field){ .bytes = STR_EMPTY };
     pb_reader_init(&r, message);
-    while (pb_next(&r, &f))
-        if (f.number < n)
-            v[f.number] = f;
+    while (pb_next(&r, &field))
+        if (field.number < n)
+            v[field.number] = field;
     return !r.failed;
 }
 
 size_t pb_count(struct str message, uint32_t number)
 {
     struct pb_reader r;
-    struct pb_field f;
+    struct pb_field field;
     size_t n = 0;
     pb_reader_init(&r, message);
-    while (pb_next(&r, &f))
-        n += f.number == number;
+    while (pb_next(&r, &field))
+        if (field.number == number)
+            n++;
     return n;
 }
 
-double pb_f64(const struct pb_field *f)
+double pb_f64(const struct pb_field *field)
 {
-    return f64_from_bits(f->value);
+    return f64_from_bits(field->value);
 }
 
 bool pb_packed_varint(struct str *packed, uint64_t *v, bool *failed)

@@ -44,40 +44,40 @@ struct pb_field {
 void pb_reader_init(struct pb_reader *r, struct str message);
 
 /* The general case of pb_next(), which is not inlined. */
-bool pb_next_any(struct pb_reader *r, struct pb_field *f);
+bool pb_next_any(struct pb_reader *r, struct pb_field *field);
 
 /* Reads the next field. Returns false at the end, or with r->failed set if the message is
  * malformed. Short strings and 64-bit values with field numbers below 16 are decoded inline. */
-static inline bool pb_next(struct pb_reader *r, struct pb_field *f)
+static inline bool pb_next(struct pb_reader *r, struct pb_field *field)
 {
     const uint8_t *p = (const uint8_t *)r->rest.p;
     size_t n = r->rest.n;
     if (n >= 2 && p[0] >= 8 && p[0] < 0x80) {
-        f->number = p[0] >> 3;
-        f->type = (enum pb_type)(p[0] & 7);
-        if (f->type == PB_LEN && p[1] < 0x80 && p[1] <= n - 2) {
-            f->value = 0;
-            f->bytes = str_of(r->rest.p + 2, p[1]);
+        field->number = p[0] >> 3;
+        field->type = (enum pb_type)(p[0] & 7);
+        if (field->type == PB_LEN && p[1] < 0x80 && p[1] <= n - 2) {
+            field->value = 0;
+            field->bytes = str_of(r->rest.p + 2, p[1]);
             r->rest = str_of(r->rest.p + 2 + p[1], n - 2 - p[1]);
             return true;
         }
-        if (f->type == PB_I64 && n >= 9) {
-            f->value = get_le64(p + 1);
-            f->bytes = STR_EMPTY;
+        if (field->type == PB_I64 && n >= 9) {
+            field->value = get_le64(p + 1);
+            field->bytes = STR_EMPTY;
             r->rest = str_of(r->rest.p + 9, n - 9);
             return true;
         }
     }
-    return pb_next_any(r, f);
+    return pb_next_any(r, field);
 }
 
 /* Skips to the next length-delimited field with this number. Returns false if there is none. */
 static inline bool pb_next_bytes(struct pb_reader *r, uint32_t number, struct str *bytes)
 {
-    struct pb_field f;
-    while (pb_next(r, &f))
-        if (f.number == number && f.type == PB_LEN) {
-            *bytes = f.bytes;
+    struct pb_field field;
+    while (pb_next(r, &field))
+        if (field.number == number && field.type == PB_LEN) {
+            *bytes = field.bytes;
             return true;
         }
     return false;
@@ -92,29 +92,29 @@ bool pb_last_fields(struct str message, struct pb_field *v, size_t n);
 size_t pb_count(struct str message, uint32_t number);
 
 /* These accessors interpret a field according to its declared type. */
-static inline uint64_t pb_u64(const struct pb_field *f)
+static inline uint64_t pb_u64(const struct pb_field *field)
 {
-    return f->value;
+    return field->value;
 }
 
 /* For int64, int32 and enum fields, which use two's complement. */
-static inline int64_t pb_i64(const struct pb_field *f)
+static inline int64_t pb_i64(const struct pb_field *field)
 {
-    return (int64_t)f->value;
+    return (int64_t)field->value;
 }
 
 /* For sint64 and sint32 fields, which use zigzag encoding. */
-static inline int64_t pb_s64(const struct pb_field *f)
+static inline int64_t pb_s64(const struct pb_field *field)
 {
-    return (int64_t)(f->value >> 1) ^ -(int64_t)(f->value & 1);
+    return (int64_t)(field->value >> 1) ^ -(int64_t)(field->value & 1);
 }
 
-static inline bool pb_bool(const struct pb_field *f)
+static inline bool pb_bool(const struct pb_field *field)
 {
-    return f->value != 0;
+    return field->value != 0;
 }
 
-double pb_f64(const struct pb_field *f);
+double pb_f64(const struct pb_field *field);
 
 /* Consume one element of a packed repeated field. Return false at the end, and also set *failed if
  * the element is truncated. */

@@ -1,23 +1,25 @@
 /* Converts between google.protobuf.Timestamp and struct wire_time. */
 #include "base/wire/pb_time.h"
 
+#include "base/minmax.h"
+
 static const int64_t SECONDS_MIN = -62135596800; /* 0001-01-01 */
 static const int64_t SECONDS_MAX = 253402300799; /* 9999-12-31T23:59:59 */
 
 bool pb_read_time(struct str message, struct wire_time *t)
 {
     struct pb_reader r;
-    struct pb_field f;
-    int64_t s = 0, ns = 0;
+    struct pb_field field;
+    int64_t seconds = 0, ns = 0;
 
     pb_reader_init(&r, message);
-    while (pb_next(&r, &f)) {
-        if (f.type != PB_VARINT)
+    while (pb_next(&r, &field)) {
+        if (field.type != PB_VARINT)
             continue;
-        if (f.number == 1)
-            s = pb_i64(&f);
-        else if (f.number == 2)
-            ns = (int32_t)pb_i64(&f);
+        if (field.number == 1)
+            seconds = pb_i64(&field);
+        else if (field.number == 2)
+            ns = (int32_t)pb_i64(&field);
     }
     if (r.failed)
         return false;
@@ -26,10 +28,13 @@ bool pb_read_time(struct str message, struct wire_time *t)
 
     /* Clamp before adding the carry of at most three seconds, so that the sum cannot overflow. Then
      * clamp again, since the carry may leave the range. */
-    s = (s < SECONDS_MIN ? SECONDS_MIN : s > SECONDS_MAX ? SECONDS_MAX : s) + part.s;
-    *t = s < SECONDS_MIN   ? (struct wire_time){ SECONDS_MIN, 0 }
-         : s > SECONDS_MAX ? (struct wire_time){ SECONDS_MAX, 999999999 }
-                           : (struct wire_time){ s, part.ns };
+    seconds = min_i64(max_i64(seconds, SECONDS_MIN), SECONDS_MAX) + part.s;
+    if (seconds < SECONDS_MIN)
+        *t = (struct wire_time){ SECONDS_MIN, 0 };
+    else if (seconds > SECONDS_MAX)
+        *t = (struct wire_time){ SECONDS_MAX, 999999999 };
+    else
+        *t = (struct wire_time){ seconds, part.ns };
     return true;
 }
 

@@ -2,10 +2,12 @@
  * contain only the 64th bit. */
 #include "base/wire/varint.h"
 
+#include "base/minmax.h"
+
 size_t uvarint_read(struct str s, uint64_t *v)
 {
     uint64_t sum = 0;
-    size_t n = s.n < VARINT_BYTES_MAX ? s.n : VARINT_BYTES_MAX;
+    size_t n = min_size(s.n, VARINT_BYTES_MAX);
     for (size_t i = 0; i < n; i++) {
         uint8_t c = (uint8_t)s.p[i];
         if (c < 0x80) {
@@ -22,8 +24,10 @@ size_t uvarint_read(struct str s, uint64_t *v)
 bool uvarint_take(struct str *s, uint64_t *v)
 {
     size_t n = uvarint_read(*s, v);
-    *s = n ? str_from(*s, n) : *s;
-    return n != 0;
+    if (n == 0)
+        return false;
+    *s = str_from(*s, n);
+    return true;
 }
 
 bool varint_take(struct str *s, int64_t *v)

@@ -3,7 +3,7 @@
 #include "base/wire/zstd.h"
 
 #include "base/mem.h"
-#include "base/wire/unpack.h"
+#include "base/wire/decompress.h"
 
 #include <pthread.h>
 #include <zstd.h>
@@ -11,8 +11,8 @@
 enum { OUTPUT_STEP_BYTES = 8 * 1024 };
 
 struct contexts {
-    ZSTD_CCtx *c;
-    struct unpacker *d;
+    ZSTD_CCtx *compression;
+    struct decompressor *decompressor;
 };
 
 static pthread_key_t contexts_key;
@@ -21,8 +21,8 @@ static pthread_once_t contexts_once = PTHREAD_ONCE_INIT;
 static void contexts_free(void *p)
 {
     struct contexts *contexts = p;
-    ZSTD_freeCCtx(contexts->c);
-    unpacker_free(contexts->d);
+    ZSTD_freeCCtx(contexts->compression);
+    decompressor_free(contexts->decompressor);
     mem_free(contexts);
 }
 
@@ -38,9 +38,9 @@ static struct contexts *contexts_of_thread(void)
     struct contexts *contexts = pthread_getspecific(contexts_key);
     if (!contexts) {
         contexts = MEM_NEW(struct contexts);
-        contexts->c = ZSTD_createCCtx();
-        contexts->d = unpacker_new();
-        ASSERT(contexts->c);
+        contexts->compression = ZSTD_createCCtx();
+        contexts->decompressor = decompressor_new();
+        ASSERT(contexts->compression);
         int rc = pthread_setspecific(contexts_key, contexts);
         ASSERT(rc == 0);
     }
@@ -51,8 +51,8 @@ void zstd_encode(struct str in, int level, struct buf *out)
 {
     size_t bound = ZSTD_compressBound(in.n);
     buf_reserve(out, bound);
-    size_t n =
-        ZSTD_compressCCtx(contexts_of_thread()->c, out->p + out->n, bound, in.p, in.n, level);
+    size_t n = ZSTD_compressCCtx(contexts_of_thread()->compression, out->p + out->n, bound, in.p,
+                                 in.n, level);
     ASSERT(!ZSTD_isError(n));
     out->n += n;
     out->p[out->n] = 0;
@@ -60,41 +60,43 @@ void zstd_encode(struct str in, int level, struct buf *out)
 
 bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    struct unpacker *u = contexts_of_thread()->d;
-    unpacker_begin(u, PACKING_ZSTD, in, limit_bytes);
-    return unpacker_step(u, SIZE_MAX, out, err) == UNPACK_DONE;
+    struct decompressor *decompressor = contexts_of_thread()->decompressor;
+    decompressor_begin(decompressor, DECOMPRESS_ZSTD, in, limit_bytes);
+    return decompressor_step(decompressor, SIZE_MAX, out, err) == DECOMPRESS_DONE;
 }
 
-struct zstd_packer {
-    ZSTD_CCtx *c;
+struct zstd_compressor {
+    ZSTD_CCtx *compression;
 };
 
-struct zstd_packer *zstd_packer_new(int level)
+struct zstd_compressor *zstd_compressor_new(int level)
 {
-    struct zstd_packer *z = MEM_NEW(struct zstd_packer);
-    z->c = ZSTD_createCCtx();
-    ASSERT(z->c);
-    ZSTD_CCtx_setParameter(z->c, ZSTD_c_compressionLevel, level);
-    return z;
+    struct zstd_compressor *compressor = MEM_NEW(struct zstd_compressor);
+    compressor->compression = ZSTD_createCCtx();
+    ASSERT(compressor->compression);
+    ZSTD_CCtx_setParameter(compressor->compression, ZSTD_c_compressionLevel, level);
+    return compressor;
 }
 
-void zstd_packer_write(struct zstd_packer *z, struct str in, bool last, struct buf *out)
+void zstd_compressor_write(struct zstd_compressor *compressor, struct str in, bool last,
+                           struct buf *out)
 {
     ZSTD_inBuffer from = { in.p, in.n, 0 };
     size_t left;
     do {
         buf_reserve(out, OUTPUT_STEP_BYTES);
         ZSTD_outBuffer to = { out->p + out->n, OUTPUT_STEP_BYTES, 0 };
-        left = ZSTD_compressStream2(z->c, &to, &from, last ? ZSTD_e_end : ZSTD_e_flush);
+        left = ZSTD_compressStream2(compressor->compression, &to, &from,
+                                    last ? ZSTD_e_end : ZSTD_e_flush);
         ASSERT(!ZSTD_isError(left));
         out->n += to.pos;
         out->p[out->n] = 0;
     } while (left > 0 || from.pos < from.size);
 }
 
-void zstd_packer_free(struct zstd_packer *z)
+void zstd_compressor_free(struct zstd_compressor *compressor)
 {
-    if (z)
-        ZSTD_freeCCtx(z->c);
-    mem_free(z);
+    if (compressor)
+        ZSTD_freeCCtx(compressor->compression);
+    mem_free(compressor);
 }

@@ -15,12 +15,13 @@ void zstd_encode(struct str in, int level, struct buf *out);
 MUST_CHECK bool zstd_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err);
 
 /* A streaming compressor for one frame. It must be used by one thread at a time. */
-struct zstd_packer;
-struct zstd_packer *zstd_packer_new(int level);
+struct zstd_compressor;
+struct zstd_compressor *zstd_compressor_new(int level);
 
 /* Compresses `in` and flushes all of it to out. `last` ends the frame. */
-void zstd_packer_write(struct zstd_packer *z, struct str in, bool last, struct buf *out);
+void zstd_compressor_write(struct zstd_compressor *compressor, struct str in, bool last,
+                           struct buf *out);
 
-void zstd_packer_free(struct zstd_packer *z);
+void zstd_compressor_free(struct zstd_compressor *compressor);
 
 #endif

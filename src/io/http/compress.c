@@ -20,36 +20,37 @@ static const struct str codings[CODINGS] = { STR_INIT("gzip"), STR_INIT("deflate
 
 struct compressor { /* Exactly one member is set. */
     struct deflater *deflater;
-    struct zstd_packer *zstd;
+    struct zstd_compressor *zstd;
 };
 
-static struct compressor compressor_new(enum coding c)
+static struct compressor compressor_new(enum coding coding)
 {
-    if (c == ZSTD)
-        return (struct compressor){ .zstd = zstd_packer_new(LEVEL) };
-    return (struct compressor){ .deflater =
-                                    deflater_new(c == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
+    if (coding == ZSTD)
+        return (struct compressor){ .zstd = zstd_compressor_new(LEVEL) };
+    return (struct compressor){ .deflater = deflater_new(
+                                    coding == GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, LEVEL) };
 }
 
-static void compressor_write(struct compressor p, struct str in, bool last, struct buf *out)
+static void compressor_write(struct compressor compressor, struct str in, bool last,
+                             struct buf *out)
 {
-    if (p.zstd)
-        zstd_packer_write(p.zstd, in, last, out);
+    if (compressor.zstd)
+        zstd_compressor_write(compressor.zstd, in, last, out);
     else
-        deflater_write(p.deflater, in, last, out);
+        deflater_write(compressor.deflater, in, last, out);
 }
 
-static void compressor_free(struct compressor p)
+static void compressor_free(struct compressor compressor)
 {
-    if (p.zstd)
-        zstd_packer_free(p.zstd);
+    if (compressor.zstd)
+        zstd_compressor_free(compressor.zstd);
     else
-        deflater_free(p.deflater);
+        deflater_free(compressor.deflater);
 }
 
 /* Wraps a streamed body. It is allocated in the request's arena. */
 struct compressed_body {
-    struct compressor packer;
+    struct compressor compressor;
     struct buf plain;
     http_body_pull *pull;
     void *pull_arg;
@@ -60,35 +61,38 @@ struct compressed_body {
  * take megabytes of input and would delay the worker's other connections. */
 static bool pull_compressed(void *arg, struct buf *out, bool *done)
 {
-    struct compressed_body *b = arg;
-    buf_reset(&b->plain);
-    for (size_t before = SIZE_MAX; !*done && b->plain.n < SLICE_BYTES && b->plain.n != before;) {
-        before = b->plain.n; /* A producer adds nothing once it considers the chunk full. */
-        if (!b->pull(b->pull_arg, &b->plain, done))
+    struct compressed_body *body = arg;
+    buf_reset(&body->plain);
+    while (!*done && body->plain.n < SLICE_BYTES) {
+        const size_t before = body->plain.n;
+        if (!body->pull(body->pull_arg, &body->plain, done))
             return false;
+        if (body->plain.n == before)
+            break; /* A producer adds nothing once it considers the chunk full. */
     }
-    compressor_write(b->packer, buf_view(&b->plain), *done, out);
+    compressor_write(body->compressor, buf_view(&body->plain), *done, out);
     return true;
 }
 
 static void end_compressed(void *arg)
 {
-    struct compressed_body *b = arg;
-    compressor_free(b->packer);
-    buf_deinit(&b->plain);
-    if (b->pull_end)
-        b->pull_end(b->pull_arg);
+    struct compressed_body *body = arg;
+    compressor_free(body->compressor);
+    buf_deinit(&body->plain);
+    if (body->pull_end)
+        body->pull_end(body->pull_arg);
 }
 
+/* Returns the first supported coding of an Accept-Encoding header, or CODINGS if there is none. */
 static enum coding choose_coding(struct str accepted)
 {
-    struct str rest = accepted, one;
-    while (str_split(&rest, ',', &one)) {
-        struct str name = str_trim(str_sub(one, 0, str_find_byte(one, ';')));
-        for (enum coding c = 0; c < CODINGS; c++)
-            if (str_eq_nocase(name, codings[c]) &&
-                http_accept_encoding_quality(accepted, codings[c]) > 0)
-                return c;
+    struct str rest = accepted, item;
+    while (str_split(&rest, ',', &item)) {
+        struct str name = str_trim(str_sub(item, 0, str_find_byte(item, ';')));
+        for (enum coding coding = 0; coding < CODINGS; coding++)
+            if (str_eq_nocase(name, codings[coding]) &&
+                http_accept_encoding_quality(accepted, codings[coding]) > 0)
+                return coding;
     }
     return CODINGS;
 }
@@ -112,9 +116,9 @@ static void vary_by_encoding(struct http_response *res)
         struct http_header *h = &res->headers[i];
         if (!str_eq(h->name, STR("Vary")))
             continue;
-        struct str own = h->value;
+        struct str displaced = h->value;
         h->value = value;
-        value = own;
+        value = displaced;
     }
     http_response_header(res, STR("Vary"), value);
 }
@@ -122,24 +126,27 @@ static void vary_by_encoding(struct http_response *res)
 size_t http_response_compress(const struct http_request *req, struct http_response *res)
 {
     vary_by_encoding(res);
-    enum coding c = choose_coding(http_request_header(req, STR("Accept-Encoding")));
-    if (c == CODINGS || !is_compressible(res))
+    enum coding coding = choose_coding(http_request_header(req, STR("Accept-Encoding")));
+    if (coding == CODINGS || !is_compressible(res))
         return 0;
 
-    http_response_header(res, STR("Content-Encoding"), codings[c]);
-    struct compressor packer = compressor_new(c);
+    http_response_header(res, STR("Content-Encoding"), codings[coding]);
+    struct compressor compressor = compressor_new(coding);
     if (res->pull) {
-        struct compressed_body *b = ARENA_NEW(req->arena, struct compressed_body);
-        *b = (struct compressed_body){ packer, { 0 }, res->pull, res->pull_arg, res->pull_end };
+        struct compressed_body *body = ARENA_NEW(req->arena, struct compressed_body);
+        *body = (struct compressed_body){ .compressor = compressor,
+                                          .pull = res->pull,
+                                          .pull_arg = res->pull_arg,
+                                          .pull_end = res->pull_end };
         res->pull = pull_compressed;
-        res->pull_arg = b;
+        res->pull_arg = body;
         res->pull_end = end_compressed;
-        return c == ZSTD ? ZSTD_STATE_BYTES : DEFLATE_STATE_BYTES;
+        return coding == ZSTD ? ZSTD_STATE_BYTES : DEFLATE_STATE_BYTES;
     }
 
     struct buf compressed = { 0 };
-    compressor_write(packer, buf_view(&res->body), true, &compressed);
-    compressor_free(packer);
+    compressor_write(compressor, buf_view(&res->body), true, &compressed);
+    compressor_free(compressor);
     buf_deinit(&res->body);
     res->body = compressed;
     return 0;

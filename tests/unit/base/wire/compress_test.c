@@ -8,9 +8,9 @@
 
 #include "base/mem.h"
 #include "base/rng.h"
+#include "base/wire/decompress.h"
 #include "base/wire/gzip.h"
 #include "base/wire/snappy.h"
-#include "base/wire/unpack.h"
 #include "base/wire/zstd.h"
 #include "lib/alloc_count.h"
 #include "lib/zlib_decode.h"
@@ -34,14 +34,14 @@ static void encode_deflate(struct str in, struct buf *out)
 
 static bool sliced_gzip_decode(struct str in, size_t limit_bytes, struct buf *out, struct err *err)
 {
-    struct unpacker *u = unpacker_new_sliced();
-    enum unpack_state state;
-    unpacker_begin(u, PACKING_GZIP, in, limit_bytes);
+    struct decompressor *u = decompressor_new_sliced();
+    enum decompress_state state;
+    decompressor_begin(u, DECOMPRESS_GZIP, in, limit_bytes);
     do
-        state = unpacker_step(u, 1, out, err);
-    while (state == UNPACK_MORE);
-    unpacker_free(u);
-    return state == UNPACK_DONE;
+        state = decompressor_step(u, 1, out, err);
+    while (state == DECOMPRESS_MORE);
+    decompressor_free(u);
+    return state == DECOMPRESS_DONE;
 }
 
 static const struct codec {
@@ -259,18 +259,18 @@ static void gzip_member_is_checked_from_header_to_trailer(void **state)
 static void empty_deflate_blocks_end_a_slice_early(void **state)
 {
     (void)state;
-    struct unpacker *u = unpacker_new_sliced();
+    struct decompressor *u = decompressor_new_sliced();
     struct buf packed = { 0 }, out = { 0 };
     struct err err;
     buf_str(&packed, STR("\x1f\x8b\x08\0\0\0\0\0\0\0"));
     while (packed.n < 100000)
         buf_str(&packed, STR("\x02\x08\x20\x80\x00")); /* Four empty blocks with fixed codes. */
 
-    unpacker_begin(u, PACKING_GZIP, buf_view(&packed), 100);
-    assert_int_equal(unpacker_step(u, 1 << 20, &out, &err), UNPACK_MORE);
-    assert_int_equal(unpacker_step(u, SIZE_MAX, &out, &err), UNPACK_FAILED);
+    decompressor_begin(u, DECOMPRESS_GZIP, buf_view(&packed), 100);
+    assert_int_equal(decompressor_step(u, 1 << 20, &out, &err), DECOMPRESS_MORE);
+    assert_int_equal(decompressor_step(u, SIZE_MAX, &out, &err), DECOMPRESS_FAILED);
     assert_string_equal(err.text, "gzip: unexpected EOF");
-    unpacker_free(u);
+    decompressor_free(u);
     buf_deinit(&packed);
     buf_deinit(&out);
 }
@@ -287,46 +287,46 @@ static struct buf used_buffer(void)
 static void compressor_flushes_each_write_and_decodes_in_slices(void **state)
 {
     (void)state;
-    struct unpacker *u = unpacker_new_sliced();
+    struct decompressor *u = decompressor_new_sliced();
     struct buf text = { 0 };
     struct rng rng;
     struct err err;
     rng_seed(&rng, 4);
     fill(&rng, &text, 20000, 256);
     buf_fill(&text, 'y', 300000);
-    for (enum packing packing = PACKING_GZIP; packing <= PACKING_ZSTD; packing++) {
-        struct zstd_packer *z = packing == PACKING_ZSTD ? zstd_packer_new(1) : NULL;
+    for (enum decompress_format format = DECOMPRESS_GZIP; format <= DECOMPRESS_ZSTD; format++) {
+        struct zstd_compressor *z = format == DECOMPRESS_ZSTD ? zstd_compressor_new(1) : NULL;
         struct deflater *d =
-            z ? NULL : deflater_new(packing == PACKING_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, 1);
+            z ? NULL : deflater_new(format == DECOMPRESS_GZIP ? DEFLATE_GZIP : DEFLATE_ZLIB, 1);
         struct buf packed = used_buffer(), out = used_buffer();
         for (int last = 0; last < 2; last++) {
             const struct str piece =
                 last ? str_from(buf_view(&text), 20000) : str_sub(buf_view(&text), 0, 20000);
             if (z)
-                zstd_packer_write(z, piece, last, &packed);
+                zstd_compressor_write(z, piece, last, &packed);
             else
                 deflater_write(d, piece, last, &packed);
             assert_int_equal(packed.p[packed.n], 0);
             buf_reset(&out);
-            unpacker_begin(u, packing, buf_view(&packed), text.n);
-            assert_int_equal(unpacker_step(u, 0, &out, &err), UNPACK_MORE);
+            decompressor_begin(u, format, buf_view(&packed), text.n);
+            assert_int_equal(decompressor_step(u, 0, &out, &err), DECOMPRESS_MORE);
             assert_int_equal(out.n, 0);
-            assert_int_equal(unpacker_step(u, 1, &out, &err), UNPACK_MORE);
+            assert_int_equal(decompressor_step(u, 1, &out, &err), DECOMPRESS_MORE);
             assert_int_equal(out.n, last ? 128 << 10 : 20000);
         }
-        assert_int_equal(unpacker_step(u, SIZE_MAX, &out, &err), UNPACK_DONE);
+        assert_int_equal(decompressor_step(u, SIZE_MAX, &out, &err), DECOMPRESS_DONE);
         assert_true(str_eq(buf_view(&out), buf_view(&text)) && out.p[out.n] == 0);
         buf_c(&packed, "what follows the end");
-        unpacker_begin(u, packing, buf_view(&packed), text.n);
-        assert_int_equal(unpacker_step(u, SIZE_MAX, &out, &err),
-                         packing == PACKING_ZLIB ? UNPACK_DONE : UNPACK_FAILED);
-        zstd_packer_free(z);
+        decompressor_begin(u, format, buf_view(&packed), text.n);
+        assert_int_equal(decompressor_step(u, SIZE_MAX, &out, &err),
+                         format == DECOMPRESS_ZLIB ? DECOMPRESS_DONE : DECOMPRESS_FAILED);
+        zstd_compressor_free(z);
         deflater_free(d);
         buf_deinit(&packed);
         buf_deinit(&out);
     }
-    unpacker_free(u);
-    unpacker_free(NULL);
+    decompressor_free(u);
+    decompressor_free(NULL);
     buf_deinit(&text);
 }
 
@@ -353,9 +353,9 @@ static void streaming_compressor_uses_its_compression_level(void **state)
     rng_seed(&rng, 5);
     fill(&rng, &text, 20000, 16);
     for (int fast = 0; fast < 2; fast++) {
-        struct zstd_packer *z = zstd_packer_new(fast ? -5 : 1);
-        zstd_packer_write(z, buf_view(&text), true, &packed[fast]);
-        zstd_packer_free(z);
+        struct zstd_compressor *z = zstd_compressor_new(fast ? -5 : 1);
+        zstd_compressor_write(z, buf_view(&text), true, &packed[fast]);
+        zstd_compressor_free(z);
     }
     assert_true(packed[0].n < packed[1].n);
     buf_deinit(&packed[0]);
