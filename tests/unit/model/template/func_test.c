@@ -117,16 +117,16 @@ static void template_humanize_functions_format_numbers(void **state)
         { "{{ humanizeDuration 90000 }}|{{ humanizeDuration -61 }}|{{ humanizeDuration 0.0015 "
           "}}|{{ humanizeDuration \"1.25\" }}",
           "1d 1h 0m 0s|-1m 1s|1.5ms|1.25s", NULL },
-        { "{{ humanizeDuration \"one\" }}", NULL,
-          "strconv.ParseFloat: parsing \"one\": invalid syntax" },
+        { "{{ humanizeDuration \"soon\" }}", NULL,
+          "strconv.ParseFloat: parsing \"soon\": invalid syntax" },
     };
     CHECK_TEXTS(rows, &run);
     static const struct rendering prometheus[] = {
-        { "{{ humanize 1234567 }}|{{ humanize 0.0012 }}|{{ humanize1024 1536 }}|{{ "
+        { "{{ humanize 48276190 }}|{{ humanize 0.0012 }}|{{ humanize1024 1536 }}|{{ "
           "humanizePercentage 0.12345 }}",
-          "1.235M|1.2m|1.5ki|12.35%", NULL },
+          "48.28M|1.2m|1.5ki|12.35%", NULL },
         { "{{ (toTime 5400).Unix | humanizeDuration }}", "1h 30m 0s", NULL },
-        { "{{ humanizeTimestamp 1435065584.128 }}", "2015-06-23 13:19:44.128 +0000 UTC", NULL },
+        { "{{ humanizeTimestamp 1709218367.375 }}", "2024-02-29 14:52:47.375 +0000 UTC", NULL },
         { "{{ toDuration 1.5 }} {{ now }} {{ parseDuration \"1m30s\" }}",
           "1.5s 1.7000000005e+09 90", NULL },
     };
