@@ -273,11 +273,11 @@ static bool alerts_with(struct tval_call *c, const struct tval *self, struct str
 {
     const struct render_alert *const *all = self->v.ref.p;
     struct buf b;
-    call_buf(c, &b);
+    tval_call_buf(c, &b);
     for (size_t i = 0; i < self->v.ref.n; i++)
         if (str_eq(all[i]->status, status))
             buf_append(&b, &all[i], sizeof(struct render_alert *));
-    return call_list_result(c, &b, &alert_list_class, out, err);
+    return tval_call_list_result(c, &b, &alert_list_class, out, err);
 }
 
 METHOD(alerts_firing)

@@ -6,6 +6,8 @@
  * represent it. */
 #include "model/template/vm_int.h"
 
+#include "base/minmax.h"
+
 #include <math.h>
 
 struct parameter_type {
@@ -30,45 +32,46 @@ static const struct parameter_type parameter_types[128] = {
 };
 
 /* Converts a literal number to a numeric type. Returns false if that is not possible. */
-static bool convert_literal(struct tval *v, const struct parameter_type *type)
+static bool convert_literal(struct tval *value, const struct parameter_type *type)
 {
-    if (type->kind == TVAL_FLOAT && v->kind == TVAL_INT) {
-        *v = tval_float((double)v->v.i);
+    if (type->kind == TVAL_FLOAT && value->kind == TVAL_INT) {
+        *value = tval_float((double)value->v.i);
         return true;
     }
     if (type->kind != TVAL_INT)
         return false;
 
-    if (v->kind == TVAL_FLOAT && v->v.f == trunc(v->v.f) && v->v.f >= -0x1p63 && v->v.f < 0x1p63)
-        *v = tval_int((int64_t)v->v.f);
-    if (v->kind != TVAL_INT)
+    if (value->kind == TVAL_FLOAT && value->v.f == trunc(value->v.f) && value->v.f >= -0x1p63 &&
+        value->v.f < 0x1p63)
+        *value = tval_int((int64_t)value->v.f);
+    if (value->kind != TVAL_INT)
         return false;
-    v->class = type->class;
+    value->class = type->class;
     return true;
 }
 
 /* Converts a value that does not have the type of its parameter. `literal` is its source text, or
  * empty if the value was computed. */
-static bool convert(struct tval *v, const struct parameter_type *type, struct str literal,
+static bool convert(struct tval *value, const struct parameter_type *type, struct str literal,
                     struct err *err)
 {
-    if (tval_is_nil(v) && type->kind == TVAL_LIST) {
-        *v = tval_ref(type->class, NULL, 0);
+    if (tval_is_nil(value) && type->kind == TVAL_LIST) {
+        *value = tval_ref(type->class, NULL, 0);
         return true;
     }
-    if (literal.n > 0 && convert_literal(v, type))
+    if (literal.n > 0 && convert_literal(value, type))
         return true;
 
     struct str wanted = tval_type_name(&(struct tval){ .kind = type->kind, .class = type->class });
-    if (tval_is_nil(v) && literal.n > 0)
-        return call_fail(err, "cannot assign nil to %.*s", STR_ARG(wanted));
-    if (tval_is_nil(v))
-        return call_fail(err, "invalid value; expected %.*s", STR_ARG(wanted));
+    if (tval_is_nil(value) && literal.n > 0)
+        return tval_call_fail(err, "cannot assign nil to %.*s", STR_ARG(wanted));
+    if (tval_is_nil(value))
+        return tval_call_fail(err, "invalid value; expected %.*s", STR_ARG(wanted));
     if (literal.n > 0 && type->literal)
-        return call_fail(err, "expected %s; found %.*s", type->literal, STR_ARG(literal));
-    struct str found = tval_type_name(v);
-    return call_fail(err, "wrong type for value; expected %.*s; got %.*s", STR_ARG(wanted),
-                     STR_ARG(found));
+        return tval_call_fail(err, "expected %s; found %.*s", type->literal, STR_ARG(literal));
+    struct str found = tval_type_name(value);
+    return tval_call_fail(err, "wrong type for value; expected %.*s; got %.*s", STR_ARG(wanted),
+                          STR_ARG(found));
 }
 
 bool arguments_bind(struct str name, const char *params, const struct call_site *site,
@@ -82,16 +85,17 @@ bool arguments_bind(struct str name, const char *params, const struct call_site 
     if (count < required || (count > required && !variadic)) {
         if (site)
             *culprit = &site->name_span;
-        return call_fail(err, "wrong number of args for %.*s: want %s%zu got %zu", STR_ARG(name),
-                         variadic ? "at least " : "", required, count);
+        return tval_call_fail(err, "wrong number of args for %.*s: want %s%zu got %zu",
+                              STR_ARG(name), variadic ? "at least " : "", required, count);
     }
 
     for (size_t i = 0; i < count; i++) {
-        char letter = params[i < required ? i : required];
+        char letter = params[min_size(i, required)];
         const struct parameter_type *type = &parameter_types[(uint8_t)letter];
         if (letter == 'a' || (args[i].kind == type->kind && args[i].class == type->class))
             continue;
 
+        /* A call with arguments always has a site. The piped value follows its arguments. */
         const struct argument piped = { .literal = false };
         const struct argument *argument = i < site->arguments_count ? &site->arguments[i] : &piped;
         struct span span = argument->span;

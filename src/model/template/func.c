@@ -1,5 +1,6 @@
 /* Looks up template functions and manages the memory of their results. The tables in func_*.c are
  * the only list of functions. */
+#include "base/minmax.h"
 #include "model/template/func_int.h"
 #include "model/template/vm_int.h"
 
@@ -10,23 +11,23 @@ static const struct func *const tables[] = {
 
 const struct func *func_find(unsigned flavours, struct str name)
 {
-    for (size_t t = 0; t < ARRAY_LEN(tables); t++)
-        for (const struct func *f = tables[t]; f->name.n; f++)
-            if ((f->flavours & flavours) && str_eq(f->name, name))
-                return f;
+    for (size_t i = 0; i < ARRAY_LEN(tables); i++)
+        for (const struct func *func = tables[i]; func->name.n; func++)
+            if ((func->flavours & flavours) && str_eq(func->name, name))
+                return func;
     return NULL;
 }
 
 void template_list_functions(enum template_flavour flavour,
                              void (*visit)(void *arg, struct str name), void *arg)
 {
-    for (size_t t = 0; t < ARRAY_LEN(tables); t++)
-        for (const struct func *f = tables[t]; f->name.n; f++)
-            if (f->flavours & (unsigned)flavour)
-                visit(arg, f->name);
+    for (size_t i = 0; i < ARRAY_LEN(tables); i++)
+        for (const struct func *func = tables[i]; func->name.n; func++)
+            if (func->flavours & (unsigned)flavour)
+                visit(arg, func->name);
 }
 
-bool call_fail(struct err *err, const char *fmt, ...)
+bool tval_call_fail(struct err *err, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
@@ -35,31 +36,31 @@ bool call_fail(struct err *err, const char *fmt, ...)
     return false;
 }
 
-const struct template_run *call_run(const struct tval_call *c)
+const struct template_run *tval_call_run(const struct tval_call *call)
 {
-    return call_state(c)->run;
+    return tval_call_state(call)->run;
 }
 
-const struct template_hooks *call_hooks(const struct tval_call *c)
+const struct template_hooks *tval_call_hooks(const struct tval_call *call)
 {
-    return call_state(c)->hooks;
+    return tval_call_state(call)->hooks;
 }
 
-const struct zone *call_zone(const struct tval_call *c, struct str name)
+const struct zone *tval_call_zone(const struct tval_call *call, struct str name)
 {
-    const struct template_hooks *h = call_hooks(c);
-    return h->zone ? h->zone(h->arg, name) : NULL;
+    const struct template_hooks *hooks = tval_call_hooks(call);
+    return hooks->zone ? hooks->zone(hooks->arg, name) : NULL;
 }
 
-bool call_spend(struct tval_call *c, uint64_t more, struct err *err)
+bool tval_call_spend(struct tval_call *call, uint64_t more, struct err *err)
 {
-    struct render_state *state = call_state(c);
+    struct render_state *state = tval_call_state(call);
     uint64_t steps = state->steps - state->steps_reported;
     state->steps_reported = state->steps;
     return !state->hooks->spend || state->hooks->spend(state->hooks->arg, steps + more, err);
 }
 
-#define KEPT_BYTES_MIN 1024
+#define SHARED_BYTES_MIN 1024 /* Shorter results are always copied. */
 
 /* Long results count as steps, so that a loop ends even if its results share memory. */
 #define BYTES_PER_STEP 128
@@ -67,76 +68,79 @@ bool call_spend(struct tval_call *c, uint64_t more, struct err *err)
 /* Copies a result into the arena, which frees nothing during a rendering. A loop such as `$s =
  * print $s .X` would need quadratic memory, so a long result shares the memory of a recent result
  * that it repeats or extends. */
-static struct str store_result(struct tval_call *c, struct str s)
+static struct str store_result(struct tval_call *call, struct str text)
 {
-    if (s.n < KEPT_BYTES_MIN)
-        return arena_str(c->arena, s);
+    if (text.n < SHARED_BYTES_MIN)
+        return arena_str(call->arena, text);
 
-    struct render_state *state = call_state(c);
-    state->steps += s.n / BYTES_PER_STEP;
+    struct render_state *state = tval_call_state(call);
+    state->steps += text.n / BYTES_PER_STEP;
 
     /* Find a recent result with the same prefix and move it to the front. */
-    struct kept *v = state->kept;
+    struct recent_result *recent = state->recent;
     size_t i = 0;
-    while (i < KEPT_MAX && v[i].p && memcmp(v[i].p, s.p, v[i].n < s.n ? v[i].n : s.n) != 0)
+    while (i < RECENT_RESULTS_MAX && recent[i].bytes &&
+           memcmp(recent[i].bytes, text.p, min_size(recent[i].length, text.n)) != 0)
         i++;
-    struct kept k = i < KEPT_MAX ? v[i] : (struct kept){ 0 };
-    memmove(v + 1, v, (i < KEPT_MAX ? i : i - 1) * sizeof *v);
+    struct recent_result shared = i < RECENT_RESULTS_MAX ? recent[i] : (struct recent_result){ 0 };
+    memmove(recent + 1, recent, min_size(i, RECENT_RESULTS_MAX - 1) * sizeof *recent);
 
-    if (s.n > k.capacity) {
-        size_t capacity = s.n + k.n;
-        k = (struct kept){ arena_alloc(c->arena, capacity), 0, capacity };
+    /* Earlier values still point to the stored bytes, so those may only be extended. */
+    if (text.n > shared.capacity) {
+        size_t capacity = text.n + shared.length;
+        shared = (struct recent_result){ .bytes = arena_alloc(call->arena, capacity),
+                                         .capacity = capacity };
     }
-    if (s.n > k.n) {
-        memcpy(k.p + k.n, s.p + k.n, s.n - k.n);
-        k.n = s.n;
+    if (text.n > shared.length) {
+        memcpy(shared.bytes + shared.length, text.p + shared.length, text.n - shared.length);
+        shared.length = text.n;
     }
 
-    v[0] = k;
-    return str_of(k.p, s.n);
+    recent[0] = shared;
+    return str_of(shared.bytes, text.n);
 }
 
 /* Larger buffers are freed instead of being kept for reuse. */
 #define SPARE_BYTES_MAX (64 * 1024)
 
-void call_buf(struct tval_call *c, struct buf *b)
+void tval_call_buf(struct tval_call *call, struct buf *result)
 {
-    struct render_state *state = call_state(c);
+    struct render_state *state = tval_call_state(call);
     struct buf *spare = state->spare->p ? &state->spare[0] : &state->spare[1];
-    *b = *spare;
+    *result = *spare;
     *spare = (struct buf){ 0 };
-    buf_reset(b);
+    buf_reset(result);
 
     /* store_result() may allocate twice the size of the result. */
-    b->limit_bytes = state->memory_bytes_max / 4;
+    result->limit_bytes = state->memory_bytes_max / 4;
 }
 
-void call_buf_end(struct tval_call *c, struct buf *b)
+void tval_call_buf_end(struct tval_call *call, struct buf *result)
 {
-    struct buf *spare = call_state(c)->spare;
+    struct buf *spare = tval_call_state(call)->spare;
     if (spare->p)
         spare++;
-    if (!spare->p && b->capacity <= SPARE_BYTES_MAX)
-        *spare = *b;
+    if (!spare->p && result->capacity <= SPARE_BYTES_MAX)
+        *spare = *result;
     else
-        buf_deinit(b);
+        buf_deinit(result);
 }
 
-bool call_result(struct tval_call *c, struct buf *b, struct tval *out, struct err *err)
+bool tval_call_result(struct tval_call *call, struct buf *result, struct tval *out, struct err *err)
 {
-    bool ok = !b->overflow;
+    bool ok = !result->overflow;
     if (ok)
-        *out = tval_str(store_result(c, buf_view(b)));
+        *out = tval_str(store_result(call, buf_view(result)));
     else
         err_set(err, ERR_LIMIT, "the result is too large");
-    call_buf_end(c, b);
+    tval_call_buf_end(call, result);
     return ok;
 }
 
-bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class,
-                      struct tval *out, struct err *err)
+bool tval_call_list_result(struct tval_call *call, struct buf *result,
+                           const struct tval_class *class, struct tval *out, struct err *err)
 {
-    if (!call_result(c, b, out, err))
+    if (!tval_call_result(call, result, out, err))
         return false;
     *out = tval_ref(class, out->v.s.p, out->v.s.n / class->stride);
     return true;

@@ -6,74 +6,75 @@
 #include "model/template/func_int.h"
 #include "model/template/vm_int.h"
 
-static struct tval boxed(const struct tval *v)
+/* Returns the value as a list or dictionary stores it: a missing value becomes nil. */
+static struct tval boxed(const struct tval *value)
 {
-    return v->kind == TVAL_NONE ? tval_nil() : *v;
+    return value->kind == TVAL_NONE ? tval_nil() : *value;
 }
 
 FUNC(make_list)
 {
-    struct tval *v = arena_alloc_array(c->arena, args_count + 1, sizeof *v);
+    struct tval *items = arena_alloc_array(call->arena, args_count + 1, sizeof *items);
     for (size_t i = 0; i < args_count; i++)
-        v[i] = boxed(&args[i]);
-    *out = tval_ref(&tval_list_class, v, args_count);
+        items[i] = boxed(&args[i]);
+    *out = tval_ref(&tval_list_class, items, args_count);
     return true;
 }
 
 FUNC(append_list)
 {
-    struct buf b;
-    call_buf(c, &b);
-    buf_append(&b, args[0].v.ref.p, args[0].v.ref.n * sizeof *args);
+    struct buf result;
+    tval_call_buf(call, &result);
+    buf_append(&result, args[0].v.ref.p, args[0].v.ref.n * sizeof *args);
     for (size_t i = 1; i < args_count; i++) {
-        struct tval v = boxed(&args[i]);
-        buf_append(&b, &v, sizeof v);
+        struct tval item = boxed(&args[i]);
+        buf_append(&result, &item, sizeof item);
     }
-    return call_list_result(c, &b, &tval_list_class, out, err);
+    return tval_call_list_result(call, &result, &tval_list_class, out, err);
 }
 
 /* Inserts an entry in key order, or replaces the value of an existing key. */
-static void dict_put(struct tval_entry *v, size_t *n, struct str key, struct tval value)
+static void dict_put(struct tval_entry *items, size_t *count, struct str key, struct tval value)
 {
-    size_t i = *n;
-    while (i > 0 && str_cmp(v[i - 1].key, key) > 0)
+    size_t i = *count;
+    while (i > 0 && str_cmp(items[i - 1].key, key) > 0)
         i--;
-    if (i > 0 && str_eq(v[i - 1].key, key)) {
-        v[i - 1].value = value;
+    if (i > 0 && str_eq(items[i - 1].key, key)) {
+        items[i - 1].value = value;
         return;
     }
 
-    memmove(&v[i + 1], &v[i], (*n - i) * sizeof *v);
-    v[i] = (struct tval_entry){ key, value };
-    (*n)++;
+    memmove(&items[i + 1], &items[i], (*count - i) * sizeof *items);
+    items[i] = (struct tval_entry){ key, value };
+    (*count)++;
 }
 
 FUNC(make_dict)
 {
     if (args_count % 2 != 0)
-        return call_fail(err, "dict requires an even number of arguments");
+        return tval_call_fail(err, "dict requires an even number of arguments");
 
-    struct tval_entry *v = arena_alloc_array(c->arena, args_count / 2 + 1, sizeof *v);
-    size_t n = 0;
+    struct tval_entry *items = arena_alloc_array(call->arena, args_count / 2 + 1, sizeof *items);
+    size_t count = 0;
     for (size_t i = 0; i < args_count; i += 2) {
         if (args[i].kind != TVAL_STR || args[i].class)
-            return call_fail(err, "dict keys must be strings");
-        dict_put(v, &n, args[i].v.s, boxed(&args[i + 1]));
+            return tval_call_fail(err, "dict keys must be strings");
+        dict_put(items, &count, args[i].v.s, boxed(&args[i + 1]));
     }
 
-    *out = tval_ref(&tval_dict_class, v, n);
+    *out = tval_ref(&tval_dict_class, items, count);
     return true;
 }
 
 FUNC(to_json)
 {
-    struct buf b;
-    call_buf(c, &b);
-    if (!tval_json(&args[0], &b, err)) {
-        buf_deinit(&b);
+    struct buf result;
+    tval_call_buf(call, &result);
+    if (!tval_json(&args[0], &result, err)) {
+        buf_deinit(&result);
         return false;
     }
-    return call_result(c, &b, out, err);
+    return tval_call_result(call, &result, out, err);
 }
 
 /* ---- route labels ---- */
@@ -84,70 +85,70 @@ struct route_label_state {
     size_t chain_count;
 };
 
-static struct route_label_state *label_state(struct tval_call *c, size_t n)
+static struct route_label_state *label_state(struct tval_call *call, size_t count)
 {
-    struct render_state *state = call_state(c);
-    if (!state->route_labels) {
-        struct route_label_state *s = ARENA_NEW(c->arena, struct route_label_state);
-        s->values = arena_alloc_array(c->arena, n, sizeof *s->values);
-        s->chain = arena_alloc_array(c->arena, n + 1, sizeof *s->chain);
-        state->route_labels = s;
+    struct render_state *render = tval_call_state(call);
+    if (!render->route_labels) {
+        struct route_label_state *state = ARENA_NEW(call->arena, struct route_label_state);
+        state->values = arena_alloc_array(call->arena, count, sizeof *state->values);
+        state->chain = arena_alloc_array(call->arena, count + 1, sizeof *state->chain);
+        render->route_labels = state;
     }
-    return state->route_labels;
+    return render->route_labels;
 }
 
-static bool fail_cycle(const struct route_label_state *s, struct labels labels, size_t from,
+static bool fail_cycle(const struct route_label_state *state, struct labels labels, size_t from,
                        size_t i, struct err *err)
 {
-    struct buf b = { .limit_bytes = 512 };
-    for (size_t k = from; k < s->chain_count; k++) {
-        buf_str(&b, labels.v[s->chain[k]].name);
-        buf_c(&b, " -> ");
+    struct buf cycle = { .limit_bytes = 512 };
+    for (size_t k = from; k < state->chain_count; k++) {
+        buf_str(&cycle, labels.v[state->chain[k]].name);
+        buf_c(&cycle, " -> ");
     }
-    buf_str(&b, labels.v[i].name);
+    buf_str(&cycle, labels.v[i].name);
 
-    call_fail(err, "route label cycle detected: %.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
+    tval_call_fail(err, "route label cycle detected: %.*s", STR_ARG(buf_view(&cycle)));
+    buf_deinit(&cycle);
     return false;
 }
 
 /* Returns the value of route label i, rendering it if necessary. Fails on a cycle. */
-static bool render_label(struct tval_call *c, struct labels labels, size_t i, struct str *value,
+static bool render_label(struct tval_call *call, struct labels labels, size_t i, struct str *value,
                          struct err *err)
 {
-    struct route_label_state *s = label_state(c, labels.n);
-    for (size_t k = 0; k < s->chain_count; k++)
-        if (s->chain[k] == i)
-            return fail_cycle(s, labels, k, i, err);
+    struct route_label_state *state = label_state(call, labels.n);
+    for (size_t k = 0; k < state->chain_count; k++)
+        if (state->chain[k] == i)
+            return fail_cycle(state, labels, k, i, err);
 
-    if (!s->values[i].p) {
-        struct buf b;
-        call_buf(c, &b);
-        s->chain[s->chain_count++] = i;
-        bool ok = render_source(call_state(c), labels.v[i].value, &b, err);
-        s->chain_count--;
+    if (!state->values[i].p) {
+        struct buf result;
+        tval_call_buf(call, &result);
+        state->chain[state->chain_count++] = i;
+        bool ok = template_render_source(tval_call_state(call), labels.v[i].value, &result, err);
+        state->chain_count--;
 
         if (ok)
-            s->values[i] = arena_str(c->arena, buf_view(&b));
-        buf_deinit(&b);
+            state->values[i] = arena_str(call->arena, buf_view(&result));
+        buf_deinit(&result);
         if (!ok)
             return false;
     }
 
-    *value = s->values[i];
+    *value = state->values[i];
     return true;
 }
 
 FUNC(route_label)
 {
-    const struct template_hooks *h = call_hooks(c);
+    const struct template_hooks *hooks = tval_call_hooks(call);
     *out = tval_str(STR_EMPTY);
-    for (size_t i = 0; i < h->route_labels.n; i++) {
-        if (!str_eq(h->route_labels.v[i].name, args[0].v.s))
+    for (size_t i = 0; i < hooks->route_labels.n; i++) {
+        if (!str_eq(hooks->route_labels.v[i].name, args[0].v.s))
             continue;
-        if (!h->route_labels_rendered)
-            return render_label(c, h->route_labels, i, &out->v.s, err);
-        out->v.s = h->route_labels.v[i].value;
+        if (!hooks->route_labels_rendered)
+            return render_label(call, hooks->route_labels, i, &out->v.s, err);
+        out->v.s = hooks->route_labels.v[i].value;
         break;
     }
     return true;

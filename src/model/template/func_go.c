@@ -23,31 +23,45 @@ enum relation {
     OPAQUE = 1 << 5,       /* the values are lists or maps, or contain them */
 };
 
-#define RELATION_OF(a, b) ((a) < (b) ? LESS : (a) > (b) ? GREATER : (a) == (b) ? EQUAL : UNORDERED)
+static enum relation compare_integers(int64_t a, int64_t b)
+{
+    if (a == b)
+        return EQUAL;
+    return a < b ? LESS : GREATER;
+}
+
+static enum relation compare_floats(double a, double b)
+{
+    if (a < b)
+        return LESS;
+    if (a > b)
+        return GREATER;
+    return a == b ? EQUAL : UNORDERED;
+}
 
 static enum relation equal_if(bool same)
 {
     return same ? EQUAL : UNORDERED;
 }
 
-static bool is_integer(const struct tval *v)
+static bool is_integer(const struct tval *value)
 {
-    return v->kind == TVAL_INT || v->kind == TVAL_UINT;
+    return value->kind == TVAL_INT || value->kind == TVAL_UINT;
 }
 
-static bool is_collection(const struct tval *v)
+static bool is_collection(const struct tval *value)
 {
-    return v->kind == TVAL_LIST || v->kind == TVAL_MAP;
+    return value->kind == TVAL_LIST || value->kind == TVAL_MAP;
 }
 
-static bool is_scalar(const struct tval *v)
+static bool is_scalar(const struct tval *value)
 {
-    return v->kind >= TVAL_BOOL && v->kind <= TVAL_STR;
+    return value->kind >= TVAL_BOOL && value->kind <= TVAL_STR;
 }
 
-static bool equals_nil(const struct tval *v)
+static bool equals_nil(const struct tval *value)
 {
-    return tval_is_nil(v) || (is_collection(v) && !v->v.ref.p);
+    return tval_is_nil(value) || (is_collection(value) && !value->v.ref.p);
 }
 
 static enum relation compare_values(const struct tval *a, const struct tval *b);
@@ -75,23 +89,23 @@ static enum relation compare_fields(const struct tval *a, const struct tval *b)
 static bool same_time(const struct tval_time *a, const struct tval_time *b)
 {
     return a->t.s == b->t.s && a->t.ns == b->t.ns && a->offset_s == b->offset_s &&
-           a->location == b->location && a->in == b->in;
+           a->location == b->location && a->zone == b->zone;
 }
 
 static enum relation compare_values(const struct tval *a, const struct tval *b)
 {
     /* The only unsigned values are the bytes of strings, so they fit the signed member. */
     if (is_integer(a) && is_integer(b))
-        return RELATION_OF(a->v.i, b->v.i);
+        return compare_integers(a->v.i, b->v.i);
     if (a->kind != b->kind && (is_scalar(a) || is_scalar(b)))
         return tval_is_nil(a) || tval_is_nil(b) ? UNORDERED : INCOMPATIBLE;
 
     if (a->kind == TVAL_STR) {
         int order = str_cmp(a->v.s, b->v.s);
-        return RELATION_OF(order, 0);
+        return compare_integers(order, 0);
     }
     if (a->kind == TVAL_FLOAT)
-        return RELATION_OF(a->v.f, b->v.f);
+        return compare_floats(a->v.f, b->v.f);
     if (a->kind == TVAL_BOOL)
         return equal_if(a->v.b == b->v.b);
     if (a->kind == TVAL_COMPLEX)
@@ -115,12 +129,12 @@ static bool test_relation(const struct tval *a, const struct tval *b, unsigned a
     enum relation relation = compare_values(a, b);
 
     if (relation == INCOMPATIBLE)
-        return call_fail(err, "incompatible types for comparison: %.*s and %.*s",
-                         STR_ARG(tval_type_name(a)), STR_ARG(tval_type_name(b)));
+        return tval_call_fail(err, "incompatible types for comparison: %.*s and %.*s",
+                              STR_ARG(tval_type_name(a)), STR_ARG(tval_type_name(b)));
     if (relation == OPAQUE) {
         struct buf shown = { .limit_bytes = ERR_TEXT_MAX };
-        format_printf(&shown, STR("%s: %[1]T"), b, 1);
-        call_fail(err, "non-comparable type %.*s", STR_ARG(buf_view(&shown)));
+        tval_format_printf(&shown, STR("%s: %[1]T"), b, 1);
+        tval_call_fail(err, "non-comparable type %.*s", STR_ARG(buf_view(&shown)));
         buf_deinit(&shown);
         return false;
     }
@@ -137,14 +151,14 @@ static bool test_order(const struct tval *args, unsigned accepted, struct tval *
     bool unordered_kind = kind == args[1].kind && (kind == TVAL_BOOL || kind == TVAL_COMPLEX);
 
     if (unordered_kind || !is_scalar(&args[0]) || !is_scalar(&args[1]))
-        return call_fail(err, "invalid type for comparison");
+        return tval_call_fail(err, "invalid type for comparison");
     return test_relation(&args[0], &args[1], accepted, out, err);
 }
 
 FUNC(equals_any)
 {
     if (args_count < 2)
-        return call_fail(err, "missing argument for comparison");
+        return tval_call_fail(err, "missing argument for comparison");
 
     *out = tval_bool(false);
     for (size_t i = 1; i < args_count && !out->v.b; i++)
@@ -187,23 +201,23 @@ FUNC(negate)
 
 /* ---- strings, lists and maps ---- */
 
-static bool is_sequence(const struct tval *v)
+static bool is_sequence(const struct tval *value)
 {
-    return v->kind == TVAL_STR || v->kind == TVAL_LIST;
+    return value->kind == TVAL_STR || value->kind == TVAL_LIST;
 }
 
 /* Returns the number of bytes in a string, or of elements in a list or map. */
-static size_t size_of(const struct tval *v)
+static size_t size_of(const struct tval *value)
 {
-    return v->kind == TVAL_STR ? v->v.s.n : v->v.ref.n;
+    return value->kind == TVAL_STR ? value->v.s.n : value->v.ref.n;
 }
 
 FUNC(length)
 {
     if (tval_is_nil(&args[0]))
-        return call_fail(err, "len of untyped nil");
+        return tval_call_fail(err, "len of untyped nil");
     if (args[0].kind != TVAL_STR && !is_collection(&args[0]))
-        return call_fail(err, "len of type %.*s", STR_ARG(tval_type_name(&args[0])));
+        return tval_call_fail(err, "len of type %.*s", STR_ARG(tval_type_name(&args[0])));
 
     *out = tval_int((int64_t)size_of(&args[0]));
     return true;
@@ -215,21 +229,22 @@ static bool check_position(const struct tval *sequence, const struct tval *posit
 {
     if (is_integer(position))
         return position->v.u <= size_of(sequence) ||
-               call_fail(err, "index out of range: %" PRId64, position->v.i);
+               tval_call_fail(err, "index out of range: %" PRId64, position->v.i);
 
-    return call_fail(err, "cannot index slice/array with %s%.*s",
-                     tval_is_nil(position) ? "" : "type ",
-                     STR_ARG(tval_is_nil(position) ? STR("nil") : tval_type_name(position)));
+    if (tval_is_nil(position))
+        return tval_call_fail(err, "cannot index slice/array with nil");
+    return tval_call_fail(err, "cannot index slice/array with type %.*s",
+                          STR_ARG(tval_type_name(position)));
 }
 
 static bool get_map_entry(const struct tval *map, const struct tval *key, struct tval *out,
                           struct err *err)
 {
     if (tval_is_nil(key))
-        return call_fail(err, "value is nil; should be of type string");
+        return tval_call_fail(err, "value is nil; should be of type string");
     if (key->kind != TVAL_STR || key->class)
-        return call_fail(err, "value has type %.*s; should be string",
-                         STR_ARG(tval_type_name(key)));
+        return tval_call_fail(err, "value has type %.*s; should be string",
+                              STR_ARG(tval_type_name(key)));
 
     if (!map->class->get(map, key->v.s, out))
         *out = map->class->nil_missing ? tval_nil() : tval_str(STR_EMPTY);
@@ -240,17 +255,18 @@ static bool get_element(const struct tval *sequence, const struct tval *position
                         struct err *err)
 {
     if (tval_is_nil(sequence))
-        return call_fail(err, "index of nil pointer");
+        return tval_call_fail(err, "index of nil pointer");
     if (!is_sequence(sequence))
-        return call_fail(err, "can't index item of type %.*s", STR_ARG(tval_type_name(sequence)));
+        return tval_call_fail(err, "can't index item of type %.*s",
+                              STR_ARG(tval_type_name(sequence)));
     if (!check_position(sequence, position, err))
         return false;
 
     /* Users search for this message, which `index .Alerts 0` produces for an empty list. */
     size_t i = (size_t)position->v.u;
     if (i == size_of(sequence))
-        return call_fail(err, "reflect: %s index out of range",
-                         sequence->kind == TVAL_STR ? "string" : "slice");
+        return tval_call_fail(err, "reflect: %s index out of range",
+                              sequence->kind == TVAL_STR ? "string" : "slice");
 
     struct str no_key;
     if (sequence->kind == TVAL_STR)
@@ -260,42 +276,46 @@ static bool get_element(const struct tval *sequence, const struct tval *position
     return true;
 }
 
+/* Implements index. Each further argument selects an element of the previous result. */
 FUNC(follow_path)
 {
     if (tval_is_nil(&args[0]))
-        return call_fail(err, "index of untyped nil");
+        return tval_call_fail(err, "index of untyped nil");
 
     *out = args[0];
     for (size_t i = 1; i < args_count; i++) {
         const struct tval parent = *out;
-        if (!(parent.kind == TVAL_MAP ? get_map_entry : get_element)(&parent, &args[i], out, err))
+        const bool ok = parent.kind == TVAL_MAP ? get_map_entry(&parent, &args[i], out, err)
+                                                : get_element(&parent, &args[i], out, err);
+        if (!ok)
             return false;
     }
     return true;
 }
 
-/* The result shares the memory of the first argument. A third position is only checked, because a
- * list has no capacity apart from its length. */
+/* Implements slice. The result shares the memory of the first argument. A third position is only
+ * checked, because a list has no capacity apart from its length. */
 FUNC(subsequence)
 {
     const struct tval *sequence = &args[0], *positions = &args[1];
     size_t count = args_count - 1;
 
     if (tval_is_nil(sequence))
-        return call_fail(err, "slice of untyped nil");
+        return tval_call_fail(err, "slice of untyped nil");
     if (!is_sequence(sequence))
-        return call_fail(err, "can't slice item of type %.*s", STR_ARG(tval_type_name(sequence)));
+        return tval_call_fail(err, "can't slice item of type %.*s",
+                              STR_ARG(tval_type_name(sequence)));
     if (count > 3)
-        return call_fail(err, "too many slice indexes: %zu", count);
+        return tval_call_fail(err, "too many slice indexes: %zu", count);
     if (count == 3 && sequence->kind == TVAL_STR)
-        return call_fail(err, "cannot 3-index slice a string");
+        return tval_call_fail(err, "cannot 3-index slice a string");
 
     for (size_t i = 0; i < count; i++) {
         if (!check_position(sequence, &positions[i], err))
             return false;
         if (i > 0 && positions[i - 1].v.i > positions[i].v.i)
-            return call_fail(err, "invalid slice index: %" PRId64 " > %" PRId64,
-                             positions[i - 1].v.i, positions[i].v.i);
+            return tval_call_fail(err, "invalid slice index: %" PRId64 " > %" PRId64,
+                                  positions[i - 1].v.i, positions[i].v.i);
     }
 
     size_t from = count > 0 ? (size_t)positions[0].v.u : 0;
@@ -314,8 +334,8 @@ FUNC(subsequence)
 FUNC(reject_call)
 {
     if (tval_is_nil(&args[0]))
-        return call_fail(err, "call of nil");
-    return call_fail(err, "non-function of type %.*s", STR_ARG(tval_type_name(&args[0])));
+        return tval_call_fail(err, "call of nil");
+    return tval_call_fail(err, "non-function of type %.*s", STR_ARG(tval_type_name(&args[0])));
 }
 
 /* ---- printing and escaping ---- */
@@ -323,25 +343,25 @@ FUNC(reject_call)
 FUNC(print_values)
 {
     struct buf text;
-    call_buf(c, &text);
-    format_print(&text, args, args_count);
-    return call_result(c, &text, out, err);
+    tval_call_buf(call, &text);
+    tval_format_print(&text, args, args_count);
+    return tval_call_result(call, &text, out, err);
 }
 
 FUNC(print_line)
 {
     struct buf text;
-    call_buf(c, &text);
-    format_println(&text, args, args_count);
-    return call_result(c, &text, out, err);
+    tval_call_buf(call, &text);
+    tval_format_println(&text, args, args_count);
+    return tval_call_result(call, &text, out, err);
 }
 
 FUNC(print_formatted)
 {
     struct buf text;
-    call_buf(c, &text);
-    format_printf(&text, args[0].v.s, args + 1, args_count - 1);
-    return call_result(c, &text, out, err);
+    tval_call_buf(call, &text);
+    tval_format_printf(&text, args[0].v.s, args + 1, args_count - 1);
+    return tval_call_result(call, &text, out, err);
 }
 
 /* Escapes text for a JavaScript string literal that may be embedded in HTML. */
@@ -361,36 +381,37 @@ static void escape_javascript(struct buf *out, struct str text)
 }
 
 /* Joins the arguments as print does and returns the result of `escape` for that text. */
-static bool print_escaped(struct tval_call *c, const struct tval *args, size_t args_count,
+static bool print_escaped(struct tval_call *call, const struct tval *args, size_t args_count,
                           void (*escape)(struct buf *, struct str), struct tval *out,
                           struct err *err)
 {
     const struct tval missing = tval_str(STR("<no value>"));
     struct buf plain, escaped;
-    call_buf(c, &plain);
-    call_buf(c, &escaped);
+    tval_call_buf(call, &plain);
+    tval_call_buf(call, &escaped);
 
-    format_plain(&plain, args, args_count, &missing);
+    tval_format_plain(&plain, args, args_count, &missing);
     escape(&escaped, buf_view(&plain));
-    escaped.overflow |= plain.overflow;
+    if (plain.overflow)
+        escaped.overflow = true;
 
-    call_buf_end(c, &plain);
-    return call_result(c, &escaped, out, err);
+    tval_call_buf_end(call, &plain);
+    return tval_call_result(call, &escaped, out, err);
 }
 
 FUNC(print_html)
 {
-    return print_escaped(c, args, args_count, escape_html, out, err);
+    return print_escaped(call, args, args_count, html_escape, out, err);
 }
 
 FUNC(print_javascript)
 {
-    return print_escaped(c, args, args_count, escape_javascript, out, err);
+    return print_escaped(call, args, args_count, escape_javascript, out, err);
 }
 
 FUNC(print_query)
 {
-    return print_escaped(c, args, args_count, http_query_escape, out, err);
+    return print_escaped(call, args, args_count, http_query_escape, out, err);
 }
 
 const struct func func_table_go[] = {

@@ -7,44 +7,44 @@
 
 #include <math.h>
 
-static bool parse_text(struct str s, double *v, struct err *err)
+static bool parse_text(struct str text, double *value, struct err *err)
 {
-    bool range = false;
-    if (num_parse_f64(s, v, &range))
+    bool out_of_range = false;
+    if (num_parse_f64(text, value, &out_of_range))
         return true;
-    struct buf b = { .limit_bytes = 512 };
-    go_quote(&b, s);
-    call_fail(err, "strconv.ParseFloat: parsing %.*s: %s", STR_ARG(buf_view(&b)),
-              range ? "value out of range" : "invalid syntax");
-    buf_deinit(&b);
+    struct buf quoted = { .limit_bytes = 512 };
+    go_quote(&quoted, text);
+    tval_call_fail(err, "strconv.ParseFloat: parsing %.*s: %s", STR_ARG(buf_view(&quoted)),
+                   out_of_range ? "value out of range" : "invalid syntax");
+    buf_deinit(&quoted);
     return false;
 }
 
-static bool to_float(const struct tval *a, double *v, struct err *err)
+static bool to_float(const struct tval *arg, double *value, struct err *err)
 {
-    if (a->class == &tval_duration_class)
-        *v = (double)(a->v.i / 1000000000) + (double)(a->v.i % 1000000000) / 1e9;
-    else if (a->class == &tval_int64_class || (!a->class && a->kind == TVAL_INT))
-        *v = (double)a->v.i;
-    else if (!a->class && a->kind == TVAL_FLOAT)
-        *v = a->v.f;
-    else if (!a->class && a->kind == TVAL_STR)
-        return parse_text(a->v.s, v, err);
+    if (arg->class == &tval_duration_class)
+        *value = (double)(arg->v.i / 1000000000) + (double)(arg->v.i % 1000000000) / 1e9;
+    else if (arg->class == &tval_int64_class || (!arg->class && arg->kind == TVAL_INT))
+        *value = (double)arg->v.i;
+    else if (!arg->class && arg->kind == TVAL_FLOAT)
+        *value = arg->v.f;
+    else if (!arg->class && arg->kind == TVAL_STR)
+        return parse_text(arg->v.s, value, err);
     else
-        return call_fail(err, "can't convert %.*s to float", STR_ARG(tval_type_name(a)));
+        return tval_call_fail(err, "can't convert %.*s to float", STR_ARG(tval_type_name(arg)));
     return true;
 }
 
-/* Formats v as "%.4g", followed by a prefix and a unit. */
-static bool write_short(struct tval_call *c, double v, const char *prefix, const char *unit,
+/* Formats value as "%.4g", followed by a prefix and a unit. */
+static bool write_short(struct tval_call *call, double value, const char *prefix, const char *unit,
                         struct tval *out, struct err *err)
 {
-    struct buf b;
-    call_buf(c, &b);
-    num_write_f64(&b, v, 'g', 4);
-    buf_c(&b, prefix);
-    buf_c(&b, unit);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    num_write_f64(&result, value, 'g', 4);
+    buf_c(&result, prefix);
+    buf_c(&result, unit);
+    return tval_call_result(call, &result, out, err);
 }
 
 /* A system of unit prefixes. Each prefix stands for `factor` times the one before it. */
@@ -70,35 +70,37 @@ static const struct prefix_system binary_prefixes = {
     .none = 0,
 };
 
-/* Writes v with the prefix that brings its magnitude into [1, factor), or with the outermost prefix
+/* Writes value with the prefix that brings its magnitude into [1, factor), or with the outermost prefix
  * if none does. NaN and the infinities get neither a prefix nor the unit.
  *
  * The value is scaled one prefix at a time. A single multiplication by a power of the factor would
  * round differently, and the fourth digit would sometimes differ from Prometheus's. */
-static bool write_prefixed(struct tval_call *c, double v, const struct prefix_system *system,
+static bool write_prefixed(struct tval_call *call, double value, const struct prefix_system *system,
                            const char *unit, struct tval *out, struct err *err)
 {
-    if (!isfinite(v))
-        return write_short(c, v, "", "", out, err);
+    if (!isfinite(value))
+        return write_short(call, value, "", "", out, err);
 
     size_t at = system->none;
-    for (; fabs(v) >= system->factor && at + 1 < system->count; at++)
-        v /= system->factor;
-    for (; fabs(v) < 1 && v != 0 && at > 0; at--)
-        v *= system->factor;
-    return write_short(c, v, system->prefixes[at], unit, out, err);
+    for (; fabs(value) >= system->factor && at + 1 < system->count; at++)
+        value /= system->factor;
+    for (; fabs(value) < 1 && value != 0 && at > 0; at--)
+        value *= system->factor;
+    return write_short(call, value, system->prefixes[at], unit, out, err);
 }
 
 FUNC(humanize)
 {
-    double v;
-    return to_float(&args[0], &v, err) && write_prefixed(c, v, &decimal_prefixes, "", out, err);
+    double value;
+    return to_float(&args[0], &value, err) &&
+           write_prefixed(call, value, &decimal_prefixes, "", out, err);
 }
 
 FUNC(humanize1024)
 {
-    double v;
-    return to_float(&args[0], &v, err) && write_prefixed(c, v, &binary_prefixes, "", out, err);
+    double value;
+    return to_float(&args[0], &value, err) &&
+           write_prefixed(call, value, &binary_prefixes, "", out, err);
 }
 
 /* Writes a minute or more as whole units, from the largest that occurs down to seconds: "2h 0m 5s".
@@ -110,32 +112,32 @@ FUNC(humanize_duration)
         const char *suffix;
     } units[] = { { 86400, "d " }, { 3600, "h " }, { 60, "m " }, { 1, "s" } };
 
-    double v;
-    if (!to_float(&args[0], &v, err))
+    double value;
+    if (!to_float(&args[0], &value, err))
         return false;
-    if (!isfinite(v) || fabs(v) < 60)
-        return write_prefixed(c, v, &decimal_prefixes, "s", out, err);
+    if (!isfinite(value) || fabs(value) < 60)
+        return write_prefixed(call, value, &decimal_prefixes, "s", out, err);
 
-    struct buf b;
-    call_buf(c, &b);
-    if (v < 0)
-        buf_byte(&b, '-');
+    struct buf result;
+    tval_call_buf(call, &result);
+    if (value < 0)
+        buf_byte(&result, '-');
 
-    int64_t total = fabs(v) < 0x1p63 ? (int64_t)fabs(v) : INT64_MAX, rest = total;
+    int64_t total = fabs(value) < 0x1p63 ? (int64_t)fabs(value) : INT64_MAX, rest = total;
     for (size_t i = 0; i < ARRAY_LEN(units); i++) {
         if (total < units[i].seconds)
             continue;
-        buf_i64(&b, rest / units[i].seconds);
-        buf_c(&b, units[i].suffix);
+        buf_i64(&result, rest / units[i].seconds);
+        buf_c(&result, units[i].suffix);
         rest %= units[i].seconds;
     }
-    return call_result(c, &b, out, err);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(humanize_percentage)
 {
-    double v;
-    return to_float(&args[0], &v, err) && write_short(c, v * 100, "", "%", out, err);
+    double value;
+    return to_float(&args[0], &value, err) && write_short(call, value * 100, "", "%", out, err);
 }
 
 /* Converts seconds to nanoseconds, or fails if the result does not fit. The error names `what`. */
@@ -148,17 +150,18 @@ static bool to_nanoseconds(double seconds, const char *what, int64_t *ns, struct
     }
 
     if (!isfinite(seconds))
-        return call_fail(err, "value is NaN or Inf");
+        return tval_call_fail(err, "value is NaN or Inf");
     char text[NUM_F64_MAX];
     int length = (int)num_format_f64(text, seconds);
-    return call_fail(err, "%.*s cannot be represented as a nanoseconds %s since it overflows int64",
-                     length, text, what);
+    return tval_call_fail(err,
+                          "%.*s cannot be represented as a nanoseconds %s since it overflows int64",
+                          length, text, what);
 }
 
-static bool timestamp(double v, struct tval *out, struct err *err)
+static bool time_from_seconds(double seconds, struct tval *out, struct err *err)
 {
     int64_t ns = 0;
-    if (!to_nanoseconds(v, "timestamp", &ns, err))
+    if (!to_nanoseconds(seconds, "timestamp", &ns, err))
         return false;
 
     /* Prometheus timestamps have millisecond precision, truncated towards zero. */
@@ -168,33 +171,33 @@ static bool timestamp(double v, struct tval *out, struct err *err)
 
 FUNC(humanize_timestamp)
 {
-    double v;
-    struct tval t;
-    if (!to_float(&args[0], &v, err))
+    double value;
+    struct tval time;
+    if (!to_float(&args[0], &value, err))
         return false;
 
-    if (isnan(v) || isinf(v))
-        return write_short(c, v, "", "", out, err);
-    if (!timestamp(v, &t, err))
+    if (isnan(value) || isinf(value))
+        return write_short(call, value, "", "", out, err);
+    if (!time_from_seconds(value, &time, err))
         return false;
 
-    struct buf b;
-    call_buf(c, &b);
-    tval_print(&t, &b);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    tval_print(&time, &result);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(to_time)
 {
-    double v;
-    return to_float(&args[0], &v, err) && timestamp(v, out, err);
+    double value;
+    return to_float(&args[0], &value, err) && time_from_seconds(value, out, err);
 }
 
 FUNC(to_duration)
 {
-    double v;
+    double value;
     int64_t ns = 0;
-    if (!to_float(&args[0], &v, err) || !to_nanoseconds(v, "duration", &ns, err))
+    if (!to_float(&args[0], &value, err) || !to_nanoseconds(value, "duration", &ns, err))
         return false;
     *out = tval_duration(ns);
     return true;

@@ -42,24 +42,24 @@ const struct tval_class template_vector_class = { .name = STR_INIT("template.que
 
 FUNC(query)
 {
-    const struct template_hooks *h = call_hooks(c);
-    if (!h->query)
-        return call_fail(err, "queries are not possible here");
-    return h->query(h->arg, c, args[0].v.s, out, err);
+    const struct template_hooks *hooks = tval_call_hooks(call);
+    if (!hooks->query)
+        return tval_call_fail(err, "queries are not possible here");
+    return hooks->query(hooks->arg, call, args[0].v.s, out, err);
 }
 
 FUNC(first)
 {
     struct str ignored;
     if (args[0].v.ref.n == 0)
-        return call_fail(err, "first() called on vector with no elements");
+        return tval_call_fail(err, "first() called on vector with no elements");
     vector_at(&args[0], 0, &ignored, out);
     return true;
 }
 
-static const struct template_sample *sample_of(const struct tval *v)
+static const struct template_sample *sample_of(const struct tval *arg)
 {
-    return v->v.ref.p;
+    return arg->v.ref.p;
 }
 
 FUNC(value)
@@ -82,88 +82,92 @@ FUNC(strvalue)
 
 /* Sorts samples by one label. A merge sort is used because it is stable and results may be large.
  */
-static void sort_samples(struct template_sample *v, struct template_sample *tmp, size_t n,
-                         struct str name)
+static void sort_samples(struct template_sample *items, struct template_sample *scratch,
+                         size_t count, struct str name)
 {
-    if (n < 2)
+    if (count < 2)
         return;
 
-    size_t middle = n / 2, i = 0, j = middle, k = 0;
-    sort_samples(v, tmp, middle, name);
-    sort_samples(v + middle, tmp, n - middle, name);
+    size_t middle = count / 2, left = 0, right = middle, merged = 0;
+    sort_samples(items, scratch, middle, name);
+    sort_samples(items + middle, scratch, count - middle, name);
 
-    while (i < middle && j < n) {
-        bool right = str_cmp(labels_get(v[j].labels, name), labels_get(v[i].labels, name)) < 0;
-        tmp[k++] = right ? v[j++] : v[i++];
+    while (left < middle && right < count) {
+        if (str_cmp(labels_get(items[right].labels, name), labels_get(items[left].labels, name)) <
+            0)
+            scratch[merged++] = items[right++];
+        else
+            scratch[merged++] = items[left++];
     }
-    while (i < middle)
-        tmp[k++] = v[i++];
-    while (j < n)
-        tmp[k++] = v[j++];
+    while (left < middle)
+        scratch[merged++] = items[left++];
+    while (right < count)
+        scratch[merged++] = items[right++];
 
-    memcpy(v, tmp, n * sizeof *v);
+    memcpy(items, scratch, count * sizeof *items);
 }
 
 FUNC(sort_by_label)
 {
-    size_t n = args[1].v.ref.n;
-    struct template_sample *v = arena_alloc_array(c->arena, 2 * n + 1, sizeof *v);
-    if (n)
-        memcpy(v, args[1].v.ref.p, n * sizeof *v);
-    sort_samples(v, v + n, n, args[0].v.s);
-    *out = tval_ref(&template_vector_class, v, n);
+    size_t count = args[1].v.ref.n;
+    /* The second half of the array is scratch space for the sort. */
+    struct template_sample *items = arena_alloc_array(call->arena, 2 * count + 1, sizeof *items);
+    if (count)
+        memcpy(items, args[1].v.ref.p, count * sizeof *items);
+    sort_samples(items, items + count, count, args[0].v.s);
+    *out = tval_ref(&template_vector_class, items, count);
     return true;
 }
 
-static int entry_order(const void *a, const void *b)
+static int entry_order(const void *a, const void *result)
 {
-    return str_cmp(((const struct tval_entry *)a)->key, ((const struct tval_entry *)b)->key);
+    return str_cmp(((const struct tval_entry *)a)->key, ((const struct tval_entry *)result)->key);
 }
 
 FUNC(named_args)
 {
-    struct tval_entry *v = arena_alloc_array(c->arena, args_count + 1, sizeof *v);
+    struct tval_entry *items = arena_alloc_array(call->arena, args_count + 1, sizeof *items);
     for (size_t i = 0; i < args_count; i++) {
-        v[i].key = arena_printf(c->arena, "arg%zu", i);
-        v[i].value = args[i].kind == TVAL_NONE ? tval_nil() : args[i];
+        items[i].key = arena_printf(call->arena, "arg%zu", i);
+        items[i].value = args[i].kind == TVAL_NONE ? tval_nil() : args[i];
     }
-    qsort(v, args_count, sizeof *v, entry_order);
-    *out = tval_ref(&tval_dict_class, v, args_count);
+    qsort(items, args_count, sizeof *items, entry_order);
+    *out = tval_ref(&tval_dict_class, items, args_count);
     return true;
 }
 
 /* ---- links ---- */
 
-static bool link_to(struct tval_call *c, struct str expr, const char *tab, struct tval *out,
+static bool link_to(struct tval_call *call, struct str expr, const char *tab, struct tval *out,
                     struct err *err)
 {
-    struct buf b;
-    call_buf(c, &b);
-    buf_c(&b, "/graph?g0.expr=");
-    http_query_escape(&b, expr);
-    buf_c(&b, tab);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    buf_c(&result, "/graph?g0.expr=");
+    http_query_escape(&result, expr);
+    buf_c(&result, tab);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(graph_link)
 {
-    return link_to(c, args[0].v.s, "&g0.tab=0", out, err);
+    return link_to(call, args[0].v.s, "&g0.tab=0", out, err);
 }
 
 FUNC(table_link)
 {
-    return link_to(c, args[0].v.s, "&g0.tab=1", out, err);
+    return link_to(call, args[0].v.s, "&g0.tab=1", out, err);
 }
 
 FUNC(path_prefix)
 {
-    *out = tval_str(call_hooks(c)->path_prefix);
+    *out = tval_str(tval_call_hooks(call)->path_prefix);
     return true;
 }
 
 FUNC(external_url)
 {
-    *out = tval_str(call_hooks(c)->external_url);
+    *out = tval_str(tval_call_hooks(call)->external_url);
     return true;
 }
 
@@ -179,18 +183,18 @@ FUNC(strip_port)
 
 FUNC(strip_domain)
 {
-    struct str all = args[0].v.s, host, port;
+    struct str address = args[0].v.s, host, port;
     const char *reason;
     struct ip ip;
-    struct buf b;
+    struct buf result;
 
-    if (!host_port_split(all, &host, &port, &reason)) {
-        host = all;
+    if (!host_port_split(address, &host, &port, &reason)) {
+        host = address;
         port = STR_EMPTY;
     }
 
     if (ip_parse(host, &ip)) {
-        *out = tval_str(all);
+        *out = tval_str(address);
         return true;
     }
 
@@ -198,12 +202,12 @@ FUNC(strip_domain)
     if (dot != STR_NPOS)
         host = str_sub(host, 0, dot);
 
-    call_buf(c, &b);
+    tval_call_buf(call, &result);
     if (port.n > 0)
-        host_port_join(&b, host, port);
+        host_port_join(&result, host, port);
     else
-        buf_str(&b, host);
-    return call_result(c, &b, out, err);
+        buf_str(&result, host);
+    return tval_call_result(call, &result, out, err);
 }
 
 const struct func func_table_prometheus[] = {

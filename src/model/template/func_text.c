@@ -15,36 +15,37 @@
 #include <unictype.h>
 #include <uniwbrk.h>
 
-static void map_runes(struct buf *b, struct str s, ucs4_t (*map)(ucs4_t), char (*map_ascii)(char))
+static void map_runes(struct buf *out, struct str text, ucs4_t (*map)(ucs4_t),
+                      char (*map_ascii)(char))
 {
-    while (s.n > 0) {
-        if ((unsigned char)s.p[0] < 0x80) {
-            buf_byte(b, map_ascii(s.p[0]));
-            s = str_from(s, 1);
+    while (text.n > 0) {
+        if ((unsigned char)text.p[0] < 0x80) {
+            buf_byte(out, map_ascii(text.p[0]));
+            text = str_from(text, 1);
             continue;
         }
 
         size_t size;
-        rune r = utf8_decode(s, &size);
-        utf8_append(b, r == RUNE_ERROR ? r : map(r));
-        s = str_from(s, size);
+        rune r = utf8_decode(text, &size);
+        utf8_append(out, r == RUNE_ERROR ? r : map(r));
+        text = str_from(text, size);
     }
 }
 
 FUNC(to_upper)
 {
-    struct buf b;
-    call_buf(c, &b);
-    map_runes(&b, args[0].v.s, uc_toupper, ascii_upper);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    map_runes(&result, args[0].v.s, uc_toupper, ascii_upper);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(to_lower)
 {
-    struct buf b;
-    call_buf(c, &b);
-    map_runes(&b, args[0].v.s, uc_tolower, ascii_lower);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    map_runes(&result, args[0].v.s, uc_tolower, ascii_lower);
+    return tval_call_result(call, &result, out, err);
 }
 
 /* ---- title ---- */
@@ -73,75 +74,76 @@ static enum word_part word_part(rune r)
     }
 }
 
-/* Appends the first character of s in title case or lower case. Lower case depends on the context,
+/* Appends the first character of text in title case or lower case. Lower case depends on the context,
  * because of the Greek final sigma. */
-static void append_cased(struct buf *b, struct str s, size_t size, bool title,
+static void append_cased(struct buf *out, struct str text, size_t size, bool title,
                          casing_prefix_context_t before)
 {
-    uint8_t room[32];
-    size_t n = sizeof(room);
-    const uint8_t *p = (const uint8_t *)s.p;
-    uint8_t *out;
+    uint8_t stack_space[32];
+    size_t length = sizeof(stack_space);
+    const uint8_t *bytes = (const uint8_t *)text.p;
+    uint8_t *converted;
 
     if (title)
-        out = u8_totitle(p, size, NULL, NULL, room, &n);
+        converted = u8_totitle(bytes, size, NULL, NULL, stack_space, &length);
     else
-        out = u8_ct_tolower(p, size, before, u8_casing_suffix_context(p + size, s.n - size), NULL,
-                            NULL, room, &n);
+        converted = u8_ct_tolower(bytes, size, before,
+                                  u8_casing_suffix_context(bytes + size, text.n - size), NULL, NULL,
+                                  stack_space, &length);
 
-    buf_append(b, out ? out : p, out ? n : size);
-    if (out != room)
-        free(out);
+    buf_append(out, converted ? converted : bytes, converted ? length : size);
+    if (converted != stack_space)
+        free(converted);
 }
 
 /* Converts the first cased letter of each word to title case, and the others to lower case if
  * `lower` is set. The results match golang.org/x/text/cases. */
-static bool title_case(struct tval_call *c, struct str text, bool lower, struct tval *out,
+static bool title_case(struct tval_call *call, struct str text, bool lower, struct tval *out,
                        struct err *err)
 {
-    struct buf valid, b;
+    struct buf valid, result;
     bool in_word = false, was_middle = false;
     casing_prefix_context_t before = unicase_empty_prefix_context;
 
-    call_buf(c, &valid);
+    tval_call_buf(call, &valid);
     utf8_append_valid(&valid, text);
-    call_buf(c, &b);
-    for (struct str s = buf_view(&valid); s.n > 0;) {
+    tval_call_buf(call, &result);
+    for (struct str rest = buf_view(&valid); rest.n > 0;) {
         size_t size;
-        rune r = utf8_decode(s, &size);
+        rune r = utf8_decode(rest, &size);
         enum word_part part = word_part(r);
 
         if (was_middle && part == WORD_MIDDLE)
             in_word = false;
         if (uc_is_property_cased(r)) {
             if (in_word && !lower)
-                buf_append(&b, s.p, size);
+                buf_append(&result, rest.p, size);
             else
-                append_cased(&b, s, size, !in_word, before);
+                append_cased(&result, rest, size, !in_word, before);
             in_word = true;
         } else {
-            buf_append(&b, s.p, size);
+            buf_append(&result, rest.p, size);
             in_word = in_word && part != WORD_BREAK;
         }
 
         was_middle = part == WORD_MIDDLE;
-        before = u8_casing_prefixes_context((const uint8_t *)s.p, size, before);
-        s = str_from(s, size);
+        before = u8_casing_prefixes_context((const uint8_t *)rest.p, size, before);
+        rest = str_from(rest, size);
     }
 
-    b.overflow = b.overflow || valid.overflow;
-    call_buf_end(c, &valid);
-    return call_result(c, &b, out, err);
+    result.overflow = result.overflow || valid.overflow;
+    tval_call_buf_end(call, &valid);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(title_words)
 {
-    return title_case(c, args[0].v.s, true, out, err);
+    return title_case(call, args[0].v.s, true, out, err);
 }
 
 FUNC(title_letters)
 {
-    return title_case(c, args[0].v.s, false, out, err);
+    return title_case(call, args[0].v.s, false, out, err);
 }
 
 FUNC(trim_space)
@@ -150,27 +152,27 @@ FUNC(trim_space)
     return true;
 }
 
-bool func_join(struct tval_call *c, const struct tval *args, size_t args_count, struct tval *out,
+bool func_join(struct tval_call *call, const struct tval *args, size_t args_count, struct tval *out,
                struct err *err)
 {
-    struct buf b;
+    struct buf result;
     (void)args_count;
-    call_buf(c, &b);
-    const struct str *v = args[1].v.ref.p;
+    tval_call_buf(call, &result);
+    const struct str *items = args[1].v.ref.p;
     for (size_t i = 0; i < args[1].v.ref.n; i++) {
         if (i > 0)
-            buf_str(&b, args[0].v.s);
-        buf_str(&b, v[i]);
+            buf_str(&result, args[0].v.s);
+        buf_str(&result, items[i]);
     }
-    return call_result(c, &b, out, err);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(string_slice)
 {
-    struct str *v = arena_alloc_array(c->arena, args_count + 1, sizeof *v);
+    struct str *items = arena_alloc_array(call->arena, args_count + 1, sizeof *items);
     for (size_t i = 0; i < args_count; i++)
-        v[i] = args[i].v.s;
-    *out = tval_ref(&tval_strs_class, v, args_count);
+        items[i] = args[i].v.s;
+    *out = tval_ref(&tval_strs_class, items, args_count);
     return true;
 }
 
@@ -180,8 +182,8 @@ FUNC(string_slice)
 
 FUNC(match)
 {
-    struct regex *re = call_regex(c, args[0].v.s, err);
-    if (!re || !call_spend(c, regex_steps(re, args[1].v.s.n) / REGEX_STEPS_PER_STEP, err))
+    struct regex *re = tval_call_regex(call, args[0].v.s, err);
+    if (!re || !tval_call_spend(call, regex_steps(re, args[1].v.s.n) / REGEX_STEPS_PER_STEP, err))
         return false;
     *out = tval_bool(regex_match(re, args[1].v.s));
     return true;
@@ -190,20 +192,20 @@ FUNC(match)
 /* The error has the wording of Go's MustCompile, which upstream uses here. */
 FUNC(replace_all)
 {
-    struct buf b;
-    struct regex *re = call_regex(c, args[0].v.s, err);
+    struct buf result;
+    struct regex *re = tval_call_regex(call, args[0].v.s, err);
     if (!re)
         return err_wrap(err, "regexp: Compile(`%.*s`)", STR_ARG(args[0].v.s));
 
     /* Each search may scan to the end before it finds a short match, so the cost grows with the
      * square of the length. */
-    size_t n = args[2].v.s.n, searches = 1 + n / 64;
-    if (!call_spend(c, regex_steps(re, n) / REGEX_STEPS_PER_STEP * searches, err))
+    size_t length = args[2].v.s.n, searches = 1 + length / 64;
+    if (!tval_call_spend(call, regex_steps(re, length) / REGEX_STEPS_PER_STEP * searches, err))
         return false;
 
-    call_buf(c, &b);
-    regex_replace_all(re, args[2].v.s, args[1].v.s, &b);
-    return call_result(c, &b, out, err);
+    tval_call_buf(call, &result);
+    regex_replace_all(re, args[2].v.s, args[1].v.s, &result);
+    return tval_call_result(call, &result, out, err);
 }
 
 static bool mark_safe(const struct tval_class *class, const struct tval *arg, struct tval *out)
@@ -225,43 +227,43 @@ FUNC(safe_url)
 
 FUNC(url_unescape)
 {
-    struct buf b;
-    call_buf(c, &b);
-    if (!http_query_unescape(&b, args[0].v.s, err)) {
-        buf_deinit(&b);
+    struct buf result;
+    tval_call_buf(call, &result);
+    if (!http_query_unescape(&result, args[0].v.s, err)) {
+        buf_deinit(&result);
         return false;
     }
-    return call_result(c, &b, out, err);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(url_escape)
 {
-    struct buf b;
-    call_buf(c, &b);
-    http_query_escape(&b, args[0].v.s);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    http_query_escape(&result, args[0].v.s);
+    return tval_call_result(call, &result, out, err);
 }
 
 /* ---- base64, the URL alphabet with padding ---- */
 
 FUNC(base64_encode_url)
 {
-    struct buf b;
-    call_buf(c, &b);
-    base64_encode(args[0].v.s, BASE64_URL, &b);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    base64_encode(args[0].v.s, BASE64_URL, &result);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(base64_decode_url)
 {
-    struct buf b;
-    call_buf(c, &b);
-    size_t bad = base64_decode_until(args[0].v.s, BASE64_URL, &b);
+    struct buf result;
+    tval_call_buf(call, &result);
+    size_t bad = base64_decode_until(args[0].v.s, BASE64_URL, &result);
     if (bad != STR_NPOS) {
-        buf_deinit(&b);
-        return call_fail(err, "illegal base64 data at input byte %zu", bad);
+        buf_deinit(&result);
+        return tval_call_fail(err, "illegal base64 data at input byte %zu", bad);
     }
-    return call_result(c, &b, out, err);
+    return tval_call_result(call, &result, out, err);
 }
 
 #define BOTH (FUNC_ALERTMANAGER | FUNC_PROMETHEUS)

@@ -9,58 +9,58 @@
 
 FUNC(date)
 {
-    struct buf b;
-    struct go_time t;
-    call_buf(c, &b);
-    tval_to_go_time(&args[1], &t);
-    go_time_format(&b, args[0].v.s, &t);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    struct go_time time;
+    tval_call_buf(call, &result);
+    tval_to_go_time(&args[1], &time);
+    go_time_format(&result, args[0].v.s, &time);
+    return tval_call_result(call, &result, out, err);
 }
 
 FUNC(tz)
 {
     struct str name = args[0].v.s;
-    const struct zone *z = NULL;
+    const struct zone *zone = NULL;
     if (name.n > 0 && !str_eq(name, STR("UTC"))) {
-        z = call_zone(c, name);
-        if (!z && !str_eq(name, STR("Local")))
-            return call_fail(err, "unknown time zone %.*s", STR_ARG(name));
+        zone = tval_call_zone(call, name);
+        if (!zone && !str_eq(name, STR("Local")))
+            return tval_call_fail(err, "unknown time zone %.*s", STR_ARG(name));
     }
-    *out = tval_in_zone(args[1].v.time.t, z);
+    *out = tval_in_zone(args[1].v.time.t, zone);
     return true;
 }
 
 FUNC(now)
 {
-    *out = tval_in_zone(call_run(c)->now, call_zone(c, STR("Local")));
+    *out = tval_in_zone(tval_call_run(call)->now, tval_call_zone(call, STR("Local")));
     return true;
 }
 
 FUNC(now_seconds)
 {
-    *out = tval_float((double)wire_time_to_ms(call_run(c)->now) / 1000.0);
+    *out = tval_float((double)wire_time_to_ms(tval_call_run(call)->now) / 1000.0);
     return true;
 }
 
 FUNC(since)
 {
-    *out = tval_duration(wire_time_sub_ns(call_run(c)->now, args[0].v.time.t));
+    *out = tval_duration(wire_time_sub_ns(tval_call_run(call)->now, args[0].v.time.t));
     return true;
 }
 
 FUNC(must_to_date)
 {
-    struct go_time t;
-    if (!go_time_parse(args[0].v.s, args[1].v.s, &t, err))
+    struct go_time time;
+    if (!go_time_parse(args[0].v.s, args[1].v.s, &time, err))
         return false;
-    *out = tval_from_go_time(c->arena, &t);
+    *out = tval_from_go_time(call->arena, &time);
     return true;
 }
 
 FUNC(to_date)
 {
     struct err ignored = { 0 };
-    if (!must_to_date(c, args, args_count, out, &ignored))
+    if (!must_to_date(call, args, args_count, out, &ignored))
         *out = tval_at_time(WIRE_TIME_ZERO, 0);
     return true;
 }

@@ -34,9 +34,9 @@ struct walk {
 };
 
 /* Names the part of the markup that a context is in. Paths agree if the names are equal. */
-static const char *describe_markup(const struct html_context *c)
+static const char *describe_markup(const struct html_context *context)
 {
-    switch (c->markup) {
+    switch (context->markup) {
     case MARKUP_TEXT:
         return "text";
     case MARKUP_RCDATA:
@@ -55,45 +55,46 @@ static const char *describe_markup(const struct html_context *c)
 }
 
 /* Records a conflict if the current path disagrees with a waiting one. */
-static void compare(struct walk *w, const struct path *other)
+static void compare_paths(struct walk *walk, const struct path *other)
 {
-    const char *first = describe_markup(&other->context), *second = describe_markup(&w->context);
+    const char *first = describe_markup(&other->context);
+    const char *second = describe_markup(&walk->context);
     if (strcmp(first, second) != 0)
-        *w->conflict = (struct html_conflict){ &other->jump->span, first, second };
+        *walk->conflict = (struct html_conflict){ &other->jump->span, first, second };
 }
 
 /* Lets the current path wait at the target of a jump. One path represents all that agree. */
-static void follow_jump(struct walk *w, const struct instruction *jump)
+static void follow_jump(struct walk *walk, const struct instruction *jump)
 {
     uintptr_t target = (uintptr_t)(jump + jump->jump);
-    struct path *path = map64_get(&w->waiting, target);
+    struct path *path = map64_get(&walk->waiting, target);
     if (path) {
-        compare(w, path);
+        compare_paths(walk, path);
         return;
     }
 
     path = MEM_NEW(struct path);
-    *path = (struct path){ w->context, jump };
-    map64_put(&w->waiting, target, path);
+    *path = (struct path){ walk->context, jump };
+    map64_put(&walk->waiting, target, path);
 }
 
 /* Merges the path that waits at an instruction, if there is one, into the current path. */
-static void join(struct walk *w, const struct instruction *in)
+static void join_waiting_path(struct walk *walk, const struct instruction *instruction)
 {
-    struct path *path = map64_remove(&w->waiting, (uintptr_t)in);
+    struct path *path = map64_remove(&walk->waiting, (uintptr_t)instruction);
     if (!path)
         return;
 
-    if (w->following)
-        compare(w, path);
+    if (walk->following)
+        compare_paths(walk, path);
     else
-        w->context = path->context;
-    w->following = true;
+        walk->context = path->context;
+    walk->following = true;
     mem_free(path);
 }
 
 /* Advances the context over literal text. Returns false if the result is unknown. */
-static bool follow_text(struct walk *w, struct str text)
+static bool follow_text(struct walk *walk, struct str text)
 {
     /* Where a script ends depends on its type and on its JavaScript tokens. Values affect both. */
     const struct str script = STR("<script");
@@ -103,30 +104,30 @@ static bool follow_text(struct walk *w, struct str text)
 
     /* Malformed text is reported by the writer if a rendering reaches it. */
     struct err ignored;
-    buf_reset(&w->ignored);
-    if (!html_scan(&w->context, text, &w->ignored, &ignored))
+    buf_reset(&walk->ignored);
+    if (!html_scan(&walk->context, text, &walk->ignored, &ignored))
         return false;
 
     /* For Go, an action ends a tag name. */
-    return w->context.markup != MARKUP_TAG_NAME ||
-           html_scan(&w->context, STR(" "), &w->ignored, &ignored);
+    return walk->context.markup != MARKUP_TAG_NAME ||
+           html_scan(&walk->context, STR(" "), &walk->ignored, &ignored);
 }
 
 /* Applies an instruction to the current path. Returns true if the path continues after it. */
-static bool follow(struct walk *w, const struct instruction *in)
+static bool follow_instruction(struct walk *walk, const struct instruction *instruction)
 {
-    switch (in->op) {
+    switch (instruction->op) {
     case OP_TEXT:
-        return follow_text(w, in->text);
+        return follow_text(walk, instruction->text);
     case OP_PRINT:
-        if (w->context.markup == MARKUP_BEFORE_VALUE)
-            w->context.markup = MARKUP_UNQUOTED;
-        return !html_in_name(&w->context);
+        if (walk->context.markup == MARKUP_BEFORE_VALUE)
+            walk->context.markup = MARKUP_UNQUOTED;
+        return !html_in_name(&walk->context);
     case OP_JUMP:
     case OP_JUMP_UNLESS:
     case OP_LOOP_START:
-        follow_jump(w, in);
-        return in->op != OP_JUMP;
+        follow_jump(walk, instruction);
+        return instruction->op != OP_JUMP;
     case OP_TEMPLATE:
     case OP_RETURN:
         return false;
@@ -150,26 +151,27 @@ bool html_check_branches(struct tval_call *call, const struct definition *defini
                          const struct html_context *start, struct html_conflict *conflict,
                          struct err *err)
 {
-    struct render_state *state = call_state(call);
-    struct walk w = { .context = *start, .following = true, .conflict = conflict };
+    struct render_state *state = tval_call_state(call);
+    struct walk walk = { .context = *start, .following = true, .conflict = conflict };
     *conflict = (struct html_conflict){ 0 };
 
     /* No jump leaves a definition, so the loop ends at its OP_RETURN at the latest. */
-    const struct instruction *in = definition->program->code + definition->entry;
+    const struct instruction *instruction = definition->program->code + definition->entry;
     bool ok = true;
-    for (; ok && !conflict->span && (w.following || w.waiting.count > 0); in++) {
-        join(&w, in);
-        state->steps +=
-            1 + (w.following && in->op == OP_TEXT ? in->text.n / HTML_BYTES_PER_STEP : 0);
+    for (; ok && !conflict->span && (walk.following || walk.waiting.count > 0); instruction++) {
+        join_waiting_path(&walk, instruction);
+        state->steps++;
+        if (walk.following && instruction->op == OP_TEXT)
+            state->steps += instruction->text.n / HTML_BYTES_PER_STEP;
         ok = vm_check_steps(state, err);
-        if (ok && w.following && !conflict->span)
-            w.following = follow(&w, in);
+        if (ok && walk.following && !conflict->span)
+            walk.following = follow_instruction(&walk, instruction);
     }
 
     struct path *path;
-    for (size_t i = 0; (path = map64_next(&w.waiting, &i)) != NULL;)
+    for (size_t i = 0; (path = map64_next(&walk.waiting, &i)) != NULL;)
         mem_free(path);
-    map64_deinit(&w.waiting);
-    buf_deinit(&w.ignored);
+    map64_deinit(&walk.waiting);
+    buf_deinit(&walk.ignored);
     return ok;
 }

@@ -258,33 +258,31 @@ static bool starts_nocase(struct str text, struct str prefix)
 
 static bool is_js_space(rune r)
 {
-    return rune_is_white_space(r) || r == 0xFEFF;
+    return rune_is_white_space(r) || r == 0xFEFF; /* The byte order mark. */
 }
 
 static size_t js_word_length(struct str text)
 {
-    size_t n = 0, size;
-    for (; n < text.n; n += size) {
-        rune r = utf8_decode(str_from(text, n), &size);
-        char c = text.p[n];
-        bool belongs = r >= 0x80 ? !is_js_space(r)
-                                 : ascii_is_alnum(c) || in_set("_$", c) ||
-                                       (c == '.' && ascii_is_digit(text.p[0]));
+    size_t length = 0, size;
+    for (; length < text.n; length += size) {
+        rune r = utf8_decode(str_from(text, length), &size);
+        char c = text.p[length];
+        const bool is_decimal_point = c == '.' && ascii_is_digit(text.p[0]);
+        bool belongs = ascii_is_alnum(c) || in_set("_$", c) || is_decimal_point;
+        if (r >= 0x80)
+            belongs = !is_js_space(r);
         if (!belongs)
             break;
     }
-    return n;
+    return length;
 }
 
-/* Returns how many bytes the first element of a pattern matches at the start of text, which is not
- * empty. Returns 0 if it does not match. */
-static size_t match_element(const char *pattern, struct str text)
+/* Tests the first element of a pattern, if it is one that matches a single byte. */
+static bool matches_byte(const char *pattern, struct str text)
 {
     char code = pattern[0], c = text.p[0];
-    size_t n = 0;
-
     if (code == ANY[0])
-        return 1;
+        return true;
     if (code == SPACE[0])
         return in_set(WHITE_SPACE, c);
     if (code == LETTER[0])
@@ -293,47 +291,58 @@ static size_t match_element(const char *pattern, struct str text)
         return in_set(WHITE_SPACE "/>", c);
     if (code == ONE_OF[0])
         return in_set(pattern + 1, c);
-    if (code == JS_WORD[0])
-        return js_word_length(text);
-    if (code == JS_SPACE[0])
-        return is_js_space(utf8_decode(text, &n)) ? n : 0;
-    if (code == JS_NEWLINE[0]) {
-        rune r = utf8_decode(text, &n);
-        return r == '\n' || r == '\r' || r == 0x2028 || r == 0x2029 ? n : 0;
-    }
     if (code == SCRIPT_TAG[0])
         return starts_nocase(text, STR("<script")) || starts_nocase(text, STR("</script")) ||
                starts_nocase(text, STR("<!--"));
-    if (code == NONE_OF[0]) {
-        while (n < text.n && !in_set(pattern + 1, text.p[n]))
-            n++;
-        return n;
-    }
-    if (code == CSS_WORD[0]) {
-        while (n < text.n &&
-               (ascii_is_alnum(text.p[n]) || in_set("-_", text.p[n]) || (uint8_t)text.p[n] >= 0x80))
-            n++;
-        return n;
-    }
     return ascii_lower(c) == code;
 }
 
+/* Returns how many bytes the first element of a pattern matches at the start of text, which is not
+ * empty. Returns 0 if it does not match. */
+static size_t match_element(const char *pattern, struct str text)
+{
+    char code = pattern[0];
+    size_t length = 0;
+
+    if (code == JS_WORD[0])
+        return js_word_length(text);
+    if (code == JS_SPACE[0])
+        return is_js_space(utf8_decode(text, &length)) ? length : 0;
+    if (code == JS_NEWLINE[0]) {
+        rune r = utf8_decode(text, &length);
+        return r == '\n' || r == '\r' || r == 0x2028 || r == 0x2029 ? length : 0;
+    }
+
+    if (code == NONE_OF[0]) {
+        while (length < text.n && !in_set(pattern + 1, text.p[length]))
+            length++;
+        return length;
+    }
+    if (code == CSS_WORD[0]) {
+        while (length < text.n && (ascii_is_alnum(text.p[length]) || in_set("-_", text.p[length]) ||
+                                   (uint8_t)text.p[length] >= 0x80))
+            length++;
+        return length;
+    }
+    return matches_byte(pattern, text) ? 1 : 0;
+}
+
 /* Returns how many bytes a pattern consumes at the start of text, or NO_MATCH. */
-static size_t match(const char *pattern, struct str text)
+static size_t match_pattern(const char *pattern, struct str text)
 {
     size_t at = 0, consumed = NO_MATCH;
-    for (const char *p = pattern; *p; p++) {
-        if (*p == AHEAD[0]) {
+    for (const char *element = pattern; *element; element++) {
+        if (*element == AHEAD[0]) {
             consumed = at;
-        } else if (*p == SPACES[0]) {
+        } else if (*element == SPACES[0]) {
             while (at < text.n && in_set(WHITE_SPACE, text.p[at]))
                 at++;
         } else {
-            size_t n = at < text.n ? match_element(p, str_from(text, at)) : 0;
-            if (n == 0)
+            size_t length = at < text.n ? match_element(element, str_from(text, at)) : 0;
+            if (length == 0)
                 return NO_MATCH;
-            at += n;
-            if (*p == ONE_OF[0] || *p == NONE_OF[0])
+            at += length;
+            if (*element == ONE_OF[0] || *element == NONE_OF[0])
                 break;
         }
     }
@@ -364,24 +373,26 @@ static const struct element {
     [ELEMENT_TITLE] = { "<title", "</title" AHEAD NAME_END, MARKUP_RCDATA, CONTENT_PLAIN },
 };
 
-static struct str current_name(const struct html_context *c)
+static struct str current_name(const struct html_context *context)
 {
-    return str_of(c->name, c->name_length);
+    return str_of(context->name, context->name_length);
 }
 
 /* Enters a markup state and clears everything else except the element. */
-static void reset(struct html_context *c, enum html_state markup, enum html_state content)
+static void reset_context(struct html_context *context, enum html_state markup,
+                          enum html_state content)
 {
-    *c = (struct html_context){ .markup = (uint8_t)markup,
-                                .content = (uint8_t)content,
-                                .element = c->element };
+    *context = (struct html_context){ .markup = (uint8_t)markup,
+                                      .content = (uint8_t)content,
+                                      .element = context->element };
 }
 
 bool html_context_outline(const struct html_context *context, struct html_context *outline)
 {
     *outline = *context;
-    reset(outline, context->markup,
-          context->markup == MARKUP_EMBEDDED ? elements[context->element].content : CONTENT_PLAIN);
+    reset_context(outline, context->markup,
+                  context->markup == MARKUP_EMBEDDED ? elements[context->element].content
+                                                     : CONTENT_PLAIN);
     return context->markup != MARKUP_TAG_NAME && context->element != ELEMENT_SCRIPT;
 }
 
@@ -395,7 +406,7 @@ static uint8_t find_element(struct str start_tag)
 
 enum html_state html_attribute_content(struct str name)
 {
-    /* URL attributes of HTML 4 and 5 whose names have none of the telltale parts below. */
+    /* URL attributes of HTML 4 and 5 whose names do not contain src, uri or url. */
     static const char *const urls[] = {
         "action", "archive",    "background", "cite",  "classid",  "codebase",
         "data",   "formaction", "href",       "icon",  "longdesc", "manifest",
@@ -406,7 +417,10 @@ enum html_state html_attribute_content(struct str name)
     if (str_starts(name, STR("xmlns:")))
         return CONTENT_URL;
     size_t colon = str_find_byte(name, ':');
-    name = str_from(name, str_starts(name, STR("data-")) ? 5 : colon == STR_NPOS ? 0 : colon + 1);
+    if (str_starts(name, STR("data-")))
+        name = str_from(name, strlen("data-"));
+    else if (colon != STR_NPOS)
+        name = str_from(name, colon + 1);
 
     if (str_starts(name, STR("on")))
         return CONTENT_JS;
@@ -416,23 +430,23 @@ enum html_state html_attribute_content(struct str name)
         return CONTENT_SRCSET;
     if (str_eq(name, STR("srcdoc")) || str_eq(name, STR("srclang")))
         return CONTENT_PLAIN;
-    bool telltale = str_contains(name, STR("src")) || str_contains(name, STR("uri")) ||
-                    str_contains(name, STR("url"));
-    return telltale || str_is_one_of(name, urls) ? CONTENT_URL : CONTENT_PLAIN;
+    bool suggests_url = str_contains(name, STR("src")) || str_contains(name, STR("uri")) ||
+                        str_contains(name, STR("url"));
+    return suggests_url || str_is_one_of(name, urls) ? CONTENT_URL : CONTENT_PLAIN;
 }
 
 /* Returns the first content state for the value of the attribute whose name was just read. */
-static enum html_state value_content(const struct html_context *c)
+static enum html_state value_content(const struct html_context *context)
 {
-    struct str name = current_name(c);
-    if (c->element == ELEMENT_SCRIPT && str_eq(name, STR("type")))
+    struct str name = current_name(context);
+    if (context->element == ELEMENT_SCRIPT && str_eq(name, STR("type")))
         return CONTENT_SCRIPT_TYPE;
-    if (c->element == ELEMENT_META && str_eq(name, STR("content")))
+    if (context->element == ELEMENT_META && str_eq(name, STR("content")))
         return CONTENT_META;
 
     /* The part of a long name that was not recorded could mark it as a URL. */
     enum html_state content = html_attribute_content(name);
-    return content == CONTENT_PLAIN && name.n == sizeof c->name ? CONTENT_URL : content;
+    return content == CONTENT_PLAIN && name.n == sizeof context->name ? CONTENT_URL : content;
 }
 
 /* Returns true if a script element of this type contains JavaScript or JSON. The JavaScript types
@@ -500,10 +514,10 @@ static size_t read_named_reference(struct str text, rune *value)
 {
     static const char *const legacy[] = { "amp", "AMP",  "gt",   "GT",   "lt",
                                           "LT",  "nbsp", "quot", "QUOT", NULL };
-    size_t n = 0;
-    while (n < text.n && ascii_is_alnum(text.p[n]))
-        n++;
-    struct str name = str_sub(text, 0, n), after = str_sub(text, n, 1);
+    size_t length = 0;
+    while (length < text.n && ascii_is_alnum(text.p[length]))
+        length++;
+    struct str name = str_sub(text, 0, length), after = str_sub(text, length, 1);
 
     /* A few old names need no semicolon, unless they look like the name of a URL parameter. */
     bool terminated = str_eq(after, STR(";"));
@@ -512,10 +526,10 @@ static size_t read_named_reference(struct str text, rune *value)
 
     for (size_t i = 0; i < ARRAY_LEN(named_references); i++) {
         *value = named_references[i].value;
-        for (struct str rest = str_c(named_references[i].names), known;
-             str_split(&rest, ' ', &known);)
+        struct str rest = str_c(named_references[i].names), known;
+        while (str_split(&rest, ' ', &known))
             if (str_eq(known, name))
-                return n + terminated;
+                return terminated ? length + 1 : length;
     }
     return 0;
 }
@@ -524,15 +538,21 @@ static size_t read_named_reference(struct str text, rune *value)
 static size_t read_numeric_reference(struct str text, rune *value)
 {
     bool hex = starts_nocase(text, STR("#x"));
-    size_t first = hex ? 2 : 1, n = first;
-    for (*value = 0; n < text.n && (hex ? ascii_is_xdigit : ascii_is_digit)(text.p[n]); n++)
+    size_t first = hex ? 2 : 1, length = first;
+    bool (*const is_digit)(char) = hex ? ascii_is_xdigit : ascii_is_digit;
+
+    /* The value stops growing once it is beyond Unicode, so that it cannot overflow. */
+    *value = 0;
+    for (; length < text.n && is_digit(text.p[length]); length++)
         if (*value <= 0x10FFFF)
-            *value = *value * (hex ? 16 : 10) + (rune)ascii_xdigit_value(text.p[n]);
+            *value = *value * (hex ? 16 : 10) + (rune)ascii_xdigit_value(text.p[length]);
 
     /* Browsers replace NUL and the C1 controls with characters that have no syntactic role. */
     if (*value == 0 || (*value >= 0x80 && *value < 0xA0))
         *value = RUNE_ERROR;
-    return n == first ? 0 : n + str_starts(str_from(text, n), STR(";"));
+    if (length == first)
+        return 0;
+    return str_starts(str_from(text, length), STR(";")) ? length + 1 : length;
 }
 
 static void decode_references(struct buf *out, struct str text)
@@ -542,8 +562,8 @@ static void decode_references(struct buf *out, struct str text)
         rune value;
         size_t length = 0;
         if (text.p[i] == '&')
-            length = (str_starts(rest, STR("#")) ? read_numeric_reference
-                                                 : read_named_reference)(rest, &value);
+            length = str_starts(rest, STR("#")) ? read_numeric_reference(rest, &value)
+                                                : read_named_reference(rest, &value);
 
         if (length > 0)
             utf8_append(out, value);
@@ -562,19 +582,19 @@ struct scanner {
     struct err *err;
 };
 
-static bool scan_token(struct scanner *s, uint8_t *state);
+static bool scan_token(struct scanner *scanner, uint8_t *state);
 
 /* Passes a part of an attribute value to the content layer, as a browser does after decoding it.
  * The value itself is written unchanged. */
-static bool scan_attribute_text(struct scanner *s, struct str text)
+static bool scan_attribute_text(struct scanner *scanner, struct str text)
 {
     struct buf decoded = { 0 };
     decode_references(&decoded, text);
 
-    struct scanner inner = { s->context, buf_view(&decoded), NULL, s->err };
+    struct scanner inner = { scanner->context, buf_view(&decoded), NULL, scanner->err };
     bool ok = true;
     while (ok && inner.rest.n > 0)
-        ok = scan_token(&inner, &s->context->content);
+        ok = scan_token(&inner, &scanner->context->content);
     buf_deinit(&decoded);
     return ok;
 }
@@ -589,16 +609,16 @@ static bool expects_operand(struct str word)
     return str_is_one_of(word, keywords);
 }
 
-static bool reject(struct scanner *s, const char *problem)
+static bool reject(struct scanner *scanner, const char *problem)
 {
-    return err_set(s->err, ERR_INVALID, "%s at %s", problem,
-                   go_quoted(utf8_prefix(s->rest, 20)).text);
+    return err_set(scanner->err, ERR_INVALID, "%s at %s", problem,
+                   go_quoted(utf8_prefix(scanner->rest, 20)).text);
 }
 
 /* Applies the effect of an action on the context. The rule has already set its next state. */
-static bool run_action(struct scanner *s, enum action action, struct str token)
+static bool run_action(struct scanner *scanner, enum action action, struct str token)
 {
-    struct html_context *c = s->context;
+    struct html_context *context = scanner->context;
     switch (action) {
     case COPY:
     case DROP:
@@ -609,91 +629,94 @@ static bool run_action(struct scanner *s, enum action action, struct str token)
         break;
 
     case ADD_TO_NAME:
-        for (size_t i = 0; i < token.n && c->name_length < sizeof c->name; i++)
-            c->name[c->name_length++] = ascii_lower(token.p[i]);
+        for (size_t i = 0; i < token.n && context->name_length < sizeof context->name; i++)
+            context->name[context->name_length++] = ascii_lower(token.p[i]);
         break;
     case END_TAG_NAME:
-        c->element = find_element(current_name(c));
-        reset(c, c->markup, CONTENT_PLAIN);
+        context->element = find_element(current_name(context));
+        reset_context(context, context->markup, CONTENT_PLAIN);
         break;
     case FORGET_NAME:
-        reset(c, c->markup, CONTENT_PLAIN);
+        reset_context(context, context->markup, CONTENT_PLAIN);
         break;
     case END_TAG:
-        reset(c, elements[c->element].markup, elements[c->element].content);
-        if (c->markup == MARKUP_TEXT)
-            c->element = ELEMENT_OTHER;
+        reset_context(context, elements[context->element].markup,
+                      elements[context->element].content);
+        if (context->markup == MARKUP_TEXT)
+            context->element = ELEMENT_OTHER;
         break;
     case BEGIN_VALUE:
-        reset(c, c->markup, value_content(c));
+        reset_context(context, context->markup, value_content(context));
         break;
     case VALUE_TEXT:
-        return scan_attribute_text(s, token);
+        return scan_attribute_text(scanner, token);
     case END_VALUE:
         /* A script of another type is data, usually HTML for a client-side template. */
-        if (c->content == CONTENT_SCRIPT_TYPE && !is_script_type(current_name(c)))
-            c->element = ELEMENT_OTHER;
-        reset(c, c->markup, CONTENT_PLAIN);
+        if (context->content == CONTENT_SCRIPT_TYPE && !is_script_type(current_name(context)))
+            context->element = ELEMENT_OTHER;
+        reset_context(context, context->markup, CONTENT_PLAIN);
         break;
 
     case BEGIN_URL:
-        c->url_part = URL_START;
+        context->url_part = URL_START;
         break;
     case URL_TEXT:
         if (in_set("?#", token.p[token.n - 1]))
-            c->url_part = URL_QUERY;
-        else if (c->url_part == URL_START && (uint8_t)token.p[token.n - 1] > ' ')
-            c->url_part = URL_PATH;
+            context->url_part = URL_QUERY;
+        else if (context->url_part == URL_START && (uint8_t)token.p[token.n - 1] > ' ')
+            context->url_part = URL_PATH;
         break;
     case BEGIN_QUERY:
-        c->url_part = URL_QUERY;
+        context->url_part = URL_QUERY;
         break;
 
     /* Only a parser can tell a division from a regular expression in all cases. The previous token
      * decides it correctly for code that is not contrived. */
     case JS_OPERAND:
     case JS_OPERATOR:
-        c->js_after_operand = action == JS_OPERAND;
+        context->js_after_operand = action == JS_OPERAND;
         break;
     case JS_WORD_TOKEN:
-        c->js_after_operand = !expects_operand(token);
+        context->js_after_operand = !expects_operand(token);
         break;
     case JS_SLASH:
-        if (!c->js_after_operand)
-            c->content = CONTENT_JS_REGEX;
-        c->js_after_operand = false;
+        if (!context->js_after_operand)
+            context->content = CONTENT_JS_REGEX;
+        context->js_after_operand = false;
         break;
     case JS_OPEN_BRACE:
-        if (c->js_braces >> 31)
-            return reject(s, "JavaScript template literal is nested too deeply");
-        c->js_braces = c->js_braces << 1 | (token.p[0] == '$');
-        c->js_after_operand = false;
+        if (context->js_braces >> 31) /* The stack of 32 bits is full. */
+            return reject(scanner, "JavaScript template literal is nested too deeply");
+        context->js_braces <<= 1;
+        if (token.p[0] == '$')
+            context->js_braces |= 1;
+        context->js_after_operand = false;
         break;
     case JS_CLOSE_BRACE:
-        if (c->js_braces & 1)
-            c->content = CONTENT_JS_TEMPLATE;
-        c->js_braces >>= 1;
-        c->js_after_operand = false;
+        if (context->js_braces & 1)
+            context->content = CONTENT_JS_TEMPLATE;
+        context->js_braces >>= 1;
+        context->js_after_operand = false;
         break;
 
     case REJECT_CHARACTER:
-        return reject(s, "unexpected character in an HTML tag");
+        return reject(scanner, "unexpected character in an HTML tag");
     case REJECT_ESCAPE:
-        return reject(s, "unfinished escape sequence");
+        return reject(scanner, "unfinished escape sequence");
     }
     return true;
 }
 
 /* Consumes `length` bytes of input and writes `output` for them. */
-static void advance(struct scanner *s, size_t length, struct str output)
+static void advance(struct scanner *scanner, size_t length, struct str output)
 {
-    if (s->out)
-        buf_str(s->out, output);
-    s->rest = str_from(s->rest, length);
+    if (scanner->out)
+        buf_str(scanner->out, output);
+    scanner->rest = str_from(scanner->rest, length);
 }
 
 /* Applies one rule of *state, which is the markup state or the content state of the context. */
-static bool scan_token(struct scanner *s, uint8_t *state)
+static bool scan_token(struct scanner *scanner, uint8_t *state)
 {
     static const struct str replacements[] = {
         [DROP] = STR_INIT(""),
@@ -705,71 +728,72 @@ static bool scan_token(struct scanner *s, uint8_t *state)
 
     const struct rule *rule = rules[*state];
     size_t length;
-    while ((length = match(rule->pattern, s->rest)) == NO_MATCH)
+    while ((length = match_pattern(rule->pattern, scanner->rest)) == NO_MATCH)
         rule++;
 
-    struct str token = str_sub(s->rest, 0, length);
+    struct str token = str_sub(scanner->rest, 0, length);
     if (rule->next != STAY)
         *state = (uint8_t)rule->next;
-    if (!run_action(s, rule->action, token))
+    if (!run_action(scanner, rule->action, token))
         return false;
 
     bool replaced = rule->action != COPY && rule->action < ARRAY_LEN(replacements);
-    advance(s, length, replaced ? replacements[rule->action] : token);
+    advance(scanner, length, replaced ? replacements[rule->action] : token);
     return true;
 }
 
 /* Consumes the start of the end tag of a script, style, textarea or title element, if that comes
  * next. In a JavaScript literal or comment, the rules escape or remove such a tag instead. */
-static bool scan_end_tag(struct scanner *s)
+static bool scan_end_tag(struct scanner *scanner)
 {
-    struct html_context *c = s->context;
-    if (c->markup != MARKUP_RCDATA && c->markup != MARKUP_EMBEDDED)
+    struct html_context *context = scanner->context;
+    if (context->markup != MARKUP_RCDATA && context->markup != MARKUP_EMBEDDED)
         return false;
-    if (c->element == ELEMENT_SCRIPT && c->content != CONTENT_JS)
+    if (context->element == ELEMENT_SCRIPT && context->content != CONTENT_JS)
         return false;
-    size_t length = match(elements[c->element].end_tag, s->rest);
+    size_t length = match_pattern(elements[context->element].end_tag, scanner->rest);
     if (length == NO_MATCH)
         return false;
 
-    c->element = ELEMENT_OTHER;
-    reset(c, MARKUP_BEFORE_NAME, CONTENT_PLAIN);
-    advance(s, length, str_sub(s->rest, 0, length));
+    context->element = ELEMENT_OTHER;
+    reset_context(context, MARKUP_BEFORE_NAME, CONTENT_PLAIN);
+    advance(scanner, length, str_sub(scanner->rest, 0, length));
     return true;
 }
 
-static bool scan_next(struct scanner *s)
+static bool scan_next(struct scanner *scanner)
 {
-    struct html_context *c = s->context;
-    return scan_end_tag(s) ||
-           scan_token(s, c->markup == MARKUP_EMBEDDED ? &c->content : &c->markup);
+    struct html_context *context = scanner->context;
+    return scan_end_tag(scanner) ||
+           scan_token(scanner,
+                      context->markup == MARKUP_EMBEDDED ? &context->content : &context->markup);
 }
 
 bool html_scan(struct html_context *context, struct str text, struct buf *out, struct err *err)
 {
-    struct scanner s = { context, text, out, err };
-    while (s.rest.n > 0)
-        if (!scan_next(&s))
+    struct scanner scanner = { context, text, out, err };
+    while (scanner.rest.n > 0)
+        if (!scan_next(&scanner))
             return false;
     return true;
 }
 
-static bool in_text(const struct html_context *c)
+static bool in_text(const struct html_context *context)
 {
-    return c->markup == MARKUP_TEXT || c->markup == MARKUP_RCDATA;
+    return context->markup == MARKUP_TEXT || context->markup == MARKUP_RCDATA;
 }
 
 void html_strip_tags(struct buf *out, struct str html)
 {
     struct html_context context = HTML_CONTEXT_START;
     struct err ignored;
-    struct scanner s = { &context, html, NULL, &ignored };
-    while (s.rest.n > 0) {
-        struct str before = s.rest;
+    struct scanner scanner = { &context, html, NULL, &ignored };
+    while (scanner.rest.n > 0) {
+        struct str before = scanner.rest;
         bool was_text = in_text(&context);
-        if (!scan_next(&s))
+        if (!scan_next(&scanner))
             return;
         if (was_text && in_text(&context))
-            buf_append(out, before.p, before.n - s.rest.n);
+            buf_append(out, before.p, before.n - scanner.rest.n);
     }
 }

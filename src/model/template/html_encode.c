@@ -28,39 +28,39 @@ static const struct {
     ['='] = { ENCODE_UNQUOTED, "&#61;" },           ['`'] = { ENCODE_UNQUOTED, "&#96;" },
 };
 
-static void replace_bytes(struct buf *out, struct str s, unsigned groups)
+static void replace_bytes(struct buf *out, struct str text, unsigned groups)
 {
     size_t copied = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        if (LIKELY(!(references[(uint8_t)s.p[i]].group & groups)))
+    for (size_t i = 0; i < text.n; i++) {
+        if (LIKELY(!(references[(uint8_t)text.p[i]].group & groups)))
             continue;
-        buf_append(out, s.p + copied, i - copied);
-        buf_c(out, references[(uint8_t)s.p[i]].text);
+        buf_append(out, text.p + copied, i - copied);
+        buf_c(out, references[(uint8_t)text.p[i]].text);
         copied = i + 1;
     }
-    buf_str(out, str_from(s, copied));
+    buf_str(out, str_from(text, copied));
 }
 
-void html_encode_references(struct buf *out, struct str s, unsigned groups)
+void html_encode_references(struct buf *out, struct str text, unsigned groups)
 {
     if (!(groups & ENCODE_UNQUOTED)) {
-        replace_bytes(out, s, groups);
+        replace_bytes(out, text, groups);
         return;
     }
 
     /* Old browsers also end an unquoted value at NUL, invalid UTF-8 and noncharacters. */
-    for (size_t at = 0, size; at < s.n; at += size) {
-        rune r = utf8_decode(str_from(s, at), &size);
+    for (size_t at = 0, size; at < text.n; at += size) {
+        rune r = utf8_decode(str_from(text, at), &size);
         if (r == 0 || (r >= 0xFDD0 && r <= 0xFDEF) || (r >= 0xFFF0 && r <= 0xFFFF))
             buf_printf(out, "&#x%x;", r ? r : RUNE_ERROR);
         else
-            replace_bytes(out, str_sub(s, at, size), groups);
+            replace_bytes(out, str_sub(text, at, size), groups);
     }
 }
 
-void escape_html(struct buf *out, struct str s)
+void html_escape(struct buf *out, struct str text)
 {
-    replace_bytes(out, s, ENCODE_DELIMITERS | ENCODE_AMPERSAND);
+    replace_bytes(out, text, ENCODE_DELIMITERS | ENCODE_AMPERSAND);
 }
 
 /* ---- URLs ---- */
@@ -76,57 +76,57 @@ static const uint8_t url_punctuation[256] = {
     [';'] = URL_RESERVED,   ['='] = URL_RESERVED,   [','] = URL_COMMA,
 };
 
-/* Returns the length of the token at the start of s if it needs no encoding, and 0 otherwise. The
+/* Returns the length of the token at the start of text if it needs no encoding, and 0 otherwise. The
  * tokens are single characters and the "pct-encoded" triplets of RFC 3986, section 2.1. */
-static size_t url_token_length(struct str s, unsigned allowed)
+static size_t url_token_length(struct str text, unsigned allowed)
 {
-    if (s.p[0] != '%')
-        return ascii_is_alnum(s.p[0]) || (url_punctuation[(uint8_t)s.p[0]] & allowed) ? 1 : 0;
+    if (text.p[0] != '%')
+        return ascii_is_alnum(text.p[0]) || (url_punctuation[(uint8_t)text.p[0]] & allowed) ? 1 : 0;
 
-    bool triplet = s.n >= 3 && ascii_is_xdigit(s.p[1]) && ascii_is_xdigit(s.p[2]);
+    bool triplet = text.n >= 3 && ascii_is_xdigit(text.p[1]) && ascii_is_xdigit(text.p[2]);
     return triplet && (allowed & URL_RESERVED) ? 3 : 0;
 }
 
 /* Percent-encodes all but letters, digits and the given classes of punctuation. If reserved
- * characters are allowed, s is already a URL, and its own percent-encodings stay as well. */
-static void percent_encode(struct buf *out, struct str s, unsigned allowed)
+ * characters are allowed, text is already a URL, and its own percent-encodings stay as well. */
+static void percent_encode(struct buf *out, struct str text, unsigned allowed)
 {
     static const char digits[] = "0123456789abcdef";
 
-    while (s.n > 0) {
-        size_t length = url_token_length(s, allowed);
-        uint8_t byte = (uint8_t)s.p[0];
+    while (text.n > 0) {
+        size_t length = url_token_length(text, allowed);
+        uint8_t byte = (uint8_t)text.p[0];
         const char triplet[] = { '%', digits[byte >> 4], digits[byte & 15] };
 
-        buf_str(out, length ? str_of(s.p, length) : str_of(triplet, sizeof triplet));
-        s = str_from(s, length ? length : 1);
+        buf_str(out, length ? str_of(text.p, length) : str_of(triplet, sizeof triplet));
+        text = str_from(text, length ? length : 1);
     }
 }
 
-void html_encode_url(struct buf *out, struct str s)
+void html_encode_url(struct buf *out, struct str text)
 {
-    percent_encode(out, s, URL_UNRESERVED | URL_RESERVED | URL_COMMA);
+    percent_encode(out, text, URL_UNRESERVED | URL_RESERVED | URL_COMMA);
 }
 
-void html_encode_url_component(struct buf *out, struct str s)
+void html_encode_url_component(struct buf *out, struct str text)
 {
-    percent_encode(out, s, URL_UNRESERVED);
+    percent_encode(out, text, URL_UNRESERVED);
 }
 
-void html_encode_srcset_url(struct buf *out, struct str s)
+void html_encode_srcset_url(struct buf *out, struct str text)
 {
-    percent_encode(out, s, URL_UNRESERVED | URL_RESERVED);
+    percent_encode(out, text, URL_UNRESERVED | URL_RESERVED);
 }
 
 bool html_url_is_allowed(struct str url)
 {
-    size_t n = 0;
-    while (n < url.n && url.p[n] != ':' && url.p[n] != '/')
-        n++;
-    if (n == url.n || url.p[n] == '/')
+    size_t length = 0;
+    while (length < url.n && url.p[length] != ':' && url.p[length] != '/')
+        length++;
+    if (length == url.n || url.p[length] == '/')
         return true;
 
-    struct str scheme = str_of(url.p, n);
+    struct str scheme = str_of(url.p, length);
     return str_eq_nocase(scheme, STR("http")) || str_eq_nocase(scheme, STR("https")) ||
            str_eq_nocase(scheme, STR("mailto"));
 }
@@ -152,11 +152,12 @@ static enum srcset_state srcset_next_state(enum srcset_state state, char c)
     return ascii_is_alnum(c) ? transitions[state].alphanumeric : transitions[state].other;
 }
 
-void html_encode_srcset(struct buf *out, struct str s)
+void html_encode_srcset(struct buf *out, struct str text)
 {
     struct str candidate;
+    const char *separator = "";
 
-    for (const char *separator = ""; str_split(&s, ',', &candidate); separator = ",") {
+    while (str_split(&text, ',', &candidate)) {
         /* The states occur in order, so the number of bytes in each one locates the parts. */
         size_t bytes[SRCSET_STATES] = { 0 };
         enum srcset_state state = SRCSET_START;
@@ -167,6 +168,7 @@ void html_encode_srcset(struct buf *out, struct str s)
         struct str url = str_sub(candidate, bytes[SRCSET_START], bytes[SRCSET_URL]);
 
         buf_c(out, separator);
+        separator = ",";
         if (state == SRCSET_INVALID || !html_url_is_allowed(url)) {
             buf_c(out, "#" HTML_REJECTED);
         } else {
@@ -179,20 +181,26 @@ void html_encode_srcset(struct buf *out, struct str s)
 
 /* ---- JavaScript ---- */
 
-void html_encode_js_literal(struct buf *out, struct str s, enum html_state state)
+void html_encode_js_literal(struct buf *out, struct str text, enum html_state state)
 {
     static const char short_escapes[] = { ['\t'] = 't', ['\n'] = 'n', ['\f'] = 'f', ['\r'] = 'r' };
-    const char *numeric = state == CONTENT_JS_TEMPLATE ? "\"&'+<>`${}"
-                          : state == CONTENT_JS_REGEX  ? "\"&'+<>"
-                                                       : "\"&'+<>`";
-    const char *prefixed = state == CONTENT_JS_REGEX ? "\\/$()*-.?[]^{|}" : "\\/";
+
+    /* The characters that become a numeric escape, and those that only get a backslash. */
+    const char *numeric = "\"&'+<>`";
+    const char *prefixed = "\\/";
+    if (state == CONTENT_JS_TEMPLATE) {
+        numeric = "\"&'+<>`${}";
+    } else if (state == CONTENT_JS_REGEX) {
+        numeric = "\"&'+<>";
+        prefixed = "\\/$()*-.?[]^{|}";
+    }
 
     /* Two slashes with nothing between them would start a comment. */
-    if (state == CONTENT_JS_REGEX && s.n == 0)
+    if (state == CONTENT_JS_REGEX && text.n == 0)
         buf_c(out, "(?:)");
 
-    for (size_t at = 0, size; at < s.n; at += size) {
-        rune r = utf8_decode(str_from(s, at), &size);
+    for (size_t at = 0, size; at < text.n; at += size) {
+        rune r = utf8_decode(str_from(text, at), &size);
         if (r < sizeof short_escapes && short_escapes[r])
             buf_printf(out, "\\%c", short_escapes[r]);
         else if (r < ' ' || r == 0x2028 || r == 0x2029 || in_set(numeric, r))
@@ -200,33 +208,34 @@ void html_encode_js_literal(struct buf *out, struct str s, enum html_state state
         else if (in_set(prefixed, r))
             buf_printf(out, "\\%c", (char)r);
         else
-            buf_append(out, s.p + at, size);
+            buf_append(out, text.p + at, size);
     }
 }
 
-bool html_encode_js_value(struct buf *out, const struct tval *v, struct err *err)
+bool html_encode_js_value(struct buf *out, const struct tval *value, struct err *err)
 {
     /* A value with a String method is that string. A time has a JSON form of its own. */
-    if (v->class && v->class->string && v->kind != TVAL_TIME) {
+    if (value->class && value->class->string && value->kind != TVAL_TIME) {
         struct buf text = { .limit_bytes = out->limit_bytes };
-        v->class->string(v, &text);
+        value->class->string(value, &text);
         const struct tval string = tval_str(buf_view(&text));
         bool ok = tval_json(&string, out, err);
-        out->overflow |= text.overflow;
+        if (text.overflow)
+            out->overflow = true;
         buf_deinit(&text);
         return ok;
     }
 
     /* Spaces keep a number or a keyword from joining the token next to it. */
-    bool collection = v->kind == TVAL_LIST || v->kind == TVAL_MAP;
-    bool delimited = collection
-                         ? v->v.ref.p != NULL
-                         : v->kind == TVAL_STR || v->kind == TVAL_STRUCT || v->kind == TVAL_TIME;
+    bool collection = value->kind == TVAL_LIST || value->kind == TVAL_MAP;
+    bool delimited = collection ? value->v.ref.p != NULL
+                                : value->kind == TVAL_STR || value->kind == TVAL_STRUCT ||
+                                      value->kind == TVAL_TIME;
     const char *padding = delimited ? "" : " ";
     size_t start = out->n;
     struct err cause;
     buf_c(out, padding);
-    if (tval_json(v, out, &cause)) {
+    if (tval_json(value, out, &cause)) {
         buf_c(out, padding);
         return true;
     }
@@ -241,52 +250,52 @@ bool html_encode_js_value(struct buf *out, const struct tval *v, struct err *err
 
 /* ---- CSS ---- */
 
-void html_encode_css_string(struct buf *out, struct str s)
+void html_encode_css_string(struct buf *out, struct str text)
 {
-    for (size_t i = 0; i < s.n; i++) {
-        rune c = (uint8_t)s.p[i];
+    for (size_t i = 0; i < text.n; i++) {
+        rune c = (uint8_t)text.p[i];
         if (c == '\\') {
             buf_c(out, "\\\\");
         } else if (c == 0 || in_set("\t\n\f\r\"&'()+/:;<>{}", c)) {
             /* A hexadecimal escape takes in following digits and one white space character. */
-            bool needs_end =
-                i + 1 == s.n || in_set("0123456789abcdefABCDEF\t\n\f\r ", (uint8_t)s.p[i + 1]);
+            bool needs_end = i + 1 == text.n ||
+                             in_set("0123456789abcdefABCDEF\t\n\f\r ", (uint8_t)text.p[i + 1]);
             buf_printf(out, "\\%x%s", c, needs_end ? " " : "");
         } else {
-            buf_byte(out, s.p[i]);
+            buf_byte(out, text.p[i]);
         }
     }
 }
 
-/* Returns true if the letters of s, in lower case and without other characters, contain word. */
-static bool letters_contain(struct str s, struct str word)
+/* Returns true if the letters of text, in lower case and without other characters, contain word. */
+static bool letters_contain(struct str text, struct str word)
 {
     char window[16] = { 0 };
     ASSERT(word.n <= sizeof window);
-    for (size_t i = 0; i < s.n; i++) {
-        if (!ascii_is_alpha(s.p[i]))
+    for (size_t i = 0; i < text.n; i++) {
+        if (!ascii_is_alpha(text.p[i]))
             continue;
         memmove(window, window + 1, word.n - 1);
-        window[word.n - 1] = ascii_lower(s.p[i]);
+        window[word.n - 1] = ascii_lower(text.p[i]);
         if (str_eq(str_of(window, word.n), word))
             return true;
     }
     return false;
 }
 
-void html_encode_css_value(struct buf *out, struct str s)
+void html_encode_css_value(struct buf *out, struct str text)
 {
     /* expression and -moz-binding run scripts in old browsers. -- is a part of <!-- and -->. */
-    bool safe = !letters_contain(s, STR("expression")) && !letters_contain(s, STR("mozbinding")) &&
-                !str_contains(s, STR("--"));
-    for (size_t i = 0; safe && i < s.n; i++)
-        safe = s.p[i] != '\0' && !in_set("\"'()/;<>@[\\]`{}", (uint8_t)s.p[i]);
-    buf_str(out, safe ? s : STR(HTML_REJECTED));
+    bool safe = !letters_contain(text, STR("expression")) &&
+                !letters_contain(text, STR("mozbinding")) && !str_contains(text, STR("--"));
+    for (size_t i = 0; safe && i < text.n; i++)
+        safe = text.p[i] != '\0' && !in_set("\"'()/;<>@[\\]`{}", (uint8_t)text.p[i]);
+    buf_str(out, safe ? text : STR(HTML_REJECTED));
 }
 
 /* ---- Names ---- */
 
-void html_encode_name(struct buf *out, struct str s)
+void html_encode_name(struct buf *out, struct str text)
 {
     /* Attributes with plain values that affect what a page loads, runs or submits. */
     static const char *const sensitive[] = {
@@ -297,12 +306,12 @@ void html_encode_name(struct buf *out, struct str s)
         "value",          NULL,
     };
 
-    size_t start = out->n, n = 0;
-    for (; n < s.n && ascii_is_alnum(s.p[n]); n++)
-        buf_byte(out, ascii_lower(s.p[n]));
+    size_t start = out->n, length = 0;
+    for (; length < text.n && ascii_is_alnum(text.p[length]); length++)
+        buf_byte(out, ascii_lower(text.p[length]));
 
     struct str name = str_from(buf_view(out), start);
-    if (n == 0 || n < s.n || html_attribute_content(name) != CONTENT_PLAIN ||
+    if (length == 0 || length < text.n || html_attribute_content(name) != CONTENT_PLAIN ||
         str_is_one_of(name, sensitive)) {
         buf_truncate(out, start);
         buf_c(out, HTML_REJECTED);

@@ -12,7 +12,7 @@
  * html_branches.c, rejects the templates whose branches clearly disagree about the markup.
  *
  * html_context.c is the tokenizer, html_encode.c has the encodings, and html_writer.c combines
- * them. The tests are the html*.scn files in tests/unit/template. */
+ * them. The tests are the html*.scn files in tests/unit/model/template. */
 #ifndef TOCSIN_MODEL_TEMPLATE_HTML_INT_H
 #define TOCSIN_MODEL_TEMPLATE_HTML_INT_H
 
@@ -85,10 +85,10 @@ _Static_assert(sizeof(struct html_context) == 64, "html_context has padding");
     ((struct html_context){ .markup = MARKUP_TEXT, .content = CONTENT_PLAIN })
 
 /* Returns true if a value in this context would be a part of a tag name or an attribute name. */
-static inline bool html_in_name(const struct html_context *c)
+static inline bool html_in_name(const struct html_context *context)
 {
-    return c->markup == MARKUP_TAG_NAME || c->markup == MARKUP_BEFORE_NAME ||
-           c->markup == MARKUP_NAME || c->markup == MARKUP_AFTER_NAME;
+    return context->markup == MARKUP_TAG_NAME || context->markup == MARKUP_BEFORE_NAME ||
+           context->markup == MARKUP_NAME || context->markup == MARKUP_AFTER_NAME;
 }
 
 /* Sets *outline to the markup state and the element of a context, which decide how the markup
@@ -123,30 +123,30 @@ enum {
     ENCODE_PLUS = 4,     /* It starts an escape sequence in UTF-7. */
     ENCODE_UNQUOTED = 8, /* Whatever could end an attribute value without quotes. */
 };
-void html_encode_references(struct buf *out, struct str s, unsigned groups);
+void html_encode_references(struct buf *out, struct str text, unsigned groups);
 
 /* Returns true if a URL is relative or its scheme is http, https or mailto. */
 bool html_url_is_allowed(struct str url);
 /* Percent-encodes the bytes that are not valid in a URL, and quotes and parentheses. */
-void html_encode_url(struct buf *out, struct str s);
+void html_encode_url(struct buf *out, struct str text);
 /* Percent-encodes everything but the unreserved characters of RFC 3986. */
-void html_encode_url_component(struct buf *out, struct str s);
+void html_encode_url_component(struct buf *out, struct str text);
 /* Encodes a list of image URLs with descriptors, and replaces the unsafe entries. */
-void html_encode_srcset(struct buf *out, struct str s);
+void html_encode_srcset(struct buf *out, struct str text);
 /* Encodes one trusted URL as an entry of such a list. */
-void html_encode_srcset_url(struct buf *out, struct str s);
+void html_encode_srcset_url(struct buf *out, struct str text);
 
-/* Encodes s for the JavaScript string, template literal or regular expression in `state`. */
-void html_encode_js_literal(struct buf *out, struct str s, enum html_state state);
+/* Encodes text for the JavaScript string, template literal or regular expression in `state`. */
+void html_encode_js_literal(struct buf *out, struct str text, enum html_state state);
 /* Writes a value as a JavaScript expression. Fails with ERR_LIMIT if it is nested too deeply. */
-MUST_CHECK bool html_encode_js_value(struct buf *out, const struct tval *v, struct err *err);
+MUST_CHECK bool html_encode_js_value(struct buf *out, const struct tval *value, struct err *err);
 
-void html_encode_css_string(struct buf *out, struct str s);
-/* Writes s if it is only keywords, numbers and colors, and HTML_REJECTED otherwise. */
-void html_encode_css_value(struct buf *out, struct str s);
+void html_encode_css_string(struct buf *out, struct str text);
+/* Writes text if it is only keywords, numbers and colors, and HTML_REJECTED otherwise. */
+void html_encode_css_value(struct buf *out, struct str text);
 
-/* Writes s in lower case if it is the name of a harmless attribute, and HTML_REJECTED otherwise. */
-void html_encode_name(struct buf *out, struct str s);
+/* Writes text in lower case if it is the name of a harmless attribute, and HTML_REJECTED otherwise. */
+void html_encode_name(struct buf *out, struct str text);
 
 /* ---- The check of branches ---- */
 
@@ -189,23 +189,23 @@ enum html_request { HTML_REQUEST_NONE, HTML_REQUEST_HTML, HTML_REQUEST_URLQUERY 
  *
  * If one of the functions below fails with ERR_INVALID, the document is malformed, and out is cut
  * back to its original length. The caller checks out->overflow. */
-void html_writer_init(struct html_writer *w, struct html_cache *cache, struct tval_call *call,
+void html_writer_init(struct html_writer *writer, struct html_cache *cache, struct tval_call *call,
                       struct buf *out);
 
 /* Checks the branches of a template that starts in the current context. For a conflict, fails with
  * ERR_INVALID and sets *culprit to its source text. Also fails as vm_check_steps() does. */
-MUST_CHECK bool html_writer_enter(struct html_writer *w, const struct definition *definition,
+MUST_CHECK bool html_writer_enter(struct html_writer *writer, const struct definition *definition,
                                   const struct span **culprit, struct err *err);
 
 /* Writes literal text of a template. */
-MUST_CHECK bool html_write_text(struct html_writer *w, struct str text, struct err *err);
+MUST_CHECK bool html_write_text(struct html_writer *writer, struct str text, struct err *err);
 
-/* Writes a value, encoded for the current context. With a request, v must be a string that has not
+/* Writes a value, encoded for the current context. With a request, value must be a string that has not
  * been escaped yet. Fails with ERR_LIMIT if the value does not fit in a scratch buffer. */
-MUST_CHECK bool html_write_value(struct html_writer *w, const struct tval *v,
+MUST_CHECK bool html_write_value(struct html_writer *writer, const struct tval *value,
                                  enum html_request request, struct err *err);
 
 /* Fails if the document ends inside a tag, a comment, or an element that has no markup. */
-MUST_CHECK bool html_writer_finish(struct html_writer *w, struct err *err);
+MUST_CHECK bool html_writer_finish(struct html_writer *writer, struct err *err);
 
 #endif

@@ -62,7 +62,7 @@ static void cache_make_room(struct html_cache *cache)
     }
 }
 
-static void cache_add(struct html_cache *cache, struct str text, struct scan_result result)
+static void cache_scan_result(struct html_cache *cache, struct str text, struct scan_result result)
 {
     cache_make_room(cache);
 
@@ -72,47 +72,49 @@ static void cache_add(struct html_cache *cache, struct str text, struct scan_res
     entry->next = map64_put(&cache->results, (uintptr_t)text.p, entry);
 }
 
-void html_writer_init(struct html_writer *w, struct html_cache *cache, struct tval_call *call,
+void html_writer_init(struct html_writer *writer, struct html_cache *cache, struct tval_call *call,
                       struct buf *out)
 {
-    *w = (struct html_writer){ HTML_CONTEXT_START, cache, call, out, out->n };
+    *writer = (struct html_writer){
+        .context = HTML_CONTEXT_START, .cache = cache, .call = call, .out = out, .out_start = out->n
+    };
 }
 
 /* Removes the output of a malformed document. Always returns false. */
-static bool discard(struct html_writer *w)
+static bool discard_output(struct html_writer *writer)
 {
-    buf_truncate(w->out, w->out_start);
+    buf_truncate(writer->out, writer->out_start);
     return false;
 }
 
 /* Counts work against the step limit. The output limit is not enough, because a comment or a
  * rejected value produces almost no output. */
-static void count_steps(struct html_writer *w, size_t bytes)
+static void count_steps(struct html_writer *writer, size_t bytes)
 {
-    call_state(w->call)->steps += bytes / HTML_BYTES_PER_STEP;
+    tval_call_state(writer->call)->steps += bytes / HTML_BYTES_PER_STEP;
 }
 
 /* ---- Templates ---- */
 
-bool html_writer_enter(struct html_writer *w, const struct definition *definition,
+bool html_writer_enter(struct html_writer *writer, const struct definition *definition,
                        const struct span **culprit, struct err *err)
 {
     struct html_context start;
-    if (!html_context_outline(&w->context, &start))
+    if (!html_context_outline(&writer->context, &start))
         return true;
 
-    struct check_result *known = map64_get(&w->cache->checks, (uintptr_t)definition);
+    struct check_result *known = map64_get(&writer->cache->checks, (uintptr_t)definition);
     while (known && memcmp(&known->start, &start, sizeof start) != 0)
         known = known->next;
 
     if (!known) {
         struct html_conflict conflict;
-        if (!html_check_branches(w->call, definition, &start, &conflict, err))
+        if (!html_check_branches(writer->call, definition, &start, &conflict, err))
             return false;
-        cache_make_room(w->cache);
-        known = ARENA_NEW(&w->cache->arena, struct check_result);
+        cache_make_room(writer->cache);
+        known = ARENA_NEW(&writer->cache->arena, struct check_result);
         *known = (struct check_result){ .start = start, .conflict = conflict };
-        known->next = map64_put(&w->cache->checks, (uintptr_t)definition, known);
+        known->next = map64_put(&writer->cache->checks, (uintptr_t)definition, known);
     }
     if (!known->conflict.span)
         return true;
@@ -120,34 +122,35 @@ bool html_writer_enter(struct html_writer *w, const struct definition *definitio
     *culprit = known->conflict.span;
     err_set(err, ERR_INVALID, "branches end in different contexts: %s and %s",
             known->conflict.first, known->conflict.second);
-    return discard(w);
+    return discard_output(writer);
 }
 
 /* ---- Literal text ---- */
 
-bool html_write_text(struct html_writer *w, struct str text, struct err *err)
+bool html_write_text(struct html_writer *writer, struct str text, struct err *err)
 {
-    count_steps(w, text.n);
+    count_steps(writer, text.n);
 
     size_t contexts = 0;
-    const struct scan_result *known = map64_get(&w->cache->results, (uintptr_t)text.p);
-    for (; known; known = known->next, contexts++) {
-        if (memcmp(&known->before, &w->context, sizeof w->context) == 0) {
-            w->context = known->after;
-            buf_append(w->out, known->output.p, known->output.n);
+    const struct scan_result *known = map64_get(&writer->cache->results, (uintptr_t)text.p);
+    for (; known; known = known->next) {
+        contexts++;
+        if (memcmp(&known->before, &writer->context, sizeof writer->context) == 0) {
+            writer->context = known->after;
+            buf_append(writer->out, known->output.p, known->output.n);
             return true;
         }
     }
 
-    struct scan_result result = { .before = w->context };
-    size_t start = w->out->n;
-    if (!html_scan(&w->context, text, w->out, err))
-        return discard(w);
+    struct scan_result result = { .before = writer->context };
+    size_t start = writer->out->n;
+    if (!html_scan(&writer->context, text, writer->out, err))
+        return discard_output(writer);
 
-    result.after = w->context;
-    result.output = str_from(buf_view(w->out), start);
-    if (contexts < CACHE_CONTEXTS_MAX && !w->out->overflow)
-        cache_add(w->cache, text, result);
+    result.after = writer->context;
+    result.output = str_from(buf_view(writer->out), start);
+    if (contexts < CACHE_CONTEXTS_MAX && !writer->out->overflow)
+        cache_scan_result(writer->cache, text, result);
     return true;
 }
 
@@ -155,39 +158,39 @@ bool html_write_text(struct html_writer *w, struct str text, struct err *err)
 
 #define ENCODE_TEXT (ENCODE_DELIMITERS | ENCODE_AMPERSAND | ENCODE_PLUS)
 
-static bool in_attribute_value(const struct html_context *c)
+static bool in_attribute_value(const struct html_context *context)
 {
-    return c->markup == MARKUP_DOUBLE_QUOTED || c->markup == MARKUP_SINGLE_QUOTED ||
-           c->markup == MARKUP_UNQUOTED;
+    return context->markup == MARKUP_DOUBLE_QUOTED || context->markup == MARKUP_SINGLE_QUOTED ||
+           context->markup == MARKUP_UNQUOTED;
 }
 
 /* Appends a part of a URL. A CSS string is treated as one too, but it has escapes of its own. */
-static void encode_url_part(const struct html_context *c, struct str text, bool trusted,
+static void encode_url_part(const struct html_context *context, struct str text, bool trusted,
                             struct buf *out)
 {
-    if (c->url_part == URL_START && !trusted && !html_url_is_allowed(text))
+    if (context->url_part == URL_START && !trusted && !html_url_is_allowed(text))
         text = STR("#" HTML_REJECTED);
 
-    bool css_string =
-        c->content == CONTENT_CSS_DOUBLE_QUOTED || c->content == CONTENT_CSS_SINGLE_QUOTED;
-    if (c->content == CONTENT_META_URL)
+    bool css_string = context->content == CONTENT_CSS_DOUBLE_QUOTED ||
+                      context->content == CONTENT_CSS_SINGLE_QUOTED;
+    if (context->content == CONTENT_META_URL)
         buf_str(out, text);
-    else if (c->url_part == URL_QUERY && !trusted)
+    else if (context->url_part == URL_QUERY && !trusted)
         html_encode_url_component(out, text);
-    else if (c->url_part != URL_QUERY && css_string)
+    else if (context->url_part != URL_QUERY && css_string)
         html_encode_css_string(out, text);
     else
         html_encode_url(out, text);
 }
 
 /* Appends a value to out, encoded for the content state. text is its printed form. */
-static bool encode_content(struct html_writer *w, const struct tval *v, struct str text,
+static bool encode_content(struct html_writer *writer, const struct tval *value, struct str text,
                            struct buf *out, struct err *err)
 {
-    struct html_context *c = &w->context;
-    bool trusted_url = v->class == &tval_url_class;
+    struct html_context *context = &writer->context;
+    bool trusted_url = value->class == &tval_url_class;
 
-    switch (c->content) {
+    switch (context->content) {
     case CONTENT_URL:
     case CONTENT_META_URL:
     case CONTENT_CSS_URL:
@@ -195,71 +198,75 @@ static bool encode_content(struct html_writer *w, const struct tval *v, struct s
     case CONTENT_CSS_URL_SINGLE_QUOTED:
     case CONTENT_CSS_DOUBLE_QUOTED:
     case CONTENT_CSS_SINGLE_QUOTED:
-        encode_url_part(c, text, trusted_url, out);
+        encode_url_part(context, text, trusted_url, out);
         return true;
     case CONTENT_SRCSET:
-        (trusted_url ? html_encode_srcset_url : html_encode_srcset)(out, text);
+        if (trusted_url)
+            html_encode_srcset_url(out, text);
+        else
+            html_encode_srcset(out, text);
         return true;
     case CONTENT_CSS:
         html_encode_css_value(out, text);
         return true;
     case CONTENT_JS:
-        c->js_after_operand = true;
-        return html_encode_js_value(out, v, err);
+        context->js_after_operand = true;
+        return html_encode_js_value(out, value, err);
     case CONTENT_JS_DOUBLE_QUOTED:
     case CONTENT_JS_SINGLE_QUOTED:
     case CONTENT_JS_TEMPLATE:
     case CONTENT_JS_REGEX:
-        html_encode_js_literal(out, text, c->content);
+        html_encode_js_literal(out, text, context->content);
         return true;
     default:
-        ASSERT(c->content == CONTENT_JS_REGEX_CLASS);
+        ASSERT(context->content == CONTENT_JS_REGEX_CLASS);
         err_set(err, ERR_INVALID,
                 "a value cannot be escaped inside [] in a JavaScript regular expression");
-        return discard(w);
+        return discard_output(writer);
     }
 }
 
 /* Writes text that is safe in the content state, encoded for the markup state. `groups` are the
  * characters to encode in text and in quoted attribute values. */
-static void write_markup(struct html_writer *w, struct str text, unsigned groups)
+static void write_markup(struct html_writer *writer, struct str text, unsigned groups)
 {
-    if (w->context.markup == MARKUP_EMBEDDED)
-        buf_str(w->out, text);
-    else if (w->context.markup != MARKUP_UNQUOTED)
-        html_encode_references(w->out, text, groups);
+    if (writer->context.markup == MARKUP_EMBEDDED)
+        buf_str(writer->out, text);
+    else if (writer->context.markup != MARKUP_UNQUOTED)
+        html_encode_references(writer->out, text, groups);
     else if (text.n > 0)
-        html_encode_references(w->out, text, groups | ENCODE_UNQUOTED);
+        html_encode_references(writer->out, text, groups | ENCODE_UNQUOTED);
     else
-        buf_c(w->out, HTML_REJECTED); /* Otherwise the next attribute would become the value. */
+        buf_c(writer->out,
+              HTML_REJECTED); /* Otherwise the next attribute would become the value. */
 }
 
 /* Writes a value whose printed form is text. scratch is an empty buffer for the first of the two
  * encoding steps. The caller checks it for overflow. */
-static bool write_encoded(struct html_writer *w, const struct tval *v, struct str text,
+static bool write_encoded(struct html_writer *writer, const struct tval *value, struct str text,
                           unsigned groups, struct buf *scratch, struct err *err)
 {
-    struct html_context *c = &w->context;
+    struct html_context *context = &writer->context;
 
     /* A name decides the context of what follows, so the tokenizer has to see it. */
-    if (html_in_name(c)) {
+    if (html_in_name(context)) {
         html_encode_name(scratch, text);
-        return html_scan(c, buf_view(scratch), w->out, err);
+        return html_scan(context, buf_view(scratch), writer->out, err);
     }
 
-    if (c->content != CONTENT_PLAIN && c->content != CONTENT_META) {
-        if (!encode_content(w, v, text, scratch, err))
+    if (context->content != CONTENT_PLAIN && context->content != CONTENT_META) {
+        if (!encode_content(writer, value, text, scratch, err))
             return false;
-        write_markup(w, buf_view(scratch), groups);
-    } else if (v->class != &tval_html_class) {
-        write_markup(w, text, groups);
-    } else if (c->markup == MARKUP_TEXT) {
-        buf_str(w->out, text);
+        write_markup(writer, buf_view(scratch), groups);
+    } else if (value->class != &tval_html_class) {
+        write_markup(writer, text, groups);
+    } else if (context->markup == MARKUP_TEXT) {
+        buf_str(writer->out, text);
     } else {
         /* Trusted HTML keeps its character references where it cannot keep its tags. */
-        if (in_attribute_value(c))
+        if (in_attribute_value(context))
             html_strip_tags(scratch, text);
-        write_markup(w, in_attribute_value(c) ? buf_view(scratch) : text,
+        write_markup(writer, in_attribute_value(context) ? buf_view(scratch) : text,
                      groups & ~(unsigned)ENCODE_AMPERSAND);
     }
     return true;
@@ -267,75 +274,83 @@ static bool write_encoded(struct html_writer *w, const struct tval *v, struct st
 
 /* Applies the html or urlquery function to a string ahead of the encoding for the context. The
  * result of urlquery is a trusted URL, so that it is not percent-encoded again. */
-static bool apply_request(struct html_writer *w, struct str text, enum html_request request,
+static bool apply_request(struct html_writer *writer, struct str text, enum html_request request,
                           struct tval *result, struct err *err)
 {
-    struct buf b;
-    call_buf(w->call, &b);
-    (request == HTML_REQUEST_HTML ? escape_html : http_query_escape)(&b, text);
-    if (!call_result(w->call, &b, result, err))
+    struct buf escaped;
+    tval_call_buf(writer->call, &escaped);
+    if (request == HTML_REQUEST_HTML)
+        html_escape(&escaped, text);
+    else
+        http_query_escape(&escaped, text);
+    if (!tval_call_result(writer->call, &escaped, result, err))
         return false;
     result->class = request == HTML_REQUEST_URLQUERY ? &tval_url_class : NULL;
     return true;
 }
 
-bool html_write_value(struct html_writer *w, const struct tval *v, enum html_request request,
-                      struct err *err)
+bool html_write_value(struct html_writer *writer, const struct tval *value,
+                      enum html_request request, struct err *err)
 {
-    struct html_context *c = &w->context;
-    if (LIKELY(c->markup == MARKUP_TEXT && v->kind == TVAL_STR && !v->class &&
+    struct html_context *context = &writer->context;
+    if (LIKELY(context->markup == MARKUP_TEXT && value->kind == TVAL_STR && !value->class &&
                request == HTML_REQUEST_NONE)) {
-        html_encode_references(w->out, v->v.s, ENCODE_TEXT);
+        html_encode_references(writer->out, value->v.s, ENCODE_TEXT);
         return true;
     }
 
-    if (c->markup == MARKUP_COMMENT || c->content >= CONTENT_COMMENTS)
+    if (context->markup == MARKUP_COMMENT || context->content >= CONTENT_COMMENTS)
         return true;
-    if (c->markup == MARKUP_BEFORE_VALUE)
-        c->markup = MARKUP_UNQUOTED;
+    if (context->markup == MARKUP_BEFORE_VALUE)
+        context->markup = MARKUP_UNQUOTED;
     /* Data must not be able to turn off the escaping of a script by choosing its type. */
-    if (c->content == CONTENT_SCRIPT_TYPE)
-        c->content = CONTENT_PLAIN;
+    if (context->content == CONTENT_SCRIPT_TYPE)
+        context->content = CONTENT_PLAIN;
 
     /* Where the html function is a sufficient second step, it replaces that step. */
     unsigned groups = ENCODE_TEXT;
     struct tval escaped;
-    if (request == HTML_REQUEST_HTML && c->markup != MARKUP_EMBEDDED && !html_in_name(c)) {
+    if (request == HTML_REQUEST_HTML && context->markup != MARKUP_EMBEDDED &&
+        !html_in_name(context)) {
         groups = ENCODE_DELIMITERS | ENCODE_AMPERSAND;
     } else if (request != HTML_REQUEST_NONE) {
-        if (!apply_request(w, v->v.s, request, &escaped, err))
+        if (!apply_request(writer, value->v.s, request, &escaped, err))
             return false;
-        v = &escaped;
+        value = &escaped;
     }
 
     struct buf printed, scratch;
-    call_buf(w->call, &printed);
-    call_buf(w->call, &scratch);
-    bool is_text = v->kind == TVAL_STR && !(v->class && v->class->string);
-    if (!is_text && !tval_is_nil(v) && c->content != CONTENT_JS)
-        tval_print_plain(v, &printed);
-    struct str text = is_text ? v->v.s : buf_view(&printed);
-    count_steps(w, text.n);
+    tval_call_buf(writer->call, &printed);
+    tval_call_buf(writer->call, &scratch);
+    bool is_text = value->kind == TVAL_STR && !(value->class && value->class->string);
+    if (!is_text && !tval_is_nil(value) && context->content != CONTENT_JS)
+        tval_print_plain(value, &printed);
+    struct str text = is_text ? value->v.s : buf_view(&printed);
+    count_steps(writer, text.n);
 
-    bool ok = write_encoded(w, v, text, groups, &scratch, err);
+    bool ok = write_encoded(writer, value, text, groups, &scratch, err);
     if (ok && (printed.overflow || scratch.overflow))
         ok = err_set(err, ERR_LIMIT, "the result is too large");
-    call_buf_end(w->call, &printed);
-    call_buf_end(w->call, &scratch);
+    tval_call_buf_end(writer->call, &printed);
+    tval_call_buf_end(writer->call, &scratch);
     return ok;
 }
 
-bool html_writer_finish(struct html_writer *w, struct err *err)
+bool html_writer_finish(struct html_writer *writer, struct err *err)
 {
-    const struct html_context *c = &w->context;
-    if (c->markup == MARKUP_TEXT)
+    const struct html_context *context = &writer->context;
+    if (context->markup == MARKUP_TEXT)
         return true;
 
-    const char *unclosed = c->markup == MARKUP_COMMENT    ? "comment"
-                           : c->markup == MARKUP_RCDATA   ? "title or textarea element"
-                           : c->markup == MARKUP_EMBEDDED ? "script or style element"
-                           : in_attribute_value(c)        ? "attribute value"
-                                                          : "tag";
+    const char *unclosed = "tag";
+    if (context->markup == MARKUP_COMMENT)
+        unclosed = "comment";
+    else if (context->markup == MARKUP_RCDATA)
+        unclosed = "title or textarea element";
+    else if (context->markup == MARKUP_EMBEDDED)
+        unclosed = "script or style element";
+    else if (in_attribute_value(context))
+        unclosed = "attribute value";
     err_set(err, ERR_INVALID, "HTML output ends in a non-text context: unclosed %s", unclosed);
-    return discard(w);
+    return discard_output(writer);
 }

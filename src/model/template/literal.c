@@ -14,10 +14,15 @@ static bool is_sign(char c)
     return c == '+' || c == '-';
 }
 
+static size_t sign_length(struct str text)
+{
+    return text.n > 0 && is_sign(text.p[0]) ? 1 : 0;
+}
+
 /* Like num_parse_f64(), but rejects the words for infinity and NaN. */
 static bool parse_real(struct str text, double *value)
 {
-    size_t first = text.n > 0 && is_sign(text.p[0]);
+    size_t first = sign_length(text);
     return first < text.n && !ascii_is_alpha(text.p[first]) && num_parse_f64(text, value, NULL);
 }
 
@@ -29,7 +34,9 @@ static bool parse_complex(struct str text, struct tval *value)
         return true;
 
     /* The imaginary part starts at the last sign, unless that sign belongs to its exponent. */
-    for (size_t i = text.n, signs = 0; i-- > 1 && signs < 2;) {
+    size_t signs = 0;
+    for (size_t end = text.n; end > 1 && signs < 2; end--) {
+        const size_t i = end - 1;
         if (!is_sign(text.p[i]))
             continue;
         if (parse_real(str_sub(text, 0, i), &value->v.c.re) &&
@@ -40,19 +47,22 @@ static bool parse_complex(struct str text, struct tval *value)
     return false;
 }
 
+/* Implements literal_read() for an integer, floating-point or complex literal. */
 static bool read_number(struct str text, size_t *length, struct tval *value, struct err *err)
 {
-    size_t n = 0, digits = 0;
+    size_t end = 0, digits = 0;
     bool fractional = false;
-    for (; n < text.n; n++) {
-        char c = text.p[n];
+    for (; end < text.n; end++) {
+        char c = text.p[end];
         if (!ascii_is_alnum(c) && !is_sign(c) && c != '.' && c != '_')
             break;
-        digits += ascii_is_digit(c);
-        fractional |= c == '.' || ascii_lower(c) == 'e' || ascii_lower(c) == 'p';
+        if (ascii_is_digit(c))
+            digits++;
+        if (c == '.' || ascii_lower(c) == 'e' || ascii_lower(c) == 'p')
+            fractional = true;
     }
-    *length = n;
-    text.n = n;
+    *length = end;
+    text.n = end;
 
     int64_t integer;
     double real;
@@ -64,10 +74,11 @@ static bool read_number(struct str text, size_t *length, struct tval *value, str
         *value = tval_float(real);
         return true;
     }
-    if (text.p[n - 1] == 'i' && parse_complex(str_sub(text, 0, n - 1), value))
+    if (text.p[end - 1] == 'i' && parse_complex(str_sub(text, 0, end - 1), value))
         return true;
 
-    bool too_large = digits > 18 && digits + is_sign(text.p[0]) == n;
+    /* Every number of up to 18 decimal digits fits into an int64_t. */
+    bool too_large = digits > 18 && digits + sign_length(text) == end;
     return err_set(err, ERR_INVALID, "%s: \"%.*s\"",
                    too_large ? "integer overflow" : "bad number syntax", STR_ARG(text));
 }
@@ -107,7 +118,8 @@ bool literal_read(struct arena *arena, struct str text, size_t *length, struct t
         return read_number(text, length, value, err);
 
     const char *what = quote == '\'' ? "character constant" : "quoted string";
-    text.n = *length = quoted_length(text);
+    *length = quoted_length(text);
+    text.n = *length;
     if (text.n == 0)
         return err_set(err, ERR_INVALID, "unterminated %s", what);
 

@@ -70,6 +70,7 @@ struct call_site {
     struct str name;
     struct span name_span;
     bool piped;
+    uint32_t operands_count; /* Includes the piped value and the receiver. */
     uint32_t arguments_count;
     struct argument arguments[];
 };

@@ -7,6 +7,7 @@
  * The texts of a configuration fit in the cache, but those read from key files change and would
  * accumulate. The cache is therefore emptied when it exceeds CACHE_TEXTS_MAX or CACHE_BYTES_MAX.
  * That happens only between renderings, because a route label is compiled while other code runs. */
+#include "base/refcount.h"
 #include "model/template/func_int.h"
 #include "model/template/html_int.h"
 #include "model/template/vm_int.h"
@@ -14,20 +15,18 @@
 #include "base/mem.h"
 #include "base/regex/effort.h"
 
-#include <stdatomic.h>
-
 #define SET_BYTES_MAX     (256u * 1024 * 1024)
 #define CACHE_TEXTS_MAX   4096
 #define CACHE_BYTES_MAX   (64u * 1024 * 1024)
 #define CACHE_REGEXES_MAX 256
 #define COMPILE_STEPS     4096 /* The base cost of compiling a regex, charged in advance. */
-#define STEPS_PER_EFFORT  16
+#define STEPS_PER_EFFORT  16   /* Converts the effort of regex_spend_attempt() to steps. */
 
 /* The limit for nested renderings. Each takes about 6 KiB of the C stack. */
 #define NESTING_MAX 16
 
 struct template_set {
-    atomic_uint refs;
+    struct refcount refs;
     unsigned flavours;
     struct arena arena;
     struct map definitions; /* struct definition by name */
@@ -46,29 +45,29 @@ struct template_renderer {
     struct map regexes;
     struct arena scratch;
     struct buf spare[2];
-    unsigned running; /* The number of nested calls of render_source(). */
+    unsigned running; /* The number of nested calls of template_render_source(). */
 };
 
 /* ---- sets ---- */
 
 struct template_set *template_set_new(enum template_flavour flavour)
 {
-    struct template_set *s = MEM_NEW(struct template_set);
-    atomic_init(&s->refs, 1);
-    s->flavours = FUNC_GO | (unsigned)flavour;
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    return s;
+    struct template_set *set = MEM_NEW(struct template_set);
+    refcount_init(&set->refs);
+    set->flavours = FUNC_GO | (unsigned)flavour;
+    arena_init(&set->arena, ARENA_NO_LIMIT);
+    return set;
 }
 
 struct template_set *template_set_retain(struct template_set *set)
 {
-    atomic_fetch_add_explicit(&set->refs, 1, memory_order_relaxed);
+    refcount_retain(&set->refs);
     return set;
 }
 
 void template_set_release(struct template_set *set)
 {
-    if (!set || atomic_fetch_sub_explicit(&set->refs, 1, memory_order_acq_rel) != 1)
+    if (!set || !refcount_release(&set->refs))
         return;
     map_deinit(&set->definitions);
     arena_deinit(&set->arena);
@@ -94,15 +93,15 @@ bool template_set_parse(struct template_set *set, struct str name, struct str te
     if (set->arena.used_bytes > SET_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "template: the templates are too large");
 
-    struct map fresh = { 0 };
+    struct map definitions = { 0 };
     bool ok = program_compile(&set->arena, set->flavours, arena_str(&set->arena, name),
-                              arena_str(&set->arena, text), &fresh, err);
+                              arena_str(&set->arena, text), &definitions, err);
 
-    struct definition *d;
-    for (size_t i = 0; ok && (d = map_next(&fresh, &i)) != NULL;)
-        if (overrides(d, set))
-            map_put(&set->definitions, d->name, d);
-    map_deinit(&fresh);
+    struct definition *definition;
+    for (size_t i = 0; ok && (definition = map_next(&definitions, &i)) != NULL;)
+        if (overrides(definition, set))
+            map_put(&set->definitions, definition->name, definition);
+    map_deinit(&definitions);
     return ok;
 }
 
@@ -110,212 +109,222 @@ bool template_check(struct str text, struct err *err)
 {
     if (!check_size(text, err))
         return false;
-    struct arena a;
+    struct arena arena;
     struct map definitions = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
 
-    bool ok = program_compile(&a, FUNC_GO, STR_EMPTY, text, &definitions, err);
+    bool ok = program_compile(&arena, FUNC_GO, STR_EMPTY, text, &definitions, err);
     map_deinit(&definitions);
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* ---- compiled texts ---- */
 
-static void compiled_free(struct compiled *c)
+static void compiled_free(struct compiled *compiled)
 {
-    map_deinit(&c->text.own);
-    arena_deinit(&c->arena);
-    mem_free(c);
+    map_deinit(&compiled->text.own);
+    arena_deinit(&compiled->arena);
+    mem_free(compiled);
 }
 
+/* Compiles a copy of the text and links it to the set. Returns NULL on failure. */
 static struct compiled *compile(struct template_set *set, struct str name, struct str text,
                                 struct err *err)
 {
     if (!check_size(text, err))
         return NULL;
-    struct compiled *c = MEM_NEW(struct compiled);
-    arena_init(&c->arena, ARENA_NO_LIMIT);
-    text = arena_str(&c->arena, text);
-    name = arena_str(&c->arena, name);
+    struct compiled *compiled = MEM_NEW(struct compiled);
+    arena_init(&compiled->arena, ARENA_NO_LIMIT);
+    text = arena_str(&compiled->arena, text);
+    name = arena_str(&compiled->arena, name);
 
-    struct map fresh = { 0 };
-    bool ok = program_compile(&c->arena, set->flavours, name, text, &fresh, err);
-    c->text = (struct linked_text){ .main = map_get(&fresh, name), .shared = &set->definitions };
-    struct definition *d;
-    for (size_t i = 0; ok && (d = map_next(&fresh, &i)) != NULL;)
-        if (d != c->text.main && overrides(d, set))
-            map_put(&c->text.own, d->name, d);
-    map_deinit(&fresh);
+    struct map definitions = { 0 };
+    bool ok = program_compile(&compiled->arena, set->flavours, name, text, &definitions, err);
+    compiled->text =
+        (struct linked_text){ .main = map_get(&definitions, name), .shared = &set->definitions };
+    struct definition *definition;
+    for (size_t i = 0; ok && (definition = map_next(&definitions, &i)) != NULL;)
+        if (definition != compiled->text.main && overrides(definition, set))
+            map_put(&compiled->text.own, definition->name, definition);
+    map_deinit(&definitions);
 
     if (!ok) {
-        compiled_free(c);
+        compiled_free(compiled);
         return NULL;
     }
-    return c;
+    return compiled;
 }
 
-static void drop_regexes(struct template_renderer *r)
+static void drop_regexes(struct template_renderer *renderer)
 {
     struct regex *re;
-    for (size_t i = 0; (re = map_next(&r->regexes, &i)) != NULL;)
+    for (size_t i = 0; (re = map_next(&renderer->regexes, &i)) != NULL;)
         regex_release(re);
-    map_deinit(&r->regexes);
+    map_deinit(&renderer->regexes);
 }
 
-static void drop_cache(struct template_renderer *r)
+static void drop_cache(struct template_renderer *renderer)
 {
-    ASSERT(r->running == 0);
-    html_cache_free(r->html);
-    r->html = NULL;
+    ASSERT(renderer->running == 0);
+    html_cache_free(renderer->html);
+    renderer->html = NULL;
 
-    struct compiled *c;
-    for (size_t i = 0; (c = map_next(&r->texts, &i)) != NULL;)
-        compiled_free(c);
-    map_deinit(&r->texts);
-    r->cached_bytes = 0;
+    struct compiled *compiled;
+    for (size_t i = 0; (compiled = map_next(&renderer->texts, &i)) != NULL;)
+        compiled_free(compiled);
+    map_deinit(&renderer->texts);
+    renderer->cached_bytes = 0;
 }
 
 /* Returns the cache key of a text. It includes the name, because two rules can have the same text
  * and errors must name the right one. */
-static struct str cache_key(struct str name, struct str text, struct buf *b)
+static struct str cache_key(struct str name, struct str text, struct buf *storage)
 {
     if (name.n == 0)
         return text;
-    buf_str(b, name);
-    buf_byte(b, '\0');
-    buf_str(b, text);
-    return buf_view(b);
+    buf_str(storage, name);
+    buf_byte(storage, '\0');
+    buf_str(storage, text);
+    return buf_view(storage);
 }
 
-static struct compiled *find_compiled(struct template_renderer *r, struct str name, struct str text,
-                                      struct err *err)
+static struct compiled *find_compiled(struct template_renderer *renderer, struct str name,
+                                      struct str text, struct err *err)
 {
-    struct buf b = { 0 };
-    struct str key = cache_key(name, text, &b);
-    struct compiled *c = map_get(&r->texts, key);
-    if (!c && (c = compile(r->set, name, text, err)) != NULL) {
-        map_put(&r->texts, arena_str(&c->arena, key), c);
-        r->cached_bytes += c->arena.used_bytes;
+    struct buf storage = { 0 };
+    struct str key = cache_key(name, text, &storage);
+    struct compiled *compiled = map_get(&renderer->texts, key);
+    if (!compiled) {
+        compiled = compile(renderer->set, name, text, err);
+        if (compiled) {
+            map_put(&renderer->texts, arena_str(&compiled->arena, key), compiled);
+            renderer->cached_bytes += compiled->arena.used_bytes;
+        }
     }
-    buf_deinit(&b);
-    return c;
+    buf_deinit(&storage);
+    return compiled;
 }
 
 /* ---- renderers ---- */
 
 struct template_renderer *template_renderer_new(struct template_set *set)
 {
-    struct template_renderer *r = MEM_NEW(struct template_renderer);
-    r->set = template_set_retain(set);
-    arena_init(&r->scratch, ARENA_NO_LIMIT);
-    return r;
+    struct template_renderer *renderer = MEM_NEW(struct template_renderer);
+    renderer->set = template_set_retain(set);
+    arena_init(&renderer->scratch, ARENA_NO_LIMIT);
+    return renderer;
 }
 
-void template_renderer_free(struct template_renderer *r)
+void template_renderer_free(struct template_renderer *renderer)
 {
-    if (!r)
+    if (!renderer)
         return;
-    drop_cache(r);
-    drop_regexes(r);
-    arena_deinit(&r->scratch);
-    buf_deinit(&r->spare[0]);
-    buf_deinit(&r->spare[1]);
-    template_set_release(r->set);
-    mem_free(r);
+    drop_cache(renderer);
+    drop_regexes(renderer);
+    arena_deinit(&renderer->scratch);
+    buf_deinit(&renderer->spare[0]);
+    buf_deinit(&renderer->spare[1]);
+    template_set_release(renderer->set);
+    mem_free(renderer);
 }
 
-bool render_source(struct render_state *state, struct str text, struct buf *out, struct err *err)
+bool template_render_source(struct render_state *state, struct str text, struct buf *out,
+                            struct err *err)
 {
-    struct template_renderer *r = state->renderer;
+    struct template_renderer *renderer = state->renderer;
     if (text.n == 0)
         return true;
-    if (r->running == NESTING_MAX)
+    if (renderer->running == NESTING_MAX)
         return err_set(err, ERR_LIMIT, "route labels are nested more than %d levels deep",
                        NESTING_MAX - 1);
 
-    r->running++;
-    struct compiled *c = find_compiled(r, state->run->name, text, err);
-    bool ok = c && vm_run(state, &c->text, out, err);
-    r->running--;
+    renderer->running++;
+    struct compiled *compiled = find_compiled(renderer, state->run->name, text, err);
+    bool ok = compiled && vm_run(state, &compiled->text, out, err);
+    renderer->running--;
     return ok;
 }
 
-struct regex *call_regex(struct tval_call *c, struct str text, struct err *err)
+struct regex *tval_call_regex(struct tval_call *call, struct str text, struct err *err)
 {
-    struct template_renderer *r = call_state(c)->renderer;
-    struct regex *re = map_get(&r->regexes, text);
+    struct template_renderer *renderer = tval_call_state(call)->renderer;
+    struct regex *re = map_get(&renderer->regexes, text);
     if (re)
         return re;
 
-    if (r->regexes.count >= CACHE_REGEXES_MAX)
-        drop_regexes(r);
-    if (!call_spend(c, COMPILE_STEPS, err))
+    if (renderer->regexes.count >= CACHE_REGEXES_MAX)
+        drop_regexes(renderer);
+    if (!tval_call_spend(call, COMPILE_STEPS, err))
         return NULL;
 
     re = regex_compile(text, 0, err);
     if (re)
-        map_put(&r->regexes, regex_text(re), re);
+        map_put(&renderer->regexes, regex_text(re), re);
 
     size_t effort = 0;
-    return regex_spend_attempt(&effort, re, err) && call_spend(c, effort * STEPS_PER_EFFORT, err)
-               ? re
-               : NULL;
+    if (!regex_spend_attempt(&effort, re, err) ||
+        !tval_call_spend(call, effort * STEPS_PER_EFFORT, err))
+        return NULL;
+    return re;
 }
 
-static bool render(struct template_renderer *r, const struct template_run *run, struct str text,
-                   bool html, struct buf *out, struct err *err)
+/* Implements template_render_text() and template_render_html(): sets up the limits and runs
+ * the text. */
+static bool render(struct template_renderer *renderer, const struct template_run *run,
+                   struct str text, bool html, struct buf *out, struct err *err)
 {
-    static const struct template_hooks none = { 0 };
+    static const struct template_hooks no_hooks = { 0 };
     if (text.n == 0)
         return true;
-    if (r->running == 0 && (r->texts.count > CACHE_TEXTS_MAX || r->cached_bytes > CACHE_BYTES_MAX))
-        drop_cache(r);
-    if (html && !r->html)
-        r->html = html_cache_new();
+    if (renderer->running == 0 &&
+        (renderer->texts.count > CACHE_TEXTS_MAX || renderer->cached_bytes > CACHE_BYTES_MAX))
+        drop_cache(renderer);
+    if (html && !renderer->html)
+        renderer->html = html_cache_new();
 
-    struct arena *arena = run->arena ? run->arena : &r->scratch;
+    struct arena *arena = run->arena ? run->arena : &renderer->scratch;
     struct render_state state = {
         .call = { .arena = arena, .exec = &state },
-        .renderer = r,
+        .renderer = renderer,
         .run = run,
-        .hooks = run->hooks ? run->hooks : &none,
-        .html = html ? r->html : NULL,
+        .hooks = run->hooks ? run->hooks : &no_hooks,
+        .html = html ? renderer->html : NULL,
         .steps_max = run->steps_max ? run->steps_max : TEMPLATE_STEPS_MAX,
         .memory_bytes_start = arena->used_bytes,
         .memory_bytes_max =
             run->memory_bytes_max ? run->memory_bytes_max : TEMPLATE_MEMORY_BYTES_MAX,
-        .spare = r->spare,
+        .spare = renderer->spare,
     };
 
     /* The output limit applies only to the bytes that this rendering appends. The buffer enforces
      * it. */
-    size_t limit = out->limit_bytes,
-           max =
-               (run->output_bytes_max ? run->output_bytes_max : TEMPLATE_OUTPUT_BYTES_MAX) + out->n;
-    bool tighter = !out->overflow && (limit == 0 || limit > max);
+    size_t caller_limit = out->limit_bytes;
+    size_t render_limit =
+        (run->output_bytes_max ? run->output_bytes_max : TEMPLATE_OUTPUT_BYTES_MAX) + out->n;
+    bool tighter = !out->overflow && (caller_limit == 0 || caller_limit > render_limit);
     if (tighter)
-        out->limit_bytes = max;
+        out->limit_bytes = render_limit;
 
-    bool ok = render_source(&state, text, out, err);
+    bool ok = template_render_source(&state, text, out, err);
     if (tighter) {
-        out->limit_bytes = limit;
+        out->limit_bytes = caller_limit;
         out->overflow = false;
     }
 
     if (!run->arena)
-        arena_reset(&r->scratch);
+        arena_reset(&renderer->scratch);
     return ok;
 }
 
-bool template_render_text(struct template_renderer *r, const struct template_run *run,
+bool template_render_text(struct template_renderer *renderer, const struct template_run *run,
                           struct str text, struct buf *out, struct err *err)
 {
-    return render(r, run, text, false, out, err);
+    return render(renderer, run, text, false, out, err);
 }
 
-bool template_render_html(struct template_renderer *r, const struct template_run *run,
+bool template_render_html(struct template_renderer *renderer, const struct template_run *run,
                           struct str text, struct buf *out, struct err *err)
 {
-    return render(r, run, text, true, out, err);
+    return render(renderer, run, text, true, out, err);
 }

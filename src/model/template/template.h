@@ -58,7 +58,7 @@ struct template_renderer;
 
 /* Creates a renderer, which retains the set. */
 struct template_renderer *template_renderer_new(struct template_set *set);
-void template_renderer_free(struct template_renderer *r);
+void template_renderer_free(struct template_renderer *renderer);
 
 /* The environment that template functions can access. Every member may be zero. */
 struct template_hooks {
@@ -72,7 +72,7 @@ struct template_hooks {
     struct zone *(*zone)(void *arg, struct str name);
 
     /* Implements Prometheus's query function. The result is a list of struct template_sample. */
-    bool (*query)(void *arg, struct tval_call *c, struct str expr, struct tval *out,
+    bool (*query)(void *arg, struct tval_call *call, struct str expr, struct tval *out,
                   struct err *err);
 
     /* The results of Prometheus's externalURL and pathPrefix. */
@@ -100,19 +100,23 @@ struct template_run {
  *
  * Fails with ERR_INVALID if the template or the data is wrong, with ERR_LIMIT, or with the error of a hook. A syntax error
  * or malformed HTML leaves `out` unchanged. After any other error, `out` keeps what was written before it. */
-MUST_CHECK bool template_render_text(struct template_renderer *r, const struct template_run *run,
-                                     struct str text, struct buf *out, struct err *err);
-MUST_CHECK bool template_render_html(struct template_renderer *r, const struct template_run *run,
-                                     struct str text, struct buf *out, struct err *err);
+MUST_CHECK bool template_render_text(struct template_renderer *renderer,
+                                     const struct template_run *run, struct str text,
+                                     struct buf *out, struct err *err);
+MUST_CHECK bool template_render_html(struct template_renderer *renderer,
+                                     const struct template_run *run, struct str text,
+                                     struct buf *out, struct err *err);
 
 /* A sample of Prometheus's query function. */
 struct template_sample {
     struct labels labels;
     struct tval value; /* a float, or a histogram */
 };
-extern const struct tval_class
-    template_sample_class; /* *template.sample; ref.p is a struct template_sample */
-extern const struct tval_class
-    template_vector_class; /* template.queryResult; ref.p is a struct template_sample[] */
+
+/* *template.sample. ref.p is a struct template_sample. */
+extern const struct tval_class template_sample_class;
+
+/* template.queryResult. ref.p is an array of struct template_sample. */
+extern const struct tval_class template_vector_class;
 
 #endif

@@ -3,6 +3,7 @@
  * A time stores its UTC offset together with its zone, so printing needs no lookup. Every function
  * that changes the zone or the instant must update offset_s. Go methods that return two non-error
  * values cannot be called from a template and are omitted. */
+#include "base/minmax.h"
 #include "model/template/func_int.h"
 #include "model/template/value.h"
 
@@ -15,58 +16,58 @@
 
 #define NS_PER_S INT64_C(1000000000)
 
-void tval_to_go_time(const struct tval *v, struct go_time *out)
+void tval_to_go_time(const struct tval *value, struct go_time *out)
 {
-    const struct tval_time *t = &v->v.time;
-    *out = (struct go_time){ .t = t->t };
-    switch (t->location) {
+    const struct tval_time *time = &value->v.time;
+    *out = (struct go_time){ .t = time->t };
+    switch (time->location) {
     case TVAL_LOCATION_ZONE:
-        out->zone = t->in;
+        out->zone = time->zone;
         break;
     case TVAL_LOCATION_NAMED:
         out->fixed = true;
-        out->offset_s = t->offset_s;
-        out->abbreviation = str_c(t->in);
+        out->offset_s = time->offset_s;
+        out->abbreviation = str_c(time->zone);
         break;
     case TVAL_LOCATION_OFFSET:
-        out->fixed = t->offset_s != 0;
-        out->offset_s = t->offset_s;
+        out->fixed = time->offset_s != 0;
+        out->offset_s = time->offset_s;
         break;
     }
 }
 
-struct tval tval_from_go_time(struct arena *a, const struct go_time *t)
+struct tval tval_from_go_time(struct arena *arena, const struct go_time *t)
 {
-    struct tval v = tval_at_time(t->t, 0);
-    v.v.time.offset_s = go_time_offset(t).offset_s;
+    struct tval value = tval_at_time(t->t, 0);
+    value.v.time.offset_s = go_time_offset(t).offset_s;
     if (t->fixed && t->abbreviation.n > 0) {
-        v.v.time.location = TVAL_LOCATION_NAMED;
-        v.v.time.in = arena_cstr(a, t->abbreviation);
+        value.v.time.location = TVAL_LOCATION_NAMED;
+        value.v.time.zone = arena_cstr(arena, t->abbreviation);
     } else if (!t->fixed && t->zone) {
-        v.v.time.location = TVAL_LOCATION_ZONE;
-        v.v.time.in = t->zone;
+        value.v.time.location = TVAL_LOCATION_ZONE;
+        value.v.time.zone = t->zone;
     }
-    return v;
+    return value;
 }
 
 /* Returns the time t in the location of `self`. */
 static struct tval with_instant(const struct tval *self, struct wire_time t)
 {
-    struct tval v = *self;
-    v.v.time.t = t;
-    if (v.v.time.location == TVAL_LOCATION_ZONE) {
-        struct zone_offset o;
-        zone_at(v.v.time.in, t.s, &o);
-        v.v.time.offset_s = o.offset_s;
+    struct tval value = *self;
+    value.v.time.t = t;
+    if (value.v.time.location == TVAL_LOCATION_ZONE) {
+        struct zone_offset offset;
+        zone_at(value.v.time.zone, t.s, &offset);
+        value.v.time.offset_s = offset.offset_s;
     }
-    return v;
+    return value;
 }
 
-static struct civil civil_of(const struct tval *v)
+static struct civil civil_of(const struct tval *value)
 {
-    struct civil c;
-    civil_from_unix(v->v.time.t.s, v->v.time.t.ns, v->v.time.offset_s, &c);
-    return c;
+    struct civil civil;
+    civil_from_unix(value->v.time.t.s, value->v.time.t.ns, value->v.time.offset_s, &civil);
+    return civil;
 }
 
 static void time_string(const struct tval *self, struct buf *out)
@@ -77,48 +78,49 @@ static void time_string(const struct tval *self, struct buf *out)
 }
 
 #define METHOD(name_)                                                                              \
-    static bool name_(MAY_IGNORE struct tval_call *c, const struct tval *self,                     \
+    static bool name_(MAY_IGNORE struct tval_call *call, const struct tval *self,                  \
                       MAY_IGNORE const struct tval *args, MAY_IGNORE size_t args_count,            \
                       struct tval *out, MAY_IGNORE struct err *err)
 
 METHOD(time_format)
 {
-    struct buf b;
+    struct buf result;
     struct go_time t;
-    call_buf(c, &b);
+    tval_call_buf(call, &result);
     tval_to_go_time(self, &t);
-    go_time_format(&b, args[0].v.s, &t);
-    return call_result(c, &b, out, err);
+    go_time_format(&result, args[0].v.s, &t);
+    return tval_call_result(call, &result, out, err);
 }
 
-METHOD(time_text)
+METHOD(call_string_method)
 {
-    struct buf b;
-    call_buf(c, &b);
-    self->class->string(self, &b);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    self->class->string(self, &result);
+    return tval_call_result(call, &result, out, err);
 }
 
-void tval_time_go_syntax(const struct tval *v, struct buf *out)
+void tval_time_go_syntax(const struct tval *value, struct buf *out)
 {
-    const struct tval_time *t = &v->v.time;
-    struct civil d = civil_of(v);
-    buf_printf(out, "time.Date(%lld, time.%.*s, %d, %d, %d, %d, %d, ", (long long)d.year,
-               STR_ARG(go_month_name(d.month)), d.day, d.hour, d.minute, d.second, d.ns);
+    const struct tval_time *time = &value->v.time;
+    struct civil date = civil_of(value);
+    buf_printf(out, "time.Date(%lld, time.%.*s, %d, %d, %d, %d, %d, ", (long long)date.year,
+               STR_ARG(go_month_name(date.month)), date.day, date.hour, date.minute, date.second,
+               date.ns);
 
-    bool utc = t->location == TVAL_LOCATION_ZONE
-                   ? !t->in
-                   : t->location == TVAL_LOCATION_OFFSET && t->offset_s == 0;
+    bool utc = time->location == TVAL_LOCATION_ZONE
+                   ? !time->zone
+                   : time->location == TVAL_LOCATION_OFFSET && time->offset_s == 0;
     if (utc) {
         buf_c(out, "time.UTC)");
         return;
     }
 
     struct str name = STR_EMPTY;
-    if (t->location == TVAL_LOCATION_ZONE)
-        name = zone_name(t->in);
-    else if (t->location == TVAL_LOCATION_NAMED)
-        name = str_c(t->in);
+    if (time->location == TVAL_LOCATION_ZONE)
+        name = zone_name(time->zone);
+    else if (time->location == TVAL_LOCATION_NAMED)
+        name = str_c(time->zone);
 
     buf_c(out, "time.Location(");
     go_quote(out, name);
@@ -127,10 +129,10 @@ void tval_time_go_syntax(const struct tval *v, struct buf *out)
 
 METHOD(time_go_string)
 {
-    struct buf b;
-    call_buf(c, &b);
-    tval_time_go_syntax(self, &b);
-    return call_result(c, &b, out, err);
+    struct buf result;
+    tval_call_buf(call, &result);
+    tval_time_go_syntax(self, &result);
+    return tval_call_result(call, &result, out, err);
 }
 
 METHOD(time_unix)
@@ -140,26 +142,27 @@ METHOD(time_unix)
 }
 
 /* Converts a time to a count of smaller units. Overflow wraps around, as it does in Go. */
-static int64_t scaled(const struct tval *v, uint64_t per_s, int64_t ns_each)
+static int64_t unix_time_in(const struct tval *value, uint64_t units_per_s, int64_t unit_ns)
 {
-    return (int64_t)((uint64_t)v->v.time.t.s * per_s + (uint64_t)(v->v.time.t.ns / ns_each));
+    return (int64_t)((uint64_t)value->v.time.t.s * units_per_s +
+                     (uint64_t)(value->v.time.t.ns / unit_ns));
 }
 
 METHOD(time_unix_milli)
 {
-    *out = tval_int64(scaled(self, 1000, 1000000));
+    *out = tval_int64(unix_time_in(self, 1000, 1000000));
     return true;
 }
 
 METHOD(time_unix_micro)
 {
-    *out = tval_int64(scaled(self, 1000000, 1000));
+    *out = tval_int64(unix_time_in(self, 1000000, 1000));
     return true;
 }
 
 METHOD(time_unix_nano)
 {
-    *out = tval_int64(scaled(self, 1000000000, 1));
+    *out = tval_int64(unix_time_in(self, 1000000000, 1));
     return true;
 }
 
@@ -169,17 +172,17 @@ METHOD(time_utc)
     return true;
 }
 
-struct tval tval_in_zone(struct wire_time t, const struct zone *z)
+struct tval tval_in_zone(struct wire_time t, const struct zone *zone)
 {
-    struct tval v = tval_at_time(t, 0);
-    v.v.time.location = z ? TVAL_LOCATION_ZONE : TVAL_LOCATION_OFFSET;
-    v.v.time.in = z;
-    return with_instant(&v, t);
+    struct tval value = tval_at_time(t, 0);
+    value.v.time.location = zone ? TVAL_LOCATION_ZONE : TVAL_LOCATION_OFFSET;
+    value.v.time.zone = zone;
+    return with_instant(&value, t);
 }
 
 METHOD(time_local)
 {
-    *out = tval_in_zone(self->v.time.t, call_zone(c, STR("Local")));
+    *out = tval_in_zone(self->v.time.t, tval_call_zone(call, STR("Local")));
     return true;
 }
 
@@ -199,7 +202,7 @@ METHOD(time_in)
     }
     *out = tval_at_time(self->v.time.t, fixed->offset_s);
     out->v.time.location = fixed->location;
-    out->v.time.in = fixed->in;
+    out->v.time.zone = fixed->zone;
     return true;
 }
 
@@ -208,11 +211,11 @@ METHOD(time_location)
     const struct tval_time *t = &self->v.time;
     if (t->location == TVAL_LOCATION_NAMED ||
         (t->location == TVAL_LOCATION_OFFSET && t->offset_s != 0)) {
-        struct tval_time *fixed = ARENA_NEW(c->arena, struct tval_time);
+        struct tval_time *fixed = ARENA_NEW(call->arena, struct tval_time);
         *fixed = *t;
         *out = tval_ref(&tval_zone_class, fixed, 1);
     } else {
-        *out = tval_ref(&tval_zone_class, t->location == TVAL_LOCATION_ZONE ? t->in : NULL, 0);
+        *out = tval_ref(&tval_zone_class, t->location == TVAL_LOCATION_ZONE ? t->zone : NULL, 0);
     }
     return true;
 }
@@ -326,54 +329,56 @@ METHOD(time_add)
 
 /* Limits an AddDate argument so that the calendar arithmetic cannot overflow. Go would wrap around
  * instead. */
-static int64_t clamp(int64_t v, int64_t bound)
+static int64_t clamp_date_offset(int64_t v)
 {
-    return v > bound ? bound : v < -bound ? -bound : v;
+    const int64_t bound = 1000000000;
+    return min_i64(max_i64(v, -bound), bound);
 }
 
 METHOD(time_add_date)
 {
-    struct civil d = civil_of(self);
-    d.year += clamp(args[0].v.i, 1000000000);
-    d.month += (int)clamp(args[1].v.i, 1000000000);
-    d.day += (int)clamp(args[2].v.i, 1000000000);
+    struct civil date = civil_of(self);
+    date.year += clamp_date_offset(args[0].v.i);
+    date.month += (int)clamp_date_offset(args[1].v.i);
+    date.day += (int)clamp_date_offset(args[2].v.i);
 
-    struct wire_time t = { civil_to_unix(&d), d.ns };
+    struct wire_time t = { civil_to_unix(&date), date.ns };
     if (self->v.time.location == TVAL_LOCATION_ZONE)
-        t = zone_from_civil(self->v.time.in, &d);
+        t = zone_from_civil(self->v.time.zone, &date);
     *out = with_instant(self, t);
     return true;
 }
 
-/* Returns the nanoseconds since Go's zero time, modulo d. Go rounds times relative to that instant.
+/* Returns the nanoseconds since Go's zero time, modulo unit_ns. Go rounds times relative to that instant.
  */
-static uint64_t remainder_since_zero(struct wire_time t, uint64_t d)
+static uint64_t remainder_since_zero(struct wire_time t, uint64_t unit_ns)
 {
     struct wire_time zero = WIRE_TIME_ZERO;
     __int128 ns = (__int128)(t.s - zero.s) * NS_PER_S + t.ns;
-    __int128 r = ns % (__int128)d;
-    return (uint64_t)(r < 0 ? r + (__int128)d : r);
+    __int128 remainder = ns % (__int128)unit_ns;
+    return (uint64_t)(remainder < 0 ? remainder + (__int128)unit_ns : remainder);
 }
 
 METHOD(time_truncate)
 {
-    int64_t d = args[0].v.i;
+    int64_t unit_ns = args[0].v.i;
     *out = *self;
-    if (d > 0)
+    if (unit_ns > 0)
         *out = with_instant(
-            self, wire_time_add_ns(self->v.time.t,
-                                   -(int64_t)remainder_since_zero(self->v.time.t, (uint64_t)d)));
+            self, wire_time_add_ns(self->v.time.t, -(int64_t)remainder_since_zero(
+                                                       self->v.time.t, (uint64_t)unit_ns)));
     return true;
 }
 
 METHOD(time_round)
 {
-    int64_t d = args[0].v.i;
+    int64_t unit_ns = args[0].v.i;
     *out = *self;
-    if (d > 0) {
-        uint64_t r = remainder_since_zero(self->v.time.t, (uint64_t)d);
-        int64_t by = r + r < (uint64_t)d ? -(int64_t)r : d - (int64_t)r;
-        *out = with_instant(self, wire_time_add_ns(self->v.time.t, by));
+    if (unit_ns > 0) {
+        uint64_t remainder = remainder_since_zero(self->v.time.t, (uint64_t)unit_ns);
+        int64_t shift_ns = remainder + remainder < (uint64_t)unit_ns ? -(int64_t)remainder
+                                                                     : unit_ns - (int64_t)remainder;
+        *out = with_instant(self, wire_time_add_ns(self->v.time.t, shift_ns));
     }
     return true;
 }
@@ -399,7 +404,7 @@ static const struct tval_method time_methods[] = {
     { STR_INIT("Nanosecond"), "", time_nanosecond },
     { STR_INIT("Round"), "d", time_round },
     { STR_INIT("Second"), "", time_second },
-    { STR_INIT("String"), "", time_text },
+    { STR_INIT("String"), "", call_string_method },
     { STR_INIT("Sub"), "t", time_sub },
     { STR_INIT("Truncate"), "d", time_truncate },
     { STR_INIT("UTC"), "", time_utc },
@@ -468,36 +473,36 @@ METHOD(duration_nanoseconds)
 
 METHOD(duration_abs)
 {
-    int64_t d = self->v.i;
-    *out = tval_duration(d >= 0 ? d : d == INT64_MIN ? INT64_MAX : -d);
+    const int64_t ns = max_i64(self->v.i, -INT64_MAX); /* INT64_MIN has no positive counterpart. */
+    *out = tval_duration(ns < 0 ? -ns : ns);
     return true;
 }
 
 METHOD(duration_truncate)
 {
-    int64_t m = args[0].v.i;
-    *out = tval_duration(m <= 0 ? self->v.i : self->v.i - self->v.i % m);
+    int64_t unit_ns = args[0].v.i;
+    *out = tval_duration(unit_ns <= 0 ? self->v.i : self->v.i - self->v.i % unit_ns);
     return true;
 }
 
 METHOD(duration_round)
 {
-    int64_t d = self->v.i, m = args[0].v.i;
+    const int64_t ns = self->v.i, unit_ns = args[0].v.i;
     *out = *self;
-    if (m <= 0)
+    if (unit_ns <= 0)
         return true;
 
-    int64_t r = d % m;
-    uint64_t abs = r < 0 ? 0 - (uint64_t)r : (uint64_t)r;
-    bool up = abs + abs >= (uint64_t)m;
+    const int64_t remainder = ns % unit_ns;
+    const int64_t distance = remainder < 0 ? -remainder : remainder;
+    int64_t rounded = ns - remainder;
 
-    int64_t rounded;
-    if (!up)
-        rounded = d - r;
-    else if (d < 0)
-        rounded = __builtin_sub_overflow(d - r, m, &rounded) ? INT64_MIN : rounded;
-    else
-        rounded = __builtin_add_overflow(d - r, m, &rounded) ? INT64_MAX : rounded;
+    /* Halfway values round away from zero, and the result saturates. */
+    if (distance >= unit_ns - distance) {
+        const int64_t step = ns < 0 ? -unit_ns : unit_ns;
+        const int64_t truncated = rounded;
+        if (__builtin_add_overflow(truncated, step, &rounded))
+            rounded = ns < 0 ? INT64_MIN : INT64_MAX;
+    }
     *out = tval_duration(rounded);
     return true;
 }
@@ -511,7 +516,7 @@ static const struct tval_method duration_methods[] = {
     { STR_INIT("Nanoseconds"), "", duration_nanoseconds },
     { STR_INIT("Round"), "d", duration_round },
     { STR_INIT("Seconds"), "", duration_seconds },
-    { STR_INIT("String"), "", time_text },
+    { STR_INIT("String"), "", call_string_method },
     { STR_INIT("Truncate"), "d", duration_truncate },
 };
 const struct tval_class tval_duration_class = { .name = STR_INIT("time.Duration"),
@@ -545,10 +550,11 @@ static void zone_string(const struct tval *self, struct buf *out)
     if (!fixed)
         buf_str(out, zone_name(self->v.ref.p));
     else if (fixed->location == TVAL_LOCATION_NAMED)
-        buf_c(out, fixed->in);
+        buf_c(out, fixed->zone);
 }
 
-static const struct tval_method string_method[] = { { STR_INIT("String"), "", time_text } };
+static const struct tval_method string_method[] = { { STR_INIT("String"), "",
+                                                      call_string_method } };
 const struct tval_class tval_month_class = { .name = STR_INIT("time.Month"),
                                              .kind = TVAL_INT,
                                              .methods = string_method,

@@ -25,20 +25,20 @@ static void list_at(const struct tval *self, size_t i, struct str *key, struct t
 
 static void dict_at(const struct tval *self, size_t i, struct str *key, struct tval *value)
 {
-    const struct tval_entry *e = (const struct tval_entry *)self->v.ref.p + i;
-    *key = e->key;
-    *value = e->value;
+    const struct tval_entry *entry = (const struct tval_entry *)self->v.ref.p + i;
+    *key = entry->key;
+    *value = entry->value;
 }
 
 static bool dict_get(const struct tval *self, struct str key, struct tval *value)
 {
-    const struct tval_entry *e = self->v.ref.p;
+    const struct tval_entry *entries = self->v.ref.p;
     size_t low = 0, high = self->v.ref.n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        int order = str_cmp(e[mid].key, key);
+        int order = str_cmp(entries[mid].key, key);
         if (order == 0) {
-            *value = e[mid].value;
+            *value = entries[mid].value;
             return true;
         }
         if (order < 0)
@@ -58,22 +58,22 @@ static void labels_at(const struct tval *self, size_t i, struct str *key, struct
 
 static bool labels_find(const struct tval *self, struct str key, struct tval *value)
 {
-    const struct label *l = self->v.ref.p;
+    const struct label *labels = self->v.ref.p;
     for (size_t i = 0; i < self->v.ref.n; i++)
-        if (str_eq(l[i].name, key)) {
-            *value = tval_str(l[i].value);
+        if (str_eq(labels[i].name, key)) {
+            *value = tval_str(labels[i].value);
             return true;
         }
     return false;
 }
 
 /* Implements the Join method of Alertmanager's lists of label names and values. */
-static bool strs_join(struct tval_call *c, const struct tval *self, const struct tval *args,
+static bool strs_join(struct tval_call *call, const struct tval *self, const struct tval *args,
                       size_t args_count, struct tval *out, struct err *err)
 {
     const struct tval joined[] = { args[0], *self };
     (void)args_count;
-    return func_join(c, joined, 2, out, err);
+    return func_join(call, joined, 2, out, err);
 }
 static const struct tval_method strs_methods[] = { { STR_INIT("Join"), "s", strs_join } };
 
@@ -104,27 +104,27 @@ const struct tval_class tval_url_class = { .name = STR_INIT("template.URL"), .ki
 
 /* ---- truth and names ---- */
 
-bool tval_truth(const struct tval *v)
+bool tval_truth(const struct tval *value)
 {
-    switch (v->kind) {
+    switch (value->kind) {
     case TVAL_NONE:
     case TVAL_NIL:
         return false;
     case TVAL_BOOL:
-        return v->v.b;
+        return value->v.b;
     case TVAL_INT:
-        return v->v.i != 0;
+        return value->v.i != 0;
     case TVAL_UINT:
-        return v->v.u != 0;
+        return value->v.u != 0;
     case TVAL_FLOAT:
-        return v->v.f != 0; /* NaN is true, as in Go */
+        return value->v.f != 0; /* NaN is true, as in Go */
     case TVAL_COMPLEX:
-        return v->v.c.re != 0 || v->v.c.im != 0;
+        return value->v.c.re != 0 || value->v.c.im != 0;
     case TVAL_STR:
-        return v->v.s.n > 0;
+        return value->v.s.n > 0;
     case TVAL_LIST:
     case TVAL_MAP:
-        return v->v.ref.n > 0;
+        return value->v.ref.n > 0;
     case TVAL_STRUCT:
     case TVAL_TIME:
         return true;
@@ -132,7 +132,7 @@ bool tval_truth(const struct tval *v)
     return false;
 }
 
-struct str tval_type_name(const struct tval *v)
+struct str tval_type_name(const struct tval *value)
 {
     static const char
         *const
@@ -147,101 +147,115 @@ struct str tval_type_name(const struct tval *v)
                     [TVAL_STR] = "string",
                     [TVAL_UINT] = "uint8", /* An element of a string is the only unsigned value. */
                 };
-    if (v->class)
-        return v->class->name;
-    ASSERT(v->kind <= TVAL_STR); /* Every composite value has a class. */
-    return str_c(names[v->kind]);
+    if (value->class)
+        return value->class->name;
+    ASSERT(value->kind <= TVAL_STR); /* Every composite value has a class. */
+    return str_c(names[value->kind]);
 }
 
 /* ---- JSON ---- */
 
-static bool write_json(struct json_writer *w, const struct tval *v, int depth, struct err *err);
+static bool write_json(struct json_writer *writer, const struct tval *value, int depth,
+                       struct err *err);
 
-static bool json_struct(struct json_writer *w, const struct tval *v, int depth, struct err *err)
+static bool write_json_struct(struct json_writer *writer, const struct tval *value, int depth,
+                              struct err *err)
 {
-    jw_object(w);
-    for (size_t i = 0; i < v->class->fields_count; i++) {
-        const struct tval_field *field = &v->class->fields[i];
+    jw_object(writer);
+    for (size_t i = 0; i < value->class->fields_count; i++) {
+        const struct tval_field *field = &value->class->fields[i];
         if (field->json.n == 0)
             continue;
         struct tval item = { 0 };
-        field->get(v->v.ref.p, &item);
-        jw_key(w, field->json);
-        if (!write_json(w, &item, depth + 1, err))
+        field->get(value->v.ref.p, &item);
+        jw_key(writer, field->json);
+        if (!write_json(writer, &item, depth + 1, err))
             return false;
     }
-    jw_object_end(w);
+    jw_object_end(writer);
     return true;
 }
 
-static bool json_elements(struct json_writer *w, const struct tval *v, int depth, struct err *err)
+/* Writes a list as an array, or a map as an object. */
+static bool write_json_collection(struct json_writer *writer, const struct tval *value, int depth,
+                                  struct err *err)
 {
-    bool map = v->kind == TVAL_MAP;
-    if (!v->v.ref.p) {
-        jw_null(w);
+    bool is_map = value->kind == TVAL_MAP;
+    if (!value->v.ref.p) {
+        jw_null(writer);
         return true;
     }
-    (map ? jw_object : jw_array)(w);
-    for (size_t i = 0; i < v->v.ref.n; i++) {
+
+    if (is_map)
+        jw_object(writer);
+    else
+        jw_array(writer);
+    for (size_t i = 0; i < value->v.ref.n; i++) {
         struct str key = STR_EMPTY;
         struct tval item = { 0 };
-        v->class->at(v, i, &key, &item);
-        if (map)
-            jw_key(w, key);
-        if (w->out->overflow || !write_json(w, &item, depth + 1, err))
-            return w->out->overflow;
+        value->class->at(value, i, &key, &item);
+        if (is_map)
+            jw_key(writer, key);
+
+        /* An overflow ends the walk without an error. The owner of the buffer reports it. */
+        if (writer->out->overflow || !write_json(writer, &item, depth + 1, err))
+            return writer->out->overflow;
     }
-    (map ? jw_object_end : jw_array_end)(w);
+    if (is_map)
+        jw_object_end(writer);
+    else
+        jw_array_end(writer);
     return true;
 }
 
-static bool write_json(struct json_writer *w, const struct tval *v, int depth, struct err *err)
+static bool write_json(struct json_writer *writer, const struct tval *value, int depth,
+                       struct err *err)
 {
     if (depth > JSON_NEST_MAX)
         return err_set(err, ERR_LIMIT, "json: value nested too deeply");
-    switch (v->kind) {
+    switch (value->kind) {
     case TVAL_NONE:
     case TVAL_NIL:
-        jw_null(w);
+        jw_null(writer);
         return true;
     case TVAL_BOOL:
-        jw_bool(w, v->v.b);
+        jw_bool(writer, value->v.b);
         return true;
     case TVAL_INT:
-        jw_i64(w, v->v.i);
+        jw_i64(writer, value->v.i);
         return true;
     case TVAL_UINT:
-        jw_u64(w, v->v.u);
+        jw_u64(writer, value->v.u);
         return true;
     case TVAL_FLOAT:
-        return jw_f64_checked(w, v->v.f, err);
+        return jw_f64_checked(writer, value->v.f, err);
     case TVAL_COMPLEX:
         return err_set(err, ERR_INVALID, "json: unsupported type: complex128");
     case TVAL_STR:
-        jw_str(w, v->v.s);
+        jw_str(writer, value->v.s);
         return true;
     case TVAL_LIST:
     case TVAL_MAP:
-        return json_elements(w, v, depth, err);
+        return write_json_collection(writer, value, depth, err);
     case TVAL_STRUCT:
-        return json_struct(w, v, depth, err);
+        return write_json_struct(writer, value, depth, err);
     case TVAL_TIME:
-        jw_raw(w, STR("\"")); /* nothing in the text wants an escape */
-        rfc3339_write_nano(w->out, v->v.time.t, v->v.time.offset_s);
-        buf_byte(w->out, '"');
+        jw_raw(writer, STR("\"")); /* A timestamp needs no escaping. */
+        rfc3339_write_nano(writer->out, value->v.time.t, value->v.time.offset_s);
+        buf_byte(writer->out, '"');
         return true;
     }
     return false;
 }
 
-bool tval_write_json(const struct tval *v, struct json_writer *w, struct err *err)
+bool tval_write_json(const struct tval *value, struct json_writer *writer, struct err *err)
 {
-    return write_json(w, v, 0, err);
+    return write_json(writer, value, 0, err);
 }
 
-bool tval_json(const struct tval *v, struct buf *out, struct err *err)
+bool tval_json(const struct tval *value, struct buf *out, struct err *err)
 {
-    struct json_writer w;
-    json_writer_init(&w, out);
-    return write_json(&w, v, 0, err);
+    struct json_writer writer;
+    json_writer_init(&writer, out);
+    return write_json(&writer, value, 0, err);
 }

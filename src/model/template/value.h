@@ -45,14 +45,14 @@ enum tval_kind {
 /* The kind of location in which a time is displayed. */
 enum tval_location {
     TVAL_LOCATION_OFFSET, /* An unnamed offset; 0 is UTC. */
-    TVAL_LOCATION_ZONE,   /* `in` is a struct zone */
-    TVAL_LOCATION_NAMED,  /* An offset whose name is the C string `in`. */
+    TVAL_LOCATION_ZONE,   /* `zone` is a struct zone */
+    TVAL_LOCATION_NAMED,  /* An offset whose name is the C string `zone`. */
 };
 struct tval_time {
     struct wire_time t;
     int32_t offset_s;
     enum tval_location location;
-    const void *in;
+    const void *zone;
 };
 
 struct tval {
@@ -83,12 +83,13 @@ struct tval_call {
     void *exec;          /* Private to the executor. */
 };
 
-/* call_buf() initializes a scratch buffer that is limited to a quarter of the rendering's memory.
- * call_list_result() finishes the buffer and makes a list of the appended elements. It fails with
+/* tval_call_buf() initializes a scratch buffer that is limited to a quarter of the rendering's memory.
+ * tval_call_list_result() finishes the buffer and makes a list of the appended elements. It fails with
  * ERR_LIMIT if the buffer overflowed. */
-void call_buf(struct tval_call *c, struct buf *b);
-MUST_CHECK bool call_list_result(struct tval_call *c, struct buf *b, const struct tval_class *class,
-                                 struct tval *out, struct err *err);
+void tval_call_buf(struct tval_call *call, struct buf *result);
+MUST_CHECK bool tval_call_list_result(struct tval_call *call, struct buf *result,
+                                      const struct tval_class *class, struct tval *out,
+                                      struct err *err);
 
 struct tval_field {
     struct str name;
@@ -110,7 +111,7 @@ struct tval_method {
 
     /* The arguments have already been checked. On failure, it sets ERR_INVALID with only the cause
      * and returns false. */
-    bool (*call)(struct tval_call *c, const struct tval *self, const struct tval *args,
+    bool (*call)(struct tval_call *call, const struct tval *self, const struct tval *args,
                  size_t args_count, struct tval *out, struct err *err);
 };
 
@@ -205,29 +206,30 @@ static inline struct tval tval_at_time(struct wire_time t, int32_t offset_s)
 }
 
 /* Convert between a TVAL_TIME and a struct go_time. */
-void tval_to_go_time(const struct tval *v, struct go_time *out);
-struct tval tval_from_go_time(struct arena *a, const struct go_time *t);
+void tval_to_go_time(const struct tval *value, struct go_time *out);
+struct tval tval_from_go_time(struct arena *arena, const struct go_time *t);
 
 /* Appends a TVAL_TIME in Go syntax, as GoString() and printf "%#v" do. */
-void tval_time_go_syntax(const struct tval *v, struct buf *out);
+void tval_time_go_syntax(const struct tval *value, struct buf *out);
 
 /* Appends the value as print and printf "%v" do. Nil is written as <nil>. */
-void tval_print(const struct tval *v, struct buf *out);
+void tval_print(const struct tval *value, struct buf *out);
 
 /* Like tval_print(), but dereferences a pointer, as an action does. */
-void tval_print_plain(const struct tval *v, struct buf *out);
+void tval_print_plain(const struct tval *value, struct buf *out);
 
 /* Appends the value as encoding/json does, with HTML escaping and without a newline. Fails on NaN
  * and infinities. */
-MUST_CHECK bool tval_json(const struct tval *v, struct buf *out, struct err *err);
+MUST_CHECK bool tval_json(const struct tval *value, struct buf *out, struct err *err);
 
-/* Like tval_json(), but writes the next value of w. */
-MUST_CHECK bool tval_write_json(const struct tval *v, struct json_writer *w, struct err *err);
+/* Like tval_json(), but writes the next value of writer. */
+MUST_CHECK bool tval_write_json(const struct tval *value, struct json_writer *writer,
+                                struct err *err);
 
 /* Returns the Go type name, as %T prints it. */
-struct str tval_type_name(const struct tval *v);
+struct str tval_type_name(const struct tval *value);
 
 /* Returns true if `if` treats the value as true. */
-bool tval_truth(const struct tval *v);
+bool tval_truth(const struct tval *value);
 
 #endif

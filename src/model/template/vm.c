@@ -12,6 +12,7 @@
  * The tests are tests/unit/model/template/exec.scn and, for the limits, set_test.c. */
 #include "model/template/vm_int.h"
 
+#include "base/minmax.h"
 #include "base/utf8.h"
 #include "model/template/html_int.h"
 
@@ -47,67 +48,69 @@ struct machine {
 
 /* ---- Limits ---- */
 
-bool vm_check_steps(struct render_state *s, struct err *err)
+bool vm_check_steps(struct render_state *state, struct err *err)
 {
-    if (s->steps > s->steps_max)
+    if (state->steps > state->steps_max)
         return err_set(err, ERR_LIMIT, "the template takes too many steps");
-    if (s->steps - s->steps_reported >= STEPS_PER_REPORT && !call_spend(&s->call, 0, err))
+    if (state->steps - state->steps_reported >= STEPS_PER_REPORT &&
+        !tval_call_spend(&state->call, 0, err))
         return false;
 
-    uint64_t report = s->steps_reported + STEPS_PER_REPORT;
-    s->steps_next_check = report <= s->steps_max ? report : s->steps_max + 1;
+    uint64_t report = state->steps_reported + STEPS_PER_REPORT;
+    state->steps_next_check = report <= state->steps_max ? report : state->steps_max + 1;
     return true;
 }
 
 /* Fails unless the rendering is within its memory limit after allocating extra_bytes. */
-static bool check_memory(const struct machine *m, size_t extra_bytes)
+static bool check_memory(const struct machine *machine, size_t extra_bytes)
 {
-    const struct render_state *s = m->state;
-    size_t used = s->call.arena->used_bytes - s->memory_bytes_start;
-    return used + extra_bytes <= s->memory_bytes_max ||
-           err_set(m->err, ERR_LIMIT, "the template takes too much memory");
+    const struct render_state *state = machine->state;
+    size_t used = state->call.arena->used_bytes - state->memory_bytes_start;
+    return used + extra_bytes <= state->memory_bytes_max ||
+           err_set(machine->err, ERR_LIMIT, "the template takes too much memory");
 }
 
-static bool check_output(const struct machine *m)
+static bool check_output(const struct machine *machine)
 {
-    return !m->out->overflow || err_set(m->err, ERR_LIMIT, "the output is too large");
+    return !machine->out->overflow || err_set(machine->err, ERR_LIMIT, "the output is too large");
 }
 
 /* ---- Output ---- */
 
-static bool write_text(struct machine *m, struct str text)
+static bool write_text(struct machine *machine, struct str text)
 {
-    if (m->html)
-        return html_write_text(m->html, text, m->err) && check_output(m);
-    buf_append(m->out, text.p, text.n);
-    return check_output(m);
+    if (machine->html)
+        return html_write_text(machine->html, text, machine->err) && check_output(machine);
+    buf_append(machine->out, text.p, text.n);
+    return check_output(machine);
 }
 
-static bool write_html_value(struct machine *m, const struct tval *v, enum html_request request)
+static bool write_html_value(struct machine *machine, const struct tval *value,
+                             enum html_request request)
 {
-    return html_write_value(m->html, v, request, m->err) && check_output(m);
+    return html_write_value(machine->html, value, request, machine->err) && check_output(machine);
 }
 
-static bool write_value(struct machine *m, const struct tval *v)
+static bool write_value(struct machine *machine, const struct tval *value)
 {
-    if (m->html)
-        return write_html_value(m, v, HTML_REQUEST_NONE);
+    if (machine->html)
+        return write_html_value(machine, value, HTML_REQUEST_NONE);
 
-    if (v->kind == TVAL_STR && !v->class)
-        buf_append(m->out, v->v.s.p, v->v.s.n);
-    else if (tval_is_nil(v))
-        buf_c(m->out, "<no value>");
+    if (value->kind == TVAL_STR && !value->class)
+        buf_append(machine->out, value->v.s.p, value->v.s.n);
+    else if (tval_is_nil(value))
+        buf_c(machine->out, "<no value>");
     else
-        tval_print_plain(v, m->out);
-    return check_output(m);
+        tval_print_plain(value, machine->out);
+    return check_output(machine);
 }
 
 /* ---- Fields and calls ---- */
 
 /* Compares identifiers, which are never empty. Most pairs differ in length or first letter. */
-static inline bool same_name(struct str a, struct str b)
+static inline bool same_name(struct str a, struct str text)
 {
-    return a.n == b.n && a.p[0] == b.p[0] && memcmp(a.p, b.p, a.n) == 0;
+    return a.n == text.n && a.p[0] == text.p[0] && memcmp(a.p, text.p, a.n) == 0;
 }
 
 static inline const struct tval_method *find_method(const struct tval_class *class, struct str name)
@@ -126,44 +129,44 @@ static inline const struct tval_field *find_field(const struct tval_class *class
     return NULL;
 }
 
-static bool no_such_member(struct machine *m, const struct tval *v, struct str name)
+static bool no_such_member(struct machine *machine, const struct tval *value, struct str name)
 {
-    struct str type = tval_type_name(v);
-    return call_fail(m->err, "can't evaluate field %.*s in type %.*s", STR_ARG(name),
-                     STR_ARG(type));
+    struct str type = tval_type_name(value);
+    return tval_call_fail(machine->err, "can't evaluate field %.*s in type %.*s", STR_ARG(name),
+                          STR_ARG(type));
 }
 
-static bool bind(struct machine *m, struct str name, const char *params,
-                 const struct call_site *site, struct tval *args, size_t count)
+static bool bind_arguments(struct machine *machine, struct str name, const char *params,
+                           const struct call_site *site, struct tval *args, size_t count)
 {
-    return arguments_bind(name, params, site, m->definition->program->text, args, count,
-                          &m->culprit, m->err);
+    return arguments_bind(name, params, site, machine->definition->program->text, args, count,
+                          &machine->culprit, machine->err);
 }
 
 /* Calls a method. site is NULL if the method is used like a field. *out may be *receiver. */
-static bool call_method(struct machine *m, const struct tval_method *method,
+static bool call_method(struct machine *machine, const struct tval_method *method,
                         const struct tval *receiver, const struct call_site *site,
                         struct tval *args, size_t count, struct tval *out)
 {
     if ((count > 0 || method->params[0]) &&
-        !bind(m, method->name, method->params, site, args, count))
+        !bind_arguments(machine, method->name, method->params, site, args, count))
         return false;
 
     struct tval result = { 0 };
-    if (!method->call(&m->state->call, receiver, args, count, &result, m->err))
-        return err_wrap(m->err, "error calling %.*s", STR_ARG(method->name));
+    if (!method->call(&machine->state->call, receiver, args, count, &result, machine->err))
+        return err_wrap(machine->err, "error calling %.*s", STR_ARG(method->name));
     *out = result;
-    return check_memory(m, 0);
+    return check_memory(machine, 0);
 }
 
-/* Sets *out to v.name. A method hides a map key of the same name. out may be v. */
-static inline bool select_member(struct machine *m, const struct tval *v, struct str name,
+/* Sets *out to v.name. A method hides a map key of the same name. out may be value. */
+static inline bool select_member(struct machine *machine, const struct tval *value, struct str name,
                                  struct tval *out)
 {
-    const struct tval_class *class = v->class;
+    const struct tval_class *class = value->class;
     if (!class) {
-        if (!tval_is_nil(v))
-            return no_such_member(m, v, name);
+        if (!tval_is_nil(value))
+            return no_such_member(machine, value, name);
         *out = (struct tval){ .kind = TVAL_NONE };
         return true;
     }
@@ -171,44 +174,45 @@ static inline bool select_member(struct machine *m, const struct tval *v, struct
     const struct tval_field *field = find_field(class, name);
     if (field && field->text) {
         struct str text;
-        memcpy(&text, (const char *)v->v.ref.p + field->text - 1, sizeof text);
+        memcpy(&text, (const char *)value->v.ref.p + field->text - 1, sizeof text);
         *out = tval_str(text);
         return true;
     }
     if (field) {
-        field->get(v->v.ref.p, out);
+        field->get(value->v.ref.p, out);
         return true;
     }
 
     const struct tval_method *method = find_method(class, name);
     if (method)
-        return call_method(m, method, v, NULL, NULL, 0, out);
-    if (v->kind != TVAL_MAP)
-        return no_such_member(m, v, name);
+        return call_method(machine, method, value, NULL, NULL, 0, out);
+    if (value->kind != TVAL_MAP)
+        return no_such_member(machine, value, name);
 
     struct tval entry;
-    if (!class->get(v, name, &entry))
+    if (!class->get(value, name, &entry))
         entry = class->nil_missing ? tval_nil() : tval_str(STR_EMPTY);
     *out = entry;
     return true;
 }
 
 /* Calls the method that site names. A nil receiver gives no value, as it does for a field. */
-static bool call_member(struct machine *m, const struct call_site *site,
+static bool call_member(struct machine *machine, const struct call_site *site,
                         const struct tval *receiver, struct tval *args, size_t count,
                         struct tval *out)
 {
     const struct tval_class *class = receiver->class;
     const struct tval_method *method = class ? find_method(class, site->name) : NULL;
     if (method)
-        return call_method(m, method, receiver, site, args, count, out);
+        return call_method(machine, method, receiver, site, args, count, out);
 
     if (receiver->kind == TVAL_MAP)
-        return call_fail(m->err, "%.*s is not a method but has arguments", STR_ARG(site->name));
+        return tval_call_fail(machine->err, "%.*s is not a method but has arguments",
+                              STR_ARG(site->name));
     if (class && find_field(class, site->name))
-        return call_fail(m->err, "%.*s has arguments but cannot be invoked as function",
-                         STR_ARG(site->name));
-    return select_member(m, receiver, site->name, out);
+        return tval_call_fail(machine->err, "%.*s has arguments but cannot be invoked as function",
+                              STR_ARG(site->name));
+    return select_member(machine, receiver, site->name, out);
 }
 
 /* The operands of a call, in the order in which the callee takes them. */
@@ -222,61 +226,68 @@ struct operands {
  * it is copied to the top of the stack. Every frame has one spare value for that. */
 static inline struct operands arrange_operands(const struct call_site *site, struct tval *top)
 {
-    struct operands o = { .args = top - site->arguments_count, .count = site->arguments_count };
-    o.bottom = o.args - !site->func - site->piped;
+    struct operands operands = { .args = top - site->arguments_count,
+                                 .count = site->arguments_count };
+    operands.bottom = top - site->operands_count;
     if (site->piped)
-        o.args[o.count++] = *o.bottom;
-    return o;
+        operands.args[operands.count++] = *operands.bottom;
+    return operands;
 }
 
-static bool call(struct machine *m, const struct call_site *site, struct operands o)
+/* Calls a function or method, and stores the result in place of the operands. */
+static bool execute_call(struct machine *machine, const struct call_site *site,
+                         struct operands operands)
 {
     if (!site->func)
-        return call_member(m, site, o.args - 1, o.args, o.count, o.bottom);
-    if (!bind(m, site->name, site->func->params, site, o.args, o.count))
+        return call_member(machine, site, operands.args - 1, operands.args, operands.count,
+                           operands.bottom);
+    if (!bind_arguments(machine, site->name, site->func->params, site, operands.args,
+                        operands.count))
         return false;
 
     struct tval result = { 0 };
-    if (!site->func->call(&m->state->call, o.args, o.count, &result, m->err))
-        return err_wrap(m->err, "error calling %.*s", STR_ARG(site->name));
-    *o.bottom = result;
-    return check_memory(m, 0);
+    if (!site->func->call(&machine->state->call, operands.args, operands.count, &result,
+                          machine->err))
+        return err_wrap(machine->err, "error calling %.*s", STR_ARG(site->name));
+    *operands.bottom = result;
+    return check_memory(machine, 0);
 }
 
 /* Writes the arguments of a final html or urlquery to HTML output. The writer receives them
  * unescaped, so that it can avoid escaping them twice. */
-static bool write_with_escaper(struct machine *m, const struct call_site *site, struct operands o)
+static bool write_with_escaper(struct machine *machine, const struct call_site *site,
+                               struct operands operands)
 {
     enum html_request request =
         str_eq(site->name, STR("html")) ? HTML_REQUEST_HTML : HTML_REQUEST_URLQUERY;
-    if (o.count == 1 && o.args[0].kind == TVAL_STR && !o.args[0].class)
-        return write_html_value(m, o.args, request) && check_memory(m, 0);
+    if (operands.count == 1 && operands.args[0].kind == TVAL_STR && !operands.args[0].class)
+        return write_html_value(machine, operands.args, request) && check_memory(machine, 0);
 
     const struct tval missing = tval_str(STR("<no value>"));
     struct tval joined;
-    struct buf b;
-    call_buf(&m->state->call, &b);
-    format_plain(&b, o.args, o.count, &missing);
-    return call_result(&m->state->call, &b, &joined, m->err) &&
-           write_html_value(m, &joined, request) && check_memory(m, 0);
+    struct buf text;
+    tval_call_buf(&machine->state->call, &text);
+    tval_format_plain(&text, operands.args, operands.count, &missing);
+    return tval_call_result(&machine->state->call, &text, &joined, machine->err) &&
+           write_html_value(machine, &joined, request) && check_memory(machine, 0);
 }
 
 /* ---- Loops ---- */
 
 /* Returns the number of iterations over a value that loop_start() has accepted. */
-static inline uint64_t loop_length(const struct tval *v)
+static inline uint64_t loop_length(const struct tval *value)
 {
-    if (v->kind == TVAL_LIST || v->kind == TVAL_MAP)
-        return v->v.ref.n;
-    if (v->kind == TVAL_INT)
-        return v->v.i > 0 ? (uint64_t)v->v.i : 0;
-    return v->kind == TVAL_UINT ? v->v.u : 0;
+    if (value->kind == TVAL_LIST || value->kind == TVAL_MAP)
+        return value->v.ref.n;
+    if (value->kind == TVAL_INT)
+        return (uint64_t)max_i64(value->v.i, 0);
+    return value->kind == TVAL_UINT ? value->v.u : 0;
 }
 
 /* Sets the dot and the variables of a loop to its next element. Returns false at the end. */
-static inline bool loop_advance(const struct instruction *in, struct tval *slots)
+static inline bool loop_advance(const struct instruction *instruction, struct tval *slots)
 {
-    struct tval *loop = slots + in->slot, *element = &loop[LOOP_ELEMENT];
+    struct tval *loop = slots + instruction->slot, *element = &loop[LOOP_ELEMENT];
     const struct tval *collection = &loop[LOOP_COLLECTION];
     int64_t index = loop[LOOP_INDEX].v.i++;
     if ((uint64_t)index >= loop_length(collection))
@@ -290,51 +301,54 @@ static inline bool loop_advance(const struct instruction *in, struct tval *slots
         element->v.i = index;
     }
 
-    if (in->loop.key_slot != SLOT_NONE)
-        slots[in->loop.key_slot] = collection->kind == TVAL_MAP ? tval_str(key) : tval_int(index);
-    if (in->loop.value_slot != SLOT_NONE)
-        slots[in->loop.value_slot] = *element;
+    if (instruction->loop.key_slot != SLOT_NONE)
+        slots[instruction->loop.key_slot] =
+            collection->kind == TVAL_MAP ? tval_str(key) : tval_int(index);
+    if (instruction->loop.value_slot != SLOT_NONE)
+        slots[instruction->loop.value_slot] = *element;
     return true;
 }
 
-static bool loop_start(struct machine *m, const struct instruction *in, struct tval *slots,
-                       const struct tval *v)
+/* Initializes the slots of a range action. Fails if the value cannot be iterated over. */
+static bool loop_start(struct machine *machine, const struct instruction *instruction,
+                       struct tval *slots, const struct tval *value)
 {
-    bool counts = v->kind == TVAL_INT || v->kind == TVAL_UINT;
-    if (v->kind == TVAL_LIST || v->kind == TVAL_MAP || tval_is_nil(v) ||
-        (counts && in->loop.key_slot == SLOT_NONE)) {
-        slots[in->slot + LOOP_COLLECTION] = *v;
-        slots[in->slot + LOOP_INDEX] = tval_int(0);
+    bool is_count = value->kind == TVAL_INT || value->kind == TVAL_UINT;
+    if (value->kind == TVAL_LIST || value->kind == TVAL_MAP || tval_is_nil(value) ||
+        (is_count && instruction->loop.key_slot == SLOT_NONE)) {
+        slots[instruction->slot + LOOP_COLLECTION] = *value;
+        slots[instruction->slot + LOOP_INDEX] = tval_int(0);
         return true;
     }
 
     struct buf shown;
-    call_buf(&m->state->call, &shown);
-    tval_print_plain(v, &shown);
-    if (counts)
-        call_fail(m->err, "can't use %.*s to iterate over more than one variable",
-                  STR_ARG(buf_view(&shown)));
+    tval_call_buf(&machine->state->call, &shown);
+    tval_print_plain(value, &shown);
+    if (is_count)
+        tval_call_fail(machine->err, "can't use %.*s to iterate over more than one variable",
+                       STR_ARG(buf_view(&shown)));
     else
-        call_fail(m->err, "range can't iterate over %.*s", STR_ARG(buf_view(&shown)));
-    call_buf_end(&m->state->call, &shown);
+        tval_call_fail(machine->err, "range can't iterate over %.*s", STR_ARG(buf_view(&shown)));
+    tval_call_buf_end(&machine->state->call, &shown);
     return false;
 }
 
 /* ---- Template calls ---- */
 
 /* Makes `definition` the running template, with a frame that starts at index `frame`. This can move
- * m->values, but the old array stays readable, so argument may point into it. */
-static inline bool enter(struct machine *m, const struct definition *definition, size_t frame,
-                         const struct tval *argument)
+ * machine->values, but the old array stays readable, so argument may point into it. */
+static inline bool enter_template(struct machine *machine, const struct definition *definition,
+                                  size_t frame, const struct tval *argument)
 {
     size_t needed = frame + definition->slots_count + definition->operands_max + 1;
-    if (UNLIKELY(needed > m->values_capacity)) {
-        if (!check_memory(m, 2 * needed * sizeof *m->values))
+    if (UNLIKELY(needed > machine->values_capacity)) {
+        if (!check_memory(machine, 2 * needed * sizeof *machine->values))
             return false;
-        ARENA_RESERVE(m->state->call.arena, m->values, m->values_capacity, needed);
+        ARENA_RESERVE(machine->state->call.arena, machine->values, machine->values_capacity,
+                      needed);
     }
 
-    struct tval *slots = m->values + frame;
+    struct tval *slots = machine->values + frame;
     slots[SLOT_DOLLAR] = *argument;
     slots[SLOT_DOT] = slots[SLOT_DOLLAR];
 
@@ -343,18 +357,18 @@ static inline bool enter(struct machine *m, const struct definition *definition,
         slots[i].kind = TVAL_NONE;
         slots[i].class = NULL;
     }
-    m->state->steps += definition->slots_count / SLOTS_PER_STEP;
+    machine->state->steps += definition->slots_count / SLOTS_PER_STEP;
 
-    m->definition = definition;
-    m->frame = frame;
-    if (!m->html)
+    machine->definition = definition;
+    machine->frame = frame;
+    if (!machine->html)
         return true;
 
     /* An error from here on belongs to the new template. */
     const struct span *culprit = &definition->program->code[definition->entry].span;
-    if (html_writer_enter(m->html, definition, &culprit, m->err))
+    if (html_writer_enter(machine->html, definition, &culprit, machine->err))
         return true;
-    m->culprit = culprit;
+    machine->culprit = culprit;
     return false;
 }
 
@@ -366,145 +380,157 @@ static const struct definition *find_template(const struct linked_text *text, st
     return own ? own : map_get(text->shared, name);
 }
 
-/* Suspends the running template at `in` and enters the one that `in` names. The argument is the
+/* Suspends the running template at the instruction and enters the one that the instruction names. The argument is the
  * only operand of the caller, so the new frame starts there. */
-static bool call_template(struct machine *m, const struct instruction *in,
+static bool call_template(struct machine *machine, const struct instruction *instruction,
                           const struct tval *argument)
 {
-    struct arena *arena = m->state->call.arena;
-    const struct definition *callee = find_template(m->text, in->text);
+    struct arena *arena = machine->state->call.arena;
+    const struct definition *callee = find_template(machine->text, instruction->text);
     if (!callee)
-        return call_fail(m->err, "template %s not defined", go_quote_in(arena, in->text).p);
-    if (m->callers_count == TEMPLATE_DEPTH_MAX)
-        return err_set(m->err, ERR_LIMIT, "exceeded maximum template depth (%d)",
+        return tval_call_fail(machine->err, "template %s not defined",
+                              go_quote_in(arena, instruction->text).p);
+    if (machine->callers_count == TEMPLATE_DEPTH_MAX)
+        return err_set(machine->err, ERR_LIMIT, "exceeded maximum template depth (%d)",
                        TEMPLATE_DEPTH_MAX);
 
-    ARENA_RESERVE(arena, m->callers, m->callers_capacity, m->callers_count + 1);
-    m->callers[m->callers_count++] = (struct caller){ m->definition, in, m->frame };
-    return enter(m, callee, (size_t)(argument - m->values), argument);
+    ARENA_RESERVE(arena, machine->callers, machine->callers_capacity, machine->callers_count + 1);
+    machine->callers[machine->callers_count++] =
+        (struct caller){ machine->definition, instruction, machine->frame };
+    return enter_template(machine, callee, (size_t)(argument - machine->values), argument);
 }
 
 /* ---- The instruction loop ---- */
 
-static bool execute(struct machine *m)
+/* Runs instructions until the outermost template returns. On failure, it sets the culprit. */
+static bool execute(struct machine *machine)
 {
-    struct render_state *state = m->state;
-    const struct instruction *next = m->definition->program->code + m->definition->entry, *in;
-    struct tval *slots = m->values;
-    struct tval *top = slots + m->definition->slots_count; /* The first free operand. */
+    struct render_state *state = machine->state;
+    const struct instruction *next =
+        machine->definition->program->code + machine->definition->entry;
+    const struct instruction *instruction;
+    struct tval *slots = machine->values;
+    struct tval *top = slots + machine->definition->slots_count; /* The first free operand. */
     bool ok = true;
 
     do {
-        in = next++;
-        if (UNLIKELY(++state->steps >= state->steps_next_check) && !vm_check_steps(state, m->err))
+        instruction = next++;
+        state->steps++;
+        if (UNLIKELY(state->steps >= state->steps_next_check) &&
+            !vm_check_steps(state, machine->err))
             break;
 
-        switch (in->op) {
+        switch (instruction->op) {
         case OP_TEXT:
-            ok = write_text(m, in->text);
+            ok = write_text(machine, instruction->text);
             break;
         case OP_PRINT:
-            ok = write_value(m, --top);
+            top--;
+            ok = write_value(machine, top);
             break;
         case OP_CONSTANT:
-            *top++ = *in->constant;
+            *top++ = *instruction->constant;
             break;
         case OP_LOAD:
-            *top++ = slots[in->slot];
+            *top++ = slots[instruction->slot];
             break;
         case OP_STORE:
-            slots[in->slot] = *--top;
+            slots[instruction->slot] = *--top;
             break;
         case OP_FIELD:
-            ok = select_member(m, top - 1, in->text, top - 1);
+            ok = select_member(machine, top - 1, instruction->text, top - 1);
             break;
         case OP_LOAD_FIELD:
-            ok = select_member(m, &slots[in->slot], in->text, top++);
+            ok = select_member(machine, &slots[instruction->slot], instruction->text, top);
+            top++;
             break;
 
         case OP_CALL:
         case OP_ESCAPE: {
-            struct operands operands = arrange_operands(in->call, top);
+            struct operands operands = arrange_operands(instruction->call, top);
             top = operands.bottom;
-            if (in->op == OP_ESCAPE && m->html) {
-                ok = write_with_escaper(m, in->call, operands);
+            if (instruction->op == OP_ESCAPE && machine->html) {
+                ok = write_with_escaper(machine, instruction->call, operands);
                 next++; /* Skip OP_PRINT. */
             } else {
-                ok = call(m, in->call, operands);
+                ok = execute_call(machine, instruction->call, operands);
                 top++;
             }
             break;
         }
 
         case OP_JUMP:
-            next = in + in->jump;
+            next = instruction + instruction->jump;
             break;
         case OP_JUMP_UNLESS:
-            if (!tval_truth(--top))
-                next = in + in->jump;
+            top--;
+            if (!tval_truth(top))
+                next = instruction + instruction->jump;
             break;
         case OP_AND:
         case OP_OR:
-            if (tval_truth(--top) == (in->op == OP_OR)) {
+            top--;
+            if (tval_truth(top) == (instruction->op == OP_OR)) {
                 const struct tval *result = top;
-                top -= in->discard;
+                top -= instruction->discard;
                 *top++ = *result;
-                next = in + in->jump;
+                next = instruction + instruction->jump;
             }
             break;
 
         case OP_LOOP_START:
-            ok = loop_start(m, in, slots, --top);
-            if (ok && !loop_advance(in, slots))
-                next = in + in->jump;
+            top--;
+            ok = loop_start(machine, instruction, slots, top);
+            if (ok && !loop_advance(instruction, slots))
+                next = instruction + instruction->jump;
             break;
         case OP_LOOP_NEXT:
-            if (loop_advance(in, slots))
-                next = in + in->jump;
+            if (loop_advance(instruction, slots))
+                next = instruction + instruction->jump;
             break;
 
         case OP_TEMPLATE:
-            ok = call_template(m, in, top - 1);
-            next = m->definition->program->code + m->definition->entry;
-            slots = m->values + m->frame;
-            top = slots + m->definition->slots_count;
+            ok = call_template(machine, instruction, top - 1);
+            next = machine->definition->program->code + machine->definition->entry;
+            slots = machine->values + machine->frame;
+            top = slots + machine->definition->slots_count;
             break;
         case OP_RETURN: {
-            if (m->callers_count == 0)
+            if (machine->callers_count == 0)
                 return true;
-            const struct caller *caller = &m->callers[--m->callers_count];
-            m->definition = caller->definition;
-            m->frame = caller->frame;
+            const struct caller *caller = &machine->callers[--machine->callers_count];
+            machine->definition = caller->definition;
+            machine->frame = caller->frame;
             next = caller->call + 1;
-            slots = m->values + m->frame;
-            top = slots + m->definition->slots_count;
+            slots = machine->values + machine->frame;
+            top = slots + machine->definition->slots_count;
             break;
         }
 
         case OP_FAIL:
-            ok = call_fail(m->err, "%.*s", STR_ARG(in->text));
+            ok = tval_call_fail(machine->err, "%.*s", STR_ARG(instruction->text));
             break;
         }
     } while (LIKELY(ok));
 
-    if (!m->culprit)
-        m->culprit = &in->span;
+    if (!machine->culprit)
+        machine->culprit = &instruction->span;
     return false;
 }
 
-/* Prefixes the error with the position and the source text of m->culprit. */
-static void add_position(const struct machine *m)
+/* Prefixes the error with the position and the source text of machine->culprit. */
+static void add_position(const struct machine *machine)
 {
-    const struct program *program = m->definition->program;
-    const struct span *span = m->culprit;
+    const struct program *program = machine->definition->program;
+    const struct span *span = machine->culprit;
     size_t column;
     uint32_t line = program_locate(program, span->anchor, &column);
     struct str source =
         utf8_prefix(str_sub(program->text, span->start, span->end - span->start), QUOTED_RUNES_MAX);
-    struct str name = go_quote_in(m->state->call.arena, m->definition->name);
+    struct str name = go_quote_in(machine->state->call.arena, machine->definition->name);
 
-    err_wrap(m->err, "template: %.*s:%u:%zu: executing %.*s at <%.*s>", STR_ARG(program->file),
-             line, column, STR_ARG(name), STR_ARG(source));
+    err_wrap(machine->err, "template: %.*s:%u:%zu: executing %.*s at <%.*s>",
+             STR_ARG(program->file), line, column, STR_ARG(name), STR_ARG(source));
 }
 
 bool vm_run(struct render_state *state, const struct linked_text *text, struct buf *out,
@@ -512,31 +538,32 @@ bool vm_run(struct render_state *state, const struct linked_text *text, struct b
 {
     /* The members are set one by one, because clearing the initial arrays would cost more than
      * running a short template. */
-    struct machine m;
-    m.state = state;
-    m.text = text;
-    m.out = out;
-    m.err = err;
-    m.html = NULL;
-    m.culprit = NULL;
-    m.values = m.initial_values;
-    m.values_capacity = ARRAY_LEN(m.initial_values);
-    m.callers = m.initial_callers;
-    m.callers_count = 0;
-    m.callers_capacity = ARRAY_LEN(m.initial_callers);
+    struct machine machine;
+    machine.state = state;
+    machine.text = text;
+    machine.out = out;
+    machine.err = err;
+    machine.html = NULL;
+    machine.culprit = NULL;
+    machine.values = machine.initial_values;
+    machine.values_capacity = ARRAY_LEN(machine.initial_values);
+    machine.callers = machine.initial_callers;
+    machine.callers_count = 0;
+    machine.callers_capacity = ARRAY_LEN(machine.initial_callers);
 
     struct html_writer html;
     if (state->html) {
         html_writer_init(&html, state->html, &state->call, out);
-        m.html = &html;
+        machine.html = &html;
     }
 
-    if (!enter(&m, text->main, 0, &state->run->data) || !execute(&m)) {
-        if (!m.culprit)
+    if (!enter_template(&machine, text->main, 0, &state->run->data) || !execute(&machine)) {
+        if (!machine.culprit)
             return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
-        add_position(&m);
+        add_position(&machine);
         return false;
     }
-    return !m.html || html_writer_finish(m.html, err) ||
-           err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
+    if (machine.html && !html_writer_finish(machine.html, err))
+        return err_wrap(err, "template: %.*s", STR_ARG(text->main->name));
+    return true;
 }

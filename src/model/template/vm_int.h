@@ -8,11 +8,11 @@ struct html_cache;
 struct route_label_state;
 
 /* A long function result in the arena, which later results may share. See func.c. */
-struct kept {
-    char *p;
-    size_t n, capacity;
+struct recent_result {
+    char *bytes;
+    size_t length, capacity;
 };
-#define KEPT_MAX 8
+#define RECENT_RESULTS_MAX 8
 
 /* The state of one call of template_render_text() or template_render_html(). The route labels
  * that it renders share this state, and therefore its limits. */
@@ -29,14 +29,14 @@ struct render_state {
     uint64_t steps_next_check; /* The machine checks the limit when `steps` reaches this. */
     size_t memory_bytes_start, memory_bytes_max; /* Of call.arena. */
 
-    struct buf *spare; /* The renderer's two buffers that call_buf() lends out. */
-    struct kept kept[KEPT_MAX];
+    struct buf *spare; /* The renderer's two buffers that tval_call_buf() lends out. */
+    struct recent_result recent[RECENT_RESULTS_MAX]; /* The most recently used one is first. */
     struct route_label_state *route_labels;
 };
 
-static inline struct render_state *call_state(const struct tval_call *c)
+static inline struct render_state *tval_call_state(const struct tval_call *call)
 {
-    return c->exec;
+    return call->exec;
 }
 
 /* The templates that a text can call. The maps hold struct definition. */
@@ -57,8 +57,8 @@ MUST_CHECK bool vm_check_steps(struct render_state *state, struct err *err);
 
 /* Compiles text, or finds it in the renderer's cache, and passes it to vm_run(). A template
  * function may call this while the machine is running. */
-MUST_CHECK bool render_source(struct render_state *state, struct str text, struct buf *out,
-                              struct err *err);
+MUST_CHECK bool template_render_source(struct render_state *state, struct str text, struct buf *out,
+                                       struct err *err);
 
 /* Checks the arguments of a call against `params` (see struct tval_method) and converts literal
  * numbers and nil to the types of their parameters, in place.
