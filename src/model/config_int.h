@@ -4,9 +4,8 @@
 
 #include "base/yaml/bind.h"
 
-void config_emit_and_free(
-    struct yaml_emitter *e,
-    struct buf *b); /* Emits the contents of b as a YAML string and frees b. */
+/* Emits the text as a YAML string and frees it. */
+void config_emit_and_free(struct yaml_emitter *emitter, struct buf *text);
 
 /* Return true if an int64_t is 0, or if a struct opt_i64 is unset. */
 bool config_i64_is_zero(const void *value);

@@ -52,7 +52,7 @@ MUST_CHECK bool match_map_check(struct binding *b, struct match_map *m, struct e
 
 /* Concatenates the lists into one sorted list in the arena. The result borrows strings and regexes.
  */
-struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists,
+struct matchers matchers_merge(struct arena *arena, const struct matchers *const *lists,
                                size_t lists_count);
 
 #endif

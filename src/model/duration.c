@@ -47,7 +47,7 @@ static bool reject_term(struct str text, struct str symbol, struct err *err)
 {
     bool known = false;
     for (size_t i = 0; i < ARRAY_LEN(units); i++)
-        known |= str_eq(symbol, units[i].symbol);
+        known = known || str_eq(symbol, units[i].symbol);
 
     if (text.n == 0)
         return err_set(err, ERR_INVALID, "empty duration string");
@@ -88,19 +88,19 @@ bool duration_parse_signed(struct str text, int64_t *ms, struct err *err)
     return true;
 }
 
-void duration_write(struct buf *b, int64_t ms)
+void duration_write(struct buf *out, int64_t ms)
 {
-    uint64_t left = ms < 0 ? -(uint64_t)ms : (uint64_t)ms;
+    uint64_t remaining_ms = ms < 0 ? -(uint64_t)ms : (uint64_t)ms;
     if (ms <= 0)
-        buf_c(b, ms < 0 ? "-" : "0s");
+        buf_c(out, ms < 0 ? "-" : "0s");
 
-    for (const struct unit *unit = units; left > 0; unit++) {
+    for (const struct unit *unit = units; remaining_ms > 0; unit++) {
         /* Years and weeks are used only if they express the whole duration: 90d, not 12w6d. */
-        bool usable = unit->ms > DAY_MS ? left % unit->ms == 0 : left >= unit->ms;
+        bool usable = unit->ms > DAY_MS ? remaining_ms % unit->ms == 0 : remaining_ms >= unit->ms;
         if (usable) {
-            buf_u64(b, left / unit->ms);
-            buf_str(b, unit->symbol);
-            left %= unit->ms;
+            buf_u64(out, remaining_ms / unit->ms);
+            buf_str(out, unit->symbol);
+            remaining_ms %= unit->ms;
         }
     }
 }

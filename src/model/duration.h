@@ -28,7 +28,7 @@ MUST_CHECK bool duration_parse(struct str text, int64_t *ms, struct err *err);
 MUST_CHECK bool duration_parse_signed(struct str text, int64_t *ms, struct err *err);
 
 /* Appends the canonical text of a Prometheus duration: "90d", "2w", "1m30s" or "0s". */
-void duration_write(struct buf *b, int64_t ms);
+void duration_write(struct buf *out, int64_t ms);
 
 /* Parses a Go duration. Fails with ERR_INVALID and a message that starts with "time: ". */
 MUST_CHECK bool go_duration_parse(struct str text, int64_t *ns, struct err *err);

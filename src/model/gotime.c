@@ -9,15 +9,22 @@
 
 struct go_quoted go_time_quoted(struct str s)
 {
-    struct go_quoted q;
-    struct buf b = { .p = q.text, .capacity = sizeof q.text, .limit_bytes = sizeof q.text - 1 };
-    buf_byte(&b, '"');
-    for (size_t i = 0; i < s.n && !b.overflow; i++) {
+    struct go_quoted quoted;
+    struct buf out = { .p = quoted.text,
+                       .capacity = sizeof quoted.text,
+                       .limit_bytes = sizeof quoted.text - 1 };
+    buf_byte(&out, '"');
+    for (size_t i = 0; i < s.n && !out.overflow; i++) {
         unsigned char c = (unsigned char)s.p[i];
-        buf_printf(&b, c >= 128 || c < ' ' ? "\\x%02x" : c == '"' || c == '\\' ? "\\%c" : "%c", c);
+        if (c >= 128 || c < ' ')
+            buf_printf(&out, "\\x%02x", c);
+        else if (c == '"' || c == '\\')
+            buf_printf(&out, "\\%c", c);
+        else
+            buf_printf(&out, "%c", c);
     }
-    buf_byte(&b, '"');
-    return q;
+    buf_byte(&out, '"');
+    return quoted;
 }
 
 static const struct str month_names[] = {
@@ -76,76 +83,76 @@ static const struct element_entry {
 /* The forms of an offset after '-' or 'Z', longest first. */
 static const struct offset_form {
     struct str text;
-    bool colon, minutes, seconds;
+    bool colon;
+    size_t fields;
 } offset_forms[] = {
-    { STR_INIT("070000"), false, true, true }, { STR_INIT("07:00:00"), true, true, true },
-    { STR_INIT("0700"), false, true, false },  { STR_INIT("07:00"), true, true, false },
-    { STR_INIT("07"), false, false, false },
+    { STR_INIT("070000"), false, 3 }, { STR_INIT("07:00:00"), true, 3 },
+    { STR_INIT("0700"), false, 2 },   { STR_INIT("07:00"), true, 2 },
+    { STR_INIT("07"), false, 1 },
 };
 
-static bool match_offset(struct str s, struct layout_chunk *chunk)
+static bool match_offset(struct str layout, struct layout_chunk *chunk)
 {
-    struct str rest = str_from(s, 1);
+    struct str rest = str_from(layout, 1);
     for (size_t i = 0; i < ARRAY_LEN(offset_forms); i++) {
         const struct offset_form *entry = &offset_forms[i];
         if (!str_starts(rest, entry->text))
             continue;
 
         chunk->element = LAYOUT_OFFSET;
-        chunk->text = str_sub(s, 0, entry->text.n + 1);
-        chunk->z = s.p[0] == 'Z';
+        chunk->text = str_sub(layout, 0, entry->text.n + 1);
+        chunk->utc_as_z = layout.p[0] == 'Z';
         chunk->colon = entry->colon;
-        chunk->minutes = entry->minutes;
-        chunk->seconds = entry->seconds;
+        chunk->offset_fields = entry->fields;
         return true;
     }
     return false;
 }
 
 /* Matches a fraction such as .000 or ,999: a run of one digit that no other digit follows. */
-static bool match_fraction(struct str s, struct layout_chunk *chunk)
+static bool match_fraction(struct str layout, struct layout_chunk *chunk)
 {
-    if (s.n < 2 || (s.p[1] != '0' && s.p[1] != '9'))
+    if (layout.n < 2 || (layout.p[1] != '0' && layout.p[1] != '9'))
         return false;
 
-    size_t n = 1;
-    while (n < s.n && s.p[n] == s.p[1])
-        n++;
-    if (n < s.n && ascii_is_digit(s.p[n]))
+    size_t length = 1;
+    while (length < layout.n && layout.p[length] == layout.p[1])
+        length++;
+    if (length < layout.n && ascii_is_digit(layout.p[length]))
         return false;
 
-    chunk->element = s.p[1] == '0' ? LAYOUT_FRACTION_0 : LAYOUT_FRACTION_9;
-    chunk->text = str_sub(s, 0, n);
-    chunk->digits = n - 1;
-    chunk->point = s.p[0];
+    chunk->element = layout.p[1] == '0' ? LAYOUT_FRACTION_0 : LAYOUT_FRACTION_9;
+    chunk->text = str_sub(layout, 0, length);
+    chunk->digits = length - 1;
+    chunk->point = layout.p[0];
     return true;
 }
 
-/* Returns true and fills in *chunk if s starts with a layout element. */
-static bool match_element(struct str s, struct layout_chunk *chunk)
+/* Returns true and fills in *chunk if layout starts with a layout element. */
+static bool match_element(struct str layout, struct layout_chunk *chunk)
 {
-    char first = s.p[0];
+    char first = layout.p[0];
     if (first == '-' || first == 'Z')
-        return match_offset(s, chunk);
+        return match_offset(layout, chunk);
     if (first == '.' || first == ',')
-        return match_fraction(s, chunk);
+        return match_fraction(layout, chunk);
 
     for (size_t i = 0; i < ARRAY_LEN(elements); i++) {
         const struct element_entry *entry = &elements[i];
-        if (!str_starts(s, entry->text))
+        if (!str_starts(layout, entry->text))
             continue;
-        char after = s.n > entry->text.n ? s.p[entry->text.n] : '\0';
+        char after = layout.n > entry->text.n ? layout.p[entry->text.n] : '\0';
         if (entry->no_lower_after && after >= 'a' && after <= 'z')
             continue;
 
         chunk->element = entry->element;
-        chunk->text = str_sub(s, 0, entry->text.n);
+        chunk->text = str_sub(layout, 0, entry->text.n);
         return entry->element != LAYOUT_END;
     }
     return false;
 }
 
-void layout_next(struct str *layout, struct layout_chunk *chunk)
+void go_time_layout_next(struct str *layout, struct layout_chunk *chunk)
 {
     for (size_t i = 0; i < layout->n; i++) {
         *chunk = (struct layout_chunk){ .element = LAYOUT_END };
@@ -162,55 +169,54 @@ void layout_next(struct str *layout, struct layout_chunk *chunk)
 
 struct zone_offset go_time_offset(const struct go_time *t)
 {
-    struct zone_offset o;
+    struct zone_offset offset;
     if (t->fixed)
         return (struct zone_offset){ .offset_s = t->offset_s, .abbreviation = t->abbreviation };
-    zone_at(t->zone, t->t.s, &o);
-    return o;
+    zone_at(t->zone, t->t.s, &offset);
+    return offset;
 }
 
 /* Writes a number with at least `digits` digits. A minus sign does not count as a digit. */
-static void write_int(struct buf *b, int64_t value, size_t digits)
+static void write_int(struct buf *out, int64_t value, size_t digits)
 {
-    buf_printf(b, "%.*lld", (int)digits, (long long)value);
+    buf_printf(out, "%.*lld", (int)digits, (long long)value);
 }
 
 /* Writes an offset from UTC with the fields that the layout element has.
  *
  * The leading sign is that of the whole minutes. An offset of less than a minute west of UTC
  * therefore carries its sign on the seconds, as it does in the output of Go programs. */
-static void write_offset(struct buf *b, const struct layout_chunk *chunk, int offset_s)
+static void write_offset(struct buf *out, const struct layout_chunk *chunk, int offset_s)
 {
-    if (chunk->z && offset_s == 0) {
-        buf_byte(b, 'Z');
+    if (chunk->utc_as_z && offset_s == 0) {
+        buf_byte(out, 'Z');
         return;
     }
 
     bool west = offset_s <= -60;
     int64_t distance_s = west ? -(int64_t)offset_s : offset_s;
     const int64_t fields[] = { distance_s / 3600, distance_s / 60 % 60, distance_s % 60 };
-    size_t count = chunk->seconds ? 3 : chunk->minutes ? 2 : 1;
 
-    buf_byte(b, west ? '-' : '+');
-    for (size_t i = 0; i < count; i++) {
+    buf_byte(out, west ? '-' : '+');
+    for (size_t i = 0; i < chunk->offset_fields; i++) {
         if (i > 0 && chunk->colon)
-            buf_byte(b, ':');
-        write_int(b, fields[i], 2);
+            buf_byte(out, ':');
+        write_int(out, fields[i], 2);
     }
 }
 
-static void write_zone_name(struct buf *b, const struct zone_offset *o)
+static void write_zone_name(struct buf *out, const struct zone_offset *offset)
 {
-    static const struct layout_chunk plain = { .minutes = true };
-    if (o->abbreviation.n > 0)
-        buf_str(b, o->abbreviation);
+    static const struct layout_chunk plain = { .offset_fields = 2 };
+    if (offset->abbreviation.n > 0)
+        buf_str(out, offset->abbreviation);
     else
-        write_offset(b, &plain, o->offset_s);
+        write_offset(out, &plain, offset->offset_s);
 }
 
 /* Writes a fraction of a second, truncated to the digits of the layout element. The ".999" form
  * omits trailing zeros, and it omits the decimal point too if no digit remains. */
-static void write_fraction(struct buf *b, const struct layout_chunk *chunk, int64_t ns)
+static void write_fraction(struct buf *out, const struct layout_chunk *chunk, int64_t ns)
 {
     bool omit_zeros = chunk->element == LAYOUT_FRACTION_9;
     int64_t fraction = ns;
@@ -221,73 +227,78 @@ static void write_fraction(struct buf *b, const struct layout_chunk *chunk, int6
     }
 
     if (digits > 0) {
-        buf_byte(b, chunk->point);
-        write_int(b, fraction, digits);
+        buf_byte(out, chunk->point);
+        write_int(out, fraction, digits);
     }
 }
 
-static void write_element(struct buf *b, const struct layout_chunk *chunk, const struct civil *c,
-                          const struct zone_offset *o)
+static void write_element(struct buf *out, const struct layout_chunk *chunk,
+                          const struct civil *civil, const struct zone_offset *offset)
 {
-    size_t width = chunk->text.n, letters = width == 3 ? 3 : SIZE_MAX;
+    size_t width = chunk->text.n;
+    size_t letters = width == 3 ? 3 : SIZE_MAX; /* "Jan" and "Mon" abbreviate a name. */
+
     switch (chunk->element) {
     case LAYOUT_END:
         break;
     case LAYOUT_MONTH_NAME:
-        buf_str(b, str_sub(go_month_name(c->month), 0, letters));
+        buf_str(out, str_sub(go_month_name(civil->month), 0, letters));
         break;
     case LAYOUT_WEEKDAY_NAME:
-        buf_str(b, str_sub(go_weekday_name(c->weekday), 0, letters));
+        buf_str(out, str_sub(go_weekday_name(civil->weekday), 0, letters));
         break;
     case LAYOUT_MONTH:
-        write_int(b, c->month, width);
+        write_int(out, civil->month, width);
         break;
     case LAYOUT_DAY:
     case LAYOUT_YEARDAY:
-        buf_printf(b, chunk->text.p[0] == '_' ? "%*d" : "%0*d", (int)width,
-                   chunk->element == LAYOUT_DAY ? c->day : c->yearday);
+        buf_printf(out, chunk->text.p[0] == '_' ? "%*d" : "%0*d", (int)width,
+                   chunk->element == LAYOUT_DAY ? civil->day : civil->yearday);
         break;
     case LAYOUT_HOUR:
-        write_int(b, c->hour, width);
+        write_int(out, civil->hour, width);
         break;
     case LAYOUT_HOUR12:
-        write_int(b, c->hour % 12 == 0 ? 12 : c->hour % 12, width);
+        write_int(out, civil->hour % 12 == 0 ? 12 : civil->hour % 12, width);
         break;
     case LAYOUT_MINUTE:
-        write_int(b, c->minute, width);
+        write_int(out, civil->minute, width);
         break;
     case LAYOUT_SECOND:
-        write_int(b, c->second, width);
+        write_int(out, civil->second, width);
         break;
     case LAYOUT_YEAR:
-        write_int(b, width == 4 ? c->year : (c->year < 0 ? -c->year : c->year) % 100, width);
+        if (width == 4)
+            write_int(out, civil->year, width);
+        else
+            write_int(out, (civil->year < 0 ? -civil->year : civil->year) % 100, width);
         break;
     case LAYOUT_PM:
-        buf_str(b, c->hour >= 12 ? chunk->text : layout_am(chunk));
+        buf_str(out, civil->hour >= 12 ? chunk->text : layout_am(chunk));
         break;
     case LAYOUT_ZONE_NAME:
-        write_zone_name(b, o);
+        write_zone_name(out, offset);
         break;
     case LAYOUT_OFFSET:
-        write_offset(b, chunk, o->offset_s);
+        write_offset(out, chunk, offset->offset_s);
         break;
     case LAYOUT_FRACTION_0:
     case LAYOUT_FRACTION_9:
-        write_fraction(b, chunk, c->ns);
+        write_fraction(out, chunk, civil->ns);
         break;
     }
 }
 
-void go_time_format(struct buf *b, struct str layout, const struct go_time *t)
+void go_time_format(struct buf *out, struct str layout, const struct go_time *t)
 {
-    struct civil c;
-    struct zone_offset o = go_time_offset(t);
-    civil_from_unix(t->t.s, t->t.ns, o.offset_s, &c);
+    struct civil civil;
+    struct zone_offset offset = go_time_offset(t);
+    civil_from_unix(t->t.s, t->t.ns, offset.offset_s, &civil);
 
     struct layout_chunk chunk;
     do {
-        layout_next(&layout, &chunk);
-        buf_str(b, chunk.literal);
-        write_element(b, &chunk, &c, &o);
+        go_time_layout_next(&layout, &chunk);
+        buf_str(out, chunk.literal);
+        write_element(out, &chunk, &civil, &offset);
     } while (chunk.element != LAYOUT_END);
 }

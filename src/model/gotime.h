@@ -29,7 +29,7 @@ struct go_time {
 struct zone_offset go_time_offset(const struct go_time *t);
 
 /* Appends t, formatted according to the layout. */
-void go_time_format(struct buf *b, struct str layout, const struct go_time *t);
+void go_time_format(struct buf *out, struct str layout, const struct go_time *t);
 /* Parses a time according to a layout. A text without a numeric offset is read as UTC. The
  * abbreviation in *out points into `text`, and out->zone is NULL.
  *

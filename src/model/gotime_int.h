@@ -35,11 +35,11 @@ struct layout_chunk {
     /* The element as written. Its length is the width of a number, or 3 for an abbreviated name. */
     struct str text;
     enum layout_element element;
-    bool z;     /* For LAYOUT_OFFSET: UTC is written as 'Z'. */
-    bool colon; /* hh:mm */
-    bool minutes, seconds;
-    size_t digits; /* The number of digits in a fraction. */
-    char point;    /* '.' or ',' */
+    bool utc_as_z;        /* For LAYOUT_OFFSET: UTC is written as 'Z'. */
+    bool colon;           /* hh:mm */
+    size_t offset_fields; /* 1 for hours, 2 with minutes, or 3 with seconds. */
+    size_t digits;        /* The number of digits in a fraction. */
+    char point;           /* '.' or ',' */
 };
 
 /* Returns "AM" or "am", in the case of the given LAYOUT_PM element. */
@@ -50,6 +50,6 @@ static inline struct str layout_am(const struct layout_chunk *chunk)
 
 /* Removes the next literal text and element from the front of *layout. If no element remains, the
  * chunk is LAYOUT_END and its literal is the rest of the layout. */
-void layout_next(struct str *layout, struct layout_chunk *chunk);
+void go_time_layout_next(struct str *layout, struct layout_chunk *chunk);
 
 #endif

@@ -27,77 +27,79 @@ bool float_histogram_is_stale(const struct float_histogram *h)
 
 /* Copies */
 
-static void *copy_array(struct arena *a, const void *from, size_t count, size_t size)
+static void *copy_array(struct arena *arena, const void *from, size_t count, size_t size)
 {
     if (count == 0)
         return NULL;
-    void *to = arena_alloc_array(a, count, size);
+    void *to = arena_alloc_array(arena, count, size);
     memcpy(to, from, count * size);
     return to;
 }
 
-static struct float_side copy_side(struct arena *a, const struct float_side *s)
+static struct float_side copy_side(struct arena *arena, const struct float_side *side)
 {
     return (struct float_side){
-        .spans = copy_array(a, s->spans, s->spans_count, sizeof *s->spans),
-        .spans_count = s->spans_count,
-        .buckets = copy_array(a, s->buckets, s->buckets_count, sizeof *s->buckets),
-        .buckets_count = s->buckets_count,
+        .spans = copy_array(arena, side->spans, side->spans_count, sizeof *side->spans),
+        .spans_count = side->spans_count,
+        .buckets = copy_array(arena, side->buckets, side->buckets_count, sizeof *side->buckets),
+        .buckets_count = side->buckets_count,
     };
 }
 
-void float_histogram_copy(struct arena *a, const struct float_histogram *h,
+void float_histogram_copy(struct arena *arena, const struct float_histogram *h,
                           struct float_histogram *out)
 {
     struct float_histogram copy = *h;
-    copy.positive = copy_side(a, &h->positive);
-    copy.negative = copy_side(a, &h->negative);
+    copy.positive = copy_side(arena, &h->positive);
+    copy.negative = copy_side(arena, &h->negative);
     copy.custom_values =
-        copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
+        copy_array(arena, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
     *out = copy;
 }
 
-static struct int_side copy_int_side(struct arena *a, const struct int_side *s)
+static struct int_side copy_int_side(struct arena *arena, const struct int_side *side)
 {
     return (struct int_side){
-        .spans = copy_array(a, s->spans, s->spans_count, sizeof *s->spans),
-        .spans_count = s->spans_count,
-        .deltas = copy_array(a, s->deltas, s->deltas_count, sizeof *s->deltas),
-        .deltas_count = s->deltas_count,
+        .spans = copy_array(arena, side->spans, side->spans_count, sizeof *side->spans),
+        .spans_count = side->spans_count,
+        .deltas = copy_array(arena, side->deltas, side->deltas_count, sizeof *side->deltas),
+        .deltas_count = side->deltas_count,
     };
 }
 
-void int_histogram_copy(struct arena *a, const struct int_histogram *h, struct int_histogram *out)
+void int_histogram_copy(struct arena *arena, const struct int_histogram *h,
+                        struct int_histogram *out)
 {
     struct int_histogram copy = *h;
-    copy.positive = copy_int_side(a, &h->positive);
-    copy.negative = copy_int_side(a, &h->negative);
+    copy.positive = copy_int_side(arena, &h->positive);
+    copy.negative = copy_int_side(arena, &h->negative);
     copy.custom_values =
-        copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
+        copy_array(arena, h->custom_values, h->custom_values_count, sizeof *h->custom_values);
     *out = copy;
 }
 
-static struct float_side side_from_int(struct arena *a, const struct int_side *s)
+static struct float_side side_from_int(struct arena *arena, const struct int_side *side)
 {
-    double *buckets =
-        s->deltas_count > 0 ? arena_alloc_array(a, s->deltas_count, sizeof *buckets) : NULL;
+    double *buckets = side->deltas_count > 0
+                          ? arena_alloc_array(arena, side->deltas_count, sizeof *buckets)
+                          : NULL;
 
     /* The sum is unsigned so that corrupt deltas wrap around, as they do in Prometheus. */
     uint64_t count = 0;
-    for (size_t i = 0; i < s->deltas_count; i++) {
-        count += (uint64_t)s->deltas[i];
+    for (size_t i = 0; i < side->deltas_count; i++) {
+        count += (uint64_t)side->deltas[i];
         buckets[i] = (double)(int64_t)count;
     }
 
     return (struct float_side){
-        .spans = copy_array(a, s->spans, s->spans_count, sizeof *s->spans),
-        .spans_count = s->spans_count,
+        .spans = copy_array(arena, side->spans, side->spans_count, sizeof *side->spans),
+        .spans_count = side->spans_count,
         .buckets = buckets,
-        .buckets_count = s->deltas_count,
+        .buckets_count = side->deltas_count,
     };
 }
 
-void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
+void float_histogram_from_int(struct arena *arena, const struct int_histogram *h,
                               struct float_histogram *out)
 {
     *out = (struct float_histogram){
@@ -107,18 +109,18 @@ void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
         .zero_count = (double)h->zero_count,
         .count = (double)h->count,
         .sum = h->sum,
-        .positive = side_from_int(a, &h->positive),
-        .negative = side_from_int(a, &h->negative),
+        .positive = side_from_int(arena, &h->positive),
+        .negative = side_from_int(arena, &h->negative),
         .custom_values =
-            copy_array(a, h->custom_values, h->custom_values_count, sizeof *h->custom_values),
+            copy_array(arena, h->custom_values, h->custom_values_count, sizeof *h->custom_values),
         .custom_values_count = h->custom_values_count,
     };
 }
 
 /* Iteration */
 
-struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count,
-                              size_t buckets_count)
+struct side_cursor histogram_side_start(const struct histogram_span *spans, size_t spans_count,
+                                        size_t buckets_count)
 {
     return (struct side_cursor){
         .spans = spans,
@@ -128,31 +130,33 @@ struct side_cursor side_start(const struct histogram_span *spans, size_t spans_c
     };
 }
 
-bool side_next(struct side_cursor *c)
+bool histogram_side_next(struct side_cursor *cursor)
 {
-    while (c->span < c->spans_count && c->in_span == c->spans[c->span].length) {
-        c->span++;
-        c->in_span = 0;
-        if (c->span < c->spans_count)
-            c->next_index = index_add(c->next_index, c->spans[c->span].offset);
+    while (cursor->span < cursor->spans_count &&
+           cursor->in_span == cursor->spans[cursor->span].length) {
+        cursor->span++;
+        cursor->in_span = 0;
+        if (cursor->span < cursor->spans_count)
+            cursor->next_index = index_add(cursor->next_index, cursor->spans[cursor->span].offset);
     }
 
-    if (c->span == c->spans_count || c->next_bucket == c->buckets_count)
+    if (cursor->span == cursor->spans_count || cursor->next_bucket == cursor->buckets_count)
         return false;
 
-    c->index = c->next_index;
-    c->bucket = c->next_bucket++;
-    c->in_span++;
-    c->next_index = index_add(c->next_index, 1);
+    cursor->index = cursor->next_index;
+    cursor->bucket = cursor->next_bucket++;
+    cursor->in_span++;
+    cursor->next_index = index_add(cursor->next_index, 1);
     return true;
 }
 
 /* Returns mantissa * 2^exponent, saturating at 0 and infinity. */
-static double scale(double mantissa, int64_t exponent)
+static double scale_by_power_of_two(double mantissa, int64_t exponent)
 {
-    return exponent > 4096    ? (double)INFINITY
-           : exponent < -4096 ? 0
-                              : ldexp(mantissa, (int)exponent);
+    const int64_t exponent_max = 4096; /* Far outside the range of a double, but an int. */
+    if (exponent > exponent_max)
+        return (double)INFINITY;
+    return exponent < -exponent_max ? 0 : ldexp(mantissa, (int)exponent);
 }
 
 double histogram_bound(int32_t schema, int32_t index, const double *custom_values,
@@ -167,9 +171,11 @@ double histogram_bound(int32_t schema, int32_t index, const double *custom_value
     ASSERT(histogram_schema_is_exponential(schema));
     if (schema < 0) {
         int64_t exponent = (int64_t)index * (INT64_C(1) << -schema);
-        return exponent == 1024 ? DBL_MAX : scale(1, exponent);
+        return exponent == DBL_MAX_EXP ? DBL_MAX : scale_by_power_of_two(1, exponent);
     }
 
+    /* Each power of two is divided into 2^schema steps. The mantissas are in [0.5, 1), which adds
+ * 1 to the exponent. */
     int32_t steps = 1 << schema;
     int32_t step = index & (steps - 1);
     int64_t exponent = ((int64_t)index - step) / steps + 1;
@@ -177,142 +183,152 @@ double histogram_bound(int32_t schema, int32_t index, const double *custom_value
 
     /* The bound 2^1024 is replaced by DBL_MAX, so that the last finite bucket has a finite upper
      * bound. */
-    return step == 0 && exponent == 1025 ? DBL_MAX : scale(mantissa, exponent);
+    return step == 0 && exponent == DBL_MAX_EXP + 1 ? DBL_MAX
+                                                    : scale_by_power_of_two(mantissa, exponent);
 }
 
+/* Describes the bucket with this index, whose count is at `position` in the side's array. */
 static void fill_bucket(const struct float_histogram *h, const struct float_side *side,
-                        int32_t index, size_t bucket, struct histogram_bucket *b)
+                        int32_t index, size_t position, struct histogram_bucket *bucket)
 {
     bool positive = side == &h->positive;
     double outer = histogram_bound(h->schema, index, h->custom_values, h->custom_values_count);
     double inner =
         histogram_bound(h->schema, index_add(index, -1), h->custom_values, h->custom_values_count);
 
-    *b = (struct histogram_bucket){
+    *bucket = (struct histogram_bucket){
         .lower = positive ? inner : -outer,
         .upper = positive ? outer : -inner,
-        .count = side->buckets[bucket],
+        .count = side->buckets[position],
         .index = index,
         .side = positive ? 1 : -1,
     };
 
     bool custom = h->schema == HISTOGRAM_SCHEMA_CUSTOM;
-    b->lower_inclusive = custom ? index == 0 : b->lower < 0;
-    b->upper_inclusive = custom || b->upper > 0;
+    bucket->lower_inclusive = custom ? index == 0 : bucket->lower < 0;
+    bucket->upper_inclusive = custom || bucket->upper > 0;
 }
 
-void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h,
+void histogram_walk_start(struct histogram_walk *walk, const struct float_histogram *h,
                           bool descending)
 {
-    *w = (struct histogram_walk){ .h = h, .descending = descending };
+    *walk = (struct histogram_walk){ .h = h, .descending = descending };
 }
 
 /* Returns the index after the last bucket of a side. */
-static int32_t side_end(const struct float_side *s)
+static int32_t side_end(const struct float_side *side)
 {
     int32_t index = 0;
-    for (size_t i = 0; i < s->spans_count; i++)
-        index = index_add(index_add(index, s->spans[i].offset), (int32_t)s->spans[i].length);
+    for (size_t i = 0; i < side->spans_count; i++)
+        index = index_add(index_add(index, side->spans[i].offset), (int32_t)side->spans[i].length);
     return index;
 }
 
 /* Advances away from zero. in_span counts the buckets of the span that have been visited. */
-static bool walk_outwards(struct histogram_walk *w, const struct float_side *s, int32_t *index,
-                          size_t *bucket)
+static bool walk_outwards(struct histogram_walk *walk, const struct float_side *side,
+                          int32_t *index, size_t *position)
 {
-    if (!w->side_open) {
-        w->side_open = true;
-        w->span = w->in_span = w->bucket = 0;
-        w->index = s->spans_count > 0 ? s->spans[0].offset : 0;
+    if (!walk->side_open) {
+        walk->side_open = true;
+        walk->span = walk->in_span = walk->bucket = 0;
+        walk->index = side->spans_count > 0 ? side->spans[0].offset : 0;
     }
 
-    while (w->span < s->spans_count && w->in_span == s->spans[w->span].length) {
-        w->in_span = 0;
-        if (++w->span < s->spans_count)
-            w->index = index_add(w->index, s->spans[w->span].offset);
+    while (walk->span < side->spans_count && walk->in_span == side->spans[walk->span].length) {
+        walk->in_span = 0;
+        walk->span++;
+        if (walk->span < side->spans_count)
+            walk->index = index_add(walk->index, side->spans[walk->span].offset);
     }
 
-    if (w->span == s->spans_count || w->bucket == s->buckets_count)
+    if (walk->span == side->spans_count || walk->bucket == side->buckets_count)
         return false;
 
-    *index = w->index;
-    *bucket = w->bucket++;
-    w->in_span++;
-    w->index = index_add(w->index, 1);
+    *index = walk->index;
+    *position = walk->bucket++;
+    walk->in_span++;
+    walk->index = index_add(walk->index, 1);
     return true;
 }
 
 /* Advances towards zero. in_span counts the buckets that remain in the span, and index is one more
  * than that of the next bucket. */
-static bool walk_inwards(struct histogram_walk *w, const struct float_side *s, int32_t *index,
-                         size_t *bucket)
+static bool walk_inwards(struct histogram_walk *walk, const struct float_side *side, int32_t *index,
+                         size_t *position)
 {
-    if (!w->side_open) {
-        w->side_open = true;
-        w->span = s->spans_count;
-        w->in_span = 0;
-        w->bucket = s->buckets_count;
-        w->index = side_end(s);
+    if (!walk->side_open) {
+        walk->side_open = true;
+        walk->span = side->spans_count;
+        walk->in_span = 0;
+        walk->bucket = side->buckets_count;
+        walk->index = side_end(side);
     }
 
-    while (w->in_span == 0) {
-        if (w->span == 0)
+    while (walk->in_span == 0) {
+        if (walk->span == 0)
             return false;
-        if (w->span < s->spans_count)
-            w->index = (int32_t)((uint32_t)w->index - (uint32_t)s->spans[w->span].offset);
-        w->in_span = s->spans[--w->span].length;
+        if (walk->span < side->spans_count)
+            walk->index =
+                (int32_t)((uint32_t)walk->index - (uint32_t)side->spans[walk->span].offset);
+        walk->span--;
+        walk->in_span = side->spans[walk->span].length;
     }
 
-    if (w->bucket == 0)
+    if (walk->bucket == 0)
         return false;
 
-    w->in_span--;
-    w->index = index_add(w->index, -1);
-    *index = w->index;
-    *bucket = --w->bucket;
+    walk->in_span--;
+    walk->index = index_add(walk->index, -1);
+    walk->bucket--;
+    *index = walk->index;
+    *position = walk->bucket;
     return true;
 }
 
 /* Returns the next bucket of the current side, clipped at the zero threshold. */
-static bool walk_side(struct histogram_walk *w, struct histogram_bucket *b)
+static bool walk_side(struct histogram_walk *walk, struct histogram_bucket *bucket)
 {
-    const struct float_histogram *h = w->h;
-    bool first = w->stage == 0;
-    bool negative = first != w->descending;
+    const struct float_histogram *h = walk->h;
+    bool first = walk->stage == HISTOGRAM_WALK_FIRST_SIDE;
+    bool negative = first != walk->descending;
     const struct float_side *side = negative ? &h->negative : &h->positive;
     int32_t index;
-    size_t bucket;
+    size_t position;
 
-    if (!(first ? walk_inwards(w, side, &index, &bucket) : walk_outwards(w, side, &index, &bucket)))
+    const bool found = first ? walk_inwards(walk, side, &index, &position)
+                             : walk_outwards(walk, side, &index, &position);
+    if (!found)
         return false;
-    fill_bucket(h, side, index, bucket, b);
+    fill_bucket(h, side, index, position, bucket);
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
         return true;
 
-    if (b->upper < 0 && b->upper > -h->zero_threshold)
-        b->upper = -h->zero_threshold;
-    if (b->lower > 0 && b->lower < h->zero_threshold)
-        b->lower = h->zero_threshold;
+    if (bucket->upper < 0 && bucket->upper > -h->zero_threshold)
+        bucket->upper = -h->zero_threshold;
+    if (bucket->lower > 0 && bucket->lower < h->zero_threshold)
+        bucket->lower = h->zero_threshold;
     return true;
 }
 
-bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b)
+bool histogram_walk_next(struct histogram_walk *walk, struct histogram_bucket *bucket)
 {
-    for (; w->stage < 3; w->stage++, w->side_open = false) {
-        if (w->stage != 1) {
-            if (walk_side(w, b))
-                return true;
-        } else if (w->h->zero_count > 0 && !w->side_open) {
-            w->side_open = true;
-            *b = (struct histogram_bucket){ .lower = -w->h->zero_threshold,
-                                            .upper = w->h->zero_threshold,
-                                            .lower_inclusive = true,
-                                            .upper_inclusive = true,
-                                            .count = w->h->zero_count };
+    if (walk->stage == HISTOGRAM_WALK_FIRST_SIDE) {
+        if (walk_side(walk, bucket))
+            return true;
+        walk->stage = HISTOGRAM_WALK_SECOND_SIDE;
+        walk->side_open = false;
+
+        /* The zero bucket lies between the sides. */
+        if (walk->h->zero_count > 0) {
+            *bucket = (struct histogram_bucket){ .lower = -walk->h->zero_threshold,
+                                                 .upper = walk->h->zero_threshold,
+                                                 .lower_inclusive = true,
+                                                 .upper_inclusive = true,
+                                                 .count = walk->h->zero_count };
             return true;
         }
     }
-    return false;
+    return walk_side(walk, bucket);
 }
 
 /* Comparison */
@@ -322,7 +338,7 @@ static bool same_bits(double a, double b)
     return f64_bits(a) == f64_bits(b);
 }
 
-bool same_bounds(const struct float_histogram *a, const struct float_histogram *b)
+bool histogram_same_bounds(const struct float_histogram *a, const struct float_histogram *b)
 {
     if (a->custom_values_count != b->custom_values_count)
         return false;
@@ -337,12 +353,12 @@ bool same_bounds(const struct float_histogram *a, const struct float_histogram *
 static bool same_side(const struct float_side *a, const void *in_a, const struct float_side *b,
                       const void *in_b)
 {
-    struct side_cursor x = side_start(a->spans, a->spans_count, a->buckets_count);
-    struct side_cursor y = side_start(b->spans, b->spans_count, b->buckets_count);
+    struct side_cursor x = histogram_side_start(a->spans, a->spans_count, a->buckets_count);
+    struct side_cursor y = histogram_side_start(b->spans, b->spans_count, b->buckets_count);
 
     for (;;) {
-        bool more = side_next(&x);
-        if (more != side_next(&y))
+        bool more = histogram_side_next(&x);
+        if (more != histogram_side_next(&y))
             return false;
         if (!more)
             return true;
@@ -356,7 +372,7 @@ bool float_histogram_eq(const struct float_histogram *a, const struct float_hist
 {
     return a->schema == b->schema && same_bits(a->count, b->count) && same_bits(a->sum, b->sum) &&
            a->zero_threshold == b->zero_threshold && same_bits(a->zero_count, b->zero_count) &&
-           same_bounds(a, b) &&
+           histogram_same_bounds(a, b) &&
            same_side(&a->positive, a->positive.buckets, &b->positive, b->positive.buckets) &&
            same_side(&a->negative, a->negative.buckets, &b->negative, b->negative.buckets);
 }
@@ -377,7 +393,7 @@ bool int_histogram_eq(const struct int_histogram *a, const struct int_histogram 
     const struct float_histogram x = layout_of(a), y = layout_of(b);
     return a->schema == b->schema && a->count == b->count && same_bits(a->sum, b->sum) &&
            a->zero_threshold == b->zero_threshold && a->zero_count == b->zero_count &&
-           same_bounds(&x, &y) &&
+           histogram_same_bounds(&x, &y) &&
            same_side(&x.positive, a->positive.deltas, &y.positive, b->positive.deltas) &&
            same_side(&x.negative, a->negative.deltas, &y.negative, b->negative.deltas);
 }
@@ -386,32 +402,35 @@ size_t float_histogram_size(const struct float_histogram *h)
 {
     size_t words = h->positive.spans_count + h->positive.buckets_count + h->negative.spans_count +
                    h->negative.buckets_count + h->custom_values_count;
-    return 168 + 8 * words;
+
+    /* These are the sizes that Prometheus counts, so that a query reaches the same sample limit. */
+    const size_t fixed_bytes = 168, word_bytes = 8;
+    return fixed_bytes + word_bytes * words;
 }
 
 /* Text */
 
-static void write_bucket(struct buf *b, const struct histogram_bucket *bucket)
+static void write_bucket(struct buf *out, const struct histogram_bucket *bucket)
 {
-    buf_c(b, bucket->lower_inclusive ? ", [" : ", (");
-    num_write_f64(b, bucket->lower, 'g', -1);
-    buf_byte(b, ',');
-    num_write_f64(b, bucket->upper, 'g', -1);
-    buf_c(b, bucket->upper_inclusive ? "]:" : "):");
+    buf_c(out, bucket->lower_inclusive ? ", [" : ", (");
+    num_write_f64(out, bucket->lower, 'g', -1);
+    buf_byte(out, ',');
+    num_write_f64(out, bucket->upper, 'g', -1);
+    buf_c(out, bucket->upper_inclusive ? "]:" : "):");
 }
 
-void float_histogram_write(struct buf *b, const struct float_histogram *h)
+void float_histogram_write(struct buf *out, const struct float_histogram *h)
 {
-    struct histogram_walk w;
+    struct histogram_walk walk;
     struct histogram_bucket bucket;
 
-    buf_c(b, "{count:");
-    num_write_f64(b, h->count, 'g', -1);
-    buf_c(b, ", sum:");
-    num_write_f64(b, h->sum, 'g', -1);
+    buf_c(out, "{count:");
+    num_write_f64(out, h->count, 'g', -1);
+    buf_c(out, ", sum:");
+    num_write_f64(out, h->sum, 'g', -1);
 
-    histogram_walk_start(&w, h, false);
-    while (histogram_walk_next(&w, &bucket)) {
+    histogram_walk_start(&walk, h, false);
+    while (histogram_walk_next(&walk, &bucket)) {
         if (bucket.count == 0)
             continue;
 
@@ -424,9 +443,9 @@ void float_histogram_write(struct buf *b, const struct float_histogram *h)
                 bucket.upper = -inner;
         }
 
-        write_bucket(b, &bucket);
-        num_write_f64(b, bucket.count, 'g', -1);
+        write_bucket(out, &bucket);
+        num_write_f64(out, bucket.count, 'g', -1);
     }
 
-    buf_byte(b, '}');
+    buf_byte(out, '}');
 }

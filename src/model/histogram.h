@@ -69,10 +69,11 @@ struct int_histogram {
 
 /* These three functions make deep copies in the arena. The last also converts deltas to absolute
  * counts. */
-void float_histogram_copy(struct arena *a, const struct float_histogram *h,
+void float_histogram_copy(struct arena *arena, const struct float_histogram *h,
                           struct float_histogram *out);
-void int_histogram_copy(struct arena *a, const struct int_histogram *h, struct int_histogram *out);
-void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
+void int_histogram_copy(struct arena *arena, const struct int_histogram *h,
+                        struct int_histogram *out);
+void float_histogram_from_int(struct arena *arena, const struct int_histogram *h,
                               struct float_histogram *out);
 
 /* Validate the schema, spans, bounds and counts of untrusted input. For an integer histogram, the
@@ -81,8 +82,8 @@ void float_histogram_from_int(struct arena *a, const struct int_histogram *h,
 MUST_CHECK bool float_histogram_check(const struct float_histogram *h, struct err *err);
 MUST_CHECK bool int_histogram_check(const struct int_histogram *h, struct err *err);
 
-bool float_histogram_is_stale(
-    const struct float_histogram *h); /* Returns true if the sum is the staleness marker. */
+/* Returns true if the sum is the staleness marker. */
+bool float_histogram_is_stale(const struct float_histogram *h);
 bool histogram_schema_is_exponential(int32_t schema);
 
 /* Compare everything except the hint. Counts and sums are compared bit for bit. Empty spans and the
@@ -101,24 +102,25 @@ struct histogram_notes {
 
 /* Compute h += other and h -= other. *h may receive new arrays from the arena, and notes may be
  * NULL. Both return false and leave h unchanged if only one operand has custom buckets. */
-MUST_CHECK bool float_histogram_add(struct arena *a, struct float_histogram *h,
+MUST_CHECK bool float_histogram_add(struct arena *arena, struct float_histogram *h,
                                     const struct float_histogram *other,
                                     struct histogram_notes *notes);
-MUST_CHECK bool float_histogram_sub(struct arena *a, struct float_histogram *h,
+MUST_CHECK bool float_histogram_sub(struct arena *arena, struct float_histogram *h,
                                     const struct float_histogram *other,
                                     struct histogram_notes *notes);
 
-/* Addition with Kahan-Neumaier compensation. *c has the layout of h and accumulates the rounding
- * errors. Initialize it with float_histogram_kahan_init(). The compensated sum is h + c. */
-void float_histogram_kahan_init(struct arena *a, const struct float_histogram *h,
-                                struct float_histogram *c);
-MUST_CHECK bool float_histogram_kahan_add(struct arena *a, struct float_histogram *h,
-                                          struct float_histogram *c,
+/* Addition with Kahan-Neumaier compensation. *compensation has the layout of h and accumulates the rounding
+ * errors. Initialize it with float_histogram_kahan_init(). The result is the sum of both. */
+void float_histogram_kahan_init(struct arena *arena, const struct float_histogram *h,
+                                struct float_histogram *compensation);
+MUST_CHECK bool float_histogram_kahan_add(struct arena *arena, struct float_histogram *h,
+                                          struct float_histogram *compensation,
                                           const struct float_histogram *other,
                                           struct histogram_notes *notes);
 
-/* Adds the compensation c to h in place. */
-void float_histogram_kahan_finish(struct float_histogram *h, const struct float_histogram *c);
+/* Adds the compensation to h in place. */
+void float_histogram_kahan_finish(struct float_histogram *h,
+                                  const struct float_histogram *compensation);
 
 /* Scale the counts and the sum in place. A negative operand makes the histogram a gauge. Division
  * by 0 removes the buckets. */
@@ -126,12 +128,12 @@ void float_histogram_mul(struct float_histogram *h, double factor);
 void float_histogram_div(struct float_histogram *h, double divisor);
 
 /* Remove empty buckets and join adjacent spans. New arrays are allocated in the arena. */
-void float_histogram_compact(struct arena *a, struct float_histogram *h);
-void int_histogram_compact(struct arena *a, struct int_histogram *h);
+void float_histogram_compact(struct arena *arena, struct float_histogram *h);
+void int_histogram_compact(struct arena *arena, struct int_histogram *h);
 
 /* Reduce the resolution to a lower exponential schema by adding the counts of merged buckets. */
-void float_histogram_reduce(struct arena *a, struct float_histogram *h, int32_t schema);
-void int_histogram_reduce(struct arena *a, struct int_histogram *h, int32_t schema);
+void float_histogram_reduce(struct arena *arena, struct float_histogram *h, int32_t schema);
+void int_histogram_reduce(struct arena *arena, struct int_histogram *h, int32_t schema);
 
 /* Returns true if the counter was reset between prev and cur. */
 bool float_histogram_is_reset(struct arena *scratch, const struct float_histogram *cur,
@@ -155,18 +157,18 @@ struct histogram_bucket {
 struct histogram_walk {
     const struct float_histogram *h;
     bool descending;
-    int stage; /* 0 is the first side, 1 the zero bucket, 2 the other side. */
-    bool side_open;
+    enum { HISTOGRAM_WALK_FIRST_SIDE, HISTOGRAM_WALK_SECOND_SIDE } stage;
+    bool side_open; /* The following position has been initialized for the current side. */
     size_t span, in_span, bucket;
     int32_t index;
 };
-void histogram_walk_start(struct histogram_walk *w, const struct float_histogram *h,
+void histogram_walk_start(struct histogram_walk *walk, const struct float_histogram *h,
                           bool descending);
 
-/* Stores the next bucket in *b. Returns false after the last bucket. */
-bool histogram_walk_next(struct histogram_walk *w, struct histogram_bucket *b);
+/* Stores the next bucket in *bucket. Returns false after the last bucket. */
+bool histogram_walk_next(struct histogram_walk *walk, struct histogram_bucket *bucket);
 
 /* Appends Prometheus's text form: {count:12, sum:18.4, [-0.001,0.001]:2, (0.5,1]:4}. */
-void float_histogram_write(struct buf *b, const struct float_histogram *h);
+void float_histogram_write(struct buf *out, const struct float_histogram *h);
 
 #endif

@@ -42,30 +42,32 @@ struct summary {
 
 /* The first offset is a bucket index, which may be negative in an exponential schema. All later
  * offsets are gaps. */
-static void summarize_spans(struct side_summary *s, int32_t schema,
+static void summarize_spans(struct side_summary *summary, int32_t schema,
                             const struct histogram_span *spans, size_t spans_count)
 {
-    s->spans = spans;
-    s->spans_count = spans_count;
+    summary->spans = spans;
+    summary->spans_count = spans_count;
     for (size_t i = 0; i < spans_count; i++) {
         if (spans[i].offset < 0 && (i > 0 || schema == HISTOGRAM_SCHEMA_CUSTOM)) {
-            s->backward_span = i + 1;
+            summary->backward_span = i + 1;
             return;
         }
-        s->span_buckets += spans[i].length;
-        s->end_index += (int64_t)spans[i].offset + spans[i].length;
+        summary->span_buckets += spans[i].length;
+        summary->end_index += (int64_t)spans[i].offset + spans[i].length;
     }
 }
 
-static void summarize_floats(struct side_summary *s, int32_t schema, const struct float_side *side)
+static void summarize_floats(struct side_summary *summary, int32_t schema,
+                             const struct float_side *side)
 {
-    summarize_spans(s, schema, side->spans, side->spans_count);
-    s->buckets = side->buckets_count;
+    summarize_spans(summary, schema, side->spans, side->spans_count);
+    summary->buckets = side->buckets_count;
 
     for (size_t i = 0; i < side->buckets_count; i++) {
         if (side->buckets[i] < 0) {
-            s->negative_bucket = i + 1;
-            s->negative_count[num_format_f64(s->negative_count, side->buckets[i])] = '\0';
+            summary->negative_bucket = i + 1;
+            summary->negative_count[num_format_f64(summary->negative_count, side->buckets[i])] =
+                '\0';
             return;
         }
     }
@@ -73,18 +75,18 @@ static void summarize_floats(struct side_summary *s, int32_t schema, const struc
 
 /* Returns the number of observations on this side. The sums are unsigned so that hostile deltas
  * wrap around instead of overflowing. */
-static uint64_t summarize_deltas(struct side_summary *s, int32_t schema,
+static uint64_t summarize_deltas(struct side_summary *summary, int32_t schema,
                                  const struct int_side *side)
 {
-    summarize_spans(s, schema, side->spans, side->spans_count);
-    s->buckets = side->deltas_count;
+    summarize_spans(summary, schema, side->spans, side->spans_count);
+    summary->buckets = side->deltas_count;
 
     uint64_t count = 0, observations = 0;
     for (size_t i = 0; i < side->deltas_count; i++) {
         count += (uint64_t)side->deltas[i];
         if (count > INT64_MAX) {
-            s->negative_bucket = i + 1;
-            snprintf(s->negative_count, sizeof s->negative_count, "-%" PRIu64, -count);
+            summary->negative_bucket = i + 1;
+            snprintf(summary->negative_count, sizeof summary->negative_count, "-%" PRIu64, -count);
             break;
         }
         observations += count;
@@ -94,66 +96,70 @@ static uint64_t summarize_deltas(struct side_summary *s, int32_t schema,
 
 /* ---- Rules ---- */
 
-static bool spans_are_valid(const struct side_summary *s, const char *context, struct err *err)
+static bool spans_are_valid(const struct side_summary *summary, const char *context,
+                            struct err *err)
 {
-    if (s->backward_span)
+    if (summary->backward_span)
         return err_set(err, ERR_INVALID,
                        "%s: span number %zu with offset %" PRId32
                        ": histogram has a span whose offset is negative",
-                       context, s->backward_span, s->spans[s->backward_span - 1].offset);
-    return s->span_buckets == s->buckets ||
+                       context, summary->backward_span,
+                       summary->spans[summary->backward_span - 1].offset);
+    return summary->span_buckets == summary->buckets ||
            err_set(err, ERR_INVALID,
                    "%s: spans need %" PRIu64 " buckets, have %zu buckets: "
                    "histogram spans specify different number of buckets than provided",
-                   context, s->span_buckets, s->buckets);
+                   context, summary->span_buckets, summary->buckets);
 }
 
-static bool counts_are_valid(const struct side_summary *s, const char *context, struct err *err)
+static bool counts_are_valid(const struct side_summary *summary, const char *context,
+                             struct err *err)
 {
-    return !s->negative_bucket ||
+    return !summary->negative_bucket ||
            err_set(err, ERR_INVALID,
                    "%s: bucket number %zu has observation count of %s: " NEGATIVE_BUCKET, context,
-                   s->negative_bucket, s->negative_count);
+                   summary->negative_bucket, summary->negative_count);
 }
 
-static bool custom_schema_is_valid(const struct summary *s, struct err *err)
+/* Applies the rules for a histogram with custom buckets. */
+static bool custom_schema_is_valid(const struct summary *summary, struct err *err)
 {
     /* Find the first bound that does not continue an increasing sequence. */
-    const double *b = s->bounds;
-    size_t n = s->bounds_count, i = 0;
-    while (i < n && (i == 0 ? !isnan(b[i]) : b[i] > b[i - 1]))
+    const double *bounds = summary->bounds;
+    size_t count = summary->bounds_count, i = 0;
+    while (i < count && (i == 0 ? !isnan(bounds[i]) : bounds[i] > bounds[i - 1]))
         i++;
-    if (i < n && isnan(b[i]))
+    if (i < count && isnan(bounds[i]))
         return err_set(err, ERR_INVALID, "custom buckets: histogram custom bounds must not be NaN");
-    if (i < n)
+    if (i < count)
         return err_set(err, ERR_INVALID,
                        "custom buckets: previous bound is %f and current is %f: "
                        "histogram custom bounds must be in strictly increasing order",
-                       b[i - 1], b[i]);
-    if (n > 0 && b[n - 1] == HUGE_VAL)
+                       bounds[i - 1], bounds[i]);
+    if (count > 0 && bounds[count - 1] == HUGE_VAL)
         return err_set(err, ERR_INVALID,
                        "custom buckets: last +Inf bound must not be explicitly defined: "
                        "histogram custom bounds must be finite");
 
-    /* n bounds define n + 1 buckets, because the bound +Inf is implicit. */
-    if (!spans_are_valid(&s->positive, "custom buckets", err))
+    /* There is one more bucket than there are bounds, because the bound +Inf is implicit. */
+    if (!spans_are_valid(&summary->positive, "custom buckets", err))
         return false;
-    if (s->positive.end_index > (int64_t)n + 1)
+    if (summary->positive.end_index > (int64_t)count + 1)
         return err_set(err, ERR_INVALID,
                        "custom buckets: only %zu custom bounds defined which is insufficient to "
                        "cover total span length of %" PRId64
                        ": histogram custom bounds are too few",
-                       n, s->positive.end_index);
+                       count, summary->positive.end_index);
 
     /* This schema uses neither the zero bucket nor the negative side. */
     const struct {
         bool violated;
         const char *rule;
     } unused[] = {
-        { s->has_zero_count, "must have zero count of 0" },
-        { s->has_zero_threshold, "must have zero threshold of 0" },
-        { s->negative.spans_count > 0, "must not have negative spans" },
-        { s->negative.buckets > 0, "must not have negative buckets" },
+        { summary->has_zero_count, "must have zero count of 0" },
+        { summary->has_zero_threshold, "must have zero threshold of 0" },
+        { summary->negative.spans_count > 0, "must not have negative spans" },
+        { summary->negative.buckets > 0, "must not have negative buckets" },
     };
     for (size_t k = 0; k < ARRAY_LEN(unused); k++)
         if (unused[k].violated)
@@ -161,41 +167,41 @@ static bool custom_schema_is_valid(const struct summary *s, struct err *err)
     return true;
 }
 
-static bool exponential_schema_is_valid(const struct summary *s, struct err *err)
+static bool exponential_schema_is_valid(const struct summary *summary, struct err *err)
 {
-    if (!histogram_schema_is_exponential(s->schema))
+    if (!histogram_schema_is_exponential(summary->schema))
         return err_set(err, ERR_INVALID,
                        "histogram has an invalid schema, which must be between %d and %d for "
                        "exponential buckets, or %d for custom buckets, got schema %" PRId32,
                        HISTOGRAM_SCHEMA_MIN, HISTOGRAM_SCHEMA_MAX, HISTOGRAM_SCHEMA_CUSTOM,
-                       s->schema);
-    return spans_are_valid(&s->positive, "positive side", err) &&
-           spans_are_valid(&s->negative, "negative side", err) &&
-           (s->bounds_count == 0 ||
+                       summary->schema);
+    return spans_are_valid(&summary->positive, "positive side", err) &&
+           spans_are_valid(&summary->negative, "negative side", err) &&
+           (summary->bounds_count == 0 ||
             err_set(err, ERR_INVALID,
                     "histogram with exponential schema must not have custom bounds"));
 }
 
 /* Applies every rule that concerns the schema, the spans or the negative side. */
-static bool layout_is_valid(const struct summary *s, struct err *err)
+static bool layout_is_valid(const struct summary *summary, struct err *err)
 {
-    if (s->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        return custom_schema_is_valid(s, err);
-    return exponential_schema_is_valid(s, err) &&
-           counts_are_valid(&s->negative, "negative side", err);
+    if (summary->schema == HISTOGRAM_SCHEMA_CUSTOM)
+        return custom_schema_is_valid(summary, err);
+    return exponential_schema_is_valid(summary, err) &&
+           counts_are_valid(&summary->negative, "negative side", err);
 }
 
 /* Float counts are not compared with their total, because they are subject to rounding. */
 bool float_histogram_check(const struct float_histogram *h, struct err *err)
 {
-    struct summary s = { .schema = h->schema,
-                         .has_zero_count = h->zero_count != 0,
-                         .has_zero_threshold = h->zero_threshold != 0,
-                         .bounds = h->custom_values,
-                         .bounds_count = h->custom_values_count };
-    summarize_floats(&s.positive, h->schema, &h->positive);
-    summarize_floats(&s.negative, h->schema, &h->negative);
-    if (!layout_is_valid(&s, err))
+    struct summary summary = { .schema = h->schema,
+                               .has_zero_count = h->zero_count != 0,
+                               .has_zero_threshold = h->zero_threshold != 0,
+                               .bounds = h->custom_values,
+                               .bounds_count = h->custom_values_count };
+    summarize_floats(&summary.positive, h->schema, &h->positive);
+    summarize_floats(&summary.negative, h->schema, &h->negative);
+    if (!layout_is_valid(&summary, err))
         return false;
 
     char text[NUM_F64_MAX];
@@ -207,19 +213,21 @@ bool float_histogram_check(const struct float_histogram *h, struct err *err)
         return err_set(err, ERR_INVALID,
                        "observation count is  %.*s: histogram's observation count is negative",
                        (int)num_format_f64(text, h->count), text);
-    return counts_are_valid(&s.positive, "positive side", err);
+    return counts_are_valid(&summary.positive, "positive side", err);
 }
 
 bool int_histogram_check(const struct int_histogram *h, struct err *err)
 {
-    struct summary s = { .schema = h->schema,
-                         .has_zero_count = h->zero_count != 0,
-                         .has_zero_threshold = h->zero_threshold != 0,
-                         .bounds = h->custom_values,
-                         .bounds_count = h->custom_values_count };
-    uint64_t in_buckets = h->zero_count + summarize_deltas(&s.positive, h->schema, &h->positive) +
-                          summarize_deltas(&s.negative, h->schema, &h->negative);
-    if (!layout_is_valid(&s, err) || !counts_are_valid(&s.positive, "positive side", err))
+    struct summary summary = { .schema = h->schema,
+                               .has_zero_count = h->zero_count != 0,
+                               .has_zero_threshold = h->zero_threshold != 0,
+                               .bounds = h->custom_values,
+                               .bounds_count = h->custom_values_count };
+    uint64_t in_buckets = h->zero_count +
+                          summarize_deltas(&summary.positive, h->schema, &h->positive) +
+                          summarize_deltas(&summary.negative, h->schema, &h->negative);
+    if (!layout_is_valid(&summary, err) ||
+        !counts_are_valid(&summary.positive, "positive side", err))
         return false;
 
     /* A NaN observation is counted but falls into no bucket. It also makes the sum NaN. */

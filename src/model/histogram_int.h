@@ -12,17 +12,17 @@ struct side_cursor {
     const struct histogram_span *spans;
     size_t spans_count;
     size_t span, in_span;
-    int32_t index; /* The index of the bucket that side_next() returned last. */
+    int32_t index; /* The index of the bucket that histogram_side_next() returned last. */
     int32_t next_index;
     size_t bucket; /* The position of that bucket in the array of counts. */
     size_t next_bucket, buckets_count;
 };
-struct side_cursor side_start(const struct histogram_span *spans, size_t spans_count,
-                              size_t buckets_count);
-bool side_next(struct side_cursor *c);
+struct side_cursor histogram_side_start(const struct histogram_span *spans, size_t spans_count,
+                                        size_t buckets_count);
+bool histogram_side_next(struct side_cursor *cursor);
 
 /* Returns true if the custom bounds are equal. */
-bool same_bounds(const struct float_histogram *a, const struct float_histogram *b);
+bool histogram_same_bounds(const struct float_histogram *a, const struct float_histogram *b);
 
 /* Returns a + b. Indexes from corrupt data wrap around, which avoids undefined behaviour. */
 static inline int32_t index_add(int32_t a, int32_t b)

@@ -18,70 +18,74 @@
 
 enum { INSERTION_SORT_MAX = 24 };
 
-static void sort_by_insertion(struct label *v, size_t n)
+static void sort_by_insertion(struct label *items, size_t count)
 {
-    for (size_t i = 1; i < n; i++) {
-        struct label one = v[i];
+    for (size_t i = 1; i < count; i++) {
+        struct label label = items[i];
         size_t at = i;
-        for (; at > 0 && str_cmp(v[at - 1].name, one.name) > 0; at--)
-            v[at] = v[at - 1];
-        v[at] = one;
+        for (; at > 0 && str_cmp(items[at - 1].name, label.name) > 0; at--)
+            items[at] = items[at - 1];
+        items[at] = label;
     }
 }
 
 /* Sorts by name. The sort must be stable, because the last of several equal names is kept. `spare`
- * has room for n / 2 labels. */
-static void sort_by_merging(struct label *v, struct label *spare, size_t n)
+ * has room for count / 2 labels. */
+static void sort_by_merging(struct label *items, struct label *spare, size_t count)
 {
-    if (n <= INSERTION_SORT_MAX) {
-        sort_by_insertion(v, n);
+    if (count <= INSERTION_SORT_MAX) {
+        sort_by_insertion(items, count);
         return;
     }
 
-    size_t middle = n / 2;
-    sort_by_merging(v, spare, middle);
-    sort_by_merging(v + middle, spare, n - middle);
+    size_t middle = count / 2;
+    sort_by_merging(items, spare, middle);
+    sort_by_merging(items + middle, spare, count - middle);
 
-    memcpy(spare, v, middle * sizeof *v);
+    memcpy(spare, items, middle * sizeof *items);
     size_t left = 0, right = middle, to = 0;
-    while (left < middle && right < n)
-        v[to++] = str_cmp(spare[left].name, v[right].name) <= 0 ? spare[left++] : v[right++];
+    while (left < middle && right < count) {
+        if (str_cmp(spare[left].name, items[right].name) <= 0)
+            items[to++] = spare[left++];
+        else
+            items[to++] = items[right++];
+    }
     while (left < middle)
-        v[to++] = spare[left++];
+        items[to++] = spare[left++];
 }
 
-static bool is_sorted(const struct label *v, size_t n)
+static bool is_sorted(const struct label *items, size_t count)
 {
-    for (size_t i = 1; i < n; i++)
-        if (str_cmp(v[i - 1].name, v[i].name) > 0)
+    for (size_t i = 1; i < count; i++)
+        if (str_cmp(items[i - 1].name, items[i].name) > 0)
             return false;
     return true;
 }
 
-struct labels labels_normalize(struct label *v, size_t n)
+struct labels labels_normalize(struct label *items, size_t count)
 {
-    if (n > INSERTION_SORT_MAX && !is_sorted(v, n)) {
-        struct label *spare = mem_alloc_array(n / 2, sizeof *spare);
-        sort_by_merging(v, spare, n);
+    if (count > INSERTION_SORT_MAX && !is_sorted(items, count)) {
+        struct label *spare = mem_alloc_array(count / 2, sizeof *spare);
+        sort_by_merging(items, spare, count);
         mem_free(spare);
     } else {
-        sort_by_insertion(v, n);
+        sort_by_insertion(items, count);
     }
 
     size_t kept = 0;
-    for (size_t i = 0; i < n; i++) {
-        bool last = i + 1 == n || !str_eq(v[i].name, v[i + 1].name);
-        if (last && v[i].value.n > 0)
-            v[kept++] = v[i];
+    for (size_t i = 0; i < count; i++) {
+        bool last = i + 1 == count || !str_eq(items[i].name, items[i + 1].name);
+        if (last && items[i].value.n > 0)
+            items[kept++] = items[i];
     }
-    return (struct labels){ v, kept };
+    return (struct labels){ items, kept };
 }
 
-static size_t strings_size(struct labels ls)
+static size_t strings_size(struct labels labels)
 {
     size_t bytes = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        bytes += ls.v[i].name.n + ls.v[i].value.n;
+    for (size_t i = 0; i < labels.n; i++)
+        bytes += labels.v[i].name.n + labels.v[i].value.n;
     return bytes;
 }
 
@@ -96,48 +100,49 @@ static struct str copy_text(char **to, struct str s)
 }
 
 /* Copies a set into one block, with the strings directly after the array for locality. */
-static struct labels copy_into(void *block, struct labels ls)
+static struct labels copy_into(void *block, struct labels labels)
 {
-    struct label *v = block;
-    char *texts = (char *)(v + ls.n);
-    for (size_t i = 0; i < ls.n; i++) {
-        v[i].name = copy_text(&texts, ls.v[i].name);
-        v[i].value = copy_text(&texts, ls.v[i].value);
+    struct label *items = block;
+    char *texts = (char *)(items + labels.n);
+    for (size_t i = 0; i < labels.n; i++) {
+        items[i].name = copy_text(&texts, labels.v[i].name);
+        items[i].value = copy_text(&texts, labels.v[i].value);
     }
-    return (struct labels){ v, ls.n };
+    return (struct labels){ items, labels.n };
 }
 
-struct labels labels_copy(struct arena *a, struct labels ls)
+struct labels labels_copy(struct arena *arena, struct labels labels)
 {
-    return copy_into(arena_alloc(a, ls.n * sizeof *ls.v + strings_size(ls)), ls);
+    return copy_into(arena_alloc(arena, labels.n * sizeof *labels.v + strings_size(labels)),
+                     labels);
 }
 
-struct labels labels_dup(struct labels ls)
+struct labels labels_dup(struct labels labels)
 {
-    return copy_into(mem_alloc(ls.n * sizeof *ls.v + strings_size(ls)), ls);
+    return copy_into(mem_alloc(labels.n * sizeof *labels.v + strings_size(labels)), labels);
 }
 
-void labels_free(struct labels ls)
+void labels_free(struct labels labels)
 {
     void *block;
 
     /* labels_dup() allocated the block, so removing const is safe. */
-    memcpy(&block, &ls.v, sizeof block);
+    memcpy(&block, &labels.v, sizeof block);
     mem_free(block);
 }
 
-struct str labels_get(struct labels ls, struct str name)
+struct str labels_get(struct labels labels, struct str name)
 {
-    for (size_t i = 0; i < ls.n; i++)
-        if (str_eq(ls.v[i].name, name))
-            return ls.v[i].value;
+    for (size_t i = 0; i < labels.n; i++)
+        if (str_eq(labels.v[i].name, name))
+            return labels.v[i].value;
     return STR_EMPTY;
 }
 
-bool labels_has(struct labels ls, struct str name)
+bool labels_has(struct labels labels, struct str name)
 {
-    for (size_t i = 0; i < ls.n; i++)
-        if (str_eq(ls.v[i].name, name))
+    for (size_t i = 0; i < labels.n; i++)
+        if (str_eq(labels.v[i].name, name))
             return true;
     return false;
 }
@@ -188,110 +193,112 @@ int labels_cmp_prometheus(struct labels a, struct labels b)
     return a.n < b.n ? -1 : a.n > b.n;
 }
 
-fingerprint labels_fingerprint(struct labels ls)
+fingerprint labels_fingerprint(struct labels labels)
 {
-    uint64_t h = FNV1A64_START;
-    for (size_t i = 0; i < ls.n; i++) {
-        h = fnv1a64_add_byte(fnv1a64_add(h, ls.v[i].name), 0xFF);
-        h = fnv1a64_add_byte(fnv1a64_add(h, ls.v[i].value), 0xFF);
+    uint64_t hash = FNV1A64_START;
+    for (size_t i = 0; i < labels.n; i++) {
+        hash = fnv1a64_add_byte(fnv1a64_add(hash, labels.v[i].name), 0xFF);
+        hash = fnv1a64_add_byte(fnv1a64_add(hash, labels.v[i].value), 0xFF);
     }
-    return h;
+    return hash;
 }
 
-uint64_t labels_nflog_hash(struct labels ls)
+uint64_t labels_nflog_hash(struct labels labels)
 {
-    struct xxh64_stream x;
-    xxh64_start(&x);
-    for (size_t i = 0; i < ls.n; i++) {
-        xxh64_add(&x, ls.v[i].name);
-        xxh64_add(&x, STR("\xFF"));
-        xxh64_add(&x, ls.v[i].value);
-        xxh64_add(&x, STR("\xFF"));
+    struct xxh64_stream stream;
+    xxh64_start(&stream);
+    for (size_t i = 0; i < labels.n; i++) {
+        xxh64_add(&stream, labels.v[i].name);
+        xxh64_add(&stream, STR("\xFF"));
+        xxh64_add(&stream, labels.v[i].value);
+        xxh64_add(&stream, STR("\xFF"));
     }
-    return xxh64_value(&x);
+    return xxh64_value(&stream);
 }
 
-void fingerprint_write(struct buf *b, fingerprint f)
+void fingerprint_write(struct buf *out, fingerprint f)
 {
     static const char digits[] = "0123456789abcdef";
     char text[FINGERPRINT_TEXT];
-    for (size_t i = 0; i < sizeof text; i++)
-        text[i] = digits[f >> (60 - 4 * i) & 15];
-    buf_append(b, text, sizeof text);
-}
-
-static void write_set(struct buf *b, struct labels ls, bool quote_names)
-{
-    buf_byte(b, '{');
-    for (size_t i = 0; i < ls.n; i++) {
-        if (i > 0)
-            buf_c(b, ", ");
-        if (quote_names && !label_name_is_classic(ls.v[i].name))
-            go_quote(b, ls.v[i].name);
-        else
-            buf_str(b, ls.v[i].name);
-        buf_byte(b, '=');
-        go_quote(b, ls.v[i].value);
+    for (size_t i = 0; i < sizeof text; i++) {
+        const size_t shift = 4 * (sizeof text - 1 - i);
+        text[i] = digits[(f >> shift) & 0xf];
     }
-    buf_byte(b, '}');
+    buf_append(out, text, sizeof text);
 }
 
-void labels_write(struct buf *b, struct labels ls)
+static void write_set(struct buf *out, struct labels labels, bool quote_names)
 {
-    write_set(b, ls, false);
+    buf_byte(out, '{');
+    for (size_t i = 0; i < labels.n; i++) {
+        if (i > 0)
+            buf_c(out, ", ");
+        if (quote_names && !label_name_is_classic(labels.v[i].name))
+            go_quote(out, labels.v[i].name);
+        else
+            buf_str(out, labels.v[i].name);
+        buf_byte(out, '=');
+        go_quote(out, labels.v[i].value);
+    }
+    buf_byte(out, '}');
 }
 
-void labels_write_prometheus(struct buf *b, struct labels ls)
+void labels_write(struct buf *out, struct labels labels)
 {
-    write_set(b, ls, true);
+    write_set(out, labels, false);
 }
 
-void labels_write_json(struct json_writer *w, struct labels ls)
+void labels_write_prometheus(struct buf *out, struct labels labels)
 {
-    jw_object(w);
-    for (size_t i = 0; i < ls.n; i++)
-        jw_kv(w, ls.v[i].name, ls.v[i].value);
-    jw_object_end(w);
+    write_set(out, labels, true);
 }
 
-void labels_write_pb(struct buf *b, uint32_t field, struct labels ls)
+void labels_write_json(struct json_writer *writer, struct labels labels)
 {
-    for (size_t i = 0; i < ls.n; i++) {
-        size_t at = pb_begin(b, field);
-        pb_write_str(b, 1, ls.v[i].name);
-        pb_write_str(b, 2, ls.v[i].value);
-        pb_end(b, at);
+    jw_object(writer);
+    for (size_t i = 0; i < labels.n; i++)
+        jw_kv(writer, labels.v[i].name, labels.v[i].value);
+    jw_object_end(writer);
+}
+
+void labels_write_pb(struct buf *out, uint32_t field, struct labels labels)
+{
+    for (size_t i = 0; i < labels.n; i++) {
+        size_t mark = pb_begin(out, field);
+        pb_write_str(out, 1, labels.v[i].name);
+        pb_write_str(out, 2, labels.v[i].value);
+        pb_end(out, mark);
     }
 }
 
 #define JSON_LABELS_MAX 10000
 
-void labels_read_json(struct json_reader *r, struct arena *a, struct labels *out)
+void labels_read_json(struct json_reader *reader, struct arena *arena, struct labels *out)
 {
-    struct label *v = NULL;
-    size_t n = 0, capacity = 0;
+    struct label *items = NULL;
+    size_t count = 0, capacity = 0;
     struct str name, value;
 
-    jr_object(r);
-    while (jr_member(r, &name) && jr_str(r, &value)) {
-        if (n == JSON_LABELS_MAX) {
-            jr_fail(r, "more than %d labels", JSON_LABELS_MAX);
+    jr_object(reader);
+    while (jr_member(reader, &name) && jr_str(reader, &value)) {
+        if (count == JSON_LABELS_MAX) {
+            jr_fail(reader, "more than %d labels", JSON_LABELS_MAX);
             break;
         }
-        MEM_RESERVE(v, capacity, n + 1);
-        v[n++] = (struct label){ name, value };
+        MEM_RESERVE(items, capacity, count + 1);
+        items[count++] = (struct label){ name, value };
     }
 
-    *out = labels_copy(a, labels_normalize(v, n));
-    mem_free(v);
+    *out = labels_copy(arena, labels_normalize(items, count));
+    mem_free(items);
 }
 
-static bool name_is_classic(struct str name, bool colons)
+static bool name_is_classic(struct str name, bool allow_colons)
 {
     for (size_t i = 0; i < name.n; i++) {
         char c = name.p[i];
-        bool valid =
-            ascii_is_alpha(c) || c == '_' || (colons && c == ':') || (i > 0 && ascii_is_digit(c));
+        bool valid = ascii_is_alpha(c) || c == '_' || (allow_colons && c == ':') ||
+                     (i > 0 && ascii_is_digit(c));
         if (!valid)
             return false;
     }

@@ -36,82 +36,84 @@ size_t match_op_parse_prefix(struct str text, enum match_op *op)
     return 0;
 }
 
-bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value,
+bool matcher_init(struct matcher *matcher, enum match_op op, struct str name, struct str value,
                   struct err *err)
 {
-    *m = (struct matcher){ .op = op, .name = name, .value = value };
+    *matcher = (struct matcher){ .op = op, .name = name, .value = value };
     if (op == MATCH_EQ || op == MATCH_NE)
         return true;
-    m->re = regex_compile(value, REGEX_ANCHORED, err);
-    return m->re != NULL;
+    matcher->re = regex_compile(value, REGEX_ANCHORED, err);
+    return matcher->re != NULL;
 }
 
-void matcher_deinit(struct matcher *m)
+void matcher_deinit(struct matcher *matcher)
 {
-    regex_release(m->re);
-    *m = (struct matcher){ 0 };
+    regex_release(matcher->re);
+    *matcher = (struct matcher){ 0 };
 }
 
 bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name,
                       struct str value, struct err *err)
 {
-    struct matcher m;
-    if (!matcher_init(&m, op, name, value, err))
+    struct matcher matcher;
+    if (!matcher_init(&matcher, op, name, value, err))
         return false;
-    ARENA_RESERVE(list->arena, list->ms.v, list->capacity, list->ms.n + 1);
-    list->ms.v[list->ms.n++] = m;
-    return regex_spend(&list->effort, m.re, err);
+    ARENA_RESERVE(list->arena, list->matchers.v, list->capacity, list->matchers.n + 1);
+    list->matchers.v[list->matchers.n++] = matcher;
+    return regex_spend(&list->effort, matcher.re, err);
 }
 
-static void write_list(struct buf *b, const struct matchers *ms)
+static void write_list(struct buf *out, const struct matchers *matchers)
 {
-    for (size_t i = 0; i < ms->n; i++) {
+    for (size_t i = 0; i < matchers->n; i++) {
         if (i > 0)
-            buf_byte(b, ',');
-        matcher_write(b, &ms->v[i]);
+            buf_byte(out, ',');
+        matcher_write(out, &matchers->v[i]);
     }
 }
 
 /* Formats the matchers in a syntax that both parsers accept. */
-static struct str format_suggestion(struct arena *a, const struct matchers *ms)
+static struct str format_suggestion(struct arena *arena, const struct matchers *matchers)
 {
     struct buf text = { 0 };
-    write_list(&text, ms);
-    return arena_str_take(a, &text);
+    write_list(&text, matchers);
+    return arena_str_take(arena, &text);
 }
 
 /* Runs one parser. On failure, *out is empty and no regex is retained. */
-static bool parse_with(matcher_parser *parser, struct arena *a, struct str text, bool one,
+static bool parse_with(matcher_parser *parser, struct arena *arena, struct str text, bool single,
                        struct matchers *out, struct err *err)
 {
-    struct matcher_list list = { .arena = a };
-    bool ok = parser(&list, text, one, err);
+    struct matcher_list list = { .arena = arena };
+    bool ok = parser(&list, text, single, err);
     if (!ok)
-        matchers_deinit(&list.ms);
-    *out = list.ms;
+        matchers_deinit(&list.matchers);
+    *out = list.matchers;
     return ok;
 }
 
-/* Parses a list, or exactly one matcher if `one` is set, according to the mode. */
-static bool parse_in_mode(struct arena *a, enum matcher_mode mode, struct str text, bool one,
+/* Parses a list, or exactly one matcher if `single` is set, according to the mode. */
+static bool parse_in_mode(struct arena *arena, enum matcher_mode mode, struct str text, bool single,
                           struct matchers *out, struct matcher_notice *notice, struct err *err)
 {
     if (notice != NULL)
         *notice = (struct matcher_notice){ .suggestion = STR_EMPTY };
     *out = (struct matchers){ 0 };
 
-    if (one && mode != MATCHER_CLASSIC && (str_starts(text, STR("{")) || str_ends(text, STR("}"))))
+    if (single && mode != MATCHER_CLASSIC &&
+        (str_starts(text, STR("{")) || str_ends(text, STR("}"))))
         return err_set(err, ERR_INVALID, "unexpected open or close brace: %.*s", STR_ARG(text));
 
     if (mode != MATCHER_FALLBACK)
-        return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8, a,
-                          text, one, out, err);
+        return parse_with(mode == MATCHER_CLASSIC ? matchers_parse_classic : matchers_parse_utf8,
+                          arena, text, single, out, err);
 
     /* In fallback mode, both parsers run. One result is kept and the other is released. */
     struct matchers utf8, classic;
     struct err utf8_err = { 0 }, classic_err = { 0 };
-    bool utf8_ok = parse_with(matchers_parse_utf8, a, text, one, &utf8, &utf8_err);
-    bool classic_ok = parse_with(matchers_parse_classic, a, text, one, &classic, &classic_err);
+    bool utf8_ok = parse_with(matchers_parse_utf8, arena, text, single, &utf8, &utf8_err);
+    bool classic_ok =
+        parse_with(matchers_parse_classic, arena, text, single, &classic, &classic_err);
     if (!utf8_ok && !classic_ok)
         return err_copy(err, &classic_err);
 
@@ -121,7 +123,7 @@ static bool parse_in_mode(struct arena *a, enum matcher_mode mode, struct str te
         notice->classic_used = !utf8_ok;
         if (!utf8_ok) {
             notice->utf8_err = utf8_err;
-            notice->suggestion = format_suggestion(a, &classic);
+            notice->suggestion = format_suggestion(arena, &classic);
         }
     }
 
@@ -131,18 +133,18 @@ static bool parse_in_mode(struct arena *a, enum matcher_mode mode, struct str te
     return true;
 }
 
-bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matchers *out,
-                    struct matcher_notice *notice, struct err *err)
+bool matchers_parse(struct arena *arena, enum matcher_mode mode, struct str text,
+                    struct matchers *out, struct matcher_notice *notice, struct err *err)
 {
-    return parse_in_mode(a, mode, text, false, out, notice, err);
+    return parse_in_mode(arena, mode, text, false, out, notice, err);
 }
 
-bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text, struct matcher *out,
-                   struct matcher_notice *notice, struct err *err)
+bool matcher_parse(struct arena *arena, enum matcher_mode mode, struct str text,
+                   struct matcher *out, struct matcher_notice *notice, struct err *err)
 {
-    struct matchers ms;
-    bool ok = parse_in_mode(a, mode, text, true, &ms, notice, err);
-    *out = ok ? ms.v[0] : (struct matcher){ 0 };
+    struct matchers matchers;
+    bool ok = parse_in_mode(arena, mode, text, true, &matchers, notice, err);
+    *out = ok ? matchers.v[0] : (struct matcher){ 0 };
     return ok;
 }
 
@@ -155,37 +157,37 @@ static struct str copy_text(char **to, struct str s)
     return copy;
 }
 
-struct matchers matchers_dup(const struct matchers *ms)
+struct matchers matchers_dup(const struct matchers *matchers)
 {
-    size_t bytes = ms->n * sizeof *ms->v;
-    for (size_t i = 0; i < ms->n; i++)
-        bytes += ms->v[i].name.n + ms->v[i].value.n;
+    size_t bytes = matchers->n * sizeof *matchers->v;
+    for (size_t i = 0; i < matchers->n; i++)
+        bytes += matchers->v[i].name.n + matchers->v[i].value.n;
 
-    struct matcher *v = mem_alloc(bytes);
-    char *texts = (char *)(v + ms->n);
-    for (size_t i = 0; i < ms->n; i++) {
-        const struct matcher *from = &ms->v[i];
-        v[i] = (struct matcher){ .op = from->op,
-                                 .re = from->re != NULL ? regex_retain(from->re) : NULL };
-        v[i].name = copy_text(&texts, from->name);
-        v[i].value = copy_text(&texts, from->value);
+    struct matcher *copies = mem_alloc(bytes);
+    char *texts = (char *)(copies + matchers->n);
+    for (size_t i = 0; i < matchers->n; i++) {
+        const struct matcher *from = &matchers->v[i];
+        copies[i] = (struct matcher){ .op = from->op,
+                                      .re = from->re != NULL ? regex_retain(from->re) : NULL };
+        copies[i].name = copy_text(&texts, from->name);
+        copies[i].value = copy_text(&texts, from->value);
     }
 
-    return (struct matchers){ v, ms->n };
+    return (struct matchers){ copies, matchers->n };
 }
 
-void matchers_free(struct matchers *ms)
+void matchers_free(struct matchers *matchers)
 {
-    struct matcher *block = ms->v;
-    matchers_deinit(ms);
+    struct matcher *block = matchers->v;
+    matchers_deinit(matchers);
     mem_free(block);
 }
 
-void matchers_deinit(struct matchers *ms)
+void matchers_deinit(struct matchers *matchers)
 {
-    for (size_t i = 0; i < ms->n; i++)
-        matcher_deinit(&ms->v[i]);
-    *ms = (struct matchers){ 0 };
+    for (size_t i = 0; i < matchers->n; i++)
+        matcher_deinit(&matchers->v[i]);
+    *matchers = (struct matchers){ 0 };
 }
 
 static int by_name_value_op(const void *x, const void *y)
@@ -199,64 +201,64 @@ static int by_name_value_op(const void *x, const void *y)
     return order;
 }
 
-void matchers_sort(struct matchers *ms)
+void matchers_sort(struct matchers *matchers)
 {
-    mem_sort(ms->v, ms->n, sizeof *ms->v, by_name_value_op);
+    mem_sort(matchers->v, matchers->n, sizeof *matchers->v, by_name_value_op);
 }
 
-bool matcher_matches_value(const struct matcher *m, struct str value)
+bool matcher_matches_value(const struct matcher *matcher, struct str value)
 {
-    switch (m->op) {
+    switch (matcher->op) {
     case MATCH_EQ:
-        return str_eq(m->value, value);
+        return str_eq(matcher->value, value);
     case MATCH_NE:
-        return !str_eq(m->value, value);
+        return !str_eq(matcher->value, value);
     case MATCH_RE:
-        return regex_match(m->re, value);
+        return regex_match(matcher->re, value);
     case MATCH_NRE:
-        return !regex_match(m->re, value);
+        return !regex_match(matcher->re, value);
     }
     ASSERT(!"unknown match operator");
     return false;
 }
 
-bool matcher_matches(const struct matcher *m, struct labels ls)
+bool matcher_matches(const struct matcher *matcher, struct labels labels)
 {
-    return matcher_matches_value(m, labels_get(ls, m->name));
+    return matcher_matches_value(matcher, labels_get(labels, matcher->name));
 }
 
-bool matchers_match(const struct matchers *ms, struct labels ls)
+bool matchers_match(const struct matchers *matchers, struct labels labels)
 {
-    for (size_t i = 0; i < ms->n; i++)
-        if (!matcher_matches(&ms->v[i], ls))
+    for (size_t i = 0; i < matchers->n; i++)
+        if (!matcher_matches(&matchers->v[i], labels))
             return false;
     return true;
 }
 
-bool matchers_match_counted(const struct matchers *ms, struct labels ls, size_t shares,
+bool matchers_match_counted(const struct matchers *matchers, struct labels labels, size_t shares,
                             uint64_t *steps)
 {
-    const uint64_t lookup_steps = 32;
+    const uint64_t lookup_steps = 32; /* The cost of finding a label. */
     uint64_t regex_total = 0;
-    for (size_t i = 0; i < ms->n; i++) {
-        const struct matcher *m = &ms->v[i];
-        struct str value = labels_get(ls, m->name);
-        uint64_t regex = regex_steps(m->re, value.n);
-        regex_total += regex;
+    for (size_t i = 0; i < matchers->n; i++) {
+        const struct matcher *matcher = &matchers->v[i];
+        struct str value = labels_get(labels, matcher->name);
+        uint64_t match_steps = regex_steps(matcher->re, value.n);
+        regex_total += match_steps;
         *steps += lookup_steps;
         if (regex_total * shares > REGEX_STEPS_MAX)
             return false;
 
-        *steps += regex;
-        if (!matcher_matches_value(m, value))
+        *steps += match_steps;
+        if (!matcher_matches_value(matcher, value))
             return false;
     }
     return true;
 }
 
-bool matchers_match_bounded(const struct matchers *ms, struct labels ls, size_t shares)
+bool matchers_match_bounded(const struct matchers *matchers, struct labels labels, size_t shares)
 {
-    return matchers_match_counted(ms, ls, shares, &(uint64_t){ 0 });
+    return matchers_match_counted(matchers, labels, shares, &(uint64_t){ 0 });
 }
 
 struct regex_cost matchers_cost(const struct matchers *sets, size_t sets_count)
@@ -264,10 +266,10 @@ struct regex_cost matchers_cost(const struct matchers *sets, size_t sets_count)
     struct regex_cost sum = { 0 };
     for (size_t i = 0; i < sets_count; i++) {
         for (size_t k = 0; k < sets[i].n; k++) {
-            const struct matcher *m = &sets[i].v[k];
-            if (m->op != MATCH_RE && m->op != MATCH_NRE)
+            const struct matcher *matcher = &sets[i].v[k];
+            if (matcher->op != MATCH_RE && matcher->op != MATCH_NRE)
                 continue;
-            const struct regex_cost cost = regex_cost(m->value);
+            const struct regex_cost cost = regex_cost(matcher->value);
             sum.match_steps += cost.match_steps;
             sum.compile_steps += cost.compile_steps;
             sum.instructions += cost.instructions;
@@ -285,20 +287,20 @@ size_t matchers_regex_bytes(const struct matchers *sets, size_t sets_count)
     return bytes;
 }
 
-struct matcher_keys matcher_keys_of(const struct matcher *m)
+struct matcher_keys matcher_keys_of(const struct matcher *matcher)
 {
     const size_t literals_max = 256;
     struct matcher_keys keys = { .prefix = STR_EMPTY };
-    if (m->op == MATCH_EQ && m->value.n)
-        return (struct matcher_keys){ &m->value, 1, STR_EMPTY };
-    if (m->op != MATCH_RE || !m->re || regex_matches_empty(m->re))
+    if (matcher->op == MATCH_EQ && matcher->value.n)
+        return (struct matcher_keys){ &matcher->value, 1, STR_EMPTY };
+    if (matcher->op != MATCH_RE || !matcher->re || regex_matches_empty(matcher->re))
         return keys;
 
-    size_t n = regex_literals(m->re, &keys.values);
-    if (n > 0 && n <= literals_max)
-        keys.values_count = n;
+    size_t literals = regex_literals(matcher->re, &keys.values);
+    if (literals > 0 && literals <= literals_max)
+        keys.values_count = literals;
     else
-        keys.prefix = str_sub(regex_prefix(m->re), 0, MATCHER_PREFIX_BYTES_MAX);
+        keys.prefix = str_sub(regex_prefix(matcher->re), 0, MATCHER_PREFIX_BYTES_MAX);
     return keys;
 }
 
@@ -334,39 +336,39 @@ static bool has_reserved(struct str s)
 }
 
 /* Quotes a value as the exposition formats do, escaping only quotes, backslashes and newlines. */
-static void write_value(struct buf *b, struct str value)
+static void write_value(struct buf *out, struct str value)
 {
-    buf_byte(b, '"');
+    buf_byte(out, '"');
     for (size_t i = 0; i < value.n; i++) {
         char c = value.p[i];
         if (c == '\n') {
-            buf_c(b, "\\n");
+            buf_c(out, "\\n");
             continue;
         }
         if (c == '\\' || c == '"')
-            buf_byte(b, '\\');
-        buf_byte(b, c);
+            buf_byte(out, '\\');
+        buf_byte(out, c);
     }
-    buf_byte(b, '"');
+    buf_byte(out, '"');
 }
 
-void matcher_write(struct buf *b, const struct matcher *m)
+void matcher_write(struct buf *out, const struct matcher *matcher)
 {
-    if (has_reserved(m->name)) {
-        go_quote(b, m->name);
-        buf_str(b, match_op_text(m->op));
-        go_quote(b, m->value);
+    if (has_reserved(matcher->name)) {
+        go_quote(out, matcher->name);
+        buf_str(out, match_op_text(matcher->op));
+        go_quote(out, matcher->value);
         return;
     }
 
-    buf_str(b, m->name);
-    buf_str(b, match_op_text(m->op));
-    write_value(b, m->value);
+    buf_str(out, matcher->name);
+    buf_str(out, match_op_text(matcher->op));
+    write_value(out, matcher->value);
 }
 
-void matchers_write(struct buf *b, const struct matchers *ms)
+void matchers_write(struct buf *out, const struct matchers *matchers)
 {
-    buf_byte(b, '{');
-    write_list(b, ms);
-    buf_byte(b, '}');
+    buf_byte(out, '{');
+    write_list(out, matchers);
+    buf_byte(out, '}');
 }

@@ -44,49 +44,49 @@ struct matcher_notice {
 
 /* Initializes a matcher that borrows name and value. Fails if the operator needs a regex and the
  * value does not compile. matcher_deinit() releases the regex. */
-MUST_CHECK bool matcher_init(struct matcher *m, enum match_op op, struct str name, struct str value,
-                             struct err *err);
-void matcher_deinit(struct matcher *m);
+MUST_CHECK bool matcher_init(struct matcher *matcher, enum match_op op, struct str name,
+                             struct str value, struct err *err);
+void matcher_deinit(struct matcher *matcher);
 
 /* Parses a list such as "{a=b,c!=d}" into the arena, in input order. notice may be NULL. On
  * success, the caller must call matchers_deinit(). On failure, *out is empty. */
-MUST_CHECK bool matchers_parse(struct arena *a, enum matcher_mode mode, struct str text,
+MUST_CHECK bool matchers_parse(struct arena *arena, enum matcher_mode mode, struct str text,
                                struct matchers *out, struct matcher_notice *notice,
                                struct err *err);
 
 /* Parses exactly one matcher, such as an API filter or amtool argument. Surrounding braces are
  * rejected except in classic mode. */
-MUST_CHECK bool matcher_parse(struct arena *a, enum matcher_mode mode, struct str text,
+MUST_CHECK bool matcher_parse(struct arena *arena, enum matcher_mode mode, struct str text,
                               struct matcher *out, struct matcher_notice *notice, struct err *err);
 
 /* Copies a list into one heap block and retains its regexes. */
-struct matchers matchers_dup(const struct matchers *ms);
+struct matchers matchers_dup(const struct matchers *matchers);
 
 /* Frees a list that matchers_dup() returned. */
-void matchers_free(struct matchers *ms);
+void matchers_free(struct matchers *matchers);
 
 /* Releases the regexes of a list that is in an arena. */
-void matchers_deinit(struct matchers *ms);
+void matchers_deinit(struct matchers *matchers);
 
 /* Sorts a list by name, value and operator. */
-void matchers_sort(struct matchers *ms);
+void matchers_sort(struct matchers *matchers);
 
-bool matcher_matches_value(const struct matcher *m, struct str value);
+bool matcher_matches_value(const struct matcher *matcher, struct str value);
 
 /* Tests a label set. A missing label is treated as the empty string. */
-bool matcher_matches(const struct matcher *m, struct labels ls);
+bool matcher_matches(const struct matcher *matcher, struct labels labels);
 
 /* Returns true if every matcher matches. */
-bool matchers_match(const struct matchers *ms, struct labels ls);
+bool matchers_match(const struct matchers *matchers, struct labels labels);
 bool matcher_eq(const struct matcher *a, const struct matcher *b);
 
 /* Returns true if both lists have equal matchers in the same order. */
 bool matchers_eq(const struct matchers *a, const struct matchers *b);
 
 /* Appends one matcher, such as name=~"value". */
-void matcher_write(struct buf *b, const struct matcher *m);
+void matcher_write(struct buf *out, const struct matcher *matcher);
 
 /* Appends a list in the form {m1,m2}. */
-void matchers_write(struct buf *b, const struct matchers *ms);
+void matchers_write(struct buf *out, const struct matchers *matchers);
 
 #endif

@@ -16,36 +16,38 @@
 /* The white space that may surround the parts of a matcher. It excludes the vertical tab. */
 #define BLANKS STR(" \t\n\f\r")
 
-static size_t name_length(struct str s)
+static size_t name_length(struct str text)
 {
-    size_t n = 0;
-    while (n < s.n && (ascii_is_alnum(s.p[n]) || s.p[n] == '_' || s.p[n] == ':'))
-        n++;
-    return n > 0 && ascii_is_digit(s.p[0]) ? 0 : n;
+    size_t length = 0;
+    while (length < text.n &&
+           (ascii_is_alnum(text.p[length]) || text.p[length] == '_' || text.p[length] == ':'))
+        length++;
+    return length > 0 && ascii_is_digit(text.p[0]) ? 0 : length;
 }
 
 /* Decodes a value into the arena. The only escape sequences are \n, \" and \\. Any other backslash
  * stands for itself, so that a regular expression such as \d+ needs no doubling. Returns false
  * unless the value has no unescaped quotes, or exactly one at each end. */
-static bool decode_value(struct arena *a, struct str source, struct str *out)
+static bool decode_value(struct arena *arena, struct str source, struct str *out)
 {
-    char *decoded = arena_alloc(a, source.n + 1);
-    size_t n = 0, quotes = 0, quotes_at_ends = 0;
+    char *decoded = arena_alloc(arena, source.n + 1);
+    size_t length = 0, quotes = 0, quotes_at_ends = 0;
 
     for (size_t i = 0; i < source.n; i++) {
         char c = source.p[i], next = i + 1 < source.n ? source.p[i + 1] : '\0';
         if (c == '"') {
             quotes++;
-            quotes_at_ends += i == 0 || i == source.n - 1;
+            if (i == 0 || i == source.n - 1)
+                quotes_at_ends++;
         } else if (c == '\\' && (next == 'n' || next == '"' || next == '\\')) {
-            decoded[n++] = next == 'n' ? '\n' : next;
+            decoded[length++] = next == 'n' ? '\n' : next;
             i++;
         } else {
-            decoded[n++] = c;
+            decoded[length++] = c;
         }
     }
 
-    *out = str_of(decoded, n);
+    *out = str_of(decoded, length);
     return quotes == 0 || (quotes == 2 && quotes_at_ends == 2);
 }
 
@@ -74,27 +76,29 @@ static bool parse_item(struct matcher_list *list, struct str text, struct err *e
  *
  * A backslash cannot escape a comma. Inside quotes it applies to the first character after the
  * commas instead, so the quote in "\," does not close the string. */
-static size_t find_separator(struct str s)
+static size_t find_separator(struct str text)
 {
     bool quoted = false;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == ',' && !quoted)
+    for (size_t i = 0; i < text.n; i++) {
+        if (text.p[i] == ',' && !quoted)
             return i;
-        quoted ^= s.p[i] == '"';
+        if (text.p[i] == '"')
+            quoted = !quoted;
 
-        if (s.p[i] == '\\') {
-            while (quoted && i + 1 < s.n && s.p[i + 1] == ',')
+        if (text.p[i] == '\\') {
+            while (quoted && i + 1 < text.n && text.p[i + 1] == ',')
                 i++;
-            if (i + 1 < s.n && s.p[i + 1] != ',')
+            if (i + 1 < text.n && text.p[i + 1] != ',')
                 i++;
         }
     }
     return STR_NPOS;
 }
 
-bool matchers_parse_classic(struct matcher_list *list, struct str text, bool one, struct err *err)
+bool matchers_parse_classic(struct matcher_list *list, struct str text, bool single,
+                            struct err *err)
 {
-    if (one)
+    if (single)
         return parse_item(list, text, err);
 
     /* A list, unlike a single matcher, may contain invalid UTF-8. Such bytes become U+FFFD. */
@@ -105,12 +109,17 @@ bool matchers_parse_classic(struct matcher_list *list, struct str text, bool one
     }
 
     /* The braces need not be paired. */
-    text = str_from(text, str_starts(text, STR("{")) ? 1 : 0);
-    text.n -= str_ends(text, STR("}")) ? 1 : 0;
+    if (str_starts(text, STR("{")))
+        text = str_from(text, 1);
+    if (str_ends(text, STR("}")))
+        text.n--;
 
-    for (size_t comma; (comma = find_separator(text)) != STR_NPOS; text = str_from(text, comma + 1))
+    size_t comma;
+    while ((comma = find_separator(text)) != STR_NPOS) {
         if (!parse_item(list, str_sub(text, 0, comma), err))
             return false;
+        text = str_from(text, comma + 1);
+    }
 
     /* Only the last item may be empty, and only it loses non-ASCII white space at its ends. */
     text = utf8_trim(text);

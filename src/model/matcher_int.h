@@ -7,8 +7,9 @@
 /* A list that grows in an arena. */
 struct matcher_list {
     struct arena *arena;
-    struct matchers ms;
-    size_t capacity, effort;
+    struct matchers matchers;
+    size_t capacity;
+    size_t effort; /* The cost of the regexes so far; see regex_spend(). */
 };
 
 /* Appends a matcher whose strings are already in the arena. After an error, the caller may only
@@ -16,9 +17,10 @@ struct matcher_list {
 MUST_CHECK bool matcher_list_add(struct matcher_list *list, enum match_op op, struct str name,
                                  struct str value, struct err *err);
 
-/* Parses a list, or exactly one matcher if `one` is set, into an empty list. After an error, the
+/* Parses a list, or exactly one matcher if `single` is set, into an empty list. After an error, the
  * caller may only release the list. */
-typedef bool matcher_parser(struct matcher_list *list, struct str text, bool one, struct err *err);
+typedef bool matcher_parser(struct matcher_list *list, struct str text, bool single,
+                            struct err *err);
 MUST_CHECK matcher_parser matchers_parse_classic;
 MUST_CHECK matcher_parser matchers_parse_utf8;
 

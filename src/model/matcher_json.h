@@ -7,6 +7,6 @@
 #include "model/matcher.h"
 
 /* Writes an array: [{"isEqual": true, "isRegex": false, "name": "a", "value": "b"}]. */
-void matchers_write_json(struct json_writer *w, const struct matcher *v, size_t n);
+void matchers_write_json(struct json_writer *writer, const struct matcher *matchers, size_t count);
 
 #endif

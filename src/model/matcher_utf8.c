@@ -79,136 +79,160 @@ static const struct {
 };
 
 /* Returns the length in bytes of the longest prefix whose characters all give `wanted`. */
-static size_t run_length(struct str s, bool (*test)(rune), bool wanted)
+static size_t run_length(struct str input, bool (*test)(rune), bool wanted)
 {
-    size_t n = 0, size;
-    while (n < s.n && test(utf8_decode(str_from(s, n), &size)) == wanted)
-        n += size;
-    return n;
+    size_t length = 0, size;
+    while (length < input.n && test(utf8_decode(str_from(input, length), &size)) == wanted)
+        length += size;
+    return length;
 }
 
-/* Returns the first token of s, after any white space. */
-static struct token first_token(struct str s)
+/* Returns the double-quoted string that the input starts with. */
+static struct token quoted_token(struct str input)
 {
-    s = str_from(s, run_length(s, rune_is_white_space, true));
-    struct token t = { .class = TOKEN_END, .text = s };
-    if (s.n == 0)
-        return t;
+    size_t end = 1;
+    while (end < input.n && input.p[end] != '"')
+        end += input.p[end] == '\\' ? 2 : 1;
 
-    size_t length = 1;
-    if (s.p[0] == '"') {
-        while (length < s.n && s.p[length] != '"')
-            length += s.p[length] == '\\' ? 2 : 1;
-        t.class = length < s.n ? TOKEN_TEXT : TOKEN_MALFORMED;
-        t.defect = "missing end \"";
-        length++;
-    } else if (s.p[0] == ',' || s.p[0] == '{' || s.p[0] == '}') {
-        t.class = s.p[0] == ',' ? TOKEN_COMMA : s.p[0] == '{' ? TOKEN_OPEN : TOKEN_CLOSE;
-    } else if ((length = match_op_parse_prefix(s, &t.op)) > 0) {
-        t.class = TOKEN_OPERATOR;
-    } else if ((length = run_length(s, matcher_rune_is_reserved, false)) > 0) {
-        t.class = TOKEN_TEXT;
-    } else {
-        t.class = TOKEN_MALFORMED;
-        t.defect = s.p[0] == '!' ? "expected one of '=~'" : "invalid input";
-        length = 1;
+    if (end >= input.n)
+        return (
+            struct token){ .class = TOKEN_MALFORMED, .text = input, .defect = "missing end \"" };
+    return (struct token){ .class = TOKEN_TEXT, .text = str_sub(input, 0, end + 1) };
+}
+
+/* Returns the first token of input, after any white space. */
+static struct token first_token(struct str input)
+{
+    input = str_from(input, run_length(input, rune_is_white_space, true));
+    struct token token = { .class = TOKEN_END, .text = input };
+    if (input.n == 0)
+        return token;
+
+    token.text = str_sub(input, 0, 1);
+    switch (input.p[0]) {
+    case '"':
+        return quoted_token(input);
+    case ',':
+        token.class = TOKEN_COMMA;
+        return token;
+    case '{':
+        token.class = TOKEN_OPEN;
+        return token;
+    case '}':
+        token.class = TOKEN_CLOSE;
+        return token;
+    default:
+        break;
     }
-    t.text = str_sub(s, 0, length);
-    return t;
+
+    const size_t operator_length = match_op_parse_prefix(input, &token.op);
+    const size_t text_length = run_length(input, matcher_rune_is_reserved, false);
+    if (operator_length > 0) {
+        token.class = TOKEN_OPERATOR;
+        token.text = str_sub(input, 0, operator_length);
+    } else if (text_length > 0) {
+        token.class = TOKEN_TEXT;
+        token.text = str_sub(input, 0, text_length);
+    } else {
+        token.class = TOKEN_MALFORMED;
+        token.defect = input.p[0] == '!' ? "expected one of '=~'" : "invalid input";
+    }
+    return token;
 }
 
-/* Returns the number of characters of the input before p. */
-static size_t column_of(struct str input, const char *p)
+/* Returns the number of characters of the input before position. */
+static size_t column_of(struct str input, const char *position)
 {
-    return utf8_count(str_of(input.p, (size_t)(p - input.p)));
+    return utf8_count(str_of(input.p, (size_t)(position - input.p)));
 }
 
 /* Puts the range of a token before the message in err. Returns false. */
-static bool add_range(struct err *err, struct str input, const struct token *t)
+static bool add_range(struct err *err, struct str input, const struct token *token)
 {
-    return err_wrap(err, "%zu:%zu", column_of(input, t->text.p),
-                    column_of(input, t->text.p + t->text.n));
+    return err_wrap(err, "%zu:%zu", column_of(input, token->text.p),
+                    column_of(input, token->text.p + token->text.n));
 }
 
 /* Sets the error for a token that has no transition from the given state. Returns false. */
-static bool reject(struct str input, enum state state, const struct token *t, struct err *err)
+static bool reject(struct str input, enum state state, const struct token *token, struct err *err)
 {
     const char *expected = grammar[state].expected;
-    if (t->class == TOKEN_END)
+    if (token->class == TOKEN_END)
         return err_set(err, ERR_INVALID, "end of input: expected %s", expected);
 
-    if (t->class != TOKEN_MALFORMED)
+    if (token->class != TOKEN_MALFORMED)
         err_set(err, ERR_INVALID, "%s%.*s: expected %s", state == AFTER_CLOSE ? "" : "unexpected ",
-                STR_ARG(t->text), expected);
+                STR_ARG(token->text), expected);
     else if (state == AT_START || state == AFTER_OPEN)
-        err_set(err, ERR_INVALID, "%.*s: %s", STR_ARG(t->text), t->defect);
+        err_set(err, ERR_INVALID, "%.*s: %s", STR_ARG(token->text), token->defect);
     else
-        err_set(err, ERR_INVALID, "%.*s: %s: expected %s", STR_ARG(t->text), t->defect, expected);
-    return add_range(err, input, t);
+        err_set(err, ERR_INVALID, "%.*s: %s: expected %s", STR_ARG(token->text), token->defect,
+                expected);
+    return add_range(err, input, token);
 }
 
 /* Tracks in *open whether a brace is open, and fails if the list ends without its counterpart. */
-static bool check_braces(struct str input, const struct token *t, bool *open, struct err *err)
+static bool check_braces(struct str input, const struct token *token, bool *open, struct err *err)
 {
     const char *problem = NULL;
-    if (t->class == TOKEN_CLOSE && !*open)
+    if (token->class == TOKEN_CLOSE && !*open)
         problem = "}: expected opening brace";
-    if (t->class == TOKEN_END && *open)
+    if (token->class == TOKEN_END && *open)
         problem = "end of input: expected close brace";
     if (problem)
-        return err_set(err, ERR_INVALID, "0:%zu: %s", column_of(input, t->text.p + t->text.n),
-                       problem);
+        return err_set(err, ERR_INVALID, "0:%zu: %s",
+                       column_of(input, token->text.p + token->text.n), problem);
 
-    *open = t->class == TOKEN_OPEN || (*open && t->class != TOKEN_CLOSE);
+    *open = token->class == TOKEN_OPEN || (*open && token->class != TOKEN_CLOSE);
     return true;
 }
 
 /* Copies the contents of a TOKEN_TEXT into the arena, without quotes and escapes. */
-static bool decode_text(struct arena *a, struct str input, const struct token *t, struct str *out,
-                        struct err *err)
+static bool decode_text(struct arena *arena, struct str input, const struct token *token,
+                        struct str *out, struct err *err)
 {
-    if (t->text.p[0] != '"') {
-        *out = arena_str(a, t->text);
+    if (token->text.p[0] != '"') {
+        *out = arena_str(arena, token->text);
         return true;
     }
 
     struct buf decoded = { 0 };
-    bool ok = go_unquote(&decoded, t->text, false) && utf8_valid(buf_view(&decoded));
-    *out = arena_str_take(a, &decoded);
+    bool ok = go_unquote(&decoded, token->text, false) && utf8_valid(buf_view(&decoded));
+    *out = arena_str_take(arena, &decoded);
     if (ok)
         return true;
-    err_set(err, ERR_INVALID, "%.*s: invalid input", STR_ARG(t->text));
-    return add_range(err, input, t);
+    err_set(err, ERR_INVALID, "%.*s: invalid input", STR_ARG(token->text));
+    return add_range(err, input, token);
 }
 
-bool matchers_parse_utf8(struct matcher_list *list, struct str text, bool one, struct err *err)
+bool matchers_parse_utf8(struct matcher_list *list, struct str text, bool single, struct err *err)
 {
     struct str rest = text, name = STR_EMPTY, value;
     enum match_op op = MATCH_EQ;
     bool open = false;
 
     for (enum state state = AT_START; state != ACCEPTED;) {
-        const struct token t = first_token(rest);
-        rest = str_from(text, (size_t)(t.text.p - text.p) + t.text.n);
-        if (grammar[state].next[t.class] == REJECTED)
-            return reject(text, state, &t, err);
-        if (!check_braces(text, &t, &open, err))
+        const struct token token = first_token(rest);
+        rest = str_from(text, (size_t)(token.text.p - text.p) + token.text.n);
+        if (grammar[state].next[token.class] == REJECTED)
+            return reject(text, state, &token, err);
+        if (!check_braces(text, &token, &open, err))
             return false;
-        state = grammar[state].next[t.class];
+        state = grammar[state].next[token.class];
 
         /* Collect the three parts of a matcher. The value completes it. */
-        if (t.class == TOKEN_OPERATOR)
-            op = t.op;
-        if (t.class == TOKEN_TEXT &&
-            !decode_text(list->arena, text, &t, state == AFTER_NAME ? &name : &value, err))
+        if (token.class == TOKEN_OPERATOR)
+            op = token.op;
+        if (token.class == TOKEN_TEXT &&
+            !decode_text(list->arena, text, &token, state == AFTER_NAME ? &name : &value, err))
             return false;
         if (state == AFTER_VALUE && !matcher_list_add(list, op, name, value, err))
             return err_wrap(err, "failed to create matcher");
     }
 
-    if (one && list->ms.n == 0)
+    if (single && list->matchers.n == 0)
         return err_set(err, ERR_INVALID, "no matchers");
-    if (one && list->ms.n > 1)
-        return err_set(err, ERR_INVALID, "expected 1 matcher, found %zu", list->ms.n);
+    if (single && list->matchers.n > 1)
+        return err_set(err, ERR_INVALID, "expected 1 matcher, found %zu", list->matchers.n);
     return true;
 }

@@ -31,10 +31,10 @@ enum relabel_action {
     RELABEL_LOWERCASE,
     RELABEL_UPPERCASE,
 };
-struct str relabel_action_text(enum relabel_action a);
+struct str relabel_action_text(enum relabel_action action);
 
 /* Parses an action name, ignoring case. Fails with ERR_INVALID if the name is unknown. */
-MUST_CHECK bool relabel_action_parse(struct str text, enum relabel_action *a, struct err *err);
+MUST_CHECK bool relabel_action_parse(struct str text, enum relabel_action *action, struct err *err);
 
 enum name_validation { NAMES_UTF8, NAMES_LEGACY };
 
@@ -60,14 +60,14 @@ struct relabel_rule {
 
 /* Applies the defaults, validates the rule and compiles its regex. Fails with ERR_INVALID and
  * Prometheus's message, or with the error of the regex compiler. */
-MUST_CHECK bool relabel_rule_prepare(struct relabel_rule *r, enum name_validation names,
+MUST_CHECK bool relabel_rule_prepare(struct relabel_rule *rule, enum name_validation names,
                                      struct err *err);
-void relabel_rule_deinit(struct relabel_rule *r);
+void relabel_rule_deinit(struct relabel_rule *rule);
 
 /* Applies the rules to `in`, and returns false if one of them drops the set. If nothing changes,
  * *out is `in`. Otherwise its array is in the arena, and its strings may still point into `in` and
  * into the rules. */
 bool relabel_apply(const struct relabel_rule *rules, size_t rules_count, struct labels in,
-                   struct arena *a, struct labels *out);
+                   struct arena *arena, struct labels *out);
 
 #endif

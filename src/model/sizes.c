@@ -55,15 +55,17 @@ static bool is_number_byte(char c)
 static bool parse_term(struct str all, struct str *rest, size_t from, size_t to, double *sum,
                        struct err *err)
 {
-    size_t n = 0, u;
-    while (n < rest->n && is_number_byte(rest->p[n]))
-        n++;
-    for (u = n; u < rest->n && !is_number_byte(rest->p[u]);)
-        u++;
+    size_t number_end = 0;
+    while (number_end < rest->n && is_number_byte(rest->p[number_end]))
+        number_end++;
+    size_t unit_end = number_end;
+    while (unit_end < rest->n && !is_number_byte(rest->p[unit_end]))
+        unit_end++;
 
-    struct str number = str_sub(*rest, 0, n), name = str_sub(*rest, n, u - n);
+    struct str number = str_sub(*rest, 0, number_end),
+               name = str_sub(*rest, number_end, unit_end - number_end);
     double value;
-    *rest = str_from(*rest, u);
+    *rest = str_from(*rest, unit_end);
 
     if (!num_parse_f64(number, &value, NULL))
         return err_set(err, ERR_INVALID, "units: invalid %.*s", STR_ARG(all));
@@ -110,7 +112,7 @@ bool size_parse(struct str text, int64_t *bytes, struct err *err)
         !sum_terms(text, rest, IEC_COUNT - 1, KUBERNETES_FIRST, &sum, err))
         return false;
 
-    if (sum >= 9223372036854775808.0)
+    if (sum >= (double)INT64_MAX)
         return err_set(err, ERR_INVALID, "units: overflow parsing unit");
     *bytes = negative ? -(int64_t)sum : (int64_t)sum;
     return true;
@@ -125,39 +127,39 @@ void size_write(struct buf *out, int64_t bytes)
         buf_c(out, "0B");
 
     for (size_t i = 0; i < IEC_COUNT && rest; i++) {
-        uint64_t unit = (uint64_t)units[i].bytes, n = rest / unit;
-        if (n == 0)
+        uint64_t unit = (uint64_t)units[i].bytes, count = rest / unit;
+        if (count == 0)
             continue;
-        buf_u64(out, n);
+        buf_u64(out, count);
         buf_str(out, units[i].name);
-        rest -= n * unit;
+        rest -= count * unit;
     }
 }
 
-static bool size_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool size_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return size_parse(text, out, err);
 }
 
-static void size_emit(struct yaml_emitter *e, const void *value)
+static void size_emit(struct yaml_emitter *emitter, const void *value)
 {
-    struct buf b = { 0 };
-    size_write(&b, *(const int64_t *)value);
-    config_emit_and_free(e, &b);
+    struct buf text = { 0 };
+    size_write(&text, *(const int64_t *)value);
+    config_emit_and_free(emitter, &text);
 }
 
-static bool opt_size_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool opt_size_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
     struct opt_i64 *opt = out;
-    (void)b;
+    (void)binding;
     opt->set = true;
     return size_parse(text, &opt->v, err);
 }
 
-static void opt_size_emit(struct yaml_emitter *e, const void *value)
+static void opt_size_emit(struct yaml_emitter *emitter, const void *value)
 {
-    size_emit(e, &((const struct opt_i64 *)value)->v);
+    size_emit(emitter, &((const struct opt_i64 *)value)->v);
 }
 
 const struct bind_scalar size_scalar = {

@@ -17,15 +17,15 @@ struct block {
     size_t labels_count, bytes;
 };
 
-static struct str copy_text(struct block *b, struct str s)
+static struct str copy_text(struct block *block, struct str s)
 {
-    b->bytes += s.n;
-    if (!b->texts)
+    block->bytes += s.n;
+    if (!block->texts)
         return s;
-    char *at = b->texts;
+    char *at = block->texts;
     if (s.n)
         memcpy(at, s.p, s.n);
-    b->texts += s.n;
+    block->texts += s.n;
     return str_of(at, s.n);
 }
 
@@ -36,38 +36,40 @@ static bool same_slice(struct str a, struct str b)
 
 /* Measures or copies one label set. `before` is the previous set, whose names may be shared, and
  * `copied` is its copy. */
-static struct labels copy_labels(struct block *b, struct labels from, struct labels before,
+static struct labels copy_labels(struct block *block, struct labels from, struct labels before,
                                  struct labels copied)
 {
-    struct label *v = b->labels;
-    b->labels_count += from.n;
-    if (b->texts)
-        b->labels += from.n;
+    struct label *items = block->labels;
+    block->labels_count += from.n;
+    if (block->texts)
+        block->labels += from.n;
 
     for (size_t i = 0; i < from.n; i++) {
         bool shared = i < before.n && same_slice(from.v[i].name, before.v[i].name);
-        struct str name = !shared    ? copy_text(b, from.v[i].name)
-                          : b->texts ? copied.v[i].name
-                                     : STR_EMPTY;
-        struct str value = copy_text(b, from.v[i].value);
-        if (b->texts)
-            v[i] = (struct label){ name, value };
+        struct str name = STR_EMPTY;
+        if (!shared)
+            name = copy_text(block, from.v[i].name);
+        else if (block->texts)
+            name = copied.v[i].name;
+        struct str value = copy_text(block, from.v[i].value);
+        if (block->texts)
+            items[i] = (struct label){ name, value };
     }
 
-    return (struct labels){ b->texts ? v : NULL, from.n };
+    return (struct labels){ block->texts ? items : NULL, from.n };
 }
 
 /* Measures the group, or copies it if `copy` is not NULL. Both passes use this function, so their
  * sizes always agree. */
-static void copy_group(struct block *b, const struct target_group *g, struct target_group *copy,
-                       struct labels *targets)
+static void copy_group(struct block *block, const struct target_group *group,
+                       struct target_group *copy, struct labels *targets)
 {
     struct labels none = { 0 }, last = none;
-    struct str source = copy_text(b, g->source);
-    struct labels labels = copy_labels(b, g->labels, none, none);
+    struct str source = copy_text(block, group->source);
+    struct labels labels = copy_labels(block, group->labels, none, none);
 
-    for (size_t i = 0; i < g->targets_count; i++) {
-        last = copy_labels(b, g->targets[i], i ? g->targets[i - 1] : none, last);
+    for (size_t i = 0; i < group->targets_count; i++) {
+        last = copy_labels(block, group->targets[i], i ? group->targets[i - 1] : none, last);
         if (targets)
             targets[i] = last;
     }
@@ -76,47 +78,48 @@ static void copy_group(struct block *b, const struct target_group *g, struct tar
         copy->source = source;
         copy->labels = labels;
         copy->targets = targets;
-        copy->targets_count = g->targets_count;
+        copy->targets_count = group->targets_count;
     }
 }
 
-const struct target_group *target_group_new(const struct target_group *g)
+const struct target_group *target_group_new(const struct target_group *group)
 {
     struct block measure = { 0 };
-    copy_group(&measure, g, NULL, NULL);
+    copy_group(&measure, group, NULL, NULL);
 
-    size_t targets_bytes = g->targets_count * sizeof(struct labels),
-           labels_bytes = measure.labels_count * sizeof(struct label);
+    size_t targets_bytes = group->targets_count * sizeof(struct labels);
+    size_t labels_bytes = measure.labels_count * sizeof(struct label);
     char *memory =
         mem_alloc(sizeof(struct target_group) + targets_bytes + labels_bytes + measure.bytes + 1);
 
     struct target_group *copy = (void *)memory;
     struct labels *targets = (void *)(copy + 1);
-    struct block b = { .labels = (void *)((char *)targets + targets_bytes) };
-    b.texts = (char *)b.labels + labels_bytes;
+    struct block block = { .labels = (void *)((char *)targets + targets_bytes) };
+    block.texts = (char *)block.labels + labels_bytes;
 
-    copy_group(&b, g, copy, targets);
-    atomic_init(&copy->refs, 1);
+    copy_group(&block, group, copy, targets);
+    refcount_init(&copy->refs);
     return copy;
 }
 
 /* ---- References ---- */
 
-static atomic_uint *refs_of(const struct target_group *g)
+/* Returns the reference count, which is the only mutable part of a group. */
+static struct refcount *refs_of(const struct target_group *group)
 {
-    return &((struct target_group *)(uintptr_t)g)->refs;
+    return &((struct target_group *)(uintptr_t)group)->refs;
 }
 
-const struct target_group *target_group_retain(const struct target_group *g)
+const struct target_group *target_group_retain(const struct target_group *group)
 {
-    atomic_fetch_add_explicit(refs_of(g), 1, memory_order_relaxed);
-    return g;
+    refcount_retain(refs_of(group));
+    return group;
 }
 
-void target_group_release(const struct target_group *g)
+void target_group_release(const struct target_group *group)
 {
-    if (g && atomic_fetch_sub_explicit(refs_of(g), 1, memory_order_acq_rel) == 1)
-        mem_free((void *)(uintptr_t)g);
+    if (group && refcount_release(refs_of(group)))
+        mem_free((void *)(uintptr_t)group);
 }
 
 bool target_group_eq(const struct target_group *a, const struct target_group *b)
@@ -138,37 +141,37 @@ static int by_source(const void *a, const void *b)
                    (*(const struct target_group *const *)b)->source);
 }
 
-const struct target_set *target_set_new(const struct target_group *const *groups, size_t n)
+const struct target_set *target_set_new(const struct target_group *const *groups, size_t count)
 {
-    struct target_set *s = mem_alloc(sizeof *s + n * sizeof s->groups[0]);
-    for (size_t i = 0; i < n; i++)
-        s->groups[i] = target_group_retain(groups[i]);
-    mem_sort(s->groups, n, sizeof s->groups[0], by_source);
-    s->groups_count = n;
-    atomic_init(&s->refs, 1);
-    return s;
+    struct target_set *set = mem_alloc(sizeof *set + count * sizeof set->groups[0]);
+    for (size_t i = 0; i < count; i++)
+        set->groups[i] = target_group_retain(groups[i]);
+    mem_sort(set->groups, count, sizeof set->groups[0], by_source);
+    set->groups_count = count;
+    refcount_init(&set->refs);
+    return set;
 }
 
-const struct target_set *target_set_retain(const struct target_set *s)
+const struct target_set *target_set_retain(const struct target_set *set)
 {
-    atomic_fetch_add_explicit(&((struct target_set *)(uintptr_t)s)->refs, 1, memory_order_relaxed);
-    return s;
+    refcount_retain(&((struct target_set *)(uintptr_t)set)->refs);
+    return set;
 }
 
 void target_set_release(const struct target_set *shared)
 {
-    struct target_set *s = (struct target_set *)(uintptr_t)shared;
-    if (!s || atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
+    struct target_set *set = (struct target_set *)(uintptr_t)shared;
+    if (!set || !refcount_release(&set->refs))
         return;
-    for (size_t i = 0; i < s->groups_count; i++)
-        target_group_release(s->groups[i]);
-    mem_free(s);
+    for (size_t i = 0; i < set->groups_count; i++)
+        target_group_release(set->groups[i]);
+    mem_free(set);
 }
 
-size_t target_set_targets(const struct target_set *s)
+size_t target_set_targets(const struct target_set *set)
 {
-    size_t n = 0;
-    for (size_t i = 0; i < s->groups_count; i++)
-        n += s->groups[i]->targets_count;
-    return n;
+    size_t count = 0;
+    for (size_t i = 0; i < set->groups_count; i++)
+        count += set->groups[i]->targets_count;
+    return count;
 }

@@ -9,10 +9,10 @@
 #ifndef TOCSIN_MODEL_TARGET_GROUP_H
 #define TOCSIN_MODEL_TARGET_GROUP_H
 
+#include "base/refcount.h"
 #include "base/str.h"
 #include "model/labels.h"
 
-#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 
@@ -21,31 +21,31 @@ struct target_group {
     struct labels labels;         /* Defaults for labels that a target does not set. */
     const struct labels *targets; /* Each target has __address__. */
     size_t targets_count;
-    atomic_uint refs; /* Used only in groups from target_group_new(). */
+    struct refcount refs; /* Used only in groups from target_group_new(). */
 };
 
 /* Returns a deep copy in one heap block. The caller owns one reference. */
-const struct target_group *target_group_new(const struct target_group *g);
-const struct target_group *target_group_retain(const struct target_group *g);
+const struct target_group *target_group_new(const struct target_group *group);
+const struct target_group *target_group_retain(const struct target_group *group);
 
-/* Drops a reference. g may be NULL. */
-void target_group_release(const struct target_group *g);
+/* Drops a reference. group may be NULL. */
+void target_group_release(const struct target_group *group);
 bool target_group_eq(const struct target_group *a, const struct target_group *b);
 
 struct target_set {
-    atomic_uint refs;
+    struct refcount refs;
     size_t groups_count;
     const struct target_group *groups[]; /* Sorted by source. */
 };
 
 /* Creates a set that retains the groups. The caller owns one reference. */
-const struct target_set *target_set_new(const struct target_group *const *groups, size_t n);
-const struct target_set *target_set_retain(const struct target_set *s);
+const struct target_set *target_set_new(const struct target_group *const *groups, size_t count);
+const struct target_set *target_set_retain(const struct target_set *set);
 
-/* Drops a reference. s may be NULL. */
-void target_set_release(const struct target_set *s);
+/* Drops a reference. set may be NULL. */
+void target_set_release(const struct target_set *set);
 
 /* Returns the total number of targets in all groups. */
-size_t target_set_targets(const struct target_set *s);
+size_t target_set_targets(const struct target_set *set);
 
 #endif

@@ -31,23 +31,24 @@ static bool parse_minute(struct str text, int64_t *minute, struct err *err)
     return true;
 }
 
-bool interval_parse_times(struct str start, struct str end, struct interval_range *r,
+bool interval_parse_times(struct str start, struct str end, struct interval_range *range,
                           struct err *err)
 {
     if (start.n == 0 || end.n == 0)
         return err_set(err, ERR_INVALID, "both start and end times must be provided");
-    if (!parse_minute(start, &r->begin, err) || !parse_minute(end, &r->end, err))
+    if (!parse_minute(start, &range->begin, err) || !parse_minute(end, &range->end, err))
         return false;
-    if (r->begin >= r->end)
+    if (range->begin >= range->end)
         return err_set(err, ERR_INVALID, "start time cannot be equal or greater than end time");
     return true;
 }
 
-typedef bool read_member(struct str text, int64_t *v, struct err *err);
+/* Parses one end of a range. */
+typedef bool bound_reader(struct str text, int64_t *value, struct err *err);
 
-static bool read_integer(struct str text, int64_t *v, struct err *err)
+static bool read_integer(struct str text, int64_t *value, struct err *err)
 {
-    if (num_parse_i64(text, 10, v))
+    if (num_parse_i64(text, 10, value))
         return true;
 
     struct str digits =
@@ -59,24 +60,24 @@ static bool read_integer(struct str text, int64_t *v, struct err *err)
                    all_digits ? "value out of range" : "invalid syntax");
 }
 
-static bool read_weekday(struct str text, int64_t *v, struct err *err)
+static bool read_weekday(struct str text, int64_t *value, struct err *err)
 {
     for (int day = 0; day < 7; day++)
         if (str_eq_nocase(text, go_weekday_name(day))) {
-            *v = day;
+            *value = day;
             return true;
         }
     return err_set(err, ERR_INVALID, "%.*s is not a valid weekday", STR_ARG(text));
 }
 
-static bool read_month(struct str text, int64_t *v, struct err *err)
+static bool read_month(struct str text, int64_t *value, struct err *err)
 {
     for (int month = 1; month <= 12; month++)
         if (str_eq_nocase(text, go_month_name(month))) {
-            *v = month;
+            *value = month;
             return true;
         }
-    return num_parse_i64(text, 10, v) ||
+    return num_parse_i64(text, 10, value) ||
            err_set(err, ERR_INVALID, "%.*s is not a valid month", STR_ARG(text));
 }
 
@@ -91,39 +92,39 @@ static void append_lower(struct buf *out, struct str text)
 }
 
 /* Parses "a" or "a:b" from text that is already in lower case. */
-static bool parse_lower(struct str text, read_member *read, struct interval_range *r,
+static bool parse_lower(struct str text, bound_reader *read, struct interval_range *range,
                         struct err *err)
 {
     struct str rest = text, head, tail;
     (void)str_split(&rest, ':', &head);
     if (!str_split(&rest, ':', &tail)) {
-        if (!read(head, &r->begin, err))
+        if (!read(head, &range->begin, err))
             return false;
-        r->end = r->begin;
+        range->end = range->begin;
         return true;
     }
 
     if (str_split(&rest, ':', &tail))
         return err_set(err, ERR_INVALID, "couldn't parse range %.*s, invalid format",
                        STR_ARG(text));
-    return read(head, &r->begin, err) && read(tail, &r->end, err);
+    return read(head, &range->begin, err) && read(tail, &range->end, err);
 }
 
-static bool parse_range(struct str text, read_member *read, struct interval_range *r,
+static bool parse_range(struct str text, bound_reader *read, struct interval_range *range,
                         struct err *err)
 {
-    struct buf low = { 0 };
-    append_lower(&low, text);
-    bool ok = parse_lower(buf_view(&low), read, r, err);
-    buf_deinit(&low);
+    struct buf lower = { 0 };
+    append_lower(&lower, text);
+    bool ok = parse_lower(buf_view(&lower), read, range, err);
+    buf_deinit(&lower);
     return ok;
 }
 
-bool interval_parse_weekdays(struct str text, struct interval_range *r, struct err *err)
+bool interval_parse_weekdays(struct str text, struct interval_range *range, struct err *err)
 {
-    if (!parse_range(text, read_weekday, r, err))
+    if (!parse_range(text, read_weekday, range, err))
         return false;
-    if (r->begin > r->end)
+    if (range->begin > range->end)
         return err_set(err, ERR_INVALID, "start day cannot be before end day");
     return true;
 }
@@ -136,50 +137,52 @@ static bool check_day(int64_t day, struct err *err)
     return true;
 }
 
-bool interval_parse_days_of_month(struct str text, struct interval_range *r, struct err *err)
+bool interval_parse_days_of_month(struct str text, struct interval_range *range, struct err *err)
 {
-    if (!parse_range(text, read_integer, r, err) || !check_day(r->begin, err) ||
-        !check_day(r->end, err))
+    if (!parse_range(text, read_integer, range, err) || !check_day(range->begin, err) ||
+        !check_day(range->end, err))
         return false;
-    if (r->begin < 0 && r->end > 0)
+    if (range->begin < 0 && range->end > 0)
         return err_set(err, ERR_INVALID, "end day must be negative if start day is negative");
 
     /* Negative days count from the end of the month. The order is checked against the shortest
      * month. */
-    int64_t begin = r->begin < 0 ? 28 + r->begin : r->begin;
-    int64_t end = r->end < 0 ? 28 + r->end : r->end;
+    int64_t begin = range->begin < 0 ? 28 + range->begin : range->begin;
+    int64_t end = range->end < 0 ? 28 + range->end : range->end;
     if (begin > end)
         return err_set(err, ERR_INVALID, "end day %lld is always before start day %lld",
-                       (long long)r->end, (long long)r->begin);
+                       (long long)range->end, (long long)range->begin);
     return true;
 }
 
-bool interval_parse_months(struct str text, struct interval_range *r, struct err *err)
+bool interval_parse_months(struct str text, struct interval_range *range, struct err *err)
 {
-    if (!parse_range(text, read_month, r, err))
+    if (!parse_range(text, read_month, range, err))
         return false;
-    if (r->begin <= r->end)
+    if (range->begin <= range->end)
         return true;
 
     struct buf message = { 0 };
     buf_c(&message, "end month ");
-    append_lower(&message, r->end >= 1 && r->end <= 12 ? go_month_name((int)r->end) : STR_EMPTY);
-    buf_c(&message, " is before start month ");
     append_lower(&message,
-                 r->begin >= 1 && r->begin <= 12 ? go_month_name((int)r->begin) : STR_EMPTY);
+                 range->end >= 1 && range->end <= 12 ? go_month_name((int)range->end) : STR_EMPTY);
+    buf_c(&message, " is before start month ");
+    append_lower(&message, range->begin >= 1 && range->begin <= 12
+                               ? go_month_name((int)range->begin)
+                               : STR_EMPTY);
 
     err_set(err, ERR_INVALID, "%s", message.p);
     buf_deinit(&message);
     return false;
 }
 
-bool interval_parse_years(struct str text, struct interval_range *r, struct err *err)
+bool interval_parse_years(struct str text, struct interval_range *range, struct err *err)
 {
-    if (!parse_range(text, read_integer, r, err))
+    if (!parse_range(text, read_integer, range, err))
         return false;
-    if (r->begin > r->end)
+    if (range->begin > range->end)
         return err_set(err, ERR_INVALID, "end year %lld is before start year %lld",
-                       (long long)r->end, (long long)r->begin);
+                       (long long)range->end, (long long)range->begin);
     return true;
 }
 
@@ -194,51 +197,53 @@ static bool in_ranges(const struct interval_ranges *ranges, int64_t from, int64_
     return false;
 }
 
-static bool in_days_of_month(const struct interval_ranges *ranges, const struct civil *c)
+static bool in_days_of_month(const struct interval_ranges *ranges, const struct civil *civil)
 {
     if (!ranges->present)
         return true;
 
-    int length = days_in_month(c->year, c->month);
+    int length = days_in_month(civil->year, civil->month);
     for (size_t i = 0; i < ranges->n; i++) {
-        struct interval_range r = ranges->v[i];
-        int64_t begin = r.begin < 0 ? length + r.begin + 1 : r.begin;
-        int64_t end = r.end < 0 ? length + r.end + 1 : r.end;
-        if (c->day >= begin && c->day <= end)
+        struct interval_range range = ranges->v[i];
+        int64_t begin = range.begin < 0 ? length + range.begin + 1 : range.begin;
+        int64_t end = range.end < 0 ? length + range.end + 1 : range.end;
+        if (civil->day >= begin && civil->day <= end)
             return true;
     }
     return false;
 }
 
-bool time_interval_contains(const struct time_interval *iv, int64_t unix_s)
+bool time_interval_contains(const struct time_interval *interval, int64_t unix_s)
 {
-    struct civil c;
-    zone_civil(iv->zone, (struct wire_time){ unix_s, 0 }, &c);
-    int minute = c.hour * 60 + c.minute;
-    return in_ranges(&iv->times, minute, minute + 1) && in_days_of_month(&iv->days_of_month, &c) &&
-           in_ranges(&iv->months, c.month, c.month) &&
-           in_ranges(&iv->weekdays, c.weekday, c.weekday) && in_ranges(&iv->years, c.year, c.year);
+    struct civil civil;
+    zone_civil(interval->zone, (struct wire_time){ unix_s, 0 }, &civil);
+    int minute = civil.hour * 60 + civil.minute;
+    return in_ranges(&interval->times, minute, minute + 1) &&
+           in_days_of_month(&interval->days_of_month, &civil) &&
+           in_ranges(&interval->months, civil.month, civil.month) &&
+           in_ranges(&interval->weekdays, civil.weekday, civil.weekday) &&
+           in_ranges(&interval->years, civil.year, civil.year);
 }
 
-void interval_write_minute(struct buf *b, int64_t minute)
+void interval_write_minute(struct buf *out, int64_t minute)
 {
-    buf_printf(b, "%02d:%02d", (int)(minute / 60), (int)(minute % 60));
+    buf_printf(out, "%02d:%02d", (int)(minute / 60), (int)(minute % 60));
 }
 
-void interval_write_weekdays(struct buf *b, struct interval_range r)
+void interval_write_weekdays(struct buf *out, struct interval_range range)
 {
-    append_lower(b, go_weekday_name((int)r.begin));
-    if (r.end != r.begin) {
-        buf_byte(b, ':');
-        append_lower(b, go_weekday_name((int)r.end));
+    append_lower(out, go_weekday_name((int)range.begin));
+    if (range.end != range.begin) {
+        buf_byte(out, ':');
+        append_lower(out, go_weekday_name((int)range.end));
     }
 }
 
-void interval_write_numbers(struct buf *b, struct interval_range r)
+void interval_write_numbers(struct buf *out, struct interval_range range)
 {
-    buf_i64(b, r.begin);
-    if (r.end != r.begin) {
-        buf_byte(b, ':');
-        buf_i64(b, r.end);
+    buf_i64(out, range.begin);
+    if (range.end != range.begin) {
+        buf_byte(out, ':');
+        buf_i64(out, range.end);
     }
 }

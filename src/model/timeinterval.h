@@ -33,21 +33,24 @@ struct time_interval {
 };
 
 /* Each function parses one range of a field, ignoring case, and fails with ERR_INVALID. If both
- * ends are valid but their combination is rejected, *r still contains them. */
-MUST_CHECK bool interval_parse_times(struct str start, struct str end, struct interval_range *r,
+ * ends are valid but their combination is rejected, *range still contains them. */
+MUST_CHECK bool interval_parse_times(struct str start, struct str end, struct interval_range *range,
                                      struct err *err);
-MUST_CHECK bool interval_parse_weekdays(struct str text, struct interval_range *r, struct err *err);
-MUST_CHECK bool interval_parse_days_of_month(struct str text, struct interval_range *r,
+MUST_CHECK bool interval_parse_weekdays(struct str text, struct interval_range *range,
+                                        struct err *err);
+MUST_CHECK bool interval_parse_days_of_month(struct str text, struct interval_range *range,
                                              struct err *err);
-MUST_CHECK bool interval_parse_months(struct str text, struct interval_range *r, struct err *err);
-MUST_CHECK bool interval_parse_years(struct str text, struct interval_range *r, struct err *err);
+MUST_CHECK bool interval_parse_months(struct str text, struct interval_range *range,
+                                      struct err *err);
+MUST_CHECK bool interval_parse_years(struct str text, struct interval_range *range,
+                                     struct err *err);
 
 /* Returns true if the Unix time, in seconds, is within one range of every field that is present. */
-bool time_interval_contains(const struct time_interval *iv, int64_t unix_s);
+bool time_interval_contains(const struct time_interval *interval, int64_t unix_s);
 
 /* These functions append "HH:MM", "monday:friday" or "sunday", and "1:5" or "7", respectively. */
-void interval_write_minute(struct buf *b, int64_t minute);
-void interval_write_weekdays(struct buf *b, struct interval_range r);
-void interval_write_numbers(struct buf *b, struct interval_range r);
+void interval_write_minute(struct buf *out, int64_t minute);
+void interval_write_weekdays(struct buf *out, struct interval_range range);
+void interval_write_numbers(struct buf *out, struct interval_range range);
 
 #endif

@@ -12,8 +12,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
-
-#include <stdatomic.h>
+#include "base/refcount.h"
 
 #define HOUR_S           3600
 #define DAY_S            86400
@@ -25,6 +24,7 @@
 
 #define HEADER_BYTES 44
 #define TYPE_BYTES   6 /* a 32-bit offset, a DST flag and the index of the abbreviation */
+enum { TYPE_DST_AT = 4, TYPE_ABBREVIATION_AT = 5 };
 
 /* The tables of one TZif data block (RFC 8536, section 3.2). */
 struct tables {
@@ -52,7 +52,7 @@ struct tz_rule {
 };
 
 struct zone {
-    atomic_size_t references;
+    struct refcount refs;
     struct str name;
     struct tables tables;
     bool has_rule;
@@ -74,44 +74,47 @@ struct scanner {
     bool failed;
 };
 
-static bool scan_optional(struct scanner *s, char c)
+static bool scan_optional(struct scanner *scanner, char c)
 {
-    bool present = s->rest.n > 0 && s->rest.p[0] == c;
-    s->rest = str_from(s->rest, present);
+    bool present = scanner->rest.n > 0 && scanner->rest.p[0] == c;
+    if (present)
+        scanner->rest = str_from(scanner->rest, 1);
     return present;
 }
 
-static void scan_required(struct scanner *s, char c)
+static void scan_required(struct scanner *scanner, char c)
 {
-    s->failed |= !scan_optional(s, c);
+    if (!scan_optional(scanner, c))
+        scanner->failed = true;
 }
 
-static struct str scan_while(struct scanner *s, bool (*accept)(char))
+static struct str scan_while(struct scanner *scanner, bool (*accept)(char))
 {
-    struct str run = str_of(s->rest.p, 0);
-    while (run.n < s->rest.n && accept(run.p[run.n]))
+    struct str run = str_of(scanner->rest.p, 0);
+    while (run.n < scanner->rest.n && accept(run.p[run.n]))
         run.n++;
-    s->rest = str_from(s->rest, run.n);
+    scanner->rest = str_from(scanner->rest, run.n);
     return run;
 }
 
-static int scan_number(struct scanner *s, int min, int max)
+static int scan_number(struct scanner *scanner, int min, int max)
 {
-    struct str digits = scan_while(s, ascii_is_digit);
+    struct str digits = scan_while(scanner, ascii_is_digit);
     int value = 0;
     for (size_t i = 0; i < digits.n && value <= max; i++)
         value = value * 10 + (digits.p[i] - '0');
-    s->failed |= digits.n == 0 || value < min || value > max;
+    if (digits.n == 0 || value < min || value > max)
+        scanner->failed = true;
     return value;
 }
 
 /* Scans [+|-]hh[:mm[:ss]] and returns seconds. */
-static int32_t scan_clock(struct scanner *s)
+static int32_t scan_clock(struct scanner *scanner)
 {
-    int sign = !scan_optional(s, '+') && scan_optional(s, '-') ? -1 : 1;
-    int32_t seconds = scan_number(s, 0, OFFSET_HOURS_MAX) * HOUR_S;
-    for (int unit_s = 60; unit_s > 0 && scan_optional(s, ':'); unit_s /= 60)
-        seconds += scan_number(s, 0, 59) * unit_s;
+    int sign = !scan_optional(scanner, '+') && scan_optional(scanner, '-') ? -1 : 1;
+    int32_t seconds = scan_number(scanner, 0, OFFSET_HOURS_MAX) * HOUR_S;
+    for (int unit_s = 60; unit_s > 0 && scan_optional(scanner, ':'); unit_s /= 60)
+        seconds += scan_number(scanner, 0, 59) * unit_s;
     return sign * seconds;
 }
 
@@ -121,63 +124,66 @@ static bool is_quoted_abbreviation_char(char c)
 }
 
 /* Scans "CET" or "<+03>". */
-static struct str scan_abbreviation(struct scanner *s)
+static struct str scan_abbreviation(struct scanner *scanner)
 {
-    bool quoted = scan_optional(s, '<');
-    struct str name = scan_while(s, quoted ? is_quoted_abbreviation_char : ascii_is_alpha);
-    s->failed |= quoted ? !scan_optional(s, '>') : name.n < 3;
+    bool quoted = scan_optional(scanner, '<');
+    struct str name = scan_while(scanner, quoted ? is_quoted_abbreviation_char : ascii_is_alpha);
+    if (quoted)
+        scan_required(scanner, '>');
+    else if (name.n < 3)
+        scanner->failed = true;
     return name;
 }
 
 /* Scans ",date[/time]". */
-static struct yearly_change scan_change(struct scanner *s)
+static struct yearly_change scan_change(struct scanner *scanner)
 {
     struct yearly_change change = { .form = DATE_DAY_OF_YEAR };
-    scan_required(s, ',');
+    scan_required(scanner, ',');
 
-    if (scan_optional(s, 'M')) {
+    if (scan_optional(scanner, 'M')) {
         change.form = DATE_WEEKDAY_OF_MONTH;
-        change.month = scan_number(s, 1, 12);
-        scan_required(s, '.');
-        change.week = scan_number(s, 1, 5);
-        scan_required(s, '.');
-        change.day = scan_number(s, 0, 6);
-    } else if (scan_optional(s, 'J')) {
+        change.month = scan_number(scanner, 1, 12);
+        scan_required(scanner, '.');
+        change.week = scan_number(scanner, 1, 5);
+        scan_required(scanner, '.');
+        change.day = scan_number(scanner, 0, 6);
+    } else if (scan_optional(scanner, 'J')) {
         change.form = DATE_WITHOUT_LEAP_DAY;
-        change.day = scan_number(s, 1, 365);
+        change.day = scan_number(scanner, 1, 365);
     } else {
-        change.day = scan_number(s, 0, 365);
+        change.day = scan_number(scanner, 0, 365);
     }
 
-    change.time_s = scan_optional(s, '/') ? scan_clock(s) : 2 * HOUR_S;
+    change.time_s = scan_optional(scanner, '/') ? scan_clock(scanner) : 2 * HOUR_S;
     return change;
 }
 
-static bool at_end_of_field(const struct scanner *s)
+static bool at_end_of_field(const struct scanner *scanner)
 {
-    return s->rest.n == 0 || s->rest.p[0] == ',';
+    return scanner->rest.n == 0 || scanner->rest.p[0] == ',';
 }
 
 /* Parses "std offset [dst [offset] [,start,end]]". The offsets count west of UTC. */
 static bool parse_rule(struct str text, struct tz_rule *rule)
 {
-    struct scanner s = { .rest = text };
-    rule->standard.abbreviation = scan_abbreviation(&s);
-    rule->standard.offset_s = -scan_clock(&s);
-    if (at_end_of_field(&s))
-        return !s.failed;
+    struct scanner scanner = { .rest = text };
+    rule->standard.abbreviation = scan_abbreviation(&scanner);
+    rule->standard.offset_s = -scan_clock(&scanner);
+    if (at_end_of_field(&scanner))
+        return !scanner.failed;
 
     rule->daylight.dst = true;
-    rule->daylight.abbreviation = scan_abbreviation(&s);
+    rule->daylight.abbreviation = scan_abbreviation(&scanner);
     rule->daylight.offset_s =
-        at_end_of_field(&s) ? rule->standard.offset_s + HOUR_S : -scan_clock(&s);
+        at_end_of_field(&scanner) ? rule->standard.offset_s + HOUR_S : -scan_clock(&scanner);
 
     /* POSIX leaves the default dates open. The tz database uses those of the United States. */
-    if (s.rest.n == 0)
-        s.rest = STR(",M3.2.0,M11.1.0");
-    rule->daylight_start = scan_change(&s);
-    rule->daylight_end = scan_change(&s);
-    return !s.failed && s.rest.n == 0;
+    if (scanner.rest.n == 0)
+        scanner.rest = STR(",M3.2.0,M11.1.0");
+    rule->daylight_start = scan_change(&scanner);
+    rule->daylight_end = scan_change(&scanner);
+    return !scanner.failed && scanner.rest.n == 0;
 }
 
 /* Returns the Unix time of a change in the given year. */
@@ -226,26 +232,28 @@ static struct zone_offset rule_offset_at(const struct tz_rule *rule, int64_t uni
 
 /* ---- TZif data blocks ---- */
 
-static int64_t transition_time(const struct tables *t, size_t i)
+static int64_t transition_time(const struct tables *tables, size_t i)
 {
-    const uint8_t *p = t->transition_times + i * t->time_bytes;
-    return t->time_bytes == 8 ? (int64_t)get_be64(p) : (int32_t)get_be32(p);
+    const uint8_t *entry = tables->transition_times + i * tables->time_bytes;
+    return tables->time_bytes == 8 ? (int64_t)get_be64(entry) : (int32_t)get_be32(entry);
 }
 
-static struct zone_offset local_time_type(const struct tables *t, size_t i)
+static struct zone_offset local_time_type(const struct tables *tables, size_t i)
 {
-    const uint8_t *p = t->types + i * TYPE_BYTES;
-    return (struct zone_offset){ .offset_s = (int32_t)get_be32(p),
-                                 .dst = p[4] != 0,
-                                 .abbreviation = str_c(t->abbreviations.p + p[5]) };
+    const uint8_t *entry = tables->types + i * TYPE_BYTES;
+    return (struct zone_offset){ .offset_s = (int32_t)get_be32(entry),
+                                 .dst = entry[TYPE_DST_AT] != 0,
+                                 .abbreviation =
+                                     str_c(tables->abbreviations.p + entry[TYPE_ABBREVIATION_AT]) };
 }
 
 /* Locates the tables of the header and data block at the front of *rest, and consumes both. */
-static bool locate_tables(struct str *rest, size_t time_bytes, struct tables *t)
+static bool locate_tables(struct str *rest, size_t time_bytes, struct tables *tables)
 {
     if (rest->n < HEADER_BYTES || !str_starts(*rest, STR("TZif")))
         return false;
 
+    /* The header ends with six 32-bit counts (RFC 8536, section 3.1). */
     const uint8_t *header = (const uint8_t *)rest->p;
     uint64_t indicators = (uint64_t)get_be32(header + 20) + get_be32(header + 24);
     uint64_t leap_seconds = get_be32(header + 28);
@@ -260,7 +268,7 @@ static bool locate_tables(struct str *rest, size_t time_bytes, struct tables *t)
     if (end > rest->n)
         return false;
 
-    *t = (struct tables){
+    *tables = (struct tables){
         .time_bytes = time_bytes,
         .transition_count = transitions,
         .type_count = types,
@@ -274,44 +282,45 @@ static bool locate_tables(struct str *rest, size_t time_bytes, struct tables *t)
 }
 
 /* Checks what lookups rely on: indexes in range, bounded offsets and ascending times. */
-static bool tables_valid(const struct tables *t)
+static bool tables_valid(const struct tables *tables)
 {
-    if (t->type_count == 0 || !str_ends(t->abbreviations, STR("\0")))
+    if (tables->type_count == 0 || !str_ends(tables->abbreviations, STR("\0")))
         return false;
 
-    for (size_t i = 0; i < t->type_count; i++) {
-        const uint8_t *type = t->types + i * TYPE_BYTES;
+    for (size_t i = 0; i < tables->type_count; i++) {
+        const uint8_t *type = tables->types + i * TYPE_BYTES;
         int32_t offset_s = (int32_t)get_be32(type);
-        if (type[5] >= t->abbreviations.n || offset_s > OFFSET_HOURS_MAX * HOUR_S ||
-            offset_s < -OFFSET_HOURS_MAX * HOUR_S)
+        if (type[TYPE_ABBREVIATION_AT] >= tables->abbreviations.n ||
+            offset_s > OFFSET_HOURS_MAX * HOUR_S || offset_s < -OFFSET_HOURS_MAX * HOUR_S)
             return false;
     }
 
-    for (size_t i = 0; i < t->transition_count; i++) {
-        if (t->transition_types[i] >= t->type_count ||
-            (i > 0 && transition_time(t, i) <= transition_time(t, i - 1)))
+    for (size_t i = 0; i < tables->transition_count; i++) {
+        if (tables->transition_types[i] >= tables->type_count ||
+            (i > 0 && transition_time(tables, i) <= transition_time(tables, i - 1)))
             return false;
     }
     return true;
 }
 
 /* Fills in the tables and the rule. A missing or malformed footer leaves the zone without a rule. */
-static bool parse_file(struct str file, struct zone *z)
+static bool parse_file(struct str file, struct zone *zone)
 {
     struct str rest = file;
-    if (!locate_tables(&rest, 4, &z->tables))
+    if (!locate_tables(&rest, 4, &zone->tables))
         return false;
 
+    /* The version follows "TZif". Later versions add a block with 64-bit times, and the footer. */
     bool is_version_1 = file.p[4] == '\0';
     if (!is_version_1) {
-        if (!locate_tables(&rest, 8, &z->tables))
+        if (!locate_tables(&rest, 8, &zone->tables))
             return false;
 
         size_t length = str_find_byte(str_from(rest, 1), '\n');
-        z->has_rule = str_starts(rest, STR("\n")) && length != STR_NPOS &&
-                      parse_rule(str_sub(rest, 1, length), &z->rule);
+        zone->has_rule = str_starts(rest, STR("\n")) && length != STR_NPOS &&
+                         parse_rule(str_sub(rest, 1, length), &zone->rule);
     }
-    return tables_valid(&z->tables);
+    return tables_valid(&zone->tables);
 }
 
 /* ---- Loading and ownership ---- */
@@ -319,16 +328,16 @@ static bool parse_file(struct str file, struct zone *z)
 struct zone *zone_parse(struct str name, struct str tzif, struct err *err)
 {
     if (tzif.n >= HEADER_BYTES && tzif.n <= ZONE_BYTES_MAX) {
-        struct zone *z = mem_alloc(sizeof *z + tzif.n + name.n + 1);
-        atomic_init(&z->references, 1);
-        memcpy(z->storage, tzif.p, tzif.n);
+        struct zone *zone = mem_alloc(sizeof *zone + tzif.n + name.n + 1);
+        refcount_init(&zone->refs);
+        memcpy(zone->storage, tzif.p, tzif.n);
         if (name.n > 0)
-            memcpy(z->storage + tzif.n, name.p, name.n);
-        z->name = str_of(z->storage + tzif.n, name.n);
+            memcpy(zone->storage + tzif.n, name.p, name.n);
+        zone->name = str_of(zone->storage + tzif.n, name.n);
 
-        if (parse_file(str_of(z->storage, tzif.n), z))
-            return z;
-        mem_free(z);
+        if (parse_file(str_of(zone->storage, tzif.n), zone))
+            return zone;
+        mem_free(zone);
     }
     err_set(err, ERR_CORRUPT, "malformed time zone information");
     return NULL;
@@ -339,18 +348,18 @@ static struct zone *load_file(struct fs *fs, const char *directory, struct str f
                               struct str name, struct err *err)
 {
     struct buf path = { 0 }, contents = { 0 };
-    struct zone *z = NULL;
+    struct zone *zone = NULL;
     buf_c(&path, directory);
     buf_str(&path, file);
 
     if (fs_read_file(fs, buf_view(&path), ZONE_BYTES_MAX, &contents, err))
-        z = zone_parse(name, buf_view(&contents), err);
+        zone = zone_parse(name, buf_view(&contents), err);
     else
         err_set(err, ERR_INVALID, "unknown time zone %.*s", STR_ARG(name));
 
     buf_deinit(&path);
     buf_deinit(&contents);
-    return z;
+    return zone;
 }
 
 struct zone *zone_load(struct fs *fs, struct str name, struct zone *local, struct err *err)
@@ -373,13 +382,13 @@ struct zone *zone_load_local(struct fs *fs, bool tz_set, struct str tz_env)
 {
     struct str source = STR(LOCAL_ZONE_PATH);
     if (tz_set)
-        source = str_from(tz_env, str_starts(tz_env, STR(":")));
+        source = str_starts(tz_env, STR(":")) ? str_from(tz_env, 1) : tz_env;
 
     struct err ignored;
     struct str name = str_eq(source, STR(LOCAL_ZONE_PATH)) ? STR("Local") : source;
-    struct zone *z = str_starts(source, STR("/")) ? load_file(fs, "", source, name, &ignored)
-                                                  : zone_load(fs, source, NULL, &ignored);
-    return z ? z : &utc;
+    struct zone *zone = str_starts(source, STR("/")) ? load_file(fs, "", source, name, &ignored)
+                                                     : zone_load(fs, source, NULL, &ignored);
+    return zone ? zone : &utc;
 }
 
 struct zone *zone_utc(void)
@@ -387,65 +396,66 @@ struct zone *zone_utc(void)
     return &utc;
 }
 
-struct zone *zone_retain(struct zone *z)
+struct zone *zone_retain(struct zone *zone)
 {
-    if (z != NULL && z != &utc)
-        atomic_fetch_add(&z->references, 1);
-    return z;
+    if (zone != NULL && zone != &utc)
+        refcount_retain(&zone->refs);
+    return zone;
 }
 
-void zone_release(struct zone *z)
+void zone_release(struct zone *zone)
 {
-    if (z != NULL && z != &utc && atomic_fetch_sub(&z->references, 1) == 1)
-        mem_free(z);
+    if (zone != NULL && zone != &utc && refcount_release(&zone->refs))
+        mem_free(zone);
 }
 
 /* ---- Lookups ---- */
 
-struct str zone_name(const struct zone *z)
+struct str zone_name(const struct zone *zone)
 {
-    return z ? z->name : utc.name;
+    return zone ? zone->name : utc.name;
 }
 
-void zone_at(const struct zone *z, int64_t unix_s, struct zone_offset *out)
+void zone_at(const struct zone *zone, int64_t unix_s, struct zone_offset *out)
 {
-    z = z ? z : &utc;
-    const struct tables *t = &z->tables;
+    if (!zone)
+        zone = &utc;
+    const struct tables *tables = &zone->tables;
 
     /* Count the transitions up to and including unix_s. */
     size_t passed = 0;
-    for (size_t limit = t->transition_count; passed < limit;) {
+    for (size_t limit = tables->transition_count; passed < limit;) {
         size_t middle = (passed + limit) / 2;
-        if (transition_time(t, middle) <= unix_s)
+        if (transition_time(tables, middle) <= unix_s)
             passed = middle + 1;
         else
             limit = middle;
     }
 
     /* Type 0 applies before the first transition (RFC 8536, section 3.2). */
-    if (passed == t->transition_count && z->has_rule)
-        *out = rule_offset_at(&z->rule, unix_s);
+    if (passed == tables->transition_count && zone->has_rule)
+        *out = rule_offset_at(&zone->rule, unix_s);
     else
-        *out = local_time_type(t, passed > 0 ? t->transition_types[passed - 1] : 0);
+        *out = local_time_type(tables, passed > 0 ? tables->transition_types[passed - 1] : 0);
 }
 
-void zone_civil(const struct zone *z, struct wire_time t, struct civil *out)
+void zone_civil(const struct zone *zone, struct wire_time t, struct civil *out)
 {
     struct zone_offset offset;
-    zone_at(z, t.s, &offset);
+    zone_at(zone, t.s, &offset);
     civil_from_unix(t.s, t.ns, offset.offset_s, out);
 }
 
-struct wire_time zone_from_civil(const struct zone *z, const struct civil *c)
+struct wire_time zone_from_civil(const struct zone *zone, const struct civil *civil)
 {
     /* The offset depends on the result. Starting from zero, the first round comes within a few
      * hours of the result, and the second corrects for a transition in those hours. */
-    struct civil local = *c;
+    struct civil local = *civil;
     local.offset_s = 0;
     for (int round = 0; round < 2; round++) {
         struct zone_offset offset;
-        zone_at(z, civil_to_unix(&local), &offset);
+        zone_at(zone, civil_to_unix(&local), &offset);
         local.offset_s = offset.offset_s;
     }
-    return wire_time_add_ns((struct wire_time){ civil_to_unix(&local), 0 }, c->ns);
+    return wire_time_add_ns((struct wire_time){ civil_to_unix(&local), 0 }, civil->ns);
 }

@@ -44,21 +44,21 @@ struct zone *zone_load_local(struct fs *fs, bool tz_set, struct str tz_env);
 struct zone *zone_utc(void);
 
 /* Add and drop a reference. Both accept NULL. */
-struct zone *zone_retain(struct zone *z);
-void zone_release(struct zone *z);
+struct zone *zone_retain(struct zone *zone);
+void zone_release(struct zone *zone);
 
 /* Returns the name, which is valid as long as the zone. */
-struct str zone_name(const struct zone *z);
+struct str zone_name(const struct zone *zone);
 
 /* Looks up the offset that applies at a Unix time in seconds. */
-void zone_at(const struct zone *z, int64_t unix_s, struct zone_offset *out);
+void zone_at(const struct zone *zone, int64_t unix_s, struct zone_offset *out);
 
 /* Converts an instant to the date and time of day in the zone. */
-void zone_civil(const struct zone *z, struct wire_time t, struct civil *out);
+void zone_civil(const struct zone *zone, struct wire_time t, struct civil *out);
 
-/* Converts a date and time of day in the zone to an instant. Ignores c->offset_s and carries fields
+/* Converts a date and time of day in the zone to an instant. Ignores civil->offset_s and carries fields
  * that are out of range. A time that a transition skips or repeats is interpreted with one of the
  * two adjacent offsets. */
-struct wire_time zone_from_civil(const struct zone *z, const struct civil *c);
+struct wire_time zone_from_civil(const struct zone *zone, const struct civil *civil);
 
 #endif

@@ -204,13 +204,13 @@ static void append_exemplars(struct scrape_appender *scrape, series_ref ref, int
     size_t count = 0, rejected = 0;
     struct err ignored;
     for (bool more = parser->has_exemplar; more; more = expfmt_next_exemplar(parser)) {
-        if (is_native_histogram && !parser->exemplar_has_t)
+        if (is_native_histogram && !parser->exemplar.has_t)
             continue;
         MEM_RESERVE(scrape->exemplars, scrape->exemplars_capacity, count + 1);
         struct exemplar *exemplar = &scrape->exemplars[count];
-        *exemplar = (struct exemplar){ .value = parser->exemplar_value,
-                                       .t = parser->exemplar_has_t ? parser->exemplar_t : t,
-                                       .has_t = parser->exemplar_has_t };
+        *exemplar = (struct exemplar){ .value = parser->exemplar.value,
+                                       .t = parser->exemplar.has_t ? parser->exemplar.t : t,
+                                       .has_t = parser->exemplar.has_t };
         if (expfmt_exemplar(parser, &scrape->memory, &exemplar->labels, &ignored))
             count++;
     }

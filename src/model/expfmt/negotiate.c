@@ -39,15 +39,15 @@ static const struct format_entry {
 
 struct range {
     struct str type, version, escaping;
-    double q;
+    double quality;
 };
 
 static struct range read_range(struct str text)
 {
-    struct range r = { .version = STR_EMPTY, .escaping = STR_EMPTY, .q = 1 };
+    struct range range = { .version = STR_EMPTY, .escaping = STR_EMPTY, .quality = 1 };
     struct str part;
     (void)str_split(&text, ';', &part);
-    r.type = str_trim(part);
+    range.type = str_trim(part);
 
     while (str_split(&text, ';', &part)) {
         struct str name, value = part;
@@ -55,52 +55,52 @@ static struct range read_range(struct str text)
         name = str_trim(name);
         value = str_trim_set(str_trim(value), STR("\""));
         if (str_eq_nocase(name, STR("version")) || str_eq_nocase(name, STR("encoding")))
-            r.version = value;
+            range.version = value;
         else if (str_eq_nocase(name, STR("escaping")))
-            r.escaping = value;
-        else if (str_eq_nocase(name, STR("q")) && !num_parse_f64(value, &r.q, NULL))
-            r.q = 1;
+            range.escaping = value;
+        else if (str_eq_nocase(name, STR("q")) && !num_parse_f64(value, &range.quality, NULL))
+            range.quality = 1;
     }
-    return r;
+    return range;
 }
 
 /* Parses at most RANGES_MAX ranges and sorts them stably by descending q. Returns their number. */
-static size_t read_ranges(struct str accept, struct range v[RANGES_MAX])
+static size_t read_ranges(struct str accept, struct range ranges[RANGES_MAX])
 {
     struct str part;
-    size_t n = 0;
-    while (n < RANGES_MAX && str_split(&accept, ',', &part)) {
-        struct range r = read_range(part);
-        size_t at = n++;
-        for (; at > 0 && v[at - 1].q < r.q; at--)
-            v[at] = v[at - 1];
-        v[at] = r;
+    size_t count = 0;
+    while (count < RANGES_MAX && str_split(&accept, ',', &part)) {
+        struct range range = read_range(part);
+        size_t at = count++;
+        for (; at > 0 && ranges[at - 1].quality < range.quality; at--)
+            ranges[at] = ranges[at - 1];
+        ranges[at] = range;
     }
-    return n;
+    return count;
 }
 
-static bool range_matches(const struct range *r, enum expfmt_format format)
+static bool range_matches(const struct range *range, enum expfmt_format format)
 {
-    return str_eq_nocase(r->type, formats[format].type) &&
-           (str_eq(r->version, formats[format].version) ||
-            (r->version.n == 0 && format == EXPFMT_TEXT_0_0_4));
+    return str_eq_nocase(range->type, formats[format].type) &&
+           (str_eq(range->version, formats[format].version) ||
+            (range->version.n == 0 && format == EXPFMT_TEXT_0_0_4));
 }
 
 /* Selects one of the formats in the bit mask `allowed`, or the text format if none matches. */
 static struct expfmt_choice choose_format(struct str accept, unsigned allowed)
 {
     struct range ranges[RANGES_MAX];
-    size_t n = read_ranges(accept, ranges);
+    size_t count = read_ranges(accept, ranges);
     enum expfmt_escaping escaping = EXPFMT_UNDERSCORES;
 
-    for (size_t i = 0; i < n; i++) {
-        for (size_t e = 0; e < EXPFMT_ESCAPINGS; e++)
-            if (str_eq(ranges[i].escaping, escaping_names[e]))
-                escaping = (enum expfmt_escaping)e;
-        for (size_t f = 0; f < ARRAY_LEN(formats); f++)
-            if ((allowed & 1u << f) && range_matches(&ranges[i], (enum expfmt_format)f))
-                return (struct expfmt_choice){ (enum expfmt_format)f, escaping,
-                                               formats[f].content_types[escaping] };
+    for (size_t i = 0; i < count; i++) {
+        for (size_t scheme = 0; scheme < EXPFMT_ESCAPINGS; scheme++)
+            if (str_eq(ranges[i].escaping, escaping_names[scheme]))
+                escaping = (enum expfmt_escaping)scheme;
+        for (size_t format = 0; format < ARRAY_LEN(formats); format++)
+            if ((allowed & (1u << format)) && range_matches(&ranges[i], (enum expfmt_format)format))
+                return (struct expfmt_choice){ (enum expfmt_format)format, escaping,
+                                               formats[format].content_types[escaping] };
     }
 
     return (struct expfmt_choice){ EXPFMT_TEXT_0_0_4, escaping,

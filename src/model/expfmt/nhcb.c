@@ -29,51 +29,53 @@ struct expfmt_nhcb {
     bool keep_classic;
     enum nhcb_state state;
     struct classic histogram;
-    struct arena memory;  /* Holds the current histogram until it has been returned. */
-    struct arena line;    /* Holds the labels of one series. */
-    struct labels labels; /* The labels of the histogram. */
-    struct buf type_of;   /* The family of the last TYPE line. */
-    struct buf family;    /* The family of the histogram. */
-    uint64_t hash;        /* The hash of its labels, without __name__ and le. */
-    bool has_t;           /* The timestamp of its last series. */
+    struct arena memory;     /* Holds the current histogram until it has been returned. */
+    struct arena line;       /* Holds the labels of one series. */
+    struct labels labels;    /* The labels of the histogram. */
+    struct buf typed_family; /* The family of the last TYPE line. */
+    struct buf family;       /* The family of the histogram. */
+    uint64_t hash;           /* The hash of its labels, without __name__ and le. */
+    bool has_t;              /* The timestamp of its last series. */
     int64_t t;
     struct buf series;
     struct gathered_exemplar *exemplars;
-    size_t exemplars_n, exemplars_capacity, exemplar_at;
+    size_t exemplars_count, exemplars_capacity, next_exemplar;
     struct expfmt_parser held; /* The saved entry that ended the histogram. */
     enum expfmt_entry held_entry;
 };
 
-void nhcb_free(struct expfmt_nhcb *n)
+void nhcb_free(struct expfmt_nhcb *nhcb)
 {
-    if (!n)
+    if (!nhcb)
         return;
-    classic_deinit(&n->histogram);
-    arena_deinit(&n->memory);
-    arena_deinit(&n->line);
-    buf_deinit(&n->type_of);
-    buf_deinit(&n->family);
-    buf_deinit(&n->series);
-    mem_free(n->exemplars);
-    mem_free(n);
+    classic_deinit(&nhcb->histogram);
+    arena_deinit(&nhcb->memory);
+    arena_deinit(&nhcb->line);
+    buf_deinit(&nhcb->typed_family);
+    buf_deinit(&nhcb->family);
+    buf_deinit(&nhcb->series);
+    mem_free(nhcb->exemplars);
+    mem_free(nhcb);
 }
 
-void expfmt_parser_nhcb(struct expfmt_parser *p, bool keep_classic)
+void expfmt_parser_nhcb(struct expfmt_parser *parser, bool keep_classic)
 {
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF) {
-        proto_nhcb(p);
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF) {
+        expfmt_proto_enable_nhcb(parser);
         return;
     }
-    p->nhcb = MEM_NEW(struct expfmt_nhcb);
-    p->nhcb->keep_classic = keep_classic;
-    arena_init(&p->nhcb->memory, ARENA_NO_LIMIT);
-    arena_init(&p->nhcb->line, ARENA_NO_LIMIT);
+    parser->nhcb = MEM_NEW(struct expfmt_nhcb);
+    parser->nhcb->keep_classic = keep_classic;
+    arena_init(&parser->nhcb->memory, ARENA_NO_LIMIT);
+    arena_init(&parser->nhcb->line, ARENA_NO_LIMIT);
 }
 
 /* ---- classifying series ---- */
 
 enum part { PART_NONE, PART_BUCKET, PART_SUM, PART_COUNT };
 
+/* Returns which series of a classic histogram a name is, and sets *family to the name without
+ * that suffix. */
 static enum part part_of(struct str name, struct str *family)
 {
     static const struct {
@@ -92,156 +94,160 @@ static enum part part_of(struct str name, struct str *family)
     return PART_NONE;
 }
 
-static uint64_t hash_labels(struct labels ls)
+static uint64_t hash_labels(struct labels labels)
 {
-    uint64_t h = 0;
-    for (size_t i = 0; i < ls.n; i++) {
-        if (!str_eq(ls.v[i].name, STR("__name__")) && !str_eq(ls.v[i].name, STR("le")))
-            h = str_hash(ls.v[i].value, str_hash(ls.v[i].name, h));
+    uint64_t hash = 0;
+    for (size_t i = 0; i < labels.n; i++) {
+        if (!str_eq(labels.v[i].name, STR("__name__")) && !str_eq(labels.v[i].name, STR("le")))
+            hash = str_hash(labels.v[i].value, str_hash(labels.v[i].name, hash));
     }
-    return h;
+    return hash;
 }
 
-static bool is_same_histogram(const struct expfmt_parser *p, struct labels ls)
+static bool is_same_histogram(const struct expfmt_parser *parser, struct labels labels)
 {
     struct str family;
-    part_of(labels_get(ls, STR("__name__")), &family);
-    return str_eq(family, buf_view(&p->nhcb->family)) && hash_labels(ls) == p->nhcb->hash;
+    part_of(labels_get(labels, STR("__name__")), &family);
+    return str_eq(family, buf_view(&parser->nhcb->family)) &&
+           hash_labels(labels) == parser->nhcb->hash;
 }
 
 /* ---- gathering ---- */
 
-static void gather_exemplars(struct expfmt_parser *p)
+static void gather_exemplars(struct expfmt_parser *parser)
 {
-    struct expfmt_nhcb *n = p->nhcb;
+    struct expfmt_nhcb *nhcb = parser->nhcb;
     struct err ignored;
-    struct labels ls;
-    if (!p->has_exemplar || !expfmt_exemplar(p, &n->memory, &ls, &ignored))
+    struct labels labels;
+    if (!parser->has_exemplar || !expfmt_exemplar(parser, &nhcb->memory, &labels, &ignored))
         return;
-    MEM_RESERVE(n->exemplars, n->exemplars_capacity, n->exemplars_n + 1);
-    n->exemplars[n->exemplars_n++] =
-        (struct gathered_exemplar){ ls, p->exemplar_value, p->exemplar_has_t, p->exemplar_t };
+    MEM_RESERVE(nhcb->exemplars, nhcb->exemplars_capacity, nhcb->exemplars_count + 1);
+    nhcb->exemplars[nhcb->exemplars_count++] =
+        (struct gathered_exemplar){ labels, parser->exemplar.value, parser->exemplar.has_t,
+                                    parser->exemplar.t };
 }
 
 /* Starts a new histogram with the labels of its first series. */
-static void begin_histogram(struct expfmt_nhcb *n, struct str family, struct labels ls)
+static void begin_histogram(struct expfmt_nhcb *nhcb, struct str family, struct labels labels)
 {
-    struct label *v;
-    size_t k = 0;
+    struct label *items;
+    size_t count = 0;
 
-    arena_reset(&n->memory);
-    classic_reset(&n->histogram);
-    n->exemplars_n = 0;
-    buf_reset(&n->family);
-    buf_str(&n->family, family);
-    n->hash = hash_labels(ls);
+    arena_reset(&nhcb->memory);
+    classic_reset(&nhcb->histogram);
+    nhcb->exemplars_count = 0;
+    buf_reset(&nhcb->family);
+    buf_str(&nhcb->family, family);
+    nhcb->hash = hash_labels(labels);
 
-    v = arena_alloc_array(&n->memory, ls.n, sizeof *v);
-    for (size_t i = 0; i < ls.n; i++) {
-        bool is_name = str_eq(ls.v[i].name, STR("__name__"));
-        if (!str_eq(ls.v[i].name, STR("le")))
-            v[k++] = (struct label){ arena_str(&n->memory, ls.v[i].name),
-                                     arena_str(&n->memory, is_name ? family : ls.v[i].value) };
+    items = arena_alloc_array(&nhcb->memory, labels.n, sizeof *items);
+    for (size_t i = 0; i < labels.n; i++) {
+        bool is_name = str_eq(labels.v[i].name, STR("__name__"));
+        if (!str_eq(labels.v[i].name, STR("le")))
+            items[count++] =
+                (struct label){ arena_str(&nhcb->memory, labels.v[i].name),
+                                arena_str(&nhcb->memory, is_name ? family : labels.v[i].value) };
     }
 
-    n->labels = (struct labels){ v, k };
-    n->state = GATHERING;
+    nhcb->labels = (struct labels){ items, count };
+    nhcb->state = GATHERING;
 }
 
 /* Adds the current series to the histogram. Returns false if it is not part of a classic histogram.
  */
-static bool gather_series(struct expfmt_parser *p, struct labels ls)
+static bool gather_series(struct expfmt_parser *parser, struct labels labels)
 {
-    struct expfmt_nhcb *n = p->nhcb;
+    struct expfmt_nhcb *nhcb = parser->nhcb;
     struct str family;
     double le = 0;
-    enum part part = part_of(labels_get(ls, STR("__name__")), &family);
+    enum part part = part_of(labels_get(labels, STR("__name__")), &family);
 
-    if (p->type != EXPFMT_TYPE_HISTOGRAM || part == PART_NONE ||
-        !str_eq(family, buf_view(&n->type_of)))
+    if (parser->type != EXPFMT_TYPE_HISTOGRAM || part == PART_NONE ||
+        !str_eq(family, buf_view(&nhcb->typed_family)))
         return false;
-    if (part == PART_BUCKET && (!num_parse_f64(labels_get(ls, STR("le")), &le, NULL) || isnan(le)))
+    if (part == PART_BUCKET &&
+        (!num_parse_f64(labels_get(labels, STR("le")), &le, NULL) || isnan(le)))
         return false;
 
-    if (n->state != GATHERING)
-        begin_histogram(n, family, ls);
-    gather_exemplars(p);
-    n->has_t = p->has_t;
-    n->t = p->t;
+    if (nhcb->state != GATHERING)
+        begin_histogram(nhcb, family, labels);
+    gather_exemplars(parser);
+    nhcb->has_t = parser->has_t;
+    nhcb->t = parser->t;
 
     if (part == PART_BUCKET)
-        classic_bucket(&n->histogram, le, p->value);
+        classic_add_bucket(&nhcb->histogram, le, parser->value);
     else if (part == PART_COUNT)
-        classic_count(&n->histogram, p->value);
+        classic_set_count(&nhcb->histogram, parser->value);
     else
-        n->histogram.sum = p->value;
+        nhcb->histogram.sum = parser->value;
     return true;
 }
 
 /* Saves the current entry and replaces it with the collected histogram. Returns false if there is
  * no histogram or it is invalid. */
-static bool emit_histogram(struct expfmt_parser *p, enum expfmt_entry *entry)
+static bool emit_histogram(struct expfmt_parser *parser, enum expfmt_entry *entry)
 {
-    struct expfmt_nhcb *n = p->nhcb;
+    struct expfmt_nhcb *nhcb = parser->nhcb;
     const struct int_histogram *h;
     const struct float_histogram *fh;
     struct err ignored;
 
-    if (n->state != GATHERING)
+    if (nhcb->state != GATHERING)
         return false;
-    n->state = PLAIN;
-    if (!classic_convert(&n->histogram, &n->memory, &h, &fh) ||
+    nhcb->state = PLAIN;
+    if (!classic_convert(&nhcb->histogram, &nhcb->memory, &h, &fh) ||
         !(h ? int_histogram_check(h, &ignored) : float_histogram_check(fh, &ignored)))
         return false;
 
-    n->state = EMITTING;
-    n->held = *p;
-    n->held_entry = *entry;
+    nhcb->state = EMITTING;
+    nhcb->held = *parser;
+    nhcb->held_entry = *entry;
 
-    buf_reset(&n->series);
+    buf_reset(&nhcb->series);
 
     /* No real series starts with this byte, so the cache keys cannot collide. */
-    buf_byte(&n->series, '\xff');
-    labels_write_prometheus(&n->series, n->labels);
-    p->series = buf_view(&n->series);
-    p->h = h;
-    p->fh = fh;
-    p->value = 0;
-    p->has_t = n->has_t;
-    p->t = n->t;
+    buf_byte(&nhcb->series, '\xff');
+    labels_write_prometheus(&nhcb->series, nhcb->labels);
+    parser->series = buf_view(&nhcb->series);
+    parser->h = h;
+    parser->fh = fh;
+    parser->value = 0;
+    parser->has_t = nhcb->has_t;
+    parser->t = nhcb->t;
 
-    p->has_exemplar = false;
-    n->exemplar_at = 0;
-    nhcb_next_exemplar(p);
+    parser->has_exemplar = false;
+    nhcb->next_exemplar = 0;
+    nhcb_next_exemplar(parser);
     *entry = EXPFMT_HISTOGRAM;
     return true;
 }
 
-bool nhcb_is_emitting(const struct expfmt_parser *p)
+bool nhcb_is_emitting(const struct expfmt_parser *parser)
 {
-    return p->nhcb && p->nhcb->state == EMITTING;
+    return parser->nhcb && parser->nhcb->state == EMITTING;
 }
 
-struct labels nhcb_labels(const struct expfmt_parser *p)
+struct labels nhcb_labels(const struct expfmt_parser *parser)
 {
-    return p->nhcb->labels;
+    return parser->nhcb->labels;
 }
 
-struct labels nhcb_exemplar(const struct expfmt_parser *p)
+struct labels nhcb_exemplar(const struct expfmt_parser *parser)
 {
-    return p->nhcb->exemplars[p->nhcb->exemplar_at - 1].labels;
+    return parser->nhcb->exemplars[parser->nhcb->next_exemplar - 1].labels;
 }
 
-bool nhcb_next_exemplar(struct expfmt_parser *p)
+bool nhcb_next_exemplar(struct expfmt_parser *parser)
 {
-    struct expfmt_nhcb *n = p->nhcb;
-    p->has_exemplar = n->exemplar_at < n->exemplars_n;
-    if (!p->has_exemplar)
+    struct expfmt_nhcb *nhcb = parser->nhcb;
+    parser->has_exemplar = nhcb->next_exemplar < nhcb->exemplars_count;
+    if (!parser->has_exemplar)
         return false;
-    const struct gathered_exemplar *e = &n->exemplars[n->exemplar_at++];
-    p->exemplar_value = e->value;
-    p->exemplar_has_t = e->has_t;
-    p->exemplar_t = e->t;
+    const struct gathered_exemplar *exemplar = &nhcb->exemplars[nhcb->next_exemplar++];
+    parser->exemplar.value = exemplar->value;
+    parser->exemplar.has_t = exemplar->has_t;
+    parser->exemplar.t = exemplar->t;
     return true;
 }
 
@@ -249,46 +255,47 @@ bool nhcb_next_exemplar(struct expfmt_parser *p)
 
 /* Handles a series, which may continue a histogram, end one or be unrelated. Sets *visible if
  * *entry must be returned to the caller. */
-static bool process_series(struct expfmt_parser *p, enum expfmt_entry *entry, bool *visible,
+static bool process_series(struct expfmt_parser *parser, enum expfmt_entry *entry, bool *visible,
                            struct err *err)
 {
-    struct expfmt_nhcb *n = p->nhcb;
-    struct labels ls;
+    struct expfmt_nhcb *nhcb = parser->nhcb;
+    struct labels labels;
     bool duplicate;
-    arena_reset(&n->line);
-    if (!expfmt_labels(p, &n->line, &ls, &duplicate, err))
+    arena_reset(&nhcb->line);
+    if (!expfmt_labels(parser, &nhcb->line, &labels, &duplicate, err))
         return false;
 
-    *visible = n->state == GATHERING && !is_same_histogram(p, ls) && emit_histogram(p, entry);
+    *visible = nhcb->state == GATHERING && !is_same_histogram(parser, labels) &&
+               emit_histogram(parser, entry);
     if (!*visible)
-        *visible = !gather_series(p, ls) || n->keep_classic;
+        *visible = !gather_series(parser, labels) || nhcb->keep_classic;
     return true;
 }
 
-bool nhcb_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
+bool nhcb_next(struct expfmt_parser *parser, enum expfmt_entry *entry, struct err *err)
 {
-    struct expfmt_nhcb *n = p->nhcb;
+    struct expfmt_nhcb *nhcb = parser->nhcb;
     for (bool visible = false; !visible;) {
-        if (n->state == EMITTING) {
-            *p = n->held;
-            *entry = n->held_entry;
-            n->state = PLAIN;
-        } else if (!expfmt_next_plain(p, entry, err)) {
+        if (nhcb->state == EMITTING) {
+            *parser = nhcb->held;
+            *entry = nhcb->held_entry;
+            nhcb->state = PLAIN;
+        } else if (!expfmt_next_plain(parser, entry, err)) {
             return false;
         }
 
         if (*entry == EXPFMT_SERIES) {
-            if (!process_series(p, entry, &visible, err))
+            if (!process_series(parser, entry, &visible, err))
                 return false;
             continue;
         }
 
         visible = true;
-        if (emit_histogram(p, entry))
+        if (emit_histogram(parser, entry))
             return true;
         if (*entry == EXPFMT_TYPE) {
-            buf_reset(&n->type_of);
-            buf_str(&n->type_of, p->family);
+            buf_reset(&nhcb->typed_family);
+            buf_str(&nhcb->typed_family, parser->family);
         }
     }
     return true;

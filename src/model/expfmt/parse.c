@@ -20,6 +20,8 @@
 #define DIGIT  (CLASS_NAME | CLASS_LABEL)
 #define COLON  (CLASS_NAME_START | CLASS_NAME)
 
+#define QUOTED_BYTES_MAX 128 /* An error message quotes at most this much input. */
+
 const uint8_t expfmt_class[256] = {
     ['a' ... 'z'] = LETTER, ['A' ... 'Z'] = LETTER, ['_'] = LETTER,
     ['0' ... '9'] = DIGIT,  [':'] = COLON,
@@ -43,74 +45,75 @@ struct str expfmt_type_text(enum expfmt_type t)
 
 /* ---- initialization ---- */
 
-void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax, struct str text)
+void expfmt_parser_init(struct expfmt_parser *parser, enum expfmt_syntax syntax, struct str text)
 {
-    struct expfmt_parser keep = *p;
-    proto_free(keep.proto);
-    nhcb_free(keep.nhcb);
-    buf_reset(&keep.scratch);
-    *p = (struct expfmt_parser){
+    struct expfmt_parser previous = *parser;
+    expfmt_proto_free(previous.proto);
+    nhcb_free(previous.nhcb);
+    buf_reset(&previous.scratch);
+    *parser = (struct expfmt_parser){
         .syntax = syntax,
         .text = text,
-        .spans = keep.spans,
-        .spans_capacity = keep.spans_capacity,
-        .scratch = keep.scratch,
+        .spans = previous.spans,
+        .spans_capacity = previous.spans_capacity,
+        .scratch = previous.scratch,
     };
 }
 
-void expfmt_parser_deinit(struct expfmt_parser *p)
+void expfmt_parser_deinit(struct expfmt_parser *parser)
 {
-    proto_free(p->proto);
-    nhcb_free(p->nhcb);
-    mem_free(p->spans);
-    buf_deinit(&p->scratch);
-    *p = (struct expfmt_parser){ 0 };
+    expfmt_proto_free(parser->proto);
+    nhcb_free(parser->nhcb);
+    mem_free(parser->spans);
+    buf_deinit(&parser->scratch);
+    *parser = (struct expfmt_parser){ 0 };
 }
 
-void expfmt_parser_native(struct expfmt_parser *p, bool native, bool keep_classic)
+void expfmt_parser_native(struct expfmt_parser *parser, bool native, bool keep_classic)
 {
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
-        proto_native(p, native, keep_classic);
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF)
+        expfmt_proto_set_native(parser, native, keep_classic);
 }
 
 /* ---- errors and tokens ---- */
 
-static struct go_quoted quote_line(const struct expfmt_parser *p, size_t from, size_t to)
+static struct go_quoted quote_line(const struct expfmt_parser *parser, size_t from, size_t to)
 {
-    return go_quoted(str_sub(str_sub(p->text, 0, to), from, 128));
+    return go_quoted(str_sub(str_sub(parser->text, 0, to), from, QUOTED_BYTES_MAX));
 }
 
-bool expfmt_fail_in(const struct expfmt_parser *p, struct err *err, size_t line_start)
+bool expfmt_fail_in(const struct expfmt_parser *parser, struct err *err, size_t line_start)
 {
     return err_set(err, ERR_INVALID, "%s while parsing: %s", err->text,
-                   quote_line(p, line_start, p->at).text);
+                   quote_line(parser, line_start, parser->at).text);
 }
 
-bool expfmt_fail(const struct expfmt_parser *p, struct err *err, size_t line_start,
+bool expfmt_fail(const struct expfmt_parser *parser, struct err *err, size_t line_start,
                  const char *what)
 {
-    bool ended = p->at >= p->text.n; /* The end of the text is reported as a newline. */
-    size_t end = ended ? p->text.n : p->at + 1;
-    char c = ended ? '\n' : p->text.p[p->at];
+    bool ended = parser->at >= parser->text.n; /* The end of the text is reported as a newline. */
+    size_t end = ended ? parser->text.n : parser->at + 1;
+    char c = ended ? '\n' : parser->text.p[parser->at];
     return err_set(err, ERR_INVALID, "%s, got %s (\"INVALID\") while parsing: %s", what,
-                   go_quoted(str_of(&c, 1)).text, quote_line(p, line_start, end).text);
+                   go_quoted(str_of(&c, 1)).text, quote_line(parser, line_start, end).text);
 }
 
-static void push_span(struct expfmt_parser *p, size_t from, size_t n, bool escaped, size_t base)
+static void push_span(struct expfmt_parser *parser, size_t from, size_t length, bool escaped,
+                      size_t base)
 {
-    MEM_RESERVE(p->spans, p->spans_capacity, p->spans_count + 1);
-    p->spans[p->spans_count++] = (struct expfmt_span){ .at = u32_from_size(from - base),
-                                                       .n = u32_from_size(n),
-                                                       .escaped = escaped };
+    MEM_RESERVE(parser->spans, parser->spans_capacity, parser->spans_count + 1);
+    parser->spans[parser->spans_count++] = (struct expfmt_span){ .at = u32_from_size(from - base),
+                                                                 .n = u32_from_size(length),
+                                                                 .escaped = escaped };
 }
 
-/* Appends s with \\ and \n decoded, and also \" if `quote` is set. Other backslashes are kept. */
-static void unescape(struct buf *out, struct str s, bool quote)
+/* Appends text with \\ and \n decoded, and also \" if `quote` is set. Other backslashes are kept. */
+static void unescape(struct buf *out, struct str text, bool quote)
 {
-    for (size_t i = 0; i < s.n; i++) {
-        char c = s.p[i];
-        if (c == '\\' && i + 1 < s.n) {
-            char next = s.p[i + 1];
+    for (size_t i = 0; i < text.n; i++) {
+        char c = text.p[i];
+        if (c == '\\' && i + 1 < text.n) {
+            char next = text.p[i + 1];
             if (next == 'n' || next == '\\' || (next == '"' && quote)) {
                 buf_byte(out, next == 'n' ? '\n' : next);
                 i++;
@@ -121,13 +124,13 @@ static void unescape(struct buf *out, struct str s, bool quote)
     }
 }
 
-/* Advances *at past the quoted string at text[*at]. `newline` allows raw newlines in it. Returns
+/* Advances *at past the quoted string at text[*at]. `allow_newline` allows raw newlines in it. Returns
  * false if the string is unterminated, or if it is not valid UTF-8; in the second case *at is still
  * advanced. */
-static bool skip_quoted(struct str text, size_t *at, bool newline, bool *escaped)
+static bool skip_quoted(struct str text, size_t *at, bool allow_newline, bool *escaped)
 {
     size_t i = *at + 1, from = i;
-    uint8_t high = 0;
+    uint8_t all_bits = 0; /* The bitwise OR of the bytes. ASCII needs no validation. */
     *escaped = false;
 
     for (; i < text.n; i++) {
@@ -137,88 +140,90 @@ static bool skip_quoted(struct str text, size_t *at, bool newline, bool *escaped
         if (c == '\\') {
             *escaped = true;
             i++;
-            if (i < text.n && text.p[i] == '\n' && !newline)
+            if (i < text.n && text.p[i] == '\n' && !allow_newline)
                 return false;
-        } else if (c == '\n' && !newline) {
+        } else if (c == '\n' && !allow_newline) {
             return false;
         }
-        high |= (uint8_t)c;
+        all_bits |= (uint8_t)c;
     }
 
     if (i >= text.n)
         return false;
     *at = i + 1;
-    return high < 0x80 || utf8_valid(str_of(text.p + from, i - from));
+    return all_bits < 0x80 || utf8_valid(str_of(text.p + from, i - from));
 }
 
-bool expfmt_family(struct expfmt_parser *p, size_t line_start, bool newline, struct err *err)
+bool expfmt_parse_family(struct expfmt_parser *parser, size_t line_start, bool allow_newline,
+                         struct err *err)
 {
-    size_t from = p->at, n = p->text.n;
+    size_t from = parser->at, end = parser->text.n;
     bool escaped;
-    buf_reset(&p->scratch);
+    buf_reset(&parser->scratch);
 
-    if (from < n && p->text.p[from] == '"') {
-        if (!skip_quoted(p->text, &p->at, newline, &escaped))
-            return expfmt_fail(p, err, line_start, "expected metric name after comment");
-        p->family = str_of(p->text.p + from + 1, p->at - from - 2);
+    if (from < end && parser->text.p[from] == '"') {
+        if (!skip_quoted(parser->text, &parser->at, allow_newline, &escaped))
+            return expfmt_fail(parser, err, line_start, "expected metric name after comment");
+        parser->family = str_of(parser->text.p + from + 1, parser->at - from - 2);
         if (escaped) {
-            unescape(&p->scratch, p->family, true);
-            p->family = buf_view(&p->scratch);
+            unescape(&parser->scratch, parser->family, true);
+            parser->family = buf_view(&parser->scratch);
         }
         return true;
     }
 
-    if (from >= n || !(expfmt_class[(uint8_t)p->text.p[from]] & CLASS_NAME_START))
-        return expfmt_fail(p, err, line_start, "expected metric name after comment");
-    while (p->at < n && expfmt_class[(uint8_t)p->text.p[p->at]] & CLASS_NAME)
-        p->at++;
-    p->family = str_of(p->text.p + from, p->at - from);
+    if (from >= end || !(expfmt_class[(uint8_t)parser->text.p[from]] & CLASS_NAME_START))
+        return expfmt_fail(parser, err, line_start, "expected metric name after comment");
+    while (parser->at < end && expfmt_class[(uint8_t)parser->text.p[parser->at]] & CLASS_NAME)
+        parser->at++;
+    parser->family = str_of(parser->text.p + from, parser->at - from);
     return true;
 }
 
-bool expfmt_meta(struct expfmt_parser *p, struct str text, bool quote, struct err *err)
+bool expfmt_set_meta(struct expfmt_parser *parser, struct str text, bool quote, struct err *err)
 {
     if (!utf8_valid(text))
         return expfmt_fail_quoted(err, "help text", text, " is not a valid utf8 string");
-    size_t from = p->scratch.n;
-    unescape(&p->scratch, text, quote);
-    p->meta = str_from(buf_view(&p->scratch), from);
+    size_t from = parser->scratch.n;
+    unescape(&parser->scratch, text, quote);
+    parser->meta = str_from(buf_view(&parser->scratch), from);
     if (from) /* The unescaped family name is also in scratch, which may have been reallocated. */
-        p->family = str_of(p->scratch.p, from);
+        parser->family = str_of(parser->scratch.p, from);
     return true;
 }
 
 bool expfmt_fail_quoted(struct err *err, const char *before, struct str s, const char *behind)
 {
-    return err_set(err, ERR_INVALID, "%s %s%s", before, go_quoted(str_sub(s, 0, 128)).text, behind);
+    return err_set(err, ERR_INVALID, "%s %s%s", before,
+                   go_quoted(str_sub(s, 0, QUOTED_BYTES_MAX)).text, behind);
 }
 
-static bool float_error(struct err *err, struct str s, bool range)
+static bool float_error(struct err *err, struct str text, bool out_of_range)
 {
-    return expfmt_fail_quoted(err, "strconv.ParseFloat: parsing", s,
-                              range ? ": value out of range" : ": invalid syntax");
+    return expfmt_fail_quoted(err, "strconv.ParseFloat: parsing", text,
+                              out_of_range ? ": value out of range" : ": invalid syntax");
 }
 
-bool expfmt_float(struct str s, double *v, struct err *err)
+bool expfmt_parse_float(struct str text, double *value, struct err *err)
 {
-    bool range = false;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] == 'p' || s.p[i] == 'P' || s.p[i] == '_')
+    bool out_of_range = false;
+    for (size_t i = 0; i < text.n; i++) {
+        if (text.p[i] == 'p' || text.p[i] == 'P' || text.p[i] == '_')
             return err_set(err, ERR_INVALID, "unsupported character in float");
-        if (s.p[i] == 'x' || s.p[i] == 'X')
-            return float_error(err, s, false);
+        if (text.p[i] == 'x' || text.p[i] == 'X')
+            return float_error(err, text, false);
     }
 
-    if (!num_parse_f64(s, v, &range))
-        return float_error(err, s, range);
+    if (!num_parse_f64(text, value, &out_of_range))
+        return float_error(err, text, out_of_range);
     return true;
 }
 
-void expfmt_write_bound(struct buf *out, double v)
+void expfmt_write_bound(struct buf *out, double bound)
 {
     size_t from = out->n;
-    num_write_f64(out, v == 0 ? 0 : v, 'g', -1); /* -0 is written as 0. */
-    if (isnan(v) || isinf(v))
+    num_write_f64(out, bound == 0 ? 0 : bound, 'g', -1); /* -0 is written as 0. */
+    if (isnan(bound) || isinf(bound))
         return;
     for (size_t i = from; i < out->n; i++) {
         if (out->p[i] == '.' || out->p[i] == 'e')
@@ -229,61 +234,65 @@ void expfmt_write_bound(struct buf *out, double v)
 
 /* ---- labels in braces ---- */
 
-static void skip_blanks(const struct expfmt_parser *p, size_t *at, bool strict)
+static void skip_blanks(const struct expfmt_parser *parser, size_t *at, bool strict)
 {
-    while (!strict && *at < p->text.n && (p->text.p[*at] == ' ' || p->text.p[*at] == '\t'))
+    while (!strict && *at < parser->text.n &&
+           (parser->text.p[*at] == ' ' || parser->text.p[*at] == '\t'))
         ++*at;
 }
 
 /* Parses one item in braces: name="value", "name"="value", or a quoted metric name. */
-static bool parse_item(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar,
-                       struct err *err)
+static bool parse_item(struct expfmt_parser *parser, size_t *at, size_t base, bool strict,
+                       bool exemplar, struct err *err)
 {
-    struct str text = p->text;
+    struct str text = parser->text;
     size_t from = *at;
     bool escaped = false, quoted = text.p[*at] == '"';
 
-    if (quoted ? !skip_quoted(text, at, !strict, &escaped)
-               : !(expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START)) {
-        p->at = *at;
-        return expfmt_fail(p, err, base, "expected label name");
+    const bool has_name = quoted ? skip_quoted(text, at, !strict, &escaped)
+                                 : (expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL_START) != 0;
+    if (!has_name) {
+        parser->at = *at;
+        return expfmt_fail(parser, err, base, "expected label name");
     }
     while (!quoted && *at < text.n && expfmt_class[(uint8_t)text.p[*at]] & CLASS_LABEL)
         ++*at;
 
-    size_t name_n = *at - from;
-    skip_blanks(p, at, strict);
-    bool equal = *at < text.n && text.p[*at] == '=';
+    size_t name_length = *at - from;
+    skip_blanks(parser, at, strict);
+    bool has_equals = *at < text.n && text.p[*at] == '=';
 
-    if (!equal && quoted && !exemplar) {
-        if (p->has_name)
+    /* A quoted string without a value is the metric name. */
+    if (!has_equals && quoted && !exemplar) {
+        if (parser->has_name)
             return expfmt_fail_quoted(err, "metric name already set while parsing:",
                                       str_of(text.p + base, *at - base), "");
-        p->has_name = true;
-        p->name = (struct expfmt_span){ u32_from_size(from + 1 - base), u32_from_size(name_n - 2),
-                                        escaped };
+        parser->has_name = true;
+        parser->name = (struct expfmt_span){ u32_from_size(from + 1 - base),
+                                             u32_from_size(name_length - 2), escaped };
         return true;
     }
 
-    p->at = *at;
-    if (!equal)
-        return expfmt_fail(p, err, base, "expected equal");
-    push_span(p, quoted ? from + 1 : from, quoted ? name_n - 2 : name_n, escaped, base);
+    parser->at = *at;
+    if (!has_equals)
+        return expfmt_fail(parser, err, base, "expected equal");
+    push_span(parser, quoted ? from + 1 : from, quoted ? name_length - 2 : name_length, escaped,
+              base);
 
     ++*at;
-    skip_blanks(p, at, strict);
+    skip_blanks(parser, at, strict);
     from = *at;
-    p->at = *at;
+    parser->at = *at;
     if (*at >= text.n || text.p[*at] != '"')
-        return expfmt_fail(p, err, base, "expected label value");
+        return expfmt_fail(parser, err, base, "expected label value");
 
     if (!skip_quoted(text, at, !strict, &escaped)) {
         if (*at == from)
-            return expfmt_fail(p, err, base, "expected label value");
+            return expfmt_fail(parser, err, base, "expected label value");
         return err_set(err, ERR_INVALID, "invalid UTF-8 label value: %s",
                        go_quoted(str_sub(text, from, *at - from)).text);
     }
-    push_span(p, from + 1, *at - from - 2, escaped, base);
+    push_span(parser, from + 1, *at - from - 2, escaped, base);
     return true;
 }
 
@@ -291,12 +300,16 @@ static bool parse_item(struct expfmt_parser *p, size_t *at, size_t base, bool st
  * tests eight bytes at a time and returns text.n if fewer than eight remain. */
 static size_t find_special_byte(struct str text, size_t at)
 {
-    const uint64_t each = 0x0101010101010101u;
+    const uint64_t each_byte = 0x0101010101010101u;
     for (; text.n - at >= 8; at += 8) {
-        uint64_t x = get_le64(text.p + at);
-        uint64_t found = (((x ^ each * '"') - each) | ((x ^ each * '\\') - each) |
-                          ((x ^ each * '\n') - each) | x) &
-                         each * 0x80;
+        const uint64_t word = get_le64(text.p + at);
+
+        /* XOR makes a matching byte 0, and subtracting 1 then sets its high bit. The borrow can
+ * only affect later bytes, so the first high bit is always a true match. */
+        const uint64_t quotes = (word ^ (each_byte * '"')) - each_byte;
+        const uint64_t backslashes = (word ^ (each_byte * '\\')) - each_byte;
+        const uint64_t newlines = (word ^ (each_byte * '\n')) - each_byte;
+        const uint64_t found = (quotes | backslashes | newlines | word) & (each_byte * 0x80);
         if (found)
             return at + (size_t)__builtin_ctzll(found) / 8;
     }
@@ -305,9 +318,9 @@ static size_t find_special_byte(struct str text, size_t at)
 
 /* The fast path for name="value" in ASCII without escapes. Otherwise it returns false and changes
  * nothing, and parse_item() must be used. */
-static bool parse_plain_item(struct expfmt_parser *p, size_t *at, size_t base)
+static bool parse_plain_item(struct expfmt_parser *parser, size_t *at, size_t base)
 {
-    const struct str text = p->text;
+    const struct str text = parser->text;
     size_t name = *at, equals = name;
     while (equals < text.n && expfmt_class[(uint8_t)text.p[equals]] & CLASS_LABEL)
         equals++;
@@ -318,28 +331,28 @@ static bool parse_plain_item(struct expfmt_parser *p, size_t *at, size_t base)
 
     size_t value = equals + 2, end = find_special_byte(text, value);
     if (end == text.n || text.p[end] != '"' || end - base > UINT32_MAX ||
-        p->spans_capacity - p->spans_count < 2)
+        parser->spans_capacity - parser->spans_count < 2)
         return false;
 
-    p->spans[p->spans_count] =
+    parser->spans[parser->spans_count] =
         (struct expfmt_span){ (uint32_t)(name - base), (uint32_t)(equals - name), false };
-    p->spans[p->spans_count + 1] =
+    parser->spans[parser->spans_count + 1] =
         (struct expfmt_span){ (uint32_t)(value - base), (uint32_t)(end - value), false };
-    p->spans_count += 2;
+    parser->spans_count += 2;
     *at = end + 1;
     return true;
 }
 
-bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict, bool exemplar,
-                   struct err *err)
+bool expfmt_parse_braces(struct expfmt_parser *parser, size_t *at, size_t base, bool strict,
+                         bool exemplar, struct err *err)
 {
-    struct str text = p->text;
+    struct str text = parser->text;
     bool first = true;
     ASSERT(text.p[*at] == '{');
     ++*at;
 
     for (;;) {
-        skip_blanks(p, at, strict);
+        skip_blanks(parser, at, strict);
         if (*at >= text.n)
             break;
         if (text.p[*at] == '}') {
@@ -349,56 +362,57 @@ bool expfmt_braces(struct expfmt_parser *p, size_t *at, size_t base, bool strict
 
         if (!first && text.p[*at] == ',') {
             ++*at;
-            skip_blanks(p, at, strict);
+            skip_blanks(parser, at, strict);
             if (*at < text.n && text.p[*at] == '}') {
                 ++*at;
                 return true;
             }
         } else if (!first && strict) {
-            p->at = *at;
-            return expfmt_fail(p, err, base, "expected comma or brace close");
+            parser->at = *at;
+            return expfmt_fail(parser, err, base, "expected comma or brace close");
         }
 
         if (*at >= text.n)
             break;
-        if (p->spans_count >= 2 * EXPFMT_LABELS_MAX)
+        if (parser->spans_count >= 2 * EXPFMT_LABELS_MAX)
             return err_set(err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
-        if (!parse_plain_item(p, at, base) && !parse_item(p, at, base, strict, exemplar, err))
+        if (!parse_plain_item(parser, at, base) &&
+            !parse_item(parser, at, base, strict, exemplar, err))
             return false;
         first = false;
     }
 
-    p->at = *at;
-    return expfmt_fail(p, err, base, "expected label name or brace close");
+    parser->at = *at;
+    return expfmt_fail(parser, err, base, "expected label name or brace close");
 }
 
 /* ---- decoding labels ---- */
 
-static struct str span_text(struct arena *a, struct str base, struct expfmt_span s)
+static struct str span_text(struct arena *arena, struct str base, struct expfmt_span span)
 {
-    struct str raw = str_sub(base, s.at, s.n);
+    struct str raw = str_sub(base, span.at, span.n);
     struct buf plain = { 0 };
-    if (!s.escaped)
+    if (!span.escaped)
         return raw;
     unescape(&plain, raw, true);
-    return arena_str_take(a, &plain);
+    return arena_str_take(arena, &plain);
 }
 
 /* Normalizes the value of le in a histogram or of quantile in a summary. Other values are returned
  * unchanged. */
-static struct str normalize_bound(const struct expfmt_parser *p, struct arena *a, struct str name,
-                                  struct str value)
+static struct str normalize_bound(const struct expfmt_parser *parser, struct arena *arena,
+                                  struct str name, struct str value)
 {
-    double v;
+    double bound;
     struct buf text = { 0 };
-    bool is_bound = (p->type == EXPFMT_TYPE_HISTOGRAM && str_eq(name, STR("le"))) ||
-                    (p->type == EXPFMT_SUMMARY && str_eq(name, STR("quantile")));
+    bool is_bound = (parser->type == EXPFMT_TYPE_HISTOGRAM && str_eq(name, STR("le"))) ||
+                    (parser->type == EXPFMT_SUMMARY && str_eq(name, STR("quantile")));
 
-    if (!is_bound || !num_parse_f64(value, &v, NULL))
+    if (!is_bound || !num_parse_f64(value, &bound, NULL))
         return value;
 
-    expfmt_write_bound(&text, v);
-    struct str out = str_eq(buf_view(&text), value) ? value : arena_str(a, buf_view(&text));
+    expfmt_write_bound(&text, bound);
+    struct str out = str_eq(buf_view(&text), value) ? value : arena_str(arena, buf_view(&text));
     buf_deinit(&text);
     return out;
 }
@@ -409,353 +423,381 @@ static int by_name(const void *x, const void *y)
     return str_cmp(a->name, b->name);
 }
 
-struct labels expfmt_sorted(struct label *v, size_t n, bool *duplicate)
+struct labels expfmt_sort_labels(struct label *items, size_t count, bool *duplicate)
 {
     bool sorted = true;
-    for (size_t i = 1; sorted && i < n; i++)
-        sorted = str_cmp(v[i - 1].name, v[i].name) <= 0;
+    for (size_t i = 1; sorted && i < count; i++)
+        sorted = str_cmp(items[i - 1].name, items[i].name) <= 0;
     if (!sorted)
-        qsort(v, n, sizeof *v, by_name);
+        qsort(items, count, sizeof *items, by_name);
     *duplicate = false;
-    for (size_t i = 1; i < n; i++)
-        *duplicate |= str_eq(v[i - 1].name, v[i].name);
-    return (struct labels){ v, n };
+    for (size_t i = 1; i < count; i++)
+        if (str_eq(items[i - 1].name, items[i].name))
+            *duplicate = true;
+    return (struct labels){ items, count };
 }
 
 /* Parses the spans of the current series if expfmt_next_known() skipped them. */
-static bool ensure_spans(struct expfmt_parser *p, struct err *err)
+static bool ensure_spans(struct expfmt_parser *parser, struct err *err)
 {
-    struct expfmt_parser again = { .syntax = p->syntax,
-                                   .text = p->series,
-                                   .spans = p->spans,
-                                   .spans_capacity = p->spans_capacity };
+    struct expfmt_parser series_parser = { .syntax = parser->syntax,
+                                           .text = parser->series,
+                                           .spans = parser->spans,
+                                           .spans_capacity = parser->spans_capacity };
     size_t at = 0;
-    if (p->spans_known)
+    if (parser->spans_known)
         return true;
 
-    if (p->series.n && p->series.p[0] != '{') {
-        while (at < p->series.n && p->series.p[at] != '{')
+    if (parser->series.n && parser->series.p[0] != '{') {
+        while (at < parser->series.n && parser->series.p[at] != '{')
             at++;
-        size_t name_n = at;
-        while (name_n && (p->series.p[name_n - 1] == ' ' || p->series.p[name_n - 1] == '\t'))
-            name_n--;
-        again.has_name = true;
-        again.name = (struct expfmt_span){ 0, u32_from_size(name_n), false };
+        size_t name_length = at;
+        while (name_length && (parser->series.p[name_length - 1] == ' ' ||
+                               parser->series.p[name_length - 1] == '\t'))
+            name_length--;
+        series_parser.has_name = true;
+        series_parser.name = (struct expfmt_span){ 0, u32_from_size(name_length), false };
     }
 
-    bool ok = at == p->series.n ||
-              expfmt_braces(&again, &at, 0, p->syntax == EXPFMT_SYNTAX_OPENMETRICS, false, err);
-    p->spans = again.spans;
-    p->spans_capacity = again.spans_capacity;
-    p->spans_count = again.spans_count;
-    p->name = again.name;
-    p->has_name = again.has_name;
-    p->spans_known = ok;
+    bool ok = at == parser->series.n ||
+              expfmt_parse_braces(&series_parser, &at, 0,
+                                  parser->syntax == EXPFMT_SYNTAX_OPENMETRICS, false, err);
+    parser->spans = series_parser.spans;
+    parser->spans_capacity = series_parser.spans_capacity;
+    parser->spans_count = series_parser.spans_count;
+    parser->name = series_parser.name;
+    parser->has_name = series_parser.has_name;
+    parser->spans_known = ok;
     return ok;
 }
 
-static bool text_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
+static bool text_labels(struct expfmt_parser *parser, struct arena *arena, struct labels *out,
                         bool *duplicate, struct err *err)
 {
-    if (!ensure_spans(p, err))
+    if (!ensure_spans(parser, err))
         return false;
-    if (!p->has_name)
+    if (!parser->has_name)
         return err_set(err, ERR_INVALID, "metric name not set while parsing: \"%.*s\"",
-                       STR_ARG(p->series));
+                       STR_ARG(parser->series));
 
-    struct label *v = arena_alloc_array(a, 1 + p->spans_count / 2, sizeof *v);
-    size_t n = 0;
-    v[n++] = (struct label){ STR("__name__"), span_text(a, p->series, p->name) };
-    for (size_t i = 0; i < p->spans_count; i += 2) {
-        struct label l = { span_text(a, p->series, p->spans[i]),
-                           span_text(a, p->series, p->spans[i + 1]) };
-        l.value = normalize_bound(p, a, l.name, l.value);
-        if (l.value.n || p->keep_empty)
-            v[n++] = l;
+    struct label *items = arena_alloc_array(arena, 1 + parser->spans_count / 2, sizeof *items);
+    size_t count = 0;
+    items[count++] =
+        (struct label){ STR("__name__"), span_text(arena, parser->series, parser->name) };
+    for (size_t i = 0; i < parser->spans_count; i += 2) {
+        struct label label = { span_text(arena, parser->series, parser->spans[i]),
+                               span_text(arena, parser->series, parser->spans[i + 1]) };
+        label.value = normalize_bound(parser, arena, label.name, label.value);
+        if (label.value.n || parser->keep_empty)
+            items[count++] = label;
     }
 
-    *out = expfmt_sorted(v, n, duplicate);
+    *out = expfmt_sort_labels(items, count, duplicate);
     return true;
 }
 
 /* Adds __type__ and __unit__ from the metadata, replacing exposed labels of the same names. */
-static struct labels with_type_and_unit(const struct expfmt_parser *p, struct arena *a,
-                                        struct labels ls)
+static struct labels with_type_and_unit(const struct expfmt_parser *parser, struct arena *arena,
+                                        struct labels labels)
 {
-    struct label *v = arena_alloc_array(a, ls.n + 2, sizeof *v);
-    size_t n = 0;
-    if (p->type != EXPFMT_UNKNOWN)
-        v[n++] = (struct label){ STR("__type__"), expfmt_type_text(p->type) };
-    if (p->unit.n)
-        v[n++] = (struct label){ STR("__unit__"), p->unit };
+    struct label *items = arena_alloc_array(arena, labels.n + 2, sizeof *items);
+    size_t count = 0;
+    if (parser->type != EXPFMT_UNKNOWN)
+        items[count++] = (struct label){ STR("__type__"), expfmt_type_text(parser->type) };
+    if (parser->unit.n)
+        items[count++] = (struct label){ STR("__unit__"), parser->unit };
 
-    const struct labels from_metadata = { v, n };
-    for (size_t i = 0; i < ls.n; i++) {
-        if (!labels_has(from_metadata, ls.v[i].name))
-            v[n++] = ls.v[i];
+    const struct labels from_metadata = { items, count };
+    for (size_t i = 0; i < labels.n; i++) {
+        if (!labels_has(from_metadata, labels.v[i].name))
+            items[count++] = labels.v[i];
     }
-    return expfmt_sorted(v, n, &(bool){ false });
+    return expfmt_sort_labels(items, count, &(bool){ false });
 }
 
-bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out, bool *duplicate,
-                   struct err *err)
+bool expfmt_labels(struct expfmt_parser *parser, struct arena *arena, struct labels *out,
+                   bool *duplicate, struct err *err)
 {
-    if (nhcb_is_emitting(p)) {
-        *out = labels_copy(a, nhcb_labels(p));
+    if (nhcb_is_emitting(parser)) {
+        *out = labels_copy(arena, nhcb_labels(parser));
         *duplicate = false;
         return true;
     }
 
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
-        *out = proto_labels(p, a, duplicate);
-    else if (!text_labels(p, a, out, duplicate, err))
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF)
+        *out = expfmt_proto_labels(parser, arena, duplicate);
+    else if (!text_labels(parser, arena, out, duplicate, err))
         return false;
-    if (p->type_and_unit)
-        *out = with_type_and_unit(p, a, *out);
+    if (parser->type_and_unit)
+        *out = with_type_and_unit(parser, arena, *out);
     return true;
 }
 
-bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out, struct err *err)
+bool expfmt_exemplar(struct expfmt_parser *parser, struct arena *arena, struct labels *out,
+                     struct err *err)
 {
-    if (!p->has_exemplar)
+    if (!parser->has_exemplar)
         return err_set(err, ERR_INVALID, "no exemplar");
-    if (nhcb_is_emitting(p)) {
-        *out = labels_copy(a, nhcb_exemplar(p));
+    if (nhcb_is_emitting(parser)) {
+        *out = labels_copy(arena, nhcb_exemplar(parser));
         return true;
     }
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
-        return proto_exemplar(p, a, out, err);
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF)
+        return expfmt_proto_exemplar(parser, arena, out, err);
 
-    struct expfmt_parser e = { .syntax = p->syntax, .text = p->exemplar_labels };
-    size_t at = 0, n = 0;
-    bool ok = expfmt_braces(&e, &at, 0, true, true, err);
-    struct label *v = arena_alloc_array(a, e.spans_count / 2, sizeof *v);
-    for (size_t i = 0; ok && i + 1 < e.spans_count; i += 2)
-        v[n++] = (struct label){ span_text(a, e.text, e.spans[i]),
-                                 span_text(a, e.text, e.spans[i + 1]) };
+    struct expfmt_parser labels_parser = { .syntax = parser->syntax,
+                                           .text = parser->exemplar.labels };
+    size_t at = 0, count = 0;
+    bool ok = expfmt_parse_braces(&labels_parser, &at, 0, true, true, err);
+    struct label *items = arena_alloc_array(arena, labels_parser.spans_count / 2, sizeof *items);
+    for (size_t i = 0; ok && i + 1 < labels_parser.spans_count; i += 2)
+        items[count++] =
+            (struct label){ span_text(arena, labels_parser.text, labels_parser.spans[i]),
+                            span_text(arena, labels_parser.text, labels_parser.spans[i + 1]) };
 
-    *out = expfmt_sorted(v, n, &(bool){ false });
-    mem_free(e.spans);
+    *out = expfmt_sort_labels(items, count, &(bool){ false });
+    mem_free(labels_parser.spans);
     return ok;
 }
 
-bool expfmt_next_exemplar(struct expfmt_parser *p)
+bool expfmt_next_exemplar(struct expfmt_parser *parser)
 {
-    if (nhcb_is_emitting(p))
-        return nhcb_next_exemplar(p);
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF)
-        return proto_next_exemplar(p);
+    if (nhcb_is_emitting(parser))
+        return nhcb_next_exemplar(parser);
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF)
+        return expfmt_proto_next_exemplar(parser);
     return false;
 }
 
 /* ---- entries ---- */
 
-static void entry_reset(struct expfmt_parser *p)
+static void entry_reset(struct expfmt_parser *parser)
 {
-    p->has_t = p->has_exemplar = p->exemplar_has_t = p->has_name = false;
-    p->spans_count = 0;
-    p->spans_known = true;
-    p->h = NULL;
-    p->fh = NULL;
+    parser->has_t = parser->has_exemplar = parser->exemplar.has_t = parser->has_name = false;
+    parser->spans_count = 0;
+    parser->spans_known = true;
+    parser->h = NULL;
+    parser->fh = NULL;
 }
 
-bool expfmt_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
+bool expfmt_next(struct expfmt_parser *parser, enum expfmt_entry *entry, struct err *err)
 {
-    return p->nhcb ? nhcb_next(p, entry, err) : expfmt_next_plain(p, entry, err);
+    return parser->nhcb ? nhcb_next(parser, entry, err) : expfmt_next_plain(parser, entry, err);
 }
 
-bool expfmt_next_plain(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
+bool expfmt_next_plain(struct expfmt_parser *parser, enum expfmt_entry *entry, struct err *err)
 {
-    entry_reset(p);
-    switch (p->syntax) {
+    entry_reset(parser);
+    switch (parser->syntax) {
     case EXPFMT_SYNTAX_TEXT:
-        return text_next(p, entry, err);
+        return expfmt_text_next(parser, entry, err);
     case EXPFMT_SYNTAX_OPENMETRICS:
-        return openmetrics_next(p, entry, err);
+        return expfmt_openmetrics_next(parser, entry, err);
     case EXPFMT_SYNTAX_PROTOBUF:
-        return proto_next(p, entry, err);
+        return expfmt_proto_next(parser, entry, err);
     }
     return false;
 }
 
 /* ---- cached lines ---- */
 
-static struct expfmt_mark mark_of(const struct expfmt_parser *p, struct str s)
+static struct expfmt_mark mark_of(const struct expfmt_parser *parser, struct str text)
 {
-    return (struct expfmt_mark){ str_hash(s, p->seed), u32_from_size(s.n) };
+    return (struct expfmt_mark){ str_hash(text, parser->seed), u32_from_size(text.n) };
 }
 
 /* Mixes the syntax into a comment's mark, because the two text formats interpret the same comment
  * differently. The function is its own inverse. */
-static struct expfmt_mark in_syntax(const struct expfmt_parser *p, struct expfmt_mark comment)
+static struct expfmt_mark mix_in_syntax(const struct expfmt_parser *parser,
+                                        struct expfmt_mark comment)
 {
-    return (struct expfmt_mark){ comment.hash ^ (uint64_t)p->syntax, comment.n };
+    return (struct expfmt_mark){ comment.hash ^ (uint64_t)parser->syntax, comment.n };
 }
 
-struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry entry)
+struct expfmt_mark expfmt_mark(const struct expfmt_parser *parser, enum expfmt_entry entry)
 {
     if (entry == EXPFMT_SERIES || entry == EXPFMT_HISTOGRAM)
-        return mark_of(p, p->series);
-    if (p->syntax == EXPFMT_SYNTAX_PROTOBUF || p->at == 0 || p->text.p[p->at - 1] != '\n')
+        return mark_of(parser, parser->series);
+    if (parser->syntax == EXPFMT_SYNTAX_PROTOBUF || parser->at == 0 ||
+        parser->text.p[parser->at - 1] != '\n')
         return (struct expfmt_mark){ 0 };
 
     /* A UNIT line must be parsed every time, because a new series after it needs the unit. */
-    if (entry == EXPFMT_UNIT && p->type_and_unit)
+    if (entry == EXPFMT_UNIT && parser->type_and_unit)
         return (struct expfmt_mark){ 0 };
-    return in_syntax(p, mark_of(p, str_of(p->text.p + p->entry_at, p->at - 1 - p->entry_at)));
+    return mix_in_syntax(parser, mark_of(parser, str_of(parser->text.p + parser->entry_at,
+                                                        parser->at - 1 - parser->entry_at)));
 }
 
 /* Returns true if the text continues with bytes that have the given mark, followed by `end`. */
-static bool continues_with(const struct expfmt_parser *p, struct expfmt_mark known, char end)
+static bool continues_with(const struct expfmt_parser *parser, struct expfmt_mark known, char end)
 {
-    const char *s = p->text.p + p->at;
-    return known.n > 0 && p->text.n - p->at > known.n && s[known.n] == end &&
-           p->syntax != EXPFMT_SYNTAX_PROTOBUF && !p->nhcb &&
-           str_hash(str_of(s, known.n), p->seed) == known.hash;
+    const char *line = parser->text.p + parser->at;
+    return known.n > 0 && parser->text.n - parser->at > known.n && line[known.n] == end &&
+           parser->syntax != EXPFMT_SYNTAX_PROTOBUF && !parser->nhcb &&
+           str_hash(str_of(line, known.n), parser->seed) == known.hash;
 }
 
-bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known)
+bool expfmt_skip_known(struct expfmt_parser *parser, struct expfmt_mark known)
 {
-    if (!continues_with(p, in_syntax(p, known), '\n'))
+    if (!continues_with(parser, mix_in_syntax(parser, known), '\n'))
         return false;
-    p->at += known.n + 1;
+    parser->at += known.n + 1;
     return true;
 }
 
-/* Appends up to eight decimal digits at s to *m and returns their number. Eight bytes must be
+/* Appends up to eight decimal digits at text to *number and returns their number. Eight bytes must be
  * readable. The method is from Lemire, "Number Parsing at a Gigabyte per Second", and does not loop
  * over the digits. */
-static inline unsigned parse_digits(const char *s, uint64_t *m)
+static inline unsigned parse_digits(const char *text, uint64_t *number)
 {
     static const uint32_t scale[] = {
         1, 10, 100, 1000, 10000, 100000, 1000000, 10000000, 100000000
     };
-    uint64_t x = get_le64(s) ^ 0x3030303030303030u,
-             others = ((x + 0x7676767676767676u) | x) & 0x8080808080808080u;
-    unsigned n = others ? (unsigned)__builtin_ctzll(others) / 8 : 8;
 
-    x = x << (32 - 4 * n) << (32 - 4 * n);
-    x = (x * 10 + (x >> 8)) & 0x00ff00ff00ff00ffu;
-    x = (x * 100 + (x >> 16)) & 0x0000ffff0000ffffu;
-    *m = *m * scale[n] + (uint32_t)(x * 10000 + (x >> 32));
-    return n;
+    /* XOR with '0' maps the digits to 0..9. Adding 0x76 sets the high bit of any larger byte. */
+    uint64_t word = get_le64(text) ^ 0x3030303030303030u;
+    uint64_t non_digits = ((word + 0x7676767676767676u) | word) & 0x8080808080808080u;
+    unsigned count = non_digits ? (unsigned)__builtin_ctzll(non_digits) / 8 : 8;
+
+    /* Shift out the bytes after the digits, in two steps because a shift by 64 is undefined. Then
+ * combine neighbours into numbers of two, four and eight digits. */
+    word = word << (32 - 4 * count) << (32 - 4 * count);
+    word = (word * 10 + (word >> 8)) & 0x00ff00ff00ff00ffu;
+    word = (word * 100 + (word >> 16)) & 0x0000ffff0000ffffu;
+    *number = *number * scale[count] + (uint32_t)(word * 10000 + (word >> 32));
+    return count;
 }
 
-static inline unsigned parse_sixteen_digits(const char *s, uint64_t *m)
+static inline unsigned parse_sixteen_digits(const char *text, uint64_t *number)
 {
-    unsigned n = parse_digits(s, m);
-    return n < 8 ? n : n + parse_digits(s + 8, m);
+    unsigned count = parse_digits(text, number);
+    return count < 8 ? count : count + parse_digits(text + 8, number);
 }
 
-/* The most bytes that parse_plain_number() reads, including the byte after the number. */
+/* The most bytes that parse_plain_number() reads: a sign, digits, a point, decimals, "e+", an
+ * exponent and the byte after the number. */
 #define PLAIN_NUMBER_LOOKAHEAD (1 + 16 + 1 + 16 + 2 + 8 + 1)
 
 /* Parses a number such as "123.45" or "1.2345e+06", and returns the address after it. Returns NULL
  * unless it has at most 15 digits and a power of ten up to 22. Both are exact as doubles, so their
  * product or quotient is correctly rounded. */
-static const char *parse_plain_number(const char *s, double *value)
+static const char *parse_plain_number(const char *text, double *value)
 {
     static const double powers[] = { 1,    1e1,  1e2,  1e3,  1e4,  1e5,  1e6,  1e7,
                                      1e8,  1e9,  1e10, 1e11, 1e12, 1e13, 1e14, 1e15,
                                      1e16, 1e17, 1e18, 1e19, 1e20, 1e21, 1e22 };
     enum { DIGITS_MAX = 15, POWER_MAX = 22 };
 
-    bool negative = *s == '-';
-    uint64_t m = 0, exponent = 0;
-    unsigned digits = parse_sixteen_digits(s + negative, &m), decimals = 0;
-    s += negative + digits;
-    if (*s == '.') {
-        decimals = parse_sixteen_digits(s + 1, &m);
-        s += 1 + decimals;
+    bool negative = *text == '-';
+    if (negative)
+        text++;
+    uint64_t mantissa = 0, exponent = 0;
+    unsigned digits = parse_sixteen_digits(text, &mantissa), decimals = 0;
+    text += digits;
+    if (*text == '.') {
+        decimals = parse_sixteen_digits(text + 1, &mantissa);
+        text += 1 + decimals;
     }
 
     int64_t power = -(int64_t)decimals;
-    if (*s == 'e' && (s[1] == '+' || s[1] == '-') && parse_digits(s + 2, &exponent) == 2) {
-        power += s[1] == '-' ? -(int64_t)exponent : (int64_t)exponent;
-        s += 4;
+    if (*text == 'e' && (text[1] == '+' || text[1] == '-') &&
+        parse_digits(text + 2, &exponent) == 2) {
+        power += text[1] == '-' ? -(int64_t)exponent : (int64_t)exponent;
+        text += 4;
     }
 
     if (digits == 0 || digits + decimals > DIGITS_MAX || power < -POWER_MAX || power > POWER_MAX)
         return NULL;
 
-    double v = power < 0 ? (double)(int64_t)m / powers[-power] : (double)(int64_t)m * powers[power];
-    *value = negative ? -v : v;
-    return s;
+    double magnitude = power < 0 ? (double)(int64_t)mantissa / powers[-power]
+                                 : (double)(int64_t)mantissa * powers[power];
+    *value = negative ? -magnitude : magnitude;
+    return text;
 }
 
-bool expfmt_plain_value(struct expfmt_parser *p, size_t at)
+bool expfmt_plain_value(struct expfmt_parser *parser, size_t at)
 {
-    if (p->text.n - at < PLAIN_NUMBER_LOOKAHEAD)
+    if (parser->text.n - at < PLAIN_NUMBER_LOOKAHEAD)
         return false;
 
     double value;
-    const char *end = parse_plain_number(p->text.p + at, &value);
+    const char *end = parse_plain_number(parser->text.p + at, &value);
     if (!end || *end != '\n')
         return false;
-    p->value = value;
-    p->at = (size_t)(end - p->text.p) + 1;
+    parser->value = value;
+    parser->at = (size_t)(end - parser->text.p) + 1;
     return true;
 }
 
-bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known,
+bool expfmt_skip_plain(struct expfmt_parser *parser, struct expfmt_mark known,
                        struct expfmt_plain_sample *out)
 {
     enum { INTEGER_LOOKAHEAD = 16 + 1 };
-    const char *const line = p->text.p + p->at, *const text_end = p->text.p + p->text.n;
-    if (p->text.n - p->at < (size_t)known.n + 1 + INTEGER_LOOKAHEAD || line[known.n] != ' ')
+    const char *const line = parser->text.p + parser->at;
+    const char *const text_end = parser->text.p + parser->text.n;
+    if (parser->text.n - parser->at < (size_t)known.n + 1 + INTEGER_LOOKAHEAD ||
+        line[known.n] != ' ')
         return false;
 
     /* Most values are integers. */
     uint64_t integer = 0;
     const char *const value = line + known.n + 1;
     const char *end = value + parse_sixteen_digits(value, &integer);
-    if (LIKELY(end > value && (*end == '\n' || *end == ' ')))
+    if (LIKELY(end > value && (*end == '\n' || *end == ' '))) {
         out->value = (double)(int64_t)integer;
-    else if (text_end - value < PLAIN_NUMBER_LOOKAHEAD ||
-             !(end = parse_plain_number(value, &out->value)))
-        return false;
+    } else {
+        if (text_end - value < PLAIN_NUMBER_LOOKAHEAD)
+            return false;
+        end = parse_plain_number(value, &out->value);
+        if (!end)
+            return false;
+    }
 
     /* OpenMetrics timestamps are in seconds and are left to its parser. */
     out->has_t = *end == ' ';
     if (out->has_t) {
         uint64_t t = 0;
         const char *const timestamp = end + 1;
-        if (p->syntax != EXPFMT_SYNTAX_TEXT || text_end - timestamp < INTEGER_LOOKAHEAD ||
-            (end = timestamp + parse_sixteen_digits(timestamp, &t)) == timestamp)
+        if (parser->syntax != EXPFMT_SYNTAX_TEXT || text_end - timestamp < INTEGER_LOOKAHEAD)
+            return false;
+        end = timestamp + parse_sixteen_digits(timestamp, &t);
+        if (end == timestamp)
             return false;
         out->t = (int64_t)t;
     }
 
-    if (*end != '\n' || str_hash(str_of(line, known.n), p->seed) != known.hash)
+    if (*end != '\n' || str_hash(str_of(line, known.n), parser->seed) != known.hash)
         return false;
-    p->at = (size_t)(end - p->text.p) + 1;
+    parser->at = (size_t)(end - parser->text.p) + 1;
     return true;
 }
 
-bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
+bool expfmt_next_known(struct expfmt_parser *parser, struct expfmt_mark known, bool *hit,
                        enum expfmt_entry *entry, struct err *err)
 {
-    *hit = continues_with(p, known, ' ');
-    size_t at = p->at, after = at + known.n + 1;
-    const bool plain = LIKELY(*hit) && expfmt_plain_value(p, after);
-    while (*hit && after < p->text.n && p->text.p[after] == ' ')
-        after++;
+    *hit = continues_with(parser, known, ' ');
+    size_t line_start = parser->at, value_start = line_start + known.n + 1;
+    const bool plain = LIKELY(*hit) && expfmt_plain_value(parser, value_start);
+    while (*hit && value_start < parser->text.n && parser->text.p[value_start] == ' ')
+        value_start++;
 
     /* The text format allows blanks before the labels, so a brace means that this is a different
      * series. */
-    if (!*hit || after >= p->text.n || p->text.p[after] == '{') {
+    if (!*hit || value_start >= parser->text.n || parser->text.p[value_start] == '{') {
         *hit = false;
-        return expfmt_next(p, entry, err);
+        return expfmt_next(parser, entry, err);
     }
 
-    entry_reset(p);
-    p->spans_known = false;
-    p->entry_at = at;
-    p->series = str_of(p->text.p + at, known.n);
+    entry_reset(parser);
+    parser->spans_known = false;
+    parser->entry_at = line_start;
+    parser->series = str_of(parser->text.p + line_start, known.n);
     *entry = EXPFMT_SERIES;
 
     if (plain)
         return true;
-    p->at += known.n;
-    return p->syntax == EXPFMT_SYNTAX_TEXT ? text_rest(p, err) : openmetrics_rest(p, err);
+    parser->at += known.n;
+    return parser->syntax == EXPFMT_SYNTAX_TEXT ? expfmt_text_rest(parser, err)
+                                                : expfmt_openmetrics_rest(parser, err);
 }

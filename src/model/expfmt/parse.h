@@ -77,10 +77,18 @@ struct expfmt_mark {
     uint32_t n;
 };
 
+/* An exemplar whose labels have not been decoded. */
+struct expfmt_raw_exemplar {
+    struct str labels; /* The text with its braces, or the protobuf message. */
+    double value;
+    bool has_t;
+    int64_t t; /* Unix milliseconds. */
+};
+
 struct expfmt_parser {
     enum expfmt_syntax syntax;
     struct str text;
-    size_t at;
+    size_t at; /* The offset of the next byte to read. */
 
     /* The options are set after init. */
     bool keep_empty;    /* Option: expfmt_labels() also returns labels with empty values. */
@@ -101,10 +109,7 @@ struct expfmt_parser {
      * In protobuf, it is the unit of the current family. */
     struct str unit;
     bool has_exemplar;
-    struct str exemplar_labels; /* Not decoded; includes the braces. */
-    double exemplar_value;
-    bool exemplar_has_t;
-    int64_t exemplar_t;
+    struct expfmt_raw_exemplar exemplar;
 
     /* For EXPFMT_HISTOGRAM, either h or fh is set. It is valid until the next entry. */
     const struct int_histogram *h;
@@ -118,32 +123,33 @@ struct expfmt_parser {
 
     /* False after a hit in expfmt_next_known(). The spans are then parsed on demand. */
     bool spans_known;
-    bool torn; /* OpenMetrics only: the next entry is an error. */
+    bool trailing_space; /* An OpenMetrics sample ended in a space, so the next entry fails. */
     struct buf scratch;
     struct expfmt_proto *proto;
     struct expfmt_nhcb *nhcb; /* NULL if conversion is disabled. */
 };
 
-/* Starts parsing `text`, which the parser borrows. *p must be zeroed or previously initialized; its
+/* Starts parsing `text`, which the parser borrows. *parser must be zeroed or previously initialized; its
  * buffers are reused. */
-void expfmt_parser_init(struct expfmt_parser *p, enum expfmt_syntax syntax, struct str text);
-void expfmt_parser_deinit(struct expfmt_parser *p);
+void expfmt_parser_init(struct expfmt_parser *parser, enum expfmt_syntax syntax, struct str text);
+void expfmt_parser_deinit(struct expfmt_parser *parser);
 
 /* For protobuf, `native` enables native histograms; otherwise only their classic part is read. With
  * keep_classic, a histogram that has both parts yields both. */
-void expfmt_parser_native(struct expfmt_parser *p, bool native, bool keep_classic);
+void expfmt_parser_native(struct expfmt_parser *parser, bool native, bool keep_classic);
 
 /* Enables conversion of classic histograms to native histograms with custom buckets. The classic
  * series are returned only if keep_classic is set; for protobuf, the argument of
  * expfmt_parser_native() decides. Call this before reading the first entry. */
-void expfmt_parser_nhcb(struct expfmt_parser *p, bool keep_classic);
+void expfmt_parser_nhcb(struct expfmt_parser *parser, bool keep_classic);
 
 /* Reads the next entry. It must not be called after EXPFMT_END. */
-MUST_CHECK bool expfmt_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err);
+MUST_CHECK bool expfmt_next(struct expfmt_parser *parser, enum expfmt_entry *entry,
+                            struct err *err);
 
 /* Like expfmt_next(). If the text continues with a series that has the given mark, followed by a
  * value, the series is not parsed again and *hit is true. Protobuf input never hits. */
-MUST_CHECK bool expfmt_next_known(struct expfmt_parser *p, struct expfmt_mark known, bool *hit,
+MUST_CHECK bool expfmt_next_known(struct expfmt_parser *parser, struct expfmt_mark known, bool *hit,
                                   enum expfmt_entry *entry, struct err *err);
 
 struct expfmt_plain_sample {
@@ -154,33 +160,33 @@ struct expfmt_plain_sample {
 
 /* A faster variant for a known series that is followed by only a plain number, and in the Prometheus
  * text format optionally by a timestamp. On a match, it stores the sample, skips the line and
- * returns true, without making the line the current entry. Restoring p->at undoes the skip. Use it
+ * returns true, without making the line the current entry. Restoring parser->at undoes the skip. Use it
  * only with text formats and without expfmt_parser_nhcb(). */
-bool expfmt_skip_plain(struct expfmt_parser *p, struct expfmt_mark known,
+bool expfmt_skip_plain(struct expfmt_parser *parser, struct expfmt_mark known,
                        struct expfmt_plain_sample *out);
 
 /* Skips the next line and returns true if the whole line has the given mark. For a TYPE line, the
- * caller must set p->type. */
-bool expfmt_skip_known(struct expfmt_parser *p, struct expfmt_mark known);
+ * caller must set parser->type. */
+bool expfmt_skip_known(struct expfmt_parser *parser, struct expfmt_mark known);
 
 /* Returns the mark of the current series, or of the current comment or metadata line. If n is 0,
  * the entry cannot be cached. */
-struct expfmt_mark expfmt_mark(const struct expfmt_parser *p, enum expfmt_entry entry);
+struct expfmt_mark expfmt_mark(const struct expfmt_parser *parser, enum expfmt_entry entry);
 
 /* Decodes the labels of the current series, including __name__. They are sorted by name, empty
  * values are dropped, and le and quantile are normalized to OpenMetrics form. Strings point into
  * the body or the arena. If a name occurs twice, both labels are kept and *duplicate is set. Fails
  * with ERR_INVALID if there is no metric name. */
-MUST_CHECK bool expfmt_labels(struct expfmt_parser *p, struct arena *a, struct labels *out,
+MUST_CHECK bool expfmt_labels(struct expfmt_parser *parser, struct arena *arena, struct labels *out,
                               bool *duplicate, struct err *err);
 
 /* Decodes the labels of the current exemplar. They are sorted, and empty values are kept. */
-MUST_CHECK bool expfmt_exemplar(struct expfmt_parser *p, struct arena *a, struct labels *out,
-                                struct err *err);
+MUST_CHECK bool expfmt_exemplar(struct expfmt_parser *parser, struct arena *arena,
+                                struct labels *out, struct err *err);
 
 /* Advances to the next exemplar of the current entry, and returns false if there is none. Only
  * native histograms have more than one. */
-bool expfmt_next_exemplar(struct expfmt_parser *p);
+bool expfmt_next_exemplar(struct expfmt_parser *parser);
 
 /* Appends a bound in OpenMetrics form, in which 1 is "1.0". */
 void expfmt_write_bound(struct buf *out, double v);

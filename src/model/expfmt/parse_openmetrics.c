@@ -6,177 +6,184 @@
 
 #include <math.h>
 
-static char peek(const struct expfmt_parser *p)
+static char peek(const struct expfmt_parser *parser)
 {
-    return p->at < p->text.n ? p->text.p[p->at] : '\0';
+    return parser->at < parser->text.n ? parser->text.p[parser->at] : '\0';
 }
 
-static bool consume(struct expfmt_parser *p, char c)
+static bool consume(struct expfmt_parser *parser, char c)
 {
-    if (p->at >= p->text.n || p->text.p[p->at] != c)
+    if (parser->at >= parser->text.n || parser->text.p[parser->at] != c)
         return false;
-    p->at++;
+    parser->at++;
     return true;
 }
 
 /* ---- numbers ---- */
 
-static struct str next_token(struct expfmt_parser *p)
+static struct str next_token(struct expfmt_parser *parser)
 {
-    size_t from = p->at;
-    while (p->at < p->text.n && p->text.p[p->at] != ' ' && p->text.p[p->at] != '\n')
-        p->at++;
-    return str_of(p->text.p + from, p->at - from);
+    size_t from = parser->at;
+    while (parser->at < parser->text.n && parser->text.p[parser->at] != ' ' &&
+           parser->text.p[parser->at] != '\n')
+        parser->at++;
+    return str_of(parser->text.p + from, parser->at - from);
 }
 
 /* Parses a timestamp in seconds and stores it in milliseconds. */
-static bool parse_seconds(struct expfmt_parser *p, size_t line, int64_t *ms, struct err *err)
+static bool parse_seconds(struct expfmt_parser *parser, size_t line_start, int64_t *ms,
+                          struct err *err)
 {
-    double s;
-    struct str token = next_token(p);
-    if (!expfmt_float(token, &s, err))
-        return expfmt_fail_in(p, err, line);
-    if (isnan(s) || isinf(s))
+    double seconds;
+    struct str token = next_token(parser);
+    if (!expfmt_parse_float(token, &seconds, err))
+        return expfmt_fail_in(parser, err, line_start);
+    if (isnan(seconds) || isinf(seconds))
         return err_set(err, ERR_INVALID, "invalid timestamp %.*s", STR_ARG(token));
 
     /* Clamp the value, so that an extreme timestamp loses one sample instead of failing the scrape.
      */
-    *ms = (int64_t)fmax(-EXPFMT_FARTHEST_MS, fmin(s * 1000, EXPFMT_FARTHEST_MS));
+    *ms = (int64_t)fmax(-EXPFMT_FARTHEST_MS, fmin(seconds * 1000, EXPFMT_FARTHEST_MS));
     return true;
 }
 
 /* ---- samples ---- */
 
-static bool parse_exemplar(struct expfmt_parser *p, size_t line, struct err *err)
+static bool parse_exemplar(struct expfmt_parser *parser, size_t line_start, struct err *err)
 {
     /* The input is at "# {labels} value [time]". */
-    p->at++;
-    if (!consume(p, ' ') || peek(p) != '{')
-        return expfmt_fail(p, err, line, "expected label after exemplar");
+    parser->at++;
+    if (!consume(parser, ' ') || peek(parser) != '{')
+        return expfmt_fail(parser, err, line_start, "expected label after exemplar");
 
-    size_t from = p->at, end = p->at, spans = p->spans_count;
-    if (!expfmt_braces(p, &end, from, true, true, err))
+    size_t from = parser->at, end = parser->at, series_spans = parser->spans_count;
+    if (!expfmt_parse_braces(parser, &end, from, true, true, err))
         return false;
-    p->spans_count = spans; /* expfmt_exemplar() parses the labels again on demand. */
-    p->at = end;
-    p->exemplar_labels = str_of(p->text.p + from, end - from);
+    parser->spans_count = series_spans; /* expfmt_exemplar() parses the labels again on demand. */
+    parser->at = end;
+    parser->exemplar.labels = str_of(parser->text.p + from, end - from);
 
-    if (!consume(p, ' '))
-        return expfmt_fail(p, err, line, "expected value after exemplar labels");
-    struct str token = next_token(p);
-    if (!expfmt_float(token, &p->exemplar_value, err))
-        return expfmt_fail_in(p, err, line);
+    if (!consume(parser, ' '))
+        return expfmt_fail(parser, err, line_start, "expected value after exemplar labels");
+    struct str token = next_token(parser);
+    if (!expfmt_parse_float(token, &parser->exemplar.value, err))
+        return expfmt_fail_in(parser, err, line_start);
 
-    if (consume(p, ' ')) {
-        if (!parse_seconds(p, line, &p->exemplar_t, err))
+    if (consume(parser, ' ')) {
+        if (!parse_seconds(parser, line_start, &parser->exemplar.t, err))
             return false;
-        p->exemplar_has_t = true;
+        parser->exemplar.has_t = true;
     }
 
-    p->has_exemplar = true;
-    return consume(p, '\n') || expfmt_fail(p, err, line, "expected next entry after exemplar");
+    parser->has_exemplar = true;
+    return consume(parser, '\n') ||
+           expfmt_fail(parser, err, line_start, "expected next entry after exemplar");
 }
 
-bool openmetrics_rest(struct expfmt_parser *p, struct err *err)
+bool expfmt_openmetrics_rest(struct expfmt_parser *parser, struct err *err)
 {
-    size_t line = (size_t)(p->series.p - p->text.p);
-    if (!consume(p, ' '))
-        return expfmt_fail(p, err, line, "expected value after metric");
+    size_t line_start = (size_t)(parser->series.p - parser->text.p);
+    if (!consume(parser, ' '))
+        return expfmt_fail(parser, err, line_start, "expected value after metric");
 
-    if (expfmt_plain_value(p, p->at))
+    if (expfmt_plain_value(parser, parser->at))
         return true;
 
-    struct str token = next_token(p);
-    if (!expfmt_float(token, &p->value, err))
-        return expfmt_fail_in(p, err, line);
-    if (consume(p, '\n'))
+    struct str token = next_token(parser);
+    if (!expfmt_parse_float(token, &parser->value, err))
+        return expfmt_fail_in(parser, err, line_start);
+    if (consume(parser, '\n'))
         return true;
 
-    if (!consume(p, ' '))
-        return expfmt_fail(p, err, line, "expected timestamp, new record or exemplar");
-    if (peek(p) == '#')
-        return parse_exemplar(p, line, err);
+    if (!consume(parser, ' '))
+        return expfmt_fail(parser, err, line_start, "expected timestamp, new record or exemplar");
+    if (peek(parser) == '#')
+        return parse_exemplar(parser, line_start, err);
 
     /* Prometheus accepts this sample and reports an error for the next entry. */
-    if (peek(p) == '\n' || peek(p) == ' ') {
-        p->torn = true;
+    if (peek(parser) == '\n' || peek(parser) == ' ') {
+        parser->trailing_space = true;
         return true;
     }
 
-    if (!parse_seconds(p, line, &p->t, err))
+    if (!parse_seconds(parser, line_start, &parser->t, err))
         return false;
-    p->has_t = true;
+    parser->has_t = true;
 
-    if (consume(p, '\n'))
+    if (consume(parser, '\n'))
         return true;
-    if (consume(p, ' ') && peek(p) == '#')
-        return parse_exemplar(p, line, err);
-    return expfmt_fail(p, err, line, "expected next entry after timestamp");
+    if (consume(parser, ' ') && peek(parser) == '#')
+        return parse_exemplar(parser, line_start, err);
+    return expfmt_fail(parser, err, line_start, "expected next entry after timestamp");
 }
 
-static bool parse_series(struct expfmt_parser *p, struct err *err)
+/* Parses the name and labels of a sample line into parser->series and its spans. */
+static bool parse_series(struct expfmt_parser *parser, struct err *err)
 {
-    size_t line = p->at, end = p->at;
-    if (peek(p) != '{') {
-        if (!(expfmt_class[(uint8_t)peek(p)] & CLASS_NAME_START))
-            return expfmt_fail(p, err, line, "expected a valid start token");
-        while (p->at < p->text.n && expfmt_class[(uint8_t)p->text.p[p->at]] & CLASS_NAME)
-            p->at++;
-        p->has_name = true;
-        p->name = (struct expfmt_span){ 0, u32_from_size(p->at - line), false };
-        end = p->at;
+    size_t line_start = parser->at, end = parser->at;
+    if (peek(parser) != '{') {
+        if (!(expfmt_class[(uint8_t)peek(parser)] & CLASS_NAME_START))
+            return expfmt_fail(parser, err, line_start, "expected a valid start token");
+        while (parser->at < parser->text.n &&
+               expfmt_class[(uint8_t)parser->text.p[parser->at]] & CLASS_NAME)
+            parser->at++;
+        parser->has_name = true;
+        parser->name = (struct expfmt_span){ 0, u32_from_size(parser->at - line_start), false };
+        end = parser->at;
     }
 
-    if (peek(p) == '{') {
-        if (!expfmt_braces(p, &end, line, true, false, err))
+    if (peek(parser) == '{') {
+        if (!expfmt_parse_braces(parser, &end, line_start, true, false, err))
             return false;
-        p->at = end;
+        parser->at = end;
     }
 
-    if (!p->has_name)
+    if (!parser->has_name)
         return err_set(err, ERR_INVALID, "metric name not set while parsing: \"%.*s\"",
-                       STR_ARG(str_of(p->text.p + line, end - line)));
-    p->series = str_of(p->text.p + line, end - line);
+                       STR_ARG(str_of(parser->text.p + line_start, end - line_start)));
+    parser->series = str_of(parser->text.p + line_start, end - line_start);
     return true;
 }
 
 /* ---- metadata ---- */
 
 /* Parses a space, the text of a metadata line and its newline. */
-static bool parse_metadata_text(struct expfmt_parser *p, size_t line, struct str *text,
+static bool parse_metadata_text(struct expfmt_parser *parser, size_t line_start, struct str *text,
                                 struct err *err)
 {
-    if (!consume(p, ' '))
-        return expfmt_fail(p, err, line, "expected text in metadata");
-    const char *end = memchr(p->text.p + p->at, '\n', p->text.n - p->at);
+    if (!consume(parser, ' '))
+        return expfmt_fail(parser, err, line_start, "expected text in metadata");
+    const char *end = memchr(parser->text.p + parser->at, '\n', parser->text.n - parser->at);
     if (!end)
         return err_set(err, ERR_INVALID, "data does not end with # EOF");
-    *text = str_of(p->text.p + p->at, (size_t)(end - p->text.p) - p->at);
-    p->at = (size_t)(end - p->text.p) + 1;
+    *text = str_of(parser->text.p + parser->at, (size_t)(end - parser->text.p) - parser->at);
+    parser->at = (size_t)(end - parser->text.p) + 1;
     return true;
 }
 
-static bool set_type(struct expfmt_parser *p, struct str text, struct err *err)
+static bool set_type(struct expfmt_parser *parser, struct str text, struct err *err)
 {
     for (int t = EXPFMT_UNKNOWN; t <= EXPFMT_STATESET; t++) {
         if (str_eq(text, expfmt_type_text((enum expfmt_type)t))) {
-            p->type = (enum expfmt_type)t;
+            parser->type = (enum expfmt_type)t;
             return true;
         }
     }
     return expfmt_fail_quoted(err, "invalid metric type", text, "");
 }
 
-static bool check_unit(const struct expfmt_parser *p, struct str unit, struct err *err)
+static bool check_unit(const struct expfmt_parser *parser, struct str unit, struct err *err)
 {
-    struct str m = p->family;
-    if (unit.n && (!str_ends(m, unit) || m.n < unit.n + 1 || m.p[m.n - unit.n - 1] != '_'))
+    struct str family = parser->family;
+    if (unit.n && (!str_ends(family, unit) || family.n < unit.n + 1 ||
+                   family.p[family.n - unit.n - 1] != '_'))
         return err_set(err, ERR_INVALID, "unit \"%.*s\" not a suffix of metric \"%.*s\"",
-                       STR_ARG(unit), STR_ARG(m));
+                       STR_ARG(unit), STR_ARG(family));
     return true;
 }
 
-static bool parse_metadata(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
+/* Parses a HELP, TYPE or UNIT line. */
+static bool parse_metadata(struct expfmt_parser *parser, enum expfmt_entry *entry, struct err *err)
 {
     static const struct {
         struct str word;
@@ -187,44 +194,46 @@ static bool parse_metadata(struct expfmt_parser *p, enum expfmt_entry *entry, st
         { STR_INIT("# UNIT "), EXPFMT_UNIT },
     };
 
-    size_t line = p->at, k = 0;
-    struct str text, rest = str_from(p->text, p->at);
-    while (k < ARRAY_LEN(kinds) && !str_starts(rest, kinds[k].word))
-        k++;
-    if (k == ARRAY_LEN(kinds))
-        return expfmt_fail(p, err, line, "expected a valid start token");
+    size_t line_start = parser->at, kind = 0;
+    struct str text, rest = str_from(parser->text, parser->at);
+    while (kind < ARRAY_LEN(kinds) && !str_starts(rest, kinds[kind].word))
+        kind++;
+    if (kind == ARRAY_LEN(kinds))
+        return expfmt_fail(parser, err, line_start, "expected a valid start token");
 
-    p->at += kinds[k].word.n;
-    *entry = kinds[k].entry;
-    if (!expfmt_family(p, line, false, err) || !parse_metadata_text(p, line, &text, err))
+    parser->at += kinds[kind].word.n;
+    *entry = kinds[kind].entry;
+    if (!expfmt_parse_family(parser, line_start, false, err) ||
+        !parse_metadata_text(parser, line_start, &text, err))
         return false;
 
     if (*entry == EXPFMT_TYPE)
-        return set_type(p, text, err);
-    if (*entry == EXPFMT_UNIT && !check_unit(p, text, err))
+        return set_type(parser, text, err);
+    if (*entry == EXPFMT_UNIT && !check_unit(parser, text, err))
         return false;
     if (*entry == EXPFMT_UNIT)
-        p->unit = text;
-    return expfmt_meta(p, text, true, err);
+        parser->unit = text;
+    return expfmt_set_meta(parser, text, true, err);
 }
 
-static bool fail_trailing_space(const struct expfmt_parser *p, struct err *err)
+static bool fail_trailing_space(const struct expfmt_parser *parser, struct err *err)
 {
-    struct go_quoted got = go_quoted(str_sub(p->text, p->at, 2));
+    struct go_quoted got = go_quoted(str_sub(parser->text, parser->at, 2));
     return err_set(err, ERR_INVALID,
                    "expected a valid start token, got %s (\"%s\") while parsing: %s", got.text,
-                   peek(p) == '\n' ? "LINEBREAK" : "TIMESTAMP", got.text);
+                   peek(parser) == '\n' ? "LINEBREAK" : "TIMESTAMP", got.text);
 }
 
-bool openmetrics_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
+bool expfmt_openmetrics_next(struct expfmt_parser *parser, enum expfmt_entry *entry,
+                             struct err *err)
 {
     static const struct str eof = STR_INIT("# EOF");
-    struct str rest = str_from(p->text, p->at);
-    p->entry_at = p->at;
+    struct str rest = str_from(parser->text, parser->at);
+    parser->entry_at = parser->at;
 
-    if (p->torn)
-        return fail_trailing_space(p, err);
-    if (p->text.n == 0) { /* An empty body is a scrape without samples in every format. */
+    if (parser->trailing_space)
+        return fail_trailing_space(parser, err);
+    if (parser->text.n == 0) { /* An empty body is a scrape without samples in every format. */
         *entry = EXPFMT_END;
         return true;
     }
@@ -234,13 +243,13 @@ bool openmetrics_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct 
     if (str_starts(rest, eof) && (rest.n == eof.n || rest.p[eof.n] == '\n')) {
         if (rest.n > eof.n + 1)
             return err_set(err, ERR_INVALID, "unexpected data after # EOF");
-        p->at = p->text.n;
+        parser->at = parser->text.n;
         *entry = EXPFMT_END;
         return true;
     }
 
     if (rest.p[0] == '#')
-        return parse_metadata(p, entry, err);
+        return parse_metadata(parser, entry, err);
     *entry = EXPFMT_SERIES;
-    return parse_series(p, err) && openmetrics_rest(p, err);
+    return parse_series(parser, err) && expfmt_openmetrics_rest(parser, err);
 }

@@ -12,132 +12,137 @@ static bool is_blank(char c)
     return c == ' ' || c == '\t';
 }
 
-static void skip_blanks(struct expfmt_parser *p)
+static void skip_blanks(struct expfmt_parser *parser)
 {
-    while (p->at < p->text.n && is_blank(p->text.p[p->at]))
-        p->at++;
+    while (parser->at < parser->text.n && is_blank(parser->text.p[parser->at]))
+        parser->at++;
 }
 
-static char peek(const struct expfmt_parser *p)
+static char peek(const struct expfmt_parser *parser)
 {
     /* The end of the text acts as a newline. */
-    return p->at < p->text.n ? p->text.p[p->at] : '\n';
+    return parser->at < parser->text.n ? parser->text.p[parser->at] : '\n';
 }
 
-static void skip_line(struct expfmt_parser *p)
+static void skip_line(struct expfmt_parser *parser)
 {
-    const char *end = memchr(p->text.p + p->at, '\n', p->text.n - p->at);
-    p->at = end ? (size_t)(end - p->text.p) + 1 : p->text.n;
+    const char *end = memchr(parser->text.p + parser->at, '\n', parser->text.n - parser->at);
+    parser->at = end ? (size_t)(end - parser->text.p) + 1 : parser->text.n;
 }
 
 /* ---- samples ---- */
 
-static bool parse_timestamp(struct expfmt_parser *p, size_t line, struct err *err)
+static bool parse_timestamp(struct expfmt_parser *parser, size_t line_start, struct err *err)
 {
-    size_t from = p->at;
-    while (ascii_is_digit(peek(p)))
-        p->at++;
-    if (p->at == from)
-        return expfmt_fail(p, err, line, "expected timestamp or new record");
+    size_t from = parser->at;
+    while (ascii_is_digit(peek(parser)))
+        parser->at++;
+    if (parser->at == from)
+        return expfmt_fail(parser, err, line_start, "expected timestamp or new record");
 
-    struct str digits = str_of(p->text.p + from, p->at - from);
-    if (!num_parse_i64(digits, 10, &p->t))
-        return err_set(err, ERR_INVALID, "strconv.ParseInt: parsing \"%.*s\": value out of range",
-                       STR_ARG(digits)) ||
-               expfmt_fail_in(p, err, line);
+    struct str digits = str_of(parser->text.p + from, parser->at - from);
+    if (!num_parse_i64(digits, 10, &parser->t)) {
+        err_set(err, ERR_INVALID, "strconv.ParseInt: parsing \"%.*s\": value out of range",
+                STR_ARG(digits));
+        return expfmt_fail_in(parser, err, line_start);
+    }
 
-    p->has_t = true;
-    skip_blanks(p);
-    if (peek(p) != '\n')
-        return expfmt_fail(p, err, line, "expected next entry after timestamp");
+    parser->has_t = true;
+    skip_blanks(parser);
+    if (peek(parser) != '\n')
+        return expfmt_fail(parser, err, line_start, "expected next entry after timestamp");
     return true;
 }
 
-bool text_rest(struct expfmt_parser *p, struct err *err)
+bool expfmt_text_rest(struct expfmt_parser *parser, struct err *err)
 {
-    size_t line = (size_t)(p->series.p - p->text.p);
-    skip_blanks(p);
-    size_t from = p->at;
-    if (expfmt_plain_value(p, from))
+    size_t line_start = (size_t)(parser->series.p - parser->text.p);
+    skip_blanks(parser);
+    size_t from = parser->at;
+    if (expfmt_plain_value(parser, from))
         return true;
 
-    while (p->at < p->text.n && !is_blank(p->text.p[p->at]) && p->text.p[p->at] != '\n' &&
-           p->text.p[p->at] != '{')
-        p->at++;
-    if (p->at == from)
-        return expfmt_fail(p, err, line, "expected value after metric");
-    if (!expfmt_float(str_of(p->text.p + from, p->at - from), &p->value, err))
-        return expfmt_fail_in(p, err, line);
+    while (parser->at < parser->text.n && !is_blank(parser->text.p[parser->at]) &&
+           parser->text.p[parser->at] != '\n' && parser->text.p[parser->at] != '{')
+        parser->at++;
+    if (parser->at == from)
+        return expfmt_fail(parser, err, line_start, "expected value after metric");
+    if (!expfmt_parse_float(str_of(parser->text.p + from, parser->at - from), &parser->value, err))
+        return expfmt_fail_in(parser, err, line_start);
 
-    skip_blanks(p);
-    if (peek(p) != '\n' && !parse_timestamp(p, line, err))
+    skip_blanks(parser);
+    if (peek(parser) != '\n' && !parse_timestamp(parser, line_start, err))
         return false;
-    p->at += p->at < p->text.n;
+    if (parser->at < parser->text.n)
+        parser->at++; /* The newline. */
     return true;
 }
 
-/* Parses the name and labels of the line that starts at `line`. As in Prometheus, leading blanks
+/* Parses the name and labels of the line that starts at `line_start`. As in Prometheus, leading blanks
  * are part of an unquoted name. */
-static bool parse_series(struct expfmt_parser *p, size_t line, struct err *err)
+static bool parse_series(struct expfmt_parser *parser, size_t line_start, struct err *err)
 {
     size_t end;
-    if (peek(p) == '{') {
-        line = p->at;
-        end = p->at;
-        if (!expfmt_braces(p, &end, line, false, false, err))
+    if (peek(parser) == '{') {
+        line_start = parser->at;
+        end = parser->at;
+        if (!expfmt_parse_braces(parser, &end, line_start, false, false, err))
             return false;
-        p->at = end;
-        if (!p->has_name) {
-            for (skip_blanks(p); !is_blank(peek(p)) && peek(p) != '\n' && peek(p) != '{';)
-                p->at++; /* Prometheus's message also quotes the value. */
+        parser->at = end;
+        if (!parser->has_name) {
+            skip_blanks(parser);
+            while (!is_blank(peek(parser)) && peek(parser) != '\n' && peek(parser) != '{')
+                parser->at++; /* Prometheus's message also quotes the value. */
             err_set(err, ERR_INVALID, "metric name not set");
-            return expfmt_fail_in(p, err, line);
+            return expfmt_fail_in(parser, err, line_start);
         }
     } else {
-        if (!(expfmt_class[(uint8_t)peek(p)] & CLASS_NAME_START))
-            return expfmt_fail(p, err, line, "expected a valid start token");
-        for (end = p->at; end < p->text.n && expfmt_class[(uint8_t)p->text.p[end]] & CLASS_NAME;)
+        if (!(expfmt_class[(uint8_t)peek(parser)] & CLASS_NAME_START))
+            return expfmt_fail(parser, err, line_start, "expected a valid start token");
+        end = parser->at;
+        while (end < parser->text.n && expfmt_class[(uint8_t)parser->text.p[end]] & CLASS_NAME)
             end++;
-        p->at = end;
-        p->has_name = true;
-        p->name = (struct expfmt_span){ 0, u32_from_size(p->at - line), false };
+        parser->at = end;
+        parser->has_name = true;
+        parser->name = (struct expfmt_span){ 0, u32_from_size(parser->at - line_start), false };
 
-        size_t brace = p->at;
-        while (brace < p->text.n && is_blank(p->text.p[brace]))
+        size_t brace = parser->at;
+        while (brace < parser->text.n && is_blank(parser->text.p[brace]))
             brace++;
-        if (brace < p->text.n && p->text.p[brace] == '{') {
-            if (!expfmt_braces(p, &brace, line, false, false, err))
+        if (brace < parser->text.n && parser->text.p[brace] == '{') {
+            if (!expfmt_parse_braces(parser, &brace, line_start, false, false, err))
                 return false;
-            p->at = end = brace;
+            parser->at = end = brace;
         }
     }
 
-    p->series = str_of(p->text.p + line, end - line);
+    parser->series = str_of(parser->text.p + line_start, end - line_start);
     return true;
 }
 
 /* ---- comments ---- */
 
-static bool consume_keyword(struct expfmt_parser *p, struct str word)
+static bool consume_keyword(struct expfmt_parser *parser, struct str word)
 {
-    if (!str_starts(str_from(p->text, p->at), word) || p->at + word.n >= p->text.n ||
-        !is_blank(p->text.p[p->at + word.n]))
+    if (!str_starts(str_from(parser->text, parser->at), word) ||
+        parser->at + word.n >= parser->text.n || !is_blank(parser->text.p[parser->at + word.n]))
         return false;
-    p->at += word.n;
-    skip_blanks(p);
+    parser->at += word.n;
+    skip_blanks(parser);
     return true;
 }
 
 /* Consumes the rest of the line and returns it without its first character. */
-static struct str rest_of_line(struct expfmt_parser *p)
+static struct str rest_of_line(struct expfmt_parser *parser)
 {
-    size_t from = p->at;
-    skip_line(p);
-    size_t to = p->at > from && p->text.p[p->at - 1] == '\n' ? p->at - 1 : p->at;
-    return str_from(str_of(p->text.p + from, to - from), 1);
+    size_t from = parser->at;
+    skip_line(parser);
+    size_t to =
+        parser->at > from && parser->text.p[parser->at - 1] == '\n' ? parser->at - 1 : parser->at;
+    return str_from(str_of(parser->text.p + from, to - from), 1);
 }
 
-static bool parse_type(struct expfmt_parser *p, struct err *err)
+static bool parse_type(struct expfmt_parser *parser, struct err *err)
 {
     static const struct {
         struct str word;
@@ -148,58 +153,60 @@ static bool parse_type(struct expfmt_parser *p, struct err *err)
         { STR_INIT("untyped"), EXPFMT_UNKNOWN },
     };
 
-    struct str text = rest_of_line(p);
+    struct str text = rest_of_line(parser);
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
         if (str_eq(text, types[i].word)) {
-            p->type = types[i].type;
+            parser->type = types[i].type;
             return true;
         }
     }
     return expfmt_fail_quoted(err, "invalid metric type", text, "");
 }
 
-static bool parse_comment(struct expfmt_parser *p, size_t line, enum expfmt_entry *entry,
+/* Parses a line that starts with #. It is a comment unless a blank and HELP or TYPE follow. */
+static bool parse_comment(struct expfmt_parser *parser, size_t line_start, enum expfmt_entry *entry,
                           struct err *err)
 {
-    p->at++;
-    size_t after = p->at;
-    skip_blanks(p);
-    bool spaced = p->at > after;
+    parser->at++;
+    size_t after = parser->at;
+    skip_blanks(parser);
+    bool spaced = parser->at > after;
 
-    if (spaced && consume_keyword(p, STR("HELP"))) {
+    if (spaced && consume_keyword(parser, STR("HELP"))) {
         *entry = EXPFMT_HELP;
-        return expfmt_family(p, line, true, err) && expfmt_meta(p, rest_of_line(p), false, err);
+        return expfmt_parse_family(parser, line_start, true, err) &&
+               expfmt_set_meta(parser, rest_of_line(parser), false, err);
     }
-    if (spaced && consume_keyword(p, STR("TYPE"))) {
+    if (spaced && consume_keyword(parser, STR("TYPE"))) {
         *entry = EXPFMT_TYPE;
-        return expfmt_family(p, line, true, err) && parse_type(p, err);
+        return expfmt_parse_family(parser, line_start, true, err) && parse_type(parser, err);
     }
 
     *entry = EXPFMT_COMMENT;
-    skip_line(p);
+    skip_line(parser);
     return true;
 }
 
-bool text_next(struct expfmt_parser *p, enum expfmt_entry *entry, struct err *err)
+bool expfmt_text_next(struct expfmt_parser *parser, enum expfmt_entry *entry, struct err *err)
 {
-    size_t line;
+    size_t line_start;
     for (;;) {
-        line = p->at;
-        skip_blanks(p);
+        line_start = parser->at;
+        skip_blanks(parser);
 
         /* A NUL byte ends the input, because some clients send the terminator of a C string. */
-        if (p->at >= p->text.n || p->text.p[p->at] == '\0') {
+        if (parser->at >= parser->text.n || parser->text.p[parser->at] == '\0') {
             *entry = EXPFMT_END;
             return true;
         }
-        if (p->text.p[p->at] != '\n')
+        if (parser->text.p[parser->at] != '\n')
             break;
-        p->at++;
+        parser->at++;
     }
 
-    p->entry_at = line;
-    if (p->text.p[p->at] == '#')
-        return parse_comment(p, line, entry, err);
+    parser->entry_at = line_start;
+    if (parser->text.p[parser->at] == '#')
+        return parse_comment(parser, line_start, entry, err);
     *entry = EXPFMT_SERIES;
-    return parse_series(p, line, err) && text_rest(p, err);
+    return parse_series(parser, line_start, err) && expfmt_text_rest(parser, err);
 }

@@ -27,15 +27,15 @@ struct expfmt_samples {
 
     /* The remaining fields are private. */
     struct str family;
-    int type; /* The protobuf MetricType of the current family. */
-    size_t mark;
-    struct buf name;
+    int type;        /* The protobuf MetricType of the current family. */
+    size_t mark;     /* The start of its message, for pb_end(). */
+    struct buf name; /* A scratch buffer for escaping. */
 };
 
-/* Writes one sample. s->name must remain valid until expfmt_samples_end(). */
-void expfmt_samples_put(struct expfmt_samples *w, const struct expfmt_sample *s);
+/* Writes one sample. sample->name must remain valid until expfmt_samples_end(). */
+void expfmt_samples_put(struct expfmt_samples *writer, const struct expfmt_sample *sample);
 
 /* Completes the last family and frees the writer's memory. */
-void expfmt_samples_end(struct expfmt_samples *w);
+void expfmt_samples_end(struct expfmt_samples *writer);
 
 #endif

@@ -9,18 +9,18 @@
 
 #define SECONDS_MAX 9e15 /* The largest start time whose milliseconds fit in an int64_t. */
 
-void expfmt_starts_init(struct expfmt_starts *s)
+void expfmt_starts_init(struct expfmt_starts *starts)
 {
-    *s = (struct expfmt_starts){ 0 };
-    arena_init(&s->times, ARENA_NO_LIMIT);
-    arena_init(&s->line, ARENA_NO_LIMIT);
+    *starts = (struct expfmt_starts){ 0 };
+    arena_init(&starts->times, ARENA_NO_LIMIT);
+    arena_init(&starts->line, ARENA_NO_LIMIT);
 }
 
-void expfmt_starts_deinit(struct expfmt_starts *s)
+void expfmt_starts_deinit(struct expfmt_starts *starts)
 {
-    map64_deinit(&s->by_metric);
-    arena_deinit(&s->times);
-    arena_deinit(&s->line);
+    map64_deinit(&starts->by_metric);
+    arena_deinit(&starts->times);
+    arena_deinit(&starts->line);
 }
 
 static struct str family_of(struct str name)
@@ -34,73 +34,80 @@ static struct str family_of(struct str name)
     return name;
 }
 
+/* Returns the label that distinguishes the series of one metric, or an empty string. */
+static struct str bound_label_of(enum expfmt_type type)
+{
+    if (type == EXPFMT_SUMMARY)
+        return STR("quantile");
+    return type == EXPFMT_TYPE_HISTOGRAM ? STR("le") : STR_EMPTY;
+}
+
 /* Computes the hash of the current entry's metric and whether it is a `_created` line. Returns
  * false if its type has no start time. */
-static bool identify_metric(struct expfmt_starts *s, struct expfmt_parser *p, uint64_t *metric,
-                            bool *is_created)
+static bool identify_metric(struct expfmt_starts *starts, struct expfmt_parser *parser,
+                            uint64_t *metric, bool *is_created)
 {
-    /* For a converted classic histogram, p->type may already describe the next family. */
-    const bool converted = p->h || p->fh;
-    const enum expfmt_type type = converted ? EXPFMT_TYPE_HISTOGRAM : p->type;
-    const struct str bound = type == EXPFMT_SUMMARY          ? STR("quantile")
-                             : type == EXPFMT_TYPE_HISTOGRAM ? STR("le")
-                                                             : STR_EMPTY;
+    /* For a converted classic histogram, parser->type may already describe the next family. */
+    const bool converted = parser->h || parser->fh;
+    const enum expfmt_type type = converted ? EXPFMT_TYPE_HISTOGRAM : parser->type;
+    const struct str bound = bound_label_of(type);
     struct err ignored = { 0 };
-    struct labels ls;
+    struct labels labels;
     bool duplicate;
 
-    arena_reset(&s->line);
+    arena_reset(&starts->line);
     if ((type != EXPFMT_COUNTER && bound.n == 0) ||
-        !expfmt_labels(p, &s->line, &ls, &duplicate, &ignored))
+        !expfmt_labels(parser, &starts->line, &labels, &duplicate, &ignored))
         return false;
 
-    struct str name = labels_get(ls, STR("__name__"));
-    bool is_bare = converted || (type == EXPFMT_SUMMARY && labels_has(ls, bound));
-    *is_created = !is_bare && str_ends(name, STR("_created"));
+    struct str name = labels_get(labels, STR("__name__"));
+    bool lacks_suffix = converted || (type == EXPFMT_SUMMARY && labels_has(labels, bound));
+    *is_created = !lacks_suffix && str_ends(name, STR("_created"));
 
-    *metric = str_hash(is_bare ? name : family_of(name), p->seed);
-    for (size_t i = 0; i < ls.n; i++)
-        if (ls.v[i].value.n && !str_starts(ls.v[i].name, STR("__")) && !str_eq(ls.v[i].name, bound))
-            *metric = str_hash(ls.v[i].value, str_hash(ls.v[i].name, *metric));
+    *metric = str_hash(lacks_suffix ? name : family_of(name), parser->seed);
+    for (size_t i = 0; i < labels.n; i++)
+        if (labels.v[i].value.n && !str_starts(labels.v[i].name, STR("__")) &&
+            !str_eq(labels.v[i].name, bound))
+            *metric = str_hash(labels.v[i].value, str_hash(labels.v[i].name, *metric));
     return true;
 }
 
-void expfmt_starts_begin(struct expfmt_starts *s, const struct expfmt_parser *p)
+void expfmt_starts_begin(struct expfmt_starts *starts, const struct expfmt_parser *parser)
 {
     struct expfmt_parser ahead = { 0 };
     struct err ignored = { 0 };
     enum expfmt_entry entry;
 
-    map64_reset(&s->by_metric);
-    arena_reset(&s->times);
-    if (p->syntax != EXPFMT_SYNTAX_OPENMETRICS || !str_contains(p->text, STR("_created")))
+    map64_reset(&starts->by_metric);
+    arena_reset(&starts->times);
+    if (parser->syntax != EXPFMT_SYNTAX_OPENMETRICS || !str_contains(parser->text, STR("_created")))
         return;
 
-    expfmt_parser_init(&ahead, p->syntax, p->text);
-    ahead.seed = p->seed;
+    expfmt_parser_init(&ahead, parser->syntax, parser->text);
+    ahead.seed = parser->seed;
     while (expfmt_next(&ahead, &entry, &ignored) && entry != EXPFMT_END) {
         uint64_t metric;
         bool is_created;
-        if (entry != EXPFMT_SERIES || !identify_metric(s, &ahead, &metric, &is_created) ||
+        if (entry != EXPFMT_SERIES || !identify_metric(starts, &ahead, &metric, &is_created) ||
             !is_created)
             continue;
-        int64_t *start = ARENA_NEW(&s->times, int64_t);
+        int64_t *start = ARENA_NEW(&starts->times, int64_t);
         *start = fabs(ahead.value) < SECONDS_MAX ? (int64_t)(ahead.value * 1000) : 0;
-        map64_put(&s->by_metric, metric, start);
+        map64_put(&starts->by_metric, metric, start);
     }
 
     expfmt_parser_deinit(&ahead);
 }
 
-bool expfmt_start_of(struct expfmt_starts *s, struct expfmt_parser *p, int64_t *start)
+bool expfmt_start_of(struct expfmt_starts *starts, struct expfmt_parser *parser, int64_t *start)
 {
     uint64_t metric;
     bool is_created;
-    *start = p->syntax == EXPFMT_SYNTAX_PROTOBUF ? proto_start(p) : 0;
-    if (s->by_metric.count == 0 || !identify_metric(s, p, &metric, &is_created))
+    *start = parser->syntax == EXPFMT_SYNTAX_PROTOBUF ? expfmt_proto_start_time(parser) : 0;
+    if (starts->by_metric.count == 0 || !identify_metric(starts, parser, &metric, &is_created))
         return true;
 
-    const int64_t *known = map64_get(&s->by_metric, metric);
+    const int64_t *known = map64_get(&starts->by_metric, metric);
     *start = known ? *known : 0;
     return !is_created;
 }

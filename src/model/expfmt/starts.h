@@ -13,15 +13,15 @@ struct expfmt_starts {
     struct map64 by_metric; /* The values are int64_t, allocated in `times`. */
     struct arena times, line;
 };
-void expfmt_starts_init(struct expfmt_starts *s);
-void expfmt_starts_deinit(struct expfmt_starts *s);
+void expfmt_starts_init(struct expfmt_starts *starts);
+void expfmt_starts_deinit(struct expfmt_starts *starts);
 
-/* Collects the start times from the body that p is about to parse. Syntax errors are left for p to
+/* Collects the start times from the body that parser is about to parse. Syntax errors are left for parser to
  * report. */
-void expfmt_starts_begin(struct expfmt_starts *s, const struct expfmt_parser *p);
+void expfmt_starts_begin(struct expfmt_starts *starts, const struct expfmt_parser *parser);
 
-/* Stores the start time of p's current series or histogram in Unix milliseconds, or 0 if it has
+/* Stores the start time of parser's current series or histogram in Unix milliseconds, or 0 if it has
  * none. Returns false if the entry is itself a `_created` line and is not a sample. */
-bool expfmt_start_of(struct expfmt_starts *s, struct expfmt_parser *p, int64_t *start);
+bool expfmt_start_of(struct expfmt_starts *starts, struct expfmt_parser *parser, int64_t *start);
 
 #endif

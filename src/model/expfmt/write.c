@@ -17,10 +17,12 @@
 #include <math.h>
 #include <stdlib.h>
 
+/* The location of a rendered series in the writer's keys and texts. */
 struct series {
-    size_t key_from, key_n, text_from, text_n;
-    const struct writer *w;
+    size_t key_from, key_length, text_from, text_length;
+    const struct writer *writer;
 };
+
 struct writer {
     struct buf *out;
     const struct metric_desc *family; /* NULL before the first family. */
@@ -31,26 +33,26 @@ struct writer {
     size_t order[METRIC_LABELS_MAX];    /* Its label indexes, sorted by name. */
 };
 
-void expfmt_write_escaped(struct buf *b, struct str s, bool quotes)
+void expfmt_write_escaped(struct buf *out, struct str s, bool quotes)
 {
     size_t from = 0;
     for (size_t i = 0; i < s.n; i++) {
         const char c = s.p[i];
         if (c == '\n' || c == '\\' || (quotes && c == '"')) {
-            buf_str(b, str_sub(s, from, i - from));
-            buf_append(b, (const char[]){ '\\', c == '\n' ? 'n' : c }, 2);
+            buf_str(out, str_sub(s, from, i - from));
+            buf_append(out, (const char[]){ '\\', c == '\n' ? 'n' : c }, 2);
             from = i + 1;
         }
     }
-    buf_str(b, str_from(s, from));
+    buf_str(out, str_from(s, from));
 }
 
-void expfmt_write_float(struct buf *b, double v)
+void expfmt_write_float(struct buf *out, double v)
 {
-    num_write_f64(b, v == 0 ? 0 : v, 'g', -1); /* -0 prints as 0 */
+    num_write_f64(out, v == 0 ? 0 : v, 'g', -1); /* -0 prints as 0 */
 }
 
-static void write_header(const struct writer *w)
+static void write_header(const struct writer *writer)
 {
     static const char *const types[] = {
         [METRIC_COUNTER] = " counter\n", [METRIC_FCOUNTER] = " counter\n",
@@ -58,143 +60,150 @@ static void write_header(const struct writer *w)
         [METRIC_SUMMARY] = " summary\n",
     };
 
-    const struct str name = str_c(w->family->name);
-    buf_str(w->out, STR("# HELP "));
-    buf_str(w->out, name);
-    buf_byte(w->out, ' ');
-    expfmt_write_escaped(w->out, str_c(w->family->help), false);
+    const struct str name = str_c(writer->family->name);
+    buf_str(writer->out, STR("# HELP "));
+    buf_str(writer->out, name);
+    buf_byte(writer->out, ' ');
+    expfmt_write_escaped(writer->out, str_c(writer->family->help), false);
 
-    buf_str(w->out, STR("\n# TYPE "));
-    buf_str(w->out, name);
-    buf_c(w->out, types[w->family->type]);
+    buf_str(writer->out, STR("\n# TYPE "));
+    buf_str(writer->out, name);
+    buf_c(writer->out, types[writer->family->type]);
 }
 
 static int by_key(const void *x, const void *y)
 {
     const struct series *a = x, *b = y;
-    struct str keys = buf_view(&a->w->keys);
-    int order = str_cmp(str_sub(keys, a->key_from, a->key_n), str_sub(keys, b->key_from, b->key_n));
-    return order != 0 ? order : (a->text_from > b->text_from) - (a->text_from < b->text_from);
+    struct str keys = buf_view(&a->writer->keys);
+    int order = str_cmp(str_sub(keys, a->key_from, a->key_length),
+                        str_sub(keys, b->key_from, b->key_length));
+    if (order != 0 || a->text_from == b->text_from)
+        return order;
+    return a->text_from < b->text_from ? -1 : 1; /* Equal keys keep their order. */
 }
 
-static void end_family(struct writer *w)
+static void end_family(struct writer *writer)
 {
-    if (w->count == 0)
+    if (writer->count == 0)
         return;
 
-    write_header(w);
-    qsort(w->series, w->count, sizeof *w->series, by_key);
-    for (size_t i = 0; i < w->count; i++)
-        buf_str(w->out, str_sub(buf_view(&w->texts), w->series[i].text_from, w->series[i].text_n));
+    write_header(writer);
+    qsort(writer->series, writer->count, sizeof *writer->series, by_key);
+    for (size_t i = 0; i < writer->count; i++)
+        buf_str(writer->out, str_sub(buf_view(&writer->texts), writer->series[i].text_from,
+                                     writer->series[i].text_length));
 
-    w->count = 0;
-    buf_reset(&w->keys);
-    buf_reset(&w->texts);
+    writer->count = 0;
+    buf_reset(&writer->keys);
+    buf_reset(&writer->texts);
 }
 
 /* Fills `order` with the label indexes, sorted by label name. */
-static void sort_labels(const struct metric_sample *s, size_t order[METRIC_LABELS_MAX])
+static void sort_labels(const struct metric_sample *sample, size_t order[METRIC_LABELS_MAX])
 {
-    for (size_t i = 0; i < s->labels_count; i++) {
+    for (size_t i = 0; i < sample->labels_count; i++) {
         size_t at = i;
-        for (; at > 0 && str_cmp(s->label_names[order[at - 1]], s->label_names[i]) > 0; at--)
+        for (; at > 0 && str_cmp(sample->label_names[order[at - 1]], sample->label_names[i]) > 0;
+             at--)
             order[at] = order[at - 1];
         order[at] = i;
     }
 }
 
 /* Writes one line. le points to a bucket bound or a summary quantile, or is NULL. */
-static void write_line(struct writer *w, const char *suffix, const double *le, double value)
+static void write_line(struct writer *writer, const char *suffix, const double *le, double value)
 {
-    const struct metric_sample *s = w->sample;
-    struct buf *b = &w->texts;
-    buf_c(b, s->desc->name);
-    buf_c(b, suffix);
+    const struct metric_sample *sample = writer->sample;
+    struct buf *out = &writer->texts;
+    buf_c(out, sample->desc->name);
+    buf_c(out, suffix);
 
     char separator = '{';
-    for (size_t i = 0; i < s->labels_count; i++) {
-        buf_byte(b, separator);
+    for (size_t i = 0; i < sample->labels_count; i++) {
+        buf_byte(out, separator);
         separator = ',';
-        buf_str(b, s->label_names[w->order[i]]);
-        buf_c(b, "=\"");
-        expfmt_write_escaped(b, s->label_values[w->order[i]], true);
-        buf_byte(b, '"');
+        buf_str(out, sample->label_names[writer->order[i]]);
+        buf_c(out, "=\"");
+        expfmt_write_escaped(out, sample->label_values[writer->order[i]], true);
+        buf_byte(out, '"');
     }
 
     if (le != NULL) {
-        buf_byte(b, separator);
+        buf_byte(out, separator);
         separator = ',';
-        buf_c(b, s->desc->type == METRIC_SUMMARY ? "quantile=\"" : "le=\"");
-        expfmt_write_float(b, *le);
-        buf_byte(b, '"');
+        buf_c(out, sample->desc->type == METRIC_SUMMARY ? "quantile=\"" : "le=\"");
+        expfmt_write_float(out, *le);
+        buf_byte(out, '"');
     }
 
-    buf_c(b, separator == ',' ? "} " : " ");
-    expfmt_write_float(b, value);
-    buf_byte(b, '\n');
+    buf_c(out, separator == ',' ? "} " : " ");
+    expfmt_write_float(out, value);
+    buf_byte(out, '\n');
 }
 
 /* Writes a histogram or summary. _count is the last cumulative bucket count, so the two agree even
  * during concurrent updates. */
-static void write_histogram(struct writer *w, const struct histogram *h)
+static void write_histogram(struct writer *writer, const struct histogram *h)
 {
     uint64_t count = 0;
     ASSERT(h->bounds_count <= HISTOGRAM_BUCKETS_MAX);
     for (size_t i = 0; h->sketch && i < h->bounds_count; i++)
-        write_line(w, "", &h->bounds[i], histogram_quantile(h, h->bounds[i]));
+        write_line(writer, "", &h->bounds[i], histogram_quantile(h, h->bounds[i]));
 
     for (size_t i = 0; i <= h->bounds_count; i++) {
         double bound = i < h->bounds_count ? h->bounds[i] : (double)INFINITY;
         count += atomic_load_explicit(&h->buckets[i], memory_order_relaxed);
-        if (w->sample->desc->type == METRIC_HISTOGRAM)
-            write_line(w, "_bucket", &bound, (double)count);
+        if (writer->sample->desc->type == METRIC_HISTOGRAM)
+            write_line(writer, "_bucket", &bound, (double)count);
     }
 
-    write_line(w, "_sum", NULL,
+    write_line(writer, "_sum", NULL,
                f64_from_bits(atomic_load_explicit(&h->sum_bits, memory_order_relaxed)));
-    write_line(w, "_count", NULL, (double)count);
+    write_line(writer, "_count", NULL, (double)count);
 }
 
-static struct series *add_series(struct writer *w)
+static struct series *add_series(struct writer *writer)
 {
-    MEM_RESERVE(w->series, w->capacity, w->count + 1);
-    struct series *one = &w->series[w->count++];
-    *one = (struct series){ .key_from = w->keys.n, .text_from = w->texts.n, .w = w };
-    return one;
+    MEM_RESERVE(writer->series, writer->capacity, writer->count + 1);
+    struct series *series = &writer->series[writer->count++];
+    *series = (struct series){ .key_from = writer->keys.n,
+                               .text_from = writer->texts.n,
+                               .writer = writer };
+    return series;
 }
 
-static void visit_sample(void *arg, const struct metric_sample *s)
+static void visit_sample(void *arg, const struct metric_sample *sample)
 {
-    struct writer *w = arg;
-    if (w->family == NULL || !str_eq(str_c(w->family->name), str_c(s->desc->name))) {
-        end_family(w);
-        w->family = s->desc;
+    struct writer *writer = arg;
+    if (writer->family == NULL || !str_eq(str_c(writer->family->name), str_c(sample->desc->name))) {
+        end_family(writer);
+        writer->family = sample->desc;
     }
 
-    w->sample = s;
-    sort_labels(s, w->order);
-    struct series *one = add_series(w);
+    writer->sample = sample;
+    sort_labels(sample, writer->order);
+    struct series *series = add_series(writer);
 
-    buf_byte(&w->keys, (char)s->labels_count);
-    for (size_t i = 0; i < s->labels_count; i++) {
-        buf_str(&w->keys, s->label_values[w->order[i]]);
-        buf_byte(&w->keys, '\0');
+    buf_byte(&writer->keys, (char)sample->labels_count);
+    for (size_t i = 0; i < sample->labels_count; i++) {
+        buf_str(&writer->keys, sample->label_values[writer->order[i]]);
+        buf_byte(&writer->keys, '\0');
     }
-    one->key_n = w->keys.n - one->key_from;
+    series->key_length = writer->keys.n - series->key_from;
 
-    if (s->histogram != NULL)
-        write_histogram(w, s->histogram);
+    if (sample->histogram != NULL)
+        write_histogram(writer, sample->histogram);
     else
-        write_line(w, "", NULL, s->value);
-    one->text_n = w->texts.n - one->text_from;
+        write_line(writer, "", NULL, sample->value);
+    series->text_length = writer->texts.n - series->text_from;
 }
 
 void expfmt_write(struct buf *out, struct metric_registry *registry)
 {
-    struct writer w = { .out = out };
-    metric_registry_walk(registry, visit_sample, &w);
-    end_family(&w);
-    mem_free(w.series);
-    buf_deinit(&w.keys);
-    buf_deinit(&w.texts);
+    struct writer writer = { .out = out };
+    metric_registry_walk(registry, visit_sample, &writer);
+    end_family(&writer);
+    mem_free(writer.series);
+    buf_deinit(&writer.keys);
+    buf_deinit(&writer.texts);
 }

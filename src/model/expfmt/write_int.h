@@ -5,7 +5,7 @@
 #include "base/buf.h"
 
 /* Appends s with backslashes and newlines escaped, and also double quotes if `quotes` is set. */
-void expfmt_write_escaped(struct buf *b, struct str s, bool quotes);
-void expfmt_write_float(struct buf *b, double v);
+void expfmt_write_escaped(struct buf *out, struct str s, bool quotes);
+void expfmt_write_float(struct buf *out, double v);
 
 #endif
