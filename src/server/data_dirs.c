@@ -8,17 +8,17 @@
 #include <limits.h>
 #include <unistd.h>
 
-struct component {
+struct component_files {
     const char *flag;
     const char *files[4]; /* Ends with NULL. */
 };
 
 /* A directory that Alertmanager itself wrote has no tocsin.lock. */
-static const struct component alertmanager = { "--storage.path",
-                                               { "tocsin.lock", "silences", "nflog" } };
-static const struct component prometheus = { "--storage.tsdb.path", { "wal" } };
+static const struct component_files alertmanager = { "--storage.path",
+                                                     { "tocsin.lock", "silences", "nflog" } };
+static const struct component_files prometheus = { "--storage.tsdb.path", { "wal" } };
 
-static bool has_data(const struct component *component, struct fs *fs, struct str dir)
+static bool has_data(const struct component_files *component, struct fs *fs, struct str dir)
 {
     struct buf path = { 0 };
     bool found = false;
@@ -31,8 +31,8 @@ static bool has_data(const struct component *component, struct fs *fs, struct st
     return found;
 }
 
-static struct str choose(const struct component *component, struct fs *fs, struct str default_dir,
-                         struct str shared_dir)
+static struct str choose_dir(const struct component_files *component, struct fs *fs,
+                             struct str default_dir, struct str shared_dir)
 {
     if (has_data(component, fs, shared_dir) || !has_data(component, fs, default_dir))
         return shared_dir;
@@ -43,15 +43,15 @@ static struct str choose(const struct component *component, struct fs *fs, struc
     return default_dir;
 }
 
-void data_dirs_choose(struct options *o, const struct config *c, struct fs *fs)
+void data_dirs_choose(struct options *flags, const struct config *config, struct fs *fs)
 {
-    if (!c->has_alertmanager || !c->prometheus.present || o->agent)
+    if (!config->has_alertmanager || !config->prometheus.present || flags->agent)
         return;
 
-    if (o->storage_path_on_command_line && !o->tsdb_path_on_command_line)
-        o->tsdb_path = choose(&prometheus, fs, o->tsdb_path, o->storage_path);
-    else if (o->tsdb_path_on_command_line && !o->storage_path_on_command_line)
-        o->storage_path = choose(&alertmanager, fs, o->storage_path, o->tsdb_path);
+    if (flags->storage_path_on_command_line && !flags->tsdb_path_on_command_line)
+        flags->tsdb_path = choose_dir(&prometheus, fs, flags->tsdb_path, flags->storage_path);
+    else if (flags->tsdb_path_on_command_line && !flags->storage_path_on_command_line)
+        flags->storage_path = choose_dir(&alertmanager, fs, flags->storage_path, flags->tsdb_path);
 }
 
 static void log_directory(const char *component, struct str dir)
@@ -66,10 +66,10 @@ static void log_directory(const char *component, struct str dir)
     arena_deinit(&arena);
 }
 
-void data_dirs_log(const struct options *o, const struct config *c)
+void data_dirs_log(const struct options *flags, const struct config *config)
 {
-    if (c->has_alertmanager)
-        log_directory("alertmanager", o->storage_path);
-    if (c->prometheus.present)
-        log_directory("tsdb", o->tsdb_path);
+    if (config->has_alertmanager)
+        log_directory("alertmanager", flags->storage_path);
+    if (config->prometheus.present)
+        log_directory("tsdb", flags->tsdb_path);
 }

@@ -14,11 +14,11 @@
 #include "config/config.h"
 #include "server/runtime/options.h"
 
-/* Sets o->storage_path or o->tsdb_path by the rule above. Inspects directories through `fs` and
+/* Sets flags->storage_path or flags->tsdb_path by the rule above. Inspects directories through `fs` and
  * creates nothing. Does nothing in agent mode, or if only one component runs. */
-void data_dirs_choose(struct options *o, const struct config *c, struct fs *fs);
+void data_dirs_choose(struct options *flags, const struct config *config, struct fs *fs);
 
 /* Logs the absolute data directory of each component that runs. */
-void data_dirs_log(const struct options *o, const struct config *c);
+void data_dirs_log(const struct options *flags, const struct config *config);
 
 #endif

@@ -42,24 +42,24 @@ static bool has_controller(struct str controllers, struct str wanted)
 
 /* Returns the path of the process's cgroup in a hierarchy, without a trailing slash. It is empty
  * for the root, and if the list does not mention the hierarchy. */
-static struct str cgroup_path(struct str list, const struct hierarchy *h)
+static struct str cgroup_path(struct str list, const struct hierarchy *hierarchy)
 {
     for (struct str line, id, controllers; str_split(&list, '\n', &line);) {
         if (str_split(&line, ':', &id) && str_split(&line, ':', &controllers) &&
-            has_controller(controllers, h->controller))
+            has_controller(controllers, hierarchy->controller))
             return str_starts(line, STR("/")) && line.n > 1 ? line : STR_EMPTY;
     }
     return STR_EMPTY;
 }
 
 /* Returns the limit that one cgroup sets, or UINT64_MAX if it sets none. */
-static uint64_t read_limit(struct fs *fs, const struct hierarchy *h, struct str cgroup)
+static uint64_t read_limit(struct fs *fs, const struct hierarchy *hierarchy, struct str cgroup)
 {
     struct buf path = { 0 }, text = { 0 };
     struct err ignored;
     uint64_t bytes;
 
-    buf_printf(&path, "%s%.*s/%s", h->mount_point, STR_ARG(cgroup), h->limit_file);
+    buf_printf(&path, "%s%.*s/%s", hierarchy->mount_point, STR_ARG(cgroup), hierarchy->limit_file);
     if (!fs_read_file(fs, buf_view(&path), LIMIT_FILE_BYTES_MAX, &text, &ignored) ||
         !num_parse_u64(str_trim(buf_view(&text)), 10, &bytes) || bytes == 0)
         bytes = UINT64_MAX;
@@ -82,12 +82,13 @@ struct memory_limit memory_limit_find(struct fs *fs, int64_t flag_bytes, uint64_
     struct memory_limit limit = { physical_bytes, "physical memory" };
     for (size_t i = 0; i < ARRAY_LEN(hierarchies); i++) {
         struct str cgroup = cgroup_path(buf_view(&list), &hierarchies[i]);
-        for (;; cgroup.n = str_rfind_byte(cgroup, '/')) {
+        for (;;) {
             uint64_t bytes = read_limit(fs, &hierarchies[i], cgroup);
             if (bytes < limit.bytes)
                 limit = (struct memory_limit){ bytes, "cgroup" };
             if (cgroup.n == 0)
                 break;
+            cgroup.n = str_rfind_byte(cgroup, '/'); /* The path starts with a slash. */
         }
     }
 
@@ -125,18 +126,18 @@ static void sleep_ms(void *arg, int64_t ms)
     usleep((useconds_t)ms * 1000);
 }
 
-void memory_budget_open(struct memory_budget *b, uint64_t limit_bytes)
+void memory_budget_open(struct memory_budget *budget, uint64_t limit_bytes)
 {
-    b->statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
-    b->policy =
-        memory_policy_new(limit_bytes, &(struct memory_probe){ b, measure, trim, now, sleep_ms });
+    budget->statm_fd = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
+    budget->policy = memory_policy_new(
+        limit_bytes, &(struct memory_probe){ budget, measure, trim, now, sleep_ms });
 }
 
-void memory_budget_close(struct memory_budget *b)
+void memory_budget_close(struct memory_budget *budget)
 {
-    memory_policy_free(b->policy);
-    if (b->statm_fd >= 0)
-        close(b->statm_fd);
+    memory_policy_free(budget->policy);
+    if (budget->statm_fd >= 0)
+        close(budget->statm_fd);
 }
 
 static const struct metric_desc metrics[] = {
@@ -149,14 +150,14 @@ static const struct metric_desc metrics[] = {
 
 static void collect_metrics(void *stats, void *arg)
 {
-    struct memory_budget *b = stats;
-    const struct memory_usage usage = memory_get_usage(b->policy);
+    struct memory_budget *budget = stats;
+    const struct memory_usage usage = memory_get_usage(budget->policy);
     (void)arg;
-    gauge_set(&b->limit_bytes, (double)usage.limit_bytes);
-    gauge_set(&b->used_bytes, (double)usage.used_bytes);
+    gauge_set(&budget->limit_bytes, (double)usage.limit_bytes);
+    gauge_set(&budget->used_bytes, (double)usage.used_bytes);
 }
 
-void memory_budget_register(struct memory_budget *b, struct metric_registry *registry)
+void memory_budget_register(struct memory_budget *budget, struct metric_registry *registry)
 {
-    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), b, collect_metrics, NULL);
+    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), budget, collect_metrics, NULL);
 }

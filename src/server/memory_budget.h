@@ -34,11 +34,11 @@ struct memory_budget {
     struct gauge limit_bytes, used_bytes;
 };
 
-/* Creates b->policy. It must be called in the process that uses it, and b must not move. */
-void memory_budget_open(struct memory_budget *b, uint64_t limit_bytes);
-void memory_budget_close(struct memory_budget *b);
+/* Creates budget->policy. It must be called in the process that uses it, and budget must not move. */
+void memory_budget_open(struct memory_budget *budget, uint64_t limit_bytes);
+void memory_budget_close(struct memory_budget *budget);
 
 /* Exports the limit and the use of the whole server. */
-void memory_budget_register(struct memory_budget *b, struct metric_registry *registry);
+void memory_budget_register(struct memory_budget *budget, struct metric_registry *registry);
 
 #endif

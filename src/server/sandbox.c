@@ -15,6 +15,7 @@
 #include <limits.h>
 #include <stdlib.h>
 
+/* The log files that the broker may open, and the means to find new ones. */
 struct logs {
     struct buf paths; /* Each path is followed by a NUL. */
     bool (*load)(void *arg, enum config_scope component, struct config **c, struct err *err);
@@ -37,44 +38,45 @@ static void add_path(struct buf *paths, struct str path)
     buf_byte(paths, 0);
 }
 
-static void add_logs(struct buf *paths, const struct config *c)
+static void add_logs(struct buf *paths, const struct config *config)
 {
-    add_path(paths, c->global.prometheus.query_log_file);
-    for (size_t i = 0; i < c->prometheus.jobs_count; i++)
-        add_path(paths, c->prometheus.jobs[i]->failure_log_file);
-    for (size_t i = 0; c->event_recorder && i < c->event_recorder->file_outputs_count; i++)
-        add_path(paths, c->event_recorder->file_outputs[i].path);
+    add_path(paths, config->global.prometheus.query_log_file);
+    for (size_t i = 0; i < config->prometheus.jobs_count; i++)
+        add_path(paths, config->prometheus.jobs[i]->failure_log_file);
+    for (size_t i = 0; config->event_recorder && i < config->event_recorder->file_outputs_count;
+         i++)
+        add_path(paths, config->event_recorder->file_outputs[i].path);
 }
 
 /* Decides whether the broker may open a path. Runs in the broker process. */
-static bool is_log(void *arg, struct str path)
+static bool is_log_file(void *arg, struct str path)
 {
     struct logs *logs = arg;
-    struct config *c;
+    struct config *config;
     struct err ignored = { 0 };
     for (enum config_scope component = CONFIG_ALERTMANAGER; component < CONFIG_BOTH; component++) {
-        if (!has_path(&logs->paths, path) && logs->load(logs->arg, component, &c, &ignored)) {
-            add_logs(&logs->paths, c);
-            config_release(c);
+        if (!has_path(&logs->paths, path) && logs->load(logs->arg, component, &config, &ignored)) {
+            add_logs(&logs->paths, config);
+            config_release(config);
         }
     }
     return has_path(&logs->paths, path);
 }
 
-struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool is_alerting)
+struct str_list server_sandbox_dirs(struct arena *a, const struct options *flags, bool is_alerting)
 {
     if (is_alerting)
-        return (struct str_list){ &o->storage_path, 1 };
+        return (struct str_list){ &flags->storage_path, 1 };
 
     struct str *dirs = arena_alloc_array(a, 3, sizeof *dirs);
     size_t n = 0;
-    dirs[n++] = o->tsdb_path;
-    dirs[n++] = o->ruler_path;
+    dirs[n++] = flags->tsdb_path;
+    dirs[n++] = flags->ruler_path;
 
     /* The shipper reports an invalid bucket later. */
     struct objstore *bucket = NULL;
     struct err ignored = { 0 };
-    if (shipper_service_open_bucket(o, NULL, fs_posix(), &bucket, &ignored) && bucket)
+    if (shipper_service_open_bucket(flags, NULL, fs_posix(), &bucket, &ignored) && bucket)
         dirs[n++] = arena_str(a, objstore_dir(bucket));
     objstore_free(bucket);
     return (struct str_list){ dirs, n };
@@ -89,14 +91,15 @@ static struct str resolved_path(struct arena *a, struct str path)
     return arena_printf(a, "%s%s", resolved, resolved[1] ? "/" : "");
 }
 
-void server_sandbox_warn_of_writable_config(const struct options *o, struct str_list writable_dirs)
+void server_sandbox_warn_of_writable_config(const struct options *flags,
+                                            struct str_list writable_dirs)
 {
     struct arena a;
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t i = 0; i < writable_dirs.n; i++) {
         const struct str dir = resolved_path(&a, writable_dirs.v[i]);
-        for (size_t k = 0; dir.n && k < o->config_files.n; k++) {
-            const struct str file = o->config_files.v[k];
+        for (size_t k = 0; dir.n && k < flags->config_files.n; k++) {
+            const struct str file = flags->config_files.v[k];
             if (str_starts(resolved_path(&a, file), dir) ||
                 str_starts(resolved_path(&a, fs_dir_of(file)), dir))
                 log_warn("Configuration file is in a writable directory, which defeats the sandbox",
@@ -106,25 +109,26 @@ void server_sandbox_warn_of_writable_config(const struct options *o, struct str_
     arena_deinit(&a);
 }
 
-bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err)
+bool server_sandbox_check(const struct config *config, struct fs *fs, struct err *err)
 {
-    const struct prometheus_config *p = &c->prometheus;
-    for (size_t i = 0; i < p->jobs_count; i++)
-        if (!discovery_configs_check_sandbox(&p->jobs[i]->discovery, fs, err))
-            return err_wrap(err, "scrape job %s", bind_quote(p->jobs[i]->job_name).text);
+    const struct prometheus_config *prometheus = &config->prometheus;
+    for (size_t i = 0; i < prometheus->jobs_count; i++)
+        if (!discovery_configs_check_sandbox(&prometheus->jobs[i]->discovery, fs, err))
+            return err_wrap(err, "scrape job %s", bind_quote(prometheus->jobs[i]->job_name).text);
 
-    for (size_t i = 0; i < p->alerting.alertmanagers_count; i++)
-        if (!discovery_configs_check_sandbox(&p->alerting.alertmanagers[i].discovery, fs, err))
+    for (size_t i = 0; i < prometheus->alerting.alertmanagers_count; i++)
+        if (!discovery_configs_check_sandbox(&prometheus->alerting.alertmanagers[i].discovery, fs,
+                                             err))
             return err_wrap(err, "alerting");
     return true;
 }
 
-bool server_broker_start(const struct config *c, const struct server_broker_options *options,
+bool server_broker_start(const struct config *config, const struct server_broker_options *options,
                          struct err *err)
 {
     struct logs logs = { .load = options->load, .arg = options->arg };
-    add_logs(&logs.paths, c);
-    bool ok = broker_start(&(struct broker_options){ .may_open = options->load ? is_log : NULL,
+    add_logs(&logs.paths, config);
+    bool ok = broker_start(&(struct broker_options){ .may_open = options->load ? is_log_file : NULL,
                                                      .may_open_arg = &logs,
                                                      .child_main = options->child_main,
                                                      .child_arg = options->arg },
@@ -133,10 +137,10 @@ bool server_broker_start(const struct config *c, const struct server_broker_opti
     return ok || err_wrap(err, "starting the broker process");
 }
 
-void server_broker_reload(const struct config *c)
+void server_broker_reload(const struct config *config)
 {
     struct buf paths = { 0 };
-    add_logs(&paths, c);
+    add_logs(&paths, config);
 
     /* Request an unknown path so that the broker reads the configuration now. The file may have
      * changed again by the time a log is first opened. */

@@ -14,15 +14,16 @@
 /* Returns the directories that a process writes to, in the arena. The process runs either the
  * Alertmanager component or the Prometheus component, so neither can change the other's files unless
  * they share a directory. */
-struct str_list server_sandbox_dirs(struct arena *a, const struct options *o, bool is_alerting);
+struct str_list server_sandbox_dirs(struct arena *a, const struct options *flags, bool is_alerting);
 
 /* Logs a warning for each configuration file below one of the writable directories. The broker opens
  * any log file that the configuration names, so a process that can change it can write anywhere. */
-void server_sandbox_warn_of_writable_config(const struct options *o, struct str_list writable_dirs);
+void server_sandbox_warn_of_writable_config(const struct options *flags,
+                                            struct str_list writable_dirs);
 
 /* Checks that nothing in the configuration needs an operation that the sandbox forbids. Files that
  * the configuration refers to are read from fs. Fails with ERR_INVALID. */
-MUST_CHECK bool server_sandbox_check(const struct config *c, struct fs *fs, struct err *err);
+MUST_CHECK bool server_sandbox_check(const struct config *config, struct fs *fs, struct err *err);
 
 struct server_broker_options {
     /* Reads the current configuration of a component in the broker process. NULL without a sandbox. */
@@ -35,11 +36,11 @@ struct server_broker_options {
 
 /* Starts the broker. Must be called before the runtime is created. Fails if the process cannot be
  * created. */
-MUST_CHECK bool server_broker_start(const struct config *c,
+MUST_CHECK bool server_broker_start(const struct config *config,
                                     const struct server_broker_options *options, struct err *err);
 
 /* Makes the broker read the configuration again after a reload. */
-void server_broker_reload(const struct config *c);
+void server_broker_reload(const struct config *config);
 
 /* Stops the broker, if it is running. */
 void server_broker_stop(void);

@@ -5,6 +5,7 @@
 
 #include "alert/builtin.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/utf8.h"
 #include "dispatch/route.h"
 #include "io/os/clock_io.h"
@@ -16,7 +17,7 @@
 #define FLUSH_MARGIN_MS 5000
 
 struct self_monitor {
-    struct self_monitor_options o;
+    struct self_monitor_options options;
     struct periodic_task task;
     struct builtin_alerts *builtin;
     struct buf replica;
@@ -32,37 +33,36 @@ struct self_monitor {
  * The routes of other Alertmanagers are unknown. */
 static int64_t flush_delay_ms(void *arg, struct labels labels)
 {
-    const struct self_monitor *m = arg;
-    const struct config *c = reload_config(m->o.process->reload);
+    const struct self_monitor *monitor = arg;
+    const struct config *config = reload_config(monitor->options.process->reload);
     struct err err = { 0 };
     struct route_tree *tree =
-        c->route ? route_tree_new(c->route, &(struct route_env){ 0 }, &err) : NULL;
+        config->route ? route_tree_new(config->route, &(struct route_env){ 0 }, &err) : NULL;
     int64_t longest_ms = 0;
 
     if (tree) {
         uint32_t *matches = mem_alloc_array(route_tree_count(tree), sizeof *matches);
         const size_t n = route_tree_match(tree, labels, matches, route_tree_count(tree));
         for (size_t i = 0; i < n; i++) {
-            const struct route *r = route_tree_at(tree, matches[i]);
-            if (r->group_wait_ms > longest_ms)
-                longest_ms = r->group_wait_ms;
-            if (r->group_interval_ms > longest_ms)
-                longest_ms = r->group_interval_ms;
+            const struct route *route = route_tree_at(tree, matches[i]);
+            longest_ms =
+                max_i64(longest_ms, max_i64(route->group_wait_ms, route->group_interval_ms));
         }
         mem_free(matches);
         route_tree_release(tree);
     }
 
-    config_release(c);
-    return longest_ms + m->o.process->options->dispatch_start_delay_ns / 1000000 + FLUSH_MARGIN_MS;
+    config_release(config);
+    return longest_ms + monitor->options.process->options->dispatch_start_delay_ns / 1000000 +
+           FLUSH_MARGIN_MS;
 }
 
-static struct str describe_config_errors(struct self_monitor *m)
+static struct str describe_config_errors(struct self_monitor *monitor)
 {
     struct err all = { 0 };
     for (enum config_scope component = CONFIG_ALERTMANAGER; component < CONFIG_BOTH; component++) {
         const struct load_result last =
-            load_status_get(m->o.process->load_status, component, &m->arena);
+            load_status_get(monitor->options.process->load_status, component, &monitor->arena);
         if (last.error.n)
             load_error_add(&all, component, last.error);
     }
@@ -70,111 +70,113 @@ static struct str describe_config_errors(struct self_monitor *m)
     /* Shortening may have split a character. */
     struct buf text = { 0 };
     utf8_append_valid(&text, err_text(&all));
-    return arena_str_take(&m->arena, &text);
+    return arena_str_take(&monitor->arena, &text);
 }
 
-static struct builtin_inputs collect_inputs(struct self_monitor *m)
+static struct builtin_inputs collect_inputs(struct self_monitor *monitor)
 {
-    struct builtin_inputs in = { .config_error = describe_config_errors(m) };
-    if (m->o.alerts) {
-        in.alerts_rejected = alertmanager_alerts_rejected(m->o.alerts);
-        in.storage_nearly_full = alertmanager_disk_is_nearly_full(m->o.alerts);
+    struct builtin_inputs inputs = { .config_error = describe_config_errors(monitor) };
+    if (monitor->options.alerts) {
+        inputs.alerts_rejected = alertmanager_alerts_rejected(monitor->options.alerts);
+        inputs.storage_nearly_full = alertmanager_disk_is_nearly_full(monitor->options.alerts);
     }
 
-    if (m->o.supervisor) {
-        const struct supervisor_status status = supervisor_status(m->o.supervisor, &m->arena);
-        in.metrics_ready = status.state == METRICS_PROCESS_READY;
-        in.metrics = status.conditions;
-        in.unready_ms = in.metrics_ready ? 0 : clock_mono().ms - status.since.ms;
-        in.failures = status.failures_total;
-        in.last_failure = status.last_failure;
-    } else if (m->o.prometheus) {
-        in.metrics_ready = true;
-        in.metrics = prometheus_get_conditions(m->o.prometheus, &m->arena);
+    if (monitor->options.supervisor) {
+        const struct supervisor_status status =
+            supervisor_status(monitor->options.supervisor, &monitor->arena);
+        inputs.metrics_ready = status.state == METRICS_PROCESS_READY;
+        inputs.metrics = status.conditions;
+        inputs.unready_ms = inputs.metrics_ready ? 0 : clock_mono().ms - status.since.ms;
+        inputs.failures = status.failures_total;
+        inputs.last_failure = status.last_failure;
+    } else if (monitor->options.prometheus) {
+        inputs.metrics_ready = true;
+        inputs.metrics = prometheus_get_conditions(monitor->options.prometheus, &monitor->arena);
     }
-    return in;
+    return inputs;
 }
 
 /* Runs on any thread. */
 static void request_done(struct api_op *op)
 {
-    struct self_monitor *m = op->user;
-    atomic_store(&m->has_failed, !op->ok);
-    atomic_store(&m->is_sending, false);
+    struct self_monitor *monitor = op->user;
+    atomic_store(&monitor->has_failed, !op->ok);
+    atomic_store(&monitor->is_sending, false);
 }
 
 /* Submits the first n alerts as those of this replica. */
-static void submit(struct self_monitor *m, struct wire_time now, size_t n)
+static void submit(struct self_monitor *monitor, struct wire_time now, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        m->specs[i].group = ALERT_GROUP_BUILTIN;
+        monitor->specs[i].group = ALERT_GROUP_BUILTIN;
 
-    m->request = (struct api_op){ .type = API_PUT_ALERTS,
-                                  .done = request_done,
-                                  .user = m,
-                                  .arena = &m->arena,
-                                  .now = now,
-                                  .specs = m->specs,
-                                  .specs_count = n };
-    atomic_store(&m->is_sending, true);
-    alertmanager_submit(m->o.alerts, &m->request);
+    monitor->request = (struct api_op){ .type = API_PUT_ALERTS,
+                                        .done = request_done,
+                                        .user = monitor,
+                                        .arena = &monitor->arena,
+                                        .now = now,
+                                        .specs = monitor->specs,
+                                        .specs_count = n };
+    atomic_store(&monitor->is_sending, true);
+    alertmanager_submit(monitor->options.alerts, &monitor->request);
 }
 
 static int64_t evaluate(void *arg)
 {
-    struct self_monitor *m = arg;
-    if (atomic_load(&m->is_sending) || runtime_is_quitting(m->o.runtime))
+    struct self_monitor *monitor = arg;
+    if (atomic_load(&monitor->is_sending) || runtime_is_quitting(monitor->options.runtime))
         return EVALUATION_INTERVAL_MS;
-    if (atomic_exchange(&m->has_failed, false))
-        builtin_alerts_retry(m->builtin);
+    if (atomic_exchange(&monitor->has_failed, false))
+        builtin_alerts_retry(monitor->builtin);
 
-    arena_reset(&m->arena);
-    const struct builtin_inputs inputs = collect_inputs(m);
+    arena_reset(&monitor->arena);
+    const struct builtin_inputs inputs = collect_inputs(monitor);
     const struct wire_time now = clock_wall();
-    const size_t n =
-        builtin_alerts_evaluate(m->builtin, clock_mono(), now, &inputs, &m->arena, m->specs);
+    const size_t alerts_count = builtin_alerts_evaluate(monitor->builtin, clock_mono(), now,
+                                                        &inputs, &monitor->arena, monitor->specs);
 
-    if (n && m->o.alerts)
-        submit(m, now, n);
-    else if (n)
-        prometheus_send_alerts(m->o.prometheus, m->specs, n);
+    if (alerts_count && monitor->options.alerts)
+        submit(monitor, now, alerts_count);
+    else if (alerts_count)
+        prometheus_send_alerts(monitor->options.prometheus, monitor->specs, alerts_count);
     return EVALUATION_INTERVAL_MS;
 }
 
 bool self_monitor_start(const struct self_monitor_options *options, struct self_monitor **out,
                         struct err *err)
 {
-    const struct process *p = options->process;
-    struct self_monitor *m = *out = MEM_NEW(struct self_monitor);
-    m->o = *options;
-    arena_init(&m->arena, ARENA_NO_LIMIT);
+    const struct process *process = options->process;
+    struct self_monitor *monitor = *out = MEM_NEW(struct self_monitor);
+    monitor->options = *options;
+    arena_init(&monitor->arena, ARENA_NO_LIMIT);
 
     /* A generated peer name would mean nothing to an operator. */
-    utf8_append_valid(&m->replica, p->options->cluster_peer_name.n ? p->options->cluster_peer_name
-                                                                   : p->hostname);
-    m->builtin = builtin_alerts_new(
-        &(struct builtin_options){ .replica = buf_view(&m->replica),
-                                   .external_url = p->external_url,
+    utf8_append_valid(&monitor->replica, process->options->cluster_peer_name.n
+                                             ? process->options->cluster_peer_name
+                                             : process->hostname);
+    monitor->builtin = builtin_alerts_new(
+        &(struct builtin_options){ .replica = buf_view(&monitor->replica),
+                                   .external_url = process->external_url,
                                    .has_query_page = options->supervisor || options->prometheus,
-                                   .keep_firing_ms = p->options->builtin_keep_firing_ms,
+                                   .keep_firing_ms = process->options->builtin_keep_firing_ms,
                                    .flush_delay_ms = flush_delay_ms,
-                                   .arg = m });
+                                   .arg = monitor });
 
-    return periodic_task_start(&m->task, "self-monitor", evaluate, m, err);
+    return periodic_task_start(&monitor->task, "self-monitor", evaluate, monitor, err);
 }
 
-void self_monitor_stop(struct self_monitor *m)
+void self_monitor_stop(struct self_monitor *monitor)
 {
-    if (m)
-        periodic_task_stop(&m->task);
+    if (monitor)
+        periodic_task_stop(&monitor->task);
 }
 
-void self_monitor_free(struct self_monitor *m)
+void self_monitor_free(struct self_monitor *monitor)
 {
-    if (!m)
+    if (!monitor)
         return;
-    builtin_alerts_free(m->builtin);
-    buf_deinit(&m->replica);
-    arena_deinit(&m->arena);
-    mem_free(m);
+    builtin_alerts_free(monitor->builtin);
+    buf_deinit(&monitor->replica);
+    arena_deinit(&monitor->arena);
+    mem_free(monitor);
 }

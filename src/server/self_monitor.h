@@ -26,10 +26,10 @@ MUST_CHECK bool self_monitor_start(const struct self_monitor_options *options,
                                    struct self_monitor **out, struct err *err);
 
 /* Joins the thread. It must precede the shutdown of the components. Firing alerts are not resolved,
- * because their cause may outlast the server. m may be NULL. */
-void self_monitor_stop(struct self_monitor *m);
+ * because their cause may outlast the server. monitor may be NULL. */
+void self_monitor_stop(struct self_monitor *monitor);
 
-/* Frees m, which may be NULL. The Alertmanager component must have stopped. */
-void self_monitor_free(struct self_monitor *m);
+/* Frees monitor, which may be NULL. The Alertmanager component must have stopped. */
+void self_monitor_free(struct self_monitor *monitor);
 
 #endif

@@ -677,8 +677,8 @@ static bool start_endpoints(void *arg, struct err *err)
                                          .key_file = options->client_key,
                                          .server_name = options->client_name,
                                          .insecure_skip_verify = options->client_insecure,
-                                         .min_version =
-                                             store_tls_version(options->client_min_version) };
+                                         .min_version = store_server_tls_version(
+                                             options->client_min_version) };
 
     /* Report invalid files at startup even if no endpoint is known yet. */
     struct tls_client *checked =

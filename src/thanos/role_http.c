@@ -205,7 +205,7 @@ void role_web_init(struct role_web *web, struct role_context *context, const str
     }
 
     web->api.status.flags =
-        flag_values(context->arena, flags, context->options, &web->api.status.flags_count);
+        flag_list_values(context->arena, flags, context->options, &web->api.status.flags_count);
     web->queries.log = query_log_new(fs_posix(), STR_EMPTY, 0, context->registry);
     web->api.query.monitor = query_log_monitor(web->queries.log);
 

@@ -26,7 +26,8 @@
 #define BYTES_MAX       ((size_t)256 << 20)
 #define WINDOWS_BYTES   (BYTES_MAX / 8) /* For the fetched results of all rules together. */
 
-#define ON(side) (1u << (side))
+/* The bit of a side in task.sides. */
+#define SIDE_BIT(side) (1u << (side))
 
 struct side {
     struct backtest *backtest;
@@ -40,19 +41,19 @@ struct task {
     struct backtest *backtest;
     const struct rule_group_spec *group;
     size_t index;   /* Of the rule in the group. */
-    unsigned sides; /* ON() bits. */
+    unsigned sides; /* SIDE_BIT() bits. */
     bool stepwise;  /* A recording rule that runs in time order with its stepwise neighbours. */
     wall_ms next_ms;
     struct alert_sink sink;
     struct rule_replay *replay;
     struct report_figures *figures[SIDES];
-    size_t firing, bytes;
+    size_t firing, bytes; /* The firing alerts and the memory after the last evaluation. */
     size_t failures;
     struct str first_error;
 };
 
 struct backtest {
-    const struct backtest_input *in;
+    const struct backtest_input *input;
     struct arena arena, scratch;
     struct rule_file file;
     struct overlay overlay;
@@ -65,32 +66,34 @@ struct backtest {
     struct memory_reservation memory;
 };
 
-static const struct rule_spec *rule_of(const struct task *t)
+static const struct rule_spec *rule_of(const struct task *task)
 {
-    return &t->group->rules[t->index];
+    return &task->group->rules[task->index];
 }
 
 /* ---- Routing ---- */
 
 /* Returns the proposed configuration with one reference, or NULL with err set. It is first loaded
  * without a file system, because a request must not make the server read files of its choice. */
-static struct config *load_routing(const struct backtest_input *in, struct err *err)
+static struct config *load_routing(const struct backtest_input *input, struct err *err)
 {
-    struct config_options options = { .matcher_mode = features_matcher_mode(&in->process->features),
+    struct config_options options = { .matcher_mode =
+                                          features_matcher_mode(&input->process->features),
                                       .local_zone = zones_get(STR("Local")) };
-    struct config *c;
-    if (!config_load(in->routing, &options, &c, NULL, err))
+    struct config *config;
+    if (!config_load(input->routing, &options, &config, NULL, err))
         return NULL;
-    const bool has_route = c->route != NULL, names_files = c->prometheus.scrape_config_files.n > 0;
-    config_release(c);
+    const bool has_route = config->route != NULL;
+    const bool names_files = config->prometheus.scrape_config_files.n > 0;
+    config_release(config);
 
-    options.fs = in->process->fs; /* For the time zones. */
+    options.fs = input->process->fs; /* For the time zones. */
     if (!has_route)
         err_set(err, ERR_INVALID, "a route is required");
     else if (names_files)
         err_set(err, ERR_INVALID, "scrape_config_files is not allowed in a backtest");
-    else if (config_load(in->routing, &options, &c, NULL, err))
-        return c;
+    else if (config_load(input->routing, &options, &config, NULL, err))
+        return config;
     return NULL;
 }
 
@@ -100,34 +103,37 @@ static void on_notified(void *arg, wall_ms at_ms, const struct notify_attempt *a
     report_notification(&side->backtest->report, side->index, at_ms, attempt);
 }
 
-static bool start_side(struct backtest *b, enum backtest_side index, struct err *err)
+/* Compiles the routing of one side and creates its dispatcher. A side without routing has none. */
+static bool start_side(struct backtest *backtest, enum backtest_side index, struct err *err)
 {
-    const struct backtest_input *in = b->in;
-    const bool is_proposed = index == SIDE_PROPOSED && in->routing.n > 0;
-    struct side *side = &b->sides[index];
-    *side = (struct side){ .backtest = b, .index = index };
-    if (!is_proposed && !in->process->load_alerting_config)
+    const struct backtest_input *input = backtest->input;
+    const bool is_proposed = index == SIDE_PROPOSED && input->routing.n > 0;
+    struct side *side = &backtest->sides[index];
+    *side = (struct side){ .backtest = backtest, .index = index };
+    if (!is_proposed && !input->process->load_alerting_config)
         return true;
 
     struct config *config = NULL;
     if (is_proposed)
-        config = load_routing(in, err);
-    else if (!in->process->load_alerting_config(in->process, &config, err))
+        config = load_routing(input, err);
+    else if (!input->process->load_alerting_config(input->process, &config, err))
         return false;
 
     const struct compiled_config_options options = { .routing_only = true };
-    if (!config || !(side->config = compiled_config_new(config, &options, err)))
+    if (config)
+        side->config = compiled_config_new(config, &options, err);
+    if (!side->config)
         return err_wrap(err, "config");
 
     for (size_t i = 0; i < side->config->receivers.n; i++)
-        (void)report_figures(&b->report, &b->report.receivers, side->config->receivers.v[i].name,
-                             index);
+        (void)report_figures(&backtest->report, &backtest->report.receivers,
+                             side->config->receivers.v[i].name, index);
     side->simulation = simulation_new(&(struct simulation_options){
         .config = &side->config->dispatch,
-        .start_ms = in->start_ms,
-        .retention_ms = in->process->options->data_retention_ns / RULE_NS_PER_MS,
+        .start_ms = input->start_ms,
+        .retention_ms = input->process->options->data_retention_ns / RULE_NS_PER_MS,
         .alerts_bytes_max = BYTES_MAX / 2,
-        .stop = in->query.stop,
+        .stop = input->query.stop,
         .notified = on_notified,
         .arg = side });
     return true;
@@ -136,40 +142,41 @@ static bool start_side(struct backtest *b, enum backtest_side index, struct err 
 /* Relabels the alerts of a rule and passes them to the dispatchers of its sides. */
 static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 {
-    const struct task *t = arg;
-    struct backtest *b = t->backtest;
-    struct alert_spec *kept = arena_alloc_array(&b->scratch, n, sizeof *kept);
-    n = alert_delivery_relabel(&b->in->process->options->query_replica_labels, b->in->config,
-                               &b->scratch, alerts, n, kept);
+    const struct task *task = arg;
+    struct backtest *backtest = task->backtest;
+    struct alert_spec *kept = arena_alloc_array(&backtest->scratch, n, sizeof *kept);
+    n = alert_delivery_relabel(&backtest->input->process->options->query_replica_labels,
+                               backtest->input->config, &backtest->scratch, alerts, n, kept);
 
     for (size_t i = 0; i < n; i++)
         for (size_t side = 0; side < SIDES; side++)
-            if (t->sides & ON(side) && b->sides[side].simulation)
-                simulation_add(b->sides[side].simulation, &kept[i]);
-    arena_reset(&b->scratch);
+            if (task->sides & SIDE_BIT(side) && backtest->sides[side].simulation)
+                simulation_add(backtest->sides[side].simulation, &kept[i]);
+    arena_reset(&backtest->scratch);
 }
 
 /* ---- Planning ---- */
 
-static bool parse_rules(struct backtest *b, struct err *err)
+static bool parse_rules(struct backtest *backtest, struct err *err)
 {
-    const struct str validation = b->in->config->global.prometheus.scrape.validation;
+    const struct str validation = backtest->input->config->global.prometheus.scrape.validation;
     const struct rule_file_options options = { .names = str_eq(validation, STR("legacy"))
                                                             ? NAMES_LEGACY
                                                             : NAMES_UTF8,
-                                               .features = b->in->query.features };
-    if (!rule_file_parse(&b->file, b->in->rules, &options))
-        return err_set(err, ERR_INVALID, "rules: %.*s", STR_ARG(b->file.errors[0]));
-    return b->in->rules.n == 0 || b->file.groups_count > 0 ||
+                                               .features = backtest->input->query.features };
+    if (!rule_file_parse(&backtest->file, backtest->input->rules, &options))
+        return err_set(err, ERR_INVALID, "rules: %.*s", STR_ARG(backtest->file.errors[0]));
+    return backtest->input->rules.n == 0 || backtest->file.groups_count > 0 ||
            err_set(err, ERR_INVALID, "rules: the file has no groups");
 }
 
 /* Returns true if one of the loaded groups has this recording rule. */
-static bool is_recorded(struct backtest *b, const struct rule_spec *rule,
+static bool is_recorded(struct backtest *backtest, const struct rule_spec *rule,
                         const struct rule_group_spec *loaded, size_t loaded_count)
 {
     struct buf text = { 0 };
-    struct promql_expr *expr = promql_parse(rule->expr, b->in->query.features, &(struct err){ 0 });
+    struct promql_expr *expr =
+        promql_parse(rule->expr, backtest->input->query.features, &(struct err){ 0 });
     if (expr)
         promql_print(&text, promql_root(expr));
     promql_expr_free(expr);
@@ -188,77 +195,88 @@ static bool is_recorded(struct backtest *b, const struct rule_spec *rule,
 
 enum rule_kind { ALERTING_RULES, RECORDING_RULES };
 
-static void add_tasks(struct backtest *b, const struct rule_group_spec *group, enum rule_kind kind,
-                      unsigned sides)
+/* Adds a task for each rule of one kind, starting at the group's first evaluation in the range. */
+static void add_tasks(struct backtest *backtest, const struct rule_group_spec *group,
+                      enum rule_kind kind, unsigned sides)
 {
-    wall_ms first_ms = rule_tick_before(group, b->in->start_ms * RULE_NS_PER_MS) / RULE_NS_PER_MS;
-    if (first_ms < b->in->start_ms)
+    wall_ms first_ms =
+        rule_tick_before(group, backtest->input->start_ms * RULE_NS_PER_MS) / RULE_NS_PER_MS;
+    if (first_ms < backtest->input->start_ms)
         first_ms += group->interval_ms;
 
     for (size_t i = 0; i < group->rules_count; i++) {
         if (group->rules[i].is_alert != (kind == ALERTING_RULES))
             continue;
-        MEM_RESERVE(b->tasks, b->tasks_capacity, b->tasks_count + 1);
-        b->tasks[b->tasks_count++] = (struct task){
-            .backtest = b, .group = group, .index = i, .sides = sides, .next_ms = first_ms
+        MEM_RESERVE(backtest->tasks, backtest->tasks_capacity, backtest->tasks_count + 1);
+        backtest->tasks[backtest->tasks_count++] = (struct task){
+            .backtest = backtest, .group = group, .index = i, .sides = sides, .next_ms = first_ms
         };
-        if (first_ms <= b->in->end_ms)
-            b->evaluations += (uint64_t)((b->in->end_ms - first_ms) / group->interval_ms) + 1;
+        if (first_ms <= backtest->input->end_ms)
+            backtest->evaluations +=
+                (uint64_t)((backtest->input->end_ms - first_ms) / group->interval_ms) + 1;
     }
 }
 
 /* Lists the rules to replay. The recording rules come first. */
-static void plan_tasks(struct backtest *b)
+static void plan_tasks(struct backtest *backtest)
 {
-    const struct backtest_input *in = b->in;
-    const size_t loaded_count = in->loaded ? in->loaded->n : 0, count = b->file.groups_count;
-    struct rule_group_spec *loaded = arena_alloc_array(&b->arena, loaded_count, sizeof *loaded),
-                           *proposed = arena_alloc_array(&b->arena, count, sizeof *proposed);
-    bool *replaced = arena_alloc_array(&b->arena, loaded_count, sizeof *replaced);
+    const struct backtest_input *input = backtest->input;
+    const size_t loaded_count = input->loaded ? input->loaded->n : 0;
+    const size_t proposed_count = backtest->file.groups_count;
+    struct rule_group_spec *loaded =
+        arena_alloc_array(&backtest->arena, loaded_count, sizeof *loaded);
+    struct rule_group_spec *proposed =
+        arena_alloc_array(&backtest->arena, proposed_count, sizeof *proposed);
+    bool *replaced = arena_alloc_array(&backtest->arena, loaded_count, sizeof *replaced);
     for (size_t i = 0; i < loaded_count; i++)
-        loaded[i] = rule_group_spec_of(in->loaded->v[i], &b->arena);
+        loaded[i] = rule_group_spec_of(input->loaded->v[i], &backtest->arena);
 
-    bool records = false;
-    for (size_t i = 0; i < count; i++) {
-        struct rule_group_spec *g = &proposed[i];
-        *g = rule_file_spec(&b->file, i, STR("backtest"),
-                            in->config->global.prometheus.evaluation_interval_ms, &b->arena);
-        g->features = in->query.features;
-        g->seed = in->process->seed;
-        g->of_api = true; /* This limits the work of its templates. */
+    bool has_new_recordings = false;
+    for (size_t i = 0; i < proposed_count; i++) {
+        struct rule_group_spec *group = &proposed[i];
+        *group = rule_file_spec(&backtest->file, i, STR("backtest"),
+                                input->config->global.prometheus.evaluation_interval_ms,
+                                &backtest->arena);
+        group->features = input->query.features;
+        group->seed = input->process->seed;
+        group->of_api = true; /* This limits the work of its templates. */
         for (size_t k = 0; k < loaded_count; k++) {
-            if (str_eq(loaded[k].name, g->name)) {
+            if (str_eq(loaded[k].name, group->name)) {
                 replaced[k] = true;
-                g->file = loaded[k].file;
+                group->file = loaded[k].file;
             }
         }
-        for (size_t k = 0; k < g->rules_count && !records; k++)
-            records = !g->rules[k].is_alert && !is_recorded(b, &g->rules[k], loaded, loaded_count);
+        for (size_t k = 0; k < group->rules_count && !has_new_recordings; k++)
+            has_new_recordings = !group->rules[k].is_alert &&
+                                 !is_recorded(backtest, &group->rules[k], loaded, loaded_count);
     }
 
-    for (size_t i = 0; records && i < count; i++)
-        add_tasks(b, &proposed[i], RECORDING_RULES, ON(SIDE_PROPOSED));
-    for (size_t i = 0; i < count; i++)
-        add_tasks(b, &proposed[i], ALERTING_RULES, ON(SIDE_PROPOSED));
+    for (size_t i = 0; has_new_recordings && i < proposed_count; i++)
+        add_tasks(backtest, &proposed[i], RECORDING_RULES, SIDE_BIT(SIDE_PROPOSED));
+    for (size_t i = 0; i < proposed_count; i++)
+        add_tasks(backtest, &proposed[i], ALERTING_RULES, SIDE_BIT(SIDE_PROPOSED));
 
+    /* With new recording rules the two sides read different data, so a shared rule runs twice. */
     for (size_t i = 0; i < loaded_count; i++) {
-        const bool is_shared = !replaced[i] && (in->all_rules || count == 0);
-        if (is_shared && !records) {
-            add_tasks(b, &loaded[i], ALERTING_RULES, ON(SIDE_CURRENT) | ON(SIDE_PROPOSED));
+        const bool is_shared = !replaced[i] && (input->all_rules || proposed_count == 0);
+        if (is_shared && !has_new_recordings) {
+            add_tasks(backtest, &loaded[i], ALERTING_RULES,
+                      SIDE_BIT(SIDE_CURRENT) | SIDE_BIT(SIDE_PROPOSED));
             continue;
         }
         if (is_shared || replaced[i])
-            add_tasks(b, &loaded[i], ALERTING_RULES, ON(SIDE_CURRENT));
+            add_tasks(backtest, &loaded[i], ALERTING_RULES, SIDE_BIT(SIDE_CURRENT));
         if (is_shared)
-            add_tasks(b, &loaded[i], ALERTING_RULES, ON(SIDE_PROPOSED));
+            add_tasks(backtest, &loaded[i], ALERTING_RULES, SIDE_BIT(SIDE_PROPOSED));
     }
 }
 
 /* Returns true if a selector can match series of this metric. */
-static bool selects_metric(const struct matchers *ms, struct str name)
+static bool selects_metric(const struct matchers *matchers, struct str name)
 {
-    for (size_t i = 0; i < ms->n; i++)
-        if (str_eq(ms->v[i].name, STR("__name__")) && !matcher_matches_value(&ms->v[i], name))
+    for (size_t i = 0; i < matchers->n; i++)
+        if (str_eq(matchers->v[i].name, STR("__name__")) &&
+            !matcher_matches_value(&matchers->v[i], name))
             return false;
     return true;
 }
@@ -271,149 +289,164 @@ struct inputs {
     bool alerts;
 };
 
-static bool find_inputs(void *arg, const struct promql_node *n)
+static bool find_inputs(void *arg, const struct promql_node *node)
 {
-    struct inputs *in = arg;
-    if (n->kind != NODE_SELECTOR || *in->reader->backtest->in->query.stop)
+    struct inputs *inputs = arg;
+    if (node->kind != NODE_SELECTOR || *inputs->reader->backtest->input->query.stop)
         return true;
 
-    const struct matchers *ms = &n->u.selector.matchers;
-    in->alerts |= selects_metric(ms, STR("ALERTS")) || selects_metric(ms, STR("ALERTS_FOR_STATE"));
+    const struct matchers *matchers = &node->u.selector.matchers;
+    inputs->alerts |= selects_metric(matchers, STR("ALERTS")) ||
+                      selects_metric(matchers, STR("ALERTS_FOR_STATE"));
 
     /* The last task is an alerting rule, so the loop ends. */
-    for (struct task *t = in->last_writer ? in->last_writer : in->reader; !rule_of(t)->is_alert;
-         t++)
-        if (selects_metric(ms, rule_of(t)->name))
-            in->last_writer = t;
+    for (struct task *task = inputs->last_writer ? inputs->last_writer : inputs->reader;
+         !rule_of(task)->is_alert; task++)
+        if (selects_metric(matchers, rule_of(task)->name))
+            inputs->last_writer = task;
     return true;
 }
 
 /* Marks the rules that must run stepwise because of a proposed rule, and warns if it reads ALERTS. */
-static void plan_inputs(struct backtest *b, struct task *t)
+static void plan_inputs(struct backtest *backtest, struct task *task)
 {
-    struct inputs inputs = { .reader = t };
+    struct inputs inputs = { .reader = task };
     struct promql_expr *expr =
-        promql_parse(rule_of(t)->expr, b->in->query.features, &(struct err){ 0 });
+        promql_parse(rule_of(task)->expr, backtest->input->query.features, &(struct err){ 0 });
     if (expr)
         promql_walk(promql_root(expr), find_inputs, &inputs);
     promql_expr_free(expr);
 
-    for (struct task *u = t; inputs.last_writer && u <= inputs.last_writer; u++)
-        u->stepwise = true;
+    for (struct task *dependent = task; inputs.last_writer && dependent <= inputs.last_writer;
+         dependent++)
+        dependent->stepwise = true;
     if (inputs.alerts)
-        report_warning(&b->report,
-                       arena_printf(&b->arena,
+        report_warning(&backtest->report,
+                       arena_printf(&backtest->arena,
                                     "The proposed rule %.*s can read ALERTS or ALERTS_FOR_STATE, "
                                     "which hold the stored alerts and not the replayed ones.",
-                                    STR_ARG(rule_of(t)->name)));
+                                    STR_ARG(rule_of(task)->name)));
 }
 
-static bool start_task(struct backtest *b, struct task *t, struct err *err)
+/* Creates the replay of a rule, and the rows of the report that it updates. */
+static bool start_task(struct backtest *backtest, struct task *task, struct err *err)
 {
-    const struct backtest_input *in = b->in;
-    const struct rule_spec *rule = rule_of(t);
-    t->sink = (struct alert_sink){ .arg = t, .send = on_alerts };
+    const struct backtest_input *input = backtest->input;
+    const struct rule_spec *rule = rule_of(task);
+    task->sink = (struct alert_sink){ .arg = task, .send = on_alerts };
     struct rule_replay_options options = {
-        .env = { .storage = b->overlay.recorded,
-                 .sink = &t->sink,
-                 .external_url = in->process->external_url,
-                 .external_labels = in->config->global.prometheus.external,
-                 .query_offset_ms = in->config->global.prometheus.rule_query_offset_ms,
-                 .resend_ms = in->process->options->rules_resend_delay_ms,
-                 .query = in->query },
-        .end_ms = in->end_ms,
-        .window_bytes = WINDOWS_BYTES / b->tasks_count,
-        .stepwise = t->stepwise
+        .env = { .storage = backtest->overlay.recorded,
+                 .sink = &task->sink,
+                 .external_url = input->process->external_url,
+                 .external_labels = input->config->global.prometheus.external,
+                 .query_offset_ms = input->config->global.prometheus.rule_query_offset_ms,
+                 .resend_ms = input->process->options->rules_resend_delay_ms,
+                 .query = input->query },
+        .end_ms = input->end_ms,
+        .window_bytes = WINDOWS_BYTES / backtest->tasks_count,
+        .stepwise = task->stepwise
     };
-    if (t->sides == ON(SIDE_PROPOSED))
-        options.env.query.storage = &b->overlay.view;
+    if (task->sides == SIDE_BIT(SIDE_PROPOSED))
+        options.env.query.storage = &backtest->overlay.view;
 
     if (!rule->is_alert)
-        overlay_hide(&b->overlay, rule->name);
+        overlay_hide(&backtest->overlay, rule->name);
     for (enum backtest_side side = 0; rule->is_alert && side < SIDES; side++)
-        if (t->sides & ON(side))
-            t->figures[side] = report_figures(&b->report, &b->report.alerts, rule->name, side);
+        if (task->sides & SIDE_BIT(side))
+            task->figures[side] =
+                report_figures(&backtest->report, &backtest->report.alerts, rule->name, side);
 
-    t->replay = rule_replay_new(t->group, t->index, &options, err);
-    return t->replay != NULL;
+    task->replay = rule_replay_new(task->group, task->index, &options, err);
+    return task->replay != NULL;
 }
 
-static bool plan(struct backtest *b, struct err *err)
+/* Parses the inputs, checks the size of the work, and prepares all tasks. */
+static bool plan(struct backtest *backtest, struct err *err)
 {
-    if (!parse_rules(b, err) || !start_side(b, SIDE_CURRENT, err) ||
-        !start_side(b, SIDE_PROPOSED, err))
+    if (!parse_rules(backtest, err) || !start_side(backtest, SIDE_CURRENT, err) ||
+        !start_side(backtest, SIDE_PROPOSED, err))
         return false;
 
-    plan_tasks(b);
-    if (b->report.receivers.first == NULL)
-        report_warning(&b->report, STR("No notifications were simulated, because the server has no "
-                                       "route and none was proposed."));
-    if (b->tasks_count == 0 || !rule_of(&b->tasks[b->tasks_count - 1])->is_alert)
+    plan_tasks(backtest);
+    if (backtest->report.receivers.first == NULL)
+        report_warning(&backtest->report,
+                       STR("No notifications were simulated, because the server has no "
+                           "route and none was proposed."));
+    if (backtest->tasks_count == 0 ||
+        !rule_of(&backtest->tasks[backtest->tasks_count - 1])->is_alert)
         return err_set(err, ERR_INVALID, "rules: there is no alerting rule to replay");
-    if (b->tasks_count > RULES_MAX || b->evaluations > EVALUATIONS_MAX)
+    if (backtest->tasks_count > RULES_MAX || backtest->evaluations > EVALUATIONS_MAX)
         return err_set(err, ERR_LIMIT,
                        "%zu rules with %llu evaluations exceed the limit of %d rules and %d "
                        "evaluations; use a shorter range or fewer rules",
-                       b->tasks_count, (unsigned long long)b->evaluations, RULES_MAX,
+                       backtest->tasks_count, (unsigned long long)backtest->evaluations, RULES_MAX,
                        EVALUATIONS_MAX);
 
-    for (size_t i = 0; i < b->tasks_count; i++)
-        if (b->tasks[i].sides == ON(SIDE_PROPOSED))
-            plan_inputs(b, &b->tasks[i]);
-    for (size_t i = 0; i < b->tasks_count; i++)
-        if (!start_task(b, &b->tasks[i], err))
+    for (size_t i = 0; i < backtest->tasks_count; i++)
+        if (backtest->tasks[i].sides == SIDE_BIT(SIDE_PROPOSED))
+            plan_inputs(backtest, &backtest->tasks[i]);
+    for (size_t i = 0; i < backtest->tasks_count; i++)
+        if (!start_task(backtest, &backtest->tasks[i], err))
             return false;
     return true;
 }
 
 /* ---- Running ---- */
 
-static bool check_limits(struct backtest *b, struct err *err)
+static bool check_limits(struct backtest *backtest, struct err *err)
 {
-    if (*b->in->query.stop)
+    if (*backtest->input->query.stop)
         return err_set(err, ERR_CANCELLED, "the backtest was stopped");
 
-    size_t bytes = b->tasks_bytes + report_bytes(&b->report);
+    size_t bytes = backtest->tasks_bytes + report_bytes(&backtest->report);
     for (size_t side = 0; side < SIDES; side++)
-        bytes += b->sides[side].simulation ? simulation_bytes(b->sides[side].simulation) : 0;
+        bytes += backtest->sides[side].simulation
+                     ? simulation_bytes(backtest->sides[side].simulation)
+                     : 0;
     if (bytes > BYTES_MAX)
         return err_set(err, ERR_LIMIT,
                        "the backtest needs more than %zu MiB of memory; use a shorter range or "
                        "rules that return fewer series",
                        BYTES_MAX >> 20);
-    return memory_reserve(&b->memory, bytes) || memory_reject(&b->memory, "the backtest", err);
+    return memory_reserve(&backtest->memory, bytes) ||
+           memory_reject(&backtest->memory, "the backtest", err);
 }
 
 /* Runs the next evaluation of a task. */
-static bool evaluate(struct backtest *b, struct task *t, struct err *err)
+static bool evaluate(struct backtest *backtest, struct task *task, struct err *err)
 {
-    const wall_ms at_ms = t->next_ms;
-    const struct rule_replay_status status = rule_replay_evaluate(t->replay, at_ms);
-    t->next_ms += t->group->interval_ms;
-    if (status.error.n && t->failures++ == 0)
-        t->first_error = arena_str(&b->arena, status.error);
+    const wall_ms at_ms = task->next_ms;
+    const struct rule_replay_status status = rule_replay_evaluate(task->replay, at_ms);
+    task->next_ms += task->group->interval_ms;
+    if (status.error.n) {
+        if (task->failures == 0)
+            task->first_error = arena_str(&backtest->arena, status.error);
+        task->failures++;
+    }
 
     for (size_t side = 0; side < SIDES; side++) {
-        struct report_figures *f = t->figures[side];
-        if (!f)
+        struct report_figures *figures = task->figures[side];
+        if (!figures)
             continue;
-        f->count += status.started;
-        f->firing = f->firing - t->firing + status.firing;
+        figures->count += status.started;
+        figures->firing = figures->firing - task->firing + status.firing;
         if (status.firing)
-            report_firing(&b->report, f, at_ms, t->next_ms);
+            report_firing(&backtest->report, figures, at_ms, task->next_ms);
     }
-    t->firing = status.firing;
+    task->firing = status.firing;
 
-    b->tasks_bytes = b->tasks_bytes - t->bytes + status.bytes;
-    t->bytes = status.bytes;
-    *b->in->progress = (double)++b->evaluations_done / (double)b->evaluations;
-    return check_limits(b, err);
+    backtest->tasks_bytes = backtest->tasks_bytes - task->bytes + status.bytes;
+    task->bytes = status.bytes;
+    backtest->evaluations_done++;
+    *backtest->input->progress = (double)backtest->evaluations_done / (double)backtest->evaluations;
+    return check_limits(backtest, err);
 }
 
-static bool advance_sides(struct backtest *b, wall_ms at_ms, struct err *err)
+static bool advance_sides(struct backtest *backtest, wall_ms at_ms, struct err *err)
 {
     for (size_t side = 0; side < SIDES; side++)
-        if (b->sides[side].simulation && !simulation_advance(b->sides[side].simulation, at_ms, err))
+        if (backtest->sides[side].simulation &&
+            !simulation_advance(backtest->sides[side].simulation, at_ms, err))
             return false;
     return true;
 }
@@ -427,92 +460,104 @@ static bool runs_before(const struct task *a, const struct task *b)
 static void sift_down(struct task **heap, size_t count, size_t at)
 {
     struct task *moved = heap[at];
-    for (size_t child; (child = 2 * at + 1) < count; at = child) {
-        child += child + 1 < count && runs_before(heap[child + 1], heap[child]);
+    while (2 * at + 1 < count) {
+        size_t child = 2 * at + 1;
+        if (child + 1 < count && runs_before(heap[child + 1], heap[child]))
+            child++;
         if (!runs_before(heap[child], moved))
             break;
         heap[at] = heap[child];
+        at = child;
     }
     heap[at] = moved;
 }
 
 /* Runs `count` tasks of one kind over the whole range, in time order. */
-static bool run_together(struct backtest *b, struct task *t, size_t count, struct err *err)
+static bool run_together(struct backtest *backtest, struct task *tasks, size_t count,
+                         struct err *err)
 {
-    struct task **heap = arena_alloc_array(&b->arena, count, sizeof(struct task *));
+    struct task **heap = arena_alloc_array(&backtest->arena, count, sizeof(struct task *));
     for (size_t i = count; i-- > 0;) {
-        heap[i] = &t[i];
+        heap[i] = &tasks[i];
         sift_down(heap, count, i);
     }
 
-    for (; heap[0]->next_ms <= b->in->end_ms; sift_down(heap, count, 0)) {
-        if (rule_of(t)->is_alert && !advance_sides(b, heap[0]->next_ms, err))
+    while (heap[0]->next_ms <= backtest->input->end_ms) {
+        if (rule_of(tasks)->is_alert && !advance_sides(backtest, heap[0]->next_ms, err))
             return false;
-        if (!evaluate(b, heap[0], err))
+        if (!evaluate(backtest, heap[0], err))
             return false;
+        sift_down(heap, count, 0);
     }
     return true;
 }
 
-static bool run_tasks(struct backtest *b, struct err *err)
+/* Replays the recording rules in order, each run of stepwise ones together, and then all
+ * alerting rules. The last task is an alerting rule, which ends both loops. */
+static bool run_tasks(struct backtest *backtest, struct err *err)
 {
-    struct task *t = b->tasks;
-    while (!rule_of(t)->is_alert) {
+    struct task *task = backtest->tasks;
+    while (!rule_of(task)->is_alert) {
         size_t count = 1;
-        while (t->stepwise && t[count].stepwise)
+        while (task->stepwise && task[count].stepwise)
             count++;
-        if (!run_together(b, t, count, err))
+        if (!run_together(backtest, task, count, err))
             return false;
-        t += count;
+        task += count;
     }
 
-    return run_together(b, t, b->tasks_count - (size_t)(t - b->tasks), err) &&
-           advance_sides(b, b->in->end_ms + 1, err) && check_limits(b, err);
+    return run_together(backtest, task, backtest->tasks_count - (size_t)(task - backtest->tasks),
+                        err) &&
+           advance_sides(backtest, backtest->input->end_ms + 1, err) && check_limits(backtest, err);
 }
 
-static void add_warnings(struct backtest *b)
+static void add_warnings(struct backtest *backtest)
 {
     int64_t oldest_ms;
-    if (!storage_start_time(b->in->query.storage, &oldest_ms) || oldest_ms > b->in->start_ms)
-        report_warning(&b->report, STR("The range starts before the oldest stored sample."));
+    if (!storage_start_time(backtest->input->query.storage, &oldest_ms) ||
+        oldest_ms > backtest->input->start_ms)
+        report_warning(&backtest->report, STR("The range starts before the oldest stored sample."));
 
-    for (const struct task *t = b->tasks; t < b->tasks + b->tasks_count; t++)
-        if (t->failures)
+    for (const struct task *task = backtest->tasks; task < backtest->tasks + backtest->tasks_count;
+         task++)
+        if (task->failures)
             report_warning(
-                &b->report,
-                arena_printf(&b->arena,
+                &backtest->report,
+                arena_printf(&backtest->arena,
                              "%zu evaluations of the %s rule %.*s failed. The first error is: %.*s",
-                             t->failures, t->sides == ON(SIDE_PROPOSED) ? "proposed" : "current",
-                             STR_ARG(rule_of(t)->name), STR_ARG(t->first_error)));
+                             task->failures,
+                             task->sides == SIDE_BIT(SIDE_PROPOSED) ? "proposed" : "current",
+                             STR_ARG(rule_of(task)->name), STR_ARG(task->first_error)));
 }
 
-bool backtest_run(const struct backtest_input *in, struct buf *out, struct err *err)
+bool backtest_run(const struct backtest_input *input, struct buf *out, struct err *err)
 {
-    struct backtest b = { .in = in,
-                          .memory = { .policy = in->query.memory, .class = MEMORY_QUERIES } };
-    arena_init(&b.arena, ARENA_NO_LIMIT);
-    arena_init(&b.scratch, ARENA_NO_LIMIT);
-    overlay_init(&b.overlay, in->query.storage);
-    report_init(&b.report, in->start_ms, in->end_ms);
+    struct backtest backtest = {
+        .input = input, .memory = { .policy = input->query.memory, .class = MEMORY_QUERIES }
+    };
+    arena_init(&backtest.arena, ARENA_NO_LIMIT);
+    arena_init(&backtest.scratch, ARENA_NO_LIMIT);
+    overlay_init(&backtest.overlay, input->query.storage);
+    report_init(&backtest.report, input->start_ms, input->end_ms);
 
-    const bool ok = plan(&b, err) && run_tasks(&b, err);
+    const bool ok = plan(&backtest, err) && run_tasks(&backtest, err);
     if (ok) {
-        add_warnings(&b);
-        report_write(&b.report, out);
+        add_warnings(&backtest);
+        report_write(&backtest.report, out);
     }
 
-    for (size_t i = 0; i < b.tasks_count; i++)
-        rule_replay_free(b.tasks[i].replay);
+    for (size_t i = 0; i < backtest.tasks_count; i++)
+        rule_replay_free(backtest.tasks[i].replay);
     for (size_t side = 0; side < SIDES; side++) {
-        simulation_free(b.sides[side].simulation);
-        compiled_config_release(b.sides[side].config);
+        simulation_free(backtest.sides[side].simulation);
+        compiled_config_release(backtest.sides[side].config);
     }
-    memory_release(&b.memory, 0);
-    mem_free(b.tasks);
-    report_deinit(&b.report);
-    overlay_deinit(&b.overlay);
-    rule_file_deinit(&b.file);
-    arena_deinit(&b.scratch);
-    arena_deinit(&b.arena);
+    memory_release(&backtest.memory, 0);
+    mem_free(backtest.tasks);
+    report_deinit(&backtest.report);
+    overlay_deinit(&backtest.overlay);
+    rule_file_deinit(&backtest.file);
+    arena_deinit(&backtest.scratch);
+    arena_deinit(&backtest.arena);
     return ok;
 }

@@ -28,6 +28,6 @@ struct backtest_input {
 /* Runs a backtest on the calling thread and appends its report (report.h) to out. Fails with
  * ERR_INVALID if a proposed file is invalid, with ERR_LIMIT, or with ERR_CANCELLED if the stop flag was
  * set. A failed rule evaluation only causes a warning in the report. */
-MUST_CHECK bool backtest_run(const struct backtest_input *in, struct buf *out, struct err *err);
+MUST_CHECK bool backtest_run(const struct backtest_input *input, struct buf *out, struct err *err);
 
 #endif

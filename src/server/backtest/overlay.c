@@ -17,101 +17,106 @@ struct filtered_set {
     const struct overlay *overlay;
 };
 
-static struct filtered_querier *filtered_of(struct querier *q)
+static struct filtered_querier *filtered_of(struct querier *querier)
 {
-    return container_of(q, struct filtered_querier, base);
+    return container_of(querier, struct filtered_querier, base);
 }
 
-static bool next_series(struct series_set *set, struct series **s, struct err *err)
+static bool next_series(struct series_set *set, struct series **series, struct err *err)
 {
-    const struct filtered_set *f = container_of(set, struct filtered_set, base);
-    f->inner->may_reuse = set->may_reuse;
-    while (series_set_next(f->inner, s, err))
-        if (!*s || !map_get(&f->overlay->names, labels_get((*s)->labels, STR("__name__"))))
+    const struct filtered_set *filtered = container_of(set, struct filtered_set, base);
+    filtered->inner->may_reuse = set->may_reuse;
+    while (series_set_next(filtered->inner, series, err))
+        if (!*series ||
+            !map_get(&filtered->overlay->names, labels_get((*series)->labels, STR("__name__"))))
             return true;
     return false;
 }
 
-static bool select_series(struct querier *q, const struct matchers *ms,
+static bool select_series(struct querier *querier, const struct matchers *matchers,
                           const struct select_hints *hints, struct series_set **set,
                           struct err *err)
 {
     static const struct series_set_ops ops = { .next = next_series };
-    struct filtered_set *f = ARENA_NEW(q->arena, struct filtered_set);
-    *f = (struct filtered_set){ .base.ops = &ops, .overlay = filtered_of(q)->overlay };
-    *set = &f->base;
-    return querier_select(filtered_of(q)->inner, ms, hints, &f->inner, err);
+    struct filtered_set *filtered = ARENA_NEW(querier->arena, struct filtered_set);
+    *filtered = (struct filtered_set){ .base.ops = &ops, .overlay = filtered_of(querier)->overlay };
+    *set = &filtered->base;
+    return querier_select(filtered_of(querier)->inner, matchers, hints, &filtered->inner, err);
 }
 
-static bool label_values(struct querier *q, struct str name, const struct matchers *ms,
+static bool label_values(struct querier *querier, struct str name, const struct matchers *matchers,
                          size_t limit, struct strs *out, struct err *err)
 {
-    return querier_label_values(filtered_of(q)->inner, name, ms, limit, out, err);
+    return querier_label_values(filtered_of(querier)->inner, name, matchers, limit, out, err);
 }
 
-static bool label_names(struct querier *q, const struct matchers *ms, size_t limit,
+static bool label_names(struct querier *querier, const struct matchers *matchers, size_t limit,
                         struct strs *out, struct err *err)
 {
-    return querier_label_names(filtered_of(q)->inner, ms, limit, out, err);
+    return querier_label_names(filtered_of(querier)->inner, matchers, limit, out, err);
 }
 
-static void close_querier(struct querier *q)
+static void close_querier(struct querier *querier)
 {
-    querier_close(filtered_of(q)->inner);
+    querier_close(filtered_of(querier)->inner);
 }
 
-static bool open_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
-                         struct querier **q, struct err *err)
+static bool open_querier(struct storage *storage, struct arena *a, int64_t mint, int64_t maxt,
+                         struct querier **querier, struct err *err)
 {
     static const struct querier_ops ops = { .select = select_series,
                                             .label_values = label_values,
                                             .label_names = label_names,
                                             .close = close_querier };
-    const struct overlay *o = container_of(st, struct overlay, view);
-    if (o->names.count == 0)
-        return storage_querier(o->stored, a, mint, maxt, q, err);
+    const struct overlay *overlay = container_of(storage, struct overlay, view);
+    if (overlay->names.count == 0)
+        return storage_querier(overlay->stored, a, mint, maxt, querier, err);
 
-    struct filtered_querier *f = ARENA_NEW(a, struct filtered_querier);
-    *f = (struct filtered_querier){ .base = { .ops = &ops, .arena = a, .mint = mint, .maxt = maxt },
-                                    .overlay = o };
-    struct merge_source sources[] = { { .querier = &f->base }, { .querier = NULL } };
-    if (!storage_querier(o->stored, a, mint, maxt, &f->inner, err))
+    struct filtered_querier *filtered = ARENA_NEW(a, struct filtered_querier);
+    *filtered =
+        (struct filtered_querier){ .base = { .ops = &ops, .arena = a, .mint = mint, .maxt = maxt },
+                                   .overlay = overlay };
+    struct merge_source sources[] = { { .querier = &filtered->base }, { .querier = NULL } };
+    if (!storage_querier(overlay->stored, a, mint, maxt, &filtered->inner, err))
         return false;
-    if (!storage_querier(o->recorded, a, mint, maxt, &sources[1].querier, err)) {
-        querier_close(f->inner);
+    if (!storage_querier(overlay->recorded, a, mint, maxt, &sources[1].querier, err)) {
+        querier_close(filtered->inner);
         return false;
     }
-    *q = merge_querier(a, sources, ARRAY_LEN(sources), mint, maxt);
+    *querier = merge_querier(a, sources, ARRAY_LEN(sources), mint, maxt);
     return true;
 }
 
-static bool reject_appender(struct storage *st, const struct append_options *options,
-                            struct appender **a, struct err *err)
+static bool reject_appender(struct storage *storage, const struct append_options *options,
+                            struct appender **appender, struct err *err)
 {
-    (void)st, (void)options, (void)a;
+    (void)storage;
+    (void)options;
+    (void)appender;
     return err_set(err, ERR_UNAVAILABLE, "the storage of a backtest is read-only");
 }
 
-static bool start_time(struct storage *st, int64_t *t)
+static bool start_time(struct storage *storage, int64_t *t)
 {
-    return storage_start_time(container_of(st, struct overlay, view)->stored, t);
+    return storage_start_time(container_of(storage, struct overlay, view)->stored, t);
 }
 
-void overlay_init(struct overlay *o, struct storage *stored)
+void overlay_init(struct overlay *overlay, struct storage *stored)
 {
     static const struct storage_ops ops = { .querier = open_querier,
                                             .appender = reject_appender,
                                             .start_time = start_time };
-    *o = (struct overlay){ .view.ops = &ops, .stored = stored, .recorded = memory_storage_new() };
+    *overlay =
+        (struct overlay){ .view.ops = &ops, .stored = stored, .recorded = memory_storage_new() };
 }
 
-void overlay_deinit(struct overlay *o)
+void overlay_deinit(struct overlay *overlay)
 {
-    memory_storage_free(o->recorded);
-    map_deinit(&o->names);
+    memory_storage_free(overlay->recorded);
+    map_deinit(&overlay->names);
 }
 
-void overlay_hide(struct overlay *o, struct str name)
+void overlay_hide(struct overlay *overlay, struct str name)
 {
-    (void)map_put(&o->names, name, o);
+    (void)map_put(&overlay->names, name, overlay);
 }

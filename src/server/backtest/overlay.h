@@ -13,10 +13,11 @@ struct overlay {
     struct map names;         /* The hidden metric names. */
 };
 
-void overlay_init(struct overlay *o, struct storage *stored);
-void overlay_deinit(struct overlay *o);
+/* Creates a view of `stored` in which nothing is hidden. The overlay must not move afterwards. */
+void overlay_init(struct overlay *overlay, struct storage *stored);
+void overlay_deinit(struct overlay *overlay);
 
 /* Hides the stored series of a metric. The name must outlive the overlay. */
-void overlay_hide(struct overlay *o, struct str name);
+void overlay_hide(struct overlay *overlay, struct str name);
 
 #endif

@@ -43,28 +43,30 @@ struct report {
     size_t notifications_count[SIDES];
 };
 
-void report_init(struct report *r, wall_ms start_ms, wall_ms end_ms);
-void report_deinit(struct report *r);
+/* Creates an empty report for a range, which must not be empty. */
+void report_init(struct report *report, wall_ms start_ms, wall_ms end_ms);
+void report_deinit(struct report *report);
 
-/* Returns the figures of a row of r->alerts or r->receivers, and creates the row if necessary. They
+/* Returns the figures of a row of report->alerts or report->receivers, and creates the row if necessary. They
  * live as long as the report. */
-struct report_figures *report_figures(struct report *r, struct report_table *table, struct str name,
-                                      enum backtest_side side);
+struct report_figures *report_figures(struct report *report, struct report_table *table,
+                                      struct str name, enum backtest_side side);
 
-/* Records that f->firing alerts fire in the period from from_ms up to until_ms. */
-void report_firing(const struct report *r, struct report_figures *f, wall_ms from_ms,
+/* Records that figures->firing alerts fire in the period from from_ms up to until_ms. */
+void report_firing(const struct report *report, struct report_figures *figures, wall_ms from_ms,
                    wall_ms until_ms);
 
 /* Counts a notification and lists it if there is room. */
-void report_notification(struct report *r, enum backtest_side side, wall_ms at_ms,
+void report_notification(struct report *report, enum backtest_side side, wall_ms at_ms,
                          const struct notify_attempt *attempt);
 
-void report_warning(struct report *r, struct str text);
+/* Adds a copy of a warning. */
+void report_warning(struct report *report, struct str text);
 
 /* Returns the memory in use. */
-size_t report_bytes(const struct report *r);
+size_t report_bytes(const struct report *report);
 
 /* Appends the report as a JSON object. */
-void report_write(const struct report *r, struct buf *out);
+void report_write(const struct report *report, struct buf *out);
 
 #endif

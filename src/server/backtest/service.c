@@ -46,68 +46,76 @@ struct backtest_service {
     uint64_t started_count;
 };
 
-static void finish(struct run *r, enum run_state state)
+static void finish(struct run *run, enum run_state state)
 {
-    rule_list_release(r->loaded);
-    config_release(r->input.config);
+    rule_list_release(run->loaded);
+    config_release(run->input.config);
     counter_add_shared(metric_vec_counter(finished, &state_names[state]), 1);
-    r->state = state;
+    run->state = state;
 }
 
 static void run_job(struct query_job *job)
 {
-    struct run *r = container_of(job, struct run, job);
-    const bool ok = backtest_run(&r->input, &r->report, &r->err);
+    struct run *run = container_of(job, struct run, job);
+    const bool ok = backtest_run(&run->input, &run->report, &run->err);
     query_job_ended(job);
 
-    if (!ok && r->stop == PROMQL_TIMED_OUT)
-        err_set(&r->err, ERR_TIMEOUT,
+    if (!ok && run->stop == PROMQL_TIMED_OUT)
+        err_set(&run->err, ERR_TIMEOUT,
                 "the backtest took longer than %d minutes; use a shorter range or fewer rules",
                 TIMEOUT_MINUTES);
-    finish(r, ok ? RUN_DONE : r->stop == PROMQL_CANCELLED ? RUN_CANCELLED : RUN_FAILED);
+    if (ok)
+        finish(run, RUN_DONE);
+    else
+        finish(run, run->stop == PROMQL_CANCELLED ? RUN_CANCELLED : RUN_FAILED);
 }
 
 static void reject_job(struct query_job *job, const char *why)
 {
-    struct run *r = container_of(job, struct run, job);
-    err_set(&r->err, ERR_UNAVAILABLE, "%s", why);
-    finish(r, r->cancelled ? RUN_CANCELLED : RUN_FAILED);
+    struct run *run = container_of(job, struct run, job);
+    err_set(&run->err, ERR_UNAVAILABLE, "%s", why);
+    finish(run, run->cancelled ? RUN_CANCELLED : RUN_FAILED);
 }
 
 static bool is_wanted(struct query_job *job)
 {
-    const struct run *r = container_of(job, struct run, job);
-    return !r->cancelled && clock_mono().ms - r->polled_ms < ABANDONED_MS;
+    const struct run *run = container_of(job, struct run, job);
+    return !run->cancelled && clock_mono().ms - run->polled_ms < ABANDONED_MS;
 }
 
-static void run_free(struct run *r)
+static void run_free(struct run *run)
 {
-    if (!r)
+    if (!run)
         return;
-    buf_deinit(&r->report);
-    arena_deinit(&r->arena);
-    mem_free(r);
+    buf_deinit(&run->report);
+    arena_deinit(&run->arena);
+    mem_free(run);
 }
 
-static bool start_run(struct backtest_service *s, struct api_call *c,
-                      const struct api_v1_backtest_request *q, struct err *err)
+/* Replaces the previous backtest with a new one, which copies the request. The caller holds the
+ * lock. */
+static bool start_run(struct backtest_service *service, struct api_call *call,
+                      const struct api_v1_backtest_request *request, struct err *err)
 {
-    struct api_v1 *v1 = c->v1;
-    if (s->latest && s->latest->state == RUN_RUNNING)
-        return err_set(err, ERR_LIMIT, "backtest %.*s is still running", STR_ARG(s->latest->id));
+    struct api_v1 *v1 = call->v1;
+    if (service->latest && service->latest->state == RUN_RUNNING)
+        return err_set(err, ERR_LIMIT, "backtest %.*s is still running",
+                       STR_ARG(service->latest->id));
 
-    run_free(s->latest);
-    struct run *r = s->latest = MEM_NEW(struct run);
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    r->id = arena_printf(&r->arena, "%lld-%llu", (long long)wire_time_to_ms(c->now),
-                         (unsigned long long)++s->started_count);
-    r->loaded = v1->rules.list(v1->rules.list_arg);
-    r->polled_ms = clock_mono().ms;
+    run_free(service->latest);
+    struct run *run = MEM_NEW(struct run);
+    service->latest = run;
+    service->started_count++;
+    arena_init(&run->arena, ARENA_NO_LIMIT);
+    run->id = arena_printf(&run->arena, "%lld-%llu", (long long)wire_time_to_ms(call->now),
+                           (unsigned long long)service->started_count);
+    run->loaded = v1->rules.list(v1->rules.list_arg);
+    run->polled_ms = clock_mono().ms;
 
-    r->input = (struct backtest_input){
-        .process = s->process,
-        .config = config_retain(c->config),
-        .loaded = r->loaded,
+    run->input = (struct backtest_input){
+        .process = service->process,
+        .config = config_retain(call->config),
+        .loaded = run->loaded,
         .query = { .storage = v1->query.storage,
                    .lookback_ms = v1->query.lookback_ms,
                    .subquery_step_ms = v1->query.interval_ms,
@@ -115,84 +123,85 @@ static bool start_run(struct backtest_service *s, struct api_call *c,
                    .memory_max_bytes = v1->query.memory_max_bytes,
                    .memory = v1->memory,
                    .features = v1->query.features,
-                   .stop = &r->stop },
-        .rules = arena_str(&r->arena, q->rules),
-        .routing = arena_str(&r->arena, q->config),
-        .all_rules = q->all_rules,
-        .start_ms = q->start_ms,
-        .end_ms = q->end_ms,
-        .progress = &r->progress,
+                   .stop = &run->stop },
+        .rules = arena_str(&run->arena, request->rules),
+        .routing = arena_str(&run->arena, request->config),
+        .all_rules = request->all_rules,
+        .start_ms = request->start_ms,
+        .end_ms = request->end_ms,
+        .progress = &run->progress,
     };
-    r->job = (struct query_job){ .run = run_job,
-                                 .reject = reject_job,
-                                 .is_wanted = is_wanted,
-                                 .stop = &r->stop,
-                                 .timeout_ms = TIMEOUT_MINUTES * 60 * 1000 };
-    query_pool_submit(s->pool, &r->job);
+    run->job = (struct query_job){ .run = run_job,
+                                   .reject = reject_job,
+                                   .is_wanted = is_wanted,
+                                   .stop = &run->stop,
+                                   .timeout_ms = TIMEOUT_MINUTES * 60 * 1000 };
+    query_pool_submit(service->pool, &run->job);
     return true;
 }
 
-static void write_status(const struct run *r, struct buf *out)
+static void write_status(const struct run *run, struct buf *out)
 {
-    const enum run_state state = r->state;
+    const enum run_state state = run->state;
     struct json_writer w;
     json_writer_init(&w, out);
     jw_object(&w);
-    jw_kv(&w, STR("id"), r->id);
+    jw_kv(&w, STR("id"), run->id);
     jw_kv(&w, STR("state"), state_names[state]);
-    jw_kv_f64(&w, STR("progress"), state == RUN_DONE ? 1 : r->progress);
+    jw_kv_f64(&w, STR("progress"), state == RUN_DONE ? 1 : run->progress);
     if (state == RUN_FAILED)
-        jw_kv(&w, STR("error"), err_text(&r->err));
+        jw_kv(&w, STR("error"), err_text(&run->err));
     if (state == RUN_DONE) {
         jw_key(&w, STR("report"));
-        jw_raw(&w, buf_view(&r->report));
+        jw_raw(&w, buf_view(&run->report));
     }
     jw_object_end(&w);
 }
 
-bool backtest_service_handle(void *service, struct api_call *c,
-                             const struct api_v1_backtest_request *q, struct buf *out,
+bool backtest_service_handle(void *arg, struct api_call *call,
+                             const struct api_v1_backtest_request *request, struct buf *out,
                              struct err *err)
 {
-    struct backtest_service *s = service;
-    mutex_lock(&s->lock);
-    const bool ok = q->action == BACKTEST_START
-                        ? start_run(s, c, q, err)
-                        : (s->latest && str_eq(s->latest->id, q->id)) ||
-                              err_set(err, ERR_NOT_FOUND,
-                                      "this replica has no backtest with that ID; it keeps only "
-                                      "the latest one that it ran");
+    struct backtest_service *service = arg;
+    mutex_lock(&service->lock);
+    bool ok = true;
+    if (request->action == BACKTEST_START)
+        ok = start_run(service, call, request, err);
+    else if (!service->latest || !str_eq(service->latest->id, request->id))
+        ok = err_set(err, ERR_NOT_FOUND,
+                     "this replica has no backtest with that ID; it keeps only "
+                     "the latest one that it ran");
     if (ok) {
-        s->latest->polled_ms = clock_mono().ms;
-        if (q->action == BACKTEST_CANCEL)
-            s->latest->cancelled = true;
-        write_status(s->latest, out);
+        service->latest->polled_ms = clock_mono().ms;
+        if (request->action == BACKTEST_CANCEL)
+            service->latest->cancelled = true;
+        write_status(service->latest, out);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&service->lock);
     return ok;
 }
 
-bool backtest_service_start(const struct process *p, struct query_watchdog *watchdog,
+bool backtest_service_start(const struct process *process, struct query_watchdog *watchdog,
                             struct backtest_service **out, struct err *err)
 {
-    struct backtest_service *s = *out = MEM_NEW(struct backtest_service);
-    s->process = p;
-    mutex_init(&s->lock);
+    struct backtest_service *service = *out = MEM_NEW(struct backtest_service);
+    service->process = process;
+    mutex_init(&service->lock);
     for (size_t state = RUN_DONE; state < ARRAY_LEN(state_names); state++)
         (void)metric_vec_counter(finished, &state_names[state]);
 
     const struct query_pool_options pool = { .watchdog = watchdog,
                                              .concurrency = 1,
                                              .thread_name = "backtest" };
-    return query_pool_start(&pool, &s->pool, err);
+    return query_pool_start(&pool, &service->pool, err);
 }
 
-void backtest_service_stop(struct backtest_service *s)
+void backtest_service_stop(struct backtest_service *service)
 {
-    if (!s)
+    if (!service)
         return;
-    query_pool_stop(s->pool);
-    run_free(s->latest);
-    mutex_deinit(&s->lock);
-    mem_free(s);
+    query_pool_stop(service->pool);
+    run_free(service->latest);
+    mutex_deinit(&service->lock);
+    mem_free(service);
 }

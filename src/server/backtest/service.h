@@ -13,15 +13,16 @@
 struct backtest_service;
 
 /* Starts the service on the main thread. *out is set even on failure, and the caller must stop it. */
-MUST_CHECK bool backtest_service_start(const struct process *p, struct query_watchdog *watchdog,
+MUST_CHECK bool backtest_service_start(const struct process *process,
+                                       struct query_watchdog *watchdog,
                                        struct backtest_service **out, struct err *err);
 
 /* Cancels the running backtest, waits for it and frees the service. Accepts NULL. */
-void backtest_service_stop(struct backtest_service *s);
+void backtest_service_stop(struct backtest_service *service);
 
 /* Implements api_v1.rules.backtest. It does not block and may be called on any thread. */
-bool backtest_service_handle(void *service, struct api_call *c,
-                             const struct api_v1_backtest_request *q, struct buf *out,
+bool backtest_service_handle(void *service, struct api_call *call,
+                             const struct api_v1_backtest_request *request, struct buf *out,
                              struct err *err);
 
 #endif

@@ -24,17 +24,17 @@ struct simulation;
 struct simulation *simulation_new(const struct simulation_options *options);
 
 /* Frees a simulation. Accepts NULL. */
-void simulation_free(struct simulation *s);
+void simulation_free(struct simulation *sim);
 
 /* Copies an alert that arrives at the current time. All alerts of one time are applied together, as
  * the alerts of one group evaluation are in a running server. */
-void simulation_add(struct simulation *s, const struct alert_spec *alert);
+void simulation_add(struct simulation *sim, const struct alert_spec *alert);
 
 /* Advances the clock to at_ms, and runs everything that is due before then. Fails with ERR_LIMIT if
  * the alerts exceed their budget. */
-MUST_CHECK bool simulation_advance(struct simulation *s, wall_ms at_ms, struct err *err);
+MUST_CHECK bool simulation_advance(struct simulation *sim, wall_ms at_ms, struct err *err);
 
 /* Returns an estimate of the memory in use. */
-size_t simulation_bytes(const struct simulation *s);
+size_t simulation_bytes(const struct simulation *sim);
 
 #endif

@@ -15,63 +15,67 @@
 struct feature_entry {
     const char *category;
     struct str name;
-    bool on;
+    bool enabled;
 };
-struct list {
+struct feature_list {
     struct feature_entry v[FEATURES_MAX];
     size_t n;
 };
 
-static void add(void *arg, const char *category, struct str name, bool on)
+static void add_feature(void *arg, const char *category, struct str name, bool enabled)
 {
-    struct list *l = arg;
-    ASSERT(l->n < FEATURES_MAX);
-    l->v[l->n++] = (struct feature_entry){ category, name, on };
+    struct feature_list *list = arg;
+    ASSERT(list->n < FEATURES_MAX);
+    list->v[list->n++] = (struct feature_entry){ category, name, enabled };
 }
 
 static void add_function(void *arg, struct str name)
 {
-    add(arg, "templating_functions", name, true);
+    add_feature(arg, "templating_functions", name, true);
 }
 
-static void add_mechanism(void *arg, struct str name)
+static void add_provider(void *arg, struct str name)
 {
-    add(arg, "service_discovery_providers", name, true);
+    add_feature(arg, "service_discovery_providers", name, true);
 }
 
 /* Adds the features that no other module lists. */
-static void add_server(struct list *l, const struct options *o, const struct features *f)
+static void add_server_features(struct feature_list *list, const struct options *flags,
+                                const struct features *features)
 {
     const struct feature_entry entries[] = {
-        { "api", STR("admin"), o->web_enable_admin_api },
+        { "api", STR("admin"), flags->web_enable_admin_api },
         { "api", STR("exclude_alerts"), true },
         { "api", STR("label_values_match"), true },
-        { "api", STR("lifecycle"), o->web_enable_lifecycle },
+        { "api", STR("lifecycle"), flags->web_enable_lifecycle },
         { "api", STR("openapi_3.1"), true },
         { "api", STR("openapi_3.2"), false },
-        { "api", STR("otlp_write_receiver"), o->web_enable_otlp_receiver },
+        { "api", STR("otlp_write_receiver"), flags->web_enable_otlp_receiver },
         { "api", STR("query_stats"), true },
         { "api", STR("query_warnings"), true },
-        { "api", STR("remote_write_receiver"), o->web_enable_remote_write_receiver },
+        { "api", STR("remote_write_receiver"), flags->web_enable_remote_write_receiver },
         { "api", STR("search"), false },
         { "api", STR("time_range_labels"), true },
         { "api", STR("time_range_series"), true },
         { "otlp_receiver", STR("delta_conversion"),
-          feature_on(f, FEATURE_OTLP_DELTA_TO_CUMULATIVE) },
+          feature_on(features, FEATURE_OTLP_DELTA_TO_CUMULATIVE) },
         { "otlp_receiver", STR("native_delta_ingestion"),
-          feature_on(f, FEATURE_OTLP_NATIVE_DELTA) },
-        { "prometheus", STR("agent_mode"), o->agent },
+          feature_on(features, FEATURE_OTLP_NATIVE_DELTA) },
+        { "prometheus", STR("agent_mode"), flags->agent },
         { "prometheus", STR("auto_reload_config"),
-          o->config_auto_reload || feature_on(f, FEATURE_AUTO_RELOAD) },
-        { "prometheus", STR("server_mode"), !o->agent },
-        { "rules", STR("concurrent_rule_eval"), feature_on(f, FEATURE_CONCURRENT_RULE_EVAL) },
+          flags->config_auto_reload || feature_on(features, FEATURE_AUTO_RELOAD) },
+        { "prometheus", STR("server_mode"), !flags->agent },
+        { "rules", STR("concurrent_rule_eval"),
+          feature_on(features, FEATURE_CONCURRENT_RULE_EVAL) },
         { "rules", STR("keep_firing_for"), true },
         { "rules", STR("query_offset"), true },
         { "scrape", STR("extra_scrape_metrics"), true },
-        { "scrape", STR("start_timestamp_zero_ingestion"), feature_on(f, FEATURE_START_ZEROS) },
-        { "scrape", STR("type_and_unit_labels"), feature_on(f, FEATURE_TYPE_AND_UNIT_LABELS) },
+        { "scrape", STR("start_timestamp_zero_ingestion"),
+          feature_on(features, FEATURE_START_ZEROS) },
+        { "scrape", STR("type_and_unit_labels"),
+          feature_on(features, FEATURE_TYPE_AND_UNIT_LABELS) },
         { "tsdb", STR("delayed_compaction"), false },
-        { "tsdb", STR("exemplar_storage"), feature_on(f, FEATURE_EXEMPLAR_STORAGE) },
+        { "tsdb", STR("exemplar_storage"), feature_on(features, FEATURE_EXEMPLAR_STORAGE) },
         { "tsdb", STR("histograms_st_encoding"), false },
         { "tsdb", STR("isolation"), true },
         { "tsdb", STR("native_histograms"), true },
@@ -83,7 +87,7 @@ static void add_server(struct list *l, const struct options *o, const struct fea
     };
 
     for (size_t i = 0; i < ARRAY_LEN(entries); i++)
-        add(l, entries[i].category, entries[i].name, entries[i].on);
+        add_feature(list, entries[i].category, entries[i].name, entries[i].enabled);
 }
 
 static int by_category_and_name(const void *x, const void *y)
@@ -93,34 +97,35 @@ static int by_category_and_name(const void *x, const void *y)
     return order ? order : str_cmp(a->name, b->name);
 }
 
-struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f,
-                             unsigned promql)
+struct str feature_list_json(struct arena *a, const struct options *flags,
+                             const struct features *features, unsigned promql)
 {
-    struct list *l = MEM_NEW(struct list);
+    struct feature_list *list = MEM_NEW(struct feature_list);
     struct buf out = { 0 };
     struct json_writer w;
 
-    add_server(l, o, f);
-    promql_list_features(promql, add, l);
-    template_list_functions(TEMPLATE_PROMETHEUS, add_function, l);
-    discovery_list_kinds(add_mechanism, l);
-    qsort(l->v, l->n, sizeof *l->v, by_category_and_name);
+    add_server_features(list, flags, features);
+    promql_list_features(promql, add_feature, list);
+    template_list_functions(TEMPLATE_PROMETHEUS, add_function, list);
+    discovery_list_kinds(add_provider, list);
+    qsort(list->v, list->n, sizeof *list->v, by_category_and_name);
 
     json_writer_init(&w, &out);
     jw_object(&w);
-    for (size_t i = 0; i < l->n; i++) {
-        bool first = i == 0 || !str_eq(str_c(l->v[i - 1].category), str_c(l->v[i].category));
-        if (first && i)
+    for (size_t i = 0; i < list->n; i++) {
+        bool starts_category =
+            i == 0 || !str_eq(str_c(list->v[i - 1].category), str_c(list->v[i].category));
+        if (starts_category && i)
             jw_object_end(&w);
-        if (first) {
-            jw_key_object(&w, str_c(l->v[i].category));
+        if (starts_category) {
+            jw_key_object(&w, str_c(list->v[i].category));
         }
-        jw_kv_bool(&w, l->v[i].name, l->v[i].on);
+        jw_kv_bool(&w, list->v[i].name, list->v[i].enabled);
     }
     jw_object_end(&w);
     jw_object_end(&w);
 
     struct str json = arena_str_take(a, &out);
-    mem_free(l);
+    mem_free(list);
     return json;
 }

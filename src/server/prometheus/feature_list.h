@@ -10,7 +10,7 @@
 
 /* Returns sorted JSON of the form {"api":{"admin":false,...},...}, allocated in the arena. `promql`
  * is a set of enum promql_features flags. May be called on any thread. */
-struct str feature_list_json(struct arena *a, const struct options *o, const struct features *f,
-                             unsigned promql);
+struct str feature_list_json(struct arena *a, const struct options *flags,
+                             const struct features *features, unsigned promql);
 
 #endif

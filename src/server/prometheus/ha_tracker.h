@@ -17,15 +17,16 @@ struct ha_service;
 
 /* Loads the saved elections and starts the service's thread. *out must be stopped even after a
  * failure. */
-MUST_CHECK bool ha_service_start(const struct process *p, struct ha_service **out, struct err *err);
+MUST_CHECK bool ha_service_start(const struct process *process, struct ha_service **out,
+                                 struct err *err);
 
-/* Saves the elections and frees h, which may be NULL. */
-void ha_service_stop(struct ha_service *h);
+/* Saves the elections and frees service, which may be NULL. */
+void ha_service_stop(struct ha_service *service);
 
 /* Merges elections received from a peer. */
-void ha_service_receive(struct ha_service *h, struct str bytes);
+void ha_service_receive(struct ha_service *service, struct str bytes);
 
-/* Sets the fields of *r that make a receiver consult this tracker. */
-void ha_service_attach(struct ha_service *h, struct receiver_options *r);
+/* Sets the fields of *receiver that make a receiver consult this tracker. */
+void ha_service_attach(struct ha_service *service, struct receiver_options *receiver);
 
 #endif

@@ -17,10 +17,10 @@
 #include "server/runtime/reload.h"
 
 /* Converts the enabled features to a set of enum promql_features flags. */
-unsigned prometheus_promql_features(const struct features *f);
+unsigned prometheus_promql_features(const struct features *features);
 
 /* Fails if the component could not start with these flags. It opens no storage or listener. */
-MUST_CHECK bool prometheus_check(const struct options *o, struct fs *fs, struct err *err);
+MUST_CHECK bool prometheus_check(const struct options *flags, struct fs *fs, struct err *err);
 
 struct prometheus;
 struct prometheus_options {
@@ -36,28 +36,30 @@ struct prometheus_options {
  * until then. */
 MUST_CHECK bool prometheus_start(const struct prometheus_options *options, struct prometheus **out,
                                  struct err *err);
-struct api_v1 *prometheus_api(struct prometheus *p);
+
+/* Returns the dependencies of /api/v1, which are valid until prometheus_stop(). */
+struct api_v1 *prometheus_api(struct prometheus *prom);
 
 /* Returns the faults that a started component works around and that an operator should be notified
  * of, with their text in the arena. It examines the TSDB's file system and blocks if that does. May
  * be called on any thread. */
-struct builtin_conditions prometheus_get_conditions(struct prometheus *p, struct arena *a);
+struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, struct arena *a);
 
 /* Sends alerts as if a rule had produced them, and copies them. May be called on any thread until
  * prometheus_quiesce(). */
-void prometheus_send_alerts(struct prometheus *p, const struct alert_spec *alerts, size_t n);
+void prometheus_send_alerts(struct prometheus *prom, const struct alert_spec *alerts, size_t n);
 
 /* The gossip keys under which this component exchanges messages with its peers. */
 extern const struct str_list prometheus_gossip_keys;
 
 /* Handles a gossip message with one of those keys. May be called on any thread. */
-void prometheus_receive_gossip(struct prometheus *p, struct str key, struct str bytes);
+void prometheus_receive_gossip(struct prometheus *prom, struct str key, struct str bytes);
 
 /* The first step of shutdown: stops the StoreAPI and rule evaluation, and allows drain_ms for
- * delivering pending alerts. p may be NULL. */
-void prometheus_quiesce(struct prometheus *p, int64_t drain_ms);
+ * delivering pending alerts. prom may be NULL. */
+void prometheus_quiesce(struct prometheus *prom, int64_t drain_ms);
 
-/* The second step: stops everything else, closes the TSDB and frees p, which may be NULL. */
-void prometheus_stop(struct prometheus *p);
+/* The second step: stops everything else, closes the TSDB and frees prom, which may be NULL. */
+void prometheus_stop(struct prometheus *prom);
 
 #endif

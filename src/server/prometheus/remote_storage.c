@@ -8,34 +8,35 @@
 #include "io/net/tls.h"
 #include "io/os/fs_posix.h"
 
-bool remote_storage_check(const struct config *c, struct err *err)
+bool remote_storage_check(const struct config *config, struct err *err)
 {
-    for (size_t i = 0; i < c->prometheus.remote_read_count; i++)
-        if (!tls_check_client_config(&c->prometheus.remote_read[i].http, fs_posix(), err))
+    for (size_t i = 0; i < config->prometheus.remote_read_count; i++)
+        if (!tls_check_client_config(&config->prometheus.remote_read[i].http, fs_posix(), err))
             return err_wrap(err, "remote_read[%zu]", i);
     return true;
 }
 
-static void commit(void *arg, void *prepared, struct reload_commit *rc)
+static void commit_config(void *arg, void *prepared, struct reload_commit *commit)
 {
-    const struct config *c = rc->config;
+    const struct config *config = commit->config;
     (void)prepared;
-    remote_reader_apply(arg, c->prometheus.remote_read, c->prometheus.remote_read_count,
-                        c->global.prometheus.external, (void *)(uintptr_t)c);
-    reload_committed(rc);
+    remote_reader_apply(arg, config->prometheus.remote_read, config->prometheus.remote_read_count,
+                        config->global.prometheus.external, (void *)(uintptr_t)config);
+    reload_committed(commit);
 }
 
-struct remote_reader *remote_storage_start(const struct process *p, struct storage *local,
+struct remote_reader *remote_storage_start(const struct process *process, struct storage *local,
                                            const _Atomic bool *stop)
 {
-    struct remote_reader *r = remote_reader_new(
-        &(struct remote_reader_options){ .local = local,
-                                         .margin_ms = 2 * p->options->tsdb_min_block_duration_ms,
-                                         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
-                                         .retain = config_owner_retain,
-                                         .release = config_owner_release,
-                                         .stop = stop });
-    reload_add(p->reload, &(struct reload_participant){
-                              .arg = r, .check = remote_storage_check, .commit = commit });
-    return r;
+    struct remote_reader *reader = remote_reader_new(&(struct remote_reader_options){
+        .local = local,
+        .margin_ms = 2 * process->options->tsdb_min_block_duration_ms,
+        .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
+        .retain = config_owner_retain,
+        .release = config_owner_release,
+        .stop = stop });
+    reload_add(process->reload, &(struct reload_participant){ .arg = reader,
+                                                              .check = remote_storage_check,
+                                                              .commit = commit_config });
+    return reader;
 }

@@ -8,11 +8,11 @@
 #include "server/runtime/reload.h"
 
 /* Fails if the TLS files of a remote_read entry are unusable. */
-MUST_CHECK bool remote_storage_check(const struct config *c, struct err *err);
+MUST_CHECK bool remote_storage_check(const struct config *config, struct err *err);
 
 /* Creates the reader and registers it for reloads. The caller frees it with remote_reader_free().
  */
-struct remote_reader *remote_storage_start(const struct process *p, struct storage *local,
+struct remote_reader *remote_storage_start(const struct process *process, struct storage *local,
                                            const _Atomic bool *stop);
 
 #endif

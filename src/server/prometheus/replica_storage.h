@@ -29,11 +29,13 @@ struct replica_storage_options {
 
 /* Records the latest downtime and starts discovering replicas. *out is NULL if no replica label is
  * set or the Alertmanager component does not run. */
-MUST_CHECK bool replica_storage_start(const struct replica_storage_options *o,
+MUST_CHECK bool replica_storage_start(const struct replica_storage_options *options,
                                       struct replica_storage **out, struct err *err);
-struct storage *replica_storage_get(struct replica_storage *r);
 
-/* Frees r, which may be NULL. No querier may be open. */
-void replica_storage_stop(struct replica_storage *r);
+/* Returns the storage interface, which is valid until replica_storage_stop(). */
+struct storage *replica_storage_get(struct replica_storage *replicas);
+
+/* Frees replicas, which may be NULL. No querier may be open. */
+void replica_storage_stop(struct replica_storage *replicas);
 
 #endif

@@ -47,7 +47,7 @@ static void close_logs(struct fs *fs, struct failure_logs logs)
     mem_free(logs.v);
 }
 
-static struct failure_log *log_at(struct failure_logs logs, struct str path)
+static struct failure_log *find_log(struct failure_logs logs, struct str path)
 {
     for (size_t i = 0; i < logs.n; i++) {
         if (str_eq(logs.v[i].path, path))
@@ -57,14 +57,15 @@ static struct failure_log *log_at(struct failure_logs logs, struct str path)
 }
 
 /* Opens the scrape failure logs. Every reload opens them again, so that they can be rotated. */
-static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs *out,
+static bool open_logs(struct fs *fs, const struct config *config, struct failure_logs *out,
                       struct err *err)
 {
-    struct failure_logs logs = { .v = mem_alloc_array(c->prometheus.jobs_count, sizeof *logs.v) };
-    for (size_t i = 0; i < c->prometheus.jobs_count; i++) {
-        struct str path = c->prometheus.jobs[i]->failure_log_file;
+    struct failure_logs logs = { .v = mem_alloc_array(config->prometheus.jobs_count,
+                                                      sizeof *logs.v) };
+    for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
+        struct str path = config->prometheus.jobs[i]->failure_log_file;
         struct fs_file *file;
-        if (path.n == 0 || log_at(logs, path))
+        if (path.n == 0 || find_log(logs, path))
             continue;
         if (!fs->open(fs, path, FS_WRITE | FS_CREATE | FS_APPEND, &file, err)) {
             close_logs(fs, logs);
@@ -77,10 +78,11 @@ static bool open_logs(struct fs *fs, const struct config *c, struct failure_logs
     return true;
 }
 
-static void scrape_failed(void *arg, const struct scrape_config *job, const struct target *t,
-                          struct str why)
+/* Appends one line of JSON to the job's failure log, if it has one. Runs on a scrape thread. */
+static void log_scrape_failure(void *arg, const struct scrape_config *job,
+                               const struct target *target, struct str why)
 {
-    struct scrape_manager *s = arg;
+    struct scrape_manager *manager = arg;
     struct buf line = { 0 }, now = { 0 };
     struct json_writer w;
     struct err err = { 0 };
@@ -94,15 +96,16 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
     jw_kv(&w, STR("level"), STR("ERROR"));
     jw_kv(&w, STR("msg"), why);
     jw_kv(&w, STR("job_name"), job->job_name);
-    jw_kv(&w, STR("target"), t->url);
+    jw_kv(&w, STR("target"), target->url);
     jw_object_end(&w);
     buf_byte(&line, '\n');
 
-    mutex_lock(&s->logs_lock);
-    const struct failure_log *l = log_at(s->logs, job->failure_log_file);
-    if (l && !s->fs->write(s->fs, l->file, 0, line.p, line.n, &err))
-        log_error("Failed to write to scrape failure log", LOG_STR("file", l->path), LOG_ERR(&err));
-    mutex_unlock(&s->logs_lock);
+    mutex_lock(&manager->logs_lock);
+    const struct failure_log *log = find_log(manager->logs, job->failure_log_file);
+    if (log && !manager->fs->write(manager->fs, log->file, 0, line.p, line.n, &err))
+        log_error("Failed to write to scrape failure log", LOG_STR("file", log->path),
+                  LOG_ERR(&err));
+    mutex_unlock(&manager->logs_lock);
 
     buf_deinit(&line);
     buf_deinit(&now);
@@ -110,33 +113,36 @@ static void scrape_failed(void *arg, const struct scrape_config *job, const stru
 
 /* ---- configurations ---- */
 
-static void discovered(void *arg, struct str job, const struct target_set *set)
+static void on_targets_discovered(void *arg, struct str job, const struct target_set *set)
 {
-    struct scrape_manager *s = arg;
-    scrape_pools_update(scraper_pools(s->scraper), job, set);
+    struct scrape_manager *manager = arg;
+    scrape_pools_update(scraper_pools(manager->scraper), job, set);
     target_set_release(set);
 }
 
+/* A prepared configuration on its way to the "targets" thread. */
 struct change {
-    struct scrape_manager *s;
+    struct scrape_manager *manager;
     struct loop_call call;
     struct failure_logs logs;
     struct reload_commit *commit;
 };
 
-static void apply(void *arg)
+/* Activates a configuration. Each job and each discovery consumer keeps a reference to it. */
+static void apply_change(void *arg)
 {
-    struct change *ch = arg;
-    struct scrape_manager *s = ch->s;
-    const struct config *c = ch->commit->config;
-    const struct prometheus_config *p = &c->prometheus;
-    void *owner = (void *)(uintptr_t)c;
-    struct scrape_job **jobs = mem_alloc_array(p->jobs_count, sizeof(struct scrape_job *));
-    struct discovery_consumer *consumers = mem_alloc_array(p->jobs_count, sizeof *consumers);
+    struct change *change = arg;
+    struct scrape_manager *manager = change->manager;
+    const struct config *config = change->commit->config;
+    const struct prometheus_config *prometheus = &config->prometheus;
+    void *owner = (void *)(uintptr_t)config;
+    struct scrape_job **jobs = mem_alloc_array(prometheus->jobs_count, sizeof(struct scrape_job *));
+    struct discovery_consumer *consumers =
+        mem_alloc_array(prometheus->jobs_count, sizeof *consumers);
 
-    for (size_t i = 0; i < p->jobs_count; i++) {
-        const struct scrape_config *job = p->jobs[i];
-        config_retain(c);
+    for (size_t i = 0; i < prometheus->jobs_count; i++) {
+        const struct scrape_config *job = prometheus->jobs[i];
+        config_retain(config);
         jobs[i] = scrape_job_new(job, owner, config_owner_release);
         consumers[i] = (struct discovery_consumer){ .name = job->job_name,
                                                     .configs = &job->discovery,
@@ -145,130 +151,133 @@ static void apply(void *arg)
                                                     .owner = owner };
     }
 
-    mutex_lock(&s->logs_lock);
-    close_logs(s->fs, s->logs);
-    s->logs = ch->logs;
-    mutex_unlock(&s->logs_lock);
+    mutex_lock(&manager->logs_lock);
+    close_logs(manager->fs, manager->logs);
+    manager->logs = change->logs;
+    mutex_unlock(&manager->logs_lock);
 
-    scrape_pools_apply(scraper_pools(s->scraper), jobs, p->jobs_count);
-    discovery_apply(s->discovery, consumers, p->jobs_count);
+    scrape_pools_apply(scraper_pools(manager->scraper), jobs, prometheus->jobs_count);
+    discovery_apply(manager->discovery, consumers, prometheus->jobs_count);
 
     mem_free(jobs);
     mem_free(consumers);
-    reload_committed(ch->commit);
-    mem_free(ch);
+    reload_committed(change->commit);
+    mem_free(change);
 }
 
-bool scrape_manager_check(const struct config *c, struct err *err)
+bool scrape_manager_check(const struct config *config, struct err *err)
 {
-    for (size_t i = 0; i < c->prometheus.jobs_count; i++) {
-        const struct scrape_config *job = c->prometheus.jobs[i];
+    for (size_t i = 0; i < config->prometheus.jobs_count; i++) {
+        const struct scrape_config *job = config->prometheus.jobs[i];
         if (!http_client_config_check_build(&job->http, err))
             return err_wrap(err, "scrape config \"%.*s\"", STR_ARG(job->job_name));
     }
     return true;
 }
 
-static bool prepare(void *arg, const struct config *c, void **prepared, struct err *err)
+static bool prepare_config(void *arg, const struct config *config, void **prepared, struct err *err)
 {
-    struct scrape_manager *s = arg;
+    struct scrape_manager *manager = arg;
     struct failure_logs logs;
-    if (!open_logs(s->fs, c, &logs, err))
+    if (!open_logs(manager->fs, config, &logs, err))
         return false;
-    struct change *ch = MEM_NEW(struct change);
-    *ch = (struct change){ .s = s, .logs = logs, .call = { .run = apply, .arg = ch } };
-    *prepared = ch;
+    struct change *change = MEM_NEW(struct change);
+    *change = (struct change){ .manager = manager,
+                               .logs = logs,
+                               .call = { .run = apply_change, .arg = change } };
+    *prepared = change;
     return true;
 }
 
-static void drop(void *arg, void *prepared)
+static void drop_config(void *arg, void *prepared)
 {
-    struct change *ch = prepared;
-    close_logs(((struct scrape_manager *)arg)->fs, ch->logs);
-    mem_free(ch);
+    struct change *change = prepared;
+    close_logs(((struct scrape_manager *)arg)->fs, change->logs);
+    mem_free(change);
 }
 
-static void commit(void *arg, void *prepared, struct reload_commit *rc)
+static void commit_config(void *arg, void *prepared, struct reload_commit *commit)
 {
-    struct scrape_manager *s = arg;
-    struct change *ch = prepared;
-    ch->commit = rc;
-    loop_post(s->loop, &ch->call);
+    struct scrape_manager *manager = arg;
+    struct change *change = prepared;
+    change->commit = commit;
+    loop_post(manager->loop, &change->call);
 }
 
 /* ---- lifecycle ---- */
 
-static void collect(void *stats, void *arg)
+static void collect_metrics(void *stats, void *arg)
 {
-    struct scrape_manager *s = arg;
-    scrape_pools_collect(scraper_pools(s->scraper), stats);
+    struct scrape_manager *manager = arg;
+    scrape_pools_collect(scraper_pools(manager->scraper), stats);
 }
 
-bool scrape_manager_start(const struct process *p, struct storage *storage,
+bool scrape_manager_start(const struct process *process, struct storage *storage,
                           struct discovery_stats *stats, struct scrape_manager **out,
                           struct err *err)
 {
-    const struct options *o = p->options;
-    struct scrape_manager *s = *out = MEM_NEW(struct scrape_manager);
-    s->fs = p->fs;
-    mutex_init(&s->logs_lock);
-    metric_stats_init(scrape_metrics, scrape_metrics_count, &s->stats);
-    s->loop = loop_new_timed("targets");
+    const struct options *flags = process->options;
+    struct scrape_manager *manager = *out = MEM_NEW(struct scrape_manager);
+    manager->fs = process->fs;
+    mutex_init(&manager->logs_lock);
+    metric_stats_init(scrape_metrics, scrape_metrics_count, &manager->stats);
+    manager->loop = loop_new_timed("targets");
 
     const struct scraper_options scraper = {
         .storage = storage,
-        .stats = &s->stats,
-        .memory = p->memory,
+        .stats = &manager->stats,
+        .memory = process->memory,
         .user_agent = USER_AGENT,
-        .type_and_unit = feature_on(&p->features, FEATURE_TYPE_AND_UNIT_LABELS),
+        .type_and_unit = feature_on(&process->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .tolerance_ms =
-            o->scrape_adjust_timestamps ? o->scrape_timestamp_tolerance_ns / 1000000 : -1,
-        .monitored = p->alerting != NULL,
-        .seed = p->seed,
-        .offset_seed = str_hash(p->hostname, 0),
-        .failed = scrape_failed,
-        .arg = s,
-        .replica_since = o->cluster_peers.n && !o->agent ? clock_wall_ms() : 0,
+            flags->scrape_adjust_timestamps ? flags->scrape_timestamp_tolerance_ns / 1000000 : -1,
+        .monitored = process->alerting != NULL,
+        .seed = process->seed,
+        .offset_seed = str_hash(process->hostname, 0),
+        .failed = log_scrape_failure,
+        .arg = manager,
+        .replica_since = flags->cluster_peers.n && !flags->agent ? clock_wall_ms() : 0,
     };
     const struct discovery_options discovery = {
-        .loop = s->loop,
-        .fs = p->fs,
+        .loop = manager->loop,
+        .fs = process->fs,
         .user_agent = USER_AGENT,
         .stats = stats,
         .purpose = "scrape",
-        .settle_ms = o->scrape_discovery_reload_interval_ms,
-        .updated = discovered,
-        .arg = s,
+        .settle_ms = flags->scrape_discovery_reload_interval_ms,
+        .updated = on_targets_discovered,
+        .arg = manager,
     };
 
-    if (!scraper_start(&scraper, &s->scraper, err))
+    if (!scraper_start(&scraper, &manager->scraper, err))
         return false;
-    metric_registry_add(p->registry, scrape_metrics, scrape_metrics_count, &s->stats, collect, s);
-    s->discovery = discovery_new(&discovery);
+    metric_registry_add(process->registry, scrape_metrics, scrape_metrics_count, &manager->stats,
+                        collect_metrics, manager);
+    manager->discovery = discovery_new(&discovery);
 
-    reload_add(p->reload, &(struct reload_participant){ .arg = s,
-                                                        .check = scrape_manager_check,
-                                                        .prepare = prepare,
-                                                        .commit = commit,
-                                                        .drop = drop });
-    return loop_thread_start(&s->thread, "targets", s->loop, err);
+    reload_add(process->reload, &(struct reload_participant){ .arg = manager,
+                                                              .check = scrape_manager_check,
+                                                              .prepare = prepare_config,
+                                                              .commit = commit_config,
+                                                              .drop = drop_config });
+    return loop_thread_start(&manager->thread, "targets", manager->loop, err);
 }
 
-struct scrape_pools *scrape_manager_pools(struct scrape_manager *s)
+struct scrape_pools *scrape_manager_pools(struct scrape_manager *manager)
 {
-    return scraper_pools(s->scraper);
+    return scraper_pools(manager->scraper);
 }
 
-void scrape_manager_stop(struct scrape_manager *s)
+void scrape_manager_stop(struct scrape_manager *manager)
 {
-    if (!s)
+    if (!manager)
         return;
-    loop_thread_stop(&s->thread);
-    discovery_free(s->discovery);
-    scraper_stop(s->scraper);
-    close_logs(s->fs, s->logs);
-    mutex_deinit(&s->logs_lock);
-    loop_free(s->loop);
-    metric_stats_deinit(scrape_metrics, scrape_metrics_count, &s->stats);
-    mem_free(s);
+    loop_thread_stop(&manager->thread);
+    discovery_free(manager->discovery);
+    scraper_stop(manager->scraper);
+    close_logs(manager->fs, manager->logs);
+    mutex_deinit(&manager->logs_lock);
+    loop_free(manager->loop);
+    metric_stats_deinit(scrape_metrics, scrape_metrics_count, &manager->stats);
+    mem_free(manager);
 }

@@ -16,15 +16,17 @@ struct scrape_manager;
 
 /* Starts the threads. Scraping begins when the first configuration is applied. *out must be stopped
  * even after a failure. */
-MUST_CHECK bool scrape_manager_start(const struct process *p, struct storage *storage,
+MUST_CHECK bool scrape_manager_start(const struct process *process, struct storage *storage,
                                      struct discovery_stats *stats, struct scrape_manager **out,
                                      struct err *err);
 
 /* Fails if no HTTP client can be built for one of the scrape configurations. */
-MUST_CHECK bool scrape_manager_check(const struct config *c, struct err *err);
-struct scrape_pools *scrape_manager_pools(struct scrape_manager *s);
+MUST_CHECK bool scrape_manager_check(const struct config *config, struct err *err);
 
-/* Stops scraping and frees s, which may be NULL. Call it before the storage is closed. */
-void scrape_manager_stop(struct scrape_manager *s);
+/* Returns the pools, which any thread may read until scrape_manager_stop(). */
+struct scrape_pools *scrape_manager_pools(struct scrape_manager *manager);
+
+/* Stops scraping and frees manager, which may be NULL. Call it before the storage is closed. */
+void scrape_manager_stop(struct scrape_manager *manager);
 
 #endif

@@ -15,9 +15,8 @@
 struct store_api {
     const struct process *process;
 
-    /* Requests read only its `local` storage, never data from other servers. */
     struct query_watchdog *watchdog;
-    struct api_v1 *api;
+    struct api_v1 *api;          /* Requests read only its TSDB, never data from other servers. */
     struct store_server *server; /* Stop it with store_server_stop(). NULL if no address is set. */
 };
 
@@ -25,6 +24,6 @@ struct store_api {
 MUST_CHECK bool store_api_check(const struct options *flags, struct fs *fs, struct err *err);
 
 /* Starts the server if an address is set. The caller must have set all fields except `server`. */
-MUST_CHECK bool store_api_start(struct store_api *s, struct err *err);
+MUST_CHECK bool store_api_start(struct store_api *store, struct err *err);
 
 #endif

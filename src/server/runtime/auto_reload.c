@@ -11,6 +11,7 @@
 #include "base/glob.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #define FILE_BYTES_MAX  ((size_t)64 << 20)
 #define INTERVAL_MS_MIN 1000
@@ -30,128 +31,128 @@ struct auto_reload {
     struct buf config, templates, rules;
 };
 
-static void add_file(struct auto_reload *a, struct str path, struct buf *all)
+static void add_file(struct auto_reload *watcher, struct str path, struct buf *checksums)
 {
     struct buf text = { 0 };
     struct err err;
-    buf_str(all, path);
-    buf_byte(all, '\0');
-    if (fs_read_file(a->process->fs, path, FILE_BYTES_MAX, &text, &err))
-        hash_sha256_hex(buf_view(&text), all);
-    buf_byte(all, '\0');
+    buf_str(checksums, path);
+    buf_byte(checksums, '\0');
+    if (fs_read_file(watcher->process->fs, path, FILE_BYTES_MAX, &text, &err))
+        hash_sha256_hex(buf_view(&text), checksums);
+    buf_byte(checksums, '\0');
     buf_deinit(&text);
 }
 
-static void add_globs(struct auto_reload *a, struct str_list globs, struct buf *all)
+static void add_globs(struct auto_reload *watcher, struct str_list globs, struct buf *checksums)
 {
     struct buf files = { 0 };
     struct err err;
     for (size_t i = 0; i < globs.n; i++)
-        if (!glob_list(a->process->fs, globs.v[i], &files, &err))
+        if (!glob_list(watcher->process->fs, globs.v[i], &files, &err))
             log_debug("Failed to list files to watch for automatic reload",
                       LOG_STR("pattern", globs.v[i]), LOG_ERR(&err));
 
     struct str rest = buf_view(&files), file;
     while (str_split(&rest, '\0', &file))
         if (file.n)
-            add_file(a, file, all);
+            add_file(watcher, file, checksums);
     buf_deinit(&files);
 }
 
-static void checksum_config_files(struct auto_reload *a, struct buf *all)
+static void checksum_config_files(struct auto_reload *watcher, struct buf *checksums)
 {
-    buf_reset(all);
-    const struct str_list *files = &a->process->options->config_files;
+    buf_reset(checksums);
+    const struct str_list *files = &watcher->process->options->config_files;
     for (size_t i = 0; i < files->n; i++)
-        add_file(a, files->v[i], all);
-    if (a->prometheus)
-        add_globs(a, a->prometheus->prometheus.scrape_config_files, all);
+        add_file(watcher, files->v[i], checksums);
+    if (watcher->prometheus)
+        add_globs(watcher, watcher->prometheus->prometheus.scrape_config_files, checksums);
 }
 
-static void checksum_templates(struct auto_reload *a, struct buf *all)
+static void checksum_templates(struct auto_reload *watcher, struct buf *checksums)
 {
-    buf_reset(all);
-    add_globs(a, a->alertmanager->templates, all);
+    buf_reset(checksums);
+    add_globs(watcher, watcher->alertmanager->templates, checksums);
 }
 
-static void checksum_rules(struct auto_reload *a, struct buf *all)
+static void checksum_rules(struct auto_reload *watcher, struct buf *checksums)
 {
-    buf_reset(all);
-    if (a->prometheus)
-        add_globs(a, a->prometheus->prometheus.rule_files, all);
+    buf_reset(checksums);
+    if (watcher->prometheus)
+        add_globs(watcher, watcher->prometheus->prometheus.rule_files, checksums);
 }
 
 static void check_for_changes(void *arg)
 {
-    struct auto_reload *a = arg;
-    struct buf now = { 0 };
-    checksum_config_files(a, &now);
-    bool same = str_eq(buf_view(&now), buf_view(&a->config));
-    checksum_templates(a, &now);
-    same = same && str_eq(buf_view(&now), buf_view(&a->templates));
-    checksum_rules(a, &now);
-    same = same && str_eq(buf_view(&now), buf_view(&a->rules));
-    buf_deinit(&now);
+    struct auto_reload *watcher = arg;
+    struct buf current = { 0 };
+    checksum_config_files(watcher, &current);
+    bool same = str_eq(buf_view(&current), buf_view(&watcher->config));
+    checksum_templates(watcher, &current);
+    same = same && str_eq(buf_view(&current), buf_view(&watcher->templates));
+    checksum_rules(watcher, &current);
+    same = same && str_eq(buf_view(&current), buf_view(&watcher->rules));
+    buf_deinit(&current);
 
     if (!same) {
         log_info("Reloading because a configuration file has changed");
-        reload_request(a->process->reload, NULL);
-    } else if (load_status_failing(a->process->load_status)) {
-        a->retry(a->arg);
+        reload_request(watcher->process->reload, NULL);
+    } else if (load_status_failing(watcher->process->load_status)) {
+        watcher->retry(watcher->arg);
     }
 }
 
-void auto_reload_watch(struct auto_reload *a, const struct config *c)
+void auto_reload_watch(struct auto_reload *watcher, const struct config *config)
 {
-    if (a && c->excluded != CONFIG_ALERTMANAGER) {
-        config_release(a->alertmanager);
-        a->alertmanager = config_retain(c);
-        checksum_templates(a, &a->templates);
+    if (watcher && config->excluded != CONFIG_ALERTMANAGER) {
+        config_release(watcher->alertmanager);
+        watcher->alertmanager = config_retain(config);
+        checksum_templates(watcher, &watcher->templates);
     }
-    if (a && c->excluded != CONFIG_PROMETHEUS) {
-        config_release(a->prometheus);
-        a->prometheus = config_retain(c);
-        checksum_rules(a, &a->rules);
+    if (watcher && config->excluded != CONFIG_PROMETHEUS) {
+        config_release(watcher->prometheus);
+        watcher->prometheus = config_retain(config);
+        checksum_rules(watcher, &watcher->rules);
     }
 }
 
-void auto_reload_reading(struct auto_reload *a)
+void auto_reload_reading(struct auto_reload *watcher)
 {
-    if (!a)
+    if (!watcher)
         return;
-    checksum_config_files(a, &a->config);
-    checksum_templates(a, &a->templates);
-    checksum_rules(a, &a->rules);
+    checksum_config_files(watcher, &watcher->config);
+    checksum_templates(watcher, &watcher->templates);
+    checksum_rules(watcher, &watcher->rules);
 }
 
-struct auto_reload *auto_reload_new(const struct process *p, const struct config *first,
+struct auto_reload *auto_reload_new(const struct process *process, const struct config *first,
                                     void (*retry)(void *arg), void *arg)
 {
-    struct auto_reload *a = MEM_NEW(struct auto_reload);
-    const int64_t requested_ms = p->options->config_auto_reload_interval_ms,
-                  interval_ms = requested_ms > INTERVAL_MS_MIN ? requested_ms : INTERVAL_MS_MIN;
+    struct auto_reload *watcher = MEM_NEW(struct auto_reload);
+    const int64_t requested_ms = process->options->config_auto_reload_interval_ms;
+    const int64_t interval_ms = max_i64(requested_ms, INTERVAL_MS_MIN);
 
-    a->process = p;
-    a->retry = retry;
-    a->arg = arg;
-    auto_reload_watch(a, first);
-    auto_reload_reading(a);
+    watcher->process = process;
+    watcher->retry = retry;
+    watcher->arg = arg;
+    auto_reload_watch(watcher, first);
+    auto_reload_reading(watcher);
     log_info("Automatic configuration file reloading enabled", LOG_DUR("interval", interval_ms));
 
-    a->timer = (struct loop_timer){ .fire = check_for_changes, .arg = a };
-    loop_timer_every(p->loop, &a->timer, interval_ms);
-    return a;
+    watcher->timer = (struct loop_timer){ .fire = check_for_changes, .arg = watcher };
+    loop_timer_every(process->loop, &watcher->timer, interval_ms);
+    return watcher;
 }
 
-void auto_reload_free(struct auto_reload *a)
+void auto_reload_free(struct auto_reload *watcher)
 {
-    if (!a)
+    if (!watcher)
         return;
-    loop_timer_stop(a->process->loop, &a->timer);
-    config_release(a->alertmanager);
-    config_release(a->prometheus);
-    buf_deinit(&a->config);
-    buf_deinit(&a->templates);
-    buf_deinit(&a->rules);
-    mem_free(a);
+    loop_timer_stop(watcher->process->loop, &watcher->timer);
+    config_release(watcher->alertmanager);
+    config_release(watcher->prometheus);
+    buf_deinit(&watcher->config);
+    buf_deinit(&watcher->templates);
+    buf_deinit(&watcher->rules);
+    mem_free(watcher);
 }

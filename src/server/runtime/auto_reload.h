@@ -13,17 +13,17 @@ struct auto_reload;
 
 /* Starts watching the files of `first`, which has just been loaded. `retry` is called at each check
  * that finds no change while a component's last load has failed. */
-struct auto_reload *auto_reload_new(const struct process *p, const struct config *first,
+struct auto_reload *auto_reload_new(const struct process *process, const struct config *first,
                                     void (*retry)(void *arg), void *arg);
 
-/* Watches the rule and template files that c names, and retains c. It must be called before those
- * files are read, so that their checksums are never newer than their content. a may be NULL. */
-void auto_reload_watch(struct auto_reload *a, const struct config *c);
+/* Watches the rule and template files that config names, and retains config. It must be called before those
+ * files are read, so that their checksums are never newer than their content. watcher may be NULL. */
+void auto_reload_watch(struct auto_reload *watcher, const struct config *config);
 
-/* Records the checksums of the configuration files just before they are read. a may be NULL. */
-void auto_reload_reading(struct auto_reload *a);
+/* Records the checksums of the configuration files just before they are read. watcher may be NULL. */
+void auto_reload_reading(struct auto_reload *watcher);
 
-/* Must be called after reload_stop(). a may be NULL. */
-void auto_reload_free(struct auto_reload *a);
+/* Must be called after reload_stop(). watcher may be NULL. */
+void auto_reload_free(struct auto_reload *watcher);
 
 #endif

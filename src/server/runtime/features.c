@@ -80,13 +80,13 @@ static const struct {
     { "xor2-encoding", NONE, NULL },
 };
 
-static void parse_one(struct features *f, struct str name)
+static void enable_feature(struct features *features, struct str name)
 {
     for (size_t i = 0; i < ARRAY_LEN(known_features); i++) {
         if (!str_eq(name, str_c(known_features[i].name)))
             continue;
         if (known_features[i].feature != NONE)
-            f->on |= 1u << known_features[i].feature;
+            features->on |= 1u << known_features[i].feature;
         else
             log_warn(known_features[i].warning
                          ? known_features[i].warning
@@ -96,50 +96,52 @@ static void parse_one(struct features *f, struct str name)
     }
 
     if (name.n)
-        f->unknown = name;
+        features->unknown = name;
 }
 
-bool features_parse(struct features *f, struct str_list lists, struct err *err)
+bool features_parse(struct features *features, struct str_list lists, struct err *err)
 {
-    *f = (struct features){ 0 };
+    *features = (struct features){ 0 };
     for (size_t i = 0; i < lists.n; i++) {
         struct str rest = lists.v[i], name;
         if (rest.n == 0)
             continue;
         while (str_split(&rest, ',', &name))
-            parse_one(f, name);
+            enable_feature(features, name);
     }
 
-    if (feature_on(f, FEATURE_CLASSIC_MODE) && feature_on(f, FEATURE_UTF8_STRICT_MODE))
+    if (feature_on(features, FEATURE_CLASSIC_MODE) &&
+        feature_on(features, FEATURE_UTF8_STRICT_MODE))
         return err_set(err, ERR_INVALID, "cannot have both classic and UTF-8 modes enabled");
-    if (feature_on(f, FEATURE_OTLP_NATIVE_DELTA) && feature_on(f, FEATURE_OTLP_DELTA_TO_CUMULATIVE))
+    if (feature_on(features, FEATURE_OTLP_NATIVE_DELTA) &&
+        feature_on(features, FEATURE_OTLP_DELTA_TO_CUMULATIVE))
         return err_set(err, ERR_INVALID,
                        "--enable-feature accepts only one of otlp-deltatocumulative and "
                        "otlp-native-delta-ingestion");
     return true;
 }
 
-bool features_check_names(const struct features *f, bool has_prometheus, struct err *err)
+bool features_check_names(const struct features *features, bool has_prometheus, struct err *err)
 {
-    if (f->unknown.n == 0)
+    if (features->unknown.n == 0)
         return true;
     if (!has_prometheus)
         return err_set(err, ERR_INVALID, "unknown option '%.*s' for --enable-feature",
-                       STR_ARG(f->unknown));
-    log_warn("Unknown option for --enable-feature", LOG_STR("option", f->unknown));
+                       STR_ARG(features->unknown));
+    log_warn("Unknown option for --enable-feature", LOG_STR("option", features->unknown));
     return true;
 }
 
-enum matcher_mode features_matcher_mode(const struct features *f)
+enum matcher_mode features_matcher_mode(const struct features *features)
 {
-    if (feature_on(f, FEATURE_CLASSIC_MODE))
+    if (feature_on(features, FEATURE_CLASSIC_MODE))
         return MATCHER_CLASSIC;
-    return feature_on(f, FEATURE_UTF8_STRICT_MODE) ? MATCHER_UTF8 : MATCHER_FALLBACK;
+    return feature_on(features, FEATURE_UTF8_STRICT_MODE) ? MATCHER_UTF8 : MATCHER_FALLBACK;
 }
 
-void features_log(const struct features *f)
+void features_log(const struct features *features)
 {
     for (size_t i = 0; i < ARRAY_LEN(known_features); i++)
-        if (known_features[i].feature != NONE && feature_on(f, known_features[i].feature))
+        if (known_features[i].feature != NONE && feature_on(features, known_features[i].feature))
             log_warn(known_features[i].warning);
 }

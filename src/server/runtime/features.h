@@ -41,23 +41,25 @@ struct features {
     uint32_t on;        /* One bit for each enum feature. */
     struct str unknown; /* The last unrecognized name, or empty. */
 };
-static inline bool feature_on(const struct features *f, enum feature which)
+static inline bool feature_on(const struct features *features, enum feature which)
 {
-    return (f->on >> which & 1u) != 0;
+    return (features->on >> which & 1u) != 0;
 }
 
 /* Parses lists of comma-separated names. Prometheus features that have no effect in tocsin are
  * accepted with a warning. Returns false with ERR_INVALID if two features exclude each other. */
-MUST_CHECK bool features_parse(struct features *f, struct str_list lists, struct err *err);
+MUST_CHECK bool features_parse(struct features *features, struct str_list lists, struct err *err);
 
 /* Handles an unknown feature name. Without the Prometheus component, it fails with ERR_INVALID, as
  * Alertmanager does. Otherwise it only logs a warning, as Prometheus does, whose feature names
  * change between versions. */
-MUST_CHECK bool features_check_names(const struct features *f, bool has_prometheus,
+MUST_CHECK bool features_check_names(const struct features *features, bool has_prometheus,
                                      struct err *err);
-enum matcher_mode features_matcher_mode(const struct features *f);
+
+/* Returns the matcher syntax that classic-mode or utf8-strict-mode selects. */
+enum matcher_mode features_matcher_mode(const struct features *features);
 
 /* Logs one warning for each enabled feature. */
-void features_log(const struct features *f);
+void features_log(const struct features *features);
 
 #endif

@@ -13,70 +13,74 @@
 #define KEY_FILE_BYTES_MAX (64 * 1024)
 
 static bool parse_tls_config(struct arena *arena, struct str path, struct fs *fs,
-                             struct cluster_tls_config *c, struct err *err)
+                             struct cluster_tls_config *config, struct err *err)
 {
     struct buf text = { 0 };
     bool ok = fs_read_file(fs, path, KEY_FILE_BYTES_MAX, &text, err) &&
-              cluster_tls_config_parse(arena, buf_view(&text), fs_dir_of(path), NULL, c, err);
+              cluster_tls_config_parse(arena, buf_view(&text), fs_dir_of(path), NULL, config, err);
     tls_wipe(&text); /* The file may contain a private key. */
     return ok;
 }
 
-static bool load_contexts(const struct cluster_tls_config *c, struct fs *fs,
+static bool load_contexts(const struct cluster_tls_config *config, struct fs *fs,
                           struct gossip_io_options *io, struct err *err)
 {
-    return (io->tls_server = web_tls_load(fs, &c->server, err)) != NULL &&
-           (io->tls_client = tls_client_load(&c->client, fs, err)) != NULL;
+    io->tls_server = web_tls_load(fs, &config->server, err);
+    if (!io->tls_server)
+        return false;
+    io->tls_client = tls_client_load(&config->client, fs, err);
+    return io->tls_client != NULL;
 }
 
 static bool load_tls(struct str path, struct fs *fs, struct gossip_io_options *io, struct err *err)
 {
     struct arena arena;
-    struct cluster_tls_config c = { 0 };
+    struct cluster_tls_config config = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
 
-    bool ok = parse_tls_config(&arena, path, fs, &c, err) && load_contexts(&c, fs, io, err);
-    io->authenticated = ok && c.server.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    bool ok =
+        parse_tls_config(&arena, path, fs, &config, err) && load_contexts(&config, fs, io, err);
+    io->authenticated = ok && config.server.client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY;
 
     arena_deinit(&arena);
     return ok;
 }
 
-struct gossip_keyring *gossip_options_load_keyring(const struct options *o, struct fs *fs,
+struct gossip_keyring *gossip_options_load_keyring(const struct options *flags, struct fs *fs,
                                                    struct err *err)
 {
     struct buf text = { 0 };
-    struct gossip_keyring *k = NULL;
-    if (fs_read_file(fs, o->cluster_secret_key_file, KEY_FILE_BYTES_MAX, &text, err))
-        k = gossip_keyring_parse(buf_view(&text), err);
+    struct gossip_keyring *keyring = NULL;
+    if (fs_read_file(fs, flags->cluster_secret_key_file, KEY_FILE_BYTES_MAX, &text, err))
+        keyring = gossip_keyring_parse(buf_view(&text), err);
     tls_wipe(&text);
-    return k;
+    return keyring;
 }
 
-bool gossip_options_fill(const struct options *o, struct fs *fs, struct gossip_io_options *io,
+bool gossip_options_fill(const struct options *flags, struct fs *fs, struct gossip_io_options *io,
                          struct err *err)
 {
-    const int64_t ms = 1000000;
-    io->bind = o->cluster_listen_address;
-    io->advertise = o->cluster_advertise_address;
-    io->allow_public_advertise = o->cluster_allow_insecure_public;
-    io->name = o->cluster_peer_name;
-    io->label = o->cluster_label;
-    io->peers = o->cluster_peers.v;
-    io->peers_count = o->cluster_peers.n;
-    io->gossip_interval_ms = o->cluster_gossip_interval_ns / ms;
-    io->pushpull_interval_ms = o->cluster_pushpull_interval_ns / ms;
-    io->tcp_timeout_ms = o->cluster_tcp_timeout_ns / ms;
-    io->probe_timeout_ms = o->cluster_probe_timeout_ns / ms;
-    io->probe_interval_ms = o->cluster_probe_interval_ns / ms;
-    io->resolve_timeout_ms = o->cluster_peers_resolve_timeout_ns / ms;
-    io->settle_timeout_ms = o->cluster_settle_timeout_ns / ms;
-    io->reconnect_interval_ms = o->cluster_reconnect_interval_ns / ms;
-    io->reconnect_timeout_ms = o->cluster_reconnect_timeout_ns / ms;
+    const int64_t ns_per_ms = 1000000;
+    io->bind = flags->cluster_listen_address;
+    io->advertise = flags->cluster_advertise_address;
+    io->allow_public_advertise = flags->cluster_allow_insecure_public;
+    io->name = flags->cluster_peer_name;
+    io->label = flags->cluster_label;
+    io->peers = flags->cluster_peers.v;
+    io->peers_count = flags->cluster_peers.n;
+    io->gossip_interval_ms = flags->cluster_gossip_interval_ns / ns_per_ms;
+    io->pushpull_interval_ms = flags->cluster_pushpull_interval_ns / ns_per_ms;
+    io->tcp_timeout_ms = flags->cluster_tcp_timeout_ns / ns_per_ms;
+    io->probe_timeout_ms = flags->cluster_probe_timeout_ns / ns_per_ms;
+    io->probe_interval_ms = flags->cluster_probe_interval_ns / ns_per_ms;
+    io->resolve_timeout_ms = flags->cluster_peers_resolve_timeout_ns / ns_per_ms;
+    io->settle_timeout_ms = flags->cluster_settle_timeout_ns / ns_per_ms;
+    io->reconnect_interval_ms = flags->cluster_reconnect_interval_ns / ns_per_ms;
+    io->reconnect_timeout_ms = flags->cluster_reconnect_timeout_ns / ns_per_ms;
 
-    bool ok = o->cluster_tls_config.n == 0 || load_tls(o->cluster_tls_config, fs, io, err);
-    if (ok && o->cluster_secret_key_file.n) {
-        io->keyring = gossip_options_load_keyring(o, fs, err);
+    bool ok = flags->cluster_tls_config.n == 0 || load_tls(flags->cluster_tls_config, fs, io, err);
+    if (ok && flags->cluster_secret_key_file.n) {
+        io->keyring = gossip_options_load_keyring(flags, fs, err);
         io->authenticated = true;
         ok = io->keyring || err_wrap(err, "cluster secret key file");
     }
@@ -93,10 +97,10 @@ void gossip_options_release(struct gossip_io_options *io)
     gossip_keyring_free(io->keyring);
 }
 
-bool gossip_may_share_state(const struct process *p, bool authenticated)
+bool gossip_may_share_state(const struct process *process, bool authenticated)
 {
     return authenticated ||
-           !(p->options->cluster_require_secret || web_access_requires_auth(p->web));
+           !(process->options->cluster_require_secret || web_access_requires_auth(process->web));
 }
 
 /* ---- the gossip service ---- */
@@ -107,131 +111,135 @@ struct pem_field {
 };
 enum { PEM_FIELDS = 6 };
 
-static void list_pem_fields(struct cluster_tls_config *c, struct pem_field fields[PEM_FIELDS])
+static void list_pem_fields(struct cluster_tls_config *config, struct pem_field fields[PEM_FIELDS])
 {
-    fields[0] = (struct pem_field){ &c->server.cert, c->server.cert_file };
-    fields[1] = (struct pem_field){ &c->server.key, c->server.key_file };
-    fields[2] = (struct pem_field){ &c->server.client_ca, c->server.client_ca_file };
-    fields[3] = (struct pem_field){ &c->client.cert, c->client.cert_file };
-    fields[4] = (struct pem_field){ &c->client.key, c->client.key_file };
-    fields[5] = (struct pem_field){ &c->client.ca, c->client.ca_file };
+    fields[0] = (struct pem_field){ &config->server.cert, config->server.cert_file };
+    fields[1] = (struct pem_field){ &config->server.key, config->server.key_file };
+    fields[2] = (struct pem_field){ &config->server.client_ca, config->server.client_ca_file };
+    fields[3] = (struct pem_field){ &config->client.cert, config->client.cert_file };
+    fields[4] = (struct pem_field){ &config->client.key, config->client.key_file };
+    fields[5] = (struct pem_field){ &config->client.ca, config->client.ca_file };
 }
 
-/* Puts the content of each file into its field of c, and computes a digest of all fields. */
-static bool insert_files(struct cluster_tls_config *c, const struct file_set *files,
+/* Puts the content of each file into its field of config, and computes a digest of all fields. */
+static bool insert_files(struct cluster_tls_config *config, const struct file_set *files,
                          uint8_t digest[SHA256_BYTES], struct err *err)
 {
     struct pem_field fields[PEM_FIELDS];
     uint8_t digests[PEM_FIELDS][SHA256_BYTES];
-    list_pem_fields(c, fields);
+    list_pem_fields(config, fields);
 
     for (size_t i = 0; i < PEM_FIELDS; i++) {
-        struct pem_field *f = &fields[i];
-        if (f->text->n == 0 && f->file.n > 0) {
-            if (!file_set_get(files, f->file, f->text, err))
+        struct pem_field *field = &fields[i];
+        if (field->text->n == 0 && field->file.n > 0) {
+            if (!file_set_get(files, field->file, field->text, err))
                 return false;
-            if (f->text->n == 0)
-                return err_set(err, ERR_INVALID, "%.*s is empty", STR_ARG(f->file));
+            if (field->text->n == 0)
+                return err_set(err, ERR_INVALID, "%.*s is empty", STR_ARG(field->file));
         }
-        hash_sha256(*f->text, digests[i]);
+        hash_sha256(*field->text, digests[i]);
     }
     hash_sha256(str_of((const char *)digests, sizeof digests), digest);
     return true;
 }
 
 /* Replaces the TLS contexts if the files differ from those of the last successful reload. */
-static bool reload_tls(struct gossip_service *m, struct err *err)
+static bool reload_tls(struct gossip_service *service, struct err *err)
 {
-    struct cluster_tls_config c = m->tls;
+    struct cluster_tls_config config = service->tls;
     uint8_t digest[SHA256_BYTES];
-    if (!insert_files(&c, m->tls_files, digest, err))
+    if (!insert_files(&config, service->tls_files, digest, err))
         return false;
-    if (memcmp(digest, m->tls_digest, sizeof digest) == 0)
+    if (memcmp(digest, service->tls_digest, sizeof digest) == 0)
         return true;
 
     /* All texts are inline now, so loading needs no file system. */
     struct gossip_io_options loaded = { 0 };
-    bool ok = load_contexts(&c, NULL, &loaded, err);
-    if (ok && gossip_io_set_tls(m->io, loaded.tls_client, loaded.tls_server))
-        memcpy(m->tls_digest, digest, sizeof digest);
+    bool ok = load_contexts(&config, NULL, &loaded, err);
+    if (ok && gossip_io_set_tls(service->io, loaded.tls_client, loaded.tls_server))
+        memcpy(service->tls_digest, digest, sizeof digest);
     gossip_options_release(&loaded);
     return ok;
 }
 
 static void on_tls_files(void *arg)
 {
-    struct gossip_service *m = arg;
+    struct gossip_service *service = arg;
     struct err err = { 0 };
-    bool ok = reload_tls(m, &err);
-    if (!ok && !m->tls_failed)
+    bool ok = reload_tls(service, &err);
+    if (!ok && !service->tls_failed)
         log_error("Failed to reload the changed cluster TLS certificate, keeping the previous one",
                   LOG_ERR(&err));
-    m->tls_failed = !ok;
+    service->tls_failed = !ok;
 
-    file_set_free(m->tls_files);
-    m->tls_files = NULL;
-    loop_timer_in(m->loop, &m->tls_timer, GOSSIP_TLS_RELOAD_MS);
+    file_set_free(service->tls_files);
+    service->tls_files = NULL;
+    loop_timer_in(service->loop, &service->tls_timer, GOSSIP_TLS_RELOAD_MS);
 }
 
 static void read_tls_files(void *arg)
 {
-    struct gossip_service *m = arg;
+    struct gossip_service *service = arg;
     struct pem_field fields[PEM_FIELDS];
     struct file_source sources[PEM_FIELDS] = { 0 };
-    list_pem_fields(&m->tls, fields);
+    list_pem_fields(&service->tls, fields);
     for (size_t i = 0; i < PEM_FIELDS; i++)
         if (fields[i].text->n == 0)
             sources[i].path = fields[i].file;
-    m->tls_files = file_set_read(m->loop, sources, PEM_FIELDS, on_tls_files, m);
+    service->tls_files = file_set_read(service->loop, sources, PEM_FIELDS, on_tls_files, service);
 }
 
 /* Starts checking the TLS files. The configuration and the system's CAs are read only now. */
-static bool watch_tls_files(struct gossip_service *m, const struct process *p, struct err *err)
+static bool watch_tls_files(struct gossip_service *service, const struct process *process,
+                            struct err *err)
 {
-    if (!parse_tls_config(&m->arena, p->options->cluster_tls_config, p->fs, &m->tls, err))
+    if (!parse_tls_config(&service->arena, process->options->cluster_tls_config, process->fs,
+                          &service->tls, err))
         return false;
 
-    struct http_tls_config *client = &m->tls.client;
+    struct http_tls_config *client = &service->tls.client;
     if (client->ca.n == 0 && client->ca_file.n == 0 && !client->insecure_skip_verify) {
         struct buf pem = { 0 };
         tls_system_authorities.collect(&pem);
-        client->ca = arena_str_take(&m->arena, &pem);
+        client->ca = arena_str_take(&service->arena, &pem);
     }
 
-    loop_timer_in(m->loop, &m->tls_timer, GOSSIP_TLS_RELOAD_MS);
+    loop_timer_in(service->loop, &service->tls_timer, GOSSIP_TLS_RELOAD_MS);
     return true;
 }
 
-bool gossip_service_open(struct gossip_service *m, const struct process *p,
+bool gossip_service_open(struct gossip_service *service, const struct process *process,
                          struct gossip_io_options *io, struct err *err)
 {
-    *m = (struct gossip_service){ .loop = io->loop,
-                                  .tls_timer = { .fire = read_tls_files, .arg = m } };
-    arena_init(&m->arena, ARENA_NO_LIMIT);
+    *service = (struct gossip_service){ .loop = io->loop,
+                                        .tls_timer = { .fire = read_tls_files, .arg = service } };
+    arena_init(&service->arena, ARENA_NO_LIMIT);
 
-    gossip_stats_init(&m->stats);
-    io->stats = &m->stats;
-    io->peer_stats = &m->peer_stats;
-    io->io_stats = &m->io_stats;
-    m->io = gossip_io_open(io, err);
+    gossip_stats_init(&service->stats);
+    io->stats = &service->stats;
+    io->peer_stats = &service->peer_stats;
+    io->io_stats = &service->io_stats;
+    service->io = gossip_io_open(io, err);
     bool with_tls = io->tls_server != NULL;
     tls_client_release(io->tls_client);
     tls_server_release(io->tls_server);
-    if (!m->io || (with_tls && !watch_tls_files(m, p, err)))
+    if (!service->io || (with_tls && !watch_tls_files(service, process, err)))
         return false;
 
-    metric_registry_add(p->registry, gossip_metrics, gossip_metrics_count, &m->stats, NULL, NULL);
-    metric_registry_add(p->registry, peer_metrics, peer_metrics_count, &m->peer_stats, NULL, NULL);
+    metric_registry_add(process->registry, gossip_metrics, gossip_metrics_count, &service->stats,
+                        NULL, NULL);
+    metric_registry_add(process->registry, peer_metrics, peer_metrics_count, &service->peer_stats,
+                        NULL, NULL);
     return true;
 }
 
-void gossip_service_close(struct gossip_service *m)
+void gossip_service_close(struct gossip_service *service)
 {
-    if (!m->loop)
+    if (!service->loop)
         return;
-    loop_timer_stop(m->loop, &m->tls_timer);
-    file_set_free(m->tls_files);
-    arena_deinit(&m->arena);
-    gossip_io_free(m->io);
-    gossip_stats_deinit(&m->stats);
+    loop_timer_stop(service->loop, &service->tls_timer);
+    file_set_free(service->tls_files);
+    arena_deinit(&service->arena);
+    gossip_io_free(service->io);
+    gossip_stats_deinit(&service->stats);
 }

@@ -15,7 +15,7 @@
 
 /* Fills *io from the flags and loads the secrets. If a key or TLS file is invalid, it returns false
  * with err, and nothing needs to be released. */
-MUST_CHECK bool gossip_options_fill(const struct options *o, struct fs *fs,
+MUST_CHECK bool gossip_options_fill(const struct options *flags, struct fs *fs,
                                     struct gossip_io_options *io, struct err *err);
 
 /* Releases the secrets of options that were not used to open a driver. */
@@ -24,7 +24,7 @@ void gossip_options_release(struct gossip_io_options *io);
 /* Returns whether tocsin's own records may be exchanged with peers. Unauthenticated gossip must not
  * offer a way around the web server's authentication. `authenticated` is the field of struct
  * gossip_io_options. */
-bool gossip_may_share_state(const struct process *p, bool authenticated);
+bool gossip_may_share_state(const struct process *process, bool authenticated);
 
 /* How often the TLS files are checked for changes. */
 #define GOSSIP_TLS_RELOAD_MS 2000
@@ -49,14 +49,14 @@ struct gossip_service {
 
 /* Binds the gossip port and registers the metrics, without sending anything. `io` must have its
  * flags, its callbacks and a loop that is not running yet. Takes ownership of its secrets. */
-MUST_CHECK bool gossip_service_open(struct gossip_service *m, const struct process *p,
+MUST_CHECK bool gossip_service_open(struct gossip_service *service, const struct process *process,
                                     struct gossip_io_options *io, struct err *err);
 
-/* Frees the driver. The loop must have stopped but still exist. *m may be zeroed. */
-void gossip_service_close(struct gossip_service *m);
+/* Frees the driver. The loop must have stopped but still exist. *service may be zeroed. */
+void gossip_service_close(struct gossip_service *service);
 
 /* Loads --cluster.secret-key-file. Returns a keyring that the caller owns, or NULL with err. */
-MUST_CHECK struct gossip_keyring *gossip_options_load_keyring(const struct options *o,
+MUST_CHECK struct gossip_keyring *gossip_options_load_keyring(const struct options *flags,
                                                               struct fs *fs, struct err *err);
 
 #endif

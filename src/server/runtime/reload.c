@@ -20,7 +20,7 @@
 #define STOPPED          "the server is shutting down"
 
 struct reload {
-    struct reload_options o;
+    struct reload_options options;
     struct reload_participant participants[PARTICIPANTS_MAX];
     void *prepared[PARTICIPANTS_MAX];
     struct reload_commit commits[PARTICIPANTS_MAX];
@@ -30,82 +30,85 @@ struct reload {
     const struct config *config; /* The active configuration. */
     struct api_op **requests;    /* The requests that arrived since the current reload began. */
     size_t requests_count;
-    bool wanted, queued, stopped;
+    bool wanted; /* A reload was requested and has not begun. */
+    bool queued; /* begin_call has been posted. */
+    bool stopped;
 
     struct loop_call begin_call;
-    bool running, first;
-    struct config *next;
-    size_t committing; /* The number of participants that have not finished their commit. */
-    struct api_op **serving;
+    bool running;
+    bool first;              /* reload_first() is waiting for the commits. */
+    struct config *next;     /* The configuration that is being committed. */
+    size_t committing;       /* The number of participants that have not finished their commit. */
+    struct api_op **serving; /* The requests that the current reload will complete. */
     size_t serving_count;
     struct err err;
     wall_ms succeeded_at;
 };
 
 /* Schedules a reload if one was requested and none is scheduled or running. */
-static void schedule_reload(struct reload *r)
+static void schedule_reload(struct reload *reload)
 {
-    mutex_lock(&r->lock);
-    bool post = r->wanted && !r->queued && !r->running && r->config;
-    r->queued = r->queued || post;
-    mutex_unlock(&r->lock);
+    mutex_lock(&reload->lock);
+    bool post = reload->wanted && !reload->queued && !reload->running && reload->config;
+    reload->queued = reload->queued || post;
+    mutex_unlock(&reload->lock);
     if (post)
-        loop_post(r->o.loop, &r->begin_call);
+        loop_post(reload->options.loop, &reload->begin_call);
 }
 
 /* Completes the requests that the current reload serves. */
-static void complete_requests(struct reload *r, bool ok)
+static void complete_requests(struct reload *reload, bool ok)
 {
-    struct api_op **requests = r->serving;
-    size_t n = r->serving_count;
-    r->serving = NULL;
-    r->serving_count = 0;
+    struct api_op **requests = reload->serving;
+    size_t n = reload->serving_count;
+    reload->serving = NULL;
+    reload->serving_count = 0;
     for (size_t i = 0; i < n; i++) {
         requests[i]->ok = ok;
         if (!ok)
-            requests[i]->err = r->err;
+            requests[i]->err = reload->err;
         requests[i]->done(requests[i]);
     }
     mem_free(requests);
 }
 
-static void report_result(struct reload *r, bool ok)
+static void report_result(struct reload *reload, bool ok)
 {
-    for (size_t i = 0; i < r->count; i++)
-        if (r->participants[i].ended)
-            r->participants[i].ended(r->participants[i].arg, ok, r->succeeded_at);
+    for (size_t i = 0; i < reload->count; i++)
+        if (reload->participants[i].ended)
+            reload->participants[i].ended(reload->participants[i].arg, ok, reload->succeeded_at);
 }
 
-void reload_report_failure(struct reload *r)
+void reload_report_failure(struct reload *reload)
 {
-    if (!r->stopped)
-        report_result(r, false);
+    if (!reload->stopped)
+        report_result(reload, false);
 }
 
-const struct err *reload_error(const struct reload *r)
+const struct err *reload_error(const struct reload *reload)
 {
-    return &r->err;
+    return &reload->err;
 }
 
-static void finish_reload(struct reload *r, bool ok)
+static void finish_reload(struct reload *reload, bool ok)
 {
     if (ok)
-        r->succeeded_at = clock_wall_ms();
-    report_result(r, ok);
+        reload->succeeded_at = clock_wall_ms();
+    report_result(reload, ok);
 
-    mutex_lock(&r->lock);
-    r->running = false;
-    mutex_unlock(&r->lock);
-    complete_requests(r, ok);
-    schedule_reload(r); /* Serve requests that arrived in the meantime. */
+    mutex_lock(&reload->lock);
+    reload->running = false;
+    mutex_unlock(&reload->lock);
+    complete_requests(reload, ok);
+    schedule_reload(reload); /* Serve requests that arrived in the meantime. */
 }
 
-static void reject_config(struct reload *r, const char *what)
+static void reject_config(struct reload *reload, const char *message)
 {
-    if (!r->o.is_silent)
-        log_error(what, LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path),
-                  LOG_ERR(&r->err));
-    finish_reload(r, false);
+    if (!reload->options.is_silent)
+        log_error(message, LOG_STR("component", STR("configuration")),
+                  LOG_STR("file", reload->options.path), LOG_ERR(&reload->err));
+    finish_reload(reload, false);
 }
 
 static void warn_of_secret(void *arg, struct str field, const struct err *err)
@@ -115,198 +118,203 @@ static void warn_of_secret(void *arg, struct str field, const struct err *err)
               LOG_STR("field", field), LOG_ERR(err));
 }
 
-static void all_committed(struct reload *r)
+static void all_committed(struct reload *reload)
 {
-    mutex_lock(&r->lock);
-    const struct config *old = r->config;
-    r->config = r->next;
-    mutex_unlock(&r->lock);
+    mutex_lock(&reload->lock);
+    const struct config *old = reload->config;
+    reload->config = reload->next;
+    mutex_unlock(&reload->lock);
 
-    r->next = NULL;
+    reload->next = NULL;
     config_release(old);
-    secret_files_check(r->config, warn_of_secret, NULL);
-    if (!r->o.is_silent) {
+    secret_files_check(reload->config, warn_of_secret, NULL);
+    if (!reload->options.is_silent) {
         log_info("Completed loading of configuration file",
-                 LOG_STR("component", STR("configuration")), LOG_STR("file", r->o.path));
+                 LOG_STR("component", STR("configuration")), LOG_STR("file", reload->options.path));
     }
 
-    if (r->first)
-        loop_stop(r->o.loop);
-    r->first = false;
-    finish_reload(r, true);
+    if (reload->first)
+        loop_stop(reload->options.loop);
+    reload->first = false;
+    finish_reload(reload, true);
 }
 
 static void one_committed(void *arg)
 {
-    struct reload *r = arg;
-    ASSERT(r->committing > 0);
-    if (--r->committing == 0)
-        all_committed(r);
+    struct reload *reload = arg;
+    ASSERT(reload->committing > 0);
+    reload->committing--;
+    if (reload->committing == 0)
+        all_committed(reload);
 }
 
 void reload_committed(struct reload_commit *commit)
 {
-    loop_post(commit->reload->o.loop, &commit->done);
+    loop_post(commit->reload->options.loop, &commit->done);
 }
 
-/* Checks and prepares c in all participants, and rolls back if one fails. Takes over the reference
- * to c. */
-static bool prepare_all(struct reload *r, struct config *c)
+/* Checks and prepares config in all participants, and rolls back if one fails. Takes over the reference
+ * to config. */
+static bool prepare_all(struct reload *reload, struct config *config)
 {
-    for (size_t i = 0; i < r->count; i++) {
-        const struct reload_participant *p = &r->participants[i];
-        r->prepared[i] = NULL;
-        if ((!p->check || p->check(c, &r->err)) &&
-            (!p->prepare || p->prepare(p->arg, c, &r->prepared[i], &r->err)))
+    for (size_t i = 0; i < reload->count; i++) {
+        const struct reload_participant *participant = &reload->participants[i];
+        reload->prepared[i] = NULL;
+        if ((!participant->check || participant->check(config, &reload->err)) &&
+            (!participant->prepare ||
+             participant->prepare(participant->arg, config, &reload->prepared[i], &reload->err)))
             continue;
 
         while (i-- > 0)
-            if (r->participants[i].drop)
-                r->participants[i].drop(r->participants[i].arg, r->prepared[i]);
-        config_release(c);
+            if (reload->participants[i].drop)
+                reload->participants[i].drop(reload->participants[i].arg, reload->prepared[i]);
+        config_release(config);
         return false;
     }
-    r->next = c;
+    reload->next = config;
     return true;
 }
 
-static void commit_all(struct reload *r)
+static void commit_all(struct reload *reload)
 {
     /* The extra count keeps the reload from ending while this loop runs. */
-    r->committing = r->count + 1;
-    for (size_t i = 0; i < r->count; i++) {
-        const struct reload_participant *p = &r->participants[i];
-        r->commits[i] = (struct reload_commit){ .reload = r,
-                                                .config = r->next,
-                                                .done = { .run = one_committed, .arg = r } };
-        if (p->commit)
-            p->commit(p->arg, r->prepared[i], &r->commits[i]);
+    reload->committing = reload->count + 1;
+    for (size_t i = 0; i < reload->count; i++) {
+        const struct reload_participant *participant = &reload->participants[i];
+        reload->commits[i] =
+            (struct reload_commit){ .reload = reload,
+                                    .config = reload->next,
+                                    .done = { .run = one_committed, .arg = reload } };
+        if (participant->commit)
+            participant->commit(participant->arg, reload->prepared[i], &reload->commits[i]);
         else
-            r->committing--;
+            reload->committing--;
     }
-    one_committed(r);
+    one_committed(reload);
 }
 
 /* Assigns the waiting requests to the current reload. The caller holds the lock. */
-static void collect_requests(struct reload *r)
+static void collect_requests(struct reload *reload)
 {
-    r->serving = r->requests;
-    r->serving_count = r->requests_count;
-    r->requests = NULL;
-    r->requests_count = 0;
+    reload->serving = reload->requests;
+    reload->serving_count = reload->requests_count;
+    reload->requests = NULL;
+    reload->requests_count = 0;
 }
 
 static void begin_reload(void *arg)
 {
-    struct reload *r = arg;
-    struct config *c = NULL;
-    if (r->stopped)
+    struct reload *reload = arg;
+    struct config *config = NULL;
+    if (reload->stopped)
         return;
 
-    mutex_lock(&r->lock);
-    r->queued = r->wanted = false;
-    r->running = true;
-    collect_requests(r);
-    mutex_unlock(&r->lock);
+    mutex_lock(&reload->lock);
+    reload->queued = false;
+    reload->wanted = false;
+    reload->running = true;
+    collect_requests(reload);
+    mutex_unlock(&reload->lock);
 
-    r->err = (struct err){ 0 };
-    if (!r->o.is_silent)
+    reload->err = (struct err){ 0 };
+    if (!reload->options.is_silent)
         log_info("Loading configuration file", LOG_STR("component", STR("configuration")),
-                 LOG_STR("file", r->o.path));
-    if (!r->o.load(r->o.arg, &c, &r->err))
-        reject_config(r, "Loading configuration file failed");
-    else if (!prepare_all(r, c))
-        reject_config(r, "Failed to apply the new configuration");
+                 LOG_STR("file", reload->options.path));
+    if (!reload->options.load(reload->options.arg, &config, &reload->err))
+        reject_config(reload, "Loading configuration file failed");
+    else if (!prepare_all(reload, config))
+        reject_config(reload, "Failed to apply the new configuration");
     else
-        commit_all(r);
+        commit_all(reload);
 }
 
-bool reload_first(struct reload *r, struct config *c, struct err *err)
+bool reload_first(struct reload *reload, struct config *config, struct err *err)
 {
-    r->running = r->first = true;
-    if (!prepare_all(r, c)) {
-        *err = r->err;
-        r->running = false;
+    reload->running = true;
+    reload->first = true;
+    if (!prepare_all(reload, config)) {
+        *err = reload->err;
+        reload->running = false;
         return false;
     }
 
-    commit_all(r);
-    if (r->first)
-        loop_run(r->o.loop);
+    commit_all(reload);
+    if (reload->first)
+        loop_run(reload->options.loop);
     return true;
 }
 
-void reload_request(struct reload *r, struct api_op *q)
+void reload_request(struct reload *reload, struct api_op *request)
 {
-    mutex_lock(&r->lock);
-    const bool stopped = r->stopped;
-    if (q && !stopped) {
-        r->requests =
-            mem_realloc_array(r->requests, r->requests_count + 1, sizeof(struct api_op *));
-        r->requests[r->requests_count++] = q;
+    mutex_lock(&reload->lock);
+    const bool stopped = reload->stopped;
+    if (request && !stopped) {
+        reload->requests = mem_realloc_array(reload->requests, reload->requests_count + 1,
+                                             sizeof(struct api_op *));
+        reload->requests[reload->requests_count++] = request;
     }
-    r->wanted = !stopped;
-    mutex_unlock(&r->lock);
+    reload->wanted = !stopped;
+    mutex_unlock(&reload->lock);
 
-    if (q && stopped) {
-        q->ok = err_set(&q->err, ERR_UNAVAILABLE, STOPPED);
-        q->done(q);
+    if (request && stopped) {
+        request->ok = err_set(&request->err, ERR_UNAVAILABLE, STOPPED);
+        request->done(request);
     }
-    schedule_reload(r);
+    schedule_reload(reload);
 }
 
-const struct config *reload_config(struct reload *r)
+const struct config *reload_config(struct reload *reload)
 {
-    mutex_lock(&r->lock);
-    const struct config *c = config_retain(r->config);
-    mutex_unlock(&r->lock);
-    return c;
+    mutex_lock(&reload->lock);
+    const struct config *config = config_retain(reload->config);
+    mutex_unlock(&reload->lock);
+    return config;
 }
 
-bool reload_external_labels(struct reload *r, struct arena *a, struct labels *out)
+bool reload_external_labels(struct reload *reload, struct arena *a, struct labels *out)
 {
-    const struct config *c = reload_config(r);
-    *out = c ? labels_copy(a, c->global.prometheus.external) : (struct labels){ 0 };
-    config_release(c);
-    return c != NULL;
+    const struct config *config = reload_config(reload);
+    *out = config ? labels_copy(a, config->global.prometheus.external) : (struct labels){ 0 };
+    config_release(config);
+    return config != NULL;
 }
 
 struct reload *reload_new(const struct reload_options *options)
 {
-    struct reload *r = MEM_NEW(struct reload);
-    r->o = *options;
-    mutex_init(&r->lock);
-    r->begin_call = (struct loop_call){ .run = begin_reload, .arg = r };
-    return r;
+    struct reload *reload = MEM_NEW(struct reload);
+    reload->options = *options;
+    mutex_init(&reload->lock);
+    reload->begin_call = (struct loop_call){ .run = begin_reload, .arg = reload };
+    return reload;
 }
 
-void reload_add(struct reload *r, const struct reload_participant *p)
+void reload_add(struct reload *reload, const struct reload_participant *participant)
 {
-    ASSERT(r->count < PARTICIPANTS_MAX);
-    ASSERT(!r->config);
-    r->participants[r->count++] = *p;
+    ASSERT(reload->count < PARTICIPANTS_MAX);
+    ASSERT(!reload->config);
+    reload->participants[reload->count++] = *participant;
 }
 
-void reload_stop(struct reload *r)
+void reload_stop(struct reload *reload)
 {
-    if (!r)
+    if (!reload)
         return;
-    err_set(&r->err, ERR_UNAVAILABLE, STOPPED);
-    complete_requests(r, false);
-    mutex_lock(&r->lock);
-    r->stopped = true;
-    collect_requests(r);
-    mutex_unlock(&r->lock);
-    complete_requests(r, false);
+    err_set(&reload->err, ERR_UNAVAILABLE, STOPPED);
+    complete_requests(reload, false);
+    mutex_lock(&reload->lock);
+    reload->stopped = true;
+    collect_requests(reload);
+    mutex_unlock(&reload->lock);
+    complete_requests(reload, false);
 }
 
-void reload_free(struct reload *r)
+void reload_free(struct reload *reload)
 {
-    if (!r)
+    if (!reload)
         return;
-    reload_stop(r);
-    config_release(r->next);
-    config_release(r->config);
-    mutex_deinit(&r->lock);
-    mem_free(r);
+    reload_stop(reload);
+    config_release(reload->next);
+    config_release(reload->config);
+    mutex_deinit(&reload->lock);
+    mem_free(reload);
 }

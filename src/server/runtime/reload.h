@@ -60,42 +60,44 @@ struct reload_options {
     /* Another process logs the reloads. */
     bool is_silent;
 };
+
+/* Creates the state without participants or a configuration. The options are copied. */
 struct reload *reload_new(const struct reload_options *options);
 
 /* Prevents further reloads. Pending and later requests fail with ERR_UNAVAILABLE, and the active
- * configuration stays available. Must be called before any participant or the web server stops. r
+ * configuration stays available. Must be called before any participant or the web server stops. reload
  * may be NULL. */
-void reload_stop(struct reload *r);
+void reload_stop(struct reload *reload);
 
-/* Frees r, which may be NULL. No thread may use it afterwards. */
-void reload_free(struct reload *r);
+/* Frees reload, which may be NULL. No thread may use it afterwards. */
+void reload_free(struct reload *reload);
 
 /* Registers a copy of a participant. Must be called before the first configuration is applied. */
-void reload_add(struct reload *r, const struct reload_participant *p);
+void reload_add(struct reload *reload, const struct reload_participant *participant);
 
 /* Applies the first configuration and takes over its reference. Runs the loop until all
  * participants have committed. Returns false with err if one rejects it. */
-MUST_CHECK bool reload_first(struct reload *r, struct config *c, struct err *err);
+MUST_CHECK bool reload_first(struct reload *reload, struct config *config, struct err *err);
 
-/* Requests a reload. If q is not NULL, it is completed when the reload has ended. May be called on
+/* Requests a reload. If request is not NULL, it is completed when the reload has ended. May be called on
  * any thread. */
-void reload_request(struct reload *r, struct api_op *q);
+void reload_request(struct reload *reload, struct api_op *request);
 
 /* Reports a reload that failed elsewhere to the participants' `ended` callbacks. */
-void reload_report_failure(struct reload *r);
+void reload_report_failure(struct reload *reload);
 
 /* Returns the reason for a failure. Only an `ended` callback may call this. */
-const struct err *reload_error(const struct reload *r);
+const struct err *reload_error(const struct reload *reload);
 
 /* Reports that a participant has finished its commit. May be called on any thread. */
 void reload_committed(struct reload_commit *commit);
 
 /* Returns the active configuration, which the caller must release, or NULL before the first. May be
  * called on any thread. */
-const struct config *reload_config(struct reload *r);
+const struct config *reload_config(struct reload *reload);
 
 /* Copies the active external labels into the arena. Returns false if there is no configuration yet.
  * May be called on any thread. */
-bool reload_external_labels(struct reload *r, struct arena *a, struct labels *out);
+bool reload_external_labels(struct reload *reload, struct arena *a, struct labels *out);
 
 #endif

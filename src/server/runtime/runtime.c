@@ -33,31 +33,31 @@ static void stop_loop(void *arg)
     loop_stop(((struct runtime *)arg)->loop);
 }
 
-void runtime_quit(struct runtime *r)
+void runtime_quit(struct runtime *runtime)
 {
-    if (!atomic_exchange(&r->quitting, true))
-        loop_post(r->loop, &r->quit_call);
+    if (!atomic_exchange(&runtime->quitting, true))
+        loop_post(runtime->loop, &runtime->quit_call);
 }
 
-void runtime_fail(struct runtime *r)
+void runtime_fail(struct runtime *runtime)
 {
-    atomic_store(&r->failed, true);
-    runtime_quit(r);
+    atomic_store(&runtime->failed, true);
+    runtime_quit(runtime);
 }
 
-bool runtime_is_quitting(const struct runtime *r)
+bool runtime_is_quitting(const struct runtime *runtime)
 {
-    return atomic_load(&r->quitting);
+    return atomic_load(&runtime->quitting);
 }
 
 static void on_signal(void *arg, int signo)
 {
-    struct runtime *r = arg;
+    struct runtime *runtime = arg;
     if (signo != SIGHUP) {
-        r->signalled = true;
-        runtime_quit(r);
-    } else if (r->reload && !r->ignore_sighup) {
-        reload_request(r->reload, NULL);
+        runtime->signalled = true;
+        runtime_quit(runtime);
+    } else if (runtime->reload && !runtime->ignore_sighup) {
+        reload_request(runtime->reload, NULL);
     }
 }
 
@@ -79,84 +79,87 @@ static void enter_sandbox(struct str_list writable)
 {
     struct str *dirs = mem_alloc_array(writable.n + 1, sizeof *dirs);
     struct err err = { 0 };
-    size_t n = 0;
+    size_t dirs_count = 0;
 
     /* The component that needs a directory reports its errors later. */
     for (size_t i = 0; i < writable.n; i++)
         if (writable.v[i].n && fs_mkdir_all(fs_posix(), writable.v[i], &err))
-            dirs[n++] = writable.v[i];
+            dirs[dirs_count++] = writable.v[i];
 
-    bool files = sandbox_files(dirs, n, &err);
-    if (!files)
+    bool has_landlock = sandbox_files(dirs, dirs_count, &err);
+    if (!has_landlock)
         log_warn("Landlock is unavailable, so the sandbox does not restrict writes", LOG_ERR(&err));
     mem_free(dirs);
 
-    bool calls = sandbox_calls(&err);
-    if (!calls)
+    bool has_seccomp = sandbox_calls(&err);
+    if (!has_seccomp)
         log_warn("seccomp is unavailable, so the sandbox does not filter system calls",
                  LOG_ERR(&err));
 
-    if (files || calls)
-        log_info("Running in a sandbox", LOG_BOOL("landlock", files), LOG_BOOL("seccomp", calls));
+    if (has_landlock || has_seccomp)
+        log_info("Running in a sandbox", LOG_BOOL("landlock", has_landlock),
+                 LOG_BOOL("seccomp", has_seccomp));
 }
 
 /* Runs the phases up to serve. *started counts the components whose start was called. */
-static bool start_up(struct runtime *r, const struct runtime_mode *mode, size_t *started,
+static bool start_up(struct runtime *runtime, const struct runtime_mode *mode, size_t *started,
                      struct err *err)
 {
     while (*started < mode->components_count) {
-        const struct component *c = &mode->components[(*started)++];
-        if (c->start && !c->start(c->arg, err))
+        const struct component *component = &mode->components[*started];
+        ++*started;
+        if (component->start && !component->start(component->arg, err))
             return false;
     }
 
-    if (mode->config &&
-        !reload_first(r->reload, (struct config *)(uintptr_t)config_retain(mode->config), err))
+    if (mode->config && !reload_first(runtime->reload,
+                                      (struct config *)(uintptr_t)config_retain(mode->config), err))
         return false;
 
-    for (size_t i = 0; i < mode->components_count && !runtime_is_quitting(r); i++) {
-        const struct component *c = &mode->components[i];
-        if (c->serve && !c->serve(c->arg, err))
+    for (size_t i = 0; i < mode->components_count && !runtime_is_quitting(runtime); i++) {
+        const struct component *component = &mode->components[i];
+        if (component->serve && !component->serve(component->arg, err))
             return false;
     }
     return true;
 }
 
-static void shut_down(struct runtime *r, const struct runtime_mode *mode, size_t started)
+/* Runs the last three phases in reverse order, except for components that were never started. */
+static void shut_down(struct runtime *runtime, const struct runtime_mode *mode, size_t started)
 {
     struct component *active = mem_alloc_array(mode->components_count + 1, sizeof *active);
-    size_t n = 0;
+    size_t active_count = 0;
     for (size_t i = mode->components_count; i-- > 0;)
         if (i < started || !mode->components[i].start)
-            active[n++] = mode->components[i];
+            active[active_count++] = mode->components[i];
 
-    reload_stop(r->reload);
+    reload_stop(runtime->reload);
     (void)systemd_notify(STR("STOPPING=1"));
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < active_count; i++)
         if (active[i].drain)
             active[i].drain(active[i].arg);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < active_count; i++)
         if (active[i].stop)
             active[i].stop(active[i].arg);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < active_count; i++)
         if (active[i].free)
             active[i].free(active[i].arg);
     mem_free(active);
 }
 
-int runtime_run(struct runtime *r, const struct runtime_mode *mode)
+int runtime_run(struct runtime *runtime, const struct runtime_mode *mode)
 {
     struct err err = { 0 };
     size_t started = 0;
     if (mode->sandbox)
         enter_sandbox(mode->writable_dirs);
 
-    struct signals *signals = signals_new(r->loop, on_signal, r, &err);
-    bool ok = signals && start_up(r, mode, &started, &err);
+    struct signals *signals = signals_new(runtime->loop, on_signal, runtime, &err);
+    bool ok = signals && start_up(runtime, mode, &started, &err);
     config_release(mode->config);
     if (ok) {
-        while (!runtime_is_quitting(r))
-            loop_run(r->loop);
+        while (!runtime_is_quitting(runtime))
+            loop_run(runtime->loop);
         log_info("Shutting down gracefully");
     } else {
         log_error(mode->failure_message, LOG_ERR(&err));
@@ -164,52 +167,52 @@ int runtime_run(struct runtime *r, const struct runtime_mode *mode)
 
     /* After POST /-/quit, a first signal must not end the process immediately. */
     signals_free(signals);
-    if (r->signalled)
+    if (runtime->signalled)
         restore_default_signals();
 
-    atomic_store(&r->quitting, true);
-    shut_down(r, mode, started);
-    return ok && !atomic_load(&r->failed) ? 0 : 1;
+    atomic_store(&runtime->quitting, true);
+    shut_down(runtime, mode, started);
+    return ok && !atomic_load(&runtime->failed) ? 0 : 1;
 }
 
 /* ---- construction ---- */
 
 struct runtime *runtime_new(const struct runtime_options *options)
 {
-    struct runtime *r = MEM_NEW(struct runtime);
-    r->loop = loop_new("main");
-    r->registry = metric_registry_new();
-    r->ignore_sighup = options->ignore_sighup;
-    r->quit_call = (struct loop_call){ .run = stop_loop, .arg = r };
-    process_metrics_register(r->registry);
+    struct runtime *runtime = MEM_NEW(struct runtime);
+    runtime->loop = loop_new("main");
+    runtime->registry = metric_registry_new();
+    runtime->ignore_sighup = options->ignore_sighup;
+    runtime->quit_call = (struct loop_call){ .run = stop_loop, .arg = runtime };
+    process_metrics_register(runtime->registry);
 
     if (options->reload.load) {
         struct reload_options reload = options->reload;
-        reload.loop = r->loop;
-        r->reload = reload_new(&reload);
+        reload.loop = runtime->loop;
+        runtime->reload = reload_new(&reload);
     }
-    return r;
+    return runtime;
 }
 
-void runtime_free(struct runtime *r)
+void runtime_free(struct runtime *runtime)
 {
-    reload_free(r->reload);
-    loop_free(r->loop);
-    metric_registry_free(r->registry);
-    mem_free(r);
+    reload_free(runtime->reload);
+    loop_free(runtime->loop);
+    metric_registry_free(runtime->registry);
+    mem_free(runtime);
 }
 
-struct loop *runtime_loop(const struct runtime *r)
+struct loop *runtime_loop(const struct runtime *runtime)
 {
-    return r->loop;
+    return runtime->loop;
 }
 
-struct metric_registry *runtime_registry(const struct runtime *r)
+struct metric_registry *runtime_registry(const struct runtime *runtime)
 {
-    return r->registry;
+    return runtime->registry;
 }
 
-struct reload *runtime_reload(const struct runtime *r)
+struct reload *runtime_reload(const struct runtime *runtime)
 {
-    return r->reload;
+    return runtime->reload;
 }

@@ -78,25 +78,25 @@ struct runtime *runtime_new(const struct runtime_options *options);
 
 /* Frees the runtime. The metrics in the registry need to be valid only until runtime_run() returns.
  */
-void runtime_free(struct runtime *r);
+void runtime_free(struct runtime *runtime);
 
 /* These accessors may be called on any thread. runtime_reload() returns NULL without reloads. */
-struct loop *runtime_loop(const struct runtime *r);
-struct metric_registry *runtime_registry(const struct runtime *r);
-struct reload *runtime_reload(const struct runtime *r);
+struct loop *runtime_loop(const struct runtime *runtime);
+struct metric_registry *runtime_registry(const struct runtime *runtime);
+struct reload *runtime_reload(const struct runtime *runtime);
 
 /* Takes the mode through all phases and returns the exit code, which is 1 after a failed start or
  * runtime_fail() and otherwise 0. With a sandbox, no second thread may exist yet. */
-int runtime_run(struct runtime *r, const struct runtime_mode *mode);
+int runtime_run(struct runtime *runtime, const struct runtime_mode *mode);
 
 /* Begins the shutdown. May be called repeatedly, during startup, and on any thread. */
-void runtime_quit(struct runtime *r);
+void runtime_quit(struct runtime *runtime);
 
 /* Like runtime_quit(), but the exit code will be 1. The caller logs the reason. It may also be
  * called during the shutdown. */
-void runtime_fail(struct runtime *r);
+void runtime_fail(struct runtime *runtime);
 
 /* Returns true once the shutdown has been requested. May be called on any thread. */
-bool runtime_is_quitting(const struct runtime *r);
+bool runtime_is_quitting(const struct runtime *runtime);
 
 #endif

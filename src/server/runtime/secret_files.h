@@ -12,7 +12,7 @@
 
 /* Calls `report` for each file that is in use and unreadable, with the error and a field path such
  * as `receivers[2].slack_configs[0].api_url_file`. */
-void secret_files_check(const struct config *c,
+void secret_files_check(const struct config *config,
                         void (*report)(void *arg, struct str field, const struct err *err),
                         void *arg);
 

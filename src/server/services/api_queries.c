@@ -37,45 +37,45 @@ static void write_origin(void *arg, struct json_writer *w)
     jw_object_end(w);
 }
 
-/* Logs the query after its response is complete. The call, and q with it, is freed afterwards. */
-static void ended(struct api_call *c)
+/* Logs the query after its response is complete. The call, and the query with it, is freed afterwards. */
+static void end_query(struct api_call *call)
 {
-    struct api_query *q = c->job->runner;
-    const struct api_v1_job *j = c->job;
-    if (j->is_query) {
-        const struct query_ran ran = { .description = q->active.description,
-                                       .failed = j->error.code == ERR_NONE ? NULL : &j->error,
-                                       .stats = &j->query_stats,
-                                       .queued_s = j->queued_s,
-                                       .running_s = stopwatch_seconds(q->running),
-                                       .arg = c,
+    struct api_query *query = call->job->runner;
+    const struct api_v1_job *job = call->job;
+    if (job->is_query) {
+        const struct query_ran ran = { .description = query->active.description,
+                                       .failed = job->error.code == ERR_NONE ? NULL : &job->error,
+                                       .stats = &job->query_stats,
+                                       .queued_s = job->queued_s,
+                                       .running_s = stopwatch_seconds(query->running),
+                                       .arg = call,
                                        .origin = write_origin };
-        query_monitor_remove(query_log_monitor(q->log), &q->active);
-        query_log_end(q->log, q->slot, &ran);
+        query_monitor_remove(query_log_monitor(query->log), &query->active);
+        query_log_end(query->log, query->slot, &ran);
     }
-    query_job_ended(&q->job);
+    query_job_ended(&query->job);
 }
 
-static void run(struct query_job *job)
+static void run_query(struct query_job *pool_job)
 {
-    struct api_query *q = query_of(job);
-    struct api_v1_job *j = q->call->job;
-    j->queued_s = stopwatch_seconds(q->queued);
-    q->running = stopwatch_start();
-    atomic_store(&q->active.running, true);
-    j->runner = q;
-    j->ended = ended;
-    if (j->is_query)
-        q->slot = query_log_begin(q->log, promql_text(j->expr));
-    api_v1_work(q->call);
+    struct api_query *query = query_of(pool_job);
+    struct api_v1_job *job = query->call->job;
+    job->queued_s = stopwatch_seconds(query->queued);
+    query->running = stopwatch_start();
+    atomic_store(&query->active.running, true);
+    job->runner = query;
+    job->ended = end_query;
+    if (job->is_query)
+        query->slot = query_log_begin(query->log, promql_text(job->expr));
+    api_v1_work(query->call);
 }
 
-static void reject(struct query_job *job, const char *why)
+static void reject_query(struct query_job *job, const char *why)
 {
-    struct api_query *q = query_of(job);
-    if (q->call->job->is_query)
-        query_monitor_remove(query_log_monitor(q->log), &q->active);
-    api_v1_reject(q->call, why);
+    struct api_query *query = query_of(job);
+    if (query->call->job->is_query)
+        query_monitor_remove(query_log_monitor(query->log), &query->active);
+    api_v1_reject(query->call, why);
 }
 
 static bool is_wanted(struct query_job *job)
@@ -83,34 +83,35 @@ static bool is_wanted(struct query_job *job)
     if (atomic_load(&query_of(job)->active.cancelled))
         return false;
 
-    /* x is NULL for a call from within this process. */
-    struct http_exchange *x = query_of(job)->call->carrier;
-    return !x || !http_exchange_client_gone(x);
+    /* The exchange is NULL for a call from within this process. */
+    struct http_exchange *exchange = query_of(job)->call->carrier;
+    return !exchange || !http_exchange_client_gone(exchange);
 }
 
-void api_queries_run(void *api_queries, struct api_call *c)
+void api_queries_run(void *api_queries, struct api_call *call)
 {
-    const struct api_queries *to = api_queries;
-    struct api_query *q = ARENA_NEW(c->req->arena, struct api_query);
-    q->job = (struct query_job){ .run = run,
-                                 .reject = reject,
-                                 .is_wanted = is_wanted,
-                                 .stop = &c->job->stop,
-                                 .timeout_ms = c->job->timeout_ms };
+    const struct api_queries *queries = api_queries;
+    struct api_query *query = ARENA_NEW(call->req->arena, struct api_query);
+    query->job = (struct query_job){ .run = run_query,
+                                     .reject = reject_query,
+                                     .is_wanted = is_wanted,
+                                     .stop = &call->job->stop,
+                                     .timeout_ms = call->job->timeout_ms };
 
-    q->log = to->log;
-    q->call = c;
-    q->queued = stopwatch_start();
+    query->log = queries->log;
+    query->call = call;
+    query->queued = stopwatch_start();
 
-    const struct api_v1_job *j = c->job;
-    if (j->is_query) {
-        q->active.description = (struct query_description){ .expression = promql_text(j->expr),
-                                                            .client = client_ip(c->req),
-                                                            .start_ms = j->run.start_ms,
-                                                            .end_ms = j->run.end_ms,
-                                                            .step_ms = j->run.step_ms,
-                                                            .started_ms = wire_time_to_ms(c->now) };
-        query_monitor_add(query_log_monitor(q->log), &q->active);
+    const struct api_v1_job *job = call->job;
+    if (job->is_query) {
+        query->active.description =
+            (struct query_description){ .expression = promql_text(job->expr),
+                                        .client = client_ip(call->req),
+                                        .start_ms = job->run.start_ms,
+                                        .end_ms = job->run.end_ms,
+                                        .step_ms = job->run.step_ms,
+                                        .started_ms = wire_time_to_ms(call->now) };
+        query_monitor_add(query_log_monitor(query->log), &query->active);
     }
-    query_pool_submit(to->pools[c->job->threads], &q->job);
+    query_pool_submit(queries->pools[call->job->threads], &query->job);
 }

@@ -15,6 +15,6 @@ struct api_queries {
 /* Takes over an API call that has a job; this is the api_v1.run callback. The job runs on a query
  * thread. It is rejected if the client disconnects, the pool stops or the server is shedding load.
  * `api_queries` points to a struct api_queries. */
-void api_queries_run(void *api_queries, struct api_call *c);
+void api_queries_run(void *api_queries, struct api_call *call);
 
 #endif

@@ -33,26 +33,26 @@ MUST_CHECK bool api_rules_start(const struct api_rules_options *options, struct 
                                 struct err *err);
 
 /* Starts replication. From now on, changed() is called whenever the groups change. */
-MUST_CHECK bool api_rules_join(struct api_rules *r, void (*changed)(void *arg), void *arg,
+MUST_CHECK bool api_rules_join(struct api_rules *rules, void (*changed)(void *arg), void *arg,
                                struct err *err);
 
-/* Stops replication and its calls of changed(). r may be NULL. */
-void api_rules_stop(struct api_rules *r);
+/* Stops replication and its calls of changed(). rules may be NULL. */
+void api_rules_stop(struct api_rules *rules);
 
-/* r may be NULL. */
-void api_rules_free(struct api_rules *r);
+/* rules may be NULL. */
+void api_rules_free(struct api_rules *rules);
 
 /* Queues a message from a peer. Does not block. */
-void api_rules_receive(struct api_rules *r, struct str bytes);
+void api_rules_receive(struct api_rules *rules, struct str bytes);
 
 /* Visits each existing group while the lock is held. */
-void api_rules_each(struct api_rules *r, void (*visit)(void *arg, const struct api_group *g),
+void api_rules_each(struct api_rules *rules, void (*visit)(void *arg, const struct api_group *g),
                     void *arg);
 
 /* Serves a request of the ruler API; this is the api_v1.rules.configure callback. A read appends YAML
  * to out. A change is persisted before the call returns. ERR_IO means that it was applied but could
  * not be persisted. */
-bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request *q,
+bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request *request,
                               struct buf *out, struct err *err);
 
 #endif

@@ -34,30 +34,30 @@ static bool read_body(struct http_response *res, struct buf *out, struct err *er
 bool local_api_get(struct api_v1 *api, const struct config *config, struct arena *a,
                    struct str path_and_query, struct str *data, struct err *err)
 {
-    size_t mark = str_find_byte(path_and_query, '?');
-    struct str path = arena_printf(a, "/%.*s", STR_ARG(str_sub(path_and_query, 0, mark))),
-               query = str_from(path_and_query, mark + 1);
-    struct local_call o = {
+    size_t question_mark = str_find_byte(path_and_query, '?');
+    struct str path = arena_printf(a, "/%.*s", STR_ARG(str_sub(path_and_query, 0, question_mark)));
+    struct str query = str_from(path_and_query, question_mark + 1);
+    struct local_call local = {
         .req = { .method = STR("GET"), .path = path, .target = path, .query = query, .arena = a }
     };
     struct buf body = { 0 };
 
-    o.call = (struct api_call){ .req = &o.req,
-                                .res = &o.res,
-                                .now = clock_wall(),
-                                .finish = finish,
-                                .v1 = api,
-                                .config = config };
-    http_params_parse(a, query, &o.call.params);
+    local.call = (struct api_call){ .req = &local.req,
+                                    .res = &local.res,
+                                    .now = clock_wall(),
+                                    .finish = finish,
+                                    .v1 = api,
+                                    .config = config };
+    http_params_parse(a, query, &local.call.params);
 
-    sem_init(&o.finished, 0, 0);
-    api_v1_handle(&o.call, path);
-    while (sem_wait(&o.finished) != 0)
+    sem_init(&local.finished, 0, 0);
+    api_v1_handle(&local.call, path);
+    while (sem_wait(&local.finished) != 0)
         continue;
 
-    bool ok = read_body(&o.res, &body, err) &&
-              metadata_api_data(a, arena_str(a, buf_view(&body)), o.res.status, data, err);
+    bool ok = read_body(&local.res, &body, err) &&
+              metadata_api_data(a, arena_str(a, buf_view(&body)), local.res.status, data, err);
     buf_deinit(&body);
-    buf_deinit(&o.res.body);
+    buf_deinit(&local.res.body);
     return ok;
 }

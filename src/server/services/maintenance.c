@@ -6,21 +6,22 @@
 
 static int64_t maintain(void *arg)
 {
-    struct maintenance *m = arg;
-    tsdb_maintain(m->db, clock_wall_ms(), &m->stop);
-    return m->interval_ms;
+    struct maintenance *maintenance = arg;
+    tsdb_maintain(maintenance->db, clock_wall_ms(), &maintenance->stop);
+    return maintenance->interval_ms;
 }
 
-bool maintenance_start(struct maintenance *m, struct tsdb *db, int64_t interval_ms, struct err *err)
+bool maintenance_start(struct maintenance *maintenance, struct tsdb *db, int64_t interval_ms,
+                       struct err *err)
 {
     const bool in_range = interval_ms > 0 && interval_ms < MAINTENANCE_INTERVAL_MS;
-    m->db = db;
-    m->interval_ms = in_range ? interval_ms : MAINTENANCE_INTERVAL_MS;
-    return periodic_task_start(&m->periodic, "tsdb", maintain, m, err);
+    maintenance->db = db;
+    maintenance->interval_ms = in_range ? interval_ms : MAINTENANCE_INTERVAL_MS;
+    return periodic_task_start(&maintenance->periodic, "tsdb", maintain, maintenance, err);
 }
 
-void maintenance_stop(struct maintenance *m)
+void maintenance_stop(struct maintenance *maintenance)
 {
-    atomic_store(&m->stop, true);
-    periodic_task_stop(&m->periodic);
+    atomic_store(&maintenance->stop, true);
+    periodic_task_stop(&maintenance->periodic);
 }

@@ -19,11 +19,11 @@ struct maintenance {
 
 /* Runs maintenance now and then repeatedly. An interval that is not positive or exceeds
  * MAINTENANCE_INTERVAL_MS selects that value. Fails if the thread cannot be created. */
-MUST_CHECK bool maintenance_start(struct maintenance *m, struct tsdb *db, int64_t interval_ms,
-                                  struct err *err);
+MUST_CHECK bool maintenance_start(struct maintenance *maintenance, struct tsdb *db,
+                                  int64_t interval_ms, struct err *err);
 
 /* Interrupts a run in progress and ends the thread, if it is running. Call it before the TSDB is
  * closed. */
-void maintenance_stop(struct maintenance *m);
+void maintenance_stop(struct maintenance *maintenance);
 
 #endif

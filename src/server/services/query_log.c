@@ -6,6 +6,7 @@
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/os/clock_io.h"
 #include "promql/active_query_tracker.h"
 #include "server/services/query_pool.h"
@@ -53,73 +54,74 @@ static void log_unfinished_queries(void *arg, struct str json)
              LOG_STR("queries", json));
 }
 
-static void measure(struct query_log_stats *s, const char *slice, double seconds)
+static void observe_phase(struct query_log_stats *stats, const char *slice, double seconds)
 {
     struct str name = str_c(slice);
-    histogram_observe(metric_vec_histogram(s->duration, &name), seconds);
-    histogram_observe(metric_vec_histogram(s->duration_histogram, &name), seconds);
+    histogram_observe(metric_vec_histogram(stats->duration, &name), seconds);
+    histogram_observe(metric_vec_histogram(stats->duration_histogram, &name), seconds);
 }
 
 struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
                                 struct metric_registry *registry)
 {
-    struct query_log *l = MEM_NEW(struct query_log);
+    struct query_log *log = MEM_NEW(struct query_log);
     struct err err = { 0 };
-    l->fs = fs;
-    l->monitor = query_monitor_new((uint64_t)clock_mono_ns() ^ (uint64_t)clock_wall_ms() << 20);
-    mutex_init(&l->lock);
+    log->fs = fs;
+    log->monitor = query_monitor_new((uint64_t)clock_mono_ns() ^ (uint64_t)clock_wall_ms() << 20);
+    mutex_init(&log->lock);
 
     /* The slots beyond QUERIES_RUNNING_MAX are for rules. */
-    slots = slots < 2 * QUERIES_RUNNING_MAX ? slots : 2 * QUERIES_RUNNING_MAX;
-    if (dir.n &&
-        !active_query_tracker_open(fs, dir, slots, log_unfinished_queries, NULL, &l->active, &err))
+    slots = min_size(slots, 2 * QUERIES_RUNNING_MAX);
+    if (dir.n && !active_query_tracker_open(fs, dir, slots, log_unfinished_queries, NULL,
+                                            &log->active, &err))
         log_error("Failed to open the log of active queries", LOG_ERR(&err));
 
-    metric_stats_init(metrics, ARRAY_LEN(metrics), &l->stats);
-    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), &l->stats, NULL, NULL);
-    return l;
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &log->stats);
+    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), &log->stats, NULL, NULL);
+    return log;
 }
 
-void query_log_free(struct query_log *l)
+void query_log_free(struct query_log *log)
 {
-    if (!l)
+    if (!log)
         return;
-    query_log_set_file(l, NULL);
-    active_query_tracker_close(l->active);
-    query_monitor_free(l->monitor);
-    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &l->stats);
-    mutex_deinit(&l->lock);
-    mem_free(l);
+    query_log_set_file(log, NULL);
+    active_query_tracker_close(log->active);
+    query_monitor_free(log->monitor);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &log->stats);
+    mutex_deinit(&log->lock);
+    mem_free(log);
 }
 
-struct query_monitor *query_log_monitor(const struct query_log *l)
+struct query_monitor *query_log_monitor(const struct query_log *log)
 {
-    return l->monitor;
+    return log->monitor;
 }
 
-bool query_log_open(struct query_log *l, struct str path, struct fs_file **file, struct err *err)
+bool query_log_open(struct query_log *log, struct str path, struct fs_file **file, struct err *err)
 {
     *file = NULL;
-    return path.n == 0 || l->fs->open(l->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, file, err) ||
+    return path.n == 0 ||
+           log->fs->open(log->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, file, err) ||
            err_wrap(err, "can't create json log file");
 }
 
-void query_log_drop(struct query_log *l, struct fs_file *file)
+void query_log_drop(struct query_log *log, struct fs_file *file)
 {
     if (file)
-        l->fs->close(l->fs, file);
+        log->fs->close(log->fs, file);
 }
 
-void query_log_set_file(struct query_log *l, struct fs_file *file)
+void query_log_set_file(struct query_log *log, struct fs_file *file)
 {
-    mutex_lock(&l->lock);
-    query_log_drop(l, l->file);
-    l->file = file;
-    gauge_set(&l->stats.enabled, l->file != NULL);
-    mutex_unlock(&l->lock);
+    mutex_lock(&log->lock);
+    query_log_drop(log, log->file);
+    log->file = file;
+    gauge_set(&log->stats.enabled, log->file != NULL);
+    mutex_unlock(&log->lock);
 }
 
-static void write_instant(struct json_writer *w, const char *key, int64_t ms)
+static void write_time(struct json_writer *w, const char *key, int64_t ms)
 {
     struct buf text = { 0 };
     rfc3339_write_ms(&text, wire_time_from_ms(ms));
@@ -128,65 +130,66 @@ static void write_instant(struct json_writer *w, const char *key, int64_t ms)
 }
 
 /* Appends one line of JSON, with the members in Prometheus's order. */
-static void write_line(struct buf *line, const struct query_ran *q)
+static void write_line(struct buf *line, const struct query_ran *query)
 {
-    const struct api_v1_job measured = { .query_stats = *q->stats, .queued_s = q->queued_s };
+    const struct api_v1_job measured = { .query_stats = *query->stats,
+                                         .queued_s = query->queued_s };
     struct json_writer w;
     json_writer_init(&w, line);
     jw_object(&w);
-    write_instant(&w, "time", clock_wall_ms());
+    write_time(&w, "time", clock_wall_ms());
     jw_kv(&w, STR("level"), STR("INFO"));
     jw_kv(&w, STR("msg"), STR("promql query logged"));
 
     jw_key_object(&w, STR("params"));
-    write_instant(&w, "end", q->description.end_ms);
-    jw_kv(&w, STR("query"), q->description.expression);
-    write_instant(&w, "start", q->description.start_ms);
-    jw_kv_i64(&w, STR("step"), q->description.step_ms / 1000);
+    write_time(&w, "end", query->description.end_ms);
+    jw_kv(&w, STR("query"), query->description.expression);
+    write_time(&w, "start", query->description.start_ms);
+    jw_kv_i64(&w, STR("step"), query->description.step_ms / 1000);
     jw_object_end(&w);
 
-    if (q->failed)
-        jw_kv(&w, STR("error"), err_text(q->failed));
+    if (query->failed)
+        jw_kv(&w, STR("error"), err_text(query->failed));
     jw_key(&w, STR("stats"));
     api_v1_write_stats(&w, &measured);
-    q->origin(q->arg, &w);
+    query->origin(query->arg, &w);
     jw_object_end(&w);
     buf_byte(line, '\n');
 }
 
-size_t query_log_begin(struct query_log *l, struct str query)
+size_t query_log_begin(struct query_log *log, struct str query)
 {
-    return l->active ? active_query_tracker_begin(l->active, query, clock_wall_ms()) : SIZE_MAX;
+    return log->active ? active_query_tracker_begin(log->active, query, clock_wall_ms()) : SIZE_MAX;
 }
 
-void query_log_end(struct query_log *l, size_t slot, const struct query_ran *q)
+void query_log_end(struct query_log *log, size_t slot, const struct query_ran *query)
 {
     struct buf line = { 0 };
     struct err err = { 0 };
-    if (l->active)
-        active_query_tracker_end(l->active, slot);
+    if (log->active)
+        active_query_tracker_end(log->active, slot);
 
-    counter_add_shared(&l->stats.samples, q->stats->samples_total);
-    measure(&l->stats, "queue_time", q->queued_s);
-    measure(&l->stats, "prepare_time", q->stats->prepare_s);
-    measure(&l->stats, "inner_eval", q->stats->inner_s);
-    measure(&l->stats, "result_sort", q->stats->sort_s);
+    counter_add_shared(&log->stats.samples, query->stats->samples_total);
+    observe_phase(&log->stats, "queue_time", query->queued_s);
+    observe_phase(&log->stats, "prepare_time", query->stats->prepare_s);
+    observe_phase(&log->stats, "inner_eval", query->stats->inner_s);
+    observe_phase(&log->stats, "result_sort", query->stats->sort_s);
 
     const struct finished_query finished = {
-        .description = q->description,
-        .costs = { [QUERY_COST_SECONDS] = q->running_s,
-                   [QUERY_COST_MEMORY_BYTES] = (double)q->stats->memory_peak_bytes,
-                   [QUERY_COST_SAMPLES] = (double)q->stats->samples_total },
-        .error = q->failed ? err_text(q->failed) : STR_EMPTY,
+        .description = query->description,
+        .costs = { [QUERY_COST_SECONDS] = query->running_s,
+                   [QUERY_COST_MEMORY_BYTES] = (double)query->stats->memory_peak_bytes,
+                   [QUERY_COST_SAMPLES] = (double)query->stats->samples_total },
+        .error = query->failed ? err_text(query->failed) : STR_EMPTY,
     };
-    query_monitor_record(l->monitor, &finished, clock_wall_ms());
+    query_monitor_record(log->monitor, &finished, clock_wall_ms());
 
-    if (gauge_get(&l->stats.enabled) == 0)
+    if (gauge_get(&log->stats.enabled) == 0)
         return;
-    write_line(&line, q);
-    mutex_lock(&l->lock);
-    if (l->file && !l->fs->write(l->fs, l->file, 0, line.p, line.n, &err))
-        counter_add_shared(&l->stats.failures, 1);
-    mutex_unlock(&l->lock);
+    write_line(&line, query);
+    mutex_lock(&log->lock);
+    if (log->file && !log->fs->write(log->fs, log->file, 0, line.p, line.n, &err))
+        counter_add_shared(&log->stats.failures, 1);
+    mutex_unlock(&log->lock);
     buf_deinit(&line);
 }

@@ -21,25 +21,25 @@ struct query_log;
 struct query_log *query_log_new(struct fs *fs, struct str dir, size_t slots,
                                 struct metric_registry *registry);
 
-/* l may be NULL. */
-void query_log_free(struct query_log *l);
+/* log may be NULL. */
+void query_log_free(struct query_log *log);
 
 /* Returns the query monitor, which belongs to the log. */
-struct query_monitor *query_log_monitor(const struct query_log *l);
+struct query_monitor *query_log_monitor(const struct query_log *log);
 
 /* Opens a file for appending, without using it yet. A relative path starts at the working
  * directory. An empty path sets *file to NULL. */
-MUST_CHECK bool query_log_open(struct query_log *l, struct str path, struct fs_file **file,
+MUST_CHECK bool query_log_open(struct query_log *log, struct str path, struct fs_file **file,
                                struct err *err);
 
 /* Takes ownership of the file, logs to it and closes the previous one. NULL disables logging. */
-void query_log_set_file(struct query_log *l, struct fs_file *file);
+void query_log_set_file(struct query_log *log, struct fs_file *file);
 
 /* Closes a file that was opened but will not be used. file may be NULL. */
-void query_log_drop(struct query_log *l, struct fs_file *file);
+void query_log_drop(struct query_log *log, struct fs_file *file);
 
 /* Marks a query as active and returns the slot to pass to query_log_end(). */
-size_t query_log_begin(struct query_log *l, struct str query);
+size_t query_log_begin(struct query_log *log, struct str query);
 
 /* Describes a finished query. */
 struct query_ran {
@@ -54,6 +54,6 @@ struct query_ran {
 };
 
 /* Frees the slot, updates the metrics and the rankings, and writes the log entry. */
-void query_log_end(struct query_log *l, size_t slot, const struct query_ran *q);
+void query_log_end(struct query_log *log, size_t slot, const struct query_ran *query);
 
 #endif

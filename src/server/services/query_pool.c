@@ -21,7 +21,9 @@
 #include "base/lock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/os/clock_io.h"
+#include "io/os/cond.h"
 #include "io/os/periodic_task.h"
 #include "io/os/thread.h"
 #include "model/storage/interrupt.h"
@@ -36,8 +38,10 @@ struct query_stats {
     struct gauge running, clients_running, concurrent_max;
 };
 
+TAILQ_HEAD(job_list, query_job);
+
 struct job_queue {
-    struct query_job *first, *last;
+    struct job_list jobs;
     size_t n;
 };
 
@@ -49,12 +53,12 @@ struct query_watchdog {
 };
 
 struct query_pool {
-    struct query_pool_options o;
+    struct query_pool_options options;
     struct query_pool *next; /* The next pool of the watchdog. */
     struct mutex lock; /* Protects all following fields. Rank: above the HTTP server's lock. */
-    pthread_cond_t work, drained;    /* Wake a query thread and query_pool_stop(), respectively. */
+    struct cond work, drained;       /* Wake a query thread and query_pool_stop(), respectively. */
     struct job_queue rules, clients; /* The waiting jobs. */
-    struct query_job *running;
+    struct job_list running;
     size_t clients_running, busy, idle_threads, threads_count;
     struct thread *threads;
     bool stopping;
@@ -78,76 +82,69 @@ static const struct metric_desc querier_metrics[] = {
 
 /* ---- queues; the caller holds the lock ---- */
 
-static void queue_add(struct job_queue *q, struct query_job *j)
+static void queue_add(struct job_queue *queue, struct query_job *job)
 {
-    j->next = NULL;
-    *(q->first ? &q->last->next : &q->first) = j;
-    q->last = j;
-    q->n++;
+    TAILQ_INSERT_TAIL(&queue->jobs, job, link);
+    queue->n++;
 }
 
-/* Unlinks and returns the job at *link. `before` is its predecessor, or NULL. */
-static struct query_job *queue_remove(struct job_queue *q, struct query_job **link,
-                                      struct query_job *before)
+static struct query_job *queue_remove(struct job_queue *queue, struct query_job *job)
 {
-    struct query_job *j = *link;
-    *link = j->next;
-    if (q->last == j)
-        q->last = before;
-    q->n--;
-    return j;
+    TAILQ_REMOVE(&queue->jobs, job, link);
+    queue->n--;
+    return job;
 }
 
 /* Dequeues the next job that may run, or returns NULL. */
-static struct query_job *dequeue_next(struct query_pool *s)
+static struct query_job *dequeue_next(struct query_pool *pool)
 {
-    if (s->rules.first)
-        return queue_remove(&s->rules, &s->rules.first, NULL);
-    if (s->clients.first && s->clients_running < s->o.concurrency)
-        return queue_remove(&s->clients, &s->clients.first, NULL);
+    if (pool->rules.n > 0)
+        return queue_remove(&pool->rules, TAILQ_FIRST(&pool->rules.jobs));
+    if (pool->clients.n > 0 && pool->clients_running < pool->options.concurrency)
+        return queue_remove(&pool->clients, TAILQ_FIRST(&pool->clients.jobs));
     return NULL;
 }
 
-static size_t runnable(const struct query_pool *s)
+/* Returns the number of queued jobs that could start now. */
+static size_t runnable_count(const struct query_pool *pool)
 {
-    size_t free = s->o.concurrency - s->clients_running;
-    return s->rules.n + (s->clients.n < free ? s->clients.n : free);
+    size_t free_slots = pool->options.concurrency - pool->clients_running;
+    return pool->rules.n + min_size(pool->clients.n, free_slots);
 }
 
-static void running_add(struct query_pool *s, struct query_job *j)
+static void running_add(struct query_pool *pool, struct query_job *job)
 {
-    j->previous = NULL;
-    j->next = s->running;
-    if (s->running)
-        s->running->previous = j;
-    s->running = j;
-    s->clients_running += !j->is_rule;
-    gauge_set(&s->stats.clients_running, (double)s->clients_running);
-}
-static void running_remove(struct query_pool *s, struct query_job *j)
-{
-    *(j->previous ? &j->previous->next : &s->running) = j->next;
-    if (j->next)
-        j->next->previous = j->previous;
-    s->clients_running -= !j->is_rule;
-    gauge_set(&s->stats.clients_running, (double)s->clients_running);
+    TAILQ_INSERT_HEAD(&pool->running, job, link);
+    if (!job->is_rule)
+        pool->clients_running++;
+    gauge_set(&pool->stats.clients_running, (double)pool->clients_running);
 }
 
-static void busy_change(struct query_pool *s, bool more)
+static void running_remove(struct query_pool *pool, struct query_job *job)
 {
-    s->busy = more ? s->busy + 1 : s->busy - 1;
-    gauge_set(&s->stats.running, (double)s->busy);
-    if (s->stopping && s->busy == 0)
-        pthread_cond_signal(&s->drained);
+    TAILQ_REMOVE(&pool->running, job, link);
+    if (!job->is_rule)
+        pool->clients_running--;
+    gauge_set(&pool->stats.clients_running, (double)pool->clients_running);
+}
+
+static void set_busy(struct query_pool *pool, size_t busy)
+{
+    pool->busy = busy;
+    gauge_set(&pool->stats.running, (double)pool->busy);
+    if (pool->stopping && pool->busy == 0)
+        cond_signal(&pool->drained);
 }
 
 /* ---- running ---- */
 
-void query_job_renew(struct query_job *j)
+void query_job_renew(struct query_job *job)
 {
     int timed_out = PROMQL_TIMED_OUT;
-    atomic_store(&j->deadline_ms, clock_mono().ms + j->timeout_ms);
-    atomic_compare_exchange_strong(j->stop, &timed_out, PROMQL_CONTINUE);
+    atomic_store(&job->deadline_ms, clock_mono().ms + job->timeout_ms);
+
+    /* Clear the timeout of the previous query, but never a cancellation. */
+    atomic_compare_exchange_strong(job->stop, &timed_out, PROMQL_CONTINUE);
 }
 
 /* The interrupt handler for the storage calls of a client's job. */
@@ -162,241 +159,251 @@ static bool job_may_continue(void *arg, struct err *err)
     return true;
 }
 
-void query_job_ended(struct query_job *j)
+void query_job_ended(struct query_job *job)
 {
-    struct query_pool *s = j->pool;
+    struct query_pool *pool = job->pool;
     storage_set_interrupt_handler(NULL, NULL);
-    mutex_lock(&s->lock);
-    running_remove(s, j);
-    busy_change(s, false);
-    mutex_unlock(&s->lock);
+    mutex_lock(&pool->lock);
+    running_remove(pool, job);
+    set_busy(pool, pool->busy - 1);
+    mutex_unlock(&pool->lock);
 }
 
 static void run_thread(void *arg)
 {
-    struct query_pool *s = arg;
-    mutex_lock(&s->lock);
+    struct query_pool *pool = arg;
+    mutex_lock(&pool->lock);
     for (;;) {
-        struct query_job *j = dequeue_next(s);
-        if (!j && s->stopping)
+        struct query_job *job = dequeue_next(pool);
+        if (!job && pool->stopping)
             break;
-        if (!j) {
-            s->idle_threads++;
-            pthread_cond_wait(&s->work, &s->lock.m);
-            s->idle_threads--;
+        if (!job) {
+            pool->idle_threads++;
+            cond_wait(&pool->work, &pool->lock);
+            pool->idle_threads--;
             continue;
         }
 
-        atomic_store(&j->deadline_ms, clock_mono().ms + j->timeout_ms);
-        running_add(s, j);
-        mutex_unlock(&s->lock);
-        if (!j->is_rule)
-            storage_set_interrupt_handler(job_may_continue, j);
-        j->run(j); /* The job may have been freed when this returns. */
-        mutex_lock(&s->lock);
+        atomic_store(&job->deadline_ms, clock_mono().ms + job->timeout_ms);
+        running_add(pool, job);
+        mutex_unlock(&pool->lock);
+        if (!job->is_rule)
+            storage_set_interrupt_handler(job_may_continue, job);
+        job->run(job); /* The job may have been freed when this returns. */
+        mutex_lock(&pool->lock);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&pool->lock);
 }
 
 /* Starts one more query thread. The caller holds the lock, or no query thread exists yet. */
-static bool make_thread(struct query_pool *s, struct err *err)
+static bool start_thread(struct query_pool *pool, struct err *err)
 {
-    if (!thread_start_deep(&s->threads[s->threads_count],
-                           s->o.thread_name ? s->o.thread_name : "query", QUERY_STACK_BYTES,
-                           run_thread, s, err))
+    if (!thread_start_deep(&pool->threads[pool->threads_count],
+                           pool->options.thread_name ? pool->options.thread_name : "query",
+                           QUERY_STACK_BYTES, run_thread, pool, err))
         return false;
-    s->threads_count++;
+    pool->threads_count++;
     return true;
 }
 
 /* ---- watchdog ---- */
 
-static bool is_wanted(const struct query_pool *s, struct query_job *j)
+static bool is_wanted(const struct query_pool *pool, struct query_job *job)
 {
-    return !s->stopping && (!j->is_wanted || j->is_wanted(j));
+    return !pool->stopping && (!job->is_wanted || job->is_wanted(job));
 }
 
 /* Signals the running jobs that are unwanted or have timed out. The caller holds the lock. */
-static void interrupt_running(struct query_pool *s)
+static void interrupt_running(struct query_pool *pool)
 {
     int64_t now_ms = clock_mono().ms;
-    for (struct query_job *j = s->running; j; j = j->next) {
-        if (!is_wanted(s, j))
-            atomic_store(j->stop, PROMQL_CANCELLED);
-        else if (now_ms >= atomic_load(&j->deadline_ms))
-            atomic_store(j->stop, PROMQL_TIMED_OUT);
+    for (struct query_job *job = TAILQ_FIRST(&pool->running); job; job = TAILQ_NEXT(job, link)) {
+        if (!is_wanted(pool, job))
+            atomic_store(job->stop, PROMQL_CANCELLED);
+        else if (now_ms >= atomic_load(&job->deadline_ms))
+            atomic_store(job->stop, PROMQL_TIMED_OUT);
     }
 }
 
 /* Dequeues one job that is no longer wanted, or returns NULL. The caller holds the lock. */
-static struct query_job *dequeue_unwanted(struct query_pool *s, struct job_queue *q)
+static struct query_job *dequeue_unwanted(struct query_pool *pool, struct job_queue *queue)
 {
-    struct query_job *before = NULL;
-    for (struct query_job **link = &q->first; *link; before = *link, link = &(*link)->next) {
-        if (is_wanted(s, *link))
+    for (struct query_job *job = TAILQ_FIRST(&queue->jobs); job; job = TAILQ_NEXT(job, link)) {
+        if (is_wanted(pool, job))
             continue;
-        busy_change(s, false);
-        return queue_remove(q, link, before);
+        set_busy(pool, pool->busy - 1);
+        return queue_remove(queue, job);
     }
     return NULL;
 }
 
 /* Interrupts and rejects the jobs of one pool as necessary, and returns whether any remain. */
-static bool check_pool(struct query_pool *s)
+static bool check_pool(struct query_pool *pool)
 {
-    mutex_lock(&s->lock);
-    interrupt_running(s);
-    for (struct query_job *j;
-         (j = dequeue_unwanted(s, &s->clients)) || (j = dequeue_unwanted(s, &s->rules));) {
-        mutex_unlock(&s->lock);
-        j->reject(j, "query was canceled in query queue");
-        mutex_lock(&s->lock);
+    mutex_lock(&pool->lock);
+    interrupt_running(pool);
+    for (;;) {
+        struct query_job *job = dequeue_unwanted(pool, &pool->clients);
+        if (!job)
+            job = dequeue_unwanted(pool, &pool->rules);
+        if (!job)
+            break;
+
+        /* The callback takes other locks, so it runs without this one. */
+        mutex_unlock(&pool->lock);
+        job->reject(job, "query was canceled in query queue");
+        mutex_lock(&pool->lock);
     }
 
-    const bool has_jobs = s->busy > 0;
-    mutex_unlock(&s->lock);
+    const bool has_jobs = pool->busy > 0;
+    mutex_unlock(&pool->lock);
     return has_jobs;
 }
 
 static int64_t check_pools(void *arg)
 {
-    struct query_watchdog *w = arg;
+    struct query_watchdog *watchdog = arg;
     bool has_jobs = false;
-    mutex_lock(&w->lock);
-    for (struct query_pool *s = w->pools; s; s = s->next)
-        has_jobs = check_pool(s) || has_jobs;
-    mutex_unlock(&w->lock);
+    mutex_lock(&watchdog->lock);
+    for (struct query_pool *pool = watchdog->pools; pool; pool = pool->next)
+        has_jobs = check_pool(pool) || has_jobs;
+    mutex_unlock(&watchdog->lock);
     return has_jobs ? WATCH_MS : PERIODIC_SUSPEND;
 }
 
 /* Adds the pool even if the thread cannot be started. */
-static bool watchdog_add(struct query_watchdog *w, struct query_pool *s, struct err *err)
+static bool watchdog_add(struct query_watchdog *watchdog, struct query_pool *pool, struct err *err)
 {
-    mutex_lock(&w->lock);
-    s->next = w->pools;
-    w->pools = s;
-    mutex_unlock(&w->lock);
+    mutex_lock(&watchdog->lock);
+    pool->next = watchdog->pools;
+    watchdog->pools = pool;
+    mutex_unlock(&watchdog->lock);
 
-    if (!w->started)
-        w->started = periodic_task_start(&w->periodic, "query-watch", check_pools, w, err);
-    return w->started;
+    if (!watchdog->started)
+        watchdog->started =
+            periodic_task_start(&watchdog->periodic, "query-watch", check_pools, watchdog, err);
+    return watchdog->started;
 }
 
 /* Removes the pool. When this returns, the watchdog has finished all callbacks of its jobs. */
-static void watchdog_remove(struct query_watchdog *w, const struct query_pool *s)
+static void watchdog_remove(struct query_watchdog *watchdog, const struct query_pool *pool)
 {
-    mutex_lock(&w->lock);
-    struct query_pool **link = &w->pools;
-    while (*link != s)
+    mutex_lock(&watchdog->lock);
+    struct query_pool **link = &watchdog->pools;
+    while (*link != pool)
         link = &(*link)->next;
-    *link = s->next;
-    mutex_unlock(&w->lock);
+    *link = pool->next;
+    mutex_unlock(&watchdog->lock);
 }
 
 struct query_watchdog *query_watchdog_new(void)
 {
-    struct query_watchdog *w = MEM_NEW(struct query_watchdog);
-    mutex_init(&w->lock);
-    return w;
+    struct query_watchdog *watchdog = MEM_NEW(struct query_watchdog);
+    mutex_init(&watchdog->lock);
+    return watchdog;
 }
 
-void query_watchdog_free(struct query_watchdog *w)
+void query_watchdog_free(struct query_watchdog *watchdog)
 {
-    if (!w)
+    if (!watchdog)
         return;
-    periodic_task_stop(&w->periodic);
-    ASSERT(!w->pools);
-    mutex_deinit(&w->lock);
-    mem_free(w);
+    periodic_task_stop(&watchdog->periodic);
+    ASSERT(!watchdog->pools);
+    mutex_deinit(&watchdog->lock);
+    mem_free(watchdog);
 }
 
 /* ---- submitting ---- */
 
-bool query_pool_withdraw(struct query_pool *s, struct query_job *j)
+bool query_pool_withdraw(struct query_pool *pool, struct query_job *job)
 {
-    struct job_queue *q = j->is_rule ? &s->rules : &s->clients;
-    struct query_job *before = NULL, **link = &q->first;
-    mutex_lock(&s->lock);
-    for (; *link && *link != j; link = &(*link)->next)
-        before = *link;
-    bool was_queued = *link != NULL;
+    struct job_queue *queue = job->is_rule ? &pool->rules : &pool->clients;
+    mutex_lock(&pool->lock);
+    const struct query_job *queued = TAILQ_FIRST(&queue->jobs);
+    while (queued && queued != job)
+        queued = TAILQ_NEXT(queued, link);
+    const bool was_queued = queued != NULL;
     if (was_queued) {
-        (void)queue_remove(q, link, before);
-        busy_change(s, false);
+        (void)queue_remove(queue, job);
+        set_busy(pool, pool->busy - 1);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&pool->lock);
     return was_queued;
 }
 
-void query_pool_submit(struct query_pool *s, struct query_job *j)
+void query_pool_submit(struct query_pool *pool, struct query_job *job)
 {
     struct err err = { 0 };
-    j->pool = s;
-    mutex_lock(&s->lock);
-    bool rejected = s->stopping;
+    job->pool = pool;
+    mutex_lock(&pool->lock);
+    bool rejected = pool->stopping;
     if (!rejected) {
-        queue_add(j->is_rule ? &s->rules : &s->clients, j);
-        if (s->busy == 0)
-            periodic_task_run_within(&s->o.watchdog->periodic, WATCH_MS);
-        busy_change(s, true);
-        if (runnable(s) > s->idle_threads &&
-            s->threads_count < s->o.concurrency + s->o.rule_threads && !make_thread(s, &err))
-            log_warn("Failed to start another query thread", LOG_INT("threads", s->threads_count),
-                     LOG_ERR(&err));
-        pthread_cond_signal(&s->work);
+        queue_add(job->is_rule ? &pool->rules : &pool->clients, job);
+        if (pool->busy == 0)
+            periodic_task_run_within(&pool->options.watchdog->periodic, WATCH_MS);
+        set_busy(pool, pool->busy + 1);
+        if (runnable_count(pool) > pool->idle_threads &&
+            pool->threads_count < pool->options.concurrency + pool->options.rule_threads &&
+            !start_thread(pool, &err))
+            log_warn("Failed to start another query thread",
+                     LOG_INT("threads", pool->threads_count), LOG_ERR(&err));
+        cond_signal(&pool->work);
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&pool->lock);
 
     if (rejected)
-        j->reject(j, "the server is shutting down");
+        job->reject(job, "the server is shutting down");
 }
 
 /* ---- life cycle ---- */
 
-bool query_pool_start(const struct query_pool_options *o, struct query_pool **out, struct err *err)
+bool query_pool_start(const struct query_pool_options *options, struct query_pool **out,
+                      struct err *err)
 {
-    struct query_pool *s = MEM_NEW(struct query_pool);
-    s->o = *o;
-    s->o.concurrency = o->concurrency < 1                     ? 1
-                       : o->concurrency > QUERIES_RUNNING_MAX ? QUERIES_RUNNING_MAX
-                                                              : o->concurrency;
-    s->threads = mem_alloc_array(s->o.concurrency + s->o.rule_threads, sizeof *s->threads);
+    struct query_pool *pool = MEM_NEW(struct query_pool);
+    pool->options = *options;
+    pool->options.concurrency = min_size(max_size(options->concurrency, 1), QUERIES_RUNNING_MAX);
+    TAILQ_INIT(&pool->rules.jobs);
+    TAILQ_INIT(&pool->clients.jobs);
+    TAILQ_INIT(&pool->running);
+    pool->threads = mem_alloc_array(pool->options.concurrency + pool->options.rule_threads,
+                                    sizeof *pool->threads);
 
-    mutex_init(&s->lock);
-    pthread_cond_init(&s->work, NULL);
-    pthread_cond_init(&s->drained, NULL);
+    mutex_init(&pool->lock);
+    cond_init(&pool->work);
+    cond_init(&pool->drained);
 
-    gauge_set(&s->stats.concurrent_max, (double)s->o.concurrency);
-    if (o->registry)
-        metric_registry_add(o->registry, query_metrics, ARRAY_LEN(query_metrics), &s->stats, NULL,
-                            NULL);
-    if (o->registry && o->is_querier)
-        metric_registry_add(o->registry, querier_metrics, ARRAY_LEN(querier_metrics), &s->stats,
-                            NULL, NULL);
+    gauge_set(&pool->stats.concurrent_max, (double)pool->options.concurrency);
+    if (options->registry)
+        metric_registry_add(options->registry, query_metrics, ARRAY_LEN(query_metrics),
+                            &pool->stats, NULL, NULL);
+    if (options->registry && options->is_querier)
+        metric_registry_add(options->registry, querier_metrics, ARRAY_LEN(querier_metrics),
+                            &pool->stats, NULL, NULL);
 
-    *out = s;
-    return watchdog_add(o->watchdog, s, err) && make_thread(s, err);
+    *out = pool;
+    return watchdog_add(options->watchdog, pool, err) && start_thread(pool, err);
 }
 
-void query_pool_stop(struct query_pool *s)
+void query_pool_stop(struct query_pool *pool)
 {
-    if (!s)
+    if (!pool)
         return;
-    mutex_lock(&s->lock);
-    s->stopping = true;
-    interrupt_running(s);
-    pthread_cond_broadcast(&s->work);
-    while (s->busy > 0)
-        pthread_cond_wait(&s->drained, &s->lock.m);
-    mutex_unlock(&s->lock);
+    mutex_lock(&pool->lock);
+    pool->stopping = true;
+    interrupt_running(pool);
+    cond_broadcast(&pool->work);
+    while (pool->busy > 0)
+        cond_wait(&pool->drained, &pool->lock);
+    mutex_unlock(&pool->lock);
 
-    for (size_t i = 0; i < s->threads_count; i++)
-        thread_join(&s->threads[i]);
-    watchdog_remove(s->o.watchdog, s);
+    for (size_t i = 0; i < pool->threads_count; i++)
+        thread_join(&pool->threads[i]);
+    watchdog_remove(pool->options.watchdog, pool);
 
-    pthread_cond_destroy(&s->work);
-    pthread_cond_destroy(&s->drained);
-    mutex_deinit(&s->lock);
-    mem_free(s->threads);
-    mem_free(s);
+    cond_deinit(&pool->work);
+    cond_deinit(&pool->drained);
+    mutex_deinit(&pool->lock);
+    mem_free(pool->threads);
+    mem_free(pool);
 }

@@ -20,6 +20,7 @@
 #include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <sys/queue.h>
 
 #define QUERIES_RUNNING_MAX 1024 /* The upper bound for `concurrency`. */
 
@@ -28,8 +29,8 @@ struct query_watchdog;
 /* Creates a watchdog. Its thread starts with the first pool. Call it on the main thread. */
 struct query_watchdog *query_watchdog_new(void);
 
-/* Ends the thread and frees w, which may be NULL. All its pools must have been stopped. */
-void query_watchdog_free(struct query_watchdog *w);
+/* Ends the thread and frees watchdog, which may be NULL. All its pools must have been stopped. */
+void query_watchdog_free(struct query_watchdog *watchdog);
 
 struct query_pool;
 struct query_pool_options {
@@ -41,44 +42,44 @@ struct query_pool_options {
 };
 
 /* Starts a pool. *out is set even on failure, and the caller must stop it. */
-MUST_CHECK bool query_pool_start(const struct query_pool_options *o, struct query_pool **out,
+MUST_CHECK bool query_pool_start(const struct query_pool_options *options, struct query_pool **out,
                                  struct err *err);
 
-/* Rejects waiting jobs, cancels running ones, joins the threads and frees the pool. s may be NULL.
+/* Rejects waiting jobs, cancels running ones, joins the threads and frees the pool. pool may be NULL.
  */
-void query_pool_stop(struct query_pool *s);
+void query_pool_stop(struct query_pool *pool);
 
 /* A job, which the submitter embeds in its own struct. */
 struct query_job {
     /* Runs on a query thread. It must call query_job_ended() once, and may then free the job. */
-    void (*run)(struct query_job *j);
+    void (*run)(struct query_job *job);
 
     /* Called instead of `run` for a rejected job, which then belongs to the submitter again. It
      * must not block. */
-    void (*reject)(struct query_job *j, const char *why);
+    void (*reject)(struct query_job *job, const char *why);
 
     /* Polled by the watchdog, so it must not block. Returning false cancels the job. May be NULL. */
-    bool (*is_wanted)(struct query_job *j);
+    bool (*is_wanted)(struct query_job *job);
     _Atomic int *stop; /* The pool stores an enum promql_stop here to interrupt the running job. */
     int64_t timeout_ms;
     bool is_rule;
 
     /* The remaining fields are private to the pool. */
     struct query_pool *pool;
-    struct query_job *next, *previous;
+    TAILQ_ENTRY(query_job) link;
     _Atomic int64_t deadline_ms;
 };
 
 /* Queues a job. If the pool is stopping, the job is rejected during this call. */
-void query_pool_submit(struct query_pool *s, struct query_job *j);
+void query_pool_submit(struct query_pool *pool, struct query_job *job);
 
 /* Removes a job that has not started. If it returns true, none of the job's callbacks is called. */
-bool query_pool_withdraw(struct query_pool *s, struct query_job *j);
+bool query_pool_withdraw(struct query_pool *pool, struct query_job *job);
 
 /* Ends a running job. The pool does not access it afterwards. */
-void query_job_ended(struct query_job *j);
+void query_job_ended(struct query_job *job);
 
 /* Restarts the timeout, for a job that runs several queries. Must be called on the job's thread. */
-void query_job_renew(struct query_job *j);
+void query_job_renew(struct query_job *job);
 
 #endif

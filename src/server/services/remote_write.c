@@ -21,7 +21,7 @@ struct remote_write_service {
 
     /* The end of the WAL when the last configuration was committed. New endpoints start reading
      * there. */
-    struct tail_position since;
+    struct tail_position start_position;
 
     struct reload_commit *commit;
     struct loop_call apply_call, flush_call;
@@ -37,79 +37,81 @@ static bool open_tail(void *arg, const struct tail_position *from, struct tail *
 
 static struct tail_position wal_start_position(void *arg)
 {
-    return ((struct remote_write_service *)arg)->since;
+    return ((struct remote_write_service *)arg)->start_position;
 }
 
-static void retain_wal(void *arg, const struct tail_position *v, size_t n)
+static void retain_wal(void *arg, const struct tail_position *positions, size_t n)
 {
-    tsdb_set_tail_positions(((struct remote_write_service *)arg)->db, v, n);
+    tsdb_set_tail_positions(((struct remote_write_service *)arg)->db, positions, n);
 }
 
-struct visit {
+struct metadata_visitor {
     remote_family_visit *visit;
     void *arg;
 };
 
-static void visit_metadata(void *arg, const struct target_metadata *m)
+static void visit_metadata(void *arg, const struct target_metadata *metadata)
 {
-    const struct visit *v = arg;
-    v->visit(v->arg, m->family, m->type, m->help, m->unit);
+    const struct metadata_visitor *visitor = arg;
+    visitor->visit(visitor->arg, metadata->family, metadata->type, metadata->help, metadata->unit);
 }
 
-static void visit_pool(void *arg, const struct scrape_pool_view *p)
+static void visit_pool(void *arg, const struct scrape_pool_view *pool)
 {
-    for (size_t i = 0; i < p->active_count; i++)
-        scrape_target_metadata_read(p->active[i].target, STR_EMPTY, visit_metadata, arg);
+    for (size_t i = 0; i < pool->active_count; i++)
+        scrape_target_metadata_read(pool->active[i].target, STR_EMPTY, visit_metadata, arg);
 }
 
 static void list_metadata(void *arg, remote_family_visit *visit, void *visit_arg)
 {
-    struct remote_write_service *r = arg;
-    struct visit v = { visit, visit_arg };
-    mutex_lock(&r->lock);
-    if (r->pools)
-        scrape_pools_read(r->pools, visit_pool, &v);
-    mutex_unlock(&r->lock);
+    struct remote_write_service *service = arg;
+    struct metadata_visitor visitor = { visit, visit_arg };
+    mutex_lock(&service->lock);
+    if (service->pools)
+        scrape_pools_read(service->pools, visit_pool, &visitor);
+    mutex_unlock(&service->lock);
 }
 
-void remote_write_set_scrape_pools(struct remote_write_service *r, struct scrape_pools *pools)
+void remote_write_set_scrape_pools(struct remote_write_service *service, struct scrape_pools *pools)
 {
-    mutex_lock(&r->lock);
-    r->pools = pools;
-    mutex_unlock(&r->lock);
+    mutex_lock(&service->lock);
+    service->pools = pools;
+    mutex_unlock(&service->lock);
 }
 
-static void committed(void *arg, const struct tsdb_commit *c)
+static void on_tsdb_commit(void *arg, const struct tsdb_commit *c)
 {
-    struct remote_write_service *r = arg;
-    remote_sender_committed(r->sender, c->floats, c->histograms, c->exemplars, c->maxt);
+    struct remote_write_service *service = arg;
+    remote_sender_committed(service->sender, c->floats, c->histograms, c->exemplars, c->maxt);
 }
 
 /* ---- configurations ---- */
 
-static void apply(void *arg)
+static void apply_config(void *arg)
 {
-    struct remote_write_service *r = arg;
-    const struct config *c = r->commit->config;
-    remote_sender_apply(r->sender, c->prometheus.remote_write, c->prometheus.remote_write_count,
-                        c->global.prometheus.external, (void *)(uintptr_t)c);
-    reload_committed(r->commit);
+    struct remote_write_service *service = arg;
+    const struct config *config = service->commit->config;
+    remote_sender_apply(service->sender, config->prometheus.remote_write,
+                        config->prometheus.remote_write_count, config->global.prometheus.external,
+                        (void *)(uintptr_t)config);
+    reload_committed(service->commit);
 }
 
-static bool check(const struct config *c, struct err *err)
+static bool check_config(const struct config *config, struct err *err)
 {
-    return remote_sender_check(c->prometheus.remote_write, c->prometheus.remote_write_count, err);
+    return remote_sender_check(config->prometheus.remote_write,
+                               config->prometheus.remote_write_count, err);
 }
 
-static void commit(void *arg, void *prepared, struct reload_commit *rc)
+static void commit_config(void *arg, void *prepared, struct reload_commit *commit)
 {
-    struct remote_write_service *r = arg;
+    struct remote_write_service *service = arg;
     (void)prepared;
-    r->commit = rc;
+    service->commit = commit;
 
     /* Record the position before any scrape under the new configuration. */
-    r->since = tsdb_tail_end(r->db);
-    loop_post(r->loop, &r->apply_call);
+    service->start_position = tsdb_tail_end(service->db);
+    loop_post(service->loop, &service->apply_call);
 }
 
 /* ---- life cycle ---- */
@@ -127,49 +129,50 @@ static bool is_drained(void *sender)
 bool remote_write_start(const struct remote_write_options *options,
                         struct remote_write_service **out, struct err *err)
 {
-    struct remote_write_service *r = MEM_NEW(struct remote_write_service);
-    r->flush_deadline_ms = options->flush_deadline_ms;
-    r->db = options->db;
-    buf_printf(&r->dir, "%.*s/remote_write", STR_ARG(options->tsdb_dir));
-    mutex_init(&r->lock);
-    r->loop = loop_new_timed("remote");
-    r->apply_call = (struct loop_call){ .run = apply, .arg = r };
+    struct remote_write_service *service = MEM_NEW(struct remote_write_service);
+    service->flush_deadline_ms = options->flush_deadline_ms;
+    service->db = options->db;
+    buf_printf(&service->dir, "%.*s/remote_write", STR_ARG(options->tsdb_dir));
+    mutex_init(&service->lock);
+    service->loop = loop_new_timed("remote");
+    service->apply_call = (struct loop_call){ .run = apply_config, .arg = service };
 
     const struct remote_sender_options sender = {
-        .loop = r->loop,
+        .loop = service->loop,
         .fs = options->fs,
-        .dir = buf_view(&r->dir),
+        .dir = buf_view(&service->dir),
         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
         .registry = options->registry,
         .open_tail = open_tail,
         .log_end = wal_start_position,
         .need_log = retain_wal,
         .families = list_metadata,
-        .arg = r,
+        .arg = service,
         .retain = config_owner_retain,
         .release = config_owner_release,
     };
-    r->sender = remote_sender_new(&sender);
+    service->sender = remote_sender_new(&sender);
 
-    tsdb_on_commit(r->db, committed, r);
-    reload_add(options->reload,
-               &(struct reload_participant){ .arg = r, .check = check, .commit = commit });
-    *out = r;
-    return loop_thread_start(&r->thread, "remote", r->loop, err);
+    tsdb_on_commit(service->db, on_tsdb_commit, service);
+    reload_add(options->reload, &(struct reload_participant){ .arg = service,
+                                                              .check = check_config,
+                                                              .commit = commit_config });
+    *out = service;
+    return loop_thread_start(&service->thread, "remote", service->loop, err);
 }
 
-void remote_write_stop(struct remote_write_service *r)
+void remote_write_stop(struct remote_write_service *service)
 {
-    if (!r)
+    if (!service)
         return;
-    r->flush_call = (struct loop_call){ .run = flush, .arg = r->sender };
-    loop_post(r->loop, &r->flush_call);
-    loop_thread_drain(&r->thread, r->flush_deadline_ms, is_drained, r->sender);
+    service->flush_call = (struct loop_call){ .run = flush, .arg = service->sender };
+    loop_post(service->loop, &service->flush_call);
+    loop_thread_drain(&service->thread, service->flush_deadline_ms, is_drained, service->sender);
 
-    tsdb_on_commit(r->db, NULL, NULL);
-    remote_sender_free(r->sender);
-    loop_free(r->loop);
-    mutex_deinit(&r->lock);
-    buf_deinit(&r->dir);
-    mem_free(r);
+    tsdb_on_commit(service->db, NULL, NULL);
+    remote_sender_free(service->sender);
+    loop_free(service->loop);
+    mutex_deinit(&service->lock);
+    buf_deinit(&service->dir);
+    mem_free(service);
 }

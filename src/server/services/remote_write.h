@@ -24,10 +24,11 @@ MUST_CHECK bool remote_write_start(const struct remote_write_options *options,
                                    struct remote_write_service **out, struct err *err);
 
 /* Sets the scrape pools whose targets supply metric metadata. Pass NULL before freeing them. */
-void remote_write_set_scrape_pools(struct remote_write_service *r, struct scrape_pools *pools);
+void remote_write_set_scrape_pools(struct remote_write_service *service,
+                                   struct scrape_pools *pools);
 
 /* Sends the remaining samples for up to flush_deadline_ms and frees the sender. All
- * writes to the TSDB must have ended. r may be NULL. */
-void remote_write_stop(struct remote_write_service *r);
+ * writes to the TSDB must have ended. service may be NULL. */
+void remote_write_stop(struct remote_write_service *service);
 
 #endif

@@ -11,9 +11,10 @@ struct rules_loaded {
     const struct config *config; /* Retained. */
     struct rule_group **groups;  /* Holds a reference to each of the n groups. */
     size_t n, capacity;
-    struct err first;     /* The first error that was found in a file. */
-    size_t skipped_files; /* The number of invalid files that skip_invalid has left out. */
+    struct err first_error; /* The first error that was found in a file. */
+    size_t skipped_files;   /* The number of invalid files that skip_invalid has left out. */
 };
+
 struct rules_load_options {
     struct fs *fs;
     unsigned features; /* A set of enum promql_features. */
@@ -30,17 +31,20 @@ struct rules_load_options {
 /* Loads each file that matches a rule_files pattern once. A pattern may match nothing. If a file is
  * invalid, it logs or reports every error and, unless skip_invalid is set, returns NULL with the
  * first in err. The caller frees the result. */
-MUST_CHECK struct rules_loaded *rules_load(const struct config *c,
+MUST_CHECK struct rules_loaded *rules_load(const struct config *config,
                                            const struct rules_load_options *options,
                                            struct err *err);
 
 /* Returns the active groups that came from files, without reading the files again. */
-struct rules_loaded *rules_load_from_active(const struct config *c, const struct rule_list *active);
+struct rules_loaded *rules_load_from_active(const struct config *config,
+                                            const struct rule_list *active);
 
 /* Adds the groups of the ruler API, with their namespace as the file name. A group that another
  * replica accepted but that is invalid here is logged and skipped. */
-void rules_load_api(struct rules_loaded *l, struct api_rules *api,
+void rules_load_api(struct rules_loaded *loaded, struct api_rules *api,
                     const struct rules_load_options *options);
-void rules_loaded_free(struct rules_loaded *l);
+
+/* Releases the groups and the configuration, and frees the list. */
+void rules_loaded_free(struct rules_loaded *loaded);
 
 #endif

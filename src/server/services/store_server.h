@@ -30,17 +30,17 @@ struct store_server_options {
 };
 
 /* Checks that the TLS files can be loaded. */
-MUST_CHECK bool store_server_check(const struct store_server_options *o, struct err *err);
+MUST_CHECK bool store_server_check(const struct store_server_options *options, struct err *err);
 struct store_server;
 
-/* Starts listening. Returns NULL with err on failure. The strings in *o must outlive the server. */
-MUST_CHECK struct store_server *store_server_start(const struct store_server_options *o,
+/* Starts listening. Returns NULL with err on failure. The strings in *options must outlive the server. */
+MUST_CHECK struct store_server *store_server_start(const struct store_server_options *options,
                                                    struct err *err);
 
-/* Ends the calls in progress and frees the server. s may be NULL. */
-void store_server_stop(struct store_server *s);
+/* Ends the calls in progress and frees the server. server may be NULL. */
+void store_server_stop(struct store_server *server);
 
 /* Converts a version such as "1.2" to its HTTP_TLS_* constant. Returns 0 for an unknown version. */
-int store_tls_version(struct str text);
+int store_server_tls_version(struct str text);
 
 #endif

@@ -28,16 +28,16 @@ struct uploader_options {
 struct uploader;
 
 /* Creates an uploader and loads the list of uploaded blocks. It starts no thread. */
-struct uploader *uploader_new(const struct uploader_options *o);
+struct uploader *uploader_new(const struct uploader_options *options);
 
-/* Starts the thread, and fails if it cannot be created. Does nothing if u is NULL. */
-MUST_CHECK bool uploader_start(struct uploader *u, struct err *err);
+/* Starts the thread, and fails if it cannot be created. Does nothing if uploader is NULL. */
+MUST_CHECK bool uploader_start(struct uploader *uploader, struct err *err);
 
-/* Cancels all current and future operations on the bucket and ends the thread. u may be NULL. */
-void uploader_stop(struct uploader *u);
+/* Cancels all current and future operations on the bucket and ends the thread. uploader may be NULL. */
+void uploader_stop(struct uploader *uploader);
 
-/* Frees u, which may be NULL. Call it after uploader_stop() and after the TSDB is closed. */
-void uploader_free(struct uploader *u);
+/* Frees uploader, which may be NULL. Call it after uploader_stop() and after the TSDB is closed. */
+void uploader_free(struct uploader *uploader);
 
 /* The tsdb_options.is_held callback, whose argument is the uploader. It holds a block until the
  * block is uploaded. Retention also waits until queries can find the block in the bucket. May be

@@ -8,20 +8,24 @@
 #include <errno.h>
 #include <sys/socket.h>
 
-enum { HEADER_BYTES = 5, READ_BYTES = 64 * 1024, KEPT_BYTES = 16 * 1024 };
+enum {
+    HEADER_BYTES = 5, /* The payload length and the type. */
+    READ_BYTES = 64 * 1024,
+    KEPT_BYTES = 16 * 1024, /* The capacity that an empty buffer may keep. */
+};
 
 struct channel {
-    struct channel_options o;
+    struct channel_options options;
     struct loop_poll *poll;
     struct buf in, out;
     size_t sent; /* The bytes at the start of `out` that have been written. */
     bool paused, closed;
 };
 
-static void update_poll(struct channel *c)
+static void update_poll(struct channel *channel)
 {
-    const unsigned events = (c->paused ? 0 : LOOP_READ) | (c->out.n ? LOOP_WRITE : 0u);
-    loop_poll_set(c->poll, c->closed ? 0 : events);
+    const unsigned events = (channel->paused ? 0 : LOOP_READ) | (channel->out.n ? LOOP_WRITE : 0u);
+    loop_poll_set(channel->poll, channel->closed ? 0 : events);
 }
 
 static void consume(struct buf *b, size_t n)
@@ -32,100 +36,102 @@ static void consume(struct buf *b, size_t n)
         buf_erase_front(b, n);
 }
 
-static void flush(struct channel *c)
+static void flush(struct channel *channel)
 {
-    while (c->sent < c->out.n) {
-        ssize_t n = send(c->o.fd, c->out.p + c->sent, c->out.n - c->sent, MSG_NOSIGNAL);
-        if (n < 0 && errno == EAGAIN)
+    while (channel->sent < channel->out.n) {
+        ssize_t written = send(channel->options.fd, channel->out.p + channel->sent,
+                               channel->out.n - channel->sent, MSG_NOSIGNAL);
+        if (written < 0 && errno == EAGAIN)
             break;
 
         /* After an error the output is discarded. Reading then finds the end of the stream. */
-        c->sent = n < 0 ? c->out.n : c->sent + (size_t)n;
+        channel->sent = written < 0 ? channel->out.n : channel->sent + (size_t)written;
     }
 
     /* Moving the rest only when it is the smaller part keeps the total cost linear. */
-    if (c->sent >= c->out.n - c->sent) {
-        consume(&c->out, c->sent);
-        c->sent = 0;
+    if (channel->sent >= channel->out.n - channel->sent) {
+        consume(&channel->out, channel->sent);
+        channel->sent = 0;
     }
 }
 
 /* Reads once and delivers the complete messages. Returns false if the channel must close. */
-static bool receive(struct channel *c)
+static bool receive(struct channel *channel)
 {
     char bytes[READ_BYTES];
-    ssize_t n = recv(c->o.fd, bytes, sizeof bytes, 0);
-    if (n <= 0)
-        return n < 0 && errno == EAGAIN;
-    buf_append(&c->in, bytes, (size_t)n);
+    ssize_t received = recv(channel->options.fd, bytes, sizeof bytes, 0);
+    if (received <= 0)
+        return received < 0 && errno == EAGAIN;
+    buf_append(&channel->in, bytes, (size_t)received);
 
-    struct str rest = buf_view(&c->in);
+    struct str rest = buf_view(&channel->in);
     while (rest.n >= HEADER_BYTES) {
         const size_t length = get_be32(rest.p);
-        if (length > c->o.message_bytes_max)
+        if (length > channel->options.message_bytes_max)
             return false;
         if (rest.n - HEADER_BYTES < length)
             break;
 
-        c->o.receive(c->o.arg, (enum message_type)(uint8_t)rest.p[HEADER_BYTES - 1],
-                     str_sub(rest, HEADER_BYTES, length));
+        channel->options.receive(channel->options.arg,
+                                 (enum message_type)(uint8_t)rest.p[HEADER_BYTES - 1],
+                                 str_sub(rest, HEADER_BYTES, length));
         rest = str_from(rest, HEADER_BYTES + length);
     }
-    consume(&c->in, c->in.n - rest.n);
+    consume(&channel->in, channel->in.n - rest.n);
     return true;
 }
 
 static void on_ready(void *arg, unsigned events)
 {
-    struct channel *c = arg;
-    flush(c);
-    c->closed = (events & (LOOP_READ | LOOP_HANGUP)) && !receive(c);
-    update_poll(c);
-    if (c->closed)
-        c->o.closed(c->o.arg);
+    struct channel *channel = arg;
+    flush(channel);
+    channel->closed = (events & (LOOP_READ | LOOP_HANGUP)) && !receive(channel);
+    update_poll(channel);
+    if (channel->closed)
+        channel->options.closed(channel->options.arg);
 }
 
 struct channel *channel_new(const struct channel_options *options)
 {
-    struct channel *c = MEM_NEW(struct channel);
-    c->o = *options;
-    c->poll = loop_poll_new(options->loop, options->fd, on_ready, c);
-    update_poll(c);
-    return c;
+    struct channel *channel = MEM_NEW(struct channel);
+    channel->options = *options;
+    channel->poll = loop_poll_new(options->loop, options->fd, on_ready, channel);
+    update_poll(channel);
+    return channel;
 }
 
-void channel_free(struct channel *c)
+void channel_free(struct channel *channel)
 {
-    if (!c)
+    if (!channel)
         return;
-    loop_poll_free(c->poll);
-    buf_deinit(&c->in);
-    buf_deinit(&c->out);
-    mem_free(c);
+    loop_poll_free(channel->poll);
+    buf_deinit(&channel->in);
+    buf_deinit(&channel->out);
+    mem_free(channel);
 }
 
-void channel_send(struct channel *c, enum message_type type, struct str payload)
+void channel_send(struct channel *channel, enum message_type type, struct str payload)
 {
-    buf_be32(&c->out, u32_from_size(payload.n));
-    buf_byte(&c->out, (char)type);
-    buf_str(&c->out, payload);
-    flush(c);
-    update_poll(c);
+    buf_be32(&channel->out, u32_from_size(payload.n));
+    buf_byte(&channel->out, (char)type);
+    buf_str(&channel->out, payload);
+    flush(channel);
+    update_poll(channel);
 }
 
-size_t channel_queued_bytes(const struct channel *c)
+size_t channel_queued_bytes(const struct channel *channel)
 {
-    return c->out.n - c->sent;
+    return channel->out.n - channel->sent;
 }
 
-void channel_pause(struct channel *c)
+void channel_pause(struct channel *channel)
 {
-    c->paused = true;
-    update_poll(c);
+    channel->paused = true;
+    update_poll(channel);
 }
 
-void channel_resume(struct channel *c)
+void channel_resume(struct channel *channel)
 {
-    c->paused = false;
-    update_poll(c);
+    channel->paused = false;
+    update_poll(channel);
 }

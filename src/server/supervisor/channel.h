@@ -24,19 +24,21 @@ struct channel_options {
 };
 
 struct channel;
+
+/* Creates a channel and starts reading from its socket. The options are copied. */
 struct channel *channel_new(const struct channel_options *options);
 
 /* Frees the channel, which may be NULL, and discards the unsent messages. */
-void channel_free(struct channel *c);
+void channel_free(struct channel *channel);
 
 /* Queues a copy of a message. The queue has no limit, so a caller with optional messages checks
  * channel_queued_bytes() first. */
-void channel_send(struct channel *c, enum message_type type, struct str payload);
-size_t channel_queued_bytes(const struct channel *c);
+void channel_send(struct channel *channel, enum message_type type, struct str payload);
+size_t channel_queued_bytes(const struct channel *channel);
 
 /* Stop and continue reading from the socket. Messages that were already read are still delivered.
  */
-void channel_pause(struct channel *c);
-void channel_resume(struct channel *c);
+void channel_pause(struct channel *channel);
+void channel_resume(struct channel *channel);
 
 #endif

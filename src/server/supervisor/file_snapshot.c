@@ -20,6 +20,10 @@ enum operation { OP_READ = 'r', OP_LIST = 'l', OP_STAT = 's' };
 /* A listing or stat result starts with one of these bytes. The names follow in a listing. */
 enum { IS_MISSING = '-', IS_DIRECTORY = 'd', IS_FILE = 'f' };
 
+/* The field numbers of the encoding. */
+enum { SNAPSHOT_ENTRY = 1 };
+enum { ENTRY_KEY = 1, ENTRY_RESULT, ENTRY_FIELDS };
+
 struct entry {
     struct str key, result;
 };
@@ -42,33 +46,36 @@ static struct file_snapshot *snapshot_of(struct fs *fs)
     return container_of(fs, struct file_snapshot, fs);
 }
 
-static struct open_file *file_of(struct fs_file *f)
+static struct open_file *file_of(struct fs_file *handle)
 {
-    return (void *)f;
+    return (void *)handle;
 }
 
-static const struct entry *find(const struct file_snapshot *s, enum operation op, struct str path)
+static const struct entry *find(const struct file_snapshot *snapshot, enum operation op,
+                                struct str path)
 {
     struct buf key = { 0 };
     buf_byte(&key, (char)op);
     buf_str(&key, path);
-    const struct entry *e = map_get(&s->entries, buf_view(&key));
+    const struct entry *entry = map_get(&snapshot->entries, buf_view(&key));
     buf_deinit(&key);
-    return e;
+    return entry;
 }
 
-static const struct entry *add_entry(struct file_snapshot *s, struct str key, struct str result)
+static const struct entry *add_entry(struct file_snapshot *snapshot, struct str key,
+                                     struct str result)
 {
-    struct entry *e = ARENA_NEW(&s->arena, struct entry);
-    *e = (struct entry){ arena_str(&s->arena, key), arena_str(&s->arena, result) };
-    map_put(&s->entries, e->key, e);
-    return e;
+    struct entry *entry = ARENA_NEW(&snapshot->arena, struct entry);
+    *entry =
+        (struct entry){ arena_str(&snapshot->arena, key), arena_str(&snapshot->arena, result) };
+    map_put(&snapshot->entries, entry->key, entry);
+    return entry;
 }
 
-static const struct entry *remember(struct file_snapshot *s, enum operation op, struct str path,
-                                    struct str result)
+static const struct entry *remember(struct file_snapshot *snapshot, enum operation op,
+                                    struct str path, struct str result)
 {
-    return add_entry(s, arena_printf(&s->arena, "%c%.*s", op, STR_ARG(path)), result);
+    return add_entry(snapshot, arena_printf(&snapshot->arena, "%c%.*s", op, STR_ARG(path)), result);
 }
 
 /* ---- files ---- */
@@ -76,106 +83,108 @@ static const struct entry *remember(struct file_snapshot *s, enum operation op, 
 static bool open_file(struct fs *fs, struct str path, unsigned flags, struct fs_file **out,
                       struct err *err)
 {
-    struct file_snapshot *s = snapshot_of(fs);
-    struct open_file f = { .entry = find(s, OP_READ, path) };
+    struct file_snapshot *snapshot = snapshot_of(fs);
+    struct open_file file = { .entry = find(snapshot, OP_READ, path) };
     ASSERT(flags == FS_READ);
-    if (!f.entry && !s->disk->open(s->disk, path, flags, &f.on_disk, err))
+    if (!file.entry && !snapshot->disk->open(snapshot->disk, path, flags, &file.on_disk, err))
         return false;
 
-    buf_str(&f.path, path);
-    *out = mem_dup(&f, sizeof f);
+    buf_str(&file.path, path);
+    *out = mem_dup(&file, sizeof file);
     return true;
 }
 
-static void close_file(struct fs *fs, struct fs_file *file)
+static void close_file(struct fs *fs, struct fs_file *handle)
 {
     struct fs *disk = snapshot_of(fs)->disk;
-    struct open_file *f = file_of(file);
-    if (f->on_disk)
-        disk->close(disk, f->on_disk);
-    buf_deinit(&f->path);
-    buf_deinit(&f->contents);
-    mem_free(f);
+    struct open_file *file = file_of(handle);
+    if (file->on_disk)
+        disk->close(disk, file->on_disk);
+    buf_deinit(&file->path);
+    buf_deinit(&file->contents);
+    mem_free(file);
 }
 
-static bool file_size(struct fs *fs, struct fs_file *file, uint64_t *size, struct err *err)
+static bool file_size(struct fs *fs, struct fs_file *handle, uint64_t *size, struct err *err)
 {
     struct fs *disk = snapshot_of(fs)->disk;
-    const struct open_file *f = file_of(file);
-    if (!f->entry)
-        return disk->size(disk, f->on_disk, size, err);
-    *size = f->entry->result.n;
+    const struct open_file *file = file_of(handle);
+    if (!file->entry)
+        return disk->size(disk, file->on_disk, size, err);
+    *size = file->entry->result.n;
     return true;
 }
 
-static bool read_file(struct fs *fs, struct fs_file *file, uint64_t at, void *p, size_t n,
-                      size_t *got, struct err *err)
+/* Reads from the snapshot or from the disk. Sequential reads from the disk are collected, and
+ * the contents are remembered once a short read shows the end of the file. */
+static bool read_file(struct fs *fs, struct fs_file *handle, uint64_t offset, void *out,
+                      size_t size, size_t *read_bytes, struct err *err)
 {
-    struct file_snapshot *s = snapshot_of(fs);
-    struct open_file *f = file_of(file);
-    if (f->entry) {
-        const struct str part = str_sub(f->entry->result, (size_t)at, n);
-        *got = part.n;
+    struct file_snapshot *snapshot = snapshot_of(fs);
+    struct open_file *file = file_of(handle);
+    if (file->entry) {
+        const struct str part = str_sub(file->entry->result, (size_t)offset, size);
+        *read_bytes = part.n;
         if (part.n)
-            memcpy(p, part.p, part.n);
+            memcpy(out, part.p, part.n);
         return true;
     }
 
-    if (!s->disk->read(s->disk, f->on_disk, at, p, n, got, err))
+    if (!snapshot->disk->read(snapshot->disk, file->on_disk, offset, out, size, read_bytes, err))
         return false;
-    if (at != f->contents.n)
+    if (offset != file->contents.n)
         return true;
 
-    buf_append(&f->contents, p, *got);
-    if (*got < n)
-        f->entry = remember(s, OP_READ, buf_view(&f->path), buf_view(&f->contents));
+    buf_append(&file->contents, out, *read_bytes);
+    if (*read_bytes < size)
+        file->entry = remember(snapshot, OP_READ, buf_view(&file->path), buf_view(&file->contents));
     return true;
 }
 
 /* ---- directories ---- */
 
-static bool check_exists(const struct entry *e, struct str path, struct err *err)
+static bool check_exists(const struct entry *entry, struct str path, struct err *err)
 {
-    return (e->result.n && e->result.p[0] != IS_MISSING) ||
+    return (entry->result.n && entry->result.p[0] != IS_MISSING) ||
            err_errno(err, ENOENT, "stat %.*s", STR_ARG(path));
 }
 
 /* Reports only whether the path exists and whether it is a directory. */
 static bool stat_path(struct fs *fs, struct str path, struct fs_stat *st, struct err *err)
 {
-    struct file_snapshot *s = snapshot_of(fs);
-    const struct entry *e = find(s, OP_STAT, path);
-    if (!e) {
+    struct file_snapshot *snapshot = snapshot_of(fs);
+    const struct entry *entry = find(snapshot, OP_STAT, path);
+    if (!entry) {
         struct err ignored;
-        const char kind = !s->disk->stat(s->disk, path, st, &ignored) ? IS_MISSING
-                          : st->is_dir                                ? IS_DIRECTORY
-                                                                      : IS_FILE;
-        e = remember(s, OP_STAT, path, str_of(&kind, 1));
+        char kind = IS_MISSING;
+        if (snapshot->disk->stat(snapshot->disk, path, st, &ignored))
+            kind = st->is_dir ? IS_DIRECTORY : IS_FILE;
+        entry = remember(snapshot, OP_STAT, path, str_of(&kind, 1));
     }
 
-    if (!check_exists(e, path, err))
+    if (!check_exists(entry, path, err))
         return false;
-    *st = (struct fs_stat){ .is_dir = e->result.p[0] == IS_DIRECTORY };
+    *st = (struct fs_stat){ .is_dir = entry->result.p[0] == IS_DIRECTORY };
     return true;
 }
 
 static bool list_directory(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
-    struct file_snapshot *s = snapshot_of(fs);
-    const struct entry *e = find(s, OP_LIST, path);
-    if (!e) {
+    struct file_snapshot *snapshot = snapshot_of(fs);
+    const struct entry *entry = find(snapshot, OP_LIST, path);
+    if (!entry) {
         struct buf result = { 0 };
         struct err ignored;
         buf_byte(&result, IS_DIRECTORY);
-        if (!s->disk->list(s->disk, path, &result, &ignored))
+        if (!snapshot->disk->list(snapshot->disk, path, &result, &ignored))
             result.p[0] = IS_MISSING;
-        e = remember(s, OP_LIST, path, buf_view(&result));
+        entry = remember(snapshot, OP_LIST, path, buf_view(&result));
         buf_deinit(&result);
     }
 
-    if (!check_exists(e, path, err))
+    if (!check_exists(entry, path, err))
         return false;
-    buf_str(out, str_from(e->result, 1));
+    buf_str(out, str_from(entry->result, 1));
     return true;
 }
 
@@ -183,55 +192,55 @@ static bool list_directory(struct fs *fs, struct str path, struct buf *out, stru
 
 struct file_snapshot *file_snapshot_new(struct fs *disk)
 {
-    struct file_snapshot *s = MEM_NEW(struct file_snapshot);
-    s->fs = (struct fs){ .open = open_file,
-                         .close = close_file,
-                         .read = read_file,
-                         .size = file_size,
-                         .stat = stat_path,
-                         .list = list_directory };
-    s->disk = disk;
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    return s;
+    struct file_snapshot *snapshot = MEM_NEW(struct file_snapshot);
+    snapshot->fs = (struct fs){ .open = open_file,
+                                .close = close_file,
+                                .read = read_file,
+                                .size = file_size,
+                                .stat = stat_path,
+                                .list = list_directory };
+    snapshot->disk = disk;
+    arena_init(&snapshot->arena, ARENA_NO_LIMIT);
+    return snapshot;
 }
 
-void file_snapshot_free(struct file_snapshot *s)
+void file_snapshot_free(struct file_snapshot *snapshot)
 {
-    if (!s)
+    if (!snapshot)
         return;
-    map_deinit(&s->entries);
-    arena_deinit(&s->arena);
-    mem_free(s);
+    map_deinit(&snapshot->entries);
+    arena_deinit(&snapshot->arena);
+    mem_free(snapshot);
 }
 
-struct fs *file_snapshot_fs(struct file_snapshot *s)
+struct fs *file_snapshot_fs(struct file_snapshot *snapshot)
 {
-    return &s->fs;
+    return &snapshot->fs;
 }
 
-void file_snapshot_encode(const struct file_snapshot *s, struct buf *out)
+void file_snapshot_encode(const struct file_snapshot *snapshot, struct buf *out)
 {
-    const struct entry *e;
-    for (size_t cursor = 0; (e = map_next(&s->entries, &cursor)) != NULL;) {
-        size_t mark = pb_begin(out, 1);
-        pb_write_str(out, 1, e->key);
-        pb_write_str(out, 2, e->result);
+    const struct entry *entry;
+    for (size_t cursor = 0; (entry = map_next(&snapshot->entries, &cursor)) != NULL;) {
+        size_t mark = pb_begin(out, SNAPSHOT_ENTRY);
+        pb_write_str(out, ENTRY_KEY, entry->key);
+        pb_write_str(out, ENTRY_RESULT, entry->result);
         pb_end(out, mark);
     }
 }
 
-void file_snapshot_decode(struct file_snapshot *s, struct str encoded)
+void file_snapshot_decode(struct file_snapshot *snapshot, struct str encoded)
 {
-    map_deinit(&s->entries);
-    s->entries = (struct map){ 0 };
-    arena_deinit(&s->arena);
-    arena_init(&s->arena, ARENA_NO_LIMIT);
+    map_deinit(&snapshot->entries);
+    snapshot->entries = (struct map){ 0 };
+    arena_deinit(&snapshot->arena);
+    arena_init(&snapshot->arena, ARENA_NO_LIMIT);
 
     struct pb_reader reader;
-    struct pb_field fields[3];
+    struct pb_field fields[ENTRY_FIELDS];
     struct str entry;
     pb_reader_init(&reader, encoded);
-    while (pb_next_bytes(&reader, 1, &entry))
+    while (pb_next_bytes(&reader, SNAPSHOT_ENTRY, &entry))
         if (pb_last_fields(entry, fields, ARRAY_LEN(fields)))
-            add_entry(s, fields[1].bytes, fields[2].bytes);
+            add_entry(snapshot, fields[ENTRY_KEY].bytes, fields[ENTRY_RESULT].bytes);
 }

@@ -19,16 +19,16 @@ struct file_snapshot;
 struct file_snapshot *file_snapshot_new(struct fs *disk);
 
 /* Frees the snapshot, which may be NULL. */
-void file_snapshot_free(struct file_snapshot *s);
+void file_snapshot_free(struct file_snapshot *snapshot);
 
 /* Returns the file system interface, which is valid as long as the snapshot. */
-struct fs *file_snapshot_fs(struct file_snapshot *s);
+struct fs *file_snapshot_fs(struct file_snapshot *snapshot);
 
 /* Appends everything that the snapshot remembers to out. */
-void file_snapshot_encode(const struct file_snapshot *s, struct buf *out);
+void file_snapshot_encode(const struct file_snapshot *snapshot, struct buf *out);
 
 /* Replaces the contents with a copy of an encoded snapshot. Empty input clears the snapshot, and
  * malformed entries are ignored. No file may be open. */
-void file_snapshot_decode(struct file_snapshot *s, struct str encoded);
+void file_snapshot_decode(struct file_snapshot *snapshot, struct str encoded);
 
 #endif

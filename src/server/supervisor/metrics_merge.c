@@ -29,37 +29,39 @@ static bool is_from_main_process(struct str name)
     return false;
 }
 
-static bool is_cumulative(const struct family *f)
+static bool is_cumulative(const struct family *family)
 {
-    return str_ends(f->header, STR(" counter\n")) || str_ends(f->header, STR(" histogram\n"));
+    return str_ends(family->header, STR(" counter\n")) ||
+           str_ends(family->header, STR(" histogram\n"));
 }
 
 /* Removes the first family from *text. Text that does not start with one ends the exposition. */
 static struct family next_family(struct str *text)
 {
     const struct str help = STR("# HELP ");
-    struct family f = { 0 };
+    struct family family = { 0 };
     if (!str_starts(*text, help) || !str_ends(*text, STR("\n")))
-        return f;
+        return family;
 
     size_t end = str_find(*text, STR("\n# HELP "));
     struct str whole = end == STR_NPOS ? *text : str_sub(*text, 0, end + 1), line;
     *text = str_from(*text, whole.n);
 
     struct str rest = str_from(whole, help.n);
-    str_split(&rest, ' ', &f.name);
+    str_split(&rest, ' ', &family.name);
 
-    f.series = whole;
-    str_split(&f.series, '\n', &line);
-    str_split(&f.series, '\n', &line);
-    f.header = str_sub(whole, 0, whole.n - f.series.n);
-    return f;
+    /* Skip the HELP and TYPE lines. */
+    family.series = whole;
+    str_split(&family.series, '\n', &line);
+    str_split(&family.series, '\n', &line);
+    family.header = str_sub(whole, 0, whole.n - family.series.n);
+    return family;
 }
 
-static void write_family(struct buf *out, const struct family *f)
+static void write_family(struct buf *out, const struct family *family)
 {
-    buf_str(out, f->header);
-    buf_str(out, f->series);
+    buf_str(out, family->header);
+    buf_str(out, family->series);
 }
 
 struct series {
@@ -82,14 +84,17 @@ static void add_series(struct series_sum *sum, struct str lines)
             continue;
 
         const struct str key = str_sub(line, 0, space);
-        struct series *s = map_get(&sum->by_key, key);
-        if (s) {
+        struct series *series = map_get(&sum->by_key, key);
+        if (series) {
             /* A quantile is NaN in a process that has made no observation. */
-            s->value = isnan(s->value) ? value : isnan(value) ? s->value : s->value + value;
+            if (isnan(series->value))
+                series->value = value;
+            else if (!isnan(value))
+                series->value += value;
         } else {
-            s = &sum->v[sum->n++];
-            *s = (struct series){ key, value };
-            map_put(&sum->by_key, key, s);
+            series = &sum->v[sum->n++];
+            *series = (struct series){ key, value };
+            map_put(&sum->by_key, key, series);
         }
     }
 }
@@ -98,7 +103,8 @@ static size_t count_lines(struct str text)
 {
     size_t n = 1;
     for (size_t i = 0; i < text.n; i++)
-        n += text.p[i] == '\n';
+        if (text.p[i] == '\n')
+            n++;
     return n;
 }
 
@@ -120,6 +126,16 @@ static void write_sum(struct buf *out, const struct family *a, const struct fami
     mem_free(sum.v);
 }
 
+/* Orders families by name. The end of an exposition comes after every family. */
+static int compare_families(const struct family *a, const struct family *b)
+{
+    if (b->name.n == 0)
+        return -1;
+    if (a->name.n == 0)
+        return 1;
+    return str_cmp(a->name, b->name);
+}
+
 /* Appends the sum of two expositions to out. If `common` is not NULL, it receives the cumulative
  * families of b that were added to one of a. */
 static void add_expositions(struct str a_text, struct str b_text, struct buf *out,
@@ -127,7 +143,7 @@ static void add_expositions(struct str a_text, struct str b_text, struct buf *ou
 {
     struct family a = next_family(&a_text), b = next_family(&b_text);
     while (a.name.n || b.name.n) {
-        const int order = !b.name.n ? -1 : !a.name.n ? 1 : str_cmp(a.name, b.name);
+        const int order = compare_families(&a, &b);
         if (order != 0 || is_from_main_process(a.name)) {
             write_family(out, order <= 0 ? &a : &b);
         } else {
@@ -143,33 +159,34 @@ static void add_expositions(struct str a_text, struct str b_text, struct buf *ou
     }
 }
 
-void metrics_merge_write(struct metrics_merge *m, struct str own, struct str child, struct buf *out)
+void metrics_merge_write(struct metrics_merge *merge, struct str own, struct str child,
+                         struct buf *out)
 {
     struct buf base = { 0 };
-    if (m->retired.n) {
-        add_expositions(own, buf_view(&m->retired), &base, NULL);
+    if (merge->retired.n) {
+        add_expositions(own, buf_view(&merge->retired), &base, NULL);
         own = buf_view(&base);
     }
 
     if (child.n) {
-        buf_reset(&m->current);
-        add_expositions(own, child, out, &m->current);
+        buf_reset(&merge->current);
+        add_expositions(own, child, out, &merge->current);
     } else {
-        add_expositions(own, buf_view(&m->current), out, NULL);
+        add_expositions(own, buf_view(&merge->current), out, NULL);
     }
     buf_deinit(&base);
 }
 
-void metrics_merge_retire(struct metrics_merge *m)
+void metrics_merge_retire(struct metrics_merge *merge)
 {
     struct buf sum = { 0 };
-    add_expositions(buf_view(&m->retired), buf_view(&m->current), &sum, NULL);
-    metrics_merge_deinit(m);
-    m->retired = sum;
+    add_expositions(buf_view(&merge->retired), buf_view(&merge->current), &sum, NULL);
+    metrics_merge_deinit(merge);
+    merge->retired = sum;
 }
 
-void metrics_merge_deinit(struct metrics_merge *m)
+void metrics_merge_deinit(struct metrics_merge *merge)
 {
-    buf_deinit(&m->current);
-    buf_deinit(&m->retired);
+    buf_deinit(&merge->current);
+    buf_deinit(&merge->retired);
 }

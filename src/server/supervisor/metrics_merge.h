@@ -22,12 +22,12 @@ struct metrics_merge {
 
 /* Appends the combined exposition to out. Both inputs are output of expfmt_write(). `child` is
  * empty if the metrics process did not respond. */
-void metrics_merge_write(struct metrics_merge *m, struct str own, struct str child,
+void metrics_merge_write(struct metrics_merge *merge, struct str own, struct str child,
                          struct buf *out);
 
 /* Records that the metrics process has exited, so its counters will start again from zero. */
-void metrics_merge_retire(struct metrics_merge *m);
+void metrics_merge_retire(struct metrics_merge *merge);
 
-void metrics_merge_deinit(struct metrics_merge *m);
+void metrics_merge_deinit(struct metrics_merge *merge);
 
 #endif

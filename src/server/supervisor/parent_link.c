@@ -15,6 +15,7 @@
 #include "base/mem.h"
 #include "base/wire/pb.h"
 #include "io/os/clock_io.h"
+#include "io/os/cond.h"
 #include "io/os/loop_thread.h"
 #include "io/os/progress.h"
 #include "io/sandbox/fd_passing.h"
@@ -45,7 +46,7 @@ struct message_queue {
 };
 
 /* The unsent alerts of a rule group, under the key of the group. */
-struct keyed_list {
+struct held_alerts {
     uint64_t key;
     struct buf encoded;
 };
@@ -66,7 +67,7 @@ struct parent_link {
     struct timespec main_cpu_time;
 
     struct mutex lock; /* Protects the fields up to gossip_lock. Rank: leaf. */
-    pthread_cond_t received;
+    struct cond received;
     struct message_queue inbox, outbox;
     size_t channel_bytes; /* The bytes that the channel had queued when it was last used. */
     bool flush_posted, dropping;
@@ -88,69 +89,82 @@ struct parent_link {
     bool owes_result; /* The parent waits for the result of the current reload. */
 };
 
-static void queue_add(struct message_queue *q, enum message_type type, struct buf *payload)
+static void queue_add(struct message_queue *queue, enum message_type type, struct buf *payload)
 {
-    struct message *m = MEM_NEW(struct message);
-    *m = (struct message){ .type = type, .payload = *payload };
+    struct message *message = MEM_NEW(struct message);
+    *message = (struct message){ .type = type, .payload = *payload };
     *payload = (struct buf){ 0 };
-    *(q->last ? &q->last->next : &q->first) = m;
-    q->last = m;
-    q->bytes += m->payload.n;
+    if (queue->last)
+        queue->last->next = message;
+    else
+        queue->first = message;
+    queue->last = message;
+    queue->bytes += message->payload.n;
 }
 
 /* Removes the first message and moves its payload to *payload. The queue must not be empty. */
-static enum message_type queue_take(struct message_queue *q, struct buf *payload)
+static enum message_type queue_take(struct message_queue *queue, struct buf *payload)
 {
-    struct message *m = q->first;
-    const enum message_type type = m->type;
-    q->first = m->next;
-    if (!q->first)
-        q->last = NULL;
-    q->bytes -= m->payload.n;
-    *payload = m->payload;
-    mem_free(m);
+    struct message *message = queue->first;
+    const enum message_type type = message->type;
+    queue->first = message->next;
+    if (!queue->first)
+        queue->last = NULL;
+    queue->bytes -= message->payload.n;
+    *payload = message->payload;
+    mem_free(message);
     return type;
 }
 
-static struct keyed_list *list_for(struct map64 *lists, uint64_t key)
+static void queue_clear(struct message_queue *queue)
 {
-    struct keyed_list *list = map64_get(lists, key);
-    if (!list) {
-        list = MEM_NEW(struct keyed_list);
-        list->key = key;
-        map64_put(lists, key, list);
+    while (queue->first) {
+        struct buf payload;
+        queue_take(queue, &payload);
+        buf_deinit(&payload);
     }
-    return list;
 }
 
-static void lists_free(struct map64 *lists)
+/* Returns the held alerts of a rule group, and creates the entry if necessary. */
+static struct held_alerts *held_alerts_of(struct map64 *evaluations, uint64_t key)
 {
-    struct keyed_list *list;
-    for (size_t cursor = 0; (list = map64_next(lists, &cursor)) != NULL;) {
-        buf_deinit(&list->encoded);
-        mem_free(list);
+    struct held_alerts *alerts_of_group = map64_get(evaluations, key);
+    if (!alerts_of_group) {
+        alerts_of_group = MEM_NEW(struct held_alerts);
+        alerts_of_group->key = key;
+        map64_put(evaluations, key, alerts_of_group);
     }
-    map64_deinit(lists);
+    return alerts_of_group;
+}
+
+static void held_alerts_free(struct map64 *evaluations)
+{
+    struct held_alerts *alerts_of_group;
+    for (size_t cursor = 0; (alerts_of_group = map64_next(evaluations, &cursor)) != NULL;) {
+        buf_deinit(&alerts_of_group->encoded);
+        mem_free(alerts_of_group);
+    }
+    map64_deinit(evaluations);
 }
 
 /* ---- sending ---- */
 
 /* The caller holds the lock. */
-static void request_flush(struct parent_link *l)
+static void request_flush(struct parent_link *link)
 {
-    if (!l->flush_posted)
-        loop_post(l->loop, &l->flush_call);
-    l->flush_posted = true;
+    if (!link->flush_posted)
+        loop_post(link->loop, &link->flush_call);
+    link->flush_posted = true;
 }
 
 /* Queues a message and takes over its payload. The caller holds the lock. */
-static void send_locked(struct parent_link *l, enum message_type type, struct buf *payload)
+static void send_locked(struct parent_link *link, enum message_type type, struct buf *payload)
 {
     if (type == MESSAGE_ALERTS || type == MESSAGE_GOSSIP) {
-        const bool full = l->outbox.bytes + l->channel_bytes > QUEUED_BYTES_MAX;
-        if (full && !l->dropping)
+        const bool full = link->outbox.bytes + link->channel_bytes > QUEUED_BYTES_MAX;
+        if (full && !link->dropping)
             log_warn("The queue to the main process is full, dropping alerts and gossip messages");
-        l->dropping = full;
+        link->dropping = full;
         if (full) {
             buf_deinit(payload);
             return;
@@ -163,118 +177,123 @@ static void send_locked(struct parent_link *l, enum message_type type, struct bu
         buf_deinit(payload);
         return;
     }
-    queue_add(&l->outbox, type, payload);
-    request_flush(l);
+    queue_add(&link->outbox, type, payload);
+    request_flush(link);
 }
 
-static void send_message(struct parent_link *l, enum message_type type, struct buf *payload)
+static void send_message(struct parent_link *link, enum message_type type, struct buf *payload)
 {
-    mutex_lock(&l->lock);
-    send_locked(l, type, payload);
-    mutex_unlock(&l->lock);
+    mutex_lock(&link->lock);
+    send_locked(link, type, payload);
+    mutex_unlock(&link->lock);
 }
 
+/* Moves the queued messages to the channel, on the link's thread. */
 static void flush_outbox(void *arg)
 {
-    struct parent_link *l = arg;
-    mutex_lock(&l->lock);
-    struct message_queue messages = l->outbox;
-    const bool holds_alerts = l->evaluations.count > 0;
-    l->outbox = (struct message_queue){ 0 };
-    l->channel_bytes = channel_queued_bytes(l->channel) + messages.bytes;
-    l->flush_posted = false;
-    mutex_unlock(&l->lock);
+    struct parent_link *link = arg;
+    mutex_lock(&link->lock);
+    struct message_queue messages = link->outbox;
+    const bool holds_alerts = link->evaluations.count > 0;
+    link->outbox = (struct message_queue){ 0 };
+    link->channel_bytes = channel_queued_bytes(link->channel) + messages.bytes;
+    link->flush_posted = false;
+    mutex_unlock(&link->lock);
 
-    for (struct buf payload; messages.first; buf_deinit(&payload)) {
+    while (messages.first) {
+        struct buf payload;
         const enum message_type type = queue_take(&messages, &payload);
-        channel_send(l->channel, type, buf_view(&payload));
+        channel_send(link->channel, type, buf_view(&payload));
+        buf_deinit(&payload);
     }
 
-    if (holds_alerts && !timer_is_armed(&l->hold_timer.entry))
-        loop_timer_in(l->loop, &l->hold_timer, ALERTS_HOLD_MS);
+    if (holds_alerts && !timer_is_armed(&link->hold_timer.entry))
+        loop_timer_in(link->loop, &link->hold_timer, ALERTS_HOLD_MS);
 }
 
 /* The main thread makes progress if it has run at all. That covers every step of the startup, however
  * slow the disk or the CPU is. */
-static void observe_startup(struct parent_link *l)
+static void observe_startup(struct parent_link *link)
 {
     struct timespec now = { 0 };
-    if (clock_gettime(l->main_clock, &now) != 0 || now.tv_sec != l->main_cpu_time.tv_sec ||
-        now.tv_nsec != l->main_cpu_time.tv_nsec)
-        progress_record(&l->startup);
-    l->main_cpu_time = now;
+    if (clock_gettime(link->main_clock, &now) != 0 || now.tv_sec != link->main_cpu_time.tv_sec ||
+        now.tv_nsec != link->main_cpu_time.tv_nsec)
+        progress_record(&link->startup);
+    link->main_cpu_time = now;
 }
 
-static void end_startup(struct parent_link *l)
+static void end_startup(struct parent_link *link)
 {
-    if (l->is_starting)
-        progress_stop(&l->startup);
-    l->is_starting = false;
-    buf_deinit(&l->start);
+    if (link->is_starting)
+        progress_stop(&link->startup);
+    link->is_starting = false;
+    buf_deinit(&link->start);
 }
 
 static void send_heartbeat(void *arg)
 {
-    struct parent_link *l = arg;
-    mutex_lock(&l->lock);
-    l->channel_bytes = channel_queued_bytes(l->channel);
-    mutex_unlock(&l->lock);
+    struct parent_link *link = arg;
+    mutex_lock(&link->lock);
+    link->channel_bytes = channel_queued_bytes(link->channel);
+    mutex_unlock(&link->lock);
 
-    observe_startup(l);
-    progress_check(loop_now(l->loop));
-    channel_send(l->channel, MESSAGE_HEARTBEAT, str_c(progress_stalled()));
+    observe_startup(link);
+    progress_check(loop_now(link->loop));
+    channel_send(link->channel, MESSAGE_HEARTBEAT, str_c(progress_stalled()));
 }
 
 /* ---- the interface for the Prometheus component ---- */
 
 static void send_held_alerts(void *arg)
 {
-    struct parent_link *l = arg;
-    struct keyed_list *held;
-    mutex_lock(&l->lock);
-    for (size_t cursor = 0; (held = map64_next(&l->evaluations, &cursor)) != NULL;)
+    struct parent_link *link = arg;
+    struct held_alerts *held;
+    mutex_lock(&link->lock);
+    for (size_t cursor = 0; (held = map64_next(&link->evaluations, &cursor)) != NULL;)
         if (held->encoded.n)
-            send_locked(l, MESSAGE_ALERTS, &held->encoded);
-    mutex_unlock(&l->lock);
+            send_locked(link, MESSAGE_ALERTS, &held->encoded);
+    mutex_unlock(&link->lock);
 }
 
 static void end_evaluation(void *arg, uint64_t group, bool complete)
 {
-    struct parent_link *l = arg;
+    struct parent_link *link = arg;
     struct buf message = { 0 };
-    mutex_lock(&l->lock);
-    struct keyed_list *held = map64_remove(&l->evaluations, group);
+    mutex_lock(&link->lock);
+    struct held_alerts *held = map64_remove(&link->evaluations, group);
     if (held)
         message = held->encoded;
     if (message.n == 0)
         protocol_alerts_begin(&message, group);
     if (complete)
         protocol_alerts_end(&message);
-    send_locked(l, MESSAGE_ALERTS, &message);
-    mutex_unlock(&l->lock);
+    send_locked(link, MESSAGE_ALERTS, &message);
+    mutex_unlock(&link->lock);
     mem_free(held);
 }
 
+/* Adds alerts to those held for a rule group, and sends them early if they fill a part. */
 static void publish(void *arg, uint64_t group, const struct alert_spec *alerts, size_t n)
 {
-    struct parent_link *l = arg;
+    struct parent_link *link = arg;
     struct buf part = { 0 };
 
     /* The lock is released between parts, so that very many alerts do not delay the heartbeat. */
-    for (size_t i = 0; i < n; buf_reset(&part)) {
+    for (size_t i = 0; i < n;) {
+        buf_reset(&part);
         while (i < n && part.n < ALERTS_PART_BYTES)
             protocol_alerts_write(&part, &alerts[i++]);
 
-        mutex_lock(&l->lock);
-        struct keyed_list *list = list_for(&l->evaluations, group);
-        struct buf *held = &list->encoded;
+        mutex_lock(&link->lock);
+        struct held_alerts *alerts_of_group = held_alerts_of(&link->evaluations, group);
+        struct buf *held = &alerts_of_group->encoded;
         if (held->n == 0)
             protocol_alerts_begin(held, group);
         buf_str(held, buf_view(&part));
         if (held->n >= ALERTS_PART_BYTES)
-            send_locked(l, MESSAGE_ALERTS, held);
-        request_flush(l);
-        mutex_unlock(&l->lock);
+            send_locked(link, MESSAGE_ALERTS, held);
+        request_flush(link);
+        mutex_unlock(&link->lock);
     }
 
     buf_deinit(&part);
@@ -291,25 +310,26 @@ static void set_groups(void *arg, const uint64_t *groups, size_t n)
 static void set_rules(void *arg, uint64_t hash, uint64_t count)
 {
     struct buf message = { 0 };
-    pb_write_u64(&message, 1, hash);
-    pb_write_u64(&message, 2, count);
+    pb_write_u64(&message, RULES_FIELD_HASH, hash);
+    pb_write_u64(&message, RULES_FIELD_COUNT, count);
     send_message(arg, MESSAGE_RULES, &message);
 }
 
 static void broadcast(void *arg, struct str key, struct str bytes)
 {
     struct buf message = { 0 };
-    pb_write_str(&message, 1, key);
-    pb_write_str(&message, 2, bytes);
+    pb_write_str(&message, GOSSIP_FIELD_KEY, key);
+    pb_write_str(&message, GOSSIP_FIELD_BYTES, bytes);
     send_message(arg, MESSAGE_GOSSIP, &message);
 }
 
 static struct str_list list_replicas(void *arg, struct arena *a)
 {
-    struct parent_link *l = arg;
-    mutex_lock(&l->lock);
-    struct str_list hosts = protocol_strings_read(a, buf_view(&l->replicas), 1);
-    mutex_unlock(&l->lock);
+    struct parent_link *link = arg;
+    mutex_lock(&link->lock);
+    struct str_list hosts =
+        protocol_strings_read(a, buf_view(&link->replicas), REPLICAS_FIELD_HOST);
+    mutex_unlock(&link->lock);
     return hosts;
 }
 
@@ -327,42 +347,46 @@ static void report_failed_reload(void *arg)
     reload_report_failure(runtime_reload(((struct parent_link *)arg)->runtime));
 }
 
-static void pass_to_main_thread(struct parent_link *l, enum message_type type, struct str payload)
+static void pass_to_main_thread(struct parent_link *link, enum message_type type,
+                                struct str payload)
 {
     struct buf copy = { 0 };
     buf_str(&copy, payload);
-    mutex_lock(&l->lock);
-    queue_add(&l->inbox, type, &copy);
-    pthread_cond_signal(&l->received);
-    mutex_unlock(&l->lock);
+    mutex_lock(&link->lock);
+    queue_add(&link->inbox, type, &copy);
+    cond_signal(&link->received);
+    mutex_unlock(&link->lock);
 }
 
+/* Handles a message from the parent, on the link's thread. */
 static void receive(void *arg, enum message_type type, struct str payload)
 {
-    struct parent_link *l = arg;
-    struct pb_field f[3];
+    struct parent_link *link = arg;
     if (type == MESSAGE_STOP) {
-        runtime_quit(l->runtime);
+        runtime_quit(link->runtime);
     } else if (type == MESSAGE_MEMORY) {
-        (void)pb_last_fields(payload, f, ARRAY_LEN(f));
-        memory_set_other_process(l->memory, pb_u64(&f[1]));
+        struct pb_field fields[MEMORY_FIELDS];
+        (void)pb_last_fields(payload, fields, ARRAY_LEN(fields));
+        memory_set_other_process(link->memory, pb_u64(&fields[MEMORY_FIELD_BYTES]));
     } else if (type == MESSAGE_GOSSIP) {
-        mutex_lock(&l->gossip_lock);
-        if (l->receive_gossip && pb_last_fields(payload, f, ARRAY_LEN(f)))
-            l->receive_gossip(l->gossip_arg, f[1].bytes, f[2].bytes);
-        mutex_unlock(&l->gossip_lock);
+        struct pb_field fields[GOSSIP_FIELDS];
+        mutex_lock(&link->gossip_lock);
+        if (link->receive_gossip && pb_last_fields(payload, fields, ARRAY_LEN(fields)))
+            link->receive_gossip(link->gossip_arg, fields[GOSSIP_FIELD_KEY].bytes,
+                                 fields[GOSSIP_FIELD_BYTES].bytes);
+        mutex_unlock(&link->gossip_lock);
     } else if (type == MESSAGE_REPLICAS || type == MESSAGE_ALERTING_FILES) {
-        struct buf *latest = type == MESSAGE_REPLICAS ? &l->replicas : &l->alerting_files;
-        mutex_lock(&l->lock);
+        struct buf *latest = type == MESSAGE_REPLICAS ? &link->replicas : &link->alerting_files;
+        mutex_lock(&link->lock);
         buf_reset(latest);
         buf_str(latest, payload);
-        mutex_unlock(&l->lock);
+        mutex_unlock(&link->lock);
     } else if (type == MESSAGE_RELOAD_FAILED) { /* It arrives at most once. */
-        loop_post(runtime_loop(l->runtime), &l->failure_call);
+        loop_post(runtime_loop(link->runtime), &link->failure_call);
     } else {
-        pass_to_main_thread(l, type, payload);
+        pass_to_main_thread(link, type, payload);
         if (type == MESSAGE_RELOAD)
-            reload_request(runtime_reload(l->runtime), NULL);
+            reload_request(runtime_reload(link->runtime), NULL);
     }
 }
 
@@ -376,22 +400,22 @@ static void parent_closed(void *arg)
 
 /* Blocks the main thread until the parent's next message for it arrives. The caller frees *payload.
  */
-static enum message_type wait_for_message(struct parent_link *l, struct buf *payload)
+static enum message_type wait_for_message(struct parent_link *link, struct buf *payload)
 {
-    mutex_lock(&l->lock);
-    while (!l->inbox.first)
-        pthread_cond_wait(&l->received, &l->lock.m);
-    const enum message_type type = queue_take(&l->inbox, payload);
-    mutex_unlock(&l->lock);
+    mutex_lock(&link->lock);
+    while (!link->inbox.first)
+        cond_wait(&link->received, &link->lock);
+    const enum message_type type = queue_take(&link->inbox, payload);
+    mutex_unlock(&link->lock);
     return type;
 }
 
 /* ---- configuration ---- */
 
 /* Encodes the files that have been read in out, which is left empty if they are too large. */
-static void encode_files(struct parent_link *l, struct buf *out)
+static void encode_files(struct parent_link *link, struct buf *out)
 {
-    file_snapshot_encode(l->files, out);
+    file_snapshot_encode(link->files, out);
     if (out->n < MESSAGE_BYTES_MAX - ALERTS_PART_BYTES)
         return;
 
@@ -401,62 +425,62 @@ static void encode_files(struct parent_link *l, struct buf *out)
     buf_deinit(out);
 }
 
-bool parent_link_use_proposed(struct parent_link *l)
+bool parent_link_use_proposed(struct parent_link *link)
 {
-    file_snapshot_decode(l->files, l->start_fields[START_PROPOSED].bytes);
-    return pb_bool(&l->start_fields[START_HAS_PROPOSED]);
+    file_snapshot_decode(link->files, link->start_fields[START_PROPOSED].bytes);
+    return pb_bool(&link->start_fields[START_HAS_PROPOSED]);
 }
 
-bool parent_link_has_accepted(const struct parent_link *l)
+bool parent_link_has_accepted(const struct parent_link *link)
 {
-    return l->start_fields[START_ACCEPTED].bytes.n > 0;
+    return link->start_fields[START_ACCEPTED].bytes.n > 0;
 }
 
-void parent_link_use_accepted(struct parent_link *l)
+void parent_link_use_accepted(struct parent_link *link)
 {
-    file_snapshot_decode(l->files, l->start_fields[START_ACCEPTED].bytes);
+    file_snapshot_decode(link->files, link->start_fields[START_ACCEPTED].bytes);
 }
 
-void parent_link_report_load(struct parent_link *l, const struct err *error)
+void parent_link_report_load(struct parent_link *link, const struct err *error)
 {
     struct buf files = { 0 }, message = { 0 };
     if (error) {
-        pb_write_str(&message, 1, err_text(error));
+        pb_write_str(&message, LOADED_FIELD_ERROR, err_text(error));
     } else {
-        encode_files(l, &files);
-        pb_write_str(&message, 2, buf_view(&files));
+        encode_files(link, &files);
+        pb_write_str(&message, LOADED_FIELD_FILES, buf_view(&files));
     }
-    send_message(l, MESSAGE_LOADED, &message);
+    send_message(link, MESSAGE_LOADED, &message);
     buf_deinit(&files);
 }
 
-void parent_link_begin_reload(struct parent_link *l)
+void parent_link_begin_reload(struct parent_link *link)
 {
     struct buf files;
-    const enum message_type type = wait_for_message(l, &files);
+    const enum message_type type = wait_for_message(link, &files);
     ASSERT(type == MESSAGE_RELOAD);
-    file_snapshot_decode(l->files, buf_view(&files));
+    file_snapshot_decode(link->files, buf_view(&files));
     buf_deinit(&files);
-    l->owes_result = true;
+    link->owes_result = true;
 }
 
 static void reload_ended(void *arg, bool ok, wall_ms at)
 {
-    struct parent_link *l = arg;
+    struct parent_link *link = arg;
     (void)at;
-    if (!l->owes_result)
+    if (!link->owes_result)
         return;
 
-    l->owes_result = false;
-    parent_link_report_load(l, ok ? NULL : reload_error(runtime_reload(l->runtime)));
-    file_snapshot_decode(l->files, STR_EMPTY);
+    link->owes_result = false;
+    parent_link_report_load(link, ok ? NULL : reload_error(runtime_reload(link->runtime)));
+    file_snapshot_decode(link->files, STR_EMPTY);
 }
 
-void parent_link_get_alerting_files(struct parent_link *l, struct file_snapshot *out)
+void parent_link_get_alerting_files(struct parent_link *link, struct file_snapshot *out)
 {
-    mutex_lock(&l->lock);
-    file_snapshot_decode(out, buf_view(&l->alerting_files));
-    mutex_unlock(&l->lock);
+    mutex_lock(&link->lock);
+    file_snapshot_decode(out, buf_view(&link->alerting_files));
+    mutex_unlock(&link->lock);
 }
 
 /* ---- life cycle ---- */
@@ -480,7 +504,7 @@ bool parent_link_announce(const int *fds)
     /* A sandboxed parent may be unable to open this file itself. */
     const pid_t pid = getpid();
     int statm = open("/proc/self/statm", O_RDONLY | O_CLOEXEC);
-    bool ok = fd_passing_send(fds[CHILD_CONNECTIONS], &pid, sizeof pid, &statm, statm >= 0);
+    bool ok = fd_passing_send(fds[CHILD_CONNECTIONS], &pid, sizeof pid, &statm, statm >= 0 ? 1 : 0);
     if (statm >= 0)
         close(statm);
     return ok;
@@ -489,84 +513,84 @@ bool parent_link_announce(const int *fds)
 bool parent_link_start(struct runtime *runtime, struct process *process, int channel_fd,
                        struct parent_link **out, struct err *err)
 {
-    struct parent_link *l = *out = MEM_NEW(struct parent_link);
-    l->interface = (struct alerting_link){ .arg = l,
-                                           .publish = publish,
-                                           .evaluated = end_evaluation,
-                                           .set_groups = set_groups,
-                                           .set_rules = set_rules,
-                                           .broadcast = broadcast,
-                                           .replicas = list_replicas,
-                                           .set_conditions = set_conditions };
-    l->runtime = runtime;
-    l->memory = process->memory;
-    l->files = file_snapshot_new(process->fs);
-    arena_init(&l->arena, ARENA_NO_LIMIT);
-    mutex_init(&l->lock);
-    mutex_init(&l->gossip_lock);
-    pthread_cond_init(&l->received, NULL);
+    struct parent_link *link = *out = MEM_NEW(struct parent_link);
+    link->interface = (struct alerting_link){ .arg = link,
+                                              .publish = publish,
+                                              .evaluated = end_evaluation,
+                                              .set_groups = set_groups,
+                                              .set_rules = set_rules,
+                                              .broadcast = broadcast,
+                                              .replicas = list_replicas,
+                                              .set_conditions = set_conditions };
+    link->runtime = runtime;
+    link->memory = process->memory;
+    link->files = file_snapshot_new(process->fs);
+    arena_init(&link->arena, ARENA_NO_LIMIT);
+    mutex_init(&link->lock);
+    mutex_init(&link->gossip_lock);
+    cond_init(&link->received);
 
-    l->flush_call = (struct loop_call){ .run = flush_outbox, .arg = l };
-    l->failure_call = (struct loop_call){ .run = report_failed_reload, .arg = l };
-    l->heartbeat_timer = (struct loop_timer){ .fire = send_heartbeat, .arg = l };
-    l->hold_timer = (struct loop_timer){ .fire = send_held_alerts, .arg = l };
-    l->loop = loop_new_timed("parent-link");
-    l->channel = channel_new(&(struct channel_options){ .loop = l->loop,
-                                                        .fd = channel_fd,
-                                                        .message_bytes_max = UINT32_MAX,
-                                                        .receive = receive,
-                                                        .closed = parent_closed,
-                                                        .arg = l });
-    l->is_starting = true;
-    pthread_getcpuclockid(pthread_self(), &l->main_clock);
-    progress_start(&l->startup, "main");
-    send_heartbeat(l);
-    loop_timer_every(l->loop, &l->heartbeat_timer, HEARTBEAT_INTERVAL_MS);
-    if (!loop_thread_start(&l->thread, "parent-link", l->loop, err))
+    link->flush_call = (struct loop_call){ .run = flush_outbox, .arg = link };
+    link->failure_call = (struct loop_call){ .run = report_failed_reload, .arg = link };
+    link->heartbeat_timer = (struct loop_timer){ .fire = send_heartbeat, .arg = link };
+    link->hold_timer = (struct loop_timer){ .fire = send_held_alerts, .arg = link };
+    link->loop = loop_new_timed("parent-link");
+    link->channel = channel_new(&(struct channel_options){ .loop = link->loop,
+                                                           .fd = channel_fd,
+                                                           .message_bytes_max = UINT32_MAX,
+                                                           .receive = receive,
+                                                           .closed = parent_closed,
+                                                           .arg = link });
+    link->is_starting = true;
+    pthread_getcpuclockid(pthread_self(), &link->main_clock);
+    progress_start(&link->startup, "main");
+    send_heartbeat(link);
+    loop_timer_every(link->loop, &link->heartbeat_timer, HEARTBEAT_INTERVAL_MS);
+    if (!loop_thread_start(&link->thread, "parent-link", link->loop, err))
         return false;
 
-    const enum message_type type = wait_for_message(l, &l->start);
-    const struct str start = buf_view(&l->start);
+    const enum message_type type = wait_for_message(link, &link->start);
+    const struct str start = buf_view(&link->start);
     ASSERT(type == MESSAGE_START);
-    (void)pb_last_fields(start, l->start_fields, START_FIELDS);
-    process->external_url = arena_str(&l->arena, l->start_fields[START_EXTERNAL_URL].bytes);
-    process->listen_addresses = protocol_strings_read(&l->arena, start, START_LISTEN_ADDRESS);
-    process->config_fs = file_snapshot_fs(l->files);
-    process->alerting = &l->interface;
+    (void)pb_last_fields(start, link->start_fields, START_FIELDS);
+    process->external_url = arena_str(&link->arena, link->start_fields[START_EXTERNAL_URL].bytes);
+    process->listen_addresses = protocol_strings_read(&link->arena, start, START_LISTEN_ADDRESS);
+    process->config_fs = file_snapshot_fs(link->files);
+    process->alerting = &link->interface;
     return true;
 }
 
-void parent_link_set_gossip_receiver(struct parent_link *l,
+void parent_link_set_gossip_receiver(struct parent_link *link,
                                      void (*receiver)(void *arg, struct str key, struct str bytes),
                                      void *arg)
 {
-    mutex_lock(&l->gossip_lock);
-    l->receive_gossip = receiver;
-    l->gossip_arg = arg;
-    mutex_unlock(&l->gossip_lock);
+    mutex_lock(&link->gossip_lock);
+    link->receive_gossip = receiver;
+    link->gossip_arg = arg;
+    mutex_unlock(&link->gossip_lock);
 }
 
-void parent_link_join_reloads(struct parent_link *l)
+void parent_link_join_reloads(struct parent_link *link)
 {
-    reload_add(runtime_reload(l->runtime),
-               &(struct reload_participant){ .arg = l, .ended = reload_ended });
+    reload_add(runtime_reload(link->runtime),
+               &(struct reload_participant){ .arg = link, .ended = reload_ended });
 }
 
-void parent_link_ready(struct parent_link *l, int64_t settle_ms)
+void parent_link_ready(struct parent_link *link, int64_t settle_ms)
 {
     struct buf files = { 0 }, message = { 0 };
-    end_startup(l);
-    encode_files(l, &files);
-    file_snapshot_decode(l->files, STR_EMPTY);
-    pb_write_str(&message, 1, buf_view(&files));
-    pb_write_i64(&message, 2, settle_ms);
-    send_message(l, MESSAGE_READY, &message);
+    end_startup(link);
+    encode_files(link, &files);
+    file_snapshot_decode(link->files, STR_EMPTY);
+    pb_write_str(&message, READY_FIELD_FILES, buf_view(&files));
+    pb_write_i64(&message, READY_FIELD_SETTLE_MS, settle_ms);
+    send_message(link, MESSAGE_READY, &message);
     buf_deinit(&files);
 }
 
-void parent_link_drained(struct parent_link *l)
+void parent_link_drained(struct parent_link *link)
 {
-    send_message(l, MESSAGE_DRAINED, &(struct buf){ 0 });
+    send_message(link, MESSAGE_DRAINED, &(struct buf){ 0 });
 }
 
 static bool is_flushed(void *arg)
@@ -574,27 +598,24 @@ static bool is_flushed(void *arg)
     return channel_queued_bytes(((struct parent_link *)arg)->channel) == 0;
 }
 
-void parent_link_free(struct parent_link *l)
+void parent_link_free(struct parent_link *link)
 {
-    if (!l)
+    if (!link)
         return;
-    loop_thread_drain(&l->thread, FLUSH_MS, is_flushed, l);
-    channel_free(l->channel);
-    loop_free(l->loop);
+    loop_thread_drain(&link->thread, FLUSH_MS, is_flushed, link);
+    channel_free(link->channel);
+    loop_free(link->loop);
 
-    struct message_queue *queues[] = { &l->inbox, &l->outbox };
-    for (size_t i = 0; i < ARRAY_LEN(queues); i++)
-        for (struct buf payload; queues[i]->first; buf_deinit(&payload))
-            queue_take(queues[i], &payload);
-
-    lists_free(&l->evaluations);
-    buf_deinit(&l->replicas);
-    buf_deinit(&l->alerting_files);
-    end_startup(l);
-    file_snapshot_free(l->files);
-    arena_deinit(&l->arena);
-    pthread_cond_destroy(&l->received);
-    mutex_deinit(&l->gossip_lock);
-    mutex_deinit(&l->lock);
-    mem_free(l);
+    queue_clear(&link->inbox);
+    queue_clear(&link->outbox);
+    held_alerts_free(&link->evaluations);
+    buf_deinit(&link->replicas);
+    buf_deinit(&link->alerting_files);
+    end_startup(link);
+    file_snapshot_free(link->files);
+    arena_deinit(&link->arena);
+    cond_deinit(&link->received);
+    mutex_deinit(&link->gossip_lock);
+    mutex_deinit(&link->lock);
+    mem_free(link);
 }

@@ -26,38 +26,38 @@ MUST_CHECK bool parent_link_start(struct runtime *runtime, struct process *proce
 
 /* Puts the files of a configuration that no process has loaded yet behind config_fs. Returns false if
  * there is none. Otherwise parent_link_report_load() must follow, with NULL if they are valid. */
-bool parent_link_use_proposed(struct parent_link *l);
-void parent_link_report_load(struct parent_link *l, const struct err *error);
+bool parent_link_use_proposed(struct parent_link *link);
+void parent_link_report_load(struct parent_link *link, const struct err *error);
 
 /* Test for the last configuration that an earlier process accepted, and put it behind config_fs. */
-bool parent_link_has_accepted(const struct parent_link *l);
-void parent_link_use_accepted(struct parent_link *l);
+bool parent_link_has_accepted(const struct parent_link *link);
+void parent_link_use_accepted(struct parent_link *link);
 
 /* Sets the function that receives gossip messages on the link's thread. Messages are dropped while
  * it is NULL. When this function returns, the previous receiver is no longer running. */
-void parent_link_set_gossip_receiver(struct parent_link *l,
+void parent_link_set_gossip_receiver(struct parent_link *link,
                                      void (*receive)(void *arg, struct str key, struct str bytes),
                                      void *arg);
 
 /* Registers for the results of reloads. All other participants must have been added. */
-void parent_link_join_reloads(struct parent_link *l);
+void parent_link_join_reloads(struct parent_link *link);
 
 /* Reports that the first configuration is applied. The rules will have fresh samples after
  * settle_ms. */
-void parent_link_ready(struct parent_link *l, int64_t settle_ms);
+void parent_link_ready(struct parent_link *link, int64_t settle_ms);
 
 /* Puts the files of the reload that the parent has requested behind config_fs. The reload's load
  * callback calls this first. */
-void parent_link_begin_reload(struct parent_link *l);
+void parent_link_begin_reload(struct parent_link *link);
 
 /* Fills `out` with the files of the Alertmanager component's active configuration. May be called on
  * any thread. */
-void parent_link_get_alerting_files(struct parent_link *l, struct file_snapshot *out);
+void parent_link_get_alerting_files(struct parent_link *link, struct file_snapshot *out);
 
 /* Reports that no more alerts will be published. */
-void parent_link_drained(struct parent_link *l);
+void parent_link_drained(struct parent_link *link);
 
-/* Sends the queued messages, stops the thread and frees l, which may be NULL. */
-void parent_link_free(struct parent_link *l);
+/* Sends the queued messages, stops the thread and frees link, which may be NULL. */
+void parent_link_free(struct parent_link *link);
 
 #endif

@@ -2,6 +2,9 @@
  * for it. */
 #include "server/supervisor/policy.h"
 
+#include "base/backoff.h"
+#include "base/minmax.h"
+
 enum {
     STABLE_MS = 5 * 60 * 1000,
     RESTART_MS_MIN = 250,
@@ -25,29 +28,27 @@ uint32_t policy_count_failure(uint32_t failures, int64_t ready_ms)
 
 int64_t policy_restart_delay_ms(uint32_t failures)
 {
-    int64_t delay_ms = RESTART_MS_MIN;
-    for (uint32_t i = 1; i < failures && delay_ms < RESTART_MS_MAX; i++)
-        delay_ms *= 2;
-    return delay_ms < RESTART_MS_MAX ? delay_ms : RESTART_MS_MAX;
+    static const struct backoff backoff = { .first_ms = RESTART_MS_MIN,
+                                            .max_ms = RESTART_MS_MAX,
+                                            .factor = 2 };
+    return backoff_delay_ms(&backoff, failures > 0 ? failures - 1 : 0, NULL);
 }
 
-bool policy_is_hung(const struct liveness *l)
+bool policy_is_hung(const struct liveness *liveness)
 {
-    return l->silent >= SILENT_INTERVALS_MAX || l->stalled >= STALLED_INTERVALS_MAX;
+    return liveness->silent >= SILENT_INTERVALS_MAX || liveness->stalled >= STALLED_INTERVALS_MAX;
 }
 
 int64_t policy_memory_check_ms(uint64_t used_bytes, uint64_t stop_bytes)
 {
     const uint64_t ms =
         used_bytes < stop_bytes ? (stop_bytes - used_bytes) / GROWTH_BYTES_PER_MS : 0;
-    return ms < MEMORY_CHECK_MS_MIN   ? MEMORY_CHECK_MS_MIN
-           : ms > MEMORY_CHECK_MS_MAX ? MEMORY_CHECK_MS_MAX
-                                      : (int64_t)ms;
+    return (int64_t)min_u64(max_u64(ms, MEMORY_CHECK_MS_MIN), MEMORY_CHECK_MS_MAX);
 }
 
-bool policy_startup_waits(const struct startup_state *s)
+bool policy_startup_waits(const struct startup_state *state)
 {
-    const bool is_covered = s->peer_ready && !s->child_failed;
-    return !s->child_ready &&
-           s->waited_ms < (is_covered ? STARTUP_WAIT_WITH_PEER_MS : STARTUP_WAIT_MS);
+    const bool is_covered = state->peer_ready && !state->child_failed;
+    return !state->child_ready &&
+           state->waited_ms < (is_covered ? STARTUP_WAIT_WITH_PEER_MS : STARTUP_WAIT_MS);
 }

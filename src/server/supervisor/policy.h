@@ -26,7 +26,7 @@ struct liveness {
 
 /* Returns true after 10 silent intervals or 40 stalled ones. A stalled thread gets longer because
  * it may only be waiting for a slow disk, and a restart would add a WAL replay. */
-bool policy_is_hung(const struct liveness *l);
+bool policy_is_hung(const struct liveness *liveness);
 
 /* Returns the time until memory must be measured again, between 10 ms and 1 s, so that usage which
  * grows by 1 GiB/s is noticed before it passes stop_bytes. */
@@ -41,6 +41,6 @@ struct startup_state {
 /* Returns true while the server must not yet report that it is ready. It waits up to 5 s for the
  * metrics process. While another replica is ready and the process has not failed, it waits up to 10
  * minutes, so that a rolling update does not put all replicas into WAL replay at once. */
-bool policy_startup_waits(const struct startup_state *s);
+bool policy_startup_waits(const struct startup_state *state);
 
 #endif

@@ -29,39 +29,40 @@ static struct str valid_text(struct arena *a, struct str text)
     return arena_str_take(a, &replaced);
 }
 
-/* Reads a repeated field of { 1 name, 2 value } into v and returns the number of pairs. Pairs
+/* Reads a repeated field of { 1 name, 2 value } into pairs and returns the number of pairs. Pairs
  * without a name are left out. */
-static size_t read_pairs(struct arena *a, struct str message, uint32_t field, struct label **v)
+static size_t read_pairs(struct arena *a, struct str message, uint32_t field, struct label **pairs)
 {
     struct pb_reader reader;
-    struct pb_field f[3];
+    struct pb_field fields[3];
     struct str pair;
     size_t n = 0;
 
-    *v = arena_alloc_array(a, pb_count(message, field), sizeof **v);
+    *pairs = arena_alloc_array(a, pb_count(message, field), sizeof **pairs);
     pb_reader_init(&reader, message);
     while (pb_next_bytes(&reader, field, &pair))
-        if (pb_last_fields(pair, f, ARRAY_LEN(f)) && f[1].bytes.n)
-            (*v)[n++] = (struct label){ valid_text(a, f[1].bytes), valid_text(a, f[2].bytes) };
+        if (pb_last_fields(pair, fields, ARRAY_LEN(fields)) && fields[1].bytes.n)
+            (*pairs)[n++] =
+                (struct label){ valid_text(a, fields[1].bytes), valid_text(a, fields[2].bytes) };
     return n;
 }
 
 static struct labels read_labels(struct arena *a, struct str message, uint32_t field)
 {
-    struct label *v;
-    size_t n = read_pairs(a, message, field, &v);
-    return labels_normalize(v, n);
+    struct label *pairs;
+    size_t n = read_pairs(a, message, field, &pairs);
+    return labels_normalize(pairs, n);
 }
 
 /* Unlike a label, an annotation may have an empty value, so a sorted set is kept as it is. */
 static struct labels read_annotations(struct arena *a, struct str message)
 {
-    struct label *v;
-    size_t n = read_pairs(a, message, ALERT_ANNOTATION, &v);
+    struct label *pairs;
+    size_t n = read_pairs(a, message, ALERT_ANNOTATION, &pairs);
     for (size_t i = 1; i < n; i++)
-        if (str_cmp(v[i - 1].name, v[i].name) >= 0)
-            return labels_normalize(v, n);
-    return (struct labels){ v, n };
+        if (str_cmp(pairs[i - 1].name, pairs[i].name) >= 0)
+            return labels_normalize(pairs, n);
+    return (struct labels){ pairs, n };
 }
 
 /* ---- alerts ---- */
@@ -90,53 +91,55 @@ void protocol_alerts_end(struct buf *out)
     pb_write_bool(out, ALERTS_COMPLETE, true);
 }
 
-static bool read_time(const struct pb_field *f, struct wire_time *t)
+static bool read_time(const struct pb_field *field, struct wire_time *time)
 {
-    const int64_t ms = pb_i64(f);
+    const int64_t ms = pb_i64(field);
     if (ms < 0 || ms > TIME_MS_MAX)
         return false;
-    *t = wire_time_from_ms(ms);
+    *time = wire_time_from_ms(ms);
     return true;
 }
 
 static bool read_alert(struct arena *a, struct str message, struct alert_spec *out)
 {
-    struct pb_field f[ALERT_FIELDS];
-    if (!pb_last_fields(message, f, ARRAY_LEN(f)))
+    struct pb_field fields[ALERT_FIELDS];
+    if (!pb_last_fields(message, fields, ARRAY_LEN(fields)))
         return false;
 
     *out = (struct alert_spec){ .labels = read_labels(a, message, ALERT_LABEL),
                                 .annotations = read_annotations(a, message),
-                                .generator_url = valid_text(a, f[ALERT_GENERATOR_URL].bytes),
-                                .interval_ms = (uint32_t)pb_u64(&f[ALERT_INTERVAL_MS]),
-                                .pending = pb_bool(&f[ALERT_PENDING]),
-                                .active = pb_bool(&f[ALERT_PENDING]) || pb_bool(&f[ALERT_ACTIVE]) };
-    return out->labels.n && read_time(&f[ALERT_STARTS_MS], &out->starts_at) &&
-           read_time(&f[ALERT_ENDS_MS], &out->ends_at);
+                                .generator_url = valid_text(a, fields[ALERT_GENERATOR_URL].bytes),
+                                .interval_ms = (uint32_t)pb_u64(&fields[ALERT_INTERVAL_MS]),
+                                .pending = pb_bool(&fields[ALERT_PENDING]),
+                                .active = pb_bool(&fields[ALERT_PENDING]) ||
+                                          pb_bool(&fields[ALERT_ACTIVE]) };
+    return out->labels.n && read_time(&fields[ALERT_STARTS_MS], &out->starts_at) &&
+           read_time(&fields[ALERT_ENDS_MS], &out->ends_at);
 }
 
 struct group_alerts protocol_alerts_read(struct arena *a, struct str message)
 {
-    struct group_alerts g = { 0 };
+    struct group_alerts result = { 0 };
     struct pb_reader reader;
-    struct pb_field f;
+    struct pb_field field;
     size_t capacity = 0;
 
     pb_reader_init(&reader, message);
-    while (pb_next(&reader, &f)) {
+    while (pb_next(&reader, &field)) {
         struct alert_spec alert;
-        if (f.number == ALERTS_GROUP) {
-            g.group = pb_u64(&f);
-        } else if (f.number == ALERTS_COMPLETE) {
-            g.complete = pb_bool(&f);
-        } else if (f.number == ALERTS_ALERT && f.type == PB_LEN && read_alert(a, f.bytes, &alert)) {
-            ARENA_RESERVE(a, g.alerts, capacity, g.alerts_count + 1);
-            g.alerts[g.alerts_count++] = alert;
+        if (field.number == ALERTS_GROUP) {
+            result.group = pb_u64(&field);
+        } else if (field.number == ALERTS_COMPLETE) {
+            result.complete = pb_bool(&field);
+        } else if (field.number == ALERTS_ALERT && field.type == PB_LEN &&
+                   read_alert(a, field.bytes, &alert)) {
+            ARENA_RESERVE(a, result.alerts, capacity, result.alerts_count + 1);
+            result.alerts[result.alerts_count++] = alert;
         } else {
-            g.invalid_count++;
+            result.invalid_count++;
         }
     }
-    return g;
+    return result;
 }
 
 /* ---- status ---- */
@@ -150,21 +153,21 @@ void protocol_conditions_write(struct buf *out, const struct builtin_conditions 
 struct builtin_conditions protocol_conditions_read(struct arena *a, struct str message)
 {
     struct builtin_conditions conditions = { 0 };
-    struct pb_field f[BUILTIN_KINDS + 1];
-    if (pb_last_fields(message, f, ARRAY_LEN(f)))
+    struct pb_field fields[BUILTIN_KINDS + 1];
+    if (pb_last_fields(message, fields, ARRAY_LEN(fields)))
         for (size_t kind = 0; kind < BUILTIN_KINDS; kind++)
-            conditions.text[kind] = valid_text(a, f[kind + 1].bytes);
+            conditions.text[kind] = valid_text(a, fields[kind + 1].bytes);
     return conditions;
 }
 
 struct str_list protocol_strings_read(struct arena *a, struct str message, uint32_t field)
 {
-    struct str *v = arena_alloc_array(a, pb_count(message, field), sizeof *v), one;
+    struct str *values = arena_alloc_array(a, pb_count(message, field), sizeof *values), value;
     struct pb_reader reader;
     size_t n = 0;
 
     pb_reader_init(&reader, message);
-    while (pb_next_bytes(&reader, field, &one))
-        v[n++] = arena_str(a, one);
-    return (struct str_list){ v, n };
+    while (pb_next_bytes(&reader, field, &value))
+        values[n++] = arena_str(a, value);
+    return (struct str_list){ values, n };
 }

@@ -51,6 +51,14 @@ enum message_type {
     MESSAGE_GOSSIP, /* 1 key, 2 bytes */
 };
 
+/* The field numbers of the small messages. Each *_FIELDS is one more than the last number. */
+enum { REPLICAS_FIELD_HOST = 1 };
+enum { MEMORY_FIELD_BYTES = 1, MEMORY_FIELDS };
+enum { READY_FIELD_FILES = 1, READY_FIELD_SETTLE_MS, READY_FIELDS };
+enum { LOADED_FIELD_ERROR = 1, LOADED_FIELD_FILES, LOADED_FIELDS };
+enum { RULES_FIELD_HASH = 1, RULES_FIELD_COUNT, RULES_FIELDS };
+enum { GOSSIP_FIELD_KEY = 1, GOSSIP_FIELD_BYTES, GOSSIP_FIELDS };
+
 enum start_field {
     START_ACCEPTED = 1, /* files: the last configuration that a child accepted, if any */
     START_HAS_PROPOSED,

@@ -29,57 +29,60 @@ struct reload_waiter {
 static void complete_waiters(struct reload_waiter **list, const struct err *metrics_error)
 {
     while (*list) {
-        struct reload_waiter *w = *list;
-        struct api_op *q = w->request;
-        *list = w->next;
+        struct reload_waiter *waiter = *list;
+        struct api_op *request = waiter->request;
+        *list = waiter->next;
 
-        q->err.code = ERR_NONE;
-        if (!w->alerting.ok)
-            load_error_add(&q->err, CONFIG_ALERTMANAGER, err_text(&w->alerting.err));
+        request->err.code = ERR_NONE;
+        if (!waiter->alerting.ok)
+            load_error_add(&request->err, CONFIG_ALERTMANAGER, err_text(&waiter->alerting.err));
         if (metrics_error->code != ERR_NONE)
-            load_error_add(&q->err, CONFIG_PROMETHEUS, err_text(metrics_error));
-        q->ok = q->err.code == ERR_NONE;
-        mem_free(w);
-        q->done(q);
+            load_error_add(&request->err, CONFIG_PROMETHEUS, err_text(metrics_error));
+        request->ok = request->err.code == ERR_NONE;
+        mem_free(waiter);
+        request->done(request);
     }
 }
 
+/* Lets a request wait for the newest files if a ready child will load them. Otherwise the
+ * request ends now, with what is known about them. */
 static void await_child(void *arg)
 {
-    struct reload_waiter *w = arg;
-    struct supervisor *s = w->supervisor;
+    struct reload_waiter *waiter = arg;
+    struct supervisor *s = waiter->supervisor;
     struct proposal *newest = s->queued.exists ? &s->queued : &s->sent;
     if (newest->exists && s->child.state == CHILD_READY) {
-        w->next = newest->waiters;
-        newest->waiters = w;
+        waiter->next = newest->waiters;
+        newest->waiters = waiter;
     } else {
-        complete_waiters(&w, &s->newest_error);
+        complete_waiters(&waiter, &s->newest_error);
     }
 }
 
 /* Runs on any thread, after the main thread has called supervisor_configure(). */
 static void alerting_reloaded(struct api_op *op)
 {
-    struct reload_waiter *w = op->user;
-    loop_post(w->supervisor->loop, &w->call);
+    struct reload_waiter *waiter = op->user;
+    loop_post(waiter->supervisor->loop, &waiter->call);
 }
 
-void supervisor_request_reload(struct supervisor *s, struct api_op *q)
+void supervisor_request_reload(struct supervisor *s, struct api_op *request)
 {
-    struct reload_waiter *w = MEM_NEW(struct reload_waiter);
-    w->supervisor = s;
-    w->request = q;
-    w->alerting = (struct api_op){ .type = API_RELOAD, .done = alerting_reloaded, .user = w };
-    w->call = (struct loop_call){ .run = await_child, .arg = w };
-    reload_request(s->o.process->reload, &w->alerting);
+    struct reload_waiter *waiter = MEM_NEW(struct reload_waiter);
+    waiter->supervisor = s;
+    waiter->request = request;
+    waiter->alerting =
+        (struct api_op){ .type = API_RELOAD, .done = alerting_reloaded, .user = waiter };
+    waiter->call = (struct loop_call){ .run = await_child, .arg = waiter };
+    reload_request(s->o.process->reload, &waiter->alerting);
 }
 
 /* ---- proposals ---- */
 
-static void replace(struct buf *b, struct str contents)
+static void replace(struct buf *buffer, struct str contents)
 {
-    buf_deinit(b);
-    buf_str(b, contents);
+    buf_deinit(buffer);
+    buf_str(buffer, contents);
 }
 
 static void publish_result(struct supervisor *s, const struct err *error)
@@ -89,6 +92,7 @@ static void publish_result(struct supervisor *s, const struct err *error)
                         error->code == ERR_NONE ? NULL : error);
 }
 
+/* Makes the queued proposal the one that the child is loading. */
 static void dequeue(struct supervisor *s)
 {
     buf_deinit(&s->sent.files);
@@ -197,16 +201,17 @@ void reloads_start_child(struct supervisor *s)
 
 void reloads_child_loaded(struct supervisor *s, struct str result)
 {
-    struct pb_field f[3];
+    struct pb_field fields[LOADED_FIELDS];
     struct err error = { 0 };
-    if (!s->sent.exists || !pb_last_fields(result, f, ARRAY_LEN(f)))
+    if (!s->sent.exists || !pb_last_fields(result, fields, ARRAY_LEN(fields)))
         return;
 
     /* The child returns no files if they are too large. */
-    if (f[1].bytes.n)
-        err_set(&error, ERR_INVALID, "%.*s", STR_ARG(f[1].bytes));
+    if (fields[LOADED_FIELD_ERROR].bytes.n)
+        err_set(&error, ERR_INVALID, "%.*s", STR_ARG(fields[LOADED_FIELD_ERROR].bytes));
     else
-        replace(&s->accepted, f[2].bytes.n ? f[2].bytes : buf_view(&s->sent.files));
+        replace(&s->accepted, fields[LOADED_FIELD_FILES].bytes.n ? fields[LOADED_FIELD_FILES].bytes
+                                                                 : buf_view(&s->sent.files));
     finish_load(s, &error);
 }
 
