@@ -24,7 +24,7 @@ struct send_thread;
 /* Restores the storage directory and starts the thread. Without a gossip thread, the node runs
  * standalone and is settled from the start. The recorder may also be NULL. Returns NULL with err
  * set if replica_open() fails or a thread cannot be started. */
-MUST_CHECK struct alert_thread *alert_thread_start(const struct process *p,
+MUST_CHECK struct alert_thread *alert_thread_start(const struct process *process,
                                                    struct send_thread *send,
                                                    struct gossip_thread *gossip,
                                                    struct event_recorder *recorder,
@@ -32,43 +32,43 @@ MUST_CHECK struct alert_thread *alert_thread_start(const struct process *p,
 
 /* Activates a configuration. `applied` is called on the alert thread once all stored alerts are
  * routed. The caller keeps config alive until then, or until the thread has stopped. */
-void alert_thread_configure(struct alert_thread *t, const struct dispatch_config *config,
+void alert_thread_configure(struct alert_thread *thread, const struct dispatch_config *config,
                             void (*applied)(void *arg), void *arg);
 
 /* Report the result of a reload and the loaded rules, which the cluster status includes. */
-void alert_thread_report_reload(struct alert_thread *t, bool failed);
-void alert_thread_report_rules(struct alert_thread *t, struct replica_rules rules);
+void alert_thread_report_reload(struct alert_thread *thread, bool failed);
+void alert_thread_report_rules(struct alert_thread *thread, struct replica_rules rules);
 
 /* Submits an API request. Its done callback reports the result, which is ERR_UNAVAILABLE if the
  * inbox is full or closed. */
-void alert_thread_submit(struct alert_thread *t, struct api_op *q);
+void alert_thread_submit(struct alert_thread *thread, struct api_op *op);
 
 /* Queues a copy of an attempt's result. alert_thread_results_end() delivers the queued results with
  * a single wakeup. Both must be called on the send thread. */
-void alert_thread_result(struct alert_thread *t, struct notify_result *r);
-void alert_thread_results_end(struct alert_thread *t);
+void alert_thread_result(struct alert_thread *thread, struct notify_result *result);
+void alert_thread_results_end(struct alert_thread *thread);
 
 /* Passes a message from the gossip side to the replica, and takes ownership of it. */
-void alert_thread_post(struct alert_thread *t, struct replica_message *message);
+void alert_thread_post(struct alert_thread *thread, struct replica_message *message);
 
 /* Returns the replica, for the functions of replica.h that may be called on any thread. */
-struct replica *alert_thread_replica(const struct alert_thread *t);
+struct replica *alert_thread_replica(const struct alert_thread *thread);
 
 /* Returns true if the thread accepts alerts. A failing disk does not change that. On an idle node, it
  * also triggers a test write, so that the log and the cluster status report such a disk. */
-bool alert_thread_is_ready(struct alert_thread *t);
+bool alert_thread_is_ready(struct alert_thread *thread);
 
 /* Returns the result of the last check of the storage directory. See struct disk_stats. */
-bool alert_thread_disk_is_nearly_full(struct alert_thread *t);
+bool alert_thread_disk_is_nearly_full(struct alert_thread *thread);
 
 /* Returns the number of alerts that the memory budget has rejected. */
-uint64_t alert_thread_alerts_rejected(struct alert_thread *t);
+uint64_t alert_thread_alerts_rejected(struct alert_thread *thread);
 
 /* Stops new flushes. Attempts in flight may still finish and are recorded. */
-void alert_thread_quiesce(struct alert_thread *t);
+void alert_thread_quiesce(struct alert_thread *thread);
 
 /* Writes the final snapshots and joins the thread. Pending requests fail with ERR_UNAVAILABLE. */
-void alert_thread_stop(struct alert_thread *t);
-void alert_thread_free(struct alert_thread *t);
+void alert_thread_stop(struct alert_thread *thread);
+void alert_thread_free(struct alert_thread *thread);
 
 #endif

@@ -37,7 +37,7 @@ struct alert_thread {
 
     struct history_log *history;
     struct event_lines events;
-    bool begun; /* The first configuration has arrived. */
+    bool is_configured; /* The first configuration has arrived. */
 
     /* API requests that wait until the dispatcher has routed all alerts. */
     struct api_op **groups_waiting;
@@ -46,22 +46,22 @@ struct alert_thread {
 };
 
 /* Returns the loop's monotonic time and the wall-clock time. */
-struct engine_time alert_thread_now(struct alert_thread *t);
+struct engine_time alert_thread_now(struct alert_thread *thread);
 
 /* Passes an event to the replica, performs the effects and schedules the end-of-iteration work. */
-void alert_thread_step(struct alert_thread *t, struct replica_event ev);
+void alert_thread_step(struct alert_thread *thread, struct replica_event event);
 
 /* Queues the next slice of a read request behind the other reads. Returns false during shutdown. */
-bool alert_thread_continue_read(struct alert_thread *t,
-                                void (*run)(struct alert_thread *t, void *arg), void *arg);
+bool alert_thread_continue_read(struct alert_thread *thread,
+                                void (*run)(struct alert_thread *thread, void *arg), void *arg);
 
 /* The API backend (api_backend.c). */
-void alert_thread_respond_unavailable(struct api_op *q);
-void alert_thread_handle_request(struct alert_thread *t, struct api_op *q);
+void alert_thread_respond_unavailable(struct api_op *op);
+void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op);
 
 /* Responds to the waiting requests for alert groups if the dispatcher has loaded. If stopping is
  * set, they fail instead. */
-void alert_thread_respond_groups(struct alert_thread *t, bool stopping);
+void alert_thread_respond_groups(struct alert_thread *thread, bool stopping);
 
 /* Completes the API request behind a finished engine request. */
 void alert_thread_respond_write(struct engine_request *request);

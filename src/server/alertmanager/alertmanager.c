@@ -23,7 +23,7 @@ struct alertmanager_stats {
 
 struct alertmanager {
     const struct process *process;
-    struct gossip_thread_options o;
+    struct gossip_thread_options gossip_options;
     struct alertmanager_stats stats;
     struct alert_thread *alerts;
     struct send_thread *send;
@@ -56,24 +56,25 @@ static const struct metric_desc metrics[] = {
 };
 
 /* With clustering enabled, the gossip code registers this metric instead. */
-static const struct metric_desc alone_metrics[] = {
+static const struct metric_desc standalone_metrics[] = {
     METRIC(GAUGE, struct alertmanager_stats, cluster_enabled, "alertmanager_cluster_enabled",
            "1 if this process gossips with peers, 0 if --cluster.listen-address is empty."),
 };
 
 /* ---- configuration ---- */
 
-static bool prepare_config(void *arg, const struct config *c, void **prepared, struct err *err)
+static bool prepare_config(void *arg, const struct config *config, void **prepared, struct err *err)
 {
     struct alertmanager *am = arg;
     if (am->gossip && !gossip_thread_has_extensions(am->gossip) &&
-        !compiled_config_check_without_secret(c, err))
+        !compiled_config_check_without_secret(config, err))
         return false;
 
     const struct compiled_config_options options = { .external_url = am->process->external_url,
                                                      .hostname = am->process->hostname,
                                                      .fs = am->process->fs };
-    *prepared = compiled_config_new((struct config *)(uintptr_t)config_retain(c), &options, err);
+    *prepared =
+        compiled_config_new((struct config *)(uintptr_t)config_retain(config), &options, err);
     return *prepared != NULL;
 }
 
@@ -90,12 +91,12 @@ static void config_applied(void *arg)
 }
 
 /* Activates a prepared configuration. The first one also joins the cluster. */
-static void commit(void *arg, void *prepared, struct reload_commit *rc)
+static void commit_config(void *arg, void *prepared, struct reload_commit *commit)
 {
     struct alertmanager *am = arg;
     struct err err = { 0 };
     am->next = prepared;
-    am->commit = rc;
+    am->commit = commit;
 
     if (am->recorder)
         event_recorder_configure(am->recorder, am->next->config);
@@ -106,7 +107,7 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
     alert_thread_configure(am->alerts, &am->next->dispatch, config_applied, am);
     if (am->gossip && !am->joined && !gossip_thread_join(am->gossip, am->alerts, &err)) {
         log_error("Failed to join the cluster", LOG_ERR(&err));
-        am->o.fatal(am->o.arg);
+        am->gossip_options.fatal(am->gossip_options.arg);
     }
     am->joined = true;
 }
@@ -133,36 +134,46 @@ static void register_metrics(struct alertmanager *am)
 {
     metric_registry_add(am->process->registry, metrics, ARRAY_LEN(metrics), &am->stats, NULL, NULL);
     if (am->process->options->cluster_listen_address.n == 0)
-        metric_registry_add(am->process->registry, alone_metrics, ARRAY_LEN(alone_metrics),
-                            &am->stats, NULL, NULL);
+        metric_registry_add(am->process->registry, standalone_metrics,
+                            ARRAY_LEN(standalone_metrics), &am->stats, NULL, NULL);
     gauge_set(&am->stats.build_info, 1);
 }
 
 static bool start(struct alertmanager *am, struct err *err)
 {
-    const struct process *p = am->process;
-    if (p->options->cluster_listen_address.n && !(am->gossip = gossip_thread_start(p, &am->o, err)))
-        return err_wrap(err, "unable to initialize gossip mesh");
-    am->send = send_thread_start(p, &am->alerts, err);
-    if (!am->send || (feature_on(&p->features, FEATURE_EVENT_RECORDER) &&
-                      !(am->recorder = event_recorder_start(p, err))))
+    const struct process *process = am->process;
+    if (process->options->cluster_listen_address.n) {
+        am->gossip = gossip_thread_start(process, &am->gossip_options, err);
+        if (!am->gossip)
+            return err_wrap(err, "unable to initialize gossip mesh");
+    }
+
+    am->send = send_thread_start(process, &am->alerts, err);
+    if (!am->send)
         return false;
-    am->alerts = alert_thread_start(p, am->send, am->gossip, am->recorder, err);
+
+    if (feature_on(&process->features, FEATURE_EVENT_RECORDER)) {
+        am->recorder = event_recorder_start(process, err);
+        if (!am->recorder)
+            return false;
+    }
+
+    am->alerts = alert_thread_start(process, am->send, am->gossip, am->recorder, err);
     return am->alerts != NULL;
 }
 
-bool alertmanager_start(const struct process *p, const struct gossip_thread_options *gossip,
+bool alertmanager_start(const struct process *process, const struct gossip_thread_options *gossip,
                         struct alertmanager **out, struct err *err)
 {
     struct alertmanager *am = *out = MEM_NEW(struct alertmanager);
-    am->process = p;
-    am->o = *gossip;
+    am->process = process;
+    am->gossip_options = *gossip;
     register_metrics(am);
-    reload_add(p->reload, &(struct reload_participant){ .arg = am,
-                                                        .prepare = prepare_config,
-                                                        .commit = commit,
-                                                        .drop = drop_config,
-                                                        .ended = reload_ended });
+    reload_add(process->reload, &(struct reload_participant){ .arg = am,
+                                                              .prepare = prepare_config,
+                                                              .commit = commit_config,
+                                                              .drop = drop_config,
+                                                              .ended = reload_ended });
     return start(am, err);
 }
 
@@ -183,9 +194,9 @@ void alertmanager_report_rules(struct alertmanager *am, uint64_t hash, uint64_t 
     alert_thread_report_rules(am->alerts, (struct replica_rules){ hash, count });
 }
 
-void alertmanager_submit(void *alertmanager, struct api_op *q)
+void alertmanager_submit(void *alertmanager, struct api_op *op)
 {
-    alert_thread_submit(((struct alertmanager *)alertmanager)->alerts, q);
+    alert_thread_submit(((struct alertmanager *)alertmanager)->alerts, op);
 }
 
 void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt *attempt,
@@ -259,38 +270,38 @@ void alertmanager_free(struct alertmanager *am)
 
 /* Renders a group's route labels for GET /alerts/groups, using the group's alerts in this view. */
 struct labels alertmanager_route_labels(void *arg, struct arena *arena,
-                                        const struct dispatch_view *v,
-                                        const struct dispatch_group_row *g)
+                                        const struct dispatch_view *view,
+                                        const struct dispatch_group_row *group)
 {
     (void)arg;
-    if (g->route->labels.n == 0)
+    if (group->route->labels.n == 0)
         return (struct labels){ 0 };
 
-    struct compiled_config *compiled = compiled_config_of(v->receivers);
-    struct notification *n = notification_new();
+    struct compiled_config *compiled = compiled_config_of(view->receivers);
+    struct notification *notification = notification_new();
     struct notification_alert *alerts =
-        arena_alloc_array(&n->arena, g->alerts_count, sizeof *alerts);
-    for (size_t i = 0; i < g->alerts_count; i++) {
-        const struct dispatch_alert_row *row = &v->alerts[g->alerts[i]];
+        arena_alloc_array(&notification->arena, group->alerts_count, sizeof *alerts);
+    for (size_t i = 0; i < group->alerts_count; i++) {
+        const struct dispatch_alert_row *row = &view->alerts[group->alerts[i]];
         alerts[i] = (struct notification_alert){ alert_retain(row->alert), row->ends_at,
                                                  !row->uncertain &&
-                                                     wire_time_cmp(row->ends_at, v->now) <= 0 };
+                                                     wire_time_cmp(row->ends_at, view->now) <= 0 };
     }
 
-    n->receiver = g->route->receiver;
-    n->group_key = g->key;
-    n->group_labels = g->labels;
-    n->route_labels = g->route->labels;
-    n->alerts = alerts;
-    n->alerts_count = g->alerts_count;
-    n->reason = NOTIFY_REASON_UNKNOWN;
-    n->external_url = v->receivers->external_url;
-    n->now = v->now;
+    notification->receiver = group->route->receiver;
+    notification->group_key = group->key;
+    notification->group_labels = group->labels;
+    notification->route_labels = group->route->labels;
+    notification->alerts = alerts;
+    notification->alerts_count = group->alerts_count;
+    notification->reason = NOTIFY_REASON_UNKNOWN;
+    notification->external_url = view->receivers->external_url;
+    notification->now = view->now;
 
-    struct template_renderer *r = template_renderer_new(compiled->templates);
-    struct labels out = render_route_labels(r, arena, n, zones_hook, NULL, NULL);
+    struct template_renderer *renderer = template_renderer_new(compiled->templates);
+    struct labels out = render_route_labels(renderer, arena, notification, zones_hook, NULL, NULL);
     out = labels_copy(arena, out);
-    template_renderer_free(r);
-    notification_release(n);
+    template_renderer_free(renderer);
+    notification_release(notification);
     return out;
 }

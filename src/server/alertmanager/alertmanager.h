@@ -12,7 +12,7 @@ struct alertmanager;
 /* Restores the stores, binds the cluster port and starts the threads. The component neither
  * notifies nor joins the cluster before the first configuration is committed. *out is set even on
  * failure, because its metrics stay registered; the caller must stop and free it. */
-MUST_CHECK bool alertmanager_start(const struct process *p,
+MUST_CHECK bool alertmanager_start(const struct process *process,
                                    const struct gossip_thread_options *gossip,
                                    struct alertmanager **out, struct err *err);
 
@@ -28,7 +28,7 @@ void alertmanager_report_reload(struct alertmanager *am, enum config_scope faili
 void alertmanager_report_rules(struct alertmanager *am, uint64_t hash, uint64_t count);
 
 /* Submits an API request to the alert thread. It may be called on any thread. */
-void alertmanager_submit(void *alertmanager, struct api_op *q);
+void alertmanager_submit(void *alertmanager, struct api_op *op);
 
 /* Passes a test notification to the send thread; see api.h. It must be called on the alert thread. */
 void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt *attempt,
@@ -47,8 +47,9 @@ uint64_t alertmanager_alerts_rejected(struct alertmanager *am);
 bool alertmanager_disk_is_nearly_full(struct alertmanager *am);
 
 /* Provides the route labels that the API reports for a group; see api.h. */
-struct labels alertmanager_route_labels(void *arg, struct arena *a, const struct dispatch_view *v,
-                                        const struct dispatch_group_row *g);
+struct labels alertmanager_route_labels(void *arg, struct arena *a,
+                                        const struct dispatch_view *view,
+                                        const struct dispatch_group_row *group);
 
 /* Stops new flushes and waits up to drain_ms for attempts in flight. Shutdown calls this function
  * and the next two in order. All three accept NULL. */

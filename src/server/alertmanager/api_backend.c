@@ -4,34 +4,36 @@
 
 #include "base/mem.h"
 
-static void respond(struct api_op *q, bool ok)
+static void respond(struct api_op *op, bool ok)
 {
-    q->ok = ok;
-    q->done(q);
+    op->ok = ok;
+    op->done(op);
 }
 
-void alert_thread_respond_unavailable(struct api_op *q)
+void alert_thread_respond_unavailable(struct api_op *op)
 {
-    err_set(&q->err, ERR_UNAVAILABLE, "the server is shutting down");
-    respond(q, false);
+    err_set(&op->err, ERR_UNAVAILABLE, "the server is shutting down");
+    respond(op, false);
 }
 
 /* ---- writes ---- */
 
-static void submit_write(struct alert_thread *t, struct api_op *q, enum engine_request_kind what)
+static void submit_write(struct alert_thread *thread, struct api_op *op,
+                         enum engine_request_kind kind)
 {
-    struct engine_request *request = ARENA_NEW(q->arena, struct engine_request);
-    *request = (struct engine_request){ .kind = what,
-                                        .user = q,
-                                        .specs = q->specs,
-                                        .specs_count = q->specs_count,
-                                        .publication = q->publication,
-                                        .heartbeat = q->heartbeat,
-                                        .silence = &q->silence_spec,
-                                        .id = q->id,
-                                        .id_out = q->id_out,
-                                        .err = &q->err };
-    alert_thread_step(t, (struct replica_event){ .kind = REPLICA_REQUEST, .request = request });
+    struct engine_request *request = ARENA_NEW(op->arena, struct engine_request);
+    *request = (struct engine_request){ .kind = kind,
+                                        .user = op,
+                                        .specs = op->specs,
+                                        .specs_count = op->specs_count,
+                                        .publication = op->publication,
+                                        .heartbeat = op->heartbeat,
+                                        .silence = &op->silence_spec,
+                                        .id = op->id,
+                                        .id_out = op->id_out,
+                                        .err = &op->err };
+    alert_thread_step(thread,
+                      (struct replica_event){ .kind = REPLICA_REQUEST, .request = request });
 }
 
 void alert_thread_respond_write(struct engine_request *request)
@@ -41,31 +43,32 @@ void alert_thread_respond_write(struct engine_request *request)
 
 /* ---- reads ---- */
 
-void alert_thread_respond_groups(struct alert_thread *t, bool stopping)
+void alert_thread_respond_groups(struct alert_thread *thread, bool stopping)
 {
-    struct dispatch *d = alert_engine_dispatch(t->engine);
-    if (!t->groups_waiting_count || (!stopping && !dispatch_loaded(d)))
+    struct dispatch *dispatch = alert_engine_dispatch(thread->engine);
+    if (!thread->groups_waiting_count || (!stopping && !dispatch_loaded(dispatch)))
         return;
 
-    size_t n = t->groups_waiting_count;
-    t->groups_waiting_count = 0;
+    size_t n = thread->groups_waiting_count;
+    thread->groups_waiting_count = 0;
     for (size_t i = 0; i < n; i++) {
-        struct api_op *q = t->groups_waiting[i];
+        struct api_op *op = thread->groups_waiting[i];
         if (stopping) {
-            alert_thread_respond_unavailable(q);
+            alert_thread_respond_unavailable(op);
             continue;
         }
-        q->now = alert_thread_now(t).wall;
-        q->view = dispatch_view(d, q->now, true);
-        respond(q, true);
+        op->now = alert_thread_now(thread).wall;
+        op->view = dispatch_view(dispatch, op->now, true);
+        respond(op, true);
     }
 }
 
-static void wait_for_groups(struct alert_thread *t, struct api_op *q)
+static void wait_for_groups(struct alert_thread *thread, struct api_op *op)
 {
-    MEM_RESERVE(t->groups_waiting, t->groups_waiting_capacity, t->groups_waiting_count + 1);
-    t->groups_waiting[t->groups_waiting_count++] = q;
-    alert_thread_respond_groups(t, false);
+    MEM_RESERVE(thread->groups_waiting, thread->groups_waiting_capacity,
+                thread->groups_waiting_count + 1);
+    thread->groups_waiting[thread->groups_waiting_count++] = op;
+    alert_thread_respond_groups(thread, false);
 }
 
 /* A request for alerts or groups, and its progress in dispatch_prepare_view(). */
@@ -76,43 +79,44 @@ struct view_request {
 
 /* Serves a struct view_request. It requeues itself after each slice, because matching all new alerts
  * against thousands of silences would delay notifications. */
-static void get_view(struct alert_thread *t, void *arg)
+static void get_view(struct alert_thread *thread, void *arg)
 {
-    struct view_request *r = arg;
-    struct api_op *q = r->op;
-    struct dispatch *d = alert_engine_dispatch(t->engine);
-    q->now = alert_thread_now(t).wall;
+    struct view_request *request = arg;
+    struct api_op *op = request->op;
+    struct dispatch *dispatch = alert_engine_dispatch(thread->engine);
+    op->now = alert_thread_now(thread).wall;
 
-    if (alert_engine_is_stopping(t->engine)) {
-        alert_thread_respond_unavailable(q);
-    } else if (q->read_cancelled && q->read_cancelled(q)) {
-        respond(q, err_set(&q->err, ERR_UNAVAILABLE, "the request was cancelled"));
-    } else if (q->read_cancelled && dispatch_prepare_view(d, q->now, &r->cursor)) {
-        if (!alert_thread_continue_read(t, get_view, r))
-            alert_thread_respond_unavailable(q);
-    } else if (q->type == API_GROUPS) {
-        wait_for_groups(t, q);
+    if (alert_engine_is_stopping(thread->engine)) {
+        alert_thread_respond_unavailable(op);
+    } else if (op->read_cancelled && op->read_cancelled(op)) {
+        respond(op, err_set(&op->err, ERR_UNAVAILABLE, "the request was cancelled"));
+    } else if (op->read_cancelled && dispatch_prepare_view(dispatch, op->now, &request->cursor)) {
+        if (!alert_thread_continue_read(thread, get_view, request))
+            alert_thread_respond_unavailable(op);
+    } else if (op->type == API_GROUPS) {
+        wait_for_groups(thread, op);
     } else {
-        q->view = dispatch_view(d, q->now, false);
-        respond(q, true);
+        op->view = dispatch_view(dispatch, op->now, false);
+        respond(op, true);
     }
 }
 
-static void start_view(struct alert_thread *t, struct api_op *q)
+static void start_view(struct alert_thread *thread, struct api_op *op)
 {
-    struct view_request *r = ARENA_NEW(q->arena, struct view_request);
-    r->op = q;
-    get_view(t, r);
+    struct view_request *request = ARENA_NEW(op->arena, struct view_request);
+    request->op = op;
+    get_view(thread, request);
 }
 
-static void get_silence(struct alert_thread *t, struct api_op *q)
+static void get_silence(struct alert_thread *thread, struct api_op *op)
 {
-    const struct silence *s = silence_store_get(alert_engine_silences(t->engine), q->id);
-    if (s)
-        q->silence = silence_retain(s);
+    const struct silence *silence =
+        silence_store_get(alert_engine_silences(thread->engine), op->id);
+    if (silence)
+        op->silence = silence_retain(silence);
     else
-        err_set(&q->err, ERR_NOT_FOUND, "silence not found");
-    respond(q, s != NULL);
+        err_set(&op->err, ERR_NOT_FOUND, "silence not found");
+    respond(op, silence != NULL);
 }
 
 /* A request for the notification log, and the position of its next slice. */
@@ -122,184 +126,191 @@ struct nflog_request {
 };
 
 /* Serves a struct nflog_request. It requeues itself after each slice. */
-static void encode_nflog(struct alert_thread *t, void *arg)
+static void encode_nflog(struct alert_thread *thread, void *arg)
 {
     enum { SLICE_BYTES = 256 * 1024 };
-    struct nflog_request *r = arg;
-    const struct replicated_state log = nflog_replica(alert_engine_nflog(t->engine));
+    struct nflog_request *request = arg;
+    const struct replicated_state log = nflog_replica(alert_engine_nflog(thread->engine));
 
-    if (!log.encode(log.state, &r->cursor, SLICE_BYTES, &r->op->nflog))
-        respond(r->op, true);
-    else if (!alert_thread_continue_read(t, encode_nflog, r))
-        alert_thread_respond_unavailable(r->op);
+    if (!log.encode(log.state, &request->cursor, SLICE_BYTES, &request->op->nflog))
+        respond(request->op, true);
+    else if (!alert_thread_continue_read(thread, encode_nflog, request))
+        alert_thread_respond_unavailable(request->op);
 }
 
-static void get_nflog(struct alert_thread *t, struct api_op *q)
+static void get_nflog(struct alert_thread *thread, struct api_op *op)
 {
-    struct nflog_request *r = ARENA_NEW(q->arena, struct nflog_request);
-    r->op = q;
-    encode_nflog(t, r);
+    struct nflog_request *request = ARENA_NEW(op->arena, struct nflog_request);
+    request->op = op;
+    encode_nflog(thread, request);
 }
 
-static struct api_peer peer_of(struct arena *a, const struct replica_member *m)
+static struct api_peer peer_of(struct arena *a, const struct replica_member *member)
 {
     /* A newer peer can announce capabilities that have no name in this build. */
     struct str *capabilities = NULL;
     size_t count = 0, capacity = 0;
     for (uint64_t bit = 1; bit != 0; bit <<= 1) {
-        if (m->capabilities & GOSSIP_CAPABILITIES & bit) {
+        if (member->capabilities & GOSSIP_CAPABILITIES & bit) {
             ARENA_RESERVE(a, capabilities, capacity, count + 1);
             capabilities[count++] = str_c(gossip_capability_name(bit));
         }
     }
 
-    return (struct api_peer){ .name = arena_str(a, m->name),
-                              .address = arena_str(a, m->address),
-                              .host = arena_str(a, m->host),
+    return (struct api_peer){ .name = arena_str(a, member->name),
+                              .address = arena_str(a, member->address),
+                              .host = arena_str(a, member->host),
                               .capabilities = capabilities,
                               .capabilities_count = count,
-                              .alert_sharing = str_c(gossip_sharing_name(m->sharing)),
-                              .tcp_fallback = m->tcp_fallback };
+                              .alert_sharing = str_c(gossip_sharing_name(member->sharing)),
+                              .tcp_fallback = member->tcp_fallback };
 }
 
-static void get_cluster(struct alert_thread *t, struct api_op *q)
+/* Copies the members and the known problems of the cluster into the request's arena. */
+static void get_cluster(struct alert_thread *thread, struct api_op *op)
 {
-    const struct replica_view *view = replica_view(t->replica);
-    struct api_peer *peers = arena_alloc_array(q->arena, view->members_count, sizeof *peers);
+    const struct replica_view *view = replica_view(thread->replica);
+    struct api_peer *peers = arena_alloc_array(op->arena, view->members_count, sizeof *peers);
     for (size_t i = 0; i < view->members_count; i++)
-        peers[i] = peer_of(q->arena, &view->members[i]);
+        peers[i] = peer_of(op->arena, &view->members[i]);
 
-    struct str *problems = arena_alloc_array(q->arena, GOSSIP_PROBLEMS, sizeof *problems);
+    struct str *problems = arena_alloc_array(op->arena, GOSSIP_PROBLEMS, sizeof *problems);
     size_t problems_count = 0;
     for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
         if (view->problems[i].n)
-            problems[problems_count++] = arena_str(q->arena, view->problems[i]);
+            problems[problems_count++] = arena_str(op->arena, view->problems[i]);
 
-    q->cluster = (struct api_cluster){ .name = arena_str(q->arena, view->name),
-                                       .status = !t->gossip    ? STR("disabled")
-                                                 : view->ready ? STR("ready")
-                                                               : STR("settling"),
-                                       .peers = peers,
-                                       .peers_count = view->members_count,
-                                       .failed_count = view->failed_count,
-                                       .misconfigurations = problems,
-                                       .misconfigurations_count = problems_count };
+    struct str status = STR("disabled");
+    if (thread->gossip)
+        status = view->ready ? STR("ready") : STR("settling");
+    op->cluster = (struct api_cluster){ .name = arena_str(op->arena, view->name),
+                                        .status = status,
+                                        .peers = peers,
+                                        .peers_count = view->members_count,
+                                        .failed_count = view->failed_count,
+                                        .misconfigurations = problems,
+                                        .misconfigurations_count = problems_count };
 }
 
-static void get_nodes(struct alert_thread *t, struct engine_time now, struct api_op *q)
+/* Copies the latest status of each replica into the request's arena. */
+static void get_nodes(struct alert_thread *thread, struct engine_time now, struct api_op *op)
 {
-    const struct replica_status *v = replica_statuses(t->replica, now, q->arena, &q->nodes_count);
-    struct api_node *nodes = arena_alloc_array(q->arena, q->nodes_count, sizeof *nodes);
-    for (size_t i = 0; i < q->nodes_count; i++)
-        nodes[i] = (struct api_node){ .name = v[i].name,
-                                      .address = v[i].address,
-                                      .self = v[i].self,
-                                      .up = v[i].up,
-                                      .tocsin = v[i].tocsin,
-                                      .last_seen_age_ms = v[i].last_seen_age_ms,
-                                      .version = v[i].version,
-                                      .config = v[i].config,
-                                      .silences = v[i].silences,
-                                      .silences_count = v[i].silences_count,
-                                      .alerts_count = v[i].alerts_count,
-                                      .rules = v[i].rules.hash,
-                                      .rules_count = v[i].rules.count,
-                                      .reload_failed = v[i].reload_failed,
-                                      .shard = v[i].shard,
-                                      .clock_ms = v[i].clock_ms,
-                                      .problem = v[i].problem,
-                                      .phase = v[i].phase };
-    q->nodes = nodes;
+    const struct replica_status *statuses =
+        replica_statuses(thread->replica, now, op->arena, &op->nodes_count);
+    struct api_node *nodes = arena_alloc_array(op->arena, op->nodes_count, sizeof *nodes);
+    for (size_t i = 0; i < op->nodes_count; i++)
+        nodes[i] = (struct api_node){ .name = statuses[i].name,
+                                      .address = statuses[i].address,
+                                      .self = statuses[i].self,
+                                      .up = statuses[i].up,
+                                      .tocsin = statuses[i].tocsin,
+                                      .last_seen_age_ms = statuses[i].last_seen_age_ms,
+                                      .version = statuses[i].version,
+                                      .config = statuses[i].config,
+                                      .silences = statuses[i].silences,
+                                      .silences_count = statuses[i].silences_count,
+                                      .alerts_count = statuses[i].alerts_count,
+                                      .rules = statuses[i].rules.hash,
+                                      .rules_count = statuses[i].rules.count,
+                                      .reload_failed = statuses[i].reload_failed,
+                                      .shard = statuses[i].shard,
+                                      .clock_ms = statuses[i].clock_ms,
+                                      .problem = statuses[i].problem,
+                                      .phase = statuses[i].phase };
+    op->nodes = nodes;
 }
 
 /* Fills in the next flush of an alert's group and, for each integration, the last notification and
  * whether it included the alert. */
-static void fill_notification_state(struct alert_thread *t, struct engine_time now,
-                                    struct api_alert_route *path)
+static void fill_notification_state(struct alert_thread *thread, struct engine_time now,
+                                    struct api_alert_route *route)
 {
-    struct nflog *log = alert_engine_nflog(t->engine);
-    struct arena a;
-    mono_ms next = dispatch_next_flush(alert_engine_dispatch(t->engine), path->route,
-                                       labels_fingerprint(path->group));
-    path->next_flush =
+    struct nflog *log = alert_engine_nflog(thread->engine);
+    struct arena arena;
+    mono_ms next = dispatch_next_flush(alert_engine_dispatch(thread->engine), route->route,
+                                       labels_fingerprint(route->group));
+    route->next_flush =
         mono_before(next, MONO_NEVER) ? wire_time_to_ms(now.wall) + next.ms - now.mono.ms : 0;
-    if (path->route->kind != ROUTE_CONFIGURED)
-        path->due = dispatch_derived_due(alert_engine_dispatch(t->engine), path->route,
-                                         labels_fingerprint(path->group), path->fp);
+    if (route->route->kind != ROUTE_CONFIGURED)
+        route->due = dispatch_derived_due(alert_engine_dispatch(thread->engine), route->route,
+                                          labels_fingerprint(route->group), route->fp);
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < path->logged_count; i++, arena_reset(&a)) {
-        struct api_nflog_entry *l = &path->logged[i];
-        struct nflog_entry e;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < route->logged_count; i++) {
+        arena_reset(&arena);
+        struct api_nflog_entry *logged = &route->logged[i];
+        struct nflog_entry entry;
 
         /* Check for the entry first, because a query that finds nothing is counted as an error. */
-        if (!nflog_timestamp(log, l->key, &e.timestamp) || !nflog_query(log, &a, l->key, &e))
+        if (!nflog_timestamp(log, logged->key, &entry.timestamp) ||
+            !nflog_query(log, &arena, logged->key, &entry))
             continue;
-        l->at = wire_time_to_ms(e.timestamp);
-        for (size_t k = 0; k < e.firing_count; k++)
-            l->has_alert |= e.firing[k] == path->alert;
+        logged->at = wire_time_to_ms(entry.timestamp);
+        for (size_t k = 0; k < entry.firing_count; k++)
+            logged->has_alert |= entry.firing[k] == route->alert;
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
-void alert_thread_handle_request(struct alert_thread *t, struct api_op *q)
+void alert_thread_handle_request(struct alert_thread *thread, struct api_op *op)
 {
-    struct engine_time now = alert_thread_now(t);
-    if (alert_engine_is_stopping(t->engine)) {
-        alert_thread_respond_unavailable(q);
+    struct engine_time now = alert_thread_now(thread);
+    if (alert_engine_is_stopping(thread->engine)) {
+        alert_thread_respond_unavailable(op);
         return;
     }
 
-    q->now = now.wall;
-    switch (q->type) {
+    op->now = now.wall;
+    switch (op->type) {
     case API_PUT_ALERTS:
-        submit_write(t, q, ENGINE_PUT_ALERTS);
+        submit_write(thread, op, ENGINE_PUT_ALERTS);
         return;
     case API_ALERTS:
     case API_GROUPS:
-        start_view(t, q);
+        start_view(thread, op);
         return;
     case API_SILENCES:
-        q->silences = silence_store_view(alert_engine_silences(t->engine));
-        respond(q, true);
+        op->silences = silence_store_view(alert_engine_silences(thread->engine));
+        respond(op, true);
         return;
     case API_SILENCE_GET:
-        get_silence(t, q);
+        get_silence(thread, op);
         return;
     case API_SILENCE_SET:
-        submit_write(t, q, ENGINE_SET_SILENCE);
+        submit_write(thread, op, ENGINE_SET_SILENCE);
         return;
     case API_SILENCE_EXPIRE:
-        submit_write(t, q, ENGINE_EXPIRE_SILENCE);
+        submit_write(thread, op, ENGINE_EXPIRE_SILENCE);
         return;
     case API_STATUS:
-        get_cluster(t, q);
-        respond(q, true);
+        get_cluster(thread, op);
+        respond(op, true);
         return;
     case API_NODES:
-        get_cluster(t, q);
-        get_nodes(t, now, q);
-        respond(q, true);
+        get_cluster(thread, op);
+        get_nodes(thread, now, op);
+        respond(op, true);
         return;
     case API_HISTORY:
-        q->history = history_log_view(t->history, wire_time_to_ms(q->now));
-        for (size_t i = 0; i < q->alert_routes_count; i++)
-            fill_notification_state(t, now, q->alert_routes[i]);
-        respond(q, true);
+        op->history = history_log_view(thread->history, wire_time_to_ms(op->now));
+        for (size_t i = 0; i < op->alert_routes_count; i++)
+            fill_notification_state(thread, now, op->alert_routes[i]);
+        respond(op, true);
         return;
     case API_NFLOG:
-        get_nflog(t, q);
+        get_nflog(thread, op);
         return;
     case API_HEARTBEATS:
-        q->heartbeats = alert_engine_heartbeats(t->engine, now, q->arena, &q->heartbeats_count);
-        respond(q, true);
+        op->heartbeats =
+            alert_engine_heartbeats(thread->engine, now, op->arena, &op->heartbeats_count);
+        respond(op, true);
         return;
     case API_COLLECT:
-        alert_engine_update_gauges(t->engine, now);
-        respond(q, true);
+        alert_engine_update_gauges(thread->engine, now);
+        respond(op, true);
         return;
     case API_RELOAD: /* The main thread handles reloads. */
-        alert_thread_respond_unavailable(q);
+        alert_thread_respond_unavailable(op);
         return;
     }
 }

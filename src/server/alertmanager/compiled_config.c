@@ -18,12 +18,12 @@
 
 static void destroy(void *context)
 {
-    struct compiled_config *g = context;
-    route_tree_release(g->routes);
-    template_set_release(g->templates);
-    config_release(g->config);
-    arena_deinit(&g->arena);
-    mem_free(g);
+    struct compiled_config *compiled = context;
+    route_tree_release(compiled->routes);
+    template_set_release(compiled->templates);
+    config_release(compiled->config);
+    arena_deinit(&compiled->arena);
+    mem_free(compiled);
 }
 
 static bool read_secret(struct str path, struct buf *out, struct err *err)
@@ -32,64 +32,69 @@ static bool read_secret(struct str path, struct buf *out, struct err *err)
 }
 
 /* Also computes the delivery hash, which must cover exactly the texts that were parsed. */
-static bool parse_templates(struct compiled_config *g, struct fs *fs, struct err *err)
+static bool parse_templates(struct compiled_config *compiled, struct fs *fs, struct err *err)
 {
     bool ok = true;
     struct hash_stream *hash = hash_sha256_start();
-    delivery_hash_add_config(hash, g->config->root);
+    delivery_hash_add_config(hash, compiled->config->root);
 
-    g->templates = default_templates_new();
-    for (size_t i = 0; ok && i < g->config->templates.n; i++)
-        ok = template_files_parse_hashed(g->templates, fs, g->config->templates.v[i], hash, err);
+    compiled->templates = default_templates_new();
+    for (size_t i = 0; ok && i < compiled->config->templates.n; i++)
+        ok = template_files_parse_hashed(compiled->templates, fs, compiled->config->templates.v[i],
+                                         hash, err);
 
-    g->dispatch.delivery_hash = delivery_hash_end(hash);
+    compiled->dispatch.delivery_hash = delivery_hash_end(hash);
     return ok || err_wrap(err, "failed to parse templates");
 }
 
-static void build_receiver(struct compiled_config *g, const struct config_receiver *from,
+/* Lists the integrations of a receiver, in the order of their kinds. */
+static void build_receiver(struct compiled_config *compiled, const struct config_receiver *from,
                            struct notify_receiver *to)
 {
     size_t total = 0;
-    for (size_t k = 0; k < RECEIVER_KINDS; k++)
-        total += from->kinds[k].n;
-    struct notify_integration *v = arena_alloc_array(&g->arena, total, sizeof *v);
+    for (size_t kind = 0; kind < RECEIVER_KINDS; kind++)
+        total += from->kinds[kind].n;
+    struct notify_integration *integrations =
+        arena_alloc_array(&compiled->arena, total, sizeof *integrations);
 
     size_t n = 0;
-    for (size_t k = 0; k < RECEIVER_KINDS; k++)
-        for (size_t i = 0; i < from->kinds[k].n; i++) {
-            const void *config = config_receiver_integration(from, (enum receiver_kind)k, i);
+    for (size_t kind = 0; kind < RECEIVER_KINDS; kind++)
+        for (size_t i = 0; i < from->kinds[kind].n; i++) {
+            const void *config = config_receiver_integration(from, (enum receiver_kind)kind, i);
             const struct receiver_common *common = config;
-            v[n++] = (struct notify_integration){ .type = receiver_types[k],
-                                                  .config = config,
-                                                  .name = receiver_types[k]->name,
-                                                  .idx = u32_from_size(i),
-                                                  .send_resolved = common->send_resolved,
-                                                  .alerts_max =
-                                                      receiver_types[k]->alerts_max
-                                                          ? receiver_types[k]->alerts_max(config)
-                                                          : 0 };
+            integrations[n++] = (struct notify_integration){
+                .type = receiver_types[kind],
+                .config = config,
+                .name = receiver_types[kind]->name,
+                .idx = u32_from_size(i),
+                .send_resolved = common->send_resolved,
+                .alerts_max =
+                    receiver_types[kind]->alerts_max ? receiver_types[kind]->alerts_max(config) : 0
+            };
         }
-    *to =
-        (struct notify_receiver){ .name = from->name, .v = v, .n = n, .fallback = from->fallback };
+    *to = (struct notify_receiver){
+        .name = from->name, .v = integrations, .n = n, .fallback = from->fallback
+    };
 }
 
 /* Builds the receivers that a route refers to. */
-static void build_receivers(struct compiled_config *g, struct str external_url)
+static void build_receivers(struct compiled_config *compiled, struct str external_url)
 {
-    const struct config *c = g->config;
-    struct notify_receiver *v = arena_alloc_array(&g->arena, c->receivers_count, sizeof *v);
-    for (size_t i = 0; i < c->receivers_count; i++)
-        if (c->receivers[i].used)
-            build_receiver(g, &c->receivers[i], &v[g->receivers.n++]);
-    g->receivers.v = v;
-    g->receivers.external_url = arena_str(&g->arena, external_url);
+    const struct config *config = compiled->config;
+    struct notify_receiver *receivers =
+        arena_alloc_array(&compiled->arena, config->receivers_count, sizeof *receivers);
+    for (size_t i = 0; i < config->receivers_count; i++)
+        if (config->receivers[i].used)
+            build_receiver(compiled, &config->receivers[i], &receivers[compiled->receivers.n++]);
+    compiled->receivers.v = receivers;
+    compiled->receivers.external_url = arena_str(&compiled->arena, external_url);
 }
 
 /* Checks an integration's TLS configuration and loads the files that it reads once. *checked is the
  * last HTTP configuration that was checked, which saves work because most integrations share the
  * global one. */
-static bool load_receiver(struct compiled_config *g, size_t kind, void *config,
-                          const struct http_client_config **checked, struct err *err)
+static bool load_integration(struct compiled_config *compiled, size_t kind, void *config,
+                             const struct http_client_config **checked, struct err *err)
 {
     const struct receiver_common *common = config;
     if (common->http_config && common->http_config != *checked &&
@@ -98,134 +103,140 @@ static bool load_receiver(struct compiled_config *g, size_t kind, void *config,
     if (common->http_config)
         *checked = common->http_config;
     return !receiver_types[kind]->load ||
-           receiver_types[kind]->load(config, &g->env, &g->arena, err);
+           receiver_types[kind]->load(config, &compiled->env, &compiled->arena, err);
 }
 
-static bool load_receivers(struct compiled_config *g, struct err *err)
+static bool load_receivers(struct compiled_config *compiled, struct err *err)
 {
     const struct http_client_config *checked = NULL;
     bool ok = true;
-    for (size_t i = 0; ok && i < g->config->receivers_count; i++) {
-        struct config_receiver *r = &g->config->receivers[i];
-        for (size_t k = 0; ok && r->used && k < RECEIVER_KINDS; k++) {
-            char *at = r->kinds[k].v;
-            for (size_t n = 0; ok && n < r->kinds[k].n; n++)
-                ok = load_receiver(g, k, at + n * receiver_types[k]->bind.size, &checked, err);
+    for (size_t i = 0; ok && i < compiled->config->receivers_count; i++) {
+        struct config_receiver *receiver = &compiled->config->receivers[i];
+        for (size_t kind = 0; ok && receiver->used && kind < RECEIVER_KINDS; kind++) {
+            char *integrations = receiver->kinds[kind].v;
+            for (size_t index = 0; ok && index < receiver->kinds[kind].n; index++)
+                ok = load_integration(compiled, kind,
+                                      integrations + index * receiver_types[kind]->bind.size,
+                                      &checked, err);
         }
     }
     return ok;
 }
 
-static bool build_routes(struct compiled_config *g, struct err *err)
+static bool build_routes(struct compiled_config *compiled, struct err *err)
 {
-    const struct config *c = g->config;
-    size_t count = c->time_intervals_count + c->mute_time_intervals_count, n = 0;
-    struct notify_window *windows = arena_alloc_array(&g->arena, count, sizeof *windows);
-    for (size_t i = 0; i < c->mute_time_intervals_count; i++, n++)
-        windows[n] = (struct notify_window){ c->mute_time_intervals[i].name,
-                                             c->mute_time_intervals[i].compiled,
-                                             c->mute_time_intervals[i].intervals_count };
-    for (size_t i = 0; i < c->time_intervals_count; i++, n++)
-        windows[n] =
-            (struct notify_window){ c->time_intervals[i].name, c->time_intervals[i].compiled,
-                                    c->time_intervals[i].intervals_count };
+    const struct config *config = compiled->config;
+    size_t count = config->time_intervals_count + config->mute_time_intervals_count, n = 0;
+    struct notify_window *windows = arena_alloc_array(&compiled->arena, count, sizeof *windows);
+    for (size_t i = 0; i < config->mute_time_intervals_count; i++)
+        windows[n++] = (struct notify_window){ config->mute_time_intervals[i].name,
+                                               config->mute_time_intervals[i].compiled,
+                                               config->mute_time_intervals[i].intervals_count };
+    for (size_t i = 0; i < config->time_intervals_count; i++)
+        windows[n++] = (struct notify_window){ config->time_intervals[i].name,
+                                               config->time_intervals[i].compiled,
+                                               config->time_intervals[i].intervals_count };
 
-    const struct route_env env = { g->receivers.v, g->receivers.n, windows, n };
-    g->routes = route_tree_new(c->route, &env, err);
-    return g->routes != NULL;
+    const struct route_env env = { compiled->receivers.v, compiled->receivers.n, windows, n };
+    compiled->routes = route_tree_new(config->route, &env, err);
+    return compiled->routes != NULL;
 }
 
-static void build_rules(struct compiled_config *g)
+static void build_inhibit_rules(struct compiled_config *compiled)
 {
-    const struct config *c = g->config;
-    struct inhibit_rule *v = arena_alloc_array(&g->arena, c->inhibit_rules_count, sizeof *v);
-    for (size_t i = 0; i < c->inhibit_rules_count; i++)
-        v[i] = inhibit_rule_of(&c->inhibit_rules[i]);
-    g->dispatch.rules = v;
-    g->dispatch.rules_count = c->inhibit_rules_count;
+    const struct config *config = compiled->config;
+    struct inhibit_rule *rules =
+        arena_alloc_array(&compiled->arena, config->inhibit_rules_count, sizeof *rules);
+    for (size_t i = 0; i < config->inhibit_rules_count; i++)
+        rules[i] = inhibit_rule_of(&config->inhibit_rules[i]);
+    compiled->dispatch.rules = rules;
+    compiled->dispatch.rules_count = config->inhibit_rules_count;
 }
 
 struct compiled_config *compiled_config_new(struct config *config,
                                             const struct compiled_config_options *options,
                                             struct err *err)
 {
-    struct compiled_config *g = MEM_NEW(struct compiled_config);
-    arena_init(&g->arena, ARENA_NO_LIMIT);
-    g->config = config;
-    atomic_init(&g->receivers.refs, 1);
-    g->receivers.context = g;
-    g->receivers.free = destroy;
+    struct compiled_config *compiled = MEM_NEW(struct compiled_config);
+    arena_init(&compiled->arena, ARENA_NO_LIMIT);
+    compiled->config = config;
+    atomic_init(&compiled->receivers.refs, 1);
+    compiled->receivers.context = compiled;
+    compiled->receivers.free = destroy;
 
-    bool ok = options->routing_only || parse_templates(g, options->fs, err);
+    bool ok = options->routing_only || parse_templates(compiled, options->fs, err);
     if (ok) {
-        build_receivers(g, options->external_url);
-        build_rules(g);
-        g->env = (struct receiver_env){ .templates = g->templates,
-                                        .hostname = arena_str(&g->arena, options->hostname),
-                                        .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
-                                        .read_file = read_secret,
-                                        .environment = env_get,
-                                        .zone = zones_hook };
-        ok = build_routes(g, err) && (options->routing_only || load_receivers(g, err));
+        build_receivers(compiled, options->external_url);
+        build_inhibit_rules(compiled);
+        compiled->env =
+            (struct receiver_env){ .templates = compiled->templates,
+                                   .hostname = arena_str(&compiled->arena, options->hostname),
+                                   .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
+                                   .read_file = read_secret,
+                                   .environment = env_get,
+                                   .zone = zones_hook };
+        ok =
+            build_routes(compiled, err) && (options->routing_only || load_receivers(compiled, err));
     }
     if (!ok) {
-        compiled_config_release(g);
+        compiled_config_release(compiled);
         return NULL;
     }
 
-    g->dispatch.routes = g->routes;
-    g->dispatch.receivers = &g->receivers;
-    g->dispatch.resolve_timeout_ms = config->global.resolve_timeout_ms;
-    g->dispatch.heartbeats = config->heartbeats;
-    g->dispatch.heartbeats_count = config->heartbeats_count;
-    g->dispatch.hash = (uint64_t)config->hash;
-    return g;
+    compiled->dispatch.routes = compiled->routes;
+    compiled->dispatch.receivers = &compiled->receivers;
+    compiled->dispatch.resolve_timeout_ms = config->global.resolve_timeout_ms;
+    compiled->dispatch.heartbeats = config->heartbeats;
+    compiled->dispatch.heartbeats_count = config->heartbeats_count;
+    compiled->dispatch.hash = (uint64_t)config->hash;
+    return compiled;
 }
 
-void compiled_config_release(struct compiled_config *g)
+void compiled_config_release(struct compiled_config *compiled)
 {
-    if (g)
-        notify_receivers_release(&g->receivers);
+    if (compiled)
+        notify_receivers_release(&compiled->receivers);
 }
 
-struct compiled_config *compiled_config_of(struct notify_receivers *r)
+struct compiled_config *compiled_config_of(struct notify_receivers *receivers)
 {
-    return r->context;
+    return receivers->context;
 }
 
-bool compiled_config_check_without_secret(const struct config *c, struct err *err)
+bool compiled_config_check_without_secret(const struct config *config, struct err *err)
 {
-    if (c->heartbeats_count == 0)
+    if (config->heartbeats_count == 0)
         return true;
 
     struct str path = STR_EMPTY;
-    for (size_t i = 0; i < c->sources_count; i++)
-        if (yaml_get(c->sources[i].doc.root, STR("heartbeats")))
-            path = c->sources[i].path;
+    for (size_t i = 0; i < config->sources_count; i++)
+        if (yaml_get(config->sources[i].doc.root, STR("heartbeats")))
+            path = config->sources[i].path;
     return err_set(
         err, ERR_INVALID,
         "%.*s:%u: heartbeats cannot be replicated without a gossip secret while the HTTP port "
         "requires authentication or --cluster.require-secret is set; set "
         "--cluster.secret-key-file, or disable clustering with --cluster.listen-address=\"\"",
-        STR_ARG(path), c->heartbeats[0].line);
+        STR_ARG(path), config->heartbeats[0].line);
 }
 
-void compiled_config_log_warnings(const struct compiled_config *g)
+void compiled_config_log_warnings(const struct compiled_config *compiled)
 {
-    for (size_t i = 0; i < g->config->receivers_count; i++)
-        if (!g->config->receivers[i].used)
+    for (size_t i = 0; i < compiled->config->receivers_count; i++)
+        if (!compiled->config->receivers[i].used)
             log_info("Receiver is unused because no route names it",
                      LOG_STR("component", STR("configuration")),
-                     LOG_STR("receiver", g->config->receivers[i].name));
+                     LOG_STR("receiver", compiled->config->receivers[i].name));
 
-    for (size_t i = 0; i < route_tree_count(g->routes); i++) {
-        const struct route *r = route_tree_at(g->routes, i);
-        if (r->repeat_interval_ms < r->group_interval_ms)
+    for (size_t i = 0; i < route_tree_count(compiled->routes); i++) {
+        const struct route *route = route_tree_at(compiled->routes, i);
+        if (route->repeat_interval_ms < route->group_interval_ms)
             log_warn("This route repeats notifications later than repeat_interval, because its "
                      "groups are flushed only "
                      "once per group_interval.",
                      LOG_STR("component", STR("configuration")),
-                     LOG_DUR("repeat_interval", r->repeat_interval_ms),
-                     LOG_DUR("group_interval", r->group_interval_ms), LOG_STR("route", r->key));
+                     LOG_DUR("repeat_interval", route->repeat_interval_ms),
+                     LOG_DUR("group_interval", route->group_interval_ms),
+                     LOG_STR("route", route->key));
     }
 }

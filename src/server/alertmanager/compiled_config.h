@@ -38,16 +38,16 @@ struct compiled_config_options {
  * Returns a reference for compiled_config_release(), or NULL with err set. */
 MUST_CHECK struct compiled_config *compiled_config_new(
     struct config *config, const struct compiled_config_options *options, struct err *err);
-void compiled_config_release(struct compiled_config *g);
+void compiled_config_release(struct compiled_config *compiled);
 
 /* Returns the compiled configuration that contains these receivers, without retaining it. */
-struct compiled_config *compiled_config_of(struct notify_receivers *r);
+struct compiled_config *compiled_config_of(struct notify_receivers *receivers);
 
 /* Checks a configuration for a clustered server that requires a gossip secret and has none. Such a
  * server cannot replicate heartbeats safely, so the check fails with ERR_INVALID if there are any. */
-MUST_CHECK bool compiled_config_check_without_secret(const struct config *c, struct err *err);
+MUST_CHECK bool compiled_config_check_without_secret(const struct config *config, struct err *err);
 
 /* Logs unused receivers and intervals that will not behave as configured. */
-void compiled_config_log_warnings(const struct compiled_config *g);
+void compiled_config_log_warnings(const struct compiled_config *compiled);
 
 #endif

@@ -33,85 +33,85 @@ struct disk_thread {
 
 static void measure_space(void *arg)
 {
-    struct disk_thread *d = arg;
+    struct disk_thread *disk = arg;
     struct disk_space space;
-    loop_timer_in(d->loop, &d->measure_timer, MEASURE_INTERVAL_MS);
-    if (!disk_space_measure(buf_view(&d->dir), &space))
+    loop_timer_in(disk->loop, &disk->measure_timer, MEASURE_INTERVAL_MS);
+    if (!disk_space_measure(buf_view(&disk->dir), &space))
         return;
 
-    gauge_set(&d->stats->available_bytes, (double)space.available_bytes);
-    gauge_set(&d->stats->nearly_full, space.is_nearly_full);
+    gauge_set(&disk->stats->available_bytes, (double)space.available_bytes);
+    gauge_set(&disk->stats->nearly_full, space.is_nearly_full);
 }
 
 static void perform(void *arg, struct mailbox_message *envelope)
 {
-    struct disk_thread *d = arg;
-    struct disk_message *m = container_of(envelope, struct disk_message, envelope);
+    struct disk_thread *disk = arg;
+    struct disk_message *message = container_of(envelope, struct disk_message, envelope);
 
     /* Requeue an unfinished job behind the others. During shutdown the inbox is closed, and the job
      * is finished here. */
-    while (engine_job_step(m->job))
-        if (mailbox_post_response(d->inbox, &m->envelope))
+    while (engine_job_step(message->job))
+        if (mailbox_post_response(disk->inbox, &message->envelope))
             return;
-    if (!m->job->ok)
-        measure_space(d);
-    if (!mailbox_post_response(d->outbox, &m->envelope))
+    if (!message->job->ok)
+        measure_space(disk);
+    if (!mailbox_post_response(disk->outbox, &message->envelope))
         ASSERT(!"the owner of the disk thread stops it before it closes its own mailbox");
 }
 
 static void deliver_completion(void *arg, struct mailbox_message *m)
 {
-    struct disk_thread *d = arg;
-    d->done(d->arg, container_of(m, struct disk_message, envelope)->job);
+    struct disk_thread *disk = arg;
+    disk->done(disk->arg, container_of(m, struct disk_message, envelope)->job);
 }
 
 struct disk_thread *disk_thread_start(struct loop *owner, struct str dir, struct disk_stats *stats,
                                       void (*done)(void *arg, struct engine_job *job), void *arg,
                                       struct err *err)
 {
-    struct disk_thread *d = MEM_NEW(struct disk_thread);
-    d->loop = loop_new("disk");
-    d->done = done;
-    d->arg = arg;
-    buf_str(&d->dir, dir);
-    d->stats = stats;
-    d->measure_timer = (struct loop_timer){ .fire = measure_space, .arg = d };
-    measure_space(d);
+    struct disk_thread *disk = MEM_NEW(struct disk_thread);
+    disk->loop = loop_new("disk");
+    disk->done = done;
+    disk->arg = arg;
+    buf_str(&disk->dir, dir);
+    disk->stats = stats;
+    disk->measure_timer = (struct loop_timer){ .fire = measure_space, .arg = disk };
+    measure_space(disk);
 
-    d->inbox = mailbox_new(d->loop, "disk", JOBS_MAX, perform, d);
-    d->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, deliver_completion, d);
-    if (loop_thread_start(&d->thread, "disk", d->loop, err))
-        return d;
-    disk_thread_stop(d);
+    disk->inbox = mailbox_new(disk->loop, "disk", JOBS_MAX, perform, disk);
+    disk->outbox = mailbox_new(owner, "disk-done", JOBS_MAX, deliver_completion, disk);
+    if (loop_thread_start(&disk->thread, "disk", disk->loop, err))
+        return disk;
+    disk_thread_stop(disk);
     return NULL;
 }
 
-void disk_thread_post(struct disk_thread *d, struct disk_message *m)
+void disk_thread_post(struct disk_thread *disk, struct disk_message *message)
 {
     /* The queue is bounded, because the owner has at most one write, one sync and one snapshot
      * outstanding. */
-    if (!mailbox_post_response(d->inbox, &m->envelope))
+    if (!mailbox_post_response(disk->inbox, &message->envelope))
         ASSERT(!"posted to a disk thread that was stopped");
 }
 
 static void end_loop(void *arg)
 {
-    struct disk_thread *d = arg;
-    mailbox_close(d->inbox); /* Closing the inbox performs the jobs that are still queued. */
-    loop_stop(d->loop);
+    struct disk_thread *disk = arg;
+    mailbox_close(disk->inbox); /* Closing the inbox performs the jobs that are still queued. */
+    loop_stop(disk->loop);
 }
 
-void disk_thread_stop(struct disk_thread *d)
+void disk_thread_stop(struct disk_thread *disk)
 {
-    if (!d)
+    if (!disk)
         return;
-    loop_thread_stop_by(&d->thread, end_loop, d);
+    loop_thread_stop_by(&disk->thread, end_loop, disk);
 
     /* This delivers the last completions on the calling thread, which is the owner's. */
-    mailbox_close(d->outbox);
-    mailbox_free(d->outbox);
-    mailbox_free(d->inbox);
-    loop_free(d->loop);
-    buf_deinit(&d->dir);
-    mem_free(d);
+    mailbox_close(disk->outbox);
+    mailbox_free(disk->outbox);
+    mailbox_free(disk->inbox);
+    loop_free(disk->loop);
+    buf_deinit(&disk->dir);
+    mem_free(disk);
 }

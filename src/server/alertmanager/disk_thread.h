@@ -33,9 +33,11 @@ MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner, struct str 
                                                  struct disk_stats *stats,
                                                  void (*done)(void *arg, struct engine_job *job),
                                                  void *arg, struct err *err);
-void disk_thread_post(struct disk_thread *d, struct disk_message *m);
 
-/* Finishes the posted jobs, joins the thread and frees it. d may be NULL. */
-void disk_thread_stop(struct disk_thread *d);
+/* Queues a job. The message must stay valid until `done` is called for it. */
+void disk_thread_post(struct disk_thread *disk, struct disk_message *message);
+
+/* Finishes the posted jobs, joins the thread and frees it. disk may be NULL. */
+void disk_thread_stop(struct disk_thread *disk);
 
 #endif

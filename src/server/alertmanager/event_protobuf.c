@@ -17,7 +17,9 @@ static const ProtobufCFieldDescriptor *find_field(const ProtobufCMessageDescript
 {
     char name[64];
     size_t n = 0;
-    for (key += *key == '@'; *key && n + 2 < sizeof name; key++) {
+    if (*key == '@') /* As in "@timestamp". */
+        key++;
+    for (; *key && n + 2 < sizeof name; key++) {
         const bool is_upper = *key >= 'A' && *key <= 'Z';
         if (is_upper)
             name[n++] = '_';
@@ -71,6 +73,7 @@ static bool read_varint(const ProtobufCFieldDescriptor *field, const json_t *val
 static bool write_fields(struct buf *out, const ProtobufCMessageDescriptor *type, json_t *object,
                          struct err *err);
 
+/* Writes one JSON value as a field. The schema has only messages, bytes and varints. */
 static bool write_value(struct buf *out, const ProtobufCFieldDescriptor *field, json_t *value,
                         struct err *err)
 {
@@ -91,8 +94,10 @@ static bool write_value(struct buf *out, const ProtobufCFieldDescriptor *field, 
         pb_end(out, mark);
     } else if (field->type == PROTOBUF_C_TYPE_BYTES) {
         pb_write_str(out, field->id, text);
-    } else if ((ok = read_varint(field, value, text, &number))) {
-        pb_write_u64(out, field->id, number);
+    } else {
+        ok = read_varint(field, value, text, &number);
+        if (ok)
+            pb_write_u64(out, field->id, number);
     }
     return ok || err_set(err, ERR_INVALID, "the field %s has an invalid value", field->name);
 }

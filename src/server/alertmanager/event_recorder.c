@@ -2,11 +2,13 @@
  *
  * - R1: An output is freed once it is closed and has no unsent events.
  * - R2: A post, which is one webhook request with its events, is being filled, queued, in flight,
- *   or waiting for a retry. The last two states count as `busy`. */
+ *   or waiting for a retry. The last two states count as `busy_count`. */
 #include "server/alertmanager/event_recorder.h"
 
+#include "base/backoff.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/version.h"
 #include "dispatch/notify/events.h"
 #include "io/http_client/http_client.h"
@@ -22,6 +24,14 @@
 #define DRAIN_MS       5000
 #define BACKOFF_MAX_MS 30000
 #define POST_BYTES_MAX (1 << 20)
+
+/* The values of the webhook settings that are not configured. */
+#define DEFAULT_ATTEMPTS     3
+#define DEFAULT_BACKOFF_MS   500
+#define DEFAULT_WORKERS      4
+#define DEFAULT_TIMEOUT_MS   10000
+#define DEFAULT_BATCH_EVENTS 100
+#define DEFAULT_FLUSH_MS     100
 
 struct recorder_message {
     struct mailbox_message envelope;
@@ -39,7 +49,7 @@ struct post {
 };
 struct output {
     struct output *next;
-    struct event_recorder *r;
+    struct event_recorder *recorder;
     const struct config *config; /* Retained, because it owns the output's settings. */
     struct str name;             /* The value of the `output` label in metrics. */
     struct buf name_text;
@@ -49,10 +59,12 @@ struct output {
     /* If file, webhook and kafka are all NULL, the output is standard output. */
     struct kafka_producer *kafka;
     bool is_protobuf;
-    struct post *gathering, *waiting, **last, *under_way;
+
+    /* The posts of a webhook, by state (R2). */
+    struct post *filling, *waiting, **waiting_tail, *busy_posts;
     size_t waiting_count;
-    int64_t busy;
-    struct loop_timer flush;
+    int64_t busy_count;
+    struct loop_timer flush_timer;
     bool closed;
 };
 struct recorder_stats {
@@ -67,7 +79,7 @@ struct event_recorder {
     struct mailbox *inbox;
     struct http_client *http;
     struct output *outputs;
-    struct loop_timer drained;
+    struct loop_timer drain_timer;
     bool stopping;
     struct recorder_stats stats;
 };
@@ -93,268 +105,284 @@ static const struct metric_desc metrics[] = {
 
 /* ---- webhooks ---- */
 
-static void post_free(struct post *p)
+static int64_t or_default(int64_t configured, int64_t fallback)
 {
-    buf_deinit(&p->body);
-    mem_free(p);
+    return configured > 0 ? configured : fallback;
+}
+
+static void post_free(struct post *post)
+{
+    buf_deinit(&post->body);
+    mem_free(post);
 }
 
 /* Frees the closed outputs that have drained (R1), and stops the loop after the last one during
  * shutdown. */
-static void close_if_done(struct event_recorder *r)
+static void close_if_done(struct event_recorder *recorder)
 {
-    for (struct output **at = &r->outputs; *at;) {
-        struct output *o = *at;
-        if (!o->closed || o->busy || o->waiting || o->gathering) {
-            at = &o->next;
+    for (struct output **link = &recorder->outputs; *link;) {
+        struct output *output = *link;
+        if (!output->closed || output->busy_count || output->waiting || output->filling) {
+            link = &output->next;
             continue;
         }
 
-        *at = o->next;
-        kafka_producer_close(o->kafka, DRAIN_MS);
-        config_release(o->config);
-        buf_deinit(&o->name_text);
-        mem_free(o);
+        *link = output->next;
+        kafka_producer_close(output->kafka, DRAIN_MS);
+        config_release(output->config);
+        buf_deinit(&output->name_text);
+        mem_free(output);
     }
-    if (r->stopping && !r->outputs)
-        loop_stop(r->loop);
+    if (recorder->stopping && !recorder->outputs)
+        loop_stop(recorder->loop);
 }
 
-static void send_waiting(struct output *o);
+static void send_waiting(struct output *output);
 
-static void post_end(struct post *p)
+static void post_end(struct post *post)
 {
-    struct output *o = p->output;
-    struct post **at = &o->under_way;
-    while (*at != p)
-        at = &(*at)->next;
-    *at = p->next;
-    o->busy--;
-    post_free(p);
+    struct output *output = post->output;
+    struct post **link = &output->busy_posts;
+    while (*link != post)
+        link = &(*link)->next;
+    *link = post->next;
+    output->busy_count--;
+    post_free(post);
 }
 
-static void post_finish(struct post *p)
+static void post_finish(struct post *post)
 {
-    struct output *o = p->output;
-    post_end(p);
-    send_waiting(o);
-    if (o->closed)
-        close_if_done(o->r);
+    struct output *output = post->output;
+    post_end(post);
+    send_waiting(output);
+    if (output->closed)
+        close_if_done(output->recorder);
 }
 
 static void post_send(void *arg)
 {
-    struct post *p = arg;
-    http_client_send(p->output->r->http, &p->call);
+    struct post *post = arg;
+    http_client_send(post->output->recorder->http, &post->call);
 }
 
 /* Handles a webhook's response by finishing the post or scheduling a retry. */
-static void post_done(void *arg, const struct http_result *res)
+static void post_done(void *arg, const struct http_result *result)
 {
-    struct post *p = arg;
-    struct output *o = p->output;
-    int64_t tries = o->webhook->max_retries > 0 ? o->webhook->max_retries : 3;
-    int64_t wait_ms = o->webhook->retry_backoff_ms > 0 ? o->webhook->retry_backoff_ms : 500;
-    if (res->arrived && res->status / 100 == 2) {
-        post_finish(p);
+    struct post *post = arg;
+    struct output *output = post->output;
+    int64_t attempts_max = or_default(output->webhook->max_retries, DEFAULT_ATTEMPTS);
+    if (result->arrived && result->status / 100 == 2) {
+        post_finish(post);
         return;
     }
 
-    if (++p->attempts >= tries || o->r->stopping) {
+    post->attempts++;
+    if (post->attempts >= attempts_max || output->recorder->stopping) {
         log_error("Event recorder failed to send events to webhook, dropping them",
-                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
-                  LOG_INT("events", p->events), LOG_INT("status", res->status), LOG_ERR(&res->err));
-        post_finish(p);
+                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", output->name),
+                  LOG_INT("events", post->events), LOG_INT("status", result->status),
+                  LOG_ERR(&result->err));
+        post_finish(post);
         return;
     }
 
-    for (int64_t i = 1; i < p->attempts && wait_ms < BACKOFF_MAX_MS; i++)
-        wait_ms *= 2;
-    loop_timer_in(o->r->loop, &p->timer, wait_ms < BACKOFF_MAX_MS ? wait_ms : BACKOFF_MAX_MS);
+    const struct backoff backoff = {
+        .first_ms = or_default(output->webhook->retry_backoff_ms, DEFAULT_BACKOFF_MS),
+        .max_ms = BACKOFF_MAX_MS,
+        .factor = 2,
+    };
+    loop_timer_in(output->recorder->loop, &post->timer,
+                  backoff_delay_ms(&backoff, (unsigned)(post->attempts - 1), NULL));
 }
 
 /* Starts queued posts, up to the webhook's concurrency limit. */
-static void send_waiting(struct output *o)
+static void send_waiting(struct output *output)
 {
     static const struct http_header headers[] = { { STR_INIT("Content-Type"),
                                                     STR_INIT("application/json") } };
-    const struct event_webhook_output *c = o->webhook;
-    while (o->waiting && o->busy < (c->workers > 0 ? c->workers : 4)) {
-        struct post *p = o->waiting;
-        o->waiting = p->next;
-        if (!o->waiting)
-            o->last = &o->waiting;
-        o->waiting_count--;
-        o->busy++;
-        p->next = o->under_way;
-        o->under_way = p;
+    const struct event_webhook_output *webhook = output->webhook;
+    while (output->waiting && output->busy_count < or_default(webhook->workers, DEFAULT_WORKERS)) {
+        struct post *post = output->waiting;
+        output->waiting = post->next;
+        if (!output->waiting)
+            output->waiting_tail = &output->waiting;
+        output->waiting_count--;
+        output->busy_count++;
+        post->next = output->busy_posts;
+        output->busy_posts = post;
 
-        p->timer = (struct loop_timer){ .fire = post_send, .arg = p };
-        p->call = (struct http_call){ .method = STR("POST"),
-                                      .url = c->url,
-                                      .headers = headers,
-                                      .headers_count = 1,
-                                      .body = buf_view(&p->body),
-                                      .config = c->http_config,
-                                      .secret_url = true,
-                                      .timeout_ms = c->timeout_ms > 0 ? c->timeout_ms : 10000,
-                                      .done = post_done,
-                                      .arg = p };
-        post_send(p);
+        post->timer = (struct loop_timer){ .fire = post_send, .arg = post };
+        post->call =
+            (struct http_call){ .method = STR("POST"),
+                                .url = webhook->url,
+                                .headers = headers,
+                                .headers_count = 1,
+                                .body = buf_view(&post->body),
+                                .config = webhook->http_config,
+                                .secret_url = true,
+                                .timeout_ms = or_default(webhook->timeout_ms, DEFAULT_TIMEOUT_MS),
+                                .done = post_done,
+                                .arg = post };
+        post_send(post);
     }
 }
 
 /* Queues the post that is being filled, or drops it if the queue is full. */
-static void flush(void *arg)
+static void flush_post(void *arg)
 {
-    struct output *o = arg;
-    struct post *p = o->gathering;
-    if (!p)
+    struct output *output = arg;
+    struct post *post = output->filling;
+    if (!post)
         return;
-    loop_timer_stop(o->r->loop, &o->flush);
-    o->gathering = NULL;
-    if (o->webhook->batch)
-        buf_byte(&p->body, ']');
+    loop_timer_stop(output->recorder->loop, &output->flush_timer);
+    output->filling = NULL;
+    if (output->webhook->batch)
+        buf_byte(&post->body, ']');
 
-    if (o->waiting_count == POSTS_MAX) {
-        counter_add(metric_vec_counter(o->r->stats.output_drops, &o->name), p->events);
-        post_free(p);
+    if (output->waiting_count == POSTS_MAX) {
+        counter_add(metric_vec_counter(output->recorder->stats.output_drops, &output->name),
+                    post->events);
+        post_free(post);
         return;
     }
 
-    *o->last = p;
-    o->last = &p->next;
-    o->waiting_count++;
-    send_waiting(o);
+    *output->waiting_tail = post;
+    output->waiting_tail = &post->next;
+    output->waiting_count++;
+    send_waiting(output);
 }
 
 /* Adds an event to the webhook's current post, and flushes it at the batch limits. */
-static void post_event(struct output *o, struct str json)
+static void post_event(struct output *output, struct str json)
 {
-    const struct event_webhook_output *c = o->webhook;
-    size_t bytes_max = c->batch_max_bytes > 0 ? (size_t)c->batch_max_bytes : POST_BYTES_MAX;
-    size_t events_max = !c->batch ? 1 : c->batch_max_events > 0 ? (size_t)c->batch_max_events : 100;
-    if (o->gathering && o->gathering->body.n + json.n + 2 > bytes_max)
-        flush(o);
+    const struct event_webhook_output *webhook = output->webhook;
+    size_t bytes_max = (size_t)or_default(webhook->batch_max_bytes, POST_BYTES_MAX);
+    size_t events_max =
+        webhook->batch ? (size_t)or_default(webhook->batch_max_events, DEFAULT_BATCH_EVENTS) : 1;
 
-    if (!o->gathering) {
-        o->gathering = MEM_NEW(struct post);
-        o->gathering->output = o;
-        if (c->batch)
-            loop_timer_in(o->r->loop, &o->flush,
-                          c->batch_flush_interval_ms > 0 ? c->batch_flush_interval_ms : 100);
+    /* The two extra bytes are the comma and the closing bracket. */
+    if (output->filling && output->filling->body.n + json.n + 2 > bytes_max)
+        flush_post(output);
+
+    if (!output->filling) {
+        output->filling = MEM_NEW(struct post);
+        output->filling->output = output;
+        if (webhook->batch)
+            loop_timer_in(output->recorder->loop, &output->flush_timer,
+                          or_default(webhook->batch_flush_interval_ms, DEFAULT_FLUSH_MS));
     }
 
-    struct post *p = o->gathering;
-    if (c->batch)
-        buf_byte(&p->body, p->events ? ',' : '[');
-    buf_str(&p->body, json);
-    if (++p->events >= events_max)
-        flush(o);
+    struct post *post = output->filling;
+    if (webhook->batch)
+        buf_byte(&post->body, post->events ? ',' : '[');
+    buf_str(&post->body, json);
+    post->events++;
+    if (post->events >= events_max)
+        flush_post(output);
 }
 
 /* ---- Kafka ---- */
 
 static void kafka_failed(void *arg, struct str category, struct str why)
 {
-    struct output *o = arg;
-    const struct str labels[] = { o->name, category };
-    counter_add_shared(metric_vec_counter(o->r->stats.kafka_errors, labels), 1);
+    struct output *output = arg;
+    const struct str labels[] = { output->name, category };
+    counter_add_shared(metric_vec_counter(output->recorder->stats.kafka_errors, labels), 1);
     log_warn("Event recorder failed to deliver event to Kafka",
-             LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+             LOG_STR("component", STR("eventrecorder")), LOG_STR("output", output->name),
              LOG_STR("err", why));
 }
 
 /* Sends an event with the host name as its key, so that a host's events stay ordered in one
  * partition. Sets *bytes to the size of the message, and returns false if it cannot be encoded. */
-static bool produce(struct output *o, struct str json, size_t *bytes)
+static bool produce(struct output *output, struct str json, size_t *bytes)
 {
     struct buf encoded = { 0 };
     struct err err = { 0 };
-    const bool ok = !o->is_protobuf || event_to_protobuf(json, &encoded, &err);
-    const struct str message = o->is_protobuf ? buf_view(&encoded) : json;
+    const bool ok = !output->is_protobuf || event_to_protobuf(json, &encoded, &err);
+    const struct str message = output->is_protobuf ? buf_view(&encoded) : json;
 
     if (!ok)
         log_error("Failed to encode event as protobuf", LOG_STR("component", STR("eventrecorder")),
-                  LOG_STR("output", o->name), LOG_ERR(&err));
-    else if (!kafka_producer_send(o->kafka, o->r->instance, message))
-        counter_add(metric_vec_counter(o->r->stats.output_drops, &o->name), 1);
+                  LOG_STR("output", output->name), LOG_ERR(&err));
+    else if (!kafka_producer_send(output->kafka, output->recorder->instance, message))
+        counter_add(metric_vec_counter(output->recorder->stats.output_drops, &output->name), 1);
 
     *bytes = message.n;
     buf_deinit(&encoded);
     return ok;
 }
 
-/* Formats the output's name, for example "kafka:a:9092,b:9092/topic". */
-static void name_kafka(struct buf *b, const struct event_kafka_output *c)
+/* Formats the output's name, for example "kafka:a:9092,name:9092/topic". */
+static void name_kafka(struct buf *name, const struct event_kafka_output *kafka)
 {
-    struct str *v = mem_alloc_array(c->brokers.n, sizeof *v);
-    memcpy(v, c->brokers.v, c->brokers.n * sizeof *v);
-    str_sort(v, c->brokers.n);
-    buf_c(b, "kafka:");
-    for (size_t i = 0; i < c->brokers.n; i++)
-        buf_printf(b, "%s%.*s", i ? "," : "", STR_ARG(v[i]));
-    buf_printf(b, "/%.*s", STR_ARG(c->topic));
-    mem_free(v);
+    struct str *brokers = mem_alloc_array(kafka->brokers.n, sizeof *brokers);
+    memcpy(brokers, kafka->brokers.v, kafka->brokers.n * sizeof *brokers);
+    str_sort(brokers, kafka->brokers.n);
+    buf_c(name, "kafka:");
+    for (size_t i = 0; i < kafka->brokers.n; i++)
+        buf_printf(name, "%s%.*s", i ? "," : "", STR_ARG(brokers[i]));
+    buf_printf(name, "/%.*s", STR_ARG(kafka->topic));
+    mem_free(brokers);
 }
 
 /* ---- files, standard output ---- */
 
-static bool append_to_file(struct event_recorder *r, struct str path, struct str text,
+static bool append_to_file(struct event_recorder *recorder, struct str path, struct str text,
                            struct err *err)
 {
     struct fs_file *f = NULL;
-    bool ok = r->fs->open(r->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, &f, err) &&
-              r->fs->write(r->fs, f, 0, text.p, text.n, err);
+    bool ok = recorder->fs->open(recorder->fs, path, FS_WRITE | FS_CREATE | FS_APPEND, &f, err) &&
+              recorder->fs->write(recorder->fs, f, 0, text.p, text.n, err);
     if (f)
-        r->fs->close(r->fs, f);
+        recorder->fs->close(recorder->fs, f);
     return ok;
 }
 
 /* ---- lines ---- */
 
-static void count_event(struct output *o, enum event_type type, size_t bytes, bool ok)
+static void count_event(struct output *output, enum event_type type, size_t bytes, bool ok)
 {
-    const struct str labels[] = { event_type_name(type), o->name,
+    const struct str labels[] = { event_type_name(type), output->name,
                                   ok ? STR("success") : STR("error") };
-    counter_add(metric_vec_counter(o->r->stats.recorded, labels), 1);
+    counter_add(metric_vec_counter(output->recorder->stats.recorded, labels), 1);
     if (ok)
-        counter_add(metric_vec_counter(o->r->stats.bytes, labels), bytes);
+        counter_add(metric_vec_counter(output->recorder->stats.bytes, labels), bytes);
 }
 
 /* Writes a batch of events to one output. Files and standard output get a single write. */
-static void write_lines(struct output *o, struct str lines)
+static void write_lines(struct output *output, struct str lines)
 {
-    struct event_recorder *r = o->r;
+    struct event_recorder *recorder = output->recorder;
     struct buf text = { 0 };
     struct err err = { 0 };
     enum event_type type;
     struct str json;
     bool ok = true;
-    const bool one_by_one = o->webhook || o->kafka;
+    const bool one_by_one = output->webhook || output->kafka;
 
     for (struct str rest = lines; !one_by_one && events_next(&rest, &type, &json);) {
         buf_str(&text, json);
         buf_byte(&text, '\n');
     }
 
-    if (o->file)
-        ok = append_to_file(r, o->file->path, buf_view(&text), &err);
+    if (output->file)
+        ok = append_to_file(recorder, output->file->path, buf_view(&text), &err);
     else if (!one_by_one)
         ok = (fwrite(buf_view(&text).p, 1, text.n, stdout) == text.n && fflush(stdout) == 0) ||
              err_set(&err, ERR_IO, "failed to write to standard output");
     if (!ok)
         log_error("Failed to write event to the event recorder's output",
-                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+                  LOG_STR("component", STR("eventrecorder")), LOG_STR("output", output->name),
                   LOG_ERR(&err));
 
     while (events_next(&lines, &type, &json)) {
-        size_t bytes = json.n + !one_by_one;
-        if (o->webhook)
-            post_event(o, json);
-        else if (o->kafka)
-            ok = produce(o, json, &bytes);
-        count_event(o, type, bytes, ok);
+        size_t bytes = one_by_one ? json.n : json.n + strlen("\n");
+        if (output->webhook)
+            post_event(output, json);
+        else if (output->kafka)
+            ok = produce(output, json, &bytes);
+        count_event(output, type, bytes, ok);
     }
     buf_deinit(&text);
 }
@@ -363,96 +391,98 @@ static void write_lines(struct output *o, struct str lines)
 
 /* Formats the output's name. It omits the user, password, query and fragment, which may be secret.
  */
-static void name_webhook(struct buf *b, struct str url)
+static void name_webhook(struct buf *name, struct str url)
 {
     size_t end = str_find_byte(url, '?'), fragment = str_find_byte(url, '#');
-    url = str_sub(url, 0, end < fragment ? end : fragment);
+    url = str_sub(url, 0, min_size(end, fragment));
     size_t host = str_find(url, STR("://"));
-    host = host == STR_NPOS ? 0 : host + 3;
+    host = host == STR_NPOS ? 0 : host + strlen("://");
     size_t slash = str_find_byte(str_from(url, host), '/');
     struct str authority = str_sub(url, host, slash);
     size_t at = str_find_byte(authority, '@');
-    buf_printf(b, "webhook:%.*s%.*s", (int)host, url.p,
+    buf_printf(name, "webhook:%.*s%.*s", (int)host, url.p,
                STR_ARG(str_from(url, at == STR_NPOS ? host : host + at + 1)));
 }
 
-static struct output *add_output(struct event_recorder *r, const struct config *c,
+/* Adds an output. At most one of the three settings is given, and none selects standard output. */
+static struct output *add_output(struct event_recorder *recorder, const struct config *config,
                                  const struct event_file_output *file,
                                  const struct event_webhook_output *webhook,
                                  const struct event_kafka_output *kafka)
 {
-    struct output *o = MEM_NEW(struct output);
-    *o = (struct output){ .next = r->outputs,
-                          .r = r,
-                          .config = config_retain(c),
-                          .file = file,
-                          .webhook = webhook,
-                          .flush = { .fire = flush, .arg = o } };
-    o->last = &o->waiting;
-    r->outputs = o;
+    struct output *output = MEM_NEW(struct output);
+    *output = (struct output){ .next = recorder->outputs,
+                               .recorder = recorder,
+                               .config = config_retain(config),
+                               .file = file,
+                               .webhook = webhook,
+                               .flush_timer = { .fire = flush_post, .arg = output } };
+    output->waiting_tail = &output->waiting;
+    recorder->outputs = output;
 
     if (file)
-        buf_printf(&o->name_text, "file:%.*s", STR_ARG(file->path));
+        buf_printf(&output->name_text, "file:%.*s", STR_ARG(file->path));
     else if (webhook)
-        name_webhook(&o->name_text, webhook->url);
+        name_webhook(&output->name_text, webhook->url);
     else if (kafka)
-        name_kafka(&o->name_text, kafka);
+        name_kafka(&output->name_text, kafka);
     else
-        buf_str(&o->name_text, STR("stdout"));
-    o->name = buf_view(&o->name_text);
-    return o;
+        buf_str(&output->name_text, STR("stdout"));
+    output->name = buf_view(&output->name_text);
+    return output;
 }
 
-static void add_kafka(struct event_recorder *r, const struct config *config,
-                      const struct event_kafka_output *c)
+/* Adds a Kafka output. If its producer cannot be created, the output is logged and removed. */
+static void add_kafka(struct event_recorder *recorder, const struct config *config,
+                      const struct event_kafka_output *kafka)
 {
-    struct output *o = add_output(r, config, NULL, NULL, c);
+    struct output *output = add_output(recorder, config, NULL, NULL, kafka);
     struct err err = { 0 };
     const struct kafka_producer_options options = {
-        .brokers = c->brokers,
-        .topic = c->topic,
-        .client_id = c->client_id,
-        .acks = c->acks,
-        .compression = c->compression,
-        .messages_max = c->buffer_size,
-        .tls = c->tls_config,
+        .brokers = kafka->brokers,
+        .topic = kafka->topic,
+        .client_id = kafka->client_id,
+        .acks = kafka->acks,
+        .compression = kafka->compression,
+        .messages_max = kafka->buffer_size,
+        .tls = kafka->tls_config,
         .failed = kafka_failed,
-        .arg = o,
+        .arg = output,
     };
 
-    o->is_protobuf = str_eq(c->format, STR("protobuf"));
-    o->kafka = kafka_producer_open(&options, &err);
-    if (o->kafka)
+    output->is_protobuf = str_eq(kafka->format, STR("protobuf"));
+    output->kafka = kafka_producer_open(&options, &err);
+    if (output->kafka)
         return;
 
     log_error("Failed to create kafka event recorder output",
-              LOG_STR("component", STR("eventrecorder")), LOG_STR("output", o->name),
+              LOG_STR("component", STR("eventrecorder")), LOG_STR("output", output->name),
               LOG_ERR(&err));
-    o->closed = true;
-    close_if_done(r);
+    output->closed = true;
+    close_if_done(recorder);
 }
 
-static void close_outputs(struct event_recorder *r)
+static void close_outputs(struct event_recorder *recorder)
 {
-    for (struct output *o = r->outputs; o; o = o->next) {
-        flush(o);
-        o->closed = true;
+    for (struct output *output = recorder->outputs; output; output = output->next) {
+        flush_post(output);
+        output->closed = true;
     }
-    close_if_done(r);
+    close_if_done(recorder);
 }
 
-static void configure(struct event_recorder *r, const struct config *c)
+static void configure(struct event_recorder *recorder, const struct config *config)
 {
-    const struct event_recorder_config *e = c->event_recorder;
-    close_outputs(r);
-    for (size_t i = 0; e && i < e->file_outputs_count; i++)
-        add_output(r, c, &e->file_outputs[i], NULL, NULL);
-    for (size_t i = 0; e && i < e->webhook_outputs_count; i++)
-        add_output(r, c, NULL, &e->webhook_outputs[i], NULL);
-    for (size_t i = 0; e && i < e->kafka_outputs_count; i++)
-        add_kafka(r, c, &e->kafka_outputs[i]);
-    for (size_t i = 0; e && i < e->stdout_outputs_count; i++)
-        add_output(r, c, NULL, NULL, NULL);
+    const struct event_recorder_config *section = config->event_recorder;
+    close_outputs(recorder);
+    for (size_t i = 0; section && i < section->file_outputs_count; i++)
+        add_output(recorder, config, &section->file_outputs[i], NULL, NULL);
+    for (size_t i = 0; section && i < section->webhook_outputs_count; i++)
+        add_output(recorder, config, NULL, &section->webhook_outputs[i], NULL);
+    for (size_t i = 0; section && i < section->kafka_outputs_count; i++)
+        add_kafka(recorder, config, &section->kafka_outputs[i]);
+    for (size_t i = 0; section && i < section->stdout_outputs_count; i++)
+        add_output(recorder, config, NULL, NULL, NULL);
 }
 
 /* ---- messages ---- */
@@ -466,111 +496,114 @@ static void message_free(struct recorder_message *message)
 
 static void deliver(void *arg, struct mailbox_message *m)
 {
-    struct event_recorder *r = arg;
+    struct event_recorder *recorder = arg;
     struct recorder_message *message = container_of(m, struct recorder_message, envelope);
     if (message->config)
-        configure(r, message->config);
-    for (struct output *o = r->outputs; o && !message->config; o = o->next)
-        if (!o->closed)
-            write_lines(o, buf_view(&message->lines));
-    gauge_set(&r->stats.queue_length, (double)mailbox_count(r->inbox));
+        configure(recorder, message->config);
+    for (struct output *output = recorder->outputs; output && !message->config;
+         output = output->next)
+        if (!output->closed)
+            write_lines(output, buf_view(&message->lines));
+    gauge_set(&recorder->stats.queue_length, (double)mailbox_count(recorder->inbox));
     message_free(message);
 }
 
-void event_recorder_configure(struct event_recorder *r, const struct config *c)
+void event_recorder_configure(struct event_recorder *recorder, const struct config *config)
 {
     struct recorder_message *message = MEM_NEW(struct recorder_message);
-    message->config = config_retain(c);
-    if (!mailbox_post_response(r->inbox, &message->envelope))
+    message->config = config_retain(config);
+    if (!mailbox_post_response(recorder->inbox, &message->envelope))
         message_free(message);
 }
 
-void event_recorder_submit(struct event_recorder *r, struct buf *lines)
+void event_recorder_submit(struct event_recorder *recorder, struct buf *lines)
 {
     struct recorder_message *message = MEM_NEW(struct recorder_message);
     enum event_type type;
     struct str json, rest = buf_view(lines);
     message->lines = *lines;
     *lines = (struct buf){ 0 };
-    if (mailbox_post(r->inbox, &message->envelope))
+    if (mailbox_post(recorder->inbox, &message->envelope))
         return;
 
     while (events_next(&rest, &type, &json)) {
         struct str name = event_type_name(type);
-        counter_add_shared(metric_vec_counter(r->stats.dropped, &name), 1);
+        counter_add_shared(metric_vec_counter(recorder->stats.dropped, &name), 1);
     }
     message_free(message);
 }
 
 /* ---- lifecycle ---- */
 
-static void drained(void *arg)
+static void drain_timed_out(void *arg)
 {
     loop_stop(((struct event_recorder *)arg)->loop);
 }
 
 static void begin_stop(void *arg)
 {
-    struct event_recorder *r = arg;
-    mailbox_close(r->inbox); /* Closing the inbox writes the events that are still queued. */
-    r->stopping = true;
-    loop_timer_in(r->loop, &r->drained, DRAIN_MS);
-    close_outputs(r);
+    struct event_recorder *recorder = arg;
+    mailbox_close(recorder->inbox); /* Closing the inbox writes the events that are still queued. */
+    recorder->stopping = true;
+    loop_timer_in(recorder->loop, &recorder->drain_timer, DRAIN_MS);
+    close_outputs(recorder);
 }
 
 /* Drops queued posts and those that wait for a retry. The HTTP client ends the requests in flight.
  */
-static void drop_posts(struct event_recorder *r, struct output *o)
+static void drop_posts(struct event_recorder *recorder, struct output *output)
 {
-    for (struct post *p; (p = o->waiting) != NULL;) {
-        o->waiting = p->next;
-        post_free(p);
+    while (output->waiting) {
+        struct post *post = output->waiting;
+        output->waiting = post->next;
+        post_free(post);
     }
-    o->last = &o->waiting;
-    for (struct post *p = o->under_way, *next; p; p = next) {
-        next = p->next;
-        if (!timer_is_armed(&p->timer.entry))
+    output->waiting_tail = &output->waiting;
+    for (struct post *post = output->busy_posts, *next; post; post = next) {
+        next = post->next;
+        if (!timer_is_armed(&post->timer.entry))
             continue;
-        loop_timer_stop(r->loop, &p->timer);
-        post_end(p);
+        loop_timer_stop(recorder->loop, &post->timer);
+        post_end(post);
     }
 }
 
-struct event_recorder *event_recorder_start(const struct process *p, struct err *err)
+struct event_recorder *event_recorder_start(const struct process *process, struct err *err)
 {
-    struct event_recorder *r = MEM_NEW(struct event_recorder);
-    r->fs = p->fs;
-    r->instance = p->hostname;
-    metric_stats_init(metrics, ARRAY_LEN(metrics), &r->stats);
-    r->drained = (struct loop_timer){ .fire = drained, .arg = r };
+    struct event_recorder *recorder = MEM_NEW(struct event_recorder);
+    recorder->fs = process->fs;
+    recorder->instance = process->hostname;
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &recorder->stats);
+    recorder->drain_timer = (struct loop_timer){ .fire = drain_timed_out, .arg = recorder };
 
-    r->loop = loop_new("events");
-    r->inbox = mailbox_new(r->loop, "events", INBOX_MAX, deliver, r);
-    r->http =
-        http_client_new(r->loop, &(struct http_client_options){
-                                     .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
+    recorder->loop = loop_new("events");
+    recorder->inbox = mailbox_new(recorder->loop, "events", INBOX_MAX, deliver, recorder);
+    recorder->http = http_client_new(
+        recorder->loop, &(struct http_client_options){
+                            .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER) });
 
-    if (loop_thread_start(&r->thread, "events", r->loop, err)) {
-        metric_registry_add(p->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
-        return r;
+    if (loop_thread_start(&recorder->thread, "events", recorder->loop, err)) {
+        metric_registry_add(process->registry, metrics, ARRAY_LEN(metrics), &recorder->stats, NULL,
+                            NULL);
+        return recorder;
     }
-    event_recorder_stop(r);
+    event_recorder_stop(recorder);
     return NULL;
 }
 
-void event_recorder_stop(struct event_recorder *r)
+void event_recorder_stop(struct event_recorder *recorder)
 {
-    if (!r)
+    if (!recorder)
         return;
-    loop_thread_stop_by(&r->thread, begin_stop, r);
-    for (struct output *o = r->outputs; o; o = o->next)
-        drop_posts(r, o);
-    close_if_done(r);
+    loop_thread_stop_by(&recorder->thread, begin_stop, recorder);
+    for (struct output *output = recorder->outputs; output; output = output->next)
+        drop_posts(recorder, output);
+    close_if_done(recorder);
 
-    http_client_free(r->http);
-    ASSERT(!r->outputs);
-    mailbox_free(r->inbox);
-    loop_free(r->loop);
-    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &r->stats);
-    mem_free(r);
+    http_client_free(recorder->http);
+    ASSERT(!recorder->outputs);
+    mailbox_free(recorder->inbox);
+    loop_free(recorder->loop);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &recorder->stats);
+    mem_free(recorder);
 }

@@ -20,16 +20,17 @@
 struct event_recorder;
 
 /* Starts the thread without any outputs. Returns NULL with err set on failure. */
-MUST_CHECK struct event_recorder *event_recorder_start(const struct process *p, struct err *err);
+MUST_CHECK struct event_recorder *event_recorder_start(const struct process *process,
+                                                       struct err *err);
 
-/* Sends queued events for up to a few seconds, joins the thread and frees the recorder. r may be
+/* Sends queued events for up to a few seconds, joins the thread and frees the recorder. recorder may be
  * NULL. */
-void event_recorder_stop(struct event_recorder *r);
+void event_recorder_stop(struct event_recorder *recorder);
 
-/* Replaces the outputs with those of c. The recorder retains c. */
-void event_recorder_configure(struct event_recorder *r, const struct config *c);
+/* Replaces the outputs with those of config. The recorder retains config. */
+void event_recorder_configure(struct event_recorder *recorder, const struct config *config);
 
 /* Queues encoded events. It takes over the buffer's content and leaves it empty. */
-void event_recorder_submit(struct event_recorder *r, struct buf *lines);
+void event_recorder_submit(struct event_recorder *recorder, struct buf *lines);
 
 #endif

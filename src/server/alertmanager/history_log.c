@@ -4,6 +4,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/varint.h"
 #include "io/os/clock_io.h"
 #include "io/os/loop_thread.h"
@@ -55,71 +56,72 @@ struct history_log {
 
 /* ---- the file ---- */
 
-static bool append(struct history_log *l, struct str bytes, struct err *err)
+/* Appends events to the file, and first rotates it if it would grow too large. */
+static bool append(struct history_log *log, struct str bytes, struct err *err)
 {
-    struct str path = buf_view(&l->path);
-    if (l->file && l->size + bytes.n > FILE_BYTES_MAX) {
-        l->fs->close(l->fs, l->file);
-        l->file = NULL;
-        if (!l->fs->rename(l->fs, path, buf_view(&l->old_path), err))
+    struct str path = buf_view(&log->path);
+    if (log->file && log->size + bytes.n > FILE_BYTES_MAX) {
+        log->fs->close(log->fs, log->file);
+        log->file = NULL;
+        if (!log->fs->rename(log->fs, path, buf_view(&log->old_path), err))
             return false;
-        l->size = 0;
+        log->size = 0;
     }
 
-    if (!l->file && !(l->fs->open(l->fs, path, FS_WRITE | FS_CREATE, &l->file, err) &&
-                      l->fs->truncate(l->fs, l->file, l->size, err)))
+    if (!log->file && !(log->fs->open(log->fs, path, FS_WRITE | FS_CREATE, &log->file, err) &&
+                        log->fs->truncate(log->fs, log->file, log->size, err)))
         return false;
-    if (!l->fs->write(l->fs, l->file, l->size, bytes.p, bytes.n, err))
+    if (!log->fs->write(log->fs, log->file, log->size, bytes.p, bytes.n, err))
         return false;
-    l->size += bytes.n;
+    log->size += bytes.n;
     return true;
 }
 
 static void write_message(void *arg, struct mailbox_message *m)
 {
-    struct history_log *l = arg;
+    struct history_log *log = arg;
     struct history_message *message = container_of(m, struct history_message, envelope);
     struct err err = { 0 };
-    bool ok = append(l, buf_view(&message->bytes), &err);
-    if (!ok && !l->failing)
+    bool ok = append(log, buf_view(&message->bytes), &err);
+    if (!ok && !log->failing)
         log_warn("Failed to write the history file, events are kept in memory only", LOG_ERR(&err));
-    l->failing = !ok;
+    log->failing = !ok;
     buf_deinit(&message->bytes);
     mem_free(message);
 }
 
 /* Loads a history file and returns the length of its valid prefix. */
-static size_t restore(struct history_log *l, struct str path)
+static size_t restore(struct history_log *log, struct str path)
 {
-    size_t good = 0;
+    size_t valid_bytes = 0;
     struct buf bytes = { 0 };
     struct err err = { 0 };
-    if (fs_read_file(l->fs, path, HISTORY_BYTES_MAX, &bytes, &err))
-        good = history_restore(l->history, buf_view(&bytes));
+    if (fs_read_file(log->fs, path, HISTORY_BYTES_MAX, &bytes, &err))
+        valid_bytes = history_restore(log->history, buf_view(&bytes));
     else if (err.code != ERR_NOT_FOUND)
         log_warn("Failed to read the history file", LOG_STR("file", path), LOG_ERR(&err));
     buf_deinit(&bytes);
-    return good;
+    return valid_bytes;
 }
 
 /* ---- events ---- */
 
-static void broadcast_events(struct history_log *l)
+static void broadcast_events(struct history_log *log)
 {
-    if (l->shared.n)
-        l->send(l->send_arg, STR_EMPTY, STR(HISTORY_GOSSIP_KEY), buf_view(&l->shared));
-    buf_reset(&l->shared);
+    if (log->shared.n)
+        log->send(log->send_arg, STR_EMPTY, STR(HISTORY_GOSSIP_KEY), buf_view(&log->shared));
+    buf_reset(&log->shared);
 }
 
 /* Broadcasts the new events and passes them to the writer thread. */
 static void flush_events(void *arg)
 {
-    struct history_log *l = arg;
-    broadcast_events(l);
-    history_drop_before(l->history, clock_wall_ms() - l->retention_ms);
+    struct history_log *log = arg;
+    broadcast_events(log);
+    history_drop_before(log->history, clock_wall_ms() - log->retention_ms);
     struct history_message *message = MEM_NEW(struct history_message);
-    history_drain(l->history, &message->bytes);
-    if (message->bytes.n && mailbox_post(l->inbox, &message->envelope))
+    history_drain(log->history, &message->bytes);
+    if (message->bytes.n && mailbox_post(log->inbox, &message->envelope))
         return;
 
     /* There is nothing to write, or the writer is stalled and the events stay in memory only. */
@@ -127,185 +129,190 @@ static void flush_events(void *arg)
     mem_free(message);
 }
 
-static void schedule_flush(struct history_log *l)
+static void schedule_flush(struct history_log *log)
 {
-    if (!timer_is_armed(&l->timer.entry))
-        loop_timer_in(l->owner, &l->timer, HISTORY_DELAY_MS);
+    if (!timer_is_armed(&log->timer.entry))
+        loop_timer_in(log->owner, &log->timer, HISTORY_DELAY_MS);
 }
 
-struct history *history_log_core(struct history_log *l)
+struct history *history_log_core(struct history_log *log)
 {
-    return l->retention_ms ? l->history : NULL;
+    return log->retention_ms ? log->history : NULL;
 }
 
-void history_log_catch_up(struct history_log *l)
+void history_log_catch_up(struct history_log *log)
 {
-    if (l && history_has_unsaved(l->history))
-        schedule_flush(l);
+    if (log && history_has_unsaved(log->history))
+        schedule_flush(log);
 }
 
 /* Adds an event that originates on this replica, and queues it for broadcast. */
-static void add_own(struct history_log *l, struct history_event *e)
+static void add_own(struct history_log *log, struct history_event *event)
 {
-    e->node = l->self;
-    e->host = l->self_host;
-    history_add(l->history, e);
-    if (l->send && l->members.n > 1 && l->shared.n < SHARED_MAX)
-        history_write(&l->shared, e);
-    schedule_flush(l);
+    event->node = log->self;
+    event->host = log->self_host;
+    history_add(log->history, event);
+    if (log->send && log->members.n > 1 && log->shared.n < SHARED_MAX)
+        history_write(&log->shared, event);
+    schedule_flush(log);
 }
 
-void history_log_set_sender(struct history_log *l, history_send_fn *send, void *arg)
+void history_log_set_sender(struct history_log *log, history_send_fn *send, void *arg)
 {
-    l->send = send;
-    l->send_arg = arg;
+    log->send = send;
+    log->send_arg = arg;
 }
 
 /* Responds to a request, which consists of a varint start time and the requester's name. A
  * rejoining peer may send it before this node sees it as a member. Such a request is kept until the
  * next membership change, because no response can be sent yet. */
-static void respond(struct history_log *l, struct str request)
+static void respond(struct history_log *log, struct str request)
 {
     enum { EARLY_BYTES_MAX = 4096 };
     const struct str whole = request;
     struct buf events = { 0 };
     wall_ms since;
-    if (!l->send || !varint_take(&request, &since) || request.n == 0)
+    if (!log->send || !varint_take(&request, &since) || request.n == 0)
         return;
 
-    if (!str_among(l->members.v, l->members.n, request)) {
-        if (l->early_requests.n > EARLY_BYTES_MAX)
-            buf_reset(&l->early_requests);
+    if (!str_among(log->members.v, log->members.n, request)) {
+        if (log->early_requests.n > EARLY_BYTES_MAX)
+            buf_reset(&log->early_requests);
         if (whole.n < EARLY_BYTES_MAX) {
-            uvarint_write(&l->early_requests, whole.n);
-            buf_str(&l->early_requests, whole);
+            uvarint_write(&log->early_requests, whole.n);
+            buf_str(&log->early_requests, whole);
         }
         return;
     }
 
-    history_encode_since(l->history, l->self, since, &events);
+    history_encode_since(log->history, log->self, since, &events);
     if (events.n)
-        l->send(l->send_arg, request, STR(HISTORY_GOSSIP_KEY), buf_view(&events));
+        log->send(log->send_arg, request, STR(HISTORY_GOSSIP_KEY), buf_view(&events));
     buf_deinit(&events);
 }
 
-static void respond_to_early_requests(struct history_log *l)
+static void respond_to_early_requests(struct history_log *log)
 {
-    struct buf requests = l->early_requests;
-    uint64_t n;
-    l->early_requests = (struct buf){ 0 };
-    for (struct str rest = buf_view(&requests); uvarint_take(&rest, &n); rest = str_from(rest, n))
-        respond(l, str_sub(rest, 0, n));
+    struct buf requests = log->early_requests;
+    uint64_t length;
+    log->early_requests = (struct buf){ 0 };
+    struct str rest = buf_view(&requests);
+    while (uvarint_take(&rest, &length)) {
+        respond(log, str_sub(rest, 0, length));
+        rest = str_from(rest, length);
+    }
     buf_deinit(&requests);
 }
 
-void history_log_receive(struct history_log *l, wall_ms now, struct str key, struct str bytes)
+void history_log_receive(struct history_log *log, wall_ms now, struct str key, struct str bytes)
 {
-    if (l->retention_ms == 0)
+    if (log->retention_ms == 0)
         return;
     if (str_eq(key, STR(HISTORY_REQUEST_KEY))) {
-        respond(l, bytes);
+        respond(log, bytes);
         return;
     }
-    history_merge(l->history, now, bytes);
-    schedule_flush(l);
+    history_merge(log->history, now, bytes);
+    schedule_flush(log);
 }
 
 /* Requests from each new peer the events since the last one that is known from it. */
-static void request_missed_events(struct history_log *l, const struct str *names, size_t n)
+static void request_missed_events(struct history_log *log, const struct str *names, size_t n)
 {
     wall_ms *since = mem_alloc_array(n, sizeof *since);
     struct buf request = { 0 };
-    history_latest_by_peer(l->history, names, n, since);
+    history_latest_by_peer(log->history, names, n, since);
     for (size_t i = 0; i < n; i++) {
         buf_reset(&request);
         varint_write(&request, since[i]);
-        buf_str(&request, l->self);
-        l->send(l->send_arg, names[i], STR(HISTORY_REQUEST_KEY), buf_view(&request));
+        buf_str(&request, log->self);
+        log->send(log->send_arg, names[i], STR(HISTORY_REQUEST_KEY), buf_view(&request));
     }
     buf_deinit(&request);
     mem_free(since);
 }
 
-void history_log_notice(struct history_log *l, wall_ms now, const struct notify_notice *n)
+void history_log_notice(struct history_log *log, wall_ms now, const struct notify_notice *notice)
 {
-    bool sent = n->kind == NOTIFY_NOTICE_SENT || n->kind == NOTIFY_NOTICE_RECOVERED;
-    if (l->retention_ms == 0 ||
-        (!sent && n->kind != NOTIFY_NOTICE_RETRY && n->kind != NOTIFY_NOTICE_DELIVERY_FAILED))
+    bool sent = notice->kind == NOTIFY_NOTICE_SENT || notice->kind == NOTIFY_NOTICE_RECOVERED;
+    if (log->retention_ms == 0 || (!sent && notice->kind != NOTIFY_NOTICE_RETRY &&
+                                   notice->kind != NOTIFY_NOTICE_DELIVERY_FAILED))
         return;
 
-    buf_reset(&l->receiver);
-    buf_str(&l->receiver, n->receiver);
-    buf_byte(&l->receiver, '/');
-    buf_str(&l->receiver, n->integration);
-    buf_reset(&l->list);
-    for (size_t i = 0; i < n->listed_count; i++)
-        history_list_add(&l->list, n->listed[i].fp, n->listed[i].resolved);
+    buf_reset(&log->receiver);
+    buf_str(&log->receiver, notice->receiver);
+    buf_byte(&log->receiver, '/');
+    buf_str(&log->receiver, notice->integration);
+    buf_reset(&log->list);
+    for (size_t i = 0; i < notice->listed_count; i++)
+        history_list_add(&log->list, notice->listed[i].fp, notice->listed[i].resolved);
 
-    struct history_event e = {
+    struct history_event event = {
         .kind = sent ? HISTORY_SENT : HISTORY_FAILED,
         .at = now,
-        .group = n->group_key,
-        .text = str_trim(n->err), /* A response body often ends with a newline. */
-        .receiver = buf_view(&l->receiver),
-        .count = n->alerts,
-        .seconds = n->seconds,
-        .resolved = n->resolved,
-        .truncated = n->cut,
-        .list = buf_view(&l->list),
+        .group = notice->group_key,
+        .text = str_trim(notice->err), /* A response body often ends with a newline. */
+        .receiver = buf_view(&log->receiver),
+        .count = notice->alerts,
+        .seconds = notice->seconds,
+        .resolved = notice->resolved,
+        .truncated = notice->cut,
+        .list = buf_view(&log->list),
     };
-    add_own(l, &e);
+    add_own(log, &event);
 }
 
-static uint64_t annotations_hash(const struct alert *a)
+static uint64_t annotations_hash(const struct alert *alert)
 {
     uint64_t hash = 0;
-    struct label one;
-    for (struct alert_walk w = alert_walk_annotations(a); alert_walk_next(&w, &one);)
-        hash = str_hash(one.value, str_hash(one.name, hash));
+    struct label annotation;
+    for (struct alert_walk w = alert_walk_annotations(alert); alert_walk_next(&w, &annotation);)
+        hash = str_hash(annotation.value, str_hash(annotation.name, hash));
     return hash;
 }
 
-static void add_change(struct history_log *l, wall_ms now, const struct alert *a)
+/* Records that the annotations of a firing alert have changed. */
+static void add_change(struct history_log *log, wall_ms now, const struct alert *alert)
 {
     struct buf text = { 0 };
     buf_c(&text, "to ");
-    labels_write(&text, alert_annotations(a, &l->arena));
-    size_t n = text.n < ANNOTATIONS_MAX ? text.n : ANNOTATIONS_MAX;
-    while (n < text.n && (text.p[n] & 0xc0) == 0x80) /* Do not truncate inside a UTF-8 sequence. */
-        n--;
-    history_add(l->history, &(struct history_event){ .kind = HISTORY_CHANGED,
-                                                     .at = now,
-                                                     .labels = alert_labels(a, &l->arena),
-                                                     .text = str_of(text.p, n) });
+    labels_write(&text, alert_annotations(alert, &log->arena));
+    size_t length = min_size(text.n, ANNOTATIONS_MAX);
+    while (length < text.n &&
+           (text.p[length] & 0xc0) == 0x80) /* Do not truncate inside a UTF-8 sequence. */
+        length--;
+    history_add(log->history, &(struct history_event){ .kind = HISTORY_CHANGED,
+                                                       .at = now,
+                                                       .labels = alert_labels(alert, &log->arena),
+                                                       .text = str_of(text.p, length) });
     buf_deinit(&text);
 }
 
-void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires,
+void history_log_alert(struct history_log *log, wall_ms now, const struct alert *alert, bool fires,
                        wall_ms ended)
 {
-    if (l->retention_ms == 0)
+    if (log->retention_ms == 0)
         return;
 
-    arena_reset(&l->arena);
-    bool fired = history_last_of(l->history, a->fp) != HISTORY_RESOLVED;
-    double age = (double)(now - (fires ? wire_time_to_ms(a->starts_at) : ended)) / 1000;
-    if (fires != fired)
+    arena_reset(&log->arena);
+    bool was_firing = history_last_of(log->history, alert->fp) != HISTORY_RESOLVED;
+    double age_s = (double)(now - (fires ? wire_time_to_ms(alert->starts_at) : ended)) / 1000;
+    if (fires != was_firing)
         history_add_alert(
-            l->history, a->fp,
+            log->history, alert->fp,
             &(struct history_event){ .kind = fires ? HISTORY_FIRING : HISTORY_RESOLVED,
                                      .at = now,
-                                     .labels = alert_labels(a, &l->arena),
-                                     .seconds = age });
+                                     .labels = alert_labels(alert, &log->arena),
+                                     .seconds = age_s });
 
-    if (fires && history_note_annotations(l->history, a->fp, annotations_hash(a)))
-        add_change(l, now, a);
-    history_log_catch_up(l);
+    if (fires && history_note_annotations(log->history, alert->fp, annotations_hash(alert)))
+        add_change(log, now, alert);
+    history_log_catch_up(log);
 }
 
 /* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and differs from one in that it lists
  * alerts. */
-static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack,
+static void add_ack(struct history_log *log, wall_ms now, const struct ack *ack,
                     enum history_kind kind)
 {
     struct buf text = { 0 }, list = { 0 };
@@ -321,53 +328,53 @@ static void add_ack(struct history_log *l, wall_ms now, const struct ack *ack,
     for (size_t i = 0; i < ack->alerts_count && i < NOTIFY_LISTED_MAX; i++)
         history_list_add(&list, ack_fingerprint(ack, i), false);
 
-    add_own(l, &(struct history_event){ .kind = kind,
-                                        .at = now,
-                                        .group = ack->silence->id,
-                                        .text = buf_view(&text),
-                                        .count = ack->alerts_count,
-                                        .list = buf_view(&list) });
+    add_own(log, &(struct history_event){ .kind = kind,
+                                          .at = now,
+                                          .group = ack->silence->id,
+                                          .text = buf_view(&text),
+                                          .count = ack->alerts_count,
+                                          .list = buf_view(&list) });
     buf_deinit(&text);
     buf_deinit(&list);
 }
 
-void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c)
+void history_log_silence(struct history_log *log, wall_ms now, const struct silence_change *change)
 {
-    const struct silence *s = c->silence;
+    const struct silence *silence = change->silence;
     struct buf text = { 0 };
     struct ack ack;
     enum history_kind kind =
-        c->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_EXPIRED : HISTORY_SILENCED;
-    if (l->retention_ms == 0)
+        change->kind == SILENCE_EXPIRED_NOW ? HISTORY_SILENCE_EXPIRED : HISTORY_SILENCED;
+    if (log->retention_ms == 0)
         return;
-    if (ack_decode(s, &ack)) {
-        add_ack(l, now, &ack, kind);
+    if (ack_decode(silence, &ack)) {
+        add_ack(log, now, &ack, kind);
         return;
     }
 
     /* A silence does not record who expired it. Only the audit log does. */
-    const char *verb = c->kind == SILENCE_UPDATED ? "changed " : "";
-    if (c->kind == SILENCE_EXPIRED_NOW)
-        buf_printf(&text, "(created by %.*s)", STR_ARG(s->created_by));
+    const char *verb = change->kind == SILENCE_UPDATED ? "changed " : "";
+    if (change->kind == SILENCE_EXPIRED_NOW)
+        buf_printf(&text, "(created by %.*s)", STR_ARG(silence->created_by));
     else
-        buf_printf(&text, "%sby %.*s", verb, STR_ARG(s->created_by));
-    buf_printf(&text, ": %.*s", STR_ARG(s->comment));
-    for (size_t i = 0; s->sets_count && i < s->sets[0].n; i++) {
-        const struct matcher *m = &s->sets[0].v[i];
-        struct str op = match_op_text(m->op);
-        buf_printf(&text, "%s%.*s%.*s\"%.*s\"", i ? ", " : " (", STR_ARG(m->name), STR_ARG(op),
-                   STR_ARG(m->value));
+        buf_printf(&text, "%sby %.*s", verb, STR_ARG(silence->created_by));
+    buf_printf(&text, ": %.*s", STR_ARG(silence->comment));
+    for (size_t i = 0; silence->sets_count && i < silence->sets[0].n; i++) {
+        const struct matcher *matcher = &silence->sets[0].v[i];
+        struct str op = match_op_text(matcher->op);
+        buf_printf(&text, "%s%.*s%.*s\"%.*s\"", i ? ", " : " (", STR_ARG(matcher->name),
+                   STR_ARG(op), STR_ARG(matcher->value));
     }
-    buf_str(&text, s->sets_count ? STR(")") : STR_EMPTY);
+    buf_str(&text, silence->sets_count ? STR(")") : STR_EMPTY);
 
     /* Natural expiry produces no event, so this event states the end time. */
-    if (c->kind != SILENCE_EXPIRED_NOW) {
+    if (change->kind != SILENCE_EXPIRED_NOW) {
         buf_c(&text, " until ");
-        rfc3339_write_ms(&text, s->ends_at);
+        rfc3339_write_ms(&text, silence->ends_at);
     }
 
-    add_own(l, &(struct history_event){
-                   .kind = kind, .at = now, .group = s->id, .text = buf_view(&text) });
+    add_own(log, &(struct history_event){
+                     .kind = kind, .at = now, .group = silence->id, .text = buf_view(&text) });
     buf_deinit(&text);
 }
 
@@ -380,111 +387,111 @@ static bool sorted_contains(const struct str *names, size_t n, size_t *at, struc
     return *at < n && str_eq(names[*at], name);
 }
 
-void history_log_members(struct history_log *l, wall_ms now, const struct sender_members *members,
+void history_log_members(struct history_log *log, wall_ms now, const struct sender_members *members,
                          const struct str *display_names)
 {
-    if (l->retention_ms == 0)
+    if (log->retention_ms == 0)
         return;
 
     struct arena texts;
     arena_init(&texts, ARENA_NO_LIMIT);
-    struct str *names = arena_alloc_array(&texts, members->n, sizeof *names),
-               *joined = mem_alloc_array(members->n, sizeof *joined);
+    struct str *names = arena_alloc_array(&texts, members->n, sizeof *names);
+    struct str *joined = mem_alloc_array(members->n, sizeof *joined);
     struct str *hosts = arena_alloc_array(&texts, members->n, sizeof *hosts);
-    size_t joined_count = 0, before = 0, after = 0;
+    size_t joined_count = 0, old_cursor = 0, new_cursor = 0;
     for (size_t i = 0; i < members->n; i++) {
         names[i] = arena_str(&texts, members->v[i].name);
         hosts[i] = arena_str(&texts, display_names[i]);
-        bool is_new = !sorted_contains(l->members.v, l->members.n, &before, names[i]);
-        if (l->members.n && is_new)
-            history_add(l->history, &(struct history_event){
-                                        .kind = HISTORY_JOINED, .at = now, .text = hosts[i] });
+        bool is_new = !sorted_contains(log->members.v, log->members.n, &old_cursor, names[i]);
+        if (log->members.n && is_new)
+            history_add(log->history, &(struct history_event){
+                                          .kind = HISTORY_JOINED, .at = now, .text = hosts[i] });
         if (i != members->self && members->v[i].sends_status && is_new)
             joined[joined_count++] = names[i];
     }
 
-    for (size_t i = 0; i < l->members.n; i++)
-        if (!sorted_contains(names, members->n, &after, l->members.v[i]))
-            history_add(l->history, &(struct history_event){
-                                        .kind = HISTORY_LEFT, .at = now, .text = l->hosts[i] });
+    for (size_t i = 0; i < log->members.n; i++)
+        if (!sorted_contains(names, members->n, &new_cursor, log->members.v[i]))
+            history_add(log->history, &(struct history_event){
+                                          .kind = HISTORY_LEFT, .at = now, .text = log->hosts[i] });
 
-    arena_deinit(&l->names);
-    l->members = (struct str_list){ names, members->n };
-    l->names = texts;
-    l->self = members->n ? names[members->self] : STR_EMPTY;
-    l->hosts = hosts;
-    l->self_host =
-        members->n && !str_eq(hosts[members->self], l->self) ? hosts[members->self] : STR_EMPTY;
+    arena_deinit(&log->names);
+    log->members = (struct str_list){ names, members->n };
+    log->names = texts;
+    log->self = members->n ? names[members->self] : STR_EMPTY;
+    log->hosts = hosts;
+    log->self_host =
+        members->n && !str_eq(hosts[members->self], log->self) ? hosts[members->self] : STR_EMPTY;
 
-    if (l->send && joined_count)
-        request_missed_events(l, joined, joined_count);
-    respond_to_early_requests(l);
+    if (log->send && joined_count)
+        request_missed_events(log, joined, joined_count);
+    respond_to_early_requests(log);
     mem_free(joined);
-    schedule_flush(l);
+    schedule_flush(log);
 }
 
-struct history_view *history_log_view(struct history_log *l, wall_ms now)
+struct history_view *history_log_view(struct history_log *log, wall_ms now)
 {
-    history_drop_before(l->history, now - l->retention_ms);
-    return history_view(l->history);
+    history_drop_before(log->history, now - log->retention_ms);
+    return history_view(log->history);
 }
 
 /* ---- lifecycle ---- */
 
 static void stop_loop(void *arg)
 {
-    struct history_log *l = arg;
-    mailbox_close(l->inbox); /* Closing the inbox writes the events that are still queued. */
-    loop_stop(l->loop);
+    struct history_log *log = arg;
+    mailbox_close(log->inbox); /* Closing the inbox writes the events that are still queued. */
+    loop_stop(log->loop);
 }
 
 struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
                                       int64_t retention_ms, size_t bytes_max, struct err *err)
 {
-    struct history_log *l = MEM_NEW(struct history_log);
-    l->retention_ms = retention_ms;
-    l->history = history_new(bytes_max < HISTORY_BYTES_MAX ? bytes_max : HISTORY_BYTES_MAX);
-    l->owner = owner;
-    l->fs = fs;
-    l->timer = (struct loop_timer){ .fire = flush_events, .arg = l };
-    arena_init(&l->arena, ARENA_NO_LIMIT);
-    buf_printf(&l->path, "%.*s/history", STR_ARG(dir));
-    buf_printf(&l->old_path, "%.*s/history.old", STR_ARG(dir));
+    struct history_log *log = MEM_NEW(struct history_log);
+    log->retention_ms = retention_ms;
+    log->history = history_new(min_size(bytes_max, HISTORY_BYTES_MAX));
+    log->owner = owner;
+    log->fs = fs;
+    log->timer = (struct loop_timer){ .fire = flush_events, .arg = log };
+    arena_init(&log->arena, ARENA_NO_LIMIT);
+    buf_printf(&log->path, "%.*s/history", STR_ARG(dir));
+    buf_printf(&log->old_path, "%.*s/history.old", STR_ARG(dir));
 
     if (retention_ms) {
-        restore(l, buf_view(&l->old_path));
-        l->size = restore(l, buf_view(&l->path));
+        restore(log, buf_view(&log->old_path));
+        log->size = restore(log, buf_view(&log->path));
     }
 
-    l->loop = loop_new("history");
-    l->inbox = mailbox_new(l->loop, "history", INBOX_MAX, write_message, l);
-    if (loop_thread_start(&l->thread, "history", l->loop, err))
-        return l;
-    history_log_stop(l);
+    log->loop = loop_new("history");
+    log->inbox = mailbox_new(log->loop, "history", INBOX_MAX, write_message, log);
+    if (loop_thread_start(&log->thread, "history", log->loop, err))
+        return log;
+    history_log_stop(log);
     return NULL;
 }
 
-void history_log_stop(struct history_log *l)
+void history_log_stop(struct history_log *log)
 {
-    if (!l)
+    if (!log)
         return;
-    loop_timer_stop(l->owner, &l->timer);
-    flush_events(l);
-    loop_thread_stop_by(&l->thread, stop_loop, l);
+    loop_timer_stop(log->owner, &log->timer);
+    flush_events(log);
+    loop_thread_stop_by(&log->thread, stop_loop, log);
 
-    mailbox_free(l->inbox);
-    loop_free(l->loop);
-    if (l->file)
-        l->fs->close(l->fs, l->file);
+    mailbox_free(log->inbox);
+    loop_free(log->loop);
+    if (log->file)
+        log->fs->close(log->fs, log->file);
 
-    history_free(l->history);
-    arena_deinit(&l->arena);
-    arena_deinit(&l->names);
-    buf_deinit(&l->shared);
-    buf_deinit(&l->receiver);
-    buf_deinit(&l->list);
-    buf_deinit(&l->early_requests);
-    buf_deinit(&l->path);
-    buf_deinit(&l->old_path);
-    mem_free(l);
+    history_free(log->history);
+    arena_deinit(&log->arena);
+    arena_deinit(&log->names);
+    buf_deinit(&log->shared);
+    buf_deinit(&log->receiver);
+    buf_deinit(&log->list);
+    buf_deinit(&log->early_requests);
+    buf_deinit(&log->path);
+    buf_deinit(&log->old_path);
+    mem_free(log);
 }

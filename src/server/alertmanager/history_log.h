@@ -37,30 +37,30 @@ MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *
 /* Sends a message to the named replica, or to all if `to` is empty. It is called on the alert
  * thread. */
 typedef void history_send_fn(void *arg, struct str to, struct str key, struct str bytes);
-void history_log_set_sender(struct history_log *l, history_send_fn *send, void *arg);
+void history_log_set_sender(struct history_log *log, history_send_fn *send, void *arg);
 
 /* Processes a peer's message with one of the two keys above. */
-void history_log_receive(struct history_log *l, wall_ms now, struct str key, struct str bytes);
+void history_log_receive(struct history_log *log, wall_ms now, struct str key, struct str bytes);
 
-/* Writes the remaining events, joins the thread and frees l, which may be NULL. */
-void history_log_stop(struct history_log *l);
+/* Writes the remaining events, joins the thread and frees log, which may be NULL. */
+void history_log_stop(struct history_log *log);
 
 /* These functions record the outcome of a notification, a change of an alert or a silence, and a
  * change of membership. */
-void history_log_notice(struct history_log *l, wall_ms now, const struct notify_notice *n);
-void history_log_alert(struct history_log *l, wall_ms now, const struct alert *a, bool fires,
+void history_log_notice(struct history_log *log, wall_ms now, const struct notify_notice *notice);
+void history_log_alert(struct history_log *log, wall_ms now, const struct alert *alert, bool fires,
                        wall_ms ended);
-void history_log_silence(struct history_log *l, wall_ms now, const struct silence_change *c);
-void history_log_members(struct history_log *l, wall_ms now, const struct sender_members *members,
+void history_log_silence(struct history_log *log, wall_ms now, const struct silence_change *change);
+void history_log_members(struct history_log *log, wall_ms now, const struct sender_members *members,
                          const struct str *display_names);
 
 /* Drops events past the retention and returns a view, which the caller frees with
  * history_view_free(). */
-struct history_view *history_log_view(struct history_log *l, wall_ms now);
+struct history_view *history_log_view(struct history_log *log, wall_ms now);
 
 /* Returns the history for code that adds events directly, or NULL if it is disabled. Call
  * history_log_catch_up() afterwards to schedule the write. */
-struct history *history_log_core(struct history_log *l);
-void history_log_catch_up(struct history_log *l);
+struct history *history_log_core(struct history_log *log);
+void history_log_catch_up(struct history_log *log);
 
 #endif

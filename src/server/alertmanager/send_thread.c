@@ -31,135 +31,136 @@ struct send_thread {
     struct alert_thread *const *alerts;
     atomic_size_t in_flight;
     size_t results_count; /* The number of results in the current loop iteration. */
-    struct loop_call turn_end;
+    struct loop_call iteration_end;
 };
 
-static const struct receiver_env *env_of(struct notify_receivers *r)
+static const struct receiver_env *env_of(struct notify_receivers *receivers)
 {
-    return &compiled_config_of(r)->env;
+    return &compiled_config_of(receivers)->env;
 }
 
-static void on_result(void *arg, struct notify_result *r)
+static void on_result(void *arg, struct notify_result *result)
 {
-    struct send_thread *s = arg;
-    alert_thread_result(*s->alerts, r);
-    if (s->results_count++ == 0)
-        loop_at_iteration_end(s->loop, &s->turn_end);
+    struct send_thread *sender = arg;
+    alert_thread_result(*sender->alerts, result);
+    if (sender->results_count++ == 0)
+        loop_at_iteration_end(sender->loop, &sender->iteration_end);
 }
 
 /* Posts the results of a loop iteration to the alert thread as one batch. */
 static void post_results(void *arg)
 {
-    struct send_thread *s = arg;
-    if (s->results_count == 0)
+    struct send_thread *sender = arg;
+    if (sender->results_count == 0)
         return;
-    alert_thread_results_end(*s->alerts);
-    atomic_fetch_sub(&s->in_flight, s->results_count);
-    s->results_count = 0;
+    alert_thread_results_end(*sender->alerts);
+    atomic_fetch_sub(&sender->in_flight, sender->results_count);
+    sender->results_count = 0;
 }
 
-static void deliver(void *arg, struct mailbox_message *m)
+static void deliver(void *arg, struct mailbox_message *envelope)
 {
-    struct send_thread *s = arg;
-    struct send_message *envelope = container_of(m, struct send_message, envelope);
-    if (envelope->unless_sent)
-        notify_io_withdraw(s->io, envelope->id);
-    else if (envelope->cancel)
-        notify_io_cancel(s->io, envelope->id);
-    else if (envelope->report)
-        notify_io_test(s->io, &envelope->attempt, envelope->report);
+    struct send_thread *sender = arg;
+    struct send_message *message = container_of(envelope, struct send_message, envelope);
+    if (message->unless_sent)
+        notify_io_withdraw(sender->io, message->id);
+    else if (message->cancel)
+        notify_io_cancel(sender->io, message->id);
+    else if (message->report)
+        notify_io_test(sender->io, &message->attempt, message->report);
     else
-        notify_io_attempt(s->io, &envelope->attempt);
-    mem_free(envelope);
+        notify_io_attempt(sender->io, &message->attempt);
+    mem_free(message);
 }
 
-struct send_thread *send_thread_start(const struct process *p, struct alert_thread *const *alerts,
-                                      struct err *err)
+struct send_thread *send_thread_start(const struct process *process,
+                                      struct alert_thread *const *alerts, struct err *err)
 {
-    struct send_thread *s = MEM_NEW(struct send_thread);
-    s->alerts = alerts;
-    s->turn_end = (struct loop_call){ .run = post_results, .arg = s };
-    s->loop = loop_new_monitored("notify");
-    s->inbox = mailbox_new(s->loop, "notify", INBOX_MAX, deliver, s);
-    s->io = notify_io_new(s->loop, &(struct notify_io_options){
-                                       .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
-                                       .env = env_of,
-                                       .result = on_result,
-                                       .arg = s });
+    struct send_thread *sender = MEM_NEW(struct send_thread);
+    sender->alerts = alerts;
+    sender->iteration_end = (struct loop_call){ .run = post_results, .arg = sender };
+    sender->loop = loop_new_monitored("notify");
+    sender->inbox = mailbox_new(sender->loop, "notify", INBOX_MAX, deliver, sender);
+    sender->io = notify_io_new(
+        sender->loop,
+        &(struct notify_io_options){ .user_agent = STR("Alertmanager/" VERSION_OF_ALERTMANAGER),
+                                     .env = env_of,
+                                     .result = on_result,
+                                     .arg = sender });
 
-    metric_registry_add(p->registry, http_client_metric_descs, http_client_metric_descs_count,
-                        http_client_stats(notify_io_client(s->io)), NULL, NULL);
+    metric_registry_add(process->registry, http_client_metric_descs, http_client_metric_descs_count,
+                        http_client_stats(notify_io_client(sender->io)), NULL, NULL);
 
-    if (loop_thread_start(&s->thread, "notify", s->loop, err))
-        return s;
-    send_thread_stop(s);
-    send_thread_free(s);
+    if (loop_thread_start(&sender->thread, "notify", sender->loop, err))
+        return sender;
+    send_thread_stop(sender);
+    send_thread_free(sender);
     return NULL;
 }
 
-void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a)
+void send_thread_attempt(struct send_thread *sender, const struct notify_attempt *attempt)
 {
-    struct send_message *m = MEM_NEW(struct send_message);
-    m->attempt = *a;
-    atomic_fetch_add(&s->in_flight, 1);
+    struct send_message *message = MEM_NEW(struct send_message);
+    message->attempt = *attempt;
+    atomic_fetch_add(&sender->in_flight, 1);
 
     /* The inbox limit does not apply. The number of attempts is bounded by the groups, which wait
      * for their results. */
-    if (mailbox_post_response(s->inbox, &m->envelope))
+    if (mailbox_post_response(sender->inbox, &message->envelope))
         return;
 
-    notification_release(m->attempt.n);
-    notify_receivers_release(m->attempt.receivers);
-    mem_free(m);
-    atomic_fetch_sub(&s->in_flight, 1);
+    notification_release(message->attempt.n);
+    notify_receivers_release(message->attempt.receivers);
+    mem_free(message);
+    atomic_fetch_sub(&sender->in_flight, 1);
 }
 
-void send_thread_test(struct send_thread *s, const struct notify_attempt *a,
+void send_thread_test(struct send_thread *sender, const struct notify_attempt *attempt,
                       struct test_report *report)
 {
-    struct send_message *m = MEM_NEW(struct send_message);
-    m->attempt = *a;
-    m->report = report;
-    if (mailbox_post_response(s->inbox, &m->envelope))
+    struct send_message *message = MEM_NEW(struct send_message);
+    message->attempt = *attempt;
+    message->report = report;
+    if (mailbox_post_response(sender->inbox, &message->envelope))
         return;
 
-    notification_release(a->n);
-    notify_receivers_release(a->receivers);
-    mem_free(m);
+    notification_release(attempt->n);
+    notify_receivers_release(attempt->receivers);
+    mem_free(message);
     report->error = STR("the server is shutting down");
     report->done(report);
 }
 
-void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent)
+void send_thread_cancel(struct send_thread *sender, uint64_t attempt, bool unless_sent)
 {
-    struct send_message *m = MEM_NEW(struct send_message);
-    m->cancel = true;
-    m->unless_sent = unless_sent;
-    m->id = attempt;
-    if (!mailbox_post_response(s->inbox, &m->envelope))
-        mem_free(m);
+    struct send_message *message = MEM_NEW(struct send_message);
+    message->cancel = true;
+    message->unless_sent = unless_sent;
+    message->id = attempt;
+    if (!mailbox_post_response(sender->inbox, &message->envelope))
+        mem_free(message);
 }
 
-size_t send_thread_in_flight(const struct send_thread *s)
+size_t send_thread_in_flight(const struct send_thread *sender)
 {
-    return atomic_load(&s->in_flight);
+    return atomic_load(&sender->in_flight);
 }
 
-void send_thread_stop(struct send_thread *s)
+void send_thread_stop(struct send_thread *sender)
 {
-    if (!s)
+    if (!sender)
         return;
-    loop_thread_stop(&s->thread);
-    mailbox_close(s->inbox);
-    notify_io_free(s->io);
-    post_results(s); /* Post the results of the attempts that were just cancelled. */
+    loop_thread_stop(&sender->thread);
+    mailbox_close(sender->inbox);
+    notify_io_free(sender->io);
+    post_results(sender); /* Post the results of the attempts that were just cancelled. */
 }
 
-void send_thread_free(struct send_thread *s)
+void send_thread_free(struct send_thread *sender)
 {
-    if (!s)
+    if (!sender)
         return;
-    mailbox_free(s->inbox);
-    loop_free(s->loop);
-    mem_free(s);
+    mailbox_free(sender->inbox);
+    loop_free(sender->loop);
+    mem_free(sender);
 }

@@ -13,29 +13,29 @@ struct send_thread;
 
 /* Starts the thread. *alerts must be set before the first attempt. Returns NULL with err set on
  * failure. */
-MUST_CHECK struct send_thread *send_thread_start(const struct process *p,
+MUST_CHECK struct send_thread *send_thread_start(const struct process *process,
                                                  struct alert_thread *const *alerts,
                                                  struct err *err);
 
 /* Queues an attempt and takes over its references to the notification and the receivers. */
-void send_thread_attempt(struct send_thread *s, const struct notify_attempt *a);
+void send_thread_attempt(struct send_thread *sender, const struct notify_attempt *attempt);
 
 /* Like send_thread_attempt(), for a test notification. It completes the report, on any thread. */
 struct test_report;
-void send_thread_test(struct send_thread *s, const struct notify_attempt *a,
+void send_thread_test(struct send_thread *sender, const struct notify_attempt *attempt,
                       struct test_report *report);
 
 /* Cancels an attempt. If unless_sent is set, an attempt whose request has already been sent
  * continues. */
-void send_thread_cancel(struct send_thread *s, uint64_t attempt, bool unless_sent);
+void send_thread_cancel(struct send_thread *sender, uint64_t attempt, bool unless_sent);
 
 /* Returns the number of attempts without a posted result. It may be called on any thread. */
-size_t send_thread_in_flight(const struct send_thread *s);
+size_t send_thread_in_flight(const struct send_thread *sender);
 
-/* Joins the thread and cancels the attempts in flight. s may be NULL. */
-void send_thread_stop(struct send_thread *s);
+/* Joins the thread and cancels the attempts in flight. sender may be NULL. */
+void send_thread_stop(struct send_thread *sender);
 
-/* Frees a stopped thread once no other thread can post to it. s may be NULL. */
-void send_thread_free(struct send_thread *s);
+/* Frees a stopped thread once no other thread can post to it. sender may be NULL. */
+void send_thread_free(struct send_thread *sender);
 
 #endif

@@ -49,53 +49,54 @@ struct batch {
     size_t n;
 };
 
-static void batch_free(struct batch *b)
+static void batch_free(struct batch *batch)
 {
-    arena_deinit(&b->arena);
-    mem_free(b);
+    arena_deinit(&batch->arena);
+    mem_free(batch);
 }
 
 static struct batch *batch_new(const struct alert_spec *alerts, size_t n)
 {
-    struct batch *b = MEM_NEW(struct batch);
-    arena_init(&b->arena, ARENA_NO_LIMIT);
-    b->alerts = arena_alloc_array(&b->arena, n, sizeof *b->alerts);
-    b->n = n;
+    struct batch *batch = MEM_NEW(struct batch);
+    arena_init(&batch->arena, ARENA_NO_LIMIT);
+    batch->alerts = arena_alloc_array(&batch->arena, n, sizeof *batch->alerts);
+    batch->n = n;
     for (size_t i = 0; i < n; i++) {
-        b->alerts[i] = alerts[i];
-        b->alerts[i].labels = labels_copy(&b->arena, alerts[i].labels);
-        b->alerts[i].annotations = labels_copy(&b->arena, alerts[i].annotations);
-        b->alerts[i].generator_url = arena_str(&b->arena, alerts[i].generator_url);
+        batch->alerts[i] = alerts[i];
+        batch->alerts[i].labels = labels_copy(&batch->arena, alerts[i].labels);
+        batch->alerts[i].annotations = labels_copy(&batch->arena, alerts[i].annotations);
+        batch->alerts[i].generator_url = arena_str(&batch->arena, alerts[i].generator_url);
     }
-    return b;
+    return batch;
 }
 
 /* ---- delivery to other Alertmanagers ---- */
 
-static void deliver(void *arg, struct mailbox_message *m)
+static void deliver_batch(void *arg, struct mailbox_message *m)
 {
-    struct alert_delivery *d = arg;
-    struct batch *b = container_of(m, struct batch, envelope);
-    notifier_io_send(d->io, b->alerts, b->n);
-    batch_free(b);
+    struct alert_delivery *delivery = arg;
+    struct batch *batch = container_of(m, struct batch, envelope);
+    notifier_io_send(delivery->io, batch->alerts, batch->n);
+    batch_free(batch);
 }
 
-static void to_notifier(struct alert_delivery *d, const struct alert_spec *alerts, size_t n)
+static void post_to_notifier(struct alert_delivery *delivery, const struct alert_spec *alerts,
+                             size_t n)
 {
-    struct batch *b = batch_new(alerts, n);
-    if (mailbox_post(d->inbox, &b->envelope)) {
-        atomic_store(&d->full, false);
+    struct batch *batch = batch_new(alerts, n);
+    if (mailbox_post(delivery->inbox, &batch->envelope)) {
+        atomic_store(&delivery->full, false);
         return;
     }
-    batch_free(b);
-    if (!atomic_exchange(&d->full, true))
+    batch_free(batch);
+    if (!atomic_exchange(&delivery->full, true))
         log_warn("Alertmanager notifier queue is full, dropping alerts", LOG_INT("count", n));
 }
 
 /* ---- the sink ---- */
 
 /* Truncates a time to milliseconds, the precision that it has on the wire. */
-static struct wire_time to_ms(struct wire_time t)
+static struct wire_time truncate_to_ms(struct wire_time t)
 {
     return (struct wire_time){ t.s, t.ns / 1000000 * 1000000 };
 }
@@ -103,34 +104,34 @@ static struct wire_time to_ms(struct wire_time t)
 /* Removes the labels that --query.replica-label names, so that all replicas produce the same alert.
  * A label of that name which the rule produced itself, in `own`, distinguishes alerts and is kept.
  */
-static struct labels drop_replica_labels(struct arena *a, struct labels ls, struct labels own,
+static struct labels drop_replica_labels(struct arena *a, struct labels labels, struct labels own,
                                          const struct str_list *names)
 {
     if (names->n == 0)
-        return ls;
+        return labels;
 
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    struct label *kept = arena_alloc_array(a, labels.n, sizeof *kept);
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        if (!str_list_has(names, ls.v[i].name) || labels_has(own, ls.v[i].name))
-            v[n++] = ls.v[i];
-    return (struct labels){ v, n };
+    for (size_t i = 0; i < labels.n; i++)
+        if (!str_list_has(names, labels.v[i].name) || labels_has(own, labels.v[i].name))
+            kept[n++] = labels.v[i];
+    return (struct labels){ kept, n };
 }
 
-size_t alert_delivery_relabel(const struct str_list *replica_labels, const struct config *c,
+size_t alert_delivery_relabel(const struct str_list *replica_labels, const struct config *config,
                               struct arena *a, const struct alert_spec *alerts, size_t n,
                               struct alert_spec *relabeled)
 {
-    const struct alerting_config *alerting = &c->prometheus.alerting;
+    const struct alerting_config *alerting = &config->prometheus.alerting;
     size_t kept = 0;
     for (size_t i = 0; i < n; i++) {
         struct alert_spec *out = &relabeled[kept];
         if (!notifier_relabel(alerting->alert_relabel, alerting->alert_relabel_count,
-                              c->global.prometheus.external, a, &alerts[i], 1, out))
+                              config->global.prometheus.external, a, &alerts[i], 1, out))
             continue;
         out->labels = drop_replica_labels(a, out->labels, alerts[i].labels, replica_labels);
-        out->starts_at = to_ms(out->starts_at);
-        out->ends_at = to_ms(out->ends_at);
+        out->starts_at = truncate_to_ms(out->starts_at);
+        out->ends_at = truncate_to_ms(out->ends_at);
         kept++;
     }
     return kept;
@@ -138,93 +139,96 @@ size_t alert_delivery_relabel(const struct str_list *replica_labels, const struc
 
 /* Relabels a batch and passes it to the Alertmanager component, or to the
  * configured Alertmanagers if group is 0. */
-static void route_batch(struct alert_delivery *d, uint64_t group, const struct alert_spec *alerts,
-                        size_t n)
+static void route_batch(struct alert_delivery *delivery, uint64_t group,
+                        const struct alert_spec *alerts, size_t n)
 {
-    const struct alerting_link *link = d->options.alerting;
-    struct arena a;
-    mutex_lock(&d->lock);
-    const struct config *c = config_retain(d->config);
-    const struct alertmanager_config *self = d->self;
-    mutex_unlock(&d->lock);
-    if (!c)
+    const struct alerting_link *link = delivery->options.alerting;
+    struct arena arena;
+    mutex_lock(&delivery->lock);
+    const struct config *config = config_retain(delivery->config);
+    const struct alertmanager_config *self = delivery->self;
+    mutex_unlock(&delivery->lock);
+    if (!config)
         return;
 
-    const struct alerting_config *alerting = &c->prometheus.alerting;
+    const struct alerting_config *alerting = &config->prometheus.alerting;
     if (group == 0 && alerting->alertmanagers_count == 0) {
-        config_release(c);
+        config_release(config);
         return;
     }
 
-    arena_init_recycled(&a, ARENA_NO_LIMIT);
-    struct alert_spec *relabeled = arena_alloc_array(&a, n, sizeof *relabeled);
-    size_t kept = alert_delivery_relabel(&d->options.replica_labels, c, &a, alerts, n, relabeled);
+    arena_init_recycled(&arena, ARENA_NO_LIMIT);
+    struct alert_spec *relabeled = arena_alloc_array(&arena, n, sizeof *relabeled);
+    size_t kept = alert_delivery_relabel(&delivery->options.replica_labels, config, &arena, alerts,
+                                         n, relabeled);
 
     if (group && self) {
-        struct alert_spec *local = arena_alloc_array(&a, kept, sizeof *local);
+        struct alert_spec *local = arena_alloc_array(&arena, kept, sizeof *local);
         kept = notifier_relabel(self->alert_relabel, self->alert_relabel_count,
-                                (struct labels){ 0 }, &a, relabeled, kept, local);
+                                (struct labels){ 0 }, &arena, relabeled, kept, local);
         relabeled = local;
     }
     if (kept && group)
         link->publish(link->arg, group, relabeled, kept);
     else if (kept)
-        to_notifier(d, relabeled, kept);
+        post_to_notifier(delivery, relabeled, kept);
 
-    arena_deinit(&a);
-    config_release(c);
+    arena_deinit(&arena);
+    config_release(config);
 }
 
-static void receive(void *arg, const struct alert_spec *alerts, size_t n)
+static void send_alerts(void *arg, const struct alert_spec *alerts, size_t n)
 {
     route_batch(arg, 0, alerts, n);
 }
 
-const struct alert_sink *alert_delivery_sink(struct alert_delivery *d)
+const struct alert_sink *alert_delivery_sink(struct alert_delivery *delivery)
 {
-    return &d->sink;
+    return &delivery->sink;
 }
 
-static void send_of_evaluation(void *arg, const struct alert_spec *alerts, size_t n)
+static void evaluation_send(void *arg, const struct alert_spec *alerts, size_t n)
 {
-    const struct alert_evaluation *e = arg;
-    route_batch(e->delivery, 0, alerts, n);
+    const struct alert_evaluation *evaluation = arg;
+    route_batch(evaluation->delivery, 0, alerts, n);
 }
 
-static void publish_of_evaluation(void *arg, const struct alert_spec *alerts, size_t n)
+static void evaluation_publish(void *arg, const struct alert_spec *alerts, size_t n)
 {
-    const struct alert_evaluation *e = arg;
-    route_batch(e->delivery, e->group, alerts, n);
+    const struct alert_evaluation *evaluation = arg;
+    route_batch(evaluation->delivery, evaluation->group, alerts, n);
 }
 
-/* The ID is persisted and compared between replicas, so the hash function must not change. */
+/* The ID is persisted and compared between replicas, so the hash function must not change.
+ * The lowest bit is set because 0 means "no group". */
 static uint64_t group_id(struct str file, struct str name)
 {
-    const struct label v[] = { { STR("file"), file }, { STR("name"), name } };
-    return labels_fingerprint((struct labels){ v, ARRAY_LEN(v) }) | 1;
+    const struct label identity[] = { { STR("file"), file }, { STR("name"), name } };
+    return labels_fingerprint((struct labels){ identity, ARRAY_LEN(identity) }) | 1;
 }
 
-void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
-                            struct str group)
+void alert_evaluation_begin(struct alert_evaluation *evaluation, struct alert_delivery *delivery,
+                            struct str file, struct str group)
 {
-    *e = (struct alert_evaluation){ .sink = { .arg = e,
-                                              .send = send_of_evaluation,
-                                              .publish = d->options.alerting ? publish_of_evaluation
-                                                                             : NULL },
-                                    .delivery = d,
-                                    .group = group_id(file, group) };
+    *evaluation = (struct alert_evaluation){
+        .sink = { .arg = evaluation,
+                  .send = evaluation_send,
+                  .publish = delivery->options.alerting ? evaluation_publish : NULL },
+        .delivery = delivery,
+        .group = group_id(file, group)
+    };
 }
 
-void alert_evaluation_end(struct alert_evaluation *e, bool complete)
+void alert_evaluation_end(struct alert_evaluation *evaluation, bool complete)
 {
-    const struct alerting_link *link = e->delivery->options.alerting;
+    const struct alerting_link *link = evaluation->delivery->options.alerting;
     if (link)
-        link->evaluated(link->arg, e->group, complete);
+        link->evaluated(link->arg, evaluation->group, complete);
 }
 
-void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups)
+void alert_delivery_set_groups(struct alert_delivery *delivery, const struct rule_list *groups)
 {
-    const struct alerting_link *link = d->options.alerting;
+    const struct alerting_link *link = delivery->options.alerting;
     if (!link)
         return;
 
@@ -241,33 +245,33 @@ struct rules_digest {
     uint64_t count;
 };
 
-static void digest_group(void *arg, const struct rule_group_view *g)
+static void digest_group(void *arg, const struct rule_group_view *group)
 {
     struct rules_digest *digest = arg;
     buf_reset(&digest->text);
-    buf_str(&digest->text, g->name);
-    buf_le64(&digest->text, (uint64_t)g->interval_ms);
-    buf_le64(&digest->text, g->limit);
+    buf_str(&digest->text, group->name);
+    buf_le64(&digest->text, (uint64_t)group->interval_ms);
+    buf_le64(&digest->text, group->limit);
 }
 
-static void digest_rule(void *arg, const struct rule_view *r)
+static void digest_rule(void *arg, const struct rule_view *rule)
 {
     struct rules_digest *digest = arg;
-    const uint64_t fields[] = { r->is_alert,
-                                hash_xxh64(r->name),
-                                hash_xxh64(r->query),
-                                labels_fingerprint(r->labels),
-                                labels_fingerprint(r->annotations),
-                                (uint64_t)r->for_ms,
-                                (uint64_t)r->keep_firing_ms };
+    const uint64_t fields[] = { rule->is_alert,
+                                hash_xxh64(rule->name),
+                                hash_xxh64(rule->query),
+                                labels_fingerprint(rule->labels),
+                                labels_fingerprint(rule->annotations),
+                                (uint64_t)rule->for_ms,
+                                (uint64_t)rule->keep_firing_ms };
     for (size_t i = 0; i < ARRAY_LEN(fields); i++)
         buf_le64(&digest->text, fields[i]);
     digest->count++;
 }
 
-void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_list *groups)
+void alert_delivery_report_rules(struct alert_delivery *delivery, const struct rule_list *groups)
 {
-    const struct alerting_link *link = d->options.alerting;
+    const struct alerting_link *link = delivery->options.alerting;
     if (!link)
         return;
 
@@ -288,36 +292,36 @@ void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_lis
 
 static void on_targets_changed(void *arg)
 {
-    struct alert_delivery *d = arg;
-    mutex_lock(&d->lock);
-    arena_reset(&d->targets_arena);
-    notifier_io_targets(d->io, &d->targets_arena, &d->targets);
-    mutex_unlock(&d->lock);
+    struct alert_delivery *delivery = arg;
+    mutex_lock(&delivery->lock);
+    arena_reset(&delivery->targets_arena);
+    notifier_io_targets(delivery->io, &delivery->targets_arena, &delivery->targets);
+    mutex_unlock(&delivery->lock);
 }
 
-static struct str *copy_strings(struct arena *a, const struct str *v, size_t n)
+static struct str *copy_strings(struct arena *a, const struct str *strings, size_t n)
 {
     struct str *out = arena_alloc_array(a, n, sizeof *out);
     for (size_t i = 0; i < n; i++)
-        out[i] = arena_str(a, v[i]);
+        out[i] = arena_str(a, strings[i]);
     return out;
 }
 
 void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out)
 {
-    struct alert_delivery *d = alert_delivery;
-    mutex_lock(&d->lock);
-    *out = d->targets;
-    out->urls = copy_strings(a, d->targets.urls, d->targets.urls_count);
-    out->dropped = copy_strings(a, d->targets.dropped, d->targets.dropped_count);
-    mutex_unlock(&d->lock);
+    struct alert_delivery *delivery = alert_delivery;
+    mutex_lock(&delivery->lock);
+    *out = delivery->targets;
+    out->urls = copy_strings(a, delivery->targets.urls, delivery->targets.urls_count);
+    out->dropped = copy_strings(a, delivery->targets.dropped, delivery->targets.dropped_count);
+    mutex_unlock(&delivery->lock);
 }
 
 /* ---- configuration ---- */
 
-bool alert_delivery_check(const struct config *c, struct err *err)
+bool alert_delivery_check(const struct config *config, struct err *err)
 {
-    const struct alerting_config *alerting = &c->prometheus.alerting;
+    const struct alerting_config *alerting = &config->prometheus.alerting;
     for (size_t i = 0; i < alerting->alertmanagers_count; i++)
         if (!tls_check_client_config(&alerting->alertmanagers[i].http, fs_posix(), err))
             return err_wrap(err, "alerting.alertmanagers[%zu]", i);
@@ -364,29 +368,30 @@ static const struct alertmanager_config *find_self(const struct alert_delivery_o
     return NULL;
 }
 
-static void apply(void *arg)
+static void apply_config(void *arg)
 {
-    struct alert_delivery *d = arg;
-    const struct config *c = config_retain(d->commit->config);
-    const struct alertmanager_config *self = find_self(&d->options, &c->prometheus.alerting);
-    notifier_io_apply(d->io, &c->prometheus.alerting, (void *)(uintptr_t)c);
+    struct alert_delivery *delivery = arg;
+    const struct config *config = config_retain(delivery->commit->config);
+    const struct alertmanager_config *self =
+        find_self(&delivery->options, &config->prometheus.alerting);
+    notifier_io_apply(delivery->io, &config->prometheus.alerting, (void *)(uintptr_t)config);
 
-    mutex_lock(&d->lock);
-    const struct config *before = d->config;
-    d->config = c;
-    d->self = self;
-    mutex_unlock(&d->lock);
+    mutex_lock(&delivery->lock);
+    const struct config *before = delivery->config;
+    delivery->config = config;
+    delivery->self = self;
+    mutex_unlock(&delivery->lock);
 
     config_release(before);
-    reload_committed(d->commit);
+    reload_committed(delivery->commit);
 }
 
-static void commit(void *arg, void *prepared, struct reload_commit *rc)
+static void commit_config(void *arg, void *prepared, struct reload_commit *commit)
 {
-    struct alert_delivery *d = arg;
+    struct alert_delivery *delivery = arg;
     (void)prepared;
-    d->commit = rc;
-    loop_post(d->loop, &d->apply_call);
+    delivery->commit = commit;
+    loop_post(delivery->loop, &delivery->apply_call);
 }
 
 /* ---- life cycle ---- */
@@ -394,17 +399,17 @@ static void commit(void *arg, void *prepared, struct reload_commit *rc)
 struct alert_delivery *alert_delivery_start(const struct alert_delivery_options *options,
                                             struct err *err)
 {
-    struct alert_delivery *d = MEM_NEW(struct alert_delivery);
-    d->options = *options;
-    d->sink = (struct alert_sink){ .arg = d, .send = receive };
-    mutex_init(&d->lock);
-    arena_init(&d->targets_arena, ARENA_NO_LIMIT);
-    d->apply_call = (struct loop_call){ .run = apply, .arg = d };
+    struct alert_delivery *delivery = MEM_NEW(struct alert_delivery);
+    delivery->options = *options;
+    delivery->sink = (struct alert_sink){ .arg = delivery, .send = send_alerts };
+    mutex_init(&delivery->lock);
+    arena_init(&delivery->targets_arena, ARENA_NO_LIMIT);
+    delivery->apply_call = (struct loop_call){ .run = apply_config, .arg = delivery };
 
-    d->loop = loop_new_timed("notifier");
-    d->inbox = mailbox_new(d->loop, "notifier", INBOX_MAX, deliver, d);
-    d->io = notifier_io_new(
-        &(struct notifier_io_options){ .loop = d->loop,
+    delivery->loop = loop_new_timed("notifier");
+    delivery->inbox = mailbox_new(delivery->loop, "notifier", INBOX_MAX, deliver_batch, delivery);
+    delivery->io = notifier_io_new(
+        &(struct notifier_io_options){ .loop = delivery->loop,
                                        .fs = options->fs,
                                        .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
                                        .queue_capacity = options->queue_capacity,
@@ -413,15 +418,16 @@ struct alert_delivery *alert_delivery_start(const struct alert_delivery_options 
                                        .registry = options->registry,
                                        .is_ruler = options->is_ruler,
                                        .moved = on_targets_changed,
-                                       .arg = d,
+                                       .arg = delivery,
                                        .retain = config_owner_retain,
                                        .release = config_owner_release });
 
-    reload_add(options->reload, &(struct reload_participant){
-                                    .arg = d, .check = alert_delivery_check, .commit = commit });
-    if (loop_thread_start(&d->thread, "notifier", d->loop, err))
-        return d;
-    alert_delivery_stop(d, 0);
+    reload_add(options->reload, &(struct reload_participant){ .arg = delivery,
+                                                              .check = alert_delivery_check,
+                                                              .commit = commit_config });
+    if (loop_thread_start(&delivery->thread, "notifier", delivery->loop, err))
+        return delivery;
+    alert_delivery_stop(delivery, 0);
     return NULL;
 }
 
@@ -430,16 +436,17 @@ static bool is_idle(void *io)
     return notifier_io_idle(io);
 }
 
-void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms)
+void alert_delivery_stop(struct alert_delivery *delivery, int64_t drain_ms)
 {
-    if (!d)
+    if (!delivery)
         return;
-    loop_thread_drain(&d->thread, d->options.drain_on_shutdown ? drain_ms : 0, is_idle, d->io);
-    mailbox_free(d->inbox); /* This delivers the messages that are still queued. */
-    notifier_io_free(d->io);
-    loop_free(d->loop);
-    config_release(d->config);
-    arena_deinit(&d->targets_arena);
-    mutex_deinit(&d->lock);
-    mem_free(d);
+    loop_thread_drain(&delivery->thread, delivery->options.drain_on_shutdown ? drain_ms : 0,
+                      is_idle, delivery->io);
+    mailbox_free(delivery->inbox); /* This delivers the messages that are still queued. */
+    notifier_io_free(delivery->io);
+    loop_free(delivery->loop);
+    config_release(delivery->config);
+    arena_deinit(&delivery->targets_arena);
+    mutex_deinit(&delivery->lock);
+    mem_free(delivery);
 }

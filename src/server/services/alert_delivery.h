@@ -39,14 +39,14 @@ struct alert_delivery_options {
 };
 
 /* Checks that the TLS files of the configured Alertmanagers can be loaded. */
-MUST_CHECK bool alert_delivery_check(const struct config *c, struct err *err);
+MUST_CHECK bool alert_delivery_check(const struct config *config, struct err *err);
 
 /* Starts the notifier thread and registers for reloads. Returns NULL with err on failure. */
 MUST_CHECK struct alert_delivery *alert_delivery_start(const struct alert_delivery_options *options,
                                                        struct err *err);
 
 /* Returns the sink for the configured Alertmanagers, which is valid until alert_delivery_stop(). */
-const struct alert_sink *alert_delivery_sink(struct alert_delivery *d);
+const struct alert_sink *alert_delivery_sink(struct alert_delivery *delivery);
 
 /* The alerts of one evaluation of a rule group. The Alertmanager component receives them together.
  */
@@ -56,33 +56,33 @@ struct alert_evaluation {
     uint64_t group;
 };
 
-/* Begin and end an evaluation, on any thread. *e must not move in between. `complete` is the result of
+/* Begin and end an evaluation, on any thread. *evaluation must not move in between. `complete` is the result of
  * rule_group_evaluate(). */
-void alert_evaluation_begin(struct alert_evaluation *e, struct alert_delivery *d, struct str file,
-                            struct str group);
-void alert_evaluation_end(struct alert_evaluation *e, bool complete);
+void alert_evaluation_begin(struct alert_evaluation *evaluation, struct alert_delivery *delivery,
+                            struct str file, struct str group);
+void alert_evaluation_end(struct alert_evaluation *evaluation, bool complete);
 
 /* Reports all rule groups of the configuration, so that the Alertmanager component resolves the
  * alerts of removed groups. May be called on any thread. */
-void alert_delivery_set_groups(struct alert_delivery *d, const struct rule_list *groups);
+void alert_delivery_set_groups(struct alert_delivery *delivery, const struct rule_list *groups);
 
 /* Reports a hash of the loaded rules and their number to the Alertmanager component, if there is one,
  * so that replicas can be compared. The hash does not depend on the names or the order of the rule
  * files. It may be called on any thread. */
-void alert_delivery_report_rules(struct alert_delivery *d, const struct rule_list *groups);
+void alert_delivery_report_rules(struct alert_delivery *delivery, const struct rule_list *groups);
 
 /* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
  * thread. */
 void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out);
 
-/* Sends queued alerts for up to drain_ms, if draining is enabled, and frees d. Rule evaluation must
- * have stopped. d may be NULL. */
-void alert_delivery_stop(struct alert_delivery *d, int64_t drain_ms);
+/* Sends queued alerts for up to drain_ms, if draining is enabled, and frees delivery. Rule evaluation must
+ * have stopped. delivery may be NULL. */
+void alert_delivery_stop(struct alert_delivery *delivery, int64_t drain_ms);
 
 /* Adds the external labels to alerts of the rules, applies alert_relabel_configs and removes the
  * replica labels. Writes the alerts that are not dropped to `relabeled`, which has room for n, and
  * returns their number. New labels are allocated in `a`. It may be called on any thread. */
-size_t alert_delivery_relabel(const struct str_list *replica_labels, const struct config *c,
+size_t alert_delivery_relabel(const struct str_list *replica_labels, const struct config *config,
                               struct arena *a, const struct alert_spec *alerts, size_t n,
                               struct alert_spec *relabeled);
 

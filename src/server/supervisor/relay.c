@@ -38,116 +38,122 @@ struct request {
 
 static void request_done(struct api_op *op)
 {
-    struct request *r = op->user;
-    loop_post(r->supervisor->loop, &r->done_call);
+    struct request *request = op->user;
+    loop_post(request->supervisor->loop, &request->done_call);
 }
 
-static struct request *request_new(struct supervisor *s, enum api_op_type type,
-                                   void (*done)(void *request))
+static struct request *request_new(struct supervisor *supervisor, enum api_op_type type,
+                                   void (*done)(void *arg))
 {
-    struct request *r = MEM_NEW(struct request);
-    r->supervisor = s;
-    r->done_call = (struct loop_call){ .run = done, .arg = r };
-    r->op = (struct api_op){
-        .type = type, .done = request_done, .user = r, .arena = &r->arena, .now = clock_wall()
-    };
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    return r;
+    struct request *request = MEM_NEW(struct request);
+    request->supervisor = supervisor;
+    request->done_call = (struct loop_call){ .run = done, .arg = request };
+    request->op = (struct api_op){ .type = type,
+                                   .done = request_done,
+                                   .user = request,
+                                   .arena = &request->arena,
+                                   .now = clock_wall() };
+    arena_init(&request->arena, ARENA_NO_LIMIT);
+    return request;
 }
 
-static void request_free(struct request *r)
+static void request_free(struct request *request)
 {
-    arena_deinit(&r->arena);
-    mem_free(r);
+    arena_deinit(&request->arena);
+    mem_free(request);
 }
 
 /* ---- alerts ---- */
 
-bool relay_is_paused(const struct supervisor *s)
+bool relay_is_paused(const struct supervisor *supervisor)
 {
-    return s->alert_bytes > ALERT_BYTES_MAX;
+    return supervisor->relay.alert_bytes > ALERT_BYTES_MAX;
 }
 
 static void alerts_stored(void *arg)
 {
-    struct request *r = arg;
-    struct supervisor *s = r->supervisor;
-    if (!r->op.ok && r->op.err.code != ERR_UNAVAILABLE)
-        log_warn("Failed to store alerts from rules", LOG_ERR(&r->op.err));
+    struct request *request = arg;
+    struct supervisor *supervisor = request->supervisor;
+    if (!request->op.ok && request->op.err.code != ERR_UNAVAILABLE)
+        log_warn("Failed to store alerts from rules", LOG_ERR(&request->op.err));
 
-    s->alert_bytes -= r->bytes;
-    if (s->child.channel && !relay_is_paused(s))
-        channel_resume(s->child.channel);
-    request_free(r);
+    supervisor->relay.alert_bytes -= request->bytes;
+    if (supervisor->child.channel && !relay_is_paused(supervisor))
+        channel_resume(supervisor->child.channel);
+    request_free(request);
 }
 
-static void submit_publication(struct supervisor *s, struct request *r, size_t message_bytes)
+static void submit_publication(struct supervisor *supervisor, struct request *request,
+                               size_t message_bytes)
 {
-    r->op.publication = &r->publication;
-    r->bytes = sizeof *r + message_bytes;
-    s->alert_bytes += r->bytes;
-    if (relay_is_paused(s))
-        channel_pause(s->child.channel);
-    alertmanager_submit(s->o.alerts, &r->op);
+    request->op.publication = &request->publication;
+    request->bytes = sizeof *request + message_bytes;
+    supervisor->relay.alert_bytes += request->bytes;
+    if (relay_is_paused(supervisor))
+        channel_pause(supervisor->child.channel);
+    alertmanager_submit(supervisor->options.alerts, &request->op);
 }
 
 /* Adds the shard to the hash by which the metrics process names a rule group. The result is never
  * one of the IDs that are reserved for the main process. */
-static uint64_t group_id(const struct supervisor *s, uint64_t hash)
+static uint64_t group_id(const struct supervisor *supervisor, uint64_t hash)
 {
-    return rule_groups_id(hash, (uint16_t)s->o.process->options->cluster_shard);
+    return rule_groups_id(hash, (uint16_t)supervisor->options.process->options->cluster_shard);
 }
 
-void relay_alerts(struct supervisor *s, struct str message)
+void relay_alerts(struct supervisor *supervisor, struct str message)
 {
-    if (s->detached)
+    if (supervisor->shutdown.detached)
         return;
 
-    struct request *r = request_new(s, API_PUT_ALERTS, alerts_stored);
-    const struct group_alerts g = protocol_alerts_read(&r->arena, arena_str(&r->arena, message));
-    if (g.invalid_count)
+    struct request *request = request_new(supervisor, API_PUT_ALERTS, alerts_stored);
+    const struct group_alerts decoded =
+        protocol_alerts_read(&request->arena, arena_str(&request->arena, message));
+    if (decoded.invalid_count)
         log_warn("Dropping alerts from rules because they have no labels after relabeling or an "
                  "invalid time",
-                 LOG_INT("count", g.invalid_count));
+                 LOG_INT("count", decoded.invalid_count));
 
-    r->publication = (struct alert_publication){ .group = group_id(s, g.group),
+    request->publication = (struct alert_publication){ .group = group_id(supervisor, decoded.group),
+                                                       .complete = decoded.complete,
+                                                       .run = supervisor->run,
+                                                       .fresh = supervisor->child.is_settled };
 
-                                                 .complete = g.complete,
-                                                 .run = s->run,
-                                                 .fresh = s->child.is_settled };
-
-    for (struct alert_spec *a = g.alerts; a < g.alerts + g.alerts_count; a++) {
-        a->updated_at = r->op.now;
-        a->group = r->publication.group;
+    for (struct alert_spec *alert = decoded.alerts; alert < decoded.alerts + decoded.alerts_count;
+         alert++) {
+        alert->updated_at = request->op.now;
+        alert->group = request->publication.group;
     }
 
-    r->op.specs = g.alerts;
-    r->op.specs_count = g.alerts_count;
-    submit_publication(s, r, message.n);
+    request->op.specs = decoded.alerts;
+    request->op.specs_count = decoded.alerts_count;
+    submit_publication(supervisor, request, message.n);
 }
 
-void relay_groups(struct supervisor *s)
+void relay_groups(struct supervisor *supervisor)
 {
-    if (s->detached || !s->child.has_groups)
+    if (supervisor->shutdown.detached || !supervisor->child.has_groups)
         return;
 
-    struct request *r = request_new(s, API_PUT_ALERTS, alerts_stored);
-    const size_t n = s->groups.n / sizeof(uint64_t);
-    uint64_t *ids = arena_alloc_array(&r->arena, n, sizeof *ids);
+    struct request *request = request_new(supervisor, API_PUT_ALERTS, alerts_stored);
+    const size_t n = supervisor->groups.n / sizeof(uint64_t);
+    uint64_t *ids = arena_alloc_array(&request->arena, n, sizeof *ids);
     for (size_t i = 0; i < n; i++)
-        ids[i] = group_id(s, get_le64(s->groups.p + i * sizeof *ids));
+        ids[i] = group_id(supervisor, get_le64(supervisor->groups.p + i * sizeof *ids));
 
-    r->publication = (struct alert_publication){
-        .fresh = s->child.is_settled, .run = s->run, .configured = ids, .configured_count = n
-    };
-    submit_publication(s, r, s->groups.n);
+    request->publication = (struct alert_publication){ .fresh = supervisor->child.is_settled,
+                                                       .run = supervisor->run,
+                                                       .configured = ids,
+                                                       .configured_count = n };
+    submit_publication(supervisor, request, supervisor->groups.n);
 }
 
-void relay_rules(struct supervisor *s, struct str message)
+void relay_rules(struct supervisor *supervisor, struct str message)
 {
-    struct pb_field f[3];
-    if (!s->detached && pb_last_fields(message, f, ARRAY_LEN(f)))
-        alertmanager_report_rules(s->o.alerts, pb_u64(&f[1]), pb_u64(&f[2]));
+    struct pb_field fields[RULES_FIELDS];
+    if (!supervisor->shutdown.detached && pb_last_fields(message, fields, ARRAY_LEN(fields)))
+        alertmanager_report_rules(supervisor->options.alerts, pb_u64(&fields[RULES_FIELD_HASH]),
+                                  pb_u64(&fields[RULES_FIELD_COUNT]));
 }
 
 /* ---- gossip ---- */
@@ -158,135 +164,146 @@ struct gossip_message {
     struct loop_call call;
 };
 
-void relay_gossip_from_child(struct supervisor *s, struct str message)
+void relay_gossip_from_child(struct supervisor *supervisor, struct str message)
 {
-    struct pb_field f[3];
-    if (!s->detached && pb_last_fields(message, f, ARRAY_LEN(f)) &&
-        str_list_has(&s->o.gossip_keys, f[1].bytes))
-        alertmanager_broadcast(s->o.alerts, f[1].bytes, f[2].bytes);
+    struct pb_field fields[GOSSIP_FIELDS];
+    if (!supervisor->shutdown.detached && pb_last_fields(message, fields, ARRAY_LEN(fields)) &&
+        str_list_has(&supervisor->options.gossip_keys, fields[GOSSIP_FIELD_KEY].bytes))
+        alertmanager_broadcast(supervisor->options.alerts, fields[GOSSIP_FIELD_KEY].bytes,
+                               fields[GOSSIP_FIELD_BYTES].bytes);
 }
 
-void relay_ask_peers(struct supervisor *s)
+void relay_ask_peers(struct supervisor *supervisor)
 {
-    alertmanager_broadcast(s->o.alerts, STR(SUPERVISOR_GOSSIP_KEY), STR(READY_QUESTION));
+    alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY),
+                           STR(READY_QUESTION));
 }
 
-static void receive_readiness(struct supervisor *s, struct str message)
+/* Records that a peer is ready, or answers a peer's question. One broadcast answers all peers,
+ * so answers are rate-limited. */
+static void receive_readiness(struct supervisor *supervisor, struct str message)
 {
-    const mono_ms now = loop_now(s->loop);
+    const mono_ms now = loop_now(supervisor->loop);
     if (str_eq(message, STR(READY_ANSWER))) {
-        s->peer_ready_until = mono_add(now, PEER_READY_MS);
-    } else if (s->startup_over && !s->stopping &&
-               now.ms - s->answered_at.ms >= HEARTBEAT_INTERVAL_MS / 2) {
-        s->answered_at = now;
-        alertmanager_broadcast(s->o.alerts, STR(SUPERVISOR_GOSSIP_KEY), STR(READY_ANSWER));
+        supervisor->startup.peer_ready_until = mono_add(now, PEER_READY_MS);
+    } else if (supervisor->startup.is_over && !supervisor->shutdown.has_begun &&
+               now.ms - supervisor->startup.answered_at.ms >= HEARTBEAT_INTERVAL_MS / 2) {
+        supervisor->startup.answered_at = now;
+        alertmanager_broadcast(supervisor->options.alerts, STR(SUPERVISOR_GOSSIP_KEY),
+                               STR(READY_ANSWER));
     }
 }
 
 static void deliver_gossip(void *arg)
 {
-    struct gossip_message *m = arg;
-    struct supervisor *s = m->supervisor;
-    struct pb_field f[3];
-    (void)pb_last_fields(buf_view(&m->encoded), f, ARRAY_LEN(f));
-    if (str_eq(f[1].bytes, STR(SUPERVISOR_GOSSIP_KEY)))
-        receive_readiness(s, f[2].bytes);
-    else if (s->child.channel && channel_queued_bytes(s->child.channel) < GOSSIP_BYTES_MAX)
-        supervisor_send(s, MESSAGE_GOSSIP, buf_view(&m->encoded));
+    struct gossip_message *message = arg;
+    struct supervisor *supervisor = message->supervisor;
+    struct pb_field fields[GOSSIP_FIELDS];
+    (void)pb_last_fields(buf_view(&message->encoded), fields, ARRAY_LEN(fields));
+    if (str_eq(fields[GOSSIP_FIELD_KEY].bytes, STR(SUPERVISOR_GOSSIP_KEY)))
+        receive_readiness(supervisor, fields[GOSSIP_FIELD_BYTES].bytes);
+    else if (supervisor->child.channel &&
+             channel_queued_bytes(supervisor->child.channel) < GOSSIP_BYTES_MAX)
+        supervisor_send(supervisor, MESSAGE_GOSSIP, buf_view(&message->encoded));
 
-    atomic_fetch_sub(&s->gossip_bytes, sizeof *m + m->encoded.n);
-    buf_deinit(&m->encoded);
-    mem_free(m);
+    atomic_fetch_sub(&supervisor->relay.gossip_bytes, sizeof *message + message->encoded.n);
+    buf_deinit(&message->encoded);
+    mem_free(message);
 }
 
-void supervisor_receive_gossip(struct supervisor *s, struct str key, struct str bytes)
+void supervisor_receive_gossip(struct supervisor *supervisor, struct str key, struct str bytes)
 {
-    if (atomic_load(&s->gossip_bytes) >= GOSSIP_BYTES_MAX)
+    if (atomic_load(&supervisor->relay.gossip_bytes) >= GOSSIP_BYTES_MAX)
         return;
 
-    struct gossip_message *m = MEM_NEW(struct gossip_message);
-    m->supervisor = s;
-    m->call = (struct loop_call){ .run = deliver_gossip, .arg = m };
-    pb_write_str(&m->encoded, 1, key);
-    pb_write_str(&m->encoded, 2, bytes);
-    atomic_fetch_add(&s->gossip_bytes, sizeof *m + m->encoded.n);
-    loop_post(s->loop, &m->call);
+    struct gossip_message *message = MEM_NEW(struct gossip_message);
+    message->supervisor = supervisor;
+    message->call = (struct loop_call){ .run = deliver_gossip, .arg = message };
+    pb_write_str(&message->encoded, GOSSIP_FIELD_KEY, key);
+    pb_write_str(&message->encoded, GOSSIP_FIELD_BYTES, bytes);
+    atomic_fetch_add(&supervisor->relay.gossip_bytes, sizeof *message + message->encoded.n);
+    loop_post(supervisor->loop, &message->call);
 }
 
 /* ---- cluster state ---- */
 
 static void send_replicas(void *arg)
 {
-    struct request *r = arg;
+    struct request *request = arg;
     struct buf message = { 0 };
-    for (size_t i = 0; i < r->op.nodes_count; i++) {
-        const struct api_node *n = &r->op.nodes[i];
-        if (!n->self && n->tocsin)
-            pb_write_str(&message, 1, str_sub(n->address, 0, str_rfind_byte(n->address, ':')));
+    for (size_t i = 0; i < request->op.nodes_count; i++) {
+        const struct api_node *node = &request->op.nodes[i];
+        if (!node->self && node->tocsin)
+            pb_write_str(&message, REPLICAS_FIELD_HOST,
+                         str_sub(node->address, 0, str_rfind_byte(node->address, ':')));
     }
 
-    if (r->op.ok)
-        supervisor_send(r->supervisor, MESSAGE_REPLICAS, buf_view(&message));
-    r->supervisor->replicas_requested = false;
+    if (request->op.ok)
+        supervisor_send(request->supervisor, MESSAGE_REPLICAS, buf_view(&message));
+    request->supervisor->relay.replicas_requested = false;
     buf_deinit(&message);
-    request_free(r);
+    request_free(request);
 }
 
-void relay_cluster_state(struct supervisor *s)
+void relay_cluster_state(struct supervisor *supervisor)
 {
-    const struct options *o = s->o.process->options;
-    if (s->stopping || !s->child.channel || o->cluster_listen_address.n == 0)
+    const struct options *flags = supervisor->options.process->options;
+    if (supervisor->shutdown.has_begun || !supervisor->child.channel ||
+        flags->cluster_listen_address.n == 0)
         return;
 
-    if (o->query_replica_labels.n && !s->replicas_requested) {
-        s->replicas_requested = true;
-        alertmanager_submit(s->o.alerts, &request_new(s, API_NODES, send_replicas)->op);
+    if (flags->query_replica_labels.n && !supervisor->relay.replicas_requested) {
+        supervisor->relay.replicas_requested = true;
+        alertmanager_submit(supervisor->options.alerts,
+                            &request_new(supervisor, API_NODES, send_replicas)->op);
     }
 }
 
 /* ---- HTTP ---- */
 
-static void forward_request(void *arg, struct api_call *c, void (*done)(void *call, bool ok))
+static void forward_request(void *arg, struct api_call *api_call, void (*done)(void *call, bool ok))
 {
-    http_forward(((struct supervisor *)arg)->forwarder, c->carrier, done, c);
+    http_forward(((struct supervisor *)arg)->relay.forwarder, api_call->carrier, done, api_call);
 }
 
-static void fetch(void *arg, struct api_call *c, struct str target,
+static void fetch(void *arg, struct api_call *api_call, struct str target,
                   void (*done)(void *call, struct str body))
 {
-    http_fetch(((struct supervisor *)arg)->forwarder, c->carrier, target, FETCH_TIMEOUT_MS, done,
-               c);
+    http_fetch(((struct supervisor *)arg)->relay.forwarder, api_call->carrier, target,
+               FETCH_TIMEOUT_MS, done, api_call);
 }
 
 static void merge_metrics(void *arg, struct str own, struct str child, struct buf *out)
 {
-    struct supervisor *s = arg;
-    mutex_lock(&s->merge_lock);
-    metrics_merge_write(&s->merge, own, child, out);
-    mutex_unlock(&s->merge_lock);
+    struct supervisor *supervisor = arg;
+    mutex_lock(&supervisor->merge_lock);
+    metrics_merge_write(&supervisor->merge, own, child, out);
+    mutex_unlock(&supervisor->merge_lock);
 }
 
 /* If the server has several listeners, the one on Prometheus's port is ready only while queries
  * can be served, so that a load balancer in front of it sends them to another replica. */
-static bool blocks_readiness(void *arg, struct api_call *c)
+static bool blocks_readiness(void *arg, struct api_call *api_call)
 {
-    struct supervisor *s = arg;
-    return s->o.process->listen_addresses.n > 1 &&
-           http_exchange_local_port(c->carrier) == PROMETHEUS_PORT && gauge_get(&s->stats.up) < 1;
+    struct supervisor *supervisor = arg;
+    return supervisor->options.process->listen_addresses.n > 1 &&
+           http_exchange_local_port(api_call->carrier) == PROMETHEUS_PORT &&
+           gauge_get(&supervisor->stats.up) < 1;
 }
 
-void relay_init(struct supervisor *s)
+void relay_init(struct supervisor *supervisor)
 {
-    const struct options *o = s->o.process->options;
-    s->web = (struct web_metrics_process){ .arg = s,
-                                           .has_ruler_api = o->ruler_path.n && !o->agent,
-                                           .forward = forward_request,
-                                           .fetch = fetch,
-                                           .merge_metrics = merge_metrics,
-                                           .blocks_readiness = blocks_readiness };
+    const struct options *flags = supervisor->options.process->options;
+    supervisor->relay.web =
+        (struct web_metrics_process){ .arg = supervisor,
+                                      .has_ruler_api = flags->ruler_path.n && !flags->agent,
+                                      .forward = forward_request,
+                                      .fetch = fetch,
+                                      .merge_metrics = merge_metrics,
+                                      .blocks_readiness = blocks_readiness };
 }
 
-const struct web_metrics_process *supervisor_web(struct supervisor *s)
+const struct web_metrics_process *supervisor_web(struct supervisor *supervisor)
 {
-    return &s->web;
+    return &supervisor->relay.web;
 }

@@ -49,13 +49,14 @@ static void complete_waiters(struct reload_waiter **list, const struct err *metr
 static void await_child(void *arg)
 {
     struct reload_waiter *waiter = arg;
-    struct supervisor *s = waiter->supervisor;
-    struct proposal *newest = s->queued.exists ? &s->queued : &s->sent;
-    if (newest->exists && s->child.state == CHILD_READY) {
+    struct supervisor *supervisor = waiter->supervisor;
+    struct proposal *newest =
+        supervisor->reloads.queued.exists ? &supervisor->reloads.queued : &supervisor->reloads.sent;
+    if (newest->exists && supervisor->child.state == CHILD_READY) {
         waiter->next = newest->waiters;
         newest->waiters = waiter;
     } else {
-        complete_waiters(&waiter, &s->newest_error);
+        complete_waiters(&waiter, &supervisor->reloads.newest_error);
     }
 }
 
@@ -66,15 +67,15 @@ static void alerting_reloaded(struct api_op *op)
     loop_post(waiter->supervisor->loop, &waiter->call);
 }
 
-void supervisor_request_reload(struct supervisor *s, struct api_op *request)
+void supervisor_request_reload(struct supervisor *supervisor, struct api_op *request)
 {
     struct reload_waiter *waiter = MEM_NEW(struct reload_waiter);
-    waiter->supervisor = s;
+    waiter->supervisor = supervisor;
     waiter->request = request;
     waiter->alerting =
         (struct api_op){ .type = API_RELOAD, .done = alerting_reloaded, .user = waiter };
     waiter->call = (struct loop_call){ .run = await_child, .arg = waiter };
-    reload_request(s->o.process->reload, &waiter->alerting);
+    reload_request(supervisor->options.process->reload, &waiter->alerting);
 }
 
 /* ---- proposals ---- */
@@ -85,33 +86,34 @@ static void replace(struct buf *buffer, struct str contents)
     buf_str(buffer, contents);
 }
 
-static void publish_result(struct supervisor *s, const struct err *error)
+static void publish_result(struct supervisor *supervisor, const struct err *error)
 {
-    if (!s->detached)
-        load_status_set(s->o.process->load_status, CONFIG_PROMETHEUS, clock_wall_ms(),
-                        error->code == ERR_NONE ? NULL : error);
+    if (!supervisor->shutdown.detached)
+        load_status_set(supervisor->options.process->load_status, CONFIG_PROMETHEUS,
+                        clock_wall_ms(), error->code == ERR_NONE ? NULL : error);
 }
 
 /* Makes the queued proposal the one that the child is loading. */
-static void dequeue(struct supervisor *s)
+static void dequeue(struct supervisor *supervisor)
 {
-    buf_deinit(&s->sent.files);
-    s->sent = s->queued;
-    s->queued = (struct proposal){ 0 };
+    buf_deinit(&supervisor->reloads.sent.files);
+    supervisor->reloads.sent = supervisor->reloads.queued;
+    supervisor->reloads.queued = (struct proposal){ 0 };
 }
 
-static void send_queued(struct supervisor *s)
+static void send_queued(struct supervisor *supervisor)
 {
-    if (!s->queued.exists || s->sent.exists || s->child.state != CHILD_READY || s->stopping)
+    if (!supervisor->reloads.queued.exists || supervisor->reloads.sent.exists ||
+        supervisor->child.state != CHILD_READY || supervisor->shutdown.has_begun)
         return;
-    dequeue(s);
-    s->sent.is_reload = true;
-    supervisor_send(s, MESSAGE_RELOAD, buf_view(&s->sent.files));
-    loop_timer_in(s->loop, &s->load_timer, LOAD_TIMEOUT_MS);
+    dequeue(supervisor);
+    supervisor->reloads.sent.is_reload = true;
+    supervisor_send(supervisor, MESSAGE_RELOAD, buf_view(&supervisor->reloads.sent.files));
+    loop_timer_in(supervisor->loop, &supervisor->reloads.load_timer, LOAD_TIMEOUT_MS);
 }
 
 /* Ends the load of the sent files. The code of `error` is ERR_NONE for a success. */
-static void finish_load(struct supervisor *s, const struct err *error)
+static void finish_load(struct supervisor *supervisor, const struct err *error)
 {
     if (error->code == ERR_NONE)
         log_info("The Prometheus component has loaded its configuration");
@@ -119,15 +121,17 @@ static void finish_load(struct supervisor *s, const struct err *error)
         log_error("Loading configuration file failed", LOG_CSTR("component", "prometheus"),
                   LOG_ERR(error));
 
-    if (!s->queued.exists)
-        s->newest_error = *error;
-    publish_result(s, s->newest_error.code == ERR_NONE ? error : &s->newest_error);
+    if (!supervisor->reloads.queued.exists)
+        supervisor->reloads.newest_error = *error;
+    publish_result(supervisor, supervisor->reloads.newest_error.code == ERR_NONE
+                                   ? error
+                                   : &supervisor->reloads.newest_error);
 
-    loop_timer_stop(s->loop, &s->load_timer);
-    complete_waiters(&s->sent.waiters, error);
-    buf_deinit(&s->sent.files);
-    s->sent = (struct proposal){ 0 };
-    send_queued(s);
+    loop_timer_stop(supervisor->loop, &supervisor->reloads.load_timer);
+    complete_waiters(&supervisor->reloads.sent.waiters, error);
+    buf_deinit(&supervisor->reloads.sent.files);
+    supervisor->reloads.sent = (struct proposal){ 0 };
+    send_queued(supervisor);
 }
 
 static void load_timed_out(void *arg)
@@ -139,114 +143,119 @@ static void load_timed_out(void *arg)
 
 static void queue_files(void *arg)
 {
-    struct supervisor *s = arg;
-    s->queued.exists = true;
-    buf_reset(&s->queued.files);
-    file_snapshot_encode(s->call_files, &s->queued.files);
+    struct supervisor *supervisor = arg;
+    supervisor->reloads.queued.exists = true;
+    buf_reset(&supervisor->reloads.queued.files);
+    file_snapshot_encode(supervisor->main_request.files, &supervisor->reloads.queued.files);
 
-    s->newest_error = s->call_error ? *s->call_error : (struct err){ 0 };
-    if (s->call_error)
-        publish_result(s, s->call_error);
+    supervisor->reloads.newest_error =
+        supervisor->main_request.error ? *supervisor->main_request.error : (struct err){ 0 };
+    if (supervisor->main_request.error)
+        publish_result(supervisor, supervisor->main_request.error);
     else
-        supervisor_skip_back_off(s);
-    send_queued(s);
-    supervisor_resume_main(s);
+        supervisor_skip_back_off(supervisor);
+    send_queued(supervisor);
+    supervisor_resume_main(supervisor);
 }
 
-void supervisor_configure(struct supervisor *s, const struct file_snapshot *files,
+void supervisor_configure(struct supervisor *supervisor, const struct file_snapshot *files,
                           const struct err *known_error)
 {
-    s->call_files = files;
-    s->call_error = known_error;
-    supervisor_call(s, queue_files);
+    supervisor->main_request.files = files;
+    supervisor->main_request.error = known_error;
+    supervisor_call(supervisor, queue_files);
 }
 
 static void store_alerting_files(void *arg)
 {
-    struct supervisor *s = arg;
-    buf_reset(&s->alerting_files);
-    file_snapshot_encode(s->call_files, &s->alerting_files);
-    supervisor_send(s, MESSAGE_ALERTING_FILES, buf_view(&s->alerting_files));
-    supervisor_resume_main(s);
+    struct supervisor *supervisor = arg;
+    buf_reset(&supervisor->reloads.alerting_files);
+    file_snapshot_encode(supervisor->main_request.files, &supervisor->reloads.alerting_files);
+    supervisor_send(supervisor, MESSAGE_ALERTING_FILES,
+                    buf_view(&supervisor->reloads.alerting_files));
+    supervisor_resume_main(supervisor);
 }
 
-void supervisor_set_alerting_files(struct supervisor *s, const struct file_snapshot *files)
+void supervisor_set_alerting_files(struct supervisor *supervisor, const struct file_snapshot *files)
 {
-    s->call_files = files;
-    supervisor_call(s, store_alerting_files);
+    supervisor->main_request.files = files;
+    supervisor_call(supervisor, store_alerting_files);
 }
 
 /* ---- the life cycle of a child ---- */
 
-void reloads_start_child(struct supervisor *s)
+void reloads_start_child(struct supervisor *supervisor)
 {
     /* Without any files, the child reads the disk, as a restarted Prometheus does. */
-    if (s->queued.exists)
-        dequeue(s);
-    else if (s->accepted.n == 0)
-        s->sent.exists = true;
+    if (supervisor->reloads.queued.exists)
+        dequeue(supervisor);
+    else if (supervisor->reloads.accepted.n == 0)
+        supervisor->reloads.sent.exists = true;
 
-    const struct process *p = s->o.process;
+    const struct process *process = supervisor->options.process;
     struct buf message = { 0 };
-    pb_write_str(&message, START_ACCEPTED, buf_view(&s->accepted));
-    pb_write_bool(&message, START_HAS_PROPOSED, s->sent.exists);
-    pb_write_str(&message, START_PROPOSED, buf_view(&s->sent.files));
-    pb_write_str(&message, START_EXTERNAL_URL, p->external_url);
-    for (size_t i = 0; i < p->listen_addresses.n; i++)
-        pb_write_str(&message, START_LISTEN_ADDRESS, p->listen_addresses.v[i]);
-    supervisor_send(s, MESSAGE_START, buf_view(&message));
-    supervisor_send(s, MESSAGE_ALERTING_FILES, buf_view(&s->alerting_files));
+    pb_write_str(&message, START_ACCEPTED, buf_view(&supervisor->reloads.accepted));
+    pb_write_bool(&message, START_HAS_PROPOSED, supervisor->reloads.sent.exists);
+    pb_write_str(&message, START_PROPOSED, buf_view(&supervisor->reloads.sent.files));
+    pb_write_str(&message, START_EXTERNAL_URL, process->external_url);
+    for (size_t i = 0; i < process->listen_addresses.n; i++)
+        pb_write_str(&message, START_LISTEN_ADDRESS, process->listen_addresses.v[i]);
+    supervisor_send(supervisor, MESSAGE_START, buf_view(&message));
+    supervisor_send(supervisor, MESSAGE_ALERTING_FILES,
+                    buf_view(&supervisor->reloads.alerting_files));
     buf_deinit(&message);
 }
 
-void reloads_child_loaded(struct supervisor *s, struct str result)
+void reloads_child_loaded(struct supervisor *supervisor, struct str result)
 {
     struct pb_field fields[LOADED_FIELDS];
     struct err error = { 0 };
-    if (!s->sent.exists || !pb_last_fields(result, fields, ARRAY_LEN(fields)))
+    if (!supervisor->reloads.sent.exists || !pb_last_fields(result, fields, ARRAY_LEN(fields)))
         return;
 
     /* The child returns no files if they are too large. */
     if (fields[LOADED_FIELD_ERROR].bytes.n)
         err_set(&error, ERR_INVALID, "%.*s", STR_ARG(fields[LOADED_FIELD_ERROR].bytes));
     else
-        replace(&s->accepted, fields[LOADED_FIELD_FILES].bytes.n ? fields[LOADED_FIELD_FILES].bytes
-                                                                 : buf_view(&s->sent.files));
-    finish_load(s, &error);
+        replace(&supervisor->reloads.accepted, fields[LOADED_FIELD_FILES].bytes.n
+                                                   ? fields[LOADED_FIELD_FILES].bytes
+                                                   : buf_view(&supervisor->reloads.sent.files));
+    finish_load(supervisor, &error);
 }
 
-void reloads_child_ready(struct supervisor *s, struct str files)
+void reloads_child_ready(struct supervisor *supervisor, struct str files)
 {
     if (files.n)
-        replace(&s->accepted, files);
-    if (s->newest_error.code != ERR_NONE)
-        supervisor_send(s, MESSAGE_RELOAD_FAILED, STR_EMPTY);
-    send_queued(s);
+        replace(&supervisor->reloads.accepted, files);
+    if (supervisor->reloads.newest_error.code != ERR_NONE)
+        supervisor_send(supervisor, MESSAGE_RELOAD_FAILED, STR_EMPTY);
+    send_queued(supervisor);
 }
 
-void reloads_child_lost(struct supervisor *s)
+void reloads_child_lost(struct supervisor *supervisor)
 {
     /* If a working child ends during a reload, the new files may be the cause, so they are discarded.
      * The files of a child that was still starting go to the next one. */
-    if (s->sent.is_reload) {
+    if (supervisor->reloads.sent.is_reload) {
         struct err error = { 0 };
         err_set(&error, ERR_UNAVAILABLE,
                 "the metrics process ended while it was loading this configuration");
-        finish_load(s, &error);
+        finish_load(supervisor, &error);
     }
-    complete_waiters(&s->sent.waiters, &s->newest_error);
-    complete_waiters(&s->queued.waiters, &s->newest_error);
+    complete_waiters(&supervisor->reloads.sent.waiters, &supervisor->reloads.newest_error);
+    complete_waiters(&supervisor->reloads.queued.waiters, &supervisor->reloads.newest_error);
 }
 
-void reloads_init(struct supervisor *s)
+void reloads_init(struct supervisor *supervisor)
 {
-    s->load_timer = (struct loop_timer){ .fire = load_timed_out, .arg = s };
+    supervisor->reloads.load_timer =
+        (struct loop_timer){ .fire = load_timed_out, .arg = supervisor };
 }
 
-void reloads_deinit(struct supervisor *s)
+void reloads_deinit(struct supervisor *supervisor)
 {
-    buf_deinit(&s->sent.files);
-    buf_deinit(&s->queued.files);
-    buf_deinit(&s->accepted);
-    buf_deinit(&s->alerting_files);
+    buf_deinit(&supervisor->reloads.sent.files);
+    buf_deinit(&supervisor->reloads.queued.files);
+    buf_deinit(&supervisor->reloads.accepted);
+    buf_deinit(&supervisor->reloads.alerting_files);
 }

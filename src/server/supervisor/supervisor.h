@@ -46,33 +46,34 @@ MUST_CHECK bool supervisor_start(const struct supervisor_options *options, struc
 /* Passes a copy of new configuration files to the metrics process, now or when it next can load them,
  * and does not wait. The result goes to process->load_status. `known_error` is a mistake that the
  * caller has already found in them, or NULL. */
-void supervisor_configure(struct supervisor *s, const struct file_snapshot *files,
+void supervisor_configure(struct supervisor *supervisor, const struct file_snapshot *files,
                           const struct err *known_error);
 
 /* Records a copy of the files that the Alertmanager component has applied, for backtests. */
-void supervisor_set_alerting_files(struct supervisor *s, const struct file_snapshot *files);
+void supervisor_set_alerting_files(struct supervisor *supervisor,
+                                   const struct file_snapshot *files);
 
-/* Works as reload_request() does, but q also waits for the result of a metrics process that is
+/* Works as reload_request() does, but request also waits for the result of a metrics process that is
  * ready. The error names each component that failed. May be called on any thread. */
-void supervisor_request_reload(struct supervisor *s, struct api_op *q);
+void supervisor_request_reload(struct supervisor *supervisor, struct api_op *request);
 
 /* Starts the first metrics process. supervisor_configure() must have been called. */
-void supervisor_serve(struct supervisor *s);
+void supervisor_serve(struct supervisor *supervisor);
 
 /* Tells the metrics process to shut down, and waits a bounded time for its last alerts. Afterwards
  * the supervisor no longer uses the Alertmanager component. */
-void supervisor_drain(struct supervisor *s);
+void supervisor_drain(struct supervisor *supervisor);
 
-/* Waits for the metrics process to exit and frees s. If the process fails in the meantime, the
+/* Waits for the metrics process to exit and frees supervisor. If the process fails in the meantime, the
  * server's exit code becomes 1. The HTTP server and the Alertmanager component must have stopped. */
-void supervisor_free(struct supervisor *s);
+void supervisor_free(struct supervisor *supervisor);
 
 /* Returns the interface through which the HTTP router reaches the metrics process. */
-const struct web_metrics_process *supervisor_web(struct supervisor *s);
+const struct web_metrics_process *supervisor_web(struct supervisor *supervisor);
 
 /* Handles a gossip message with one of options->gossip_keys or SUPERVISOR_GOSSIP_KEY. May be called
  * on any thread. */
-void supervisor_receive_gossip(struct supervisor *s, struct str key, struct str bytes);
+void supervisor_receive_gossip(struct supervisor *supervisor, struct str key, struct str bytes);
 
 enum metrics_process_state {
     METRICS_PROCESS_DOWN,
@@ -91,6 +92,6 @@ struct supervisor_status {
 
 /* Returns the state of the metrics process, with its strings in the arena. May be called on any
  * thread. */
-struct supervisor_status supervisor_status(struct supervisor *s, struct arena *a);
+struct supervisor_status supervisor_status(struct supervisor *supervisor, struct arena *a);
 
 #endif

@@ -61,7 +61,7 @@ struct supervisor_stats {
 };
 
 struct supervisor {
-    struct supervisor_options o;
+    struct supervisor_options options;
     struct loop *loop;
     struct loop_thread thread;
     struct supervisor_stats stats;
@@ -73,31 +73,41 @@ struct supervisor {
     struct buf groups; /* The payload of the last MESSAGE_GROUPS. */
 
     /* The main thread's current request; see supervisor_call(). */
-    struct loop_call main_call;
-    sem_t main_resumed;
-    const struct file_snapshot *call_files;
-    const struct err *call_error;
+    struct {
+        struct loop_call call;
+        sem_t resumed;
+        const struct file_snapshot *files;
+        const struct err *error;
+    } main_request;
 
-    /* Startup and shutdown. */
-    bool startup_over, has_failed;
-    mono_ms serving_since, peer_ready_until, answered_at;
-    struct loop_call started_call;
-    bool stopping, detached; /* Once detached, the Alertmanager component must not be used. */
-    bool awaits_exit;        /* The main thread waits in supervisor_free(). */
-    struct loop_timer drain_timer;
+    struct {
+        bool is_over, child_failed;
+        mono_ms serving_since, peer_ready_until;
+        mono_ms answered_at; /* When this replica last told its peers that it is ready. */
+        struct loop_call started_call;
+    } startup;
 
-    /* Reloads. The buffers hold encoded file snapshots. */
-    struct proposal sent, queued; /* The child is loading the first, and the second is newer. */
-    struct buf accepted, alerting_files;
-    struct err newest_error; /* What is known to be wrong with the newest files, or ERR_NONE. */
-    struct loop_timer load_timer;
+    struct {
+        bool has_begun;
+        bool detached;    /* The Alertmanager component must no longer be used. */
+        bool awaits_exit; /* The main thread waits in supervisor_free(). */
+        struct loop_timer drain_timer;
+    } shutdown;
 
-    /* Relaying. */
-    struct http_forwarder *forwarder;
-    struct web_metrics_process web;
-    size_t alert_bytes; /* The size of the messages that the alert thread is working on. */
-    bool replicas_requested;
-    atomic_size_t gossip_bytes; /* Gossip that other threads have posted to this one. */
+    struct {
+        struct proposal sent, queued; /* The child is loading the first, and the second is newer. */
+        struct buf accepted, alerting_files; /* Encoded file snapshots. */
+        struct err newest_error; /* What is known to be wrong with the newest files, or ERR_NONE. */
+        struct loop_timer load_timer;
+    } reloads;
+
+    struct {
+        struct http_forwarder *forwarder;
+        struct web_metrics_process web;
+        size_t alert_bytes; /* The size of the messages that the alert thread is working on. */
+        bool replicas_requested;
+        atomic_size_t gossip_bytes; /* Gossip that other threads have posted to this one. */
+    } relay;
 
     struct mutex merge_lock; /* Protects `merge`. Rank: leaf. */
     struct metrics_merge merge;
@@ -112,56 +122,58 @@ struct supervisor {
 
 /* Runs `run` on the supervisor's thread and blocks the main thread until supervisor_resume_main()
  * is called, by `run` or later. */
-void supervisor_call(struct supervisor *s, void (*run)(void *supervisor));
-void supervisor_resume_main(struct supervisor *s);
+void supervisor_call(struct supervisor *supervisor, void (*run)(void *arg));
+void supervisor_resume_main(struct supervisor *supervisor);
 
 /* Sends a message if there is a child that can receive it. */
-void supervisor_send(struct supervisor *s, enum message_type type, struct str payload);
+void supervisor_send(struct supervisor *supervisor, enum message_type type, struct str payload);
 
 /* Kills the child. `reason` is a static label value, and the formatted text describes it. */
-void supervisor_kill(struct supervisor *s, const char *reason, const char *format, ...)
+void supervisor_kill(struct supervisor *supervisor, const char *reason, const char *format, ...)
     PRINTF_LIKE(3, 4);
 
 /* Starts the next child now if it is waiting for its back-off. */
-void supervisor_skip_back_off(struct supervisor *s);
+void supervisor_skip_back_off(struct supervisor *supervisor);
 
 /* ---- reloads.c ---- */
 
-void reloads_init(struct supervisor *s);
-void reloads_deinit(struct supervisor *s);
+void reloads_init(struct supervisor *supervisor);
+void reloads_deinit(struct supervisor *supervisor);
 
 /* Sends MESSAGE_START and the configuration to a new child. */
-void reloads_start_child(struct supervisor *s);
+void reloads_start_child(struct supervisor *supervisor);
 
 /* Handle the child's messages. */
-void reloads_child_ready(struct supervisor *s, struct str files);
-void reloads_child_loaded(struct supervisor *s, struct str result);
+void reloads_child_ready(struct supervisor *supervisor, struct str files);
+void reloads_child_loaded(struct supervisor *supervisor, struct str result);
 
 /* Completes the requests that wait for the child, which is exiting. */
-void reloads_child_lost(struct supervisor *s);
+void reloads_child_lost(struct supervisor *supervisor);
 
 /* ---- relay.c ---- */
 
-/* Fills in s->web. */
-void relay_init(struct supervisor *s);
+/* Fills in supervisor->relay.web. */
+void relay_init(struct supervisor *supervisor);
 
-/* Handle the child's messages. */
-void relay_alerts(struct supervisor *s, struct str message);
+/* Passes a MESSAGE_ALERTS to the alert thread. */
+void relay_alerts(struct supervisor *supervisor, struct str message);
 
 /* Passes the configured rule groups on, if the child has reported them. */
-void relay_groups(struct supervisor *s);
+void relay_groups(struct supervisor *supervisor);
 
 /* Passes a MESSAGE_RULES to the alert thread. */
-void relay_rules(struct supervisor *s, struct str message);
-void relay_gossip_from_child(struct supervisor *s, struct str message);
+void relay_rules(struct supervisor *supervisor, struct str message);
+
+/* Broadcasts a MESSAGE_GOSSIP if its key belongs to the metrics process. */
+void relay_gossip_from_child(struct supervisor *supervisor, struct str message);
 
 /* Sends the list of replicas to the child. */
-void relay_cluster_state(struct supervisor *s);
+void relay_cluster_state(struct supervisor *supervisor);
 
 /* Asks the other replicas whether they are ready. A reply sets peer_ready_until. */
-void relay_ask_peers(struct supervisor *s);
+void relay_ask_peers(struct supervisor *supervisor);
 
 /* Returns true while the channel is not read because the alert thread is behind. */
-bool relay_is_paused(const struct supervisor *s);
+bool relay_is_paused(const struct supervisor *supervisor);
 
 #endif
