@@ -53,11 +53,13 @@ static bool check_uuid(struct str value, const char *method, const char *key, st
 
 static bool check_identity(struct azuread_config *c, struct err *err)
 {
-    struct azuread_identity *i;
-    if ((i = c->managed_identity))
+    struct azuread_identity *i = c->managed_identity;
+    if (i)
         return i->client_id.n == 0 ||
                check_uuid(i->client_id, "Managed Identity", "client_id", err);
-    if ((i = c->workload_identity)) {
+
+    i = c->workload_identity;
+    if (i) {
         if (i->token_file_path.n == 0)
             i->token_file_path = STR("/var/run/secrets/azure/tokens/azure-identity-token");
         return require_field(i->client_id, "Workload Identity", "client_id", err) &&
@@ -65,12 +67,16 @@ static bool check_identity(struct azuread_config *c, struct err *err)
                check_uuid(i->client_id, "Workload Identity", "client_id", err) &&
                check_uuid(i->tenant_id, "Workload Identity", "tenant_id", err);
     }
-    if ((i = c->oauth))
+
+    i = c->oauth;
+    if (i)
         return require_field(i->client_id, "OAuth", "client_id", err) &&
                require_field(i->client_secret, "OAuth", "client_secret", err) &&
                require_field(i->tenant_id, "OAuth", "tenant_id", err) &&
                check_uuid(i->client_id, "OAuth", "client_id", err);
-    if ((i = c->certificate))
+
+    i = c->certificate;
+    if (i)
         return require_field(i->client_id, "Certificate", "client_id", err) &&
                require_field(i->tenant_id, "Certificate", "tenant_id", err) &&
                require_field(i->certificate_path, "Certificate", "certificate_path", err) &&

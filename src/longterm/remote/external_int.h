@@ -5,8 +5,10 @@
 
 #include "model/labels.h"
 
-/* Returns the union of two sorted label sets. On a conflict, the value in ls is kept. The array is
- * allocated in the arena and the strings are borrowed. Returns ls itself if `external` is empty. */
-struct labels labels_with_external(struct arena *a, struct labels ls, struct labels external);
+/* Returns the union of two sorted label sets. On a conflict, the value in labels is kept. The
+ * array is allocated in the arena and the strings are borrowed. Returns labels itself if
+ * `external` is empty. */
+struct labels remote_add_external_labels(struct arena *arena, struct labels labels,
+                                         struct labels external);
 
 #endif

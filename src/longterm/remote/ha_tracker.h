@@ -19,8 +19,8 @@ struct ha_tracker_config {
     size_t clusters_max;
 };
 struct ha_tracker;
-struct ha_tracker *ha_tracker_new(const struct ha_tracker_config *c);
-void ha_tracker_free(struct ha_tracker *t);
+struct ha_tracker *ha_tracker_new(const struct ha_tracker_config *config);
+void ha_tracker_free(struct ha_tracker *tracker);
 
 #define HA_NAME_BYTES_MAX 1024 /* The limit for the name of a cluster or replica. */
 enum ha_result {
@@ -35,15 +35,15 @@ enum ha_result {
 /* Decides whether to accept a request from a replica, and elects it if appropriate. Unless a limit
  * is exceeded, *elected is set to the elected replica and is valid until the next call. Records to
  * broadcast to peers are appended to `updates`. */
-enum ha_result ha_tracker_check(struct ha_tracker *t, struct str cluster, struct str replica,
+enum ha_result ha_tracker_check(struct ha_tracker *tracker, struct str cluster, struct str replica,
                                 wall_ms now, struct str *elected, struct buf *updates);
 
 /* Appends all elections to out, in the format for peers and for the state file. */
-void ha_tracker_write(const struct ha_tracker *t, struct buf *out);
+void ha_tracker_write(const struct ha_tracker *tracker, struct buf *out);
 
 /* Merges encoded elections. Fails with ERR_CORRUPT on invalid input; the records before the error
  * stay merged. */
-MUST_CHECK bool ha_tracker_merge(struct ha_tracker *t, struct str bytes, wall_ms now,
+MUST_CHECK bool ha_tracker_merge(struct ha_tracker *tracker, struct str bytes, wall_ms now,
                                  struct err *err);
 
 #endif

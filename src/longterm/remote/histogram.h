@@ -21,15 +21,15 @@ struct histogram_message {
 
 /* Decodes a message, with its lists in the arena. Only the encoding is validated. Fails with
  * ERR_INVALID if it is malformed, and with ERR_LIMIT if a list is too long. */
-MUST_CHECK bool histogram_message_read(struct arena *a, struct str message,
+MUST_CHECK bool histogram_message_read(struct arena *arena, struct str message,
                                        struct histogram_message *out, struct err *err);
 
 /* Merges buckets if the resolution is higher than the storage supports. An inconsistent histogram
  * keeps its buckets, so that validation later reports the actual defect. */
-void histogram_message_reduce(struct arena *a, struct histogram_message *m);
+void histogram_message_reduce(struct arena *arena, struct histogram_message *histogram);
 
 /* Appends the fields of the message, without an enclosing tag. Encodes h, or fh if h is NULL. */
-void histogram_message_write(struct buf *b, int64_t t, const struct int_histogram *h,
+void histogram_message_write(struct buf *out, int64_t t, const struct int_histogram *h,
                              const struct float_histogram *fh);
 
 #endif

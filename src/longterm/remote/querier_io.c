@@ -1,6 +1,7 @@
 /* Implements the querier interface with one blocking remote read request per select. */
 #include "longterm/remote/querier_io.h"
 
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "base/wire/snappy.h"
 #include "io/http_client/http_blocking.h"
@@ -18,7 +19,7 @@ struct response_body {
 };
 struct remote_querier {
     struct querier base;
-    struct remote_querier_options o;
+    struct remote_querier_options options;
     struct response_body *responses;
 };
 
@@ -31,58 +32,61 @@ struct pending_request {
     struct err err;
 };
 
-static void on_response(void *arg, const struct http_result *r)
+static void on_response(void *arg, const struct http_result *result)
 {
-    struct pending_request *q = arg;
-    q->type =
-        arena_str(q->arena, http_header_get(r->headers, r->headers_count, STR("Content-Type")));
-    q->ok = r->arrived && r->status / 100 == 2;
-    if (!r->arrived)
-        q->err = r->err;
-    q->err.code = q->ok ? ERR_NONE : ERR_UNAVAILABLE;
-    if (!r->arrived || q->ok)
+    struct pending_request *pending = arg;
+    pending->type =
+        arena_str(pending->arena,
+                  http_header_get(result->headers, result->headers_count, STR("Content-Type")));
+    pending->ok = result->arrived && result->status / 100 == 2;
+    if (!result->arrived)
+        pending->err = result->err;
+    pending->err.code = pending->ok ? ERR_NONE : ERR_UNAVAILABLE;
+    if (!result->arrived || pending->ok)
         return;
 
     struct http_url url;
     struct buf shown = { 0 };
-    if (http_url_parse(q->arena, q->url, &url, &q->err))
+    if (http_url_parse(pending->arena, pending->url, &url, &pending->err))
         http_url_write_redacted(&shown, &url);
-    err_set(&q->err, ERR_UNAVAILABLE, "remote server %.*s returned http status %.*s",
-            STR_ARG(buf_view(&shown)), STR_ARG(r->status_text));
+    err_set(&pending->err, ERR_UNAVAILABLE, "remote server %.*s returned http status %.*s",
+            STR_ARG(buf_view(&shown)), STR_ARG(result->status_text));
     buf_deinit(&shown);
 }
 
-static size_t add_headers(struct http_header *v, const struct str_map *more)
+static const struct http_header protocol_headers[] = {
+    { STR_INIT("Content-Encoding"), STR_INIT("snappy") },
+    { STR_INIT("Accept-Encoding"), STR_INIT("snappy") },
+    { STR_INIT("Content-Type"), STR_INIT("application/x-protobuf") },
+    { STR_INIT("X-Prometheus-Remote-Read-Version"), STR_INIT("0.1.0") },
+};
+
+static size_t add_headers(struct http_header *headers, const struct str_map *configured)
 {
-    static const struct http_header own[] = {
-        { STR_INIT("Content-Encoding"), STR_INIT("snappy") },
-        { STR_INIT("Accept-Encoding"), STR_INIT("snappy") },
-        { STR_INIT("Content-Type"), STR_INIT("application/x-protobuf") },
-        { STR_INIT("X-Prometheus-Remote-Read-Version"), STR_INIT("0.1.0") },
-    };
     size_t n = 0;
-    for (; n < ARRAY_LEN(own); n++)
-        v[n] = own[n];
-    for (size_t i = 0; i < more->n; i++)
-        v[n++] = (struct http_header){ more->v[i].key, more->v[i].value };
+    for (; n < ARRAY_LEN(protocol_headers); n++)
+        headers[n] = protocol_headers[n];
+    for (size_t i = 0; i < configured->n; i++)
+        headers[n++] = (struct http_header){ configured->v[i].key, configured->v[i].value };
     return n;
 }
 
 /* Sends a request and waits for the body and content type of the response. */
-static bool send_request(struct remote_querier *q, struct str request, struct buf *body,
+static bool send_request(struct remote_querier *querier, struct str request, struct buf *body,
                          struct str *type, struct err *err)
 {
-    const struct remote_read_config *c = q->o.config;
-    struct arena *a = q->base.arena;
-    struct pending_request pending = { .arena = a, .url = c->url };
-    struct http_header *headers = arena_alloc_array(a, 4 + c->headers.n, sizeof *headers);
+    const struct remote_read_config *config = querier->options.config;
+    struct arena *arena = querier->base.arena;
+    struct pending_request pending = { .arena = arena, .url = config->url };
+    struct http_header *headers =
+        arena_alloc_array(arena, ARRAY_LEN(protocol_headers) + config->headers.n, sizeof *headers);
     struct http_call call = { .method = STR("POST"),
-                              .url = c->url,
+                              .url = config->url,
                               .headers = headers,
-                              .headers_count = add_headers(headers, &c->headers),
+                              .headers_count = add_headers(headers, &config->headers),
                               .body = request,
-                              .config = &c->http,
-                              .timeout_ms = c->timeout_ms,
+                              .config = &config->http,
+                              .timeout_ms = config->timeout_ms,
                               .response_bytes_max = RESPONSE_BYTES_MAX,
                               .fail_if_truncated = true,
                               .body_into = body,
@@ -90,7 +94,7 @@ static bool send_request(struct remote_querier *q, struct str request, struct bu
                               .arg = &pending };
 
     struct http_call *const calls[] = { &call };
-    if (!http_blocking_run(q->o.http, calls, 1, q->o.stop))
+    if (!http_blocking_run(querier->options.http, calls, 1, querier->options.stop))
         return err_set(err, ERR_CANCELLED, "the process is shutting down");
 
     *type = pending.type;
@@ -98,57 +102,58 @@ static bool send_request(struct remote_querier *q, struct str request, struct bu
         return true;
     struct str text = str_trim(buf_view(body));
     *err = pending.err;
-    return text.n ? err_set(err, ERR_UNAVAILABLE, "%s: %.*s", pending.err.text,
-                            (int)(text.n < ERROR_BYTES_MAX ? text.n : ERROR_BYTES_MAX), text.p)
-                  : false;
+    if (text.n == 0)
+        return false;
+    return err_set(err, ERR_UNAVAILABLE, "%s: %.*s", pending.err.text,
+                   (int)(min_size(text.n, ERROR_BYTES_MAX)), text.p);
 }
 
 /* Moves the contents of `bytes` to the querier and returns a view of them. */
-static struct str retain_body(struct remote_querier *q, struct buf *bytes)
+static struct str retain_body(struct remote_querier *querier, struct buf *bytes)
 {
-    struct response_body *a = ARENA_NEW(q->base.arena, struct response_body);
-    *a = (struct response_body){ q->responses, *bytes };
+    struct response_body *body = ARENA_NEW(querier->base.arena, struct response_body);
+    *body = (struct response_body){ querier->responses, *bytes };
     *bytes = (struct buf){ 0 };
-    q->responses = a;
-    return buf_view(&a->bytes);
+    querier->responses = body;
+    return buf_view(&body->bytes);
 }
 
-static bool decode_response(struct remote_querier *q, const struct read_selector *selector,
+static bool decode_response(struct remote_querier *querier, const struct read_selector *selector,
                             struct str type, struct buf *body, struct series_set **set,
                             struct err *err)
 {
-    struct arena *a = q->base.arena;
+    struct arena *arena = querier->base.arena;
     struct buf plain = { 0 };
 
     if (str_starts(type,
                    STR("application/x-streamed-protobuf; proto=prometheus.ChunkedReadResponse")))
-        return read_response_frames(a, retain_body(q, body), selector,
-                                    q->o.config->chunked_read_limit, set, err);
+        return read_response_frames(arena, retain_body(querier, body), selector,
+                                    querier->options.config->chunked_read_limit, set, err);
 
     if (!str_starts(type, STR("application/x-protobuf")))
         return err_set(err, ERR_INVALID, "unsupported content type: %.*s", STR_ARG(type));
     bool ok = snappy_decode(buf_view(body), RESPONSE_BYTES_MAX, &plain, err) &&
-              read_response_samples(a, retain_body(q, &plain), selector, set, err);
+              read_response_samples(arena, retain_body(querier, &plain), selector, set, err);
     buf_deinit(&plain);
     return ok;
 }
 
 /* ---- the querier of one remote ---- */
 
-static bool empty_set_next(struct series_set *set, struct series **s, struct err *err)
+static bool empty_set_next(struct series_set *set, struct series **series, struct err *err)
 {
     (void)set;
     (void)err;
-    *s = NULL;
+    *series = NULL;
     return true;
 }
 static const struct series_set_ops empty_set_ops = { .next = empty_set_next };
 
-static bool remote_select(struct querier *base, const struct matchers *ms,
+static bool remote_select(struct querier *base, const struct matchers *matchers,
                           const struct select_hints *hints, struct series_set **set,
                           struct err *err)
 {
-    struct remote_querier *q = container_of(base, struct remote_querier, base);
+    struct remote_querier *querier = container_of(base, struct remote_querier, base);
     struct buf request = { 0 }, packed = { 0 }, body = { 0 };
     struct read_selector selector;
     struct str type = STR_EMPTY;
@@ -157,14 +162,14 @@ static bool remote_select(struct querier *base, const struct matchers *ms,
 
     *set = ARENA_NEW(base->arena, struct series_set);
     (*set)->ops = &empty_set_ops;
-    if (mint > maxt ||
-        !read_selector_prepare(base->arena, q->o.config, q->o.external, ms, &selector))
+    if (mint > maxt || !read_selector_prepare(base->arena, querier->options.config,
+                                              querier->options.external, matchers, &selector))
         return true;
 
     read_selector_write(&request, &selector, mint, maxt, hints);
     snappy_encode(buf_view(&request), &packed);
-    bool ok = send_request(q, buf_view(&packed), &body, &type, err) &&
-              decode_response(q, &selector, type, &body, set, err);
+    bool ok = send_request(querier, buf_view(&packed), &body, &type, err) &&
+              decode_response(querier, &selector, type, &body, set, err);
 
     buf_deinit(&request);
     buf_deinit(&packed);
@@ -173,31 +178,31 @@ static bool remote_select(struct querier *base, const struct matchers *ms,
 }
 
 /* The protocol has no requests for label names or values. */
-static bool no_values(struct querier *q, struct str name, const struct matchers *ms, size_t limit,
-                      struct strs *out, struct err *err)
+static bool no_values(struct querier *querier, struct str name, const struct matchers *matchers,
+                      size_t limit, struct strs *out, struct err *err)
 {
-    (void)q;
+    (void)querier;
     (void)name;
-    (void)ms;
+    (void)matchers;
     (void)limit;
     (void)err;
     *out = (struct strs){ 0 };
     return true;
 }
 
-static bool no_names(struct querier *q, const struct matchers *ms, size_t limit, struct strs *out,
-                     struct err *err)
+static bool no_names(struct querier *querier, const struct matchers *matchers, size_t limit,
+                     struct strs *out, struct err *err)
 {
-    return no_values(q, STR_EMPTY, ms, limit, out, err);
+    return no_values(querier, STR_EMPTY, matchers, limit, out, err);
 }
 
 static void remote_close(struct querier *base)
 {
-    struct remote_querier *q = container_of(base, struct remote_querier, base);
-    for (struct response_body *a = q->responses; a; a = a->next)
-        buf_deinit(&a->bytes);
-    if (q->o.closed)
-        q->o.closed(q->o.owner);
+    struct remote_querier *querier = container_of(base, struct remote_querier, base);
+    for (struct response_body *body = querier->responses; body; body = body->next)
+        buf_deinit(&body->bytes);
+    if (querier->options.closed)
+        querier->options.closed(querier->options.owner);
 }
 
 static const struct querier_ops remote_ops = { .select = remote_select,
@@ -205,12 +210,13 @@ static const struct querier_ops remote_ops = { .select = remote_select,
                                                .label_names = no_names,
                                                .close = remote_close };
 
-struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o,
+struct querier *remote_querier(struct arena *arena, const struct remote_querier_options *options,
                                int64_t mint, int64_t maxt)
 {
-    struct remote_querier *q = ARENA_NEW(a, struct remote_querier);
-    *q = (struct remote_querier){
-        .base = { .ops = &remote_ops, .arena = a, .mint = mint, .maxt = maxt }, .o = *o
+    struct remote_querier *querier = ARENA_NEW(arena, struct remote_querier);
+    *querier = (struct remote_querier){
+        .base = { .ops = &remote_ops, .arena = arena, .mint = mint, .maxt = maxt },
+        .options = *options
     };
-    return &q->base;
+    return &querier->base;
 }

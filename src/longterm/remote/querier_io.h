@@ -29,7 +29,7 @@ struct remote_querier_options {
 
 /* Creates a querier in the arena for mint to maxt, in milliseconds. Everything that the options
  * point to must outlive it. */
-struct querier *remote_querier(struct arena *a, const struct remote_querier_options *o,
+struct querier *remote_querier(struct arena *arena, const struct remote_querier_options *options,
                                int64_t mint, int64_t maxt);
 
 #endif

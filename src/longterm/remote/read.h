@@ -26,11 +26,11 @@ struct read_request {
 /* Decodes a ReadRequest into the arena. Fails with ERR_INVALID for a malformed message, an invalid
  * regular expression or no supported response type, and with ERR_LIMIT if the request is too
  * complex. */
-MUST_CHECK bool read_request_parse(struct arena *a, struct str message, struct read_request *out,
-                                   struct err *err);
+MUST_CHECK bool read_request_parse(struct arena *arena, struct str message,
+                                   struct read_request *out, struct err *err);
 
 /* Releases the regular expressions of the request. */
-void read_request_deinit(struct read_request *q);
+void read_request_deinit(struct read_request *request);
 
 struct read_source {
     struct storage *storage;
@@ -47,23 +47,23 @@ struct read_source {
 
 /* Appends a ReadResponse to out. Fails with ERR_LIMIT if a query returns more than samples_max
  * samples. 0 means no limit. */
-MUST_CHECK bool read_samples(struct read_request *q, const struct read_source *from,
+MUST_CHECK bool read_samples(struct read_request *request, const struct read_source *from,
                              uint64_t samples_max, struct buf *out, struct err *err);
 
 /* A stream of ChunkedReadResponse frames. */
 struct read_stream;
 
-/* Creates a stream from copies of *q and *from, and takes ownership of the regular expressions in
- * q. A frame ends with the chunk that reaches frame_bytes. */
-struct read_stream *read_stream_new(struct read_request *q, const struct read_source *from,
+/* Creates a stream from copies of *request and *from, and takes ownership of the regular
+ * expressions in request. A frame ends with the chunk that reaches frame_bytes. */
+struct read_stream *read_stream_new(struct read_request *request, const struct read_source *from,
                                     size_t frame_bytes);
 
 /* Appends the next frames to out and sets *done after the last one. After a failure the response is
  * incomplete. */
-MUST_CHECK bool read_stream_next(struct read_stream *s, struct buf *out, bool *done,
+MUST_CHECK bool read_stream_next(struct read_stream *stream, struct buf *out, bool *done,
                                  struct err *err);
 
 /* Frees the stream and the regular expressions of its request. */
-void read_stream_free(struct read_stream *s);
+void read_stream_free(struct read_stream *stream);
 
 #endif

@@ -4,91 +4,93 @@
 
 #include "base/lock.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/http_client/http_blocking.h"
 #include "longterm/remote/querier_io.h"
 #include "model/storage/merge.h"
 
 struct remote_reader {
     struct storage base;
-    struct remote_reader_options o;
+    struct remote_reader_options options;
     struct http_blocking *http;
     struct mutex lock; /* Protects the fields below. Lock rank 1. */
-    const struct remote_read_config *v;
-    size_t n;
+    const struct remote_read_config *configs;
+    size_t configs_count;
     struct labels external;
     void *owner;
 };
 
 /* ---- the storage ---- */
 
-static struct remote_reader *reader_of(struct storage *st)
+static struct remote_reader *reader_of(struct storage *storage)
 {
-    return container_of(st, struct remote_reader, base);
+    return container_of(storage, struct remote_reader, base);
 }
 
 /* Lowers *maxt to exclude the range that local storage covers, unless read_recent is set. Returns
  * false if nothing is left to request. */
-static bool remote_end(struct remote_reader *r, const struct remote_read_config *c, int64_t mint,
-                       int64_t *maxt)
+static bool remote_end(struct remote_reader *reader, const struct remote_read_config *config,
+                       int64_t mint, int64_t *maxt)
 {
     int64_t start;
-    if (c->read_recent || !storage_start_time(r->o.local, &start))
+    if (config->read_recent || !storage_start_time(reader->options.local, &start))
         return true;
-    start += r->o.margin_ms;
-    *maxt = *maxt < start ? *maxt : start;
+    start += reader->options.margin_ms;
+    *maxt = min_i64(*maxt, start);
     return mint <= start;
 }
 
 /* Opens a querier for each endpoint that is needed and returns their number. The caller holds the
  * lock. */
-static size_t open_remotes(struct remote_reader *r, struct arena *a, int64_t mint, int64_t maxt,
-                           struct merge_source *out)
+static size_t open_remotes(struct remote_reader *reader, struct arena *arena, int64_t mint,
+                           int64_t maxt, struct merge_source *out)
 {
     size_t n = 0;
-    for (size_t i = 0; i < r->n; i++) {
+    for (size_t i = 0; i < reader->configs_count; i++) {
         int64_t end = maxt;
-        if (!remote_end(r, &r->v[i], mint, &end))
+        if (!remote_end(reader, &reader->configs[i], mint, &end))
             continue;
 
-        const struct remote_querier_options q = { .http = r->http,
-                                                  .config = &r->v[i],
-                                                  .external = r->external,
-                                                  .closed = r->o.release,
-                                                  .owner = r->owner,
-                                                  .stop = r->o.stop };
-        r->o.retain(r->owner);
-        out[n++] =
-            (struct merge_source){ .querier = remote_querier(a, &q, mint, end), .optional = true };
+        const struct remote_querier_options options = { .http = reader->http,
+                                                        .config = &reader->configs[i],
+                                                        .external = reader->external,
+                                                        .closed = reader->options.release,
+                                                        .owner = reader->owner,
+                                                        .stop = reader->options.stop };
+        reader->options.retain(reader->owner);
+        out[n++] = (struct merge_source){ .querier = remote_querier(arena, &options, mint, end),
+                                          .optional = true };
     }
     return n;
 }
 
-static bool reader_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+static bool reader_querier(struct storage *storage, struct arena *arena, int64_t mint, int64_t maxt,
                            struct querier **out, struct err *err)
 {
-    struct remote_reader *r = reader_of(st);
-    if (!storage_querier(r->o.local, a, mint, maxt, out, err))
+    struct remote_reader *reader = reader_of(storage);
+    if (!storage_querier(reader->options.local, arena, mint, maxt, out, err))
         return false;
 
-    mutex_lock(&r->lock);
-    struct merge_source *v = arena_alloc_array(a, r->n + 1, sizeof *v);
-    v[0] = (struct merge_source){ .querier = *out };
-    size_t n = 1 + open_remotes(r, a, mint, maxt, v + 1);
-    mutex_unlock(&r->lock);
+    mutex_lock(&reader->lock);
+    struct merge_source *sources =
+        arena_alloc_array(arena, reader->configs_count + 1, sizeof *sources);
+    sources[0] = (struct merge_source){ .querier = *out };
+    size_t n = 1 + open_remotes(reader, arena, mint, maxt, sources + 1);
+    mutex_unlock(&reader->lock);
 
-    *out = merge_querier(a, v, n, mint, maxt);
+    *out = merge_querier(arena, sources, n, mint, maxt);
     return true;
 }
 
-static bool reader_appender(struct storage *st, const struct append_options *o,
+static bool reader_appender(struct storage *storage, const struct append_options *o,
                             struct appender **out, struct err *err)
 {
-    return storage_appender(reader_of(st)->o.local, o, out, err);
+    return storage_appender(reader_of(storage)->options.local, o, out, err);
 }
 
-static bool reader_start_time(struct storage *st, int64_t *t)
+static bool reader_start_time(struct storage *storage, int64_t *t)
 {
-    return storage_start_time(reader_of(st)->o.local, t);
+    return storage_start_time(reader_of(storage)->options.local, t);
 }
 
 static const struct storage_ops storage_ops = { .querier = reader_querier,
@@ -97,43 +99,43 @@ static const struct storage_ops storage_ops = { .querier = reader_querier,
 
 /* ---- lifecycle ---- */
 
-struct remote_reader *remote_reader_new(const struct remote_reader_options *o)
+struct remote_reader *remote_reader_new(const struct remote_reader_options *options)
 {
-    struct remote_reader *r = MEM_NEW(struct remote_reader);
-    r->base.ops = &storage_ops;
-    r->o = *o;
-    r->http = http_blocking_new("remote-read", o->user_agent);
-    mutex_init(&r->lock);
-    return r;
+    struct remote_reader *reader = MEM_NEW(struct remote_reader);
+    reader->base.ops = &storage_ops;
+    reader->options = *options;
+    reader->http = http_blocking_new("remote-read", options->user_agent);
+    mutex_init(&reader->lock);
+    return reader;
 }
 
-struct storage *remote_reader_storage(struct remote_reader *r)
+struct storage *remote_reader_storage(struct remote_reader *reader)
 {
-    return &r->base;
+    return &reader->base;
 }
 
-void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n,
-                         struct labels external, void *owner)
+void remote_reader_apply(struct remote_reader *reader, const struct remote_read_config *configs,
+                         size_t n, struct labels external, void *owner)
 {
-    r->o.retain(owner);
-    mutex_lock(&r->lock);
-    void *before = r->owner;
-    r->v = v;
-    r->n = n;
-    r->external = external;
-    r->owner = owner;
-    mutex_unlock(&r->lock);
+    reader->options.retain(owner);
+    mutex_lock(&reader->lock);
+    void *before = reader->owner;
+    reader->configs = configs;
+    reader->configs_count = n;
+    reader->external = external;
+    reader->owner = owner;
+    mutex_unlock(&reader->lock);
     if (before)
-        r->o.release(before);
+        reader->options.release(before);
 }
 
-void remote_reader_free(struct remote_reader *r)
+void remote_reader_free(struct remote_reader *reader)
 {
-    if (!r)
+    if (!reader)
         return;
-    http_blocking_free(r->http);
-    if (r->owner)
-        r->o.release(r->owner);
-    mutex_deinit(&r->lock);
-    mem_free(r);
+    http_blocking_free(reader->http);
+    if (reader->owner)
+        reader->options.release(reader->owner);
+    mutex_deinit(&reader->lock);
+    mem_free(reader);
 }

@@ -22,17 +22,17 @@ struct remote_reader_options {
     void (*retain)(void *owner);
     void (*release)(void *owner);
 };
-struct remote_reader *remote_reader_new(const struct remote_reader_options *o);
+struct remote_reader *remote_reader_new(const struct remote_reader_options *options);
 
-/* Frees r, which may be NULL. No querier may be open. */
-void remote_reader_free(struct remote_reader *r);
+/* Frees reader, which may be NULL. No querier may be open. */
+void remote_reader_free(struct remote_reader *reader);
 
 /* Returns the merged storage. Appends go to local storage. */
-struct storage *remote_reader_storage(struct remote_reader *r);
+struct storage *remote_reader_storage(struct remote_reader *reader);
 
 /* Applies n remote_read entries. They are borrowed from `owner`, which the reader retains. Open
  * queriers keep their previous configuration. */
-void remote_reader_apply(struct remote_reader *r, const struct remote_read_config *v, size_t n,
-                         struct labels external, void *owner);
+void remote_reader_apply(struct remote_reader *reader, const struct remote_read_config *configs,
+                         size_t n, struct labels external, void *owner);
 
 #endif

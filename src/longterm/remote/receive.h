@@ -40,8 +40,9 @@ struct receiver_options {
     struct metric_registry *registry; /* May be NULL. */
     uint64_t seed;
 
-    /* Lowers the limits on the expanded size of a request and on the failover buffer to this many
-     * bytes each, and limits the totals of OTLP deltas to half as many. 0 keeps the built-in limits. */
+    /* Lowers the limits on the expanded size of a request and on the failover buffer to this
+     * many bytes each, and limits the totals of OTLP deltas to half as many. 0 keeps the
+     * built-in limits. */
     size_t memory_max_bytes;
     bool type_and_unit; /* Version 2.0: adds the type and unit as labels. */
 
@@ -61,7 +62,7 @@ struct receiver_options {
     /* Decides whether to accept a request whose first series has a cluster and a replica label. The
      * replica label is removed from accepted requests. NULL accepts all requests. */
     bool (*elect)(void *arg, struct str cluster, struct str replica, wall_ms now,
-                  struct write_rejection *v);
+                  struct write_rejection *rejection);
     void *elect_arg;
 
     /* How long requests of non-elected replicas are buffered in case of a failover. 0 disables the
@@ -73,8 +74,8 @@ struct receiver_options {
      * __, every series of the request must have it. */
     struct str_list replica_labels;
 };
-struct receiver *receiver_new(const struct receiver_options *o);
-void receiver_free(struct receiver *r);
+struct receiver *receiver_new(const struct receiver_options *options);
+void receiver_free(struct receiver *receiver);
 
 enum write_version { WRITE_V1, WRITE_V2 };
 enum write_kind { WRITE_SAMPLES, WRITE_HISTOGRAMS, WRITE_EXEMPLARS, WRITE_KINDS };
@@ -85,15 +86,15 @@ struct write_response {
 };
 
 /* Stores a decompressed remote write request and sets *out to the response. */
-void receiver_write(struct receiver *r, enum write_version version, struct arena *a,
+void receiver_write(struct receiver *receiver, enum write_version version, struct arena *arena,
                     struct str message, wall_ms now, struct write_response *out);
 
 /* Returns an empty buffer for decompressing a request. Buffers are reused, because faulting in new
  * pages costs more than decompression. */
-struct buf receiver_acquire_buffer(struct receiver *r);
+struct buf receiver_acquire_buffer(struct receiver *receiver);
 
 /* Returns a buffer to the pool or frees it. *b is empty afterwards. */
-void receiver_release_buffer(struct receiver *r, struct buf *b);
+void receiver_release_buffer(struct receiver *receiver, struct buf *b);
 
 struct otlp_settings {
     const struct otlp_config *config;
@@ -108,11 +109,13 @@ struct otlp_settings {
 
 /* Stores an OTLP ExportMetricsServiceRequest atomically, translated as the otlp section of the
  * configuration specifies. */
-void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
-                         struct str message, wall_ms now, struct write_response *out);
+void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *settings,
+                         struct arena *arena, struct str message, wall_ms now,
+                         struct write_response *out);
 
 /* Converts the JSON form of such a request to protobuf and appends it to out. Fails if the JSON is
  * invalid. */
-MUST_CHECK bool otlp_from_json(struct arena *a, struct str json, struct buf *out, struct err *err);
+MUST_CHECK bool otlp_from_json(struct arena *arena, struct str json, struct buf *out,
+                               struct err *err);
 
 #endif

@@ -162,9 +162,12 @@ static bool check_single_auth_method(const struct remote_write_config *c, struct
 
     struct buf given = { 0 };
     size_t n = 0;
-    for (size_t i = 0; i < ARRAY_LEN(methods); i++)
-        if (methods[i].given)
-            buf_printf(&given, "%s%s", n++ ? " " : "", methods[i].name);
+    for (size_t i = 0; i < ARRAY_LEN(methods); i++) {
+        if (!methods[i].given)
+            continue;
+        buf_printf(&given, "%s%s", n > 0 ? " " : "", methods[i].name);
+        n++;
+    }
 
     if (n > 1)
         err_set(err, ERR_INVALID,
@@ -334,7 +337,8 @@ static bool check_attribute_names(struct str_list names, const char *use, struct
 {
     struct buf lines = { .limit_bytes = ERR_TEXT_MAX };
     struct map seen = { 0 };
-    for (const struct str *name = names.v; names.n > 0; name++, names.n--) {
+    for (size_t i = 0; i < names.n; i++) {
+        const struct str *name = &names.v[i];
         if (name->n == 0)
             buf_printf(&lines, "empty %s OTel resource attribute\n", use);
         else if (map_put(&seen, *name, &seen))

@@ -6,6 +6,7 @@
 #include "base/crypto/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/yaml/emit.h"
 #include "io/net/tls.h"
 #include "io/os/fs_posix.h"
@@ -17,74 +18,78 @@
 #define GATHER_PART   10
 #define GATHER_MS_MAX 500
 
+/* An entry without a name is named after this many digits of its hash. */
+#define DEFAULT_NAME_DIGITS 6
+
 /* ---- commits ---- */
 
-void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms,
+void remote_sender_committed(struct remote_sender *sender, uint64_t floats, uint64_t histograms,
                              uint64_t exemplars, int64_t maxt)
 {
-    int64_t newest = atomic_load_explicit(&s->newest_t, memory_order_relaxed);
-    counter_add_shared(&s->stats.in[OUT_FLOAT], floats);
+    int64_t newest = atomic_load_explicit(&sender->newest_t, memory_order_relaxed);
+    counter_add_shared(&sender->stats.in[OUT_FLOAT], floats);
     if (histograms)
-        counter_add_shared(&s->stats.in[OUT_HISTOGRAM], histograms);
+        counter_add_shared(&sender->stats.in[OUT_HISTOGRAM], histograms);
     if (exemplars)
-        counter_add_shared(&s->stats.in[OUT_EXEMPLAR], exemplars);
+        counter_add_shared(&sender->stats.in[OUT_EXEMPLAR], exemplars);
 
-    while (maxt > newest && !atomic_compare_exchange_weak(&s->newest_t, &newest, maxt))
+    while (maxt > newest && !atomic_compare_exchange_weak(&sender->newest_t, &newest, maxt))
         continue;
 
-    if (!atomic_load_explicit(&s->active, memory_order_relaxed))
+    if (!atomic_load_explicit(&sender->active, memory_order_relaxed))
         return;
-    atomic_fetch_add_explicit(&s->committed_items, floats + histograms + exemplars,
+    atomic_fetch_add_explicit(&sender->committed_items, floats + histograms + exemplars,
                               memory_order_relaxed);
-    if (!atomic_load_explicit(&s->woken, memory_order_relaxed) && !atomic_exchange(&s->woken, true))
-        loop_post(s->o.loop, &s->wake);
+    if (!atomic_load_explicit(&sender->woken, memory_order_relaxed) &&
+        !atomic_exchange(&sender->woken, true))
+        loop_post(sender->options.loop, &sender->wake);
 }
 
 static void on_wake(void *arg)
 {
-    struct remote_sender *s = arg;
+    struct remote_sender *sender = arg;
     int64_t wait_ms = GATHER_MS_MAX;
-    for (size_t i = 0; i < s->queues_count; i++) {
-        int64_t part = s->queues[i]->config->queue.batch_send_deadline_ms / GATHER_PART;
-        wait_ms = part < wait_ms ? part : wait_ms;
+    for (size_t i = 0; i < sender->queues_count; i++) {
+        int64_t part = sender->queues[i]->config->queue.batch_send_deadline_ms / GATHER_PART;
+        wait_ms = min_i64(part, wait_ms);
     }
-    loop_timer_in(s->o.loop, &s->gather, wait_ms);
+    loop_timer_in(sender->options.loop, &sender->gather, wait_ms);
 }
 
 static void on_gather_timer(void *arg)
 {
-    struct remote_sender *s = arg;
-    atomic_store(&s->woken, false);
-    for (size_t i = 0; i < s->queues_count; i++)
-        queue_manager_pump(s->queues[i]);
+    struct remote_sender *sender = arg;
+    atomic_store(&sender->woken, false);
+    for (size_t i = 0; i < sender->queues_count; i++)
+        queue_manager_pump(sender->queues[i]);
 }
 
 /* Reports the WAL positions that the shards still need. */
-static void report_wal_positions(struct remote_sender *s)
+static void report_wal_positions(struct remote_sender *sender)
 {
-    struct tail_position *v = NULL;
+    struct tail_position *positions = NULL;
     size_t n = 0;
-    for (size_t i = 0; i < s->queues_count; i++) {
-        const struct queue_manager *f = s->queues[i];
-        v = mem_realloc_array(v, n + 2 * f->shards_count, sizeof *v);
-        for (size_t k = 0; k < f->shards_count; k++) {
-            const struct shard_progress p = shard_progress_of(f->shards[k]);
-            v[n++] = p.done.record;
-            v[n++] = p.in_flight_end.record;
+    for (size_t i = 0; i < sender->queues_count; i++) {
+        const struct queue_manager *manager = sender->queues[i];
+        positions = mem_realloc_array(positions, n + 2 * manager->shards_count, sizeof *positions);
+        for (size_t k = 0; k < manager->shards_count; k++) {
+            const struct shard_progress progress = shard_progress_of(manager->shards[k]);
+            positions[n++] = progress.done.record;
+            positions[n++] = progress.in_flight_end.record;
         }
     }
-    s->o.need_log(s->o.arg, v, n);
-    mem_free(v);
+    sender->options.need_log(sender->options.arg, positions, n);
+    mem_free(positions);
 }
 
 static void on_tick(void *arg)
 {
-    struct remote_sender *s = arg;
-    s->in.events = (double)atomic_exchange(&s->committed_items, 0);
-    moving_rate_update(&s->in);
-    for (size_t i = 0; i < s->queues_count; i++)
-        queue_manager_tick(s->queues[i]);
-    report_wal_positions(s);
+    struct remote_sender *sender = arg;
+    sender->in.events = (double)atomic_exchange(&sender->committed_items, 0);
+    moving_rate_update(&sender->in);
+    for (size_t i = 0; i < sender->queues_count; i++)
+        queue_manager_tick(sender->queues[i]);
+    report_wal_positions(sender);
 }
 
 /* ---- families ---- */
@@ -95,14 +100,14 @@ static void add_family(void *arg, struct str name, enum series_type type, struct
     family_table_add(arg, name, type, help, unit);
 }
 
-void sender_refresh_families(struct remote_sender *s, int64_t age_ms)
+void sender_refresh_families(struct remote_sender *sender, int64_t age_ms)
 {
-    mono_ms now = loop_now(s->o.loop);
-    if (s->families.generation && mono_before(now, mono_add(s->families_at, age_ms)))
+    mono_ms now = loop_now(sender->options.loop);
+    if (sender->families.generation && mono_before(now, mono_add(sender->families_at, age_ms)))
         return;
-    s->families_at = now;
-    s->o.families(s->o.arg, add_family, &s->families);
-    family_table_end(&s->families);
+    sender->families_at = now;
+    sender->options.families(sender->options.arg, add_family, &sender->families);
+    family_table_end(&sender->families);
 }
 
 /* ---- configurations ---- */
@@ -115,29 +120,29 @@ static void write_md5(struct buf *out, struct str text)
 }
 
 /* Appends the hash of an entry. As in Prometheus, it covers the YAML form with secrets hidden. */
-static void write_hash(struct buf *out, const struct remote_write_config *c)
+static void write_hash(struct buf *out, const struct remote_write_config *config)
 {
     struct buf text = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&text);
-    bind_emit(e, &remote_write_config_bind, c);
+    bind_emit(e, &remote_write_config_bind, config);
     yaml_emit_finish(e);
     yaml_emitter_free(e);
     write_md5(out, buf_view(&text));
     buf_deinit(&text);
 }
 
-bool remote_sender_check(const struct remote_write_config *v, size_t n, struct err *err)
+bool remote_sender_check(const struct remote_write_config *configs, size_t n, struct err *err)
 {
     struct buf *hashes = mem_alloc_array(n, sizeof *hashes);
     bool ok = true;
 
     for (size_t i = 0; ok && i < n; i++) {
-        write_hash(&hashes[i], &v[i]);
-        ok = tls_check_client_config(&v[i].http, fs_posix(), err) ||
+        write_hash(&hashes[i], &configs[i]);
+        ok = tls_check_client_config(&configs[i].http, fs_posix(), err) ||
              err_wrap(err, "remote_write[%zu]", i);
         for (size_t k = 0; ok && k < i; k++)
             if (str_eq(buf_view(&hashes[k]), buf_view(&hashes[i]))) {
-                struct str url = queue_manager_redact_url(v[i].url);
+                struct str url = queue_manager_redact_url(configs[i].url);
                 ok = err_set(
                     err, ERR_INVALID,
                     "duplicate remote write configs are not allowed, found duplicate for URL: %.*s",
@@ -154,18 +159,19 @@ bool remote_sender_check(const struct remote_write_config *v, size_t n, struct e
 
 /* Appends the path of an entry's progress file. An entry is identified across restarts by its name
  * or, without one, by its URL and the number of earlier unnamed entries with that URL. */
-static void write_path(struct buf *out, struct str dir, const struct remote_write_config *v,
-                       size_t at)
+static void write_path(struct buf *out, struct str dir, const struct remote_write_config *configs,
+                       size_t index)
 {
     struct buf key = { 0 };
-    size_t before = 0;
-    for (size_t i = 0; i < at; i++)
-        before += v[i].name.n == 0 && str_eq(v[i].url, v[at].url);
+    size_t earlier_count = 0;
+    for (size_t i = 0; i < index; i++)
+        if (configs[i].name.n == 0 && str_eq(configs[i].url, configs[index].url))
+            earlier_count++;
 
-    if (v[at].name.n)
-        buf_printf(&key, "name %.*s", STR_ARG(v[at].name));
+    if (configs[index].name.n)
+        buf_printf(&key, "name %.*s", STR_ARG(configs[index].name));
     else
-        buf_printf(&key, "url %zu %.*s", before, STR_ARG(v[at].url));
+        buf_printf(&key, "url %zu %.*s", earlier_count, STR_ARG(configs[index].url));
     buf_printf(out, "%.*s/", STR_ARG(dir));
     write_md5(out, buf_view(&key));
     buf_deinit(&key);
@@ -175,100 +181,114 @@ static void write_path(struct buf *out, struct str dir, const struct remote_writ
 struct entry {
     const struct remote_write_config *config;
     struct buf hash, path;
-    struct queue_manager *was; /* The queue manager that it succeeds, or NULL. */
+    struct queue_manager *predecessor; /* The queue manager that it succeeds, or NULL. */
 };
 
 /* The criteria for matching an entry to an existing queue manager, the most reliable first. */
-enum likeness { SAME_TEXT, SAME_FILE, SAME_URL, MATCH_CRITERIA };
+enum match_criterion { SAME_TEXT, SAME_FILE, SAME_URL, MATCH_CRITERIA };
 
-static void match_predecessor(struct remote_sender *s, struct entry *e, enum likeness by)
+static bool is_predecessor(const struct queue_manager *manager, const struct entry *entry,
+                           enum match_criterion criterion)
 {
-    for (size_t i = 0; !e->was && i < s->queues_count; i++) {
-        struct queue_manager *f = s->queues[i];
-        if (f && (by == SAME_TEXT   ? str_eq(f->hash, buf_view(&e->hash))
-                  : by == SAME_FILE ? str_eq(f->file.path, buf_view(&e->path))
-                                    : str_eq(f->config->url, e->config->url))) {
-            e->was = f;
-            s->queues[i] = NULL;
+    if (criterion == SAME_TEXT)
+        return str_eq(manager->hash, buf_view(&entry->hash));
+    if (criterion == SAME_FILE)
+        return str_eq(manager->file.path, buf_view(&entry->path));
+    return str_eq(manager->config->url, entry->config->url);
+}
+
+/* Moves the first queue manager that matches from the sender to the entry, unless it has one. */
+static void match_predecessor(struct remote_sender *sender, struct entry *entry,
+                              enum match_criterion criterion)
+{
+    for (size_t i = 0; !entry->predecessor && i < sender->queues_count; i++) {
+        struct queue_manager *manager = sender->queues[i];
+        if (manager && is_predecessor(manager, entry, criterion)) {
+            entry->predecessor = manager;
+            sender->queues[i] = NULL;
         }
     }
 }
 
 /* Removes the progress files of entries that no longer exist. An entry that is added again starts
  * at the end of the WAL. */
-static void remove_unused_files(struct remote_sender *s, const struct entry *entries, size_t n)
+static void remove_unused_files(struct remote_sender *sender, const struct entry *entries, size_t n)
 {
     struct buf names = { 0 };
     struct err ignored;
     struct str rest, name;
-    bool listed = s->o.fs->list(s->o.fs, s->o.dir, &names, &ignored);
+    bool listed =
+        sender->options.fs->list(sender->options.fs, sender->options.dir, &names, &ignored);
 
-    for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
+    rest = buf_view(&names);
+    while (listed && names_next(&rest, &name)) {
         bool used = false;
         for (size_t i = 0; i < n; i++)
             used =
                 used || str_contains(buf_view(&entries[i].path), str_sub(name, 0, 2 * MD5_BYTES));
-        if (!used && !s->o.fs->remove(s->o.fs, PATH("%.*s/%.*s", STR_ARG(s->o.dir), STR_ARG(name)),
-                                      &ignored))
+        if (!used && !sender->options.fs->remove(
+                         sender->options.fs,
+                         PATH("%.*s/%.*s", STR_ARG(sender->options.dir), STR_ARG(name)), &ignored))
             log_warn("Failed to remove remote write progress file", LOG_ERR(&ignored));
     }
     buf_deinit(&names);
 }
 
-void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n,
-                         struct labels external, void *owner)
+void remote_sender_apply(struct remote_sender *sender, const struct remote_write_config *configs,
+                         size_t n, struct labels external, void *owner)
 {
     struct queue_manager **queues = mem_alloc_array(n, sizeof(struct queue_manager *));
     struct entry *entries = mem_alloc_array(n, sizeof *entries);
     struct progress *before = mem_alloc_array(n, sizeof *before);
     struct err err = { 0 };
 
-    if (n && !fs_mkdir_all(s->o.fs, s->o.dir, &err))
+    if (n && !fs_mkdir_all(sender->options.fs, sender->options.dir, &err))
         log_error("Failed to save remote write progress", LOG_ERR(&err));
     for (size_t i = 0; i < n; i++) {
-        entries[i].config = &v[i];
-        write_hash(&entries[i].hash, &v[i]);
-        write_path(&entries[i].path, s->o.dir, v, i);
+        entries[i].config = &configs[i];
+        write_hash(&entries[i].hash, &configs[i]);
+        write_path(&entries[i].path, sender->options.dir, configs, i);
     }
 
-    for (enum likeness by = 0; by < MATCH_CRITERIA; by++)
+    for (enum match_criterion criterion = 0; criterion < MATCH_CRITERIA; criterion++)
         for (size_t i = 0; i < n; i++)
-            match_predecessor(s, &entries[i], by);
+            match_predecessor(sender, &entries[i], criterion);
 
     /* All queue managers that end must save their progress before a file passes to another entry.
      */
     for (size_t i = 0; i < n; i++) {
-        struct queue_manager *f = entries[i].was;
-        if (!s->applied) {
-            progress_read(s->o.fs, buf_view(&entries[i].path), &before[i]);
-        } else if (f && str_eq(f->hash, buf_view(&entries[i].hash)) &&
-                   labels_eq(f->series.external, external)) {
-            queues[i] = f;
-        } else if (f) {
-            before[i] = queue_manager_progress(f);
-            queue_manager_free(f);
+        struct queue_manager *manager = entries[i].predecessor;
+        if (!sender->applied) {
+            progress_read(sender->options.fs, buf_view(&entries[i].path), &before[i]);
+        } else if (manager && str_eq(manager->hash, buf_view(&entries[i].hash)) &&
+                   labels_eq(manager->series.external, external)) {
+            queues[i] = manager;
+        } else if (manager) {
+            before[i] = queue_manager_progress(manager);
+            queue_manager_free(manager);
         }
     }
 
-    for (size_t i = 0; i < s->queues_count; i++)
-        if (s->queues[i])
-            queue_manager_free(s->queues[i]);
+    for (size_t i = 0; i < sender->queues_count; i++)
+        if (sender->queues[i])
+            queue_manager_free(sender->queues[i]);
 
     for (size_t i = 0; i < n; i++) {
         struct str hash = buf_view(&entries[i].hash), path = buf_view(&entries[i].path);
         if (queues[i])
-            queue_manager_configure(queues[i], &v[i], external, owner);
+            queue_manager_configure(queues[i], &configs[i], external, owner);
         else
-            queues[i] = queue_manager_new(s, &v[i], external, owner,
-                                          v[i].name.n ? v[i].name : str_sub(hash, 0, 6), hash, path,
-                                          &before[i]);
+            queues[i] = queue_manager_new(sender, &configs[i], external, owner,
+                                          configs[i].name.n ? configs[i].name
+                                                            : str_sub(hash, 0, DEFAULT_NAME_DIGITS),
+                                          hash, path, &before[i]);
         if (!str_eq(queues[i]->file.path, path)) {
             progress_close(&queues[i]->file);
-            progress_open(&queues[i]->file, s->o.fs, path);
+            progress_open(&queues[i]->file, sender->options.fs, path);
             queue_manager_save(queues[i]);
         }
     }
-    remove_unused_files(s, entries, n);
+    remove_unused_files(sender, entries, n);
 
     for (size_t i = 0; i < n; i++) {
         buf_deinit(&entries[i].hash);
@@ -277,77 +297,77 @@ void remote_sender_apply(struct remote_sender *s, const struct remote_write_conf
     }
     mem_free(entries);
     mem_free(before);
-    mem_free(s->queues);
+    mem_free(sender->queues);
 
-    s->queues = queues;
-    s->queues_count = n;
-    s->applied = true;
-    atomic_store(&s->active, n > 0);
-    report_wal_positions(s);
+    sender->queues = queues;
+    sender->queues_count = n;
+    sender->applied = true;
+    atomic_store(&sender->active, n > 0);
+    report_wal_positions(sender);
 
     if (n == 0)
-        loop_timer_stop(s->o.loop, &s->tick);
-    else if (!timer_is_armed(&s->tick.entry))
-        loop_timer_every(s->o.loop, &s->tick, SHARDING_INTERVAL_MS);
+        loop_timer_stop(sender->options.loop, &sender->tick);
+    else if (!timer_is_armed(&sender->tick.entry))
+        loop_timer_every(sender->options.loop, &sender->tick, SHARDING_INTERVAL_MS);
 }
 
 /* ---- lifecycle ---- */
 
-static void collect(void *stats, void *arg)
+static void collect_metrics(void *stats, void *arg)
 {
-    const struct remote_sender *s = arg;
-    int64_t newest = atomic_load(&s->newest_t);
+    const struct remote_sender *sender = arg;
+    int64_t newest = atomic_load(&sender->newest_t);
     gauge_set(&((struct sender_stats *)stats)->highest, newest > 0 ? (double)(newest / 1000) : 0);
 }
 
 struct remote_sender *remote_sender_new(const struct remote_sender_options *options)
 {
-    struct remote_sender *s = MEM_NEW(struct remote_sender);
-    s->o = *options;
-    s->client = http_client_new(options->loop,
-                                &(struct http_client_options){ .user_agent = options->user_agent });
-    s->texts = symtab_new();
-    s->writer.texts = s->texts;
-    family_table_init(&s->families, s->texts);
+    struct remote_sender *sender = MEM_NEW(struct remote_sender);
+    sender->options = *options;
+    sender->client = http_client_new(
+        options->loop, &(struct http_client_options){ .user_agent = options->user_agent });
+    sender->texts = symtab_new();
+    sender->writer.texts = sender->texts;
+    family_table_init(&sender->families, sender->texts);
 
-    s->tick = (struct loop_timer){ .fire = on_tick, .arg = s };
-    s->gather = (struct loop_timer){ .fire = on_gather_timer, .arg = s };
-    s->wake = (struct loop_call){ .run = on_wake, .arg = s };
+    sender->tick = (struct loop_timer){ .fire = on_tick, .arg = sender };
+    sender->gather = (struct loop_timer){ .fire = on_gather_timer, .arg = sender };
+    sender->wake = (struct loop_call){ .run = on_wake, .arg = sender };
 
-    metric_stats_init(sender_metrics, sender_metrics_count, &s->stats);
-    metric_registry_add(options->registry, sender_metrics, sender_metrics_count, &s->stats, collect,
-                        s);
-    return s;
+    metric_stats_init(sender_metrics, sender_metrics_count, &sender->stats);
+    metric_registry_add(options->registry, sender_metrics, sender_metrics_count, &sender->stats,
+                        collect_metrics, sender);
+    return sender;
 }
 
-void remote_sender_free(struct remote_sender *s)
+void remote_sender_free(struct remote_sender *sender)
 {
-    if (!s)
+    if (!sender)
         return;
-    loop_timer_stop(s->o.loop, &s->tick);
-    loop_timer_stop(s->o.loop, &s->gather);
+    loop_timer_stop(sender->options.loop, &sender->tick);
+    loop_timer_stop(sender->options.loop, &sender->gather);
 
-    for (size_t i = 0; i < s->queues_count; i++)
-        queue_manager_free(s->queues[i]);
-    mem_free(s->queues);
-    http_client_free(s->client);
-    family_table_deinit(&s->families);
-    message_writer_deinit(&s->writer);
-    symtab_free(s->texts);
-    metric_stats_deinit(sender_metrics, sender_metrics_count, &s->stats);
-    mem_free(s);
+    for (size_t i = 0; i < sender->queues_count; i++)
+        queue_manager_free(sender->queues[i]);
+    mem_free(sender->queues);
+    http_client_free(sender->client);
+    family_table_deinit(&sender->families);
+    message_writer_deinit(&sender->writer);
+    symtab_free(sender->texts);
+    metric_stats_deinit(sender_metrics, sender_metrics_count, &sender->stats);
+    mem_free(sender);
 }
 
-void remote_sender_flush(struct remote_sender *s)
+void remote_sender_flush(struct remote_sender *sender)
 {
-    for (size_t i = 0; i < s->queues_count; i++)
-        queue_manager_flush(s->queues[i]);
+    for (size_t i = 0; i < sender->queues_count; i++)
+        queue_manager_flush(sender->queues[i]);
 }
 
-bool remote_sender_is_drained(const struct remote_sender *s)
+bool remote_sender_is_drained(const struct remote_sender *sender)
 {
-    for (size_t i = 0; i < s->queues_count; i++)
-        if (!queue_manager_is_drained(s->queues[i]))
+    for (size_t i = 0; i < sender->queues_count; i++)
+        if (!queue_manager_is_drained(sender->queues[i]))
             return false;
     return true;
 }

@@ -50,28 +50,29 @@ struct remote_sender_options {
 /* Creates a sender without endpoints. The options are copied. */
 struct remote_sender *remote_sender_new(const struct remote_sender_options *options);
 
-/* Saves progress and frees s, which may be NULL. The next process repeats the requests in flight.
- */
-void remote_sender_free(struct remote_sender *s);
+/* Saves progress and frees sender, which may be NULL. The next process repeats the requests in
+ * flight. */
+void remote_sender_free(struct remote_sender *sender);
 
 /* Fails, as Prometheus does, if two entries are identical or the TLS configuration of one is
  * unusable. May be called on any thread. */
-MUST_CHECK bool remote_sender_check(const struct remote_write_config *v, size_t n, struct err *err);
+MUST_CHECK bool remote_sender_check(const struct remote_write_config *configs, size_t n,
+                                    struct err *err);
 
 /* Applies n remote_write entries. The entries and the external labels are borrowed from `owner`,
  * which the sender retains while it uses them. */
-void remote_sender_apply(struct remote_sender *s, const struct remote_write_config *v, size_t n,
-                         struct labels external, void *owner);
+void remote_sender_apply(struct remote_sender *sender, const struct remote_write_config *configs,
+                         size_t n, struct labels external, void *owner);
 
 /* Reports a commit to local storage. maxt is its newest timestamp in milliseconds, or INT64_MIN if
  * it has no samples. The call is cheap and may be made on any thread. */
-void remote_sender_committed(struct remote_sender *s, uint64_t floats, uint64_t histograms,
+void remote_sender_committed(struct remote_sender *sender, uint64_t floats, uint64_t histograms,
                              uint64_t exemplars, int64_t maxt);
 
 /* Sends batches from now on without waiting for them to fill. */
-void remote_sender_flush(struct remote_sender *s);
+void remote_sender_flush(struct remote_sender *sender);
 
 /* Returns whether everything has been sent, except to endpoints that are failing. */
-bool remote_sender_is_drained(const struct remote_sender *s);
+bool remote_sender_is_drained(const struct remote_sender *sender);
 
 #endif

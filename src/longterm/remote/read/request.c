@@ -4,9 +4,8 @@
 
 #include "base/regex/effort.h"
 #include "base/wire/pb.h"
+#include "longterm/remote/prompb_int.h"
 #include "model/matcher_message.h"
-
-enum { SAMPLES = 0, STREAMED_XOR_CHUNKS = 1 };
 
 /* The limits for one request. Clients normally send one selector or a few. */
 enum { QUERIES_MAX = 100, MATCHERS_MAX = 256 };
@@ -16,26 +15,32 @@ static bool fail_malformed(struct err *err)
     return err_set(err, ERR_INVALID, "proto: illegal wireType or unexpected EOF");
 }
 
-static bool read_query(struct arena *a, struct str message, size_t *matchers, size_t *effort,
-                       struct read_query *q, struct err *err)
+/* Decodes one Query. *matchers and *effort accumulate the number of matchers and the cost of
+ * regular expressions over the whole request. */
+static bool read_query(struct arena *arena, struct str message, size_t *matchers, size_t *effort,
+                       struct read_query *query, struct err *err)
 {
     struct pb_reader pb;
-    struct pb_field f;
-    size_t n = pb_count(message, 3);
+    struct pb_field field;
+    size_t n = pb_count(message, READ_QUERY_MATCHERS);
     *matchers += n;
     if (*matchers > MATCHERS_MAX)
         return err_set(err, ERR_LIMIT, "more than %d matchers in one request", MATCHERS_MAX);
 
-    *q = (struct read_query){ .matchers.v = arena_alloc_array(a, n, sizeof *q->matchers.v) };
+    *query =
+        (struct read_query){ .matchers.v = arena_alloc_array(arena, n, sizeof *query->matchers.v) };
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT)
-            q->start = pb_i64(&f);
-        else if (f.number == 2 && f.type == PB_VARINT)
-            q->end = pb_i64(&f);
-        else if (f.number == 3 && f.type == PB_LEN) {
-            if (!matcher_message_read(f.bytes, &q->matchers.v[q->matchers.n], err) ||
-                !regex_spend(effort, q->matchers.v[q->matchers.n++].re, err))
+    while (pb_next(&pb, &field)) {
+        if (field.number == READ_QUERY_START && field.type == PB_VARINT)
+            query->start = pb_i64(&field);
+        else if (field.number == READ_QUERY_END && field.type == PB_VARINT)
+            query->end = pb_i64(&field);
+        else if (field.number == READ_QUERY_MATCHERS && field.type == PB_LEN) {
+            struct matcher *matcher = &query->matchers.v[query->matchers.n];
+            if (!matcher_message_read(field.bytes, matcher, err))
+                return false;
+            query->matchers.n++;
+            if (!regex_spend(effort, matcher->re, err))
                 return false;
         }
     }
@@ -44,39 +49,42 @@ static bool read_query(struct arena *a, struct str message, size_t *matchers, si
 
 /* Reads accepted_response_types. Sets *named if the field lists any type, and *known if one is
  * supported. */
-static void read_response_types(struct read_request *q, struct pb_field *f, bool *named,
+static void read_response_types(struct read_request *request, struct pb_field *field, bool *named,
                                 bool *known)
 {
     bool ignored;
-    uint64_t kind = f->value;
-    for (bool more = f->type == PB_VARINT || pb_packed_varint(&f->bytes, &kind, &ignored); more;
-         more = f->type == PB_LEN && pb_packed_varint(&f->bytes, &kind, &ignored)) {
+    uint64_t kind = field->value;
+
+    /* The field is either one varint or a packed list of them. */
+    bool more = field->type == PB_VARINT || pb_packed_varint(&field->bytes, &kind, &ignored);
+    while (more) {
         *named = true;
-        if (!*known && (kind == SAMPLES || kind == STREAMED_XOR_CHUNKS)) {
-            q->streamed = kind == STREAMED_XOR_CHUNKS;
+        if (!*known && (kind == READ_TYPE_SAMPLES || kind == READ_TYPE_STREAMED_CHUNKS)) {
+            request->streamed = kind == READ_TYPE_STREAMED_CHUNKS;
             *known = true;
         }
+        more = field->type == PB_LEN && pb_packed_varint(&field->bytes, &kind, &ignored);
     }
 }
 
-bool read_request_parse(struct arena *a, struct str message, struct read_request *out,
+bool read_request_parse(struct arena *arena, struct str message, struct read_request *out,
                         struct err *err)
 {
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     bool named = false, known = false, ok = true;
-    size_t queries = pb_count(message, 1), matchers = 0, effort = 0;
+    size_t queries = pb_count(message, READ_REQUEST_QUERIES), matchers = 0, effort = 0;
     *out = (struct read_request){ 0 };
     if (queries > QUERIES_MAX)
         return err_set(err, ERR_LIMIT, "more than %d queries in one request", QUERIES_MAX);
 
-    out->queries = arena_alloc_array(a, queries, sizeof *out->queries);
+    out->queries = arena_alloc_array(arena, queries, sizeof *out->queries);
     pb_reader_init(&pb, message);
-    while (ok && pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_LEN)
-            ok = read_query(a, f.bytes, &matchers, &effort, &out->queries[out->n++], err);
-        else if (f.number == 2)
-            read_response_types(out, &f, &named, &known);
+    while (ok && pb_next(&pb, &field)) {
+        if (field.number == READ_REQUEST_QUERIES && field.type == PB_LEN)
+            ok = read_query(arena, field.bytes, &matchers, &effort, &out->queries[out->n++], err);
+        else if (field.number == READ_REQUEST_RESPONSE_TYPES)
+            read_response_types(out, &field, &named, &known);
     }
 
     if (ok && pb.failed)
@@ -89,9 +97,9 @@ bool read_request_parse(struct arena *a, struct str message, struct read_request
     return ok;
 }
 
-void read_request_deinit(struct read_request *q)
+void read_request_deinit(struct read_request *request)
 {
-    for (size_t i = 0; i < q->n; i++)
-        matchers_deinit(&q->queries[i].matchers);
-    q->n = 0;
+    for (size_t i = 0; i < request->n; i++)
+        matchers_deinit(&request->queries[i].matchers);
+    request->n = 0;
 }

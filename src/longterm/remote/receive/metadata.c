@@ -6,6 +6,7 @@
 
 #include "base/utf8.h"
 #include "base/wire/pb.h"
+#include "longterm/remote/prompb_int.h"
 
 /* Only a series with a sample this recent receives metadata. */
 #define MEMBER_AGE_MS (60 * 60 * 1000)
@@ -26,77 +27,80 @@ static const char *const endings_of[SERIES_STATESET + 1][5] = {
 };
 
 /* Sets *out to the labels of one series of the family. Returns false if none is found. */
-static bool find_member(struct querier *q, struct str family, enum series_type type,
+static bool find_member(struct querier *querier, struct str family, enum series_type type,
                         struct labels *out)
 {
     const char *const *endings = endings_of[type];
     const struct select_hints one = { .unsorted = true, .limit = 1 };
     struct err ignored;
-    struct series *s = NULL;
+    struct series *series = NULL;
 
-    for (size_t i = 0; endings[i] && !s; i++) {
+    for (size_t i = 0; endings[i] && !series; i++) {
         struct matcher name = { .op = MATCH_EQ,
                                 .name = STR("__name__"),
-                                .value =
-                                    arena_printf(q->arena, "%.*s%s", STR_ARG(family), endings[i]) };
+                                .value = arena_printf(querier->arena, "%.*s%s", STR_ARG(family),
+                                                      endings[i]) };
         struct series_set *set;
-        if (!querier_select(q, &(struct matchers){ &name, 1 }, &one, &set, &ignored) ||
-            !series_set_next(set, &s, &ignored))
+        if (!querier_select(querier, &(struct matchers){ &name, 1 }, &one, &set, &ignored) ||
+            !series_set_next(set, &series, &ignored))
             return false;
     }
 
-    if (s)
-        *out = s->labels;
-    return s != NULL;
+    if (series)
+        *out = series->labels;
+    return series != NULL;
 }
 
-static void store_family(struct querier *q, struct appender *ap, struct str message)
+static void store_family(struct querier *querier, struct appender *appender, struct str message)
 {
-    struct series_metadata m = { .unit = STR_EMPTY, .help = STR_EMPTY };
+    struct series_metadata metadata = { .unit = STR_EMPTY, .help = STR_EMPTY };
     struct str family = STR_EMPTY;
-    struct labels ls;
+    struct labels labels;
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
 
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_VARINT && f.value <= SERIES_STATESET)
-            m.type = (enum series_type)f.value;
-        else if (f.number == 2 && f.type == PB_LEN)
-            family = f.bytes;
-        else if (f.number == 4 && f.type == PB_LEN)
-            m.help = f.bytes;
-        else if (f.number == 5 && f.type == PB_LEN)
-            m.unit = f.bytes;
+    while (pb_next(&pb, &field)) {
+        if (field.number == V1_METADATA_TYPE && field.type == PB_VARINT &&
+            field.value <= SERIES_STATESET)
+            metadata.type = (enum series_type)field.value;
+        else if (field.number == V1_METADATA_FAMILY && field.type == PB_LEN)
+            family = field.bytes;
+        else if (field.number == V1_METADATA_HELP && field.type == PB_LEN)
+            metadata.help = field.bytes;
+        else if (field.number == V1_METADATA_UNIT && field.type == PB_LEN)
+            metadata.unit = field.bytes;
     }
 
-    if (!pb.failed && family.n && utf8_valid(m.help) && utf8_valid(m.unit) &&
-        find_member(q, family, m.type, &ls)) {
-        series_ref ref = append_find(ap, &ls);
+    if (!pb.failed && family.n && utf8_valid(metadata.help) && utf8_valid(metadata.unit) &&
+        find_member(querier, family, metadata.type, &labels)) {
+        series_ref ref = append_find(appender, &labels);
         if (ref)
-            append_metadata(ap, ref, &m);
+            append_metadata(appender, ref, &metadata);
     }
 }
 
-void store_family_metadata(struct arena *a, struct str message, struct storage *st, wall_ms now)
+void receiver_store_metadata(struct arena *arena, struct str message, struct storage *storage,
+                             wall_ms now)
 {
     struct err ignored;
-    struct querier *q = NULL;
-    struct appender *ap = NULL;
+    struct querier *querier = NULL;
+    struct appender *appender = NULL;
     struct pb_reader pb;
     struct str family;
 
     pb_reader_init(&pb, message);
-    for (size_t n = 0; n < FAMILIES_MAX && pb_next_bytes(&pb, 3, &family); n++) {
-        if (!ap && !storage_appender(st, NULL, &ap, &ignored))
+    for (size_t n = 0; n < FAMILIES_MAX && pb_next_bytes(&pb, V1_REQUEST_METADATA, &family); n++) {
+        if (!appender && !storage_appender(storage, NULL, &appender, &ignored))
             return;
-        if (!q && !storage_querier(st, a, now - MEMBER_AGE_MS, now + FUTURE_MS, &q, &ignored))
+        if (!querier && !storage_querier(storage, arena, now - MEMBER_AGE_MS, now + FUTURE_MS,
+                                         &querier, &ignored))
             break;
-        store_family(q, ap, family);
+        store_family(querier, appender, family);
     }
 
-    if (q)
-        querier_close(q);
-    if (ap)
-        (void)!append_commit(ap, &ignored);
+    if (querier)
+        querier_close(querier);
+    if (appender)
+        (void)!append_commit(appender, &ignored);
 }

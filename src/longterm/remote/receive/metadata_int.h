@@ -7,6 +7,7 @@
 
 /* Attaches each metadata entry of a request to an existing series of its family. Errors are
  * ignored. */
-void store_family_metadata(struct arena *a, struct str message, struct storage *st, wall_ms now);
+void receiver_store_metadata(struct arena *arena, struct str message, struct storage *storage,
+                             wall_ms now);
 
 #endif

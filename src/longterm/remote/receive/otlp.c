@@ -18,6 +18,7 @@
  * A request is handled on one thread. Any number of requests may run at once. */
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
@@ -94,6 +95,9 @@ enum {
     BUCKETS_COUNTS = 2,
     SUMMARY_QUANTILES = 6,
     EXEMPLAR_ATTRIBUTES = 7,
+    KEY_VALUE_KEY = 1,
+    KEY_VALUE_VALUE = 2,
+    ANY_VALUE_STRING = 1,
 };
 
 #define BYTES(slot)  { SLOT_##slot, PB_LEN }
@@ -142,6 +146,31 @@ struct message {
     struct pb_field slots[SLOTS];
 };
 
+/* The resource that is being read. */
+struct current_resource {
+    struct arena arena;
+    struct otlp_labels promoted; /* layer 1 */
+    struct otlp_labels identity; /* job and instance */
+    int64_t first_ms, last_ms;   /* the time range of its data points */
+};
+
+struct current_metric {
+    struct str name;
+    struct series_metadata metadata;
+    bool described; /* the metadata has been stored */
+    bool delta;     /* deltas are stored unchanged */
+    bool summed;    /* deltas are added to the totals of their series */
+};
+
+struct current_point {
+    int64_t start_ms, time_ms;
+    struct interval_value interval; /* the times and the bucket layout */
+    bool stale;
+    bool has_samples;           /* a sample was appended */
+    struct exemplar *exemplars; /* those that are not stored yet */
+    size_t exemplars_count;
+};
+
 /* The state of one request. */
 struct ingest {
     const struct otlp_settings *settings;
@@ -152,36 +181,22 @@ struct ingest {
     struct map info_samples; /* the samples of target_info written so far */
     struct totals_transaction totals;
 
-    /* The current resource and scope. */
-    struct arena resource_arena;
-    struct label_set promoted; /* layer 1 */
-    struct label_set identity; /* job and instance */
-    struct label_set scope;    /* the otel_scope_* labels */
-    int64_t first_ms, last_ms; /* the time range of the resource's data points */
+    /* The position in the tree. */
+    struct current_resource resource;
+    struct otlp_labels scope; /* the otel_scope_* labels */
+    struct current_metric metric;
+    struct current_point point;
 
     /* Hashes for the identity of an OTLP stream. Each includes the one before it. */
     uint64_t resource_hash, scope_hash, metric_hash;
 
-    /* The current metric. */
-    struct str name;
-    struct series_metadata metadata;
-    bool described; /* the metadata has been stored */
-    bool delta;     /* deltas are stored unchanged */
-    bool summed;    /* deltas are added to the totals of their series */
-
-    /* The current data point and series. */
-    struct label_set labels;
+    /* The current series. One data point can have several. */
+    struct otlp_labels labels;
     series_ref ref;
-    int64_t start_ms, time_ms;
-    struct interval_value interval; /* the times and bucket layout of the data point */
-    bool stale;
-    bool has_samples;           /* a sample of the data point was appended */
-    struct exemplar *exemplars; /* those that are not stored yet */
-    size_t exemplars_count;
 };
 
 /* Reports an error in the request. Always returns false. */
-static bool PRINTF_LIKE(2, 3) reject(struct ingest *in, const char *format, ...)
+static bool PRINTF_LIKE(2, 3) reject(struct ingest *ingest, const char *format, ...)
 {
     struct err err;
     va_list args;
@@ -189,52 +204,52 @@ static bool PRINTF_LIKE(2, 3) reject(struct ingest *in, const char *format, ...)
     err_vset(&err, ERR_INVALID, format, args);
     va_end(args);
 
-    (void)in_batch_problem(&in->batch, 400, "%s", err.text);
+    (void)in_batch_problem(&ingest->batch, 400, "%s", err.text);
     return false;
 }
 
-static bool reject_encoding(struct ingest *in)
+static bool reject_encoding(struct ingest *ingest)
 {
-    return reject(in, "proto: illegal wireType or unexpected EOF");
+    return reject(ingest, "proto: illegal wireType or unexpected EOF");
 }
 
 /* Reads the singular fields of a message and checks the framing of all its fields. Unknown fields
  * and fields of the wrong wire type are ignored. */
-static bool decode(struct ingest *in, struct str encoded, const struct schema *schema,
-                   struct message *m)
+static bool decode(struct ingest *ingest, struct str encoded, const struct schema *schema,
+                   struct message *message)
 {
     struct pb_reader reader;
-    *m = (struct message){ .encoded = encoded };
+    *message = (struct message){ .encoded = encoded };
     pb_reader_init(&reader, encoded);
 
-    for (struct pb_field f; pb_next(&reader, &f);)
-        if (f.number < FIELD_NUMBERS && f.type == schema->fields[f.number].type)
-            m->slots[schema->fields[f.number].slot] = f;
-    return !reader.failed || reject_encoding(in);
+    for (struct pb_field field; pb_next(&reader, &field);)
+        if (field.number < FIELD_NUMBERS && field.type == schema->fields[field.number].type)
+            message->slots[schema->fields[field.number].slot] = field;
+    return !reader.failed || reject_encoding(ingest);
 }
 
 /* Calls visit for each nested message with the given field number, until one call fails. */
-static bool visit_each(struct ingest *in, struct str encoded, uint32_t number,
+static bool visit_each(struct ingest *ingest, struct str encoded, uint32_t number,
                        bool (*visit)(struct ingest *, struct str))
 {
     struct pb_reader reader;
     pb_reader_init(&reader, encoded);
 
     for (struct str nested; pb_next_bytes(&reader, number, &nested);)
-        if (!visit(in, nested))
+        if (!visit(ingest, nested))
             return false;
-    return !reader.failed || reject_encoding(in);
+    return !reader.failed || reject_encoding(ingest);
 }
 
-static int64_t milliseconds(const struct message *m, enum slot slot)
+static int64_t milliseconds(const struct message *message, enum slot slot)
 {
-    return pb_i64(&m->slots[slot]) / 1000000;
+    return pb_i64(&message->slots[slot]) / 1000000;
 }
 
-static double number_value(const struct message *m)
+static double number_value(const struct message *message)
 {
-    const struct pb_field *f = &m->slots[SLOT_VALUE];
-    return f->number == VALUE_AS_INT ? (double)pb_i64(f) : pb_f64(f);
+    const struct pb_field *field = &message->slots[SLOT_VALUE];
+    return field->number == VALUE_AS_INT ? (double)pb_i64(field) : pb_f64(field);
 }
 
 /* The values of a repeated numeric field, as raw bits. */
@@ -243,65 +258,67 @@ struct numbers {
     size_t n, capacity;
 };
 
-static bool numbers_push(struct ingest *in, struct numbers *list, uint64_t bits)
+static bool numbers_push(struct ingest *ingest, struct numbers *list, uint64_t bits)
 {
     if (list->n == REMOTE_BUCKETS_MAX)
-        return reject(in, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
-    ARENA_RESERVE(&in->batch.scratch, list->v, list->capacity, list->n + 1);
+        return reject(ingest, "more than %d buckets in one histogram", REMOTE_BUCKETS_MAX);
+    ARENA_RESERVE(&ingest->batch.scratch, list->v, list->capacity, list->n + 1);
     list->v[list->n++] = bits;
     return true;
 }
 
 /* Reads a repeated field of varints or 64-bit values, packed or not, into the scratch arena. */
-static bool read_numbers(struct ingest *in, struct str encoded, uint32_t number, enum pb_type type,
-                         struct numbers *list)
+static bool read_numbers(struct ingest *ingest, struct str encoded, uint32_t number,
+                         enum pb_type type, struct numbers *list)
 {
     struct pb_reader reader;
-    bool ok = true, cut = false;
+    bool ok = true, truncated = false;
     *list = (struct numbers){ 0 };
     pb_reader_init(&reader, encoded);
 
-    for (struct pb_field f; ok && !cut && pb_next(&reader, &f);) {
-        if (f.number != number)
+    for (struct pb_field field; ok && !truncated && pb_next(&reader, &field);) {
+        if (field.number != number)
             continue;
-        if (f.type == type) {
-            ok = numbers_push(in, list, f.value);
-        } else if (f.type == PB_LEN && type == PB_VARINT) {
-            for (uint64_t v; ok && pb_packed_varint(&f.bytes, &v, &cut);)
-                ok = numbers_push(in, list, v);
-        } else if (f.type == PB_LEN) {
-            cut = f.bytes.n % 8 != 0;
-            for (size_t at = 0; ok && at + 8 <= f.bytes.n; at += 8)
-                ok = numbers_push(in, list, get_le64((const uint8_t *)f.bytes.p + at));
+        if (field.type == type) {
+            ok = numbers_push(ingest, list, field.value);
+        } else if (field.type == PB_LEN && type == PB_VARINT) {
+            for (uint64_t v; ok && pb_packed_varint(&field.bytes, &v, &truncated);)
+                ok = numbers_push(ingest, list, v);
+        } else if (field.type == PB_LEN) {
+            truncated = field.bytes.n % 8 != 0;
+            for (size_t at = 0; ok && at + 8 <= field.bytes.n; at += 8)
+                ok = numbers_push(ingest, list, get_le64((const uint8_t *)field.bytes.p + at));
         }
     }
-    return ok && (!cut || reject_encoding(in)) && in_batch_spend(&in->batch, list->n * COST_BUCKET);
+    return ok && (!truncated || reject_encoding(ingest)) &&
+           in_batch_spend(&ingest->batch, list->n * COST_BUCKET);
 }
 
 /* ---- attributes and labels ---- */
 
 /* Returns text itself if it is UTF-8, and otherwise a copy with U+FFFD for the invalid bytes. */
-static struct str as_utf8(struct arena *a, struct str text)
+static struct str as_utf8(struct arena *arena, struct str text)
 {
     if (utf8_valid(text))
         return text.n > 0 ? text : STR_EMPTY;
     struct buf repaired = { 0 };
     utf8_append_valid(&repaired, text);
-    return arena_str_take(a, &repaired);
+    return arena_str_take(arena, &repaired);
 }
 
 /* Returns an AnyValue as a label value. A plain string is not copied. */
-static struct str attribute_value(struct ingest *in, struct arena *a, struct str any_value)
+static struct str attribute_value(struct ingest *ingest, struct arena *arena, struct str any_value)
 {
     struct pb_reader reader;
-    struct pb_field f;
+    struct pb_field field;
     pb_reader_init(&reader, any_value);
-    if (pb_next(&reader, &f) && f.number == 1 && f.type == PB_LEN && reader.rest.n == 0)
-        return as_utf8(a, f.bytes);
+    if (pb_next(&reader, &field) && field.number == ANY_VALUE_STRING && field.type == PB_LEN &&
+        reader.rest.n == 0)
+        return as_utf8(arena, field.bytes);
 
-    buf_reset(&in->text);
-    otlp_value_text(&in->text, any_value);
-    return as_utf8(a, arena_str(a, buf_view(&in->text)));
+    buf_reset(&ingest->text);
+    otlp_value_text(&ingest->text, any_value);
+    return as_utf8(arena, arena_str(arena, buf_view(&ingest->text)));
 }
 
 /* Attributes as pairs of text, in the order of the message. Keys are not translated yet. */
@@ -310,28 +327,31 @@ struct attributes {
     size_t n, capacity;
 };
 
-static bool read_attribute(struct ingest *in, struct arena *a, struct str encoded,
+static bool read_attribute(struct ingest *ingest, struct arena *arena, struct str encoded,
                            struct label *out)
 {
     if (encoded.n > REMOTE_LABEL_BYTES_MAX)
-        return reject(in, "attribute too large: %zu bytes, the limit is %zu", encoded.n,
+        return reject(ingest, "attribute too large: %zu bytes, the limit is %zu", encoded.n,
                       REMOTE_LABEL_BYTES_MAX);
 
     struct str key = STR_EMPTY, value = STR_EMPTY;
     struct pb_reader reader;
     pb_reader_init(&reader, encoded);
-    for (struct pb_field f; pb_next(&reader, &f);)
-        if (f.type == PB_LEN && f.number <= 2)
-            *(f.number == 1 ? &key : &value) = f.bytes;
+    for (struct pb_field field; pb_next(&reader, &field);) {
+        if (field.type == PB_LEN && field.number == KEY_VALUE_KEY)
+            key = field.bytes;
+        else if (field.type == PB_LEN && field.number == KEY_VALUE_VALUE)
+            value = field.bytes;
+    }
     if (reader.failed)
-        return reject_encoding(in);
+        return reject_encoding(ingest);
 
-    *out = (struct label){ as_utf8(a, key), attribute_value(in, a, value) };
+    *out = (struct label){ as_utf8(arena, key), attribute_value(ingest, arena, value) };
     return true;
 }
 
-static bool read_attributes(struct ingest *in, struct arena *a, struct str encoded, uint32_t number,
-                            struct attributes *list)
+static bool read_attributes(struct ingest *ingest, struct arena *arena, struct str encoded,
+                            uint32_t number, struct attributes *list)
 {
     struct pb_reader reader;
     *list = (struct attributes){ 0 };
@@ -339,17 +359,17 @@ static bool read_attributes(struct ingest *in, struct arena *a, struct str encod
 
     for (struct str pair; pb_next_bytes(&reader, number, &pair); list->n++) {
         if (list->n == ATTRIBUTES_MAX)
-            return reject(in, "more than %d attributes", ATTRIBUTES_MAX);
-        ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
-        if (!read_attribute(in, a, pair, &list->v[list->n]))
+            return reject(ingest, "more than %d attributes", ATTRIBUTES_MAX);
+        ARENA_RESERVE(arena, list->v, list->capacity, list->n + 1);
+        if (!read_attribute(ingest, arena, pair, &list->v[list->n]))
             return false;
 
         /* Text that is used in place costs no more than the request itself. */
         size_t bytes = list->v[list->n].name.n + list->v[list->n].value.n;
-        if (bytes > pair.n && !in_batch_spend(&in->batch, bytes))
+        if (bytes > pair.n && !in_batch_spend(&ingest->batch, bytes))
             return false;
     }
-    return !reader.failed || reject_encoding(in);
+    return !reader.failed || reject_encoding(ingest);
 }
 
 /* Returns a hash that does not depend on the order of the attributes. */
@@ -361,14 +381,14 @@ static uint64_t hash_attributes(const struct attributes *list, uint64_t seed)
     return hash;
 }
 
-static bool label_name(struct ingest *in, struct arena *a, struct str key, struct str *name)
+static bool label_name(struct ingest *ingest, struct arena *arena, struct str key, struct str *name)
 {
     struct err err;
-    buf_reset(&in->text);
-    if (!otlp_label_name(&in->text, in->config, key, &err))
-        return reject(in, "%s", err.text);
+    buf_reset(&ingest->text);
+    if (!otlp_label_name(&ingest->text, ingest->config, key, &err))
+        return reject(ingest, "%s", err.text);
 
-    *name = str_eq(buf_view(&in->text), key) ? key : arena_str(a, buf_view(&in->text));
+    *name = str_eq(buf_view(&ingest->text), key) ? key : arena_str(arena, buf_view(&ingest->text));
     return true;
 }
 
@@ -396,159 +416,165 @@ static void sort_attributes(struct attributes *list)
 /* Makes attributes the labels of the current series (layer 2). If escaping gives several keys the
  * same name, their values are joined with semicolons in the order of the keys. Without escaping, a
  * repeated key stays repeated, and begin_series() rejects it. */
-static bool set_labels(struct ingest *in, struct attributes *list)
+static bool set_labels(struct ingest *ingest, struct attributes *list)
 {
-    struct arena *a = &in->batch.scratch;
+    struct arena *arena = &ingest->batch.scratch;
     sort_attributes(list);
-    in->labels.n = 0;
+    ingest->labels.n = 0;
 
     for (size_t i = 0; i < list->n; i++) {
         struct str name = STR_EMPTY, value = list->v[i].value;
-        if (!label_name(in, a, list->v[i].name, &name))
+        if (!label_name(ingest, arena, list->v[i].name, &name))
             return false;
 
         /* Escaping seldom changes the order, so most labels belong at the end. */
-        size_t n = in->labels.n;
-        if (n == 0 || !otlp_escapes(in->config->translation) ||
-            str_cmp(in->labels.v[n - 1].name, name) < 0) {
+        size_t n = ingest->labels.n;
+        if (n == 0 || !otlp_escapes(ingest->config->translation) ||
+            str_cmp(ingest->labels.v[n - 1].name, name) < 0) {
             if (value.n > 0)
-                label_set_insert(&in->labels, n, name, value);
+                otlp_labels_insert(&ingest->labels, n, name, value);
             continue;
         }
 
-        const struct str parts[] = { label_set_get(&in->labels, name), STR(";"), value };
+        const struct str parts[] = { otlp_labels_get(&ingest->labels, name), STR(";"), value };
         if (parts[0].n > 0) {
-            if (!in_batch_spend(&in->batch, parts[0].n + value.n))
+            if (!in_batch_spend(&ingest->batch, parts[0].n + value.n))
                 return false;
-            value = arena_concat(a, parts, ARRAY_LEN(parts));
+            value = arena_concat(arena, parts, ARRAY_LEN(parts));
         }
-        label_set_put(&in->labels, name, value);
+        otlp_labels_put(&ingest->labels, name, value);
     }
     return true;
 }
 
-static struct labels current_labels(const struct ingest *in)
+static struct labels current_labels(const struct ingest *ingest)
 {
-    return (struct labels){ in->labels.v, in->labels.n };
+    return (struct labels){ ingest->labels.v, ingest->labels.n };
 }
 
-static void add_type_and_unit(struct ingest *in)
+static void add_type_and_unit(struct ingest *ingest)
 {
-    if (!in->settings->type_and_unit)
+    if (!ingest->settings->type_and_unit)
         return;
-    if (in->metadata.type != SERIES_UNKNOWN)
-        label_set_put(&in->labels, STR("__type__"), series_type_text(in->metadata.type));
-    if (in->metadata.unit.n > 0)
-        label_set_put(&in->labels, STR("__unit__"), in->metadata.unit);
+    if (ingest->metric.metadata.type != SERIES_UNKNOWN)
+        otlp_labels_put(&ingest->labels, STR("__type__"),
+                        series_type_text(ingest->metric.metadata.type));
+    if (ingest->metric.metadata.unit.n > 0)
+        otlp_labels_put(&ingest->labels, STR("__unit__"), ingest->metric.metadata.unit);
 }
 
 /* ---- series ---- */
 
 /* Names the current series after the metric and a suffix, and checks its labels. */
-static bool begin_series(struct ingest *in, struct str suffix)
+static bool begin_series(struct ingest *ingest, struct str suffix)
 {
-    const struct str parts[] = { in->name, suffix };
-    struct str name = suffix.n > 0 ? arena_concat(&in->batch.scratch, parts, 2) : in->name;
-    label_set_put(&in->labels, STR("__name__"), name);
-    in->ref = 0;
+    const struct str parts[] = { ingest->metric.name, suffix };
+    struct str name =
+        suffix.n > 0 ? arena_concat(&ingest->batch.scratch, parts, 2) : ingest->metric.name;
+    otlp_labels_put(&ingest->labels, STR("__name__"), name);
+    ingest->ref = 0;
 
     if (name.n == 0)
-        return reject(in, "invalid metric name or labels");
-    if (in->labels.n == LABEL_SET_MAX)
-        return reject(in, "more than %d labels in one series", LABEL_SET_MAX);
-    for (size_t i = 1; i < in->labels.n && !otlp_escapes(in->config->translation); i++)
-        if (str_eq(in->labels.v[i - 1].name, in->labels.v[i].name))
-            return reject(in, "label name %s is not unique: invalid sample",
-                          go_quoted(in->labels.v[i].name).text);
-    return in_batch_spend_labels(&in->batch, current_labels(in));
+        return reject(ingest, "invalid metric name or labels");
+    if (ingest->labels.n == OTLP_LABELS_MAX)
+        return reject(ingest, "more than %d labels in one series", OTLP_LABELS_MAX);
+    for (size_t i = 1; i < ingest->labels.n && !otlp_escapes(ingest->config->translation); i++)
+        if (str_eq(ingest->labels.v[i - 1].name, ingest->labels.v[i].name))
+            return reject(ingest, "label name %s is not unique: invalid sample",
+                          go_quoted(ingest->labels.v[i].name).text);
+    return in_batch_spend_labels(&ingest->batch, current_labels(ingest));
 }
 
 /* Handles the result of an append to the current series. The first series of a metric that the
  * storage accepts gets the metadata. */
-static bool finish_append(struct ingest *in, enum append_status status)
+static bool finish_append(struct ingest *ingest, enum append_status status)
 {
     if (status != APPEND_OK) {
-        in->ref = 0;
-        return in_batch_rejected(&in->batch, status, current_labels(in)) &&
+        ingest->ref = 0;
+        return in_batch_rejected(&ingest->batch, status, current_labels(ingest)) &&
                status == APPEND_SERIES_CAPPED;
     }
-    if (!in->described)
-        (void)append_metadata(in->batch.appender, in->ref, &in->metadata);
-    in->described = true;
+    if (!ingest->metric.described)
+        (void)append_metadata(ingest->batch.appender, ingest->ref, &ingest->metric.metadata);
+    ingest->metric.described = true;
     return true;
 }
 
 /* Appends a number, or a histogram if h is not NULL, to the current series. */
-static enum append_status append_to_series(struct ingest *in, int64_t start_ms, int64_t time_ms,
+static enum append_status append_to_series(struct ingest *ingest, int64_t start_ms, int64_t time_ms,
                                            double number, const struct int_histogram *h)
 {
-    const struct labels labels = current_labels(in);
-    in->has_samples = true;
+    const struct labels labels = current_labels(ingest);
+    ingest->point.has_samples = true;
     if (!h)
-        return in_batch_sample(&in->batch, &in->ref, &labels, start_ms, time_ms, number);
+        return in_batch_sample(&ingest->batch, &ingest->ref, &labels, start_ms, time_ms, number);
 
     struct histogram_message sample = { .t = time_ms, .start = start_ms, .h = *h };
-    return in_batch_histogram(&in->batch, &in->ref, &labels, &sample);
+    return in_batch_histogram(&ingest->batch, &ingest->ref, &labels, &sample);
 }
 
 /* Adds a delta to the total of the current series, and appends the total. */
-static bool append_total(struct ingest *in, double number, const struct int_histogram *h)
+static bool append_total(struct ingest *ingest, double number, const struct int_histogram *h)
 {
-    struct err *detail = &in->batch.appender->detail;
-    struct interval_value value = in->interval;
+    struct err *detail = &ingest->batch.appender->detail;
+    struct interval_value value = ingest->point.interval;
     value.number = number;
     value.histogram = h;
     if (h && !int_histogram_check(h, detail))
-        return finish_append(in, APPEND_BAD_HISTOGRAM);
+        return finish_append(ingest, APPEND_BAD_HISTOGRAM);
 
     const enum totals_result result =
-        totals_add(&in->totals, &in->batch.scratch, current_labels(in), &value);
+        otlp_totals_add(&ingest->totals, &ingest->batch.scratch, current_labels(ingest), &value);
     if (result == TOTALS_ADDED) {
-        const enum append_status status = append_to_series(
-            in, value.start_ns / 1000000, value.end_ns / 1000000, value.number, value.histogram);
+        const enum append_status status =
+            append_to_series(ingest, value.start_ns / 1000000, value.end_ns / 1000000, value.number,
+                             value.histogram);
         if (status == APPEND_OK)
-            totals_accept(&in->totals);
-        return finish_append(in, status);
+            otlp_totals_accept(&ingest->totals);
+        return finish_append(ingest, status);
     }
 
     /* Adding a histogram takes time even if nothing is appended. */
     const struct int_histogram *sum = value.histogram;
     const size_t buckets = sum ? sum->positive.deltas_count + sum->negative.deltas_count : 0;
-    if (!in_batch_spend(&in->batch, COST_ITEM + buckets * COST_BUCKET))
+    if (!in_batch_spend(&ingest->batch, COST_ITEM + buckets * COST_BUCKET))
         return false;
     if (result != TOTALS_FULL)
         return true;
 
     err_set(detail, ERR_LIMIT, "the totals of delta metrics have reached their memory limit");
-    return finish_append(in, APPEND_SERIES_CAPPED);
+    return finish_append(ingest, APPEND_SERIES_CAPPED);
 }
 
 /* Stores a value of the current data point. A staleness marker leaves a total unchanged. */
-static bool append_value(struct ingest *in, double number, const struct int_histogram *h)
+static bool append_value(struct ingest *ingest, double number, const struct int_histogram *h)
 {
-    if (in->summed && !in->stale)
-        return append_total(in, number, h);
-    return finish_append(
-        in, append_to_series(in, in->start_ms, in->time_ms, in->stale ? stale_nan() : number, h));
+    if (ingest->metric.summed && !ingest->point.stale)
+        return append_total(ingest, number, h);
+    return finish_append(ingest,
+                         append_to_series(ingest, ingest->point.start_ms, ingest->point.time_ms,
+                                          ingest->point.stale ? stale_nan() : number, h));
 }
 
-static bool store_float(struct ingest *in, struct str suffix, double value)
+static bool store_float(struct ingest *ingest, struct str suffix, double value)
 {
-    return begin_series(in, suffix) && append_value(in, value, NULL);
+    return begin_series(ingest, suffix) && append_value(ingest, value, NULL);
 }
 
 /* Sets the label le or quantile. */
-static void set_number_label(struct ingest *in, struct str name, double value)
+static void set_number_label(struct ingest *ingest, struct str name, double value)
 {
-    buf_reset(&in->text);
-    num_write_f64(&in->text, value, 'f', -1);
-    label_set_put(&in->labels, name, arena_str(&in->batch.scratch, buf_view(&in->text)));
+    buf_reset(&ingest->text);
+    num_write_f64(&ingest->text, value, 'f', -1);
+    otlp_labels_put(&ingest->labels, name,
+                    arena_str(&ingest->batch.scratch, buf_view(&ingest->text)));
 }
 
 /* ---- exemplars ---- */
 
 /* Adds a trace or span ID in hexadecimal. An ID that consists of zeros means that there is none. */
-static void add_id_label(struct arena *a, struct attributes *list, struct str name, struct str id)
+static void add_id_label(struct arena *arena, struct attributes *list, struct str name,
+                         struct str id)
 {
     size_t zeros = 0;
     while (zeros < id.n && id.p[zeros] == 0)
@@ -556,52 +582,55 @@ static void add_id_label(struct arena *a, struct attributes *list, struct str na
     if (zeros == id.n)
         return;
 
-    char *hex = arena_alloc_array(a, id.n, 2);
+    char *hex = arena_alloc_array(arena, id.n, 2);
     for (size_t i = 0; i < id.n; i++) {
         hex[2 * i] = "0123456789abcdef"[(unsigned char)id.p[i] >> 4];
         hex[2 * i + 1] = "0123456789abcdef"[id.p[i] & 15];
     }
-    ARENA_RESERVE(a, list->v, list->capacity, list->n + 1);
+    ARENA_RESERVE(arena, list->v, list->capacity, list->n + 1);
     list->v[list->n++] = (struct label){ name, str_of(hex, 2 * id.n) };
 }
 
 /* The labels of an exemplar are its IDs, and its attributes if all of them fit the length limit. */
-static bool read_exemplar(struct ingest *in, struct str encoded, struct exemplar *out)
+static bool read_exemplar(struct ingest *ingest, struct str encoded, struct exemplar *out)
 {
-    struct arena *a = &in->batch.scratch;
-    struct message m;
+    struct arena *arena = &ingest->batch.scratch;
+    struct message message;
     struct attributes list;
-    if (!decode(in, encoded, &exemplar_schema, &m) ||
-        !read_attributes(in, a, encoded, EXEMPLAR_ATTRIBUTES, &list))
+    if (!decode(ingest, encoded, &exemplar_schema, &message) ||
+        !read_attributes(ingest, arena, encoded, EXEMPLAR_ATTRIBUTES, &list))
         return false;
 
     size_t attributes_count = list.n, runes = 0;
-    add_id_label(a, &list, STR("trace_id"), m.slots[SLOT_TRACE_ID].bytes);
-    add_id_label(a, &list, STR("span_id"), m.slots[SLOT_SPAN_ID].bytes);
+    add_id_label(arena, &list, STR("trace_id"), message.slots[SLOT_TRACE_ID].bytes);
+    add_id_label(arena, &list, STR("span_id"), message.slots[SLOT_SPAN_ID].bytes);
     for (size_t i = 0; i < list.n; i++)
         runes += utf8_count(list.v[i].name) + utf8_count(list.v[i].value);
 
     *out = (struct exemplar){
-        .value = number_value(&m),
-        .t = milliseconds(&m, SLOT_TIME),
+        .value = number_value(&message),
+        .t = milliseconds(&message, SLOT_TIME),
         .has_t = true,
     };
     size_t first = runes > EXEMPLAR_RUNES_MAX ? attributes_count : 0;
     if (first < list.n)
         out->labels = labels_normalize(list.v + first, list.n - first);
-    return in_batch_spend(&in->batch, list.n * COST_LABEL);
+    return in_batch_spend(&ingest->batch, list.n * COST_LABEL);
 }
 
-static bool read_exemplars(struct ingest *in, struct str point, uint32_t number)
+static bool read_exemplars(struct ingest *ingest, struct str point, uint32_t number)
 {
     struct pb_reader reader;
     size_t capacity = 0;
     pb_reader_init(&reader, point);
 
     struct str encoded;
-    while (in->exemplars_count < EXEMPLARS_MAX && pb_next_bytes(&reader, number, &encoded)) {
-        ARENA_RESERVE(&in->batch.scratch, in->exemplars, capacity, in->exemplars_count + 1);
-        if (!read_exemplar(in, encoded, &in->exemplars[in->exemplars_count++]))
+    while (ingest->point.exemplars_count < EXEMPLARS_MAX &&
+           pb_next_bytes(&reader, number, &encoded)) {
+        ARENA_RESERVE(&ingest->batch.scratch, ingest->point.exemplars, capacity,
+                      ingest->point.exemplars_count + 1);
+        struct exemplar *exemplar = &ingest->point.exemplars[ingest->point.exemplars_count++];
+        if (!read_exemplar(ingest, encoded, exemplar))
             return false;
     }
     return true;
@@ -609,137 +638,144 @@ static bool read_exemplars(struct ingest *in, struct str point, uint32_t number)
 
 /* Stores the pending exemplars with the current series, up to the first one above `bound`. An
  * exemplar that the storage rejects is dropped silently. */
-static bool store_exemplars(struct ingest *in, double bound)
+static bool store_exemplars(struct ingest *ingest, double bound)
 {
-    for (; in->exemplars_count > 0 && !(in->exemplars->value > bound); in->exemplars_count--) {
-        const struct exemplar *e = in->exemplars++;
-        if (!in_batch_spend_exemplar(&in->batch, current_labels(in)))
+    for (; ingest->point.exemplars_count > 0 && !(ingest->point.exemplars->value > bound);
+         ingest->point.exemplars_count--) {
+        const struct exemplar *exemplar = ingest->point.exemplars++;
+        if (!in_batch_spend_exemplar(&ingest->batch, current_labels(ingest)))
             return false;
-        if (in->ref && append_exemplar(in->batch.appender, in->ref, e) == APPEND_OK)
-            in->batch.written[WRITE_EXEMPLARS]++;
+        if (ingest->ref &&
+            append_exemplar(ingest->batch.appender, ingest->ref, exemplar) == APPEND_OK)
+            ingest->batch.written[WRITE_EXEMPLARS]++;
     }
     return true;
 }
 
 /* ---- data points ---- */
 
-static bool store_number(struct ingest *in, const struct message *point)
+static bool store_number(struct ingest *ingest, const struct message *point)
 {
-    return store_float(in, STR_EMPTY, number_value(point)) && store_exemplars(in, HUGE_VAL);
+    return store_float(ingest, STR_EMPTY, number_value(point)) && store_exemplars(ingest, HUGE_VAL);
 }
 
 /* Completes a native histogram that has its buckets already, and stores it. */
-static bool store_native(struct ingest *in, const struct message *point, struct int_histogram h)
+static bool store_native(struct ingest *ingest, const struct message *point, struct int_histogram h)
 {
-    h.hint = in->delta ? RESET_GAUGE : RESET_UNKNOWN;
+    h.hint = ingest->metric.delta ? RESET_GAUGE : RESET_UNKNOWN;
     h.count = pb_u64(&point->slots[SLOT_COUNT]);
     h.sum = pb_f64(&point->slots[SLOT_SUM]);
-    if (in->stale) {
+    if (ingest->point.stale) {
         h.sum = stale_nan();
-        h.count = h.zero_count = 0;
+        h.count = 0;
+        h.zero_count = 0;
         h.zero_threshold = 0;
-        h.positive = h.negative = (struct int_side){ 0 };
+        h.positive = (struct int_side){ 0 };
+        h.negative = (struct int_side){ 0 };
     }
-    return begin_series(in, STR_EMPTY) && append_value(in, 0, &h) && store_exemplars(in, HUGE_VAL);
+    return begin_series(ingest, STR_EMPTY) && append_value(ingest, 0, &h) &&
+           store_exemplars(ingest, HUGE_VAL);
 }
 
-static bool store_bucket(struct ingest *in, double bound, uint64_t cumulative_count)
+static bool store_bucket(struct ingest *ingest, double bound, uint64_t cumulative_count)
 {
-    set_number_label(in, STR("le"), bound);
-    return store_float(in, STR("_bucket"), (double)cumulative_count) && store_exemplars(in, bound);
+    set_number_label(ingest, STR("le"), bound);
+    return store_float(ingest, STR("_bucket"), (double)cumulative_count) &&
+           store_exemplars(ingest, bound);
 }
 
-static bool store_sum(struct ingest *in, const struct message *point)
+static bool store_sum(struct ingest *ingest, const struct message *point)
 {
-    return store_float(in, STR("_sum"), pb_f64(&point->slots[SLOT_SUM]));
+    return store_float(ingest, STR("_sum"), pb_f64(&point->slots[SLOT_SUM]));
 }
 
-static bool store_count(struct ingest *in, const struct message *point)
+static bool store_count(struct ingest *ingest, const struct message *point)
 {
-    return store_float(in, STR("_count"), (double)pb_u64(&point->slots[SLOT_COUNT]));
+    return store_float(ingest, STR("_count"), (double)pb_u64(&point->slots[SLOT_COUNT]));
 }
 
 /* Stores a histogram with explicit bounds, as a native histogram or as classic series. */
-static bool store_histogram(struct ingest *in, const struct message *point)
+static bool store_histogram(struct ingest *ingest, const struct message *point)
 {
-    struct arena *a = &in->batch.scratch;
+    struct arena *arena = &ingest->batch.scratch;
     struct numbers counts, bounds;
-    if (!read_numbers(in, point->encoded, HISTOGRAM_COUNTS, PB_I64, &counts) ||
-        !read_numbers(in, point->encoded, HISTOGRAM_BOUNDS, PB_I64, &bounds))
+    if (!read_numbers(ingest, point->encoded, HISTOGRAM_COUNTS, PB_I64, &counts) ||
+        !read_numbers(ingest, point->encoded, HISTOGRAM_BOUNDS, PB_I64, &bounds))
         return false;
 
-    if (in->summed && bounds.n > 0)
-        in->interval.layout =
+    if (ingest->metric.summed && bounds.n > 0)
+        ingest->point.interval.layout =
             str_hash(str_of((const char *)bounds.v, bounds.n * sizeof *bounds.v), 0);
 
-    if (in->config->convert_histograms_to_nhcb) {
-        double *values = arena_alloc_array(a, bounds.n, sizeof *values);
+    if (ingest->config->convert_histograms_to_nhcb) {
+        double *values = arena_alloc_array(arena, bounds.n, sizeof *values);
         for (size_t i = 0; i < bounds.n; i++)
             values[i] = f64_from_bits(bounds.v[i]);
         const struct int_histogram h = {
             .schema = HISTOGRAM_SCHEMA_CUSTOM,
-            .positive = otlp_buckets(a, counts.v, counts.n, 0, 0, false),
+            .positive = otlp_buckets(arena, counts.v, counts.n, 0, 0, false),
             .custom_values = bounds.n > 0 ? values : NULL,
             .custom_values_count = bounds.n,
         };
-        return store_native(in, point, h);
+        return store_native(ingest, point, h);
     }
 
-    bool ok =
-        (point->slots[SLOT_SUM].number == 0 || store_sum(in, point)) && store_count(in, point);
+    const bool has_sum = point->slots[SLOT_SUM].number != 0;
+    bool ok = (!has_sum || store_sum(ingest, point)) && store_count(ingest, point);
     uint64_t cumulative = 0;
     for (size_t i = 0; ok && i < bounds.n && i < counts.n; i++) {
         cumulative += counts.v[i];
-        ok = store_bucket(in, f64_from_bits(bounds.v[i]), cumulative);
+        ok = store_bucket(ingest, f64_from_bits(bounds.v[i]), cumulative);
     }
-    return ok && store_bucket(in, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
+    return ok && store_bucket(ingest, HUGE_VAL, pb_u64(&point->slots[SLOT_COUNT]));
 }
 
-static bool read_side(struct ingest *in, struct str encoded, int32_t down, struct int_side *side)
+static bool read_side(struct ingest *ingest, struct str encoded, int32_t down,
+                      struct int_side *side)
 {
-    struct message m;
+    struct message message;
     struct numbers counts;
-    if (!decode(in, encoded, &buckets_schema, &m) ||
-        !read_numbers(in, encoded, BUCKETS_COUNTS, PB_VARINT, &counts))
+    if (!decode(ingest, encoded, &buckets_schema, &message) ||
+        !read_numbers(ingest, encoded, BUCKETS_COUNTS, PB_VARINT, &counts))
         return false;
 
-    int32_t offset = (int32_t)pb_s64(&m.slots[SLOT_OFFSET]);
-    *side = otlp_buckets(&in->batch.scratch, counts.v, counts.n, offset, down, true);
+    int32_t offset = (int32_t)pb_s64(&message.slots[SLOT_OFFSET]);
+    *side = otlp_buckets(&ingest->batch.scratch, counts.v, counts.n, offset, down, true);
     return true;
 }
 
 /* The scale of OTLP is the schema of Prometheus. Finer scales than it supports are reduced. */
-static bool store_exponential(struct ingest *in, const struct message *point)
+static bool store_exponential(struct ingest *ingest, const struct message *point)
 {
     int32_t scale = (int32_t)pb_s64(&point->slots[SLOT_SCALE]);
     if (scale < HISTOGRAM_SCHEMA_MIN)
-        return reject(in,
+        return reject(ingest,
                       "cannot convert exponential to native histogram. Scale must be >= %d, was %d",
                       HISTOGRAM_SCHEMA_MIN, scale);
 
     struct int_histogram h = {
-        .schema = scale < HISTOGRAM_SCHEMA_MAX ? scale : HISTOGRAM_SCHEMA_MAX,
+        .schema = min_int(scale, HISTOGRAM_SCHEMA_MAX),
         .zero_threshold = ZERO_THRESHOLD,
         .zero_count = pb_u64(&point->slots[SLOT_ZERO_COUNT]),
     };
-    return read_side(in, point->slots[SLOT_POSITIVE].bytes, scale - h.schema, &h.positive) &&
-           read_side(in, point->slots[SLOT_NEGATIVE].bytes, scale - h.schema, &h.negative) &&
-           store_native(in, point, h);
+    return read_side(ingest, point->slots[SLOT_POSITIVE].bytes, scale - h.schema, &h.positive) &&
+           read_side(ingest, point->slots[SLOT_NEGATIVE].bytes, scale - h.schema, &h.negative) &&
+           store_native(ingest, point, h);
 }
 
-static bool store_quantile(struct ingest *in, struct str encoded)
+static bool store_quantile(struct ingest *ingest, struct str encoded)
 {
-    struct message m;
-    if (!decode(in, encoded, &quantile_schema, &m))
+    struct message message;
+    if (!decode(ingest, encoded, &quantile_schema, &message))
         return false;
-    set_number_label(in, STR("quantile"), pb_f64(&m.slots[SLOT_QUANTILE]));
-    return store_float(in, STR_EMPTY, number_value(&m));
+    set_number_label(ingest, STR("quantile"), pb_f64(&message.slots[SLOT_QUANTILE]));
+    return store_float(ingest, STR_EMPTY, number_value(&message));
 }
 
-static bool store_summary(struct ingest *in, const struct message *point)
+static bool store_summary(struct ingest *ingest, const struct message *point)
 {
-    return store_sum(in, point) && store_count(in, point) &&
-           visit_each(in, point->encoded, SUMMARY_QUANTILES, store_quantile);
+    return store_sum(ingest, point) && store_count(ingest, point) &&
+           visit_each(ingest, point->encoded, SUMMARY_QUANTILES, store_quantile);
 }
 
 /* How each kind of metric is read and stored. */
@@ -761,39 +797,42 @@ static const struct metric_format {
                             store_summary },
 };
 
-static bool ingest_point(struct ingest *in, const struct metric_format *format, struct str encoded)
+/* Decodes one data point, builds its labels from the three layers, and stores its series. */
+static bool ingest_point(struct ingest *ingest, const struct metric_format *format,
+                         struct str encoded)
 {
     struct message point;
     struct attributes attributes;
-    arena_reset(&in->batch.scratch);
-    in->exemplars = NULL;
-    in->exemplars_count = 0;
-    if (!decode(in, encoded, format->point_schema, &point) ||
-        !read_attributes(in, &in->batch.scratch, encoded, format->attributes_field, &attributes) ||
-        !set_labels(in, &attributes) ||
-        (format->exemplars_field && !read_exemplars(in, encoded, format->exemplars_field)))
+    arena_reset(&ingest->batch.scratch);
+    ingest->point.exemplars = NULL;
+    ingest->point.exemplars_count = 0;
+    if (!decode(ingest, encoded, format->point_schema, &point) ||
+        !read_attributes(ingest, &ingest->batch.scratch, encoded, format->attributes_field,
+                         &attributes) ||
+        !set_labels(ingest, &attributes) ||
+        (format->exemplars_field && !read_exemplars(ingest, encoded, format->exemplars_field)))
         return false;
 
-    label_set_merge(&in->labels, &in->promoted, false);
-    label_set_merge(&in->labels, &in->identity, true);
-    label_set_merge(&in->labels, &in->scope, true);
-    add_type_and_unit(in);
+    otlp_labels_merge(&ingest->labels, &ingest->resource.promoted, false);
+    otlp_labels_merge(&ingest->labels, &ingest->resource.identity, true);
+    otlp_labels_merge(&ingest->labels, &ingest->scope, true);
+    add_type_and_unit(ingest);
 
-    in->start_ms = milliseconds(&point, SLOT_START);
-    in->time_ms = milliseconds(&point, SLOT_TIME);
-    in->stale = pb_u64(&point.slots[SLOT_FLAGS]) & FLAG_NO_RECORDED_VALUE;
-    in->interval = (struct interval_value){ .start_ns = pb_i64(&point.slots[SLOT_START]),
-                                            .end_ns = pb_i64(&point.slots[SLOT_TIME]) };
-    if (in->summed)
-        in->interval.stream = hash_attributes(&attributes, in->metric_hash);
-    in->has_samples = false;
-    if (!format->store(in, &point))
+    ingest->point.start_ms = milliseconds(&point, SLOT_START);
+    ingest->point.time_ms = milliseconds(&point, SLOT_TIME);
+    ingest->point.stale = pb_u64(&point.slots[SLOT_FLAGS]) & FLAG_NO_RECORDED_VALUE;
+    ingest->point.interval = (struct interval_value){ .start_ns = pb_i64(&point.slots[SLOT_START]),
+                                                      .end_ns = pb_i64(&point.slots[SLOT_TIME]) };
+    if (ingest->metric.summed)
+        ingest->point.interval.stream = hash_attributes(&attributes, ingest->metric_hash);
+    ingest->point.has_samples = false;
+    if (!format->store(ingest, &point))
         return false;
 
     /* A dropped delta must not produce a sample of target_info, which would be out of order. */
-    if (in->has_samples) {
-        in->first_ms = in->time_ms < in->first_ms ? in->time_ms : in->first_ms;
-        in->last_ms = in->time_ms > in->last_ms ? in->time_ms : in->last_ms;
+    if (ingest->point.has_samples) {
+        ingest->resource.first_ms = min_i64(ingest->point.time_ms, ingest->resource.first_ms);
+        ingest->resource.last_ms = max_i64(ingest->point.time_ms, ingest->resource.last_ms);
     }
     return true;
 }
@@ -801,105 +840,114 @@ static bool ingest_point(struct ingest *in, const struct metric_format *format, 
 /* ---- metrics, scopes and resources ---- */
 
 /* Sets the name and the metadata of the current metric. */
-static bool describe_metric(struct ingest *in, const struct message *metric, enum otlp_kind kind,
-                            enum series_type type)
+static bool describe_metric(struct ingest *ingest, const struct message *metric,
+                            enum otlp_kind kind, enum series_type type)
 {
-    struct arena *a = &in->resource_arena;
+    struct arena *arena = &ingest->resource.arena;
     struct str name = metric->slots[SLOT_NAME].bytes, unit = metric->slots[SLOT_UNIT].bytes;
     struct err err;
 
-    buf_reset(&in->text);
-    if (!otlp_metric_name(&in->text, in->config->translation, name, unit, kind, &err))
-        return reject(in, "%s", err.text);
-    in->name = as_utf8(a, arena_str(a, buf_view(&in->text)));
+    buf_reset(&ingest->text);
+    if (!otlp_metric_name(&ingest->text, ingest->config->translation, name, unit, kind, &err))
+        return reject(ingest, "%s", err.text);
+    ingest->metric.name = as_utf8(arena, arena_str(arena, buf_view(&ingest->text)));
 
-    buf_reset(&in->text);
-    otlp_unit_name(&in->text, unit);
-    in->metadata = (struct series_metadata){
+    buf_reset(&ingest->text);
+    otlp_unit_name(&ingest->text, unit);
+    ingest->metric.metadata = (struct series_metadata){
         .type = type,
-        .unit = arena_str(a, buf_view(&in->text)),
-        .help = as_utf8(a, metric->slots[SLOT_TEXT].bytes),
+        .unit = arena_str(arena, buf_view(&ingest->text)),
+        .help = as_utf8(arena, metric->slots[SLOT_TEXT].bytes),
     };
-    in->described = false;
-    return in_batch_spend(&in->batch, COST_LABEL + in->name.n + in->metadata.help.n);
+    ingest->metric.described = false;
+    return in_batch_spend(&ingest->batch,
+                          COST_LABEL + ingest->metric.name.n + ingest->metric.metadata.help.n);
 }
 
-static bool ingest_metric(struct ingest *in, struct str encoded)
+/* Checks the kind and the temporality of one metric, and stores its data points. */
+static bool ingest_metric(struct ingest *ingest, struct str encoded)
 {
     struct message metric, data;
-    if (!decode(in, encoded, &metric_schema, &metric) ||
-        !decode(in, metric.slots[SLOT_BODY].bytes, &data_schema, &data))
+    if (!decode(ingest, encoded, &metric_schema, &metric) ||
+        !decode(ingest, metric.slots[SLOT_BODY].bytes, &data_schema, &data))
         return false;
 
     struct str name = metric.slots[SLOT_NAME].bytes;
     const struct metric_format *format = &metric_formats[metric.slots[SLOT_BODY].number];
     if (!format->store)
-        return reject(in,
+        return reject(ingest,
                       "could not get aggregation temporality for %.*s as it has unsupported metric "
                       "type Empty",
                       STR_ARG(name));
 
     uint64_t temporality =
         format->has_temporality ? pb_u64(&data.slots[SLOT_TEMPORALITY]) : TEMPORALITY_CUMULATIVE;
-    in->delta = temporality == TEMPORALITY_DELTA && in->settings->delta;
-    in->summed = temporality == TEMPORALITY_DELTA && !in->delta && in->batch.o->sums_otlp_deltas;
-    if (temporality != TEMPORALITY_CUMULATIVE && !in->delta && !in->summed)
-        return reject(in, "invalid temporality and type combination for metric %s",
+    ingest->metric.delta = temporality == TEMPORALITY_DELTA && ingest->settings->delta;
+    ingest->metric.summed = temporality == TEMPORALITY_DELTA && !ingest->metric.delta &&
+                            ingest->batch.options->sums_otlp_deltas;
+    if (temporality != TEMPORALITY_CUMULATIVE && !ingest->metric.delta && !ingest->metric.summed)
+        return reject(ingest, "invalid temporality and type combination for metric %s",
                       go_quoted(name).text);
 
-    in->metric_hash = str_hash(name, in->scope_hash);
+    ingest->metric_hash = str_hash(name, ingest->scope_hash);
 
     /* Prometheus has no type for deltas. */
     bool counter = format->kind == OTLP_SUM && pb_bool(&data.slots[SLOT_MONOTONIC]);
-    enum series_type type = in->delta ? SERIES_UNKNOWN : counter ? SERIES_COUNTER : format->type;
-    bool ok = describe_metric(in, &metric, counter ? OTLP_COUNTER : format->kind, type);
+    enum series_type type = format->type;
+    if (ingest->metric.delta)
+        type = SERIES_UNKNOWN;
+    else if (counter)
+        type = SERIES_COUNTER;
+    bool ok = describe_metric(ingest, &metric, counter ? OTLP_COUNTER : format->kind, type);
 
     struct pb_reader points;
     pb_reader_init(&points, data.encoded);
     for (struct str point; ok && pb_next_bytes(&points, DATA_POINTS, &point);)
-        ok = ingest_point(in, format, point);
+        ok = ingest_point(ingest, format, point);
     return ok;
 }
 
 /* Sets the otel_scope_* labels from a ScopeMetrics message. A scope without a name has none. */
-static bool read_scope_labels(struct ingest *in, const struct message *group)
+static bool read_scope_labels(struct ingest *ingest, const struct message *group)
 {
-    struct arena *a = &in->resource_arena;
+    struct arena *arena = &ingest->resource.arena;
     struct message scope;
     struct attributes attributes;
-    if (!decode(in, group->slots[SLOT_BODY].bytes, &scope_schema, &scope))
+    if (!decode(ingest, group->slots[SLOT_BODY].bytes, &scope_schema, &scope))
         return false;
     if (scope.slots[SLOT_NAME].bytes.n == 0)
         return true;
-    if (!read_attributes(in, a, scope.encoded, SCOPE_ATTRIBUTES, &attributes) ||
-        !in_batch_spend(&in->batch, attributes.n * COST_ITEM))
+    if (!read_attributes(ingest, arena, scope.encoded, SCOPE_ATTRIBUTES, &attributes) ||
+        !in_batch_spend(&ingest->batch, attributes.n * COST_ITEM))
         return false;
 
     for (size_t i = 0; i < attributes.n; i++) {
         const struct str parts[] = { STR("otel_scope_"), attributes.v[i].name };
         struct str name = STR_EMPTY;
-        if (!label_name(in, a, arena_concat(a, parts, ARRAY_LEN(parts)), &name))
+        if (!label_name(ingest, arena, arena_concat(arena, parts, ARRAY_LEN(parts)), &name))
             return false;
-        label_set_put(&in->scope, name, attributes.v[i].value);
+        otlp_labels_put(&ingest->scope, name, attributes.v[i].value);
     }
 
-    label_set_put(&in->scope, STR("otel_scope_name"), as_utf8(a, scope.slots[SLOT_NAME].bytes));
-    label_set_put(&in->scope, STR("otel_scope_version"), as_utf8(a, scope.slots[SLOT_TEXT].bytes));
-    label_set_put(&in->scope, STR("otel_scope_schema_url"),
-                  as_utf8(a, group->slots[SLOT_TEXT].bytes));
+    otlp_labels_put(&ingest->scope, STR("otel_scope_name"),
+                    as_utf8(arena, scope.slots[SLOT_NAME].bytes));
+    otlp_labels_put(&ingest->scope, STR("otel_scope_version"),
+                    as_utf8(arena, scope.slots[SLOT_TEXT].bytes));
+    otlp_labels_put(&ingest->scope, STR("otel_scope_schema_url"),
+                    as_utf8(arena, group->slots[SLOT_TEXT].bytes));
     return true;
 }
 
-static bool ingest_scope(struct ingest *in, struct str encoded)
+static bool ingest_scope(struct ingest *ingest, struct str encoded)
 {
     struct message group;
-    in->scope.n = 0;
-    if (!decode(in, encoded, &group_schema, &group))
+    ingest->scope.n = 0;
+    if (!decode(ingest, encoded, &group_schema, &group))
         return false;
 
-    in->scope_hash = str_hash(group.slots[SLOT_BODY].bytes, in->resource_hash);
-    return (!in->config->promote_scope_metadata || read_scope_labels(in, &group)) &&
-           visit_each(in, encoded, SCOPE_METRICS, ingest_metric);
+    ingest->scope_hash = str_hash(group.slots[SLOT_BODY].bytes, ingest->resource_hash);
+    return (!ingest->config->promote_scope_metadata || read_scope_labels(ingest, &group)) &&
+           visit_each(ingest, encoded, SCOPE_METRICS, ingest_metric);
 }
 
 /* The resource attributes that identify a service. */
@@ -911,13 +959,14 @@ static const struct str service_keys[SERVICE_KEYS] = {
 };
 
 /* Derives job and instance, and the promoted labels, from the attributes of a resource. */
-static bool read_resource_labels(struct ingest *in, const struct attributes *attributes)
+static bool read_resource_labels(struct ingest *ingest, const struct attributes *attributes)
 {
-    const struct otlp_config *c = in->config;
-    struct arena *a = &in->resource_arena;
+    const struct otlp_config *config = ingest->config;
+    struct arena *arena = &ingest->resource.arena;
     const struct str *service[SERVICE_KEYS] = { 0 };
-    in->promoted.n = in->identity.n = 0;
-    in->resource_hash = hash_attributes(attributes, 0);
+    ingest->resource.promoted.n = 0;
+    ingest->resource.identity.n = 0;
+    ingest->resource_hash = hash_attributes(attributes, 0);
 
     for (size_t i = 0; i < attributes->n; i++) {
         const struct label *attribute = &attributes->v[i];
@@ -925,52 +974,59 @@ static bool read_resource_labels(struct ingest *in, const struct attributes *att
         if (key < SERVICE_KEYS && !service[key])
             service[key] = &attribute->value;
 
-        struct str name = STR_EMPTY;
-        if (c->promote_all_resource_attributes
-                ? str_list_has(&c->ignore_resource_attributes, attribute->name)
-                : !str_list_has(&c->promote_resource_attributes, attribute->name))
+        const bool is_promoted =
+            config->promote_all_resource_attributes
+                ? !str_list_has(&config->ignore_resource_attributes, attribute->name)
+                : str_list_has(&config->promote_resource_attributes, attribute->name);
+        if (!is_promoted)
             continue;
-        if (!label_name(in, a, attribute->name, &name))
+
+        struct str name = STR_EMPTY;
+        if (!label_name(ingest, arena, attribute->name, &name))
             return false;
-        label_set_put(&in->promoted, name, attribute->value);
+        otlp_labels_put(&ingest->resource.promoted, name, attribute->value);
     }
 
     if (service[SERVICE_NAME] && service[SERVICE_NAMESPACE]) {
         const struct str parts[] = { *service[SERVICE_NAMESPACE], STR("/"),
                                      *service[SERVICE_NAME] };
-        label_set_put(&in->identity, STR("job"), arena_concat(a, parts, ARRAY_LEN(parts)));
+        otlp_labels_put(&ingest->resource.identity, STR("job"),
+                        arena_concat(arena, parts, ARRAY_LEN(parts)));
     } else if (service[SERVICE_NAME]) {
-        label_set_put(&in->identity, STR("job"), *service[SERVICE_NAME]);
+        otlp_labels_put(&ingest->resource.identity, STR("job"), *service[SERVICE_NAME]);
     }
     if (service[SERVICE_INSTANCE])
-        label_set_put(&in->identity, STR("instance"), *service[SERVICE_INSTANCE]);
+        otlp_labels_put(&ingest->resource.identity, STR("instance"), *service[SERVICE_INSTANCE]);
     return true;
 }
 
 /* Appends samples of 1 to the current series over the time range of the resource. They are half a
  * lookback interval apart, so that a query finds one at any time. A request often repeats a
  * resource, and a sample that it has produced already is skipped. */
-static bool append_info_samples(struct ingest *in)
+static bool append_info_samples(struct ingest *ingest)
 {
-    int64_t lookback_ms = in->settings->lookback_ms;
+    int64_t lookback_ms = ingest->settings->lookback_ms;
     int64_t step_ms = (lookback_ms > 0 ? lookback_ms : LOOKBACK_DEFAULT_MS) / 2;
-    int64_t least_step_ms = (in->last_ms - in->first_ms - 1) / INFO_INTERVALS_MAX + 1;
-    step_ms = step_ms > least_step_ms ? step_ms : least_step_ms;
+    int64_t least_step_ms =
+        (ingest->resource.last_ms - ingest->resource.first_ms - 1) / INFO_INTERVALS_MAX + 1;
+    step_ms = max_i64(step_ms, least_step_ms);
 
-    uint64_t key[2] = { labels_nflog_hash(current_labels(in)) };
+    uint64_t key[2] = { labels_nflog_hash(current_labels(ingest)) };
     const struct str key_bytes = str_of((const char *)key, sizeof key);
-    in->start_ms = 0;
-    in->stale = in->summed = false;
+    ingest->point.start_ms = 0;
+    ingest->point.stale = false;
+    ingest->metric.summed = false;
 
-    for (int64_t t = in->first_ms; t < in->last_ms + step_ms; t += step_ms) {
-        in->time_ms = t < in->last_ms ? t : in->last_ms;
-        key[1] = (uint64_t)in->time_ms;
-        if (!in_batch_spend(&in->batch, COST_ITEM))
+    for (int64_t t = ingest->resource.first_ms; t < ingest->resource.last_ms + step_ms;
+         t += step_ms) {
+        ingest->point.time_ms = min_i64(t, ingest->resource.last_ms);
+        key[1] = (uint64_t)ingest->point.time_ms;
+        if (!in_batch_spend(&ingest->batch, COST_ITEM))
             return false;
-        if (map_get(&in->info_samples, key_bytes))
+        if (map_get(&ingest->info_samples, key_bytes))
             continue;
-        map_put(&in->info_samples, arena_str(in->arena, key_bytes), in);
-        if (!append_value(in, 1, NULL))
+        map_put(&ingest->info_samples, arena_str(ingest->arena, key_bytes), ingest);
+        if (!append_value(ingest, 1, NULL))
             return false;
     }
     return true;
@@ -978,79 +1034,83 @@ static bool append_info_samples(struct ingest *in)
 
 /* Stores the attributes of a resource as the series target_info. Nothing is stored if the resource
  * has only identifying attributes, or has no job or instance by which queries could join it. */
-static bool store_target_info(struct ingest *in, struct attributes *attributes)
+static bool store_target_info(struct ingest *ingest, struct attributes *attributes)
 {
     size_t descriptive = 0, kept = 0;
     for (size_t i = 0; i < attributes->n; i++) {
         bool identifying = str_among(service_keys, SERVICE_KEYS, attributes->v[i].name);
-        descriptive += !identifying;
-        if (!identifying || in->config->keep_identifying_resource_attributes)
+        if (!identifying)
+            descriptive++;
+        if (!identifying || ingest->config->keep_identifying_resource_attributes)
             attributes->v[kept++] = attributes->v[i];
     }
     attributes->n = kept;
     if (descriptive == 0)
         return true;
 
-    in->name = STR("target_info");
-    in->metadata = (struct series_metadata){ SERIES_GAUGE, STR_EMPTY, STR("Target metadata") };
-    in->described = false;
-    if (!set_labels(in, attributes))
+    ingest->metric.name = STR("target_info");
+    ingest->metric.metadata =
+        (struct series_metadata){ SERIES_GAUGE, STR_EMPTY, STR("Target metadata") };
+    ingest->metric.described = false;
+    if (!set_labels(ingest, attributes))
         return false;
-    label_set_merge(&in->labels, &in->identity, true);
+    otlp_labels_merge(&ingest->labels, &ingest->resource.identity, true);
 
-    if (label_set_get(&in->labels, STR("job")).n == 0 &&
-        label_set_get(&in->labels, STR("instance")).n == 0)
+    if (otlp_labels_get(&ingest->labels, STR("job")).n == 0 &&
+        otlp_labels_get(&ingest->labels, STR("instance")).n == 0)
         return true;
-    return begin_series(in, STR_EMPTY) && append_info_samples(in);
+    return begin_series(ingest, STR_EMPTY) && append_info_samples(ingest);
 }
 
-static bool ingest_resource(struct ingest *in, struct str encoded)
+static bool ingest_resource(struct ingest *ingest, struct str encoded)
 {
     struct message group;
     struct attributes attributes;
-    arena_reset(&in->resource_arena);
-    in->first_ms = INT64_MAX;
-    in->last_ms = INT64_MIN;
+    arena_reset(&ingest->resource.arena);
+    ingest->resource.first_ms = INT64_MAX;
+    ingest->resource.last_ms = INT64_MIN;
 
-    if (!decode(in, encoded, &group_schema, &group) ||
-        !read_attributes(in, &in->resource_arena, group.slots[SLOT_BODY].bytes, RESOURCE_ATTRIBUTES,
-                         &attributes) ||
-        !read_resource_labels(in, &attributes) ||
-        !visit_each(in, encoded, RESOURCE_SCOPES, ingest_scope))
+    if (!decode(ingest, encoded, &group_schema, &group) ||
+        !read_attributes(ingest, &ingest->resource.arena, group.slots[SLOT_BODY].bytes,
+                         RESOURCE_ATTRIBUTES, &attributes) ||
+        !read_resource_labels(ingest, &attributes) ||
+        !visit_each(ingest, encoded, RESOURCE_SCOPES, ingest_scope))
         return false;
 
-    bool has_points = in->first_ms <= in->last_ms;
-    return !has_points || store_target_info(in, &attributes);
+    bool has_points = ingest->resource.first_ms <= ingest->resource.last_ms;
+    return !has_points || store_target_info(ingest, &attributes);
 }
 
-void receiver_write_otlp(struct receiver *r, const struct otlp_settings *s, struct arena *a,
-                         struct str message, wall_ms now, struct write_response *out)
+void receiver_write_otlp(struct receiver *receiver, const struct otlp_settings *settings,
+                         struct arena *arena, struct str message, wall_ms now,
+                         struct write_response *out)
 {
-    struct ingest in = { .settings = s,
-                         .config = s->config,
-                         .arena = a,
-                         .totals = { .totals = receiver_totals_of(r), .now = now } };
-    if (!in_batch_begin(&in.batch, receiver_options_of(r), now, false, a, out))
+    struct ingest ingest = { .settings = settings,
+                             .config = settings->config,
+                             .arena = arena,
+                             .totals = { .totals = receiver_totals_of(receiver), .now = now } };
+    if (!in_batch_begin(&ingest.batch, receiver_options_of(receiver), now, false, arena, out))
         return;
 
     /* The sets are not cleared, so that a small request touches little of their memory. */
-    struct label_set *const sets[] = { &in.promoted, &in.identity, &in.scope, &in.labels };
-    struct label *space = mem_realloc_array(NULL, ARRAY_LEN(sets) * LABEL_SET_MAX, sizeof *space);
+    struct otlp_labels *const sets[] = { &ingest.resource.promoted, &ingest.resource.identity,
+                                         &ingest.scope, &ingest.labels };
+    struct label *space = mem_realloc_array(NULL, ARRAY_LEN(sets) * OTLP_LABELS_MAX, sizeof *space);
     for (size_t i = 0; i < ARRAY_LEN(sets); i++)
-        sets[i]->v = space + i * LABEL_SET_MAX;
-    arena_init(&in.resource_arena, ARENA_NO_LIMIT);
+        sets[i]->v = space + i * OTLP_LABELS_MAX;
+    arena_init(&ingest.resource.arena, ARENA_NO_LIMIT);
 
-    if (!visit_each(&in, message, REQUEST_RESOURCES, ingest_resource))
-        in.batch.partial = false;
-    in_batch_end(&in.batch, a, out);
-    if (in.batch.committed)
-        totals_commit(&in.totals);
+    if (!visit_each(&ingest, message, REQUEST_RESOURCES, ingest_resource))
+        ingest.batch.partial = false;
+    in_batch_end(&ingest.batch, arena, out);
+    if (ingest.batch.committed)
+        otlp_totals_commit(&ingest.totals);
     else
-        totals_rollback(&in.totals);
-    receiver_count(r, out);
+        otlp_totals_rollback(&ingest.totals);
+    receiver_count(receiver, out);
 
-    arena_deinit(&in.resource_arena);
+    arena_deinit(&ingest.resource.arena);
     mem_free(space);
-    map_deinit(&in.info_samples);
-    buf_deinit(&in.text);
+    map_deinit(&ingest.info_samples);
+    buf_deinit(&ingest.text);
 }

@@ -5,23 +5,27 @@
  * the start of a new span. */
 #include "longterm/remote/receive/otlp_int.h"
 
+#include "base/minmax.h"
+
 /* Up to this many empty buckets are stored, because they take less space than a new span. */
 #define GAP_FILLED_MAX 2
 
-struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset,
+struct int_side otlp_buckets(struct arena *arena, const uint64_t *counts, size_t n, int32_t offset,
                              int32_t down, bool exponential)
 {
     /* Every span but the last is followed by a gap, which bounds the number of spans. */
     struct histogram_span *spans =
-        arena_alloc_array(a, n / (GAP_FILLED_MAX + 2) + 1, sizeof *spans);
-    uint64_t *buckets = arena_alloc_array(a, n, sizeof *buckets);
+        arena_alloc_array(arena, n / (GAP_FILLED_MAX + 2) + 1, sizeof *spans);
+    uint64_t *buckets = arena_alloc_array(arena, n, sizeof *buckets);
     size_t spans_count = 0, buckets_count = 0;
     int64_t end = 0; /* the index behind the last bucket of the output */
 
     for (size_t i = 0; i < n; i++) {
         if (counts[i] == 0)
             continue;
-        int64_t index = ((offset + (int64_t)i) >> (down < 63 ? down : 63)) + exponential;
+        int64_t index = (offset + (int64_t)i) >> min_int(down, 63);
+        if (exponential)
+            index++;
 
         if (spans_count == 0 || index - end > GAP_FILLED_MAX) {
             spans[spans_count++].offset = (int32_t)(index - end);

@@ -26,44 +26,45 @@ enum otlp_kind {
 
 /* Appends the Prometheus name of a metric to out. `unit` is a UCUM code such as "By/s". Fails with
  * ERR_INVALID if escaping leaves nothing, or nothing but underscores. */
-MUST_CHECK bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name,
+MUST_CHECK bool otlp_metric_name(struct buf *out, enum otlp_translation strategy, struct str name,
                                  struct str unit, enum otlp_kind kind, struct err *err);
 
 /* Appends the label name for an attribute key to out. Fails with ERR_INVALID if the key is empty,
  * or if escaping leaves nothing but underscores. */
-MUST_CHECK bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str name,
+MUST_CHECK bool otlp_label_name(struct buf *out, const struct otlp_config *config, struct str name,
                                 struct err *err);
 
 /* Appends a UCUM code as words, for metadata: "By/s" becomes "bytes_per_second". */
 void otlp_unit_name(struct buf *out, struct str unit);
 
 /* Returns whether a strategy restricts names to the legacy character set. */
-static inline bool otlp_escapes(enum otlp_translation how)
+static inline bool otlp_escapes(enum otlp_translation strategy)
 {
-    return how == OTLP_UNDERSCORE_WITH_SUFFIXES || how == OTLP_UNDERSCORE_WITHOUT_SUFFIXES;
+    return strategy == OTLP_UNDERSCORE_WITH_SUFFIXES ||
+           strategy == OTLP_UNDERSCORE_WITHOUT_SUFFIXES;
 }
 
 /* ---- otlp_labels.c ---- */
 
-#define LABEL_SET_MAX 1024
+#define OTLP_LABELS_MAX 1024
 
 /* A sorted label set under construction. Its strings are borrowed. */
-struct label_set {
-    struct label *v; /* The caller provides LABEL_SET_MAX elements. */
+struct otlp_labels {
+    struct label *v; /* The caller provides OTLP_LABELS_MAX elements. */
     size_t n;        /* A full set ignores additions, so the caller must reject it. */
 };
 
 /* Returns the value of a label, or an empty string. */
-struct str label_set_get(const struct label_set *s, struct str name);
+struct str otlp_labels_get(const struct otlp_labels *set, struct str name);
 
 /* Adds or replaces a label. An empty value removes it. */
-void label_set_put(struct label_set *s, struct str name, struct str value);
+void otlp_labels_put(struct otlp_labels *set, struct str name, struct str value);
 
 /* Inserts a label at index `at`, without checking order or uniqueness. */
-void label_set_insert(struct label_set *s, size_t at, struct str name, struct str value);
+void otlp_labels_insert(struct otlp_labels *set, size_t at, struct str name, struct str value);
 
 /* Adds the labels of `from`. Existing labels are overwritten only if `replace` is set. */
-void label_set_merge(struct label_set *s, const struct label_set *from, bool replace);
+void otlp_labels_merge(struct otlp_labels *set, const struct otlp_labels *from, bool replace);
 
 /* ---- otlp_value.c ---- */
 
@@ -77,7 +78,7 @@ void otlp_value_text(struct buf *out, struct str value);
  * in the arena. The resolution is halved `down` times, and down must not be negative. If
  * `exponential` is set, the indexes are moved up by one, because OTLP numbers an exponential bucket
  * by its lower bound and Prometheus by its upper bound. */
-struct int_side otlp_buckets(struct arena *a, const uint64_t *counts, size_t n, int32_t offset,
+struct int_side otlp_buckets(struct arena *arena, const uint64_t *counts, size_t n, int32_t offset,
                              int32_t down, bool exponential);
 
 #endif

@@ -19,145 +19,156 @@ struct message {
     size_t n;
 };
 
-#define M(name_, number_, form_)      { STR_INIT(name_), number_, form_, NULL }
-#define SUB(name_, number_, message_) { STR_INIT(name_), number_, MESSAGE, &message_ }
+#define FIELD(name_, number_, form_)     { STR_INIT(name_), number_, form_, NULL }
+#define NESTED(name_, number_, message_) { STR_INIT(name_), number_, MESSAGE, &message_ }
 #define MESSAGE_OF(name_, ...)                                                                     \
     static const struct member name_##_members[] = { __VA_ARGS__ };                                \
     static const struct message name_ = { name_##_members, ARRAY_LEN(name_##_members) }
 
 static const struct message any_value;
-MESSAGE_OF(key_value, M("key", 1, TEXT), SUB("value", 2, any_value));
-MESSAGE_OF(array_value, SUB("values", 1, any_value));
-MESSAGE_OF(key_values, SUB("values", 1, key_value));
+MESSAGE_OF(key_value, FIELD("key", 1, TEXT), NESTED("value", 2, any_value));
+MESSAGE_OF(array_value, NESTED("values", 1, any_value));
+MESSAGE_OF(key_values, NESTED("values", 1, key_value));
 static const struct member any_value_members[] = {
-    M("stringValue", 1, TEXT),         M("boolValue", 2, VARINT),
-    M("intValue", 3, VARINT),          M("doubleValue", 4, DOUBLE),
-    SUB("arrayValue", 5, array_value), SUB("kvlistValue", 6, key_values),
-    M("bytesValue", 7, BASE64),
+    FIELD("stringValue", 1, TEXT),        FIELD("boolValue", 2, VARINT),
+    FIELD("intValue", 3, VARINT),         FIELD("doubleValue", 4, DOUBLE),
+    NESTED("arrayValue", 5, array_value), NESTED("kvlistValue", 6, key_values),
+    FIELD("bytesValue", 7, BASE64),
 };
 static const struct message any_value = { any_value_members, ARRAY_LEN(any_value_members) };
 
-MESSAGE_OF(exemplar, M("timeUnixNano", 2, FIXED), M("asDouble", 3, DOUBLE), M("spanId", 4, HEX),
-           M("traceId", 5, HEX), M("asInt", 6, FIXED), SUB("filteredAttributes", 7, key_value));
-MESSAGE_OF(number_point, M("startTimeUnixNano", 2, FIXED), M("timeUnixNano", 3, FIXED),
-           M("asDouble", 4, DOUBLE), SUB("exemplars", 5, exemplar), M("asInt", 6, FIXED),
-           SUB("attributes", 7, key_value), M("flags", 8, VARINT));
-MESSAGE_OF(histogram_point, M("startTimeUnixNano", 2, FIXED), M("timeUnixNano", 3, FIXED),
-           M("count", 4, FIXED), M("sum", 5, DOUBLE), M("bucketCounts", 6, FIXED),
-           M("explicitBounds", 7, DOUBLE), SUB("exemplars", 8, exemplar),
-           SUB("attributes", 9, key_value), M("flags", 10, VARINT));
-MESSAGE_OF(buckets, M("offset", 1, SIGNED), M("bucketCounts", 2, VARINT));
-MESSAGE_OF(exponential_point, SUB("attributes", 1, key_value), M("startTimeUnixNano", 2, FIXED),
-           M("timeUnixNano", 3, FIXED), M("count", 4, FIXED), M("sum", 5, DOUBLE),
-           M("scale", 6, SIGNED), M("zeroCount", 7, FIXED), SUB("positive", 8, buckets),
-           SUB("negative", 9, buckets), M("flags", 10, VARINT), SUB("exemplars", 11, exemplar));
-MESSAGE_OF(quantile, M("quantile", 1, DOUBLE), M("value", 2, DOUBLE));
-MESSAGE_OF(summary_point, M("startTimeUnixNano", 2, FIXED), M("timeUnixNano", 3, FIXED),
-           M("count", 4, FIXED), M("sum", 5, DOUBLE), SUB("quantileValues", 6, quantile),
-           SUB("attributes", 7, key_value), M("flags", 8, VARINT));
+MESSAGE_OF(exemplar, FIELD("timeUnixNano", 2, FIXED), FIELD("asDouble", 3, DOUBLE),
+           FIELD("spanId", 4, HEX), FIELD("traceId", 5, HEX), FIELD("asInt", 6, FIXED),
+           NESTED("filteredAttributes", 7, key_value));
+MESSAGE_OF(number_point, FIELD("startTimeUnixNano", 2, FIXED), FIELD("timeUnixNano", 3, FIXED),
+           FIELD("asDouble", 4, DOUBLE), NESTED("exemplars", 5, exemplar), FIELD("asInt", 6, FIXED),
+           NESTED("attributes", 7, key_value), FIELD("flags", 8, VARINT));
+MESSAGE_OF(histogram_point, FIELD("startTimeUnixNano", 2, FIXED), FIELD("timeUnixNano", 3, FIXED),
+           FIELD("count", 4, FIXED), FIELD("sum", 5, DOUBLE), FIELD("bucketCounts", 6, FIXED),
+           FIELD("explicitBounds", 7, DOUBLE), NESTED("exemplars", 8, exemplar),
+           NESTED("attributes", 9, key_value), FIELD("flags", 10, VARINT));
+MESSAGE_OF(buckets, FIELD("offset", 1, SIGNED), FIELD("bucketCounts", 2, VARINT));
+MESSAGE_OF(exponential_point, NESTED("attributes", 1, key_value),
+           FIELD("startTimeUnixNano", 2, FIXED), FIELD("timeUnixNano", 3, FIXED),
+           FIELD("count", 4, FIXED), FIELD("sum", 5, DOUBLE), FIELD("scale", 6, SIGNED),
+           FIELD("zeroCount", 7, FIXED), NESTED("positive", 8, buckets),
+           NESTED("negative", 9, buckets), FIELD("flags", 10, VARINT),
+           NESTED("exemplars", 11, exemplar));
+MESSAGE_OF(quantile, FIELD("quantile", 1, DOUBLE), FIELD("value", 2, DOUBLE));
+MESSAGE_OF(summary_point, FIELD("startTimeUnixNano", 2, FIXED), FIELD("timeUnixNano", 3, FIXED),
+           FIELD("count", 4, FIXED), FIELD("sum", 5, DOUBLE), NESTED("quantileValues", 6, quantile),
+           NESTED("attributes", 7, key_value), FIELD("flags", 8, VARINT));
 
-MESSAGE_OF(gauge, SUB("dataPoints", 1, number_point));
-MESSAGE_OF(sum, SUB("dataPoints", 1, number_point), M("aggregationTemporality", 2, VARINT),
-           M("isMonotonic", 3, VARINT));
-MESSAGE_OF(histogram, SUB("dataPoints", 1, histogram_point),
-           M("aggregationTemporality", 2, VARINT));
-MESSAGE_OF(exponential, SUB("dataPoints", 1, exponential_point),
-           M("aggregationTemporality", 2, VARINT));
-MESSAGE_OF(summary, SUB("dataPoints", 1, summary_point));
-MESSAGE_OF(metric, M("name", 1, TEXT), M("description", 2, TEXT), M("unit", 3, TEXT),
-           SUB("gauge", 5, gauge), SUB("sum", 7, sum), SUB("histogram", 9, histogram),
-           SUB("exponentialHistogram", 10, exponential), SUB("summary", 11, summary));
-MESSAGE_OF(scope, M("name", 1, TEXT), M("version", 2, TEXT), SUB("attributes", 3, key_value));
-MESSAGE_OF(scope_metrics, SUB("scope", 1, scope), SUB("metrics", 2, metric),
-           M("schemaUrl", 3, TEXT));
-MESSAGE_OF(resource, SUB("attributes", 1, key_value));
-MESSAGE_OF(resource_metrics, SUB("resource", 1, resource), SUB("scopeMetrics", 2, scope_metrics));
-MESSAGE_OF(request, SUB("resourceMetrics", 1, resource_metrics));
+MESSAGE_OF(gauge, NESTED("dataPoints", 1, number_point));
+MESSAGE_OF(sum, NESTED("dataPoints", 1, number_point), FIELD("aggregationTemporality", 2, VARINT),
+           FIELD("isMonotonic", 3, VARINT));
+MESSAGE_OF(histogram, NESTED("dataPoints", 1, histogram_point),
+           FIELD("aggregationTemporality", 2, VARINT));
+MESSAGE_OF(exponential, NESTED("dataPoints", 1, exponential_point),
+           FIELD("aggregationTemporality", 2, VARINT));
+MESSAGE_OF(summary, NESTED("dataPoints", 1, summary_point));
+MESSAGE_OF(metric, FIELD("name", 1, TEXT), FIELD("description", 2, TEXT), FIELD("unit", 3, TEXT),
+           NESTED("gauge", 5, gauge), NESTED("sum", 7, sum), NESTED("histogram", 9, histogram),
+           NESTED("exponentialHistogram", 10, exponential), NESTED("summary", 11, summary));
+MESSAGE_OF(scope, FIELD("name", 1, TEXT), FIELD("version", 2, TEXT),
+           NESTED("attributes", 3, key_value));
+MESSAGE_OF(scope_metrics, NESTED("scope", 1, scope), NESTED("metrics", 2, metric),
+           FIELD("schemaUrl", 3, TEXT));
+MESSAGE_OF(resource, NESTED("attributes", 1, key_value));
+MESSAGE_OF(resource_metrics, NESTED("resource", 1, resource),
+           NESTED("scopeMetrics", 2, scope_metrics));
+MESSAGE_OF(request, NESTED("resourceMetrics", 1, resource_metrics));
 
 /* Reads an integer, which may also be a string, a boolean or the name of a temporality. */
-static uint64_t read_integer(struct json_reader *r)
+static uint64_t read_integer(struct json_reader *reader)
 {
     static const struct str names[] = { STR_INIT("AGGREGATION_TEMPORALITY_UNSPECIFIED"),
                                         STR_INIT("AGGREGATION_TEMPORALITY_DELTA"),
                                         STR_INIT("AGGREGATION_TEMPORALITY_CUMULATIVE") };
     struct str text = STR_EMPTY;
-    int64_t negative;
+    int64_t signed_value;
     bool truth;
 
-    enum jr_type type = jr_peek(r);
+    enum jr_type type = jr_peek(reader);
     if (type == JR_BOOL)
-        return jr_bool(r, &truth) && truth;
+        return jr_bool(reader, &truth) && truth;
 
-    (type == JR_STRING ? jr_str : jr_number)(r, &text);
+    if (type == JR_STRING)
+        jr_str(reader, &text);
+    else
+        jr_number(reader, &text);
+
     uint64_t v = str_index(names, ARRAY_LEN(names), text);
-    if (num_parse_i64(text, 10, &negative))
-        return (uint64_t)negative;
+    if (num_parse_i64(text, 10, &signed_value))
+        return (uint64_t)signed_value;
     if (v == ARRAY_LEN(names) && !num_parse_u64(text, 10, &v))
-        jr_fail(r, "invalid number");
+        jr_fail(reader, "invalid number");
     return v;
 }
 
-static double read_double(struct json_reader *r)
+static double read_double(struct json_reader *reader)
 {
     struct str text;
     double v = 0;
-    if (jr_peek(r) != JR_STRING)
-        jr_f64(r, &v);
-    else if (jr_str(r, &text) && !num_parse_f64(text, &v, NULL))
-        jr_fail(r, "invalid number");
+    if (jr_peek(reader) != JR_STRING)
+        jr_f64(reader, &v);
+    else if (jr_str(reader, &text) && !num_parse_f64(text, &v, NULL))
+        jr_fail(reader, "invalid number");
     return v;
 }
 
-static void write_text(struct json_reader *r, const struct member *m, struct buf *out)
+static void write_text(struct json_reader *reader, const struct member *member, struct buf *out)
 {
     struct str text;
-    struct buf b = { 0 };
-    if (!jr_str(r, &text))
+    struct buf decoded = { 0 };
+    if (!jr_str(reader, &text))
         return;
-    if (m->form != TEXT &&
-        !(m->form == HEX ? hex_decode(text, &b) : base64_decode(text, BASE64_STD, &b)))
-        jr_fail(r, "invalid encoding");
-    pb_write_str(out, m->number, m->form == TEXT ? text : buf_view(&b));
-    buf_deinit(&b);
+    if ((member->form == HEX && !hex_decode(text, &decoded)) ||
+        (member->form == BASE64 && !base64_decode(text, BASE64_STD, &decoded)))
+        jr_fail(reader, "invalid encoding");
+    pb_write_str(out, member->number, member->form == TEXT ? text : buf_view(&decoded));
+    buf_deinit(&decoded);
 }
 
-static void write_message(struct json_reader *r, const struct message *m, struct buf *out);
+static void write_message(struct json_reader *reader, const struct message *message,
+                          struct buf *out);
 
-static void write_one(struct json_reader *r, const struct member *m, struct buf *out)
+static void write_one(struct json_reader *reader, const struct member *member, struct buf *out)
 {
     size_t at;
-    switch (m->form) {
+    switch (member->form) {
     case TEXT:
     case HEX:
     case BASE64:
-        write_text(r, m, out);
+        write_text(reader, member, out);
         break;
     case VARINT:
-        pb_write_u64(out, m->number, read_integer(r));
+        pb_write_u64(out, member->number, read_integer(reader));
         break;
     case SIGNED:
-        pb_write_s64(out, m->number, (int64_t)read_integer(r));
+        pb_write_s64(out, member->number, (int64_t)read_integer(reader));
         break;
     case FIXED:
-        pb_write_fixed64(out, m->number, read_integer(r));
+        pb_write_fixed64(out, member->number, read_integer(reader));
         break;
     case DOUBLE:
-        pb_write_f64(out, m->number, read_double(r));
+        pb_write_f64(out, member->number, read_double(reader));
         break;
     case MESSAGE:
-        at = pb_begin(out, m->number);
-        write_message(r, m->message, out);
+        at = pb_begin(out, member->number);
+        write_message(reader, member->message, out);
         pb_end(out, at);
     }
 }
 
-static void write_member(struct json_reader *r, const struct member *m, struct buf *out)
+static void write_member(struct json_reader *reader, const struct member *member, struct buf *out)
 {
-    if (jr_peek(r) == JR_ARRAY) {
-        for (jr_array(r); jr_element(r);)
-            write_one(r, m, out);
-    } else if (!jr_take_null(r)) {
-        write_one(r, m, out);
+    if (jr_peek(reader) == JR_ARRAY) {
+        jr_array(reader);
+        while (jr_element(reader))
+            write_one(reader, member, out);
+    } else if (!jr_take_null(reader)) {
+        write_one(reader, member, out);
     }
 }
 
@@ -165,7 +176,7 @@ static void write_member(struct json_reader *r, const struct member *m, struct b
 static bool is_named(struct str name, struct str key)
 {
     size_t k = 0;
-    for (size_t i = 0; i < name.n; i++, k++) {
+    for (size_t i = 0; i < name.n; i++) {
         char c = name.p[i];
         if (c != ascii_lower(c) && k < key.n && key.p[k] == '_') {
             c = ascii_lower(c);
@@ -173,29 +184,31 @@ static bool is_named(struct str name, struct str key)
         }
         if (k == key.n || key.p[k] != c)
             return false;
+        k++;
     }
     return k == key.n;
 }
 
-static void write_message(struct json_reader *r, const struct message *m, struct buf *out)
+static void write_message(struct json_reader *reader, const struct message *message,
+                          struct buf *out)
 {
     struct str key;
-    jr_object(r);
-    while (jr_member(r, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         size_t i = 0;
-        while (i < m->n && !is_named(m->v[i].name, key))
+        while (i < message->n && !is_named(message->v[i].name, key))
             i++;
-        if (i < m->n)
-            write_member(r, &m->v[i], out);
+        if (i < message->n)
+            write_member(reader, &message->v[i], out);
         else
-            jr_skip(r);
+            jr_skip(reader);
     }
 }
 
-bool otlp_from_json(struct arena *a, struct str json, struct buf *out, struct err *err)
+bool otlp_from_json(struct arena *arena, struct str json, struct buf *out, struct err *err)
 {
-    struct json_reader r;
-    json_reader_init(&r, json, a);
-    write_message(&r, &request, out);
-    return jr_finish(&r, err);
+    struct json_reader reader;
+    json_reader_init(&reader, json, arena);
+    write_message(&reader, &request, out);
+    return jr_finish(&reader, err);
 }

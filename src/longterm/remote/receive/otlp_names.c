@@ -60,17 +60,18 @@ static bool only_underscores(struct str text)
     return i == text.n;
 }
 
-bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str name, struct err *err)
+bool otlp_label_name(struct buf *out, const struct otlp_config *config, struct str name,
+                     struct err *err)
 {
     if (name.n == 0)
         return err_set(err, ERR_INVALID, "label name is empty");
-    if (!otlp_escapes(c->translation)) {
+    if (!otlp_escapes(config->translation)) {
         buf_str(out, name);
         return true;
     }
 
     /* The double underscores around a reserved name such as __meta__ are never collapsed. */
-    bool preserve = c->label_name_preserve_multiple_underscores;
+    bool preserve = config->label_name_preserve_multiple_underscores;
     size_t start = out->n;
     size_t frame = name.n >= 4 && str_starts(name, STR("__")) && str_ends(name, STR("__")) ? 2 : 0;
     buf_fill(out, '_', frame);
@@ -81,7 +82,7 @@ bool otlp_label_name(struct buf *out, const struct otlp_config *c, struct str na
     struct str escaped = str_from(buf_view(out), start), prefix = STR_EMPTY;
     if (ascii_is_digit(escaped.p[0]))
         prefix = STR("key_");
-    else if (c->label_name_underscore_sanitization && escaped.p[0] == '_' &&
+    else if (config->label_name_underscore_sanitization && escaped.p[0] == '_' &&
              !str_starts(escaped, STR("__")))
         prefix = STR("key");
 
@@ -162,14 +163,16 @@ struct suffixes {
 static struct suffixes suffixes_of(struct str unit, enum otlp_kind kind)
 {
     size_t slash = str_find_byte(unit, '/');
-    bool is_ratio = kind == OTLP_GAUGE && str_eq(unit, STR("1"));
+    struct str type = STR_EMPTY;
+    if (kind == OTLP_COUNTER)
+        type = STR("total");
+    else if (kind == OTLP_GAUGE && str_eq(unit, STR("1")))
+        type = STR("ratio");
 
     return (struct suffixes){
         .unit = unit_word(str_sub(unit, 0, slash), NUMERATOR),
         .per = slash == STR_NPOS ? STR_EMPTY : unit_word(str_from(unit, slash + 1), DENOMINATOR),
-        .type = kind == OTLP_COUNTER ? STR("total")
-                : is_ratio           ? STR("ratio")
-                                     : STR_EMPTY,
+        .type = type,
     };
 }
 
@@ -192,17 +195,17 @@ static void write_escaped_per(struct buf *out, struct str word)
 
 void otlp_unit_name(struct buf *out, struct str unit)
 {
-    const struct suffixes s = suffixes_of(unit, OTLP_SUM);
+    const struct suffixes suffixes = suffixes_of(unit, OTLP_SUM);
     size_t start = out->n;
 
-    escape(out, skip_disallowed(s.unit, word_rule), word_rule);
-    if (s.per.n == 0) {
+    escape(out, skip_disallowed(suffixes.unit, word_rule), word_rule);
+    if (suffixes.per.n == 0) {
         drop_last_underscore(out, start);
         return;
     }
     if (out->n > start)
         buf_byte(out, '_');
-    write_escaped_per(out, s.per);
+    write_escaped_per(out, suffixes.per);
 }
 
 /* ---- metric names ---- */
@@ -215,17 +218,17 @@ static struct str without_suffix(struct str name, struct str suffix)
 }
 
 /* Appends the name as it is, followed by those suffixes that it does not end with already. */
-static void write_unescaped(struct buf *out, struct str name, const struct suffixes *s)
+static void write_unescaped(struct buf *out, struct str name, const struct suffixes *suffixes)
 {
     struct buf per = { 0 };
-    if (s->per.n > 0) {
+    if (suffixes->per.n > 0) {
         buf_c(&per, "per_");
-        buf_str(&per, s->per);
+        buf_str(&per, suffixes->per);
     }
 
-    struct str stem = without_suffix(without_suffix(name, s->type), buf_view(&per));
-    const struct str endings[] = { str_ends(stem, s->unit) ? STR_EMPTY : s->unit, buf_view(&per),
-                                   s->type };
+    struct str stem = without_suffix(without_suffix(name, suffixes->type), buf_view(&per));
+    const struct str endings[] = { str_ends(stem, suffixes->unit) ? STR_EMPTY : suffixes->unit,
+                                   buf_view(&per), suffixes->type };
     buf_str(out, stem);
     for (size_t i = 0; i < ARRAY_LEN(endings); i++) {
         if (endings[i].n > 0) {
@@ -239,16 +242,18 @@ static void write_unescaped(struct buf *out, struct str name, const struct suffi
 /* Appends the words of the name and then the suffixes, each with an underscore in front. The type
  * moves to the end from wherever it occurs. The unit is omitted if it is a word of the name. */
 static void write_words(struct buf *out, struct str name, struct escaping rule,
-                        const struct suffixes *s)
+                        const struct suffixes *suffixes)
 {
-    bool has_per = skip_disallowed(s->per, word_rule).n > 0;
-    struct str unit = skip_disallowed(s->unit, word_rule);
-    bool needs_unit = unit.n > 0 && !str_eq(unit, s->type);
+    bool has_per = skip_disallowed(suffixes->per, word_rule).n > 0;
+    struct str unit = skip_disallowed(suffixes->unit, word_rule);
+    bool needs_unit = unit.n > 0 && !str_eq(unit, suffixes->type);
 
-    while ((name = skip_disallowed(name, rule)).n > 0) {
+    name = skip_disallowed(name, rule);
+    while (name.n > 0) {
         struct str word = cut_word(&name, rule);
+        name = skip_disallowed(name, rule);
         needs_unit &= !str_eq(word, unit);
-        if (!str_eq(word, s->type)) {
+        if (!str_eq(word, suffixes->type)) {
             buf_byte(out, '_');
             buf_str(out, word);
         }
@@ -261,22 +266,24 @@ static void write_words(struct buf *out, struct str name, struct escaping rule,
     if (has_per) {
         drop_last_underscore(out, 0);
         buf_byte(out, '_');
-        write_escaped_per(out, s->per);
+        write_escaped_per(out, suffixes->per);
     }
-    if (s->type.n > 0) {
+    if (suffixes->type.n > 0) {
         buf_byte(out, '_');
-        buf_str(out, s->type);
+        buf_str(out, suffixes->type);
     }
 }
 
-bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str name, struct str unit,
-                      enum otlp_kind kind, struct err *err)
+bool otlp_metric_name(struct buf *out, enum otlp_translation strategy, struct str name,
+                      struct str unit, enum otlp_kind kind, struct err *err)
 {
-    bool with_suffixes = how == OTLP_UNDERSCORE_WITH_SUFFIXES || how == OTLP_UTF8_WITH_SUFFIXES;
-    const struct suffixes s = with_suffixes ? suffixes_of(unit, kind)
-                                            : (struct suffixes){ STR_EMPTY, STR_EMPTY, STR_EMPTY };
-    if (!otlp_escapes(how)) {
-        write_unescaped(out, name, &s);
+    bool with_suffixes =
+        strategy == OTLP_UNDERSCORE_WITH_SUFFIXES || strategy == OTLP_UTF8_WITH_SUFFIXES;
+    const struct suffixes suffixes = with_suffixes
+                                         ? suffixes_of(unit, kind)
+                                         : (struct suffixes){ STR_EMPTY, STR_EMPTY, STR_EMPTY };
+    if (!otlp_escapes(strategy)) {
+        write_unescaped(out, name, &suffixes);
         return true;
     }
 
@@ -284,7 +291,7 @@ bool otlp_metric_name(struct buf *out, enum otlp_translation how, struct str nam
     struct buf words = { 0 };
     struct escaping rule = word_rule;
     rule.underscore_allowed = !with_suffixes;
-    write_words(&words, name, rule, &s);
+    write_words(&words, name, rule, &suffixes);
     struct str result =
         str_from(buf_view(&words), words.n > 1 && ascii_is_digit(words.p[1]) ? 0 : 1);
     buf_str(out, result);

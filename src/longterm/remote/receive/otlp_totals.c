@@ -2,9 +2,9 @@
  * describes. A gap between two intervals does not restart a total, because the SDKs omit the
  * intervals in which nothing was recorded.
  *
- * A total is immutable and occupies one allocation. A transaction collects the replacements in a map
- * of its own, which it consults before the shared one. The same maps hold the interval that each
- * stream of a series has covered, as a total without a value. */
+ * A total is immutable and occupies one allocation. A transaction collects the replacements in a
+ * map of its own, which it consults before the shared one. The same maps hold the interval that
+ * each stream of a series has covered, as a total without a value. */
 #include "longterm/remote/receive/otlp_totals_int.h"
 
 #include "base/mem.h"
@@ -13,8 +13,9 @@
 #define SWEEP_INTERVAL_MS (60 * 1000)
 #define NS_PER_MS         1000000
 
-/* The resolution of an exponential total is reduced until each side spans at most this many buckets.
- * This is the default size of an exponential histogram in the OpenTelemetry SDK specification. */
+/* The resolution of an exponential total is reduced until each side spans at most this many
+ * buckets. This is the default size of an exponential histogram in the OpenTelemetry SDK
+ * specification. */
 #define EXPONENTIAL_WIDTH_MAX 160
 
 /* Histograms are added as doubles, which represent counts up to this one exactly. */
@@ -35,9 +36,9 @@ struct total {
 
 /* ---- Storing totals ---- */
 
-static size_t side_bytes(const struct int_side *s)
+static size_t side_bytes(const struct int_side *side)
 {
-    return s->spans_count * sizeof *s->spans + s->deltas_count * sizeof *s->deltas;
+    return side->spans_count * sizeof *side->spans + side->deltas_count * sizeof *side->deltas;
 }
 
 /* Copies bytes to *cursor, advances it and returns the copy. */
@@ -50,10 +51,10 @@ static void *place(char **cursor, const void *from, size_t bytes)
     return copy;
 }
 
-static void place_side(char **cursor, struct int_side *s)
+static void place_side(char **cursor, struct int_side *side)
 {
-    s->spans = place(cursor, s->spans, s->spans_count * sizeof *s->spans);
-    s->deltas = place(cursor, s->deltas, s->deltas_count * sizeof *s->deltas);
+    side->spans = place(cursor, side->spans, side->spans_count * sizeof *side->spans);
+    side->deltas = place(cursor, side->deltas, side->deltas_count * sizeof *side->deltas);
 }
 
 static struct total *total_new(struct str key, const struct interval_value *value, wall_ms now)
@@ -64,30 +65,30 @@ static struct total *total_new(struct str key, const struct interval_value *valu
     if (h)
         bytes += sizeof *h + side_bytes(&h->positive) + side_bytes(&h->negative) + bounds_bytes;
 
-    struct total *t = mem_realloc_array(NULL, 1, bytes);
-    char *cursor = (char *)t->data;
-    t->bytes = bytes + 2 * sizeof(struct map_slot);
-    t->changed_at = now;
-    t->value = *value;
+    struct total *total = mem_realloc_array(NULL, 1, bytes);
+    char *cursor = (char *)total->data;
+    total->bytes = bytes + 2 * sizeof(struct map_slot);
+    total->changed_at = now;
+    total->value = *value;
     if (h) {
         struct int_histogram *copy = place(&cursor, h, sizeof *h);
         place_side(&cursor, &copy->positive);
         place_side(&cursor, &copy->negative);
         copy->custom_values = bounds_bytes ? place(&cursor, h->custom_values, bounds_bytes) : NULL;
-        t->value.histogram = copy;
+        total->value.histogram = copy;
     }
-    t->key = str_of(place(&cursor, key.p, key.n), key.n);
-    return t;
+    total->key = str_of(place(&cursor, key.p, key.n), key.n);
+    return total;
 }
 
 /* Joins the names and values with a byte that does not occur in UTF-8. */
-static struct str series_key(struct arena *a, struct labels series)
+static struct str series_key(struct arena *arena, struct labels series)
 {
     size_t bytes = 0;
     for (size_t i = 0; i < series.n; i++)
         bytes += series.v[i].name.n + series.v[i].value.n + 2;
 
-    char *key = arena_alloc(a, bytes), *cursor = key;
+    char *key = arena_alloc(arena, bytes), *cursor = key;
     for (size_t i = 0; i < series.n; i++) {
         place(&cursor, series.v[i].name.p, series.v[i].name.n);
         place(&cursor, "\xff", 1);
@@ -98,18 +99,18 @@ static struct str series_key(struct arena *a, struct labels series)
 }
 
 /* Returns the key for one stream of a series. Its first byte does not occur in UTF-8. */
-static struct str stream_key(struct arena *a, struct str series, uint64_t stream)
+static struct str stream_key(struct arena *arena, struct str series, uint64_t stream)
 {
     const uint64_t hash = str_hash(series, stream);
     const struct str parts[] = { STR("\xfe"), str_of((const char *)&hash, sizeof hash) };
-    return arena_concat(a, parts, ARRAY_LEN(parts));
+    return arena_concat(arena, parts, ARRAY_LEN(parts));
 }
 
 static void free_all(struct map *m)
 {
-    struct total *t;
-    for (size_t i = 0; (t = map_next(m, &i)) != NULL;)
-        mem_free(t);
+    struct total *total;
+    for (size_t i = 0; (total = map_next(m, &i)) != NULL;)
+        mem_free(total);
     map_deinit(m);
 }
 
@@ -119,13 +120,13 @@ static void remove_idle(struct otlp_totals *totals, wall_ms now)
         return;
 
     struct map kept = { 0 };
-    struct total *t;
-    for (size_t i = 0; (t = map_next(&totals->series, &i)) != NULL;) {
-        if (now - t->changed_at <= TOTALS_IDLE_MS) {
-            map_put(&kept, t->key, t);
+    struct total *total;
+    for (size_t i = 0; (total = map_next(&totals->series, &i)) != NULL;) {
+        if (now - total->changed_at <= TOTALS_IDLE_MS) {
+            map_put(&kept, total->key, total);
         } else {
-            totals->bytes -= t->bytes;
-            mem_free(t);
+            totals->bytes -= total->bytes;
+            mem_free(total);
         }
     }
     map_deinit(&totals->series);
@@ -133,89 +134,89 @@ static void remove_idle(struct otlp_totals *totals, wall_ms now)
     totals->swept_at = now;
 }
 
-void otlp_totals_init(struct otlp_totals *t, size_t bytes_max)
+void otlp_totals_init(struct otlp_totals *totals, size_t bytes_max)
 {
-    *t = (struct otlp_totals){ .bytes_max = bytes_max };
-    mutex_init(&t->lock);
+    *totals = (struct otlp_totals){ .bytes_max = bytes_max };
+    mutex_init(&totals->lock);
 }
 
-void otlp_totals_deinit(struct otlp_totals *t)
+void otlp_totals_deinit(struct otlp_totals *totals)
 {
-    free_all(&t->series);
-    mutex_deinit(&t->lock);
+    free_all(&totals->series);
+    mutex_deinit(&totals->lock);
 }
 
 /* ---- Histograms ---- */
 
 /* Returns the number of indexes from the first bucket of a side to its last. */
-static int64_t side_width(const struct float_side *s)
+static int64_t side_width(const struct float_side *side)
 {
     int64_t width = 0;
-    for (size_t i = 0; i < s->spans_count; i++)
-        width += (i > 0 ? (int64_t)s->spans[i].offset : 0) + s->spans[i].length;
+    for (size_t i = 0; i < side->spans_count; i++)
+        width += (i > 0 ? (int64_t)side->spans[i].offset : 0) + side->spans[i].length;
     return width;
 }
 
 /* A histogram can have larger buckets than its count suggests, if their sum wraps around. */
-static bool side_is_exact(const struct float_side *s)
+static bool side_is_exact(const struct float_side *side)
 {
-    for (size_t i = 0; i < s->buckets_count; i++)
-        if (!(s->buckets[i] >= 0 && s->buckets[i] <= (double)EXACT_COUNT_MAX))
+    for (size_t i = 0; i < side->buckets_count; i++)
+        if (!(side->buckets[i] >= 0 && side->buckets[i] <= (double)EXACT_COUNT_MAX))
             return false;
     return true;
 }
 
-static struct int_side integer_side(struct arena *a, const struct float_side *s)
+static struct int_side integer_side(struct arena *arena, const struct float_side *side)
 {
-    int64_t *deltas = arena_alloc_array(a, s->buckets_count, sizeof *deltas);
-    for (size_t i = 0; i < s->buckets_count; i++)
-        deltas[i] = (int64_t)s->buckets[i] - (i > 0 ? (int64_t)s->buckets[i - 1] : 0);
-    return (struct int_side){ s->spans, s->spans_count, deltas, s->buckets_count };
+    int64_t *deltas = arena_alloc_array(arena, side->buckets_count, sizeof *deltas);
+    for (size_t i = 0; i < side->buckets_count; i++)
+        deltas[i] = (int64_t)side->buckets[i] - (i > 0 ? (int64_t)side->buckets[i - 1] : 0);
+    return (struct int_side){ side->spans, side->spans_count, deltas, side->buckets_count };
 }
 
 /* Returns the sum of two histograms in the arena, or NULL if they cannot be added. */
-static const struct int_histogram *add_histograms(struct arena *a,
+static const struct int_histogram *add_histograms(struct arena *arena,
                                                   const struct int_histogram *total,
                                                   const struct int_histogram *delta)
 {
     struct float_histogram sum, addend;
     if (total->count > EXACT_COUNT_MAX || delta->count > EXACT_COUNT_MAX - total->count)
         return NULL;
-    float_histogram_from_int(a, total, &sum);
-    float_histogram_from_int(a, delta, &addend);
-    if (!float_histogram_add(a, &sum, &addend, NULL))
+    float_histogram_from_int(arena, total, &sum);
+    float_histogram_from_int(arena, delta, &addend);
+    if (!float_histogram_add(arena, &sum, &addend, NULL))
         return NULL;
 
-    float_histogram_compact(a, &sum);
+    float_histogram_compact(arena, &sum);
     while (sum.schema > HISTOGRAM_SCHEMA_MIN &&
            (side_width(&sum.positive) > EXPONENTIAL_WIDTH_MAX ||
             side_width(&sum.negative) > EXPONENTIAL_WIDTH_MAX))
-        float_histogram_reduce(a, &sum, sum.schema - 1);
+        float_histogram_reduce(arena, &sum, sum.schema - 1);
     if (!side_is_exact(&sum.positive) || !side_is_exact(&sum.negative))
         return NULL;
 
-    struct int_histogram *result = ARENA_NEW(a, struct int_histogram);
+    struct int_histogram *result = ARENA_NEW(arena, struct int_histogram);
     *result = *delta;
     result->schema = sum.schema;
     result->count += total->count;
     result->zero_count += total->zero_count;
     result->sum = sum.sum;
-    result->positive = integer_side(a, &sum.positive);
-    result->negative = integer_side(a, &sum.negative);
+    result->positive = integer_side(arena, &sum.positive);
+    result->negative = integer_side(arena, &sum.negative);
     return result;
 }
 
 /* ---- Transactions ---- */
 
 /* Adds a total to *value. If the two are of different kinds, the series restarts with *value. */
-static void accumulate(struct arena *a, const struct interval_value *total,
+static void accumulate(struct arena *arena, const struct interval_value *total,
                        struct interval_value *value)
 {
     if (total->layout != value->layout || (total->histogram == NULL) != (value->histogram == NULL))
         return;
 
     if (value->histogram) {
-        const struct int_histogram *sum = add_histograms(a, total->histogram, value->histogram);
+        const struct int_histogram *sum = add_histograms(arena, total->histogram, value->histogram);
         if (!sum)
             return;
         value->histogram = sum;
@@ -224,20 +225,21 @@ static void accumulate(struct arena *a, const struct interval_value *total,
     value->start_ns = total->start_ns;
 }
 
-static const struct total *find_total(const struct totals_transaction *x, struct str key)
+static const struct total *find_total(const struct totals_transaction *transaction, struct str key)
 {
-    const struct total *t = map_get(&x->changed, key);
-    return t ? t : map_get(&x->totals->series, key);
+    const struct total *total = map_get(&transaction->changed, key);
+    return total ? total : map_get(&transaction->totals->series, key);
 }
 
-static void discard_pending(struct totals_transaction *x)
+static void discard_pending(struct totals_transaction *transaction)
 {
-    mem_free(x->pending);
-    mem_free(x->pending_stream);
+    mem_free(transaction->pending);
+    mem_free(transaction->pending_stream);
 }
 
 /* Sets the end of the new total, and returns whether it is in a later millisecond than the last
- * sample. A delta that another stream has overtaken gets the next one, unless that is in the future. */
+ * sample. A delta that another stream has overtaken gets the next one, unless that is in the
+ * future. */
 static bool choose_end(const struct interval_value *total, struct interval_value *value,
                        wall_ms now)
 {
@@ -251,19 +253,20 @@ static bool choose_end(const struct interval_value *total, struct interval_value
     return advances;
 }
 
-enum totals_result totals_add(struct totals_transaction *x, struct arena *scratch,
-                              struct labels series, struct interval_value *value)
+enum totals_result otlp_totals_add(struct totals_transaction *transaction, struct arena *scratch,
+                                   struct labels series, struct interval_value *value)
 {
-    if (!x->is_locked) {
-        mutex_lock(&x->totals->lock);
-        remove_idle(x->totals, x->now);
-        x->is_locked = true;
-        x->bytes = x->totals->bytes;
+    if (!transaction->is_locked) {
+        mutex_lock(&transaction->totals->lock);
+        remove_idle(transaction->totals, transaction->now);
+        transaction->is_locked = true;
+        transaction->bytes = transaction->totals->bytes;
     }
 
     const struct str key = series_key(scratch, series);
     const struct str key_of_stream = stream_key(scratch, key, value->stream);
-    const struct total *old = find_total(x, key), *stream = find_total(x, key_of_stream);
+    const struct total *old = find_total(transaction, key);
+    const struct total *stream = find_total(transaction, key_of_stream);
     if (stream &&
         (value->end_ns <= stream->value.end_ns || value->start_ns < stream->value.start_ns)) {
         counter_add_shared(&dropped, 1);
@@ -273,57 +276,59 @@ enum totals_result totals_add(struct totals_transaction *x, struct arena *scratc
     const struct interval_value covered = { .start_ns =
                                                 stream ? stream->value.start_ns : value->start_ns,
                                             .end_ns = value->end_ns };
-    const bool has_timestamp = !old || choose_end(&old->value, value, x->now);
+    const bool has_timestamp = !old || choose_end(&old->value, value, transaction->now);
     if (old)
         accumulate(scratch, &old->value, value);
 
-    discard_pending(x);
-    x->pending = total_new(key, value, x->now);
-    x->pending_stream = total_new(key_of_stream, &covered, x->now);
+    discard_pending(transaction);
+    transaction->pending = total_new(key, value, transaction->now);
+    transaction->pending_stream = total_new(key_of_stream, &covered, transaction->now);
     const size_t replaced_bytes = (old ? old->bytes : 0) + (stream ? stream->bytes : 0);
-    if (x->bytes - replaced_bytes + x->pending->bytes + x->pending_stream->bytes >
-        x->totals->bytes_max)
+    if (transaction->bytes - replaced_bytes + transaction->pending->bytes +
+            transaction->pending_stream->bytes >
+        transaction->totals->bytes_max)
         return TOTALS_FULL;
 
     if (has_timestamp)
         return TOTALS_ADDED;
-    totals_accept(x);
+    otlp_totals_accept(transaction);
     return TOTALS_DEFERRED;
 }
 
-static void replace_total(struct totals_transaction *x, struct total *t)
+static void replace_total(struct totals_transaction *transaction, struct total *total)
 {
-    const struct total *old = find_total(x, t->key);
-    x->bytes = x->bytes - (old ? old->bytes : 0) + t->bytes;
-    mem_free(map_put(&x->changed, t->key, t));
+    const struct total *old = find_total(transaction, total->key);
+    transaction->bytes = transaction->bytes - (old ? old->bytes : 0) + total->bytes;
+    mem_free(map_put(&transaction->changed, total->key, total));
 }
 
-void totals_accept(struct totals_transaction *x)
+void otlp_totals_accept(struct totals_transaction *transaction)
 {
-    replace_total(x, x->pending);
-    replace_total(x, x->pending_stream);
-    x->pending = x->pending_stream = NULL;
+    replace_total(transaction, transaction->pending);
+    replace_total(transaction, transaction->pending_stream);
+    transaction->pending = NULL;
+    transaction->pending_stream = NULL;
 }
 
-void totals_commit(struct totals_transaction *x)
+void otlp_totals_commit(struct totals_transaction *transaction)
 {
-    if (!x->is_locked)
+    if (!transaction->is_locked)
         return;
 
-    struct total *t;
-    for (size_t i = 0; (t = map_next(&x->changed, &i)) != NULL;)
-        mem_free(map_put(&x->totals->series, t->key, t));
-    x->totals->bytes = x->bytes;
-    mutex_unlock(&x->totals->lock);
+    struct total *total;
+    for (size_t i = 0; (total = map_next(&transaction->changed, &i)) != NULL;)
+        mem_free(map_put(&transaction->totals->series, total->key, total));
+    transaction->totals->bytes = transaction->bytes;
+    mutex_unlock(&transaction->totals->lock);
 
-    map_deinit(&x->changed);
-    discard_pending(x);
+    map_deinit(&transaction->changed);
+    discard_pending(transaction);
 }
 
-void totals_rollback(struct totals_transaction *x)
+void otlp_totals_rollback(struct totals_transaction *transaction)
 {
-    if (x->is_locked)
-        mutex_unlock(&x->totals->lock);
-    free_all(&x->changed);
-    discard_pending(x);
+    if (transaction->is_locked)
+        mutex_unlock(&transaction->totals->lock);
+    free_all(&transaction->changed);
+    discard_pending(transaction);
 }

@@ -32,8 +32,8 @@ struct otlp_totals {
 };
 
 /* Initializes an empty set of totals that may use up to bytes_max. */
-void otlp_totals_init(struct otlp_totals *t, size_t bytes_max);
-void otlp_totals_deinit(struct otlp_totals *t);
+void otlp_totals_init(struct otlp_totals *totals, size_t bytes_max);
+void otlp_totals_deinit(struct otlp_totals *totals);
 
 /* The value of a series over an interval: either one delta or a total. */
 struct interval_value {
@@ -44,8 +44,8 @@ struct interval_value {
     const struct int_histogram *histogram; /* NULL for a number. */
 };
 
-/* The changes of one request, for use on one thread. The caller sets the first two fields and zeroes
- * the others. */
+/* The changes of one request, for use on one thread. The caller sets the first two fields and
+ * zeroes the others. */
 struct totals_transaction {
     struct otlp_totals *totals;
     wall_ms now;
@@ -54,29 +54,29 @@ struct totals_transaction {
     struct map changed;
     size_t bytes; /* The size of the totals if the transaction is committed. */
 
-    /* The results of the last totals_add(), until they are accepted. */
+    /* The results of the last otlp_totals_add(), until they are accepted. */
     struct total *pending, *pending_stream;
 };
 
 enum totals_result {
-    TOTALS_ADDED,    /* The caller stores the total and, if that succeeds, calls totals_accept(). */
+    TOTALS_ADDED, /* The caller stores the total and, if that succeeds, calls otlp_totals_accept(). */
     TOTALS_DEFERRED, /* No timestamp is free. The next sample of the series has the delta. */
     TOTALS_DROPPED,  /* The delta is repeated, out of order, or starts before its stream. */
     TOTALS_FULL,     /* The total would exceed the memory limit. */
 };
 
-/* Adds the delta in *value to the total of a series. With TOTALS_ADDED, *value is then the new total,
- * and its histogram is valid until the next call or the reset of scratch. The sample belongs at its
- * end_ns, which may be later than that of the delta. The labels must be UTF-8, and a histogram must
- * have passed int_histogram_check(). */
-enum totals_result totals_add(struct totals_transaction *x, struct arena *scratch,
-                              struct labels series, struct interval_value *value);
+/* Adds the delta in *value to the total of a series. With TOTALS_ADDED, *value is then the new
+ * total, and its histogram is valid until the next call or the reset of scratch. The sample
+ * belongs at its end_ns, which may be later than that of the delta. The labels must be UTF-8,
+ * and a histogram must have passed int_histogram_check(). */
+enum totals_result otlp_totals_add(struct totals_transaction *transaction, struct arena *scratch,
+                                   struct labels series, struct interval_value *value);
 
-/* Makes the result of the last totals_add() a part of the transaction. */
-void totals_accept(struct totals_transaction *x);
+/* Makes the result of the last otlp_totals_add() a part of the transaction. */
+void otlp_totals_accept(struct totals_transaction *transaction);
 
 /* End the transaction by applying or discarding its changes. */
-void totals_commit(struct totals_transaction *x);
-void totals_rollback(struct totals_transaction *x);
+void otlp_totals_commit(struct totals_transaction *transaction);
+void otlp_totals_rollback(struct totals_transaction *transaction);
 
 #endif

@@ -4,10 +4,10 @@
 
 #include "longterm/remote/receive.h"
 
-const struct receiver_options *receiver_options_of(const struct receiver *r);
-struct otlp_totals *receiver_totals_of(struct receiver *r);
+const struct receiver_options *receiver_options_of(const struct receiver *receiver);
+struct otlp_totals *receiver_totals_of(struct receiver *receiver);
 
 /* Adds the written counts of a response to the metrics. */
-void receiver_count(struct receiver *r, const struct write_response *a);
+void receiver_count(struct receiver *receiver, const struct write_response *response);
 
 #endif

@@ -8,78 +8,82 @@
 #define GENERATION_MS (30 * 60 * 1000)
 #define CAPACITY_MIN  1024
 
-void receive_cache_init(struct receive_cache *k)
+void receive_cache_init(struct receive_cache *cache)
 {
-    *k = (struct receive_cache){ 0 };
-    mutex_init(&k->lock);
+    *cache = (struct receive_cache){ 0 };
+    mutex_init(&cache->lock);
 }
 
-void receive_cache_deinit(struct receive_cache *k)
+void receive_cache_deinit(struct receive_cache *cache)
 {
-    mem_free(k->now.v);
-    mem_free(k->before.v);
-    mutex_deinit(&k->lock);
+    mem_free(cache->current.v);
+    mem_free(cache->previous.v);
+    mutex_deinit(&cache->lock);
 }
 
 /* Returns the slot of the key, or the free slot where it belongs. */
-static struct known_slot *slot_of(const struct known_table *t, struct known_key key)
+static struct receive_cache_slot *slot_of(const struct receive_cache_table *table,
+                                          struct receive_cache_key key)
 {
-    size_t i = key.a & (t->capacity - 1);
-    while (t->v[i].ref && (t->v[i].key.a != key.a || t->v[i].key.b != key.b))
-        i = (i + 1) & (t->capacity - 1);
-    return &t->v[i];
+    size_t i = key.a & (table->capacity - 1);
+    while (table->v[i].ref && (table->v[i].key.a != key.a || table->v[i].key.b != key.b))
+        i = (i + 1) & (table->capacity - 1);
+    return &table->v[i];
 }
 
-static void grow(struct known_table *t)
+static void grow(struct receive_cache_table *table)
 {
-    const struct known_table was = *t;
-    t->capacity = was.capacity ? was.capacity * 2 : CAPACITY_MIN;
-    t->v = mem_alloc_array(t->capacity, sizeof *t->v);
-    for (size_t i = 0; i < was.capacity; i++)
-        if (was.v[i].ref)
-            *slot_of(t, was.v[i].key) = was.v[i];
-    mem_free(was.v);
+    const struct receive_cache_table old = *table;
+    table->capacity = old.capacity ? old.capacity * 2 : CAPACITY_MIN;
+    table->v = mem_alloc_array(table->capacity, sizeof *table->v);
+    for (size_t i = 0; i < old.capacity; i++)
+        if (old.v[i].ref)
+            *slot_of(table, old.v[i].key) = old.v[i];
+    mem_free(old.v);
 }
 
-static void table_put(struct known_table *t, struct known_key key, series_ref ref)
+static void table_put(struct receive_cache_table *table, struct receive_cache_key key,
+                      series_ref ref)
 {
-    if (t->count * 4 >= t->capacity * 3)
-        grow(t);
-    struct known_slot *s = slot_of(t, key);
-    t->count += s->ref == 0;
-    *s = (struct known_slot){ key, ref };
+    if (table->count * 4 >= table->capacity * 3)
+        grow(table);
+    struct receive_cache_slot *s = slot_of(table, key);
+    if (s->ref == 0)
+        table->count++;
+    *s = (struct receive_cache_slot){ key, ref };
 }
 
-void receive_cache_find(struct receive_cache *k, struct known_item *v, size_t n, wall_ms now)
+void receive_cache_find(struct receive_cache *cache, struct receive_cache_item *items, size_t n,
+                        wall_ms now)
 {
-    mutex_lock(&k->lock);
-    if (now - k->began > GENERATION_MS) {
-        mem_free(k->before.v);
-        k->before = k->now;
-        k->now = (struct known_table){ 0 };
-        k->began = now;
+    mutex_lock(&cache->lock);
+    if (now - cache->began > GENERATION_MS) {
+        mem_free(cache->previous.v);
+        cache->previous = cache->current;
+        cache->current = (struct receive_cache_table){ 0 };
+        cache->began = now;
     }
 
     for (size_t i = 0; i < n; i++)
-        if (k->now.capacity)
-            __builtin_prefetch(&k->now.v[v[i].key.a & (k->now.capacity - 1)]);
+        if (cache->current.capacity)
+            __builtin_prefetch(&cache->current.v[items[i].key.a & (cache->current.capacity - 1)]);
 
     for (size_t i = 0; i < n; i++) {
-        v[i].ref = k->now.capacity ? slot_of(&k->now, v[i].key)->ref : 0;
-        if (v[i].ref == 0 && k->before.capacity) {
-            v[i].ref = slot_of(&k->before, v[i].key)->ref;
-            if (v[i].ref)
-                table_put(&k->now, v[i].key, v[i].ref);
+        items[i].ref = cache->current.capacity ? slot_of(&cache->current, items[i].key)->ref : 0;
+        if (items[i].ref == 0 && cache->previous.capacity) {
+            items[i].ref = slot_of(&cache->previous, items[i].key)->ref;
+            if (items[i].ref)
+                table_put(&cache->current, items[i].key, items[i].ref);
         }
     }
-    mutex_unlock(&k->lock);
+    mutex_unlock(&cache->lock);
 }
 
-void receive_cache_insert(struct receive_cache *k, struct known_item *v, size_t n)
+void receive_cache_insert(struct receive_cache *cache, struct receive_cache_item *items, size_t n)
 {
-    mutex_lock(&k->lock);
+    mutex_lock(&cache->lock);
     for (size_t i = 0; i < n; i++)
-        if (v[i].is_new && v[i].ref)
-            table_put(&k->now, v[i].key, v[i].ref);
-    mutex_unlock(&k->lock);
+        if (items[i].is_new && items[i].ref)
+            table_put(&cache->current, items[i].key, items[i].ref);
+    mutex_unlock(&cache->lock);
 }

@@ -6,101 +6,107 @@
 #include "base/mem.h"
 #include "base/wire/snappy.h"
 
-void failover_window_init(struct failover_window *w, int64_t keep_ms)
+void failover_window_init(struct failover_window *window, int64_t keep_ms)
 {
-    *w = (struct failover_window){ .keep_ms = keep_ms, .bytes_max = WINDOW_BYTES_MAX };
-    mutex_init(&w->lock);
+    *window = (struct failover_window){ .keep_ms = keep_ms, .bytes_max = WINDOW_BYTES_MAX };
+    mutex_init(&window->lock);
 }
 
-void buffered_request_free(struct buffered_request *k)
+void buffered_request_free(struct buffered_request *buffered)
 {
-    mem_free((void *)(uintptr_t)k->packed.p);
-    mem_free(k);
+    mem_free((void *)(uintptr_t)buffered->packed.p);
+    mem_free(buffered);
 }
 
-static void drop_first(struct failover_window *w)
+static void drop_first(struct failover_window *window)
 {
-    struct buffered_request *k = w->first;
-    w->first = k->next;
-    w->last = w->first ? w->last : NULL;
-    w->bytes -= sizeof *k + k->packed.n;
-    if (map64_get(&w->newest, k->sender) == k)
-        map64_remove(&w->newest, k->sender);
-    buffered_request_free(k);
+    struct buffered_request *buffered = window->first;
+    window->first = buffered->next;
+    window->last = window->first ? window->last : NULL;
+    window->bytes -= sizeof *buffered + buffered->packed.n;
+    if (map64_get(&window->newest, buffered->sender) == buffered)
+        map64_remove(&window->newest, buffered->sender);
+    buffered_request_free(buffered);
 }
 
-static void push(struct failover_window *w, struct buffered_request *k)
+static void push(struct failover_window *window, struct buffered_request *buffered)
 {
-    *(w->last ? &w->last->next : &w->first) = k;
-    w->last = k;
-    w->bytes += sizeof *k + k->packed.n;
-    map64_put(&w->newest, k->sender, k);
+    if (window->last)
+        window->last->next = buffered;
+    else
+        window->first = buffered;
+    window->last = buffered;
+    window->bytes += sizeof *buffered + buffered->packed.n;
+    map64_put(&window->newest, buffered->sender, buffered);
 }
 
-static void drop_old(struct failover_window *w, wall_ms now)
+static void drop_old(struct failover_window *window, wall_ms now)
 {
-    while (w->first && (now - w->first->at > w->keep_ms || w->bytes > w->bytes_max))
-        drop_first(w);
+    while (window->first &&
+           (now - window->first->at > window->keep_ms || window->bytes > window->bytes_max))
+        drop_first(window);
 }
 
-void failover_window_deinit(struct failover_window *w)
+void failover_window_deinit(struct failover_window *window)
 {
-    while (w->first)
-        drop_first(w);
-    map64_deinit(&w->newest);
-    mutex_deinit(&w->lock);
+    while (window->first)
+        drop_first(window);
+    map64_deinit(&window->newest);
+    mutex_deinit(&window->lock);
 }
 
-void failover_window_add(struct failover_window *w, struct str cluster, struct str replica,
+void failover_window_add(struct failover_window *window, struct str cluster, struct str replica,
                          enum write_version version, struct str message, wall_ms now)
 {
-    struct buffered_request *k = MEM_NEW(struct buffered_request);
+    struct buffered_request *buffered = MEM_NEW(struct buffered_request);
     struct buf packed = { 0 };
     snappy_encode(message, &packed);
 
     /* Copy the result, because the buffer is sized for the worst case. */
-    k->packed = str_of(mem_dup(packed.p, packed.n), packed.n);
+    buffered->packed = str_of(mem_dup(packed.p, packed.n), packed.n);
     buf_deinit(&packed);
 
-    k->cluster = str_hash(cluster, 0);
-    k->sender = str_hash(replica, k->cluster);
-    k->version = version;
-    k->at = now;
+    buffered->cluster = str_hash(cluster, 0);
+    buffered->sender = str_hash(replica, buffered->cluster);
+    buffered->version = version;
+    buffered->at = now;
 
-    mutex_lock(&w->lock);
-    push(w, k);
-    drop_old(w, now);
-    mutex_unlock(&w->lock);
+    mutex_lock(&window->lock);
+    push(window, buffered);
+    drop_old(window, now);
+    mutex_unlock(&window->lock);
 }
 
-struct buffered_request *failover_window_take(struct failover_window *w, struct str cluster,
+struct buffered_request *failover_window_take(struct failover_window *window, struct str cluster,
                                               struct str replica, wall_ms now)
 {
     struct buffered_request *out = NULL, **end = &out, *all = NULL;
     const uint64_t of_cluster = str_hash(cluster, 0), sender = str_hash(replica, of_cluster);
 
-    mutex_lock(&w->lock);
-    drop_old(w, now);
-    if (map64_get(&w->newest, sender)) {
-        all = w->first;
-        w->first = w->last = NULL;
-        w->bytes = 0;
-        map64_reset(&w->newest);
+    mutex_lock(&window->lock);
+    drop_old(window, now);
+    if (map64_get(&window->newest, sender)) {
+        all = window->first;
+        window->first = NULL;
+        window->last = NULL;
+        window->bytes = 0;
+        map64_reset(&window->newest);
     }
 
+    /* The list was emptied above, so the requests of other clusters are put back. */
     while (all) {
-        struct buffered_request *k = all;
-        all = k->next;
-        k->next = NULL;
-        if (k->cluster != of_cluster) {
-            push(w, k);
-        } else if (k->sender == sender) {
-            *end = k;
-            end = &k->next;
+        struct buffered_request *buffered = all;
+        all = buffered->next;
+        buffered->next = NULL;
+        if (buffered->cluster != of_cluster) {
+            push(window, buffered);
+        } else if (buffered->sender == sender) {
+            *end = buffered;
+            end = &buffered->next;
         } else {
-            buffered_request_free(k);
+            buffered_request_free(buffered);
         }
     }
-    mutex_unlock(&w->lock);
+    mutex_unlock(&window->lock);
     return out;
 }

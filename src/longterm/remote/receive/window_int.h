@@ -28,18 +28,18 @@ struct failover_window {
     size_t bytes, bytes_max; /* bytes_max is initially WINDOW_BYTES_MAX, and may be lowered. */
     int64_t keep_ms;
 };
-void failover_window_init(struct failover_window *w, int64_t keep_ms);
-void failover_window_deinit(struct failover_window *w);
+void failover_window_init(struct failover_window *window, int64_t keep_ms);
+void failover_window_deinit(struct failover_window *window);
 
 /* Stores a compressed copy of a request and evicts old ones. */
-void failover_window_add(struct failover_window *w, struct str cluster, struct str replica,
+void failover_window_add(struct failover_window *window, struct str cluster, struct str replica,
                          enum write_version version, struct str message, wall_ms now);
 
 /* Removes and returns the requests of an elected replica, oldest first. The caller frees each. If
  * there are any, the requests of the cluster's other replicas are discarded. Otherwise the call is
  * cheap. */
-struct buffered_request *failover_window_take(struct failover_window *w, struct str cluster,
+struct buffered_request *failover_window_take(struct failover_window *window, struct str cluster,
                                               struct str replica, wall_ms now);
-void buffered_request_free(struct buffered_request *k);
+void buffered_request_free(struct buffered_request *buffered);
 
 #endif

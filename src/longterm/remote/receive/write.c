@@ -3,7 +3,7 @@
  * decoded only when needed, as for new series and error messages.
  *
  * Invariants:
- * - W1: The labels of a TimeSeries are contiguous and precede its other fields. gather() normalizes
+ * - W1: The labels of a TimeSeries are contiguous and precede its other fields. gather_labels() normalizes
  *   a message in which they are not.
  * - W2: The cache key determines the series. It covers the encoded labels in 1.0, and the
  *   referenced strings and the metadata in 2.0. A cached series was therefore validated when it was
@@ -13,6 +13,7 @@
 #include "base/wire/pb.h"
 #include "base/wire/snappy.h"
 #include "base/wire/varint.h"
+#include "longterm/remote/prompb_int.h"
 #include "longterm/remote/receive/batch_int.h"
 #include "longterm/remote/receive/metadata_int.h"
 #include "longterm/remote/receive/otlp_totals_int.h"
@@ -23,13 +24,15 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define GROUP       64
-#define SPARES_MAX  8
-#define SPARE_BYTES (4u << 20)
+#define EXEMPLAR_LABELS_MAX 128
+#define REFS_TEXT_BYTES_MAX 200 /* An error message shortens a longer list of references. */
+#define GROUP_MAX           64
+#define SPARES_MAX          8
+#define SPARE_BYTES         (4u << 20)
 
 struct receiver {
-    struct receiver_options o;
-    struct receive_cache known;
+    struct receiver_options options;
+    struct receive_cache cache;
     struct failover_window failover;
     struct otlp_totals totals;
 
@@ -47,7 +50,7 @@ struct receiver {
 };
 
 struct in_series {
-    struct known_item *known;
+    struct receive_cache_item *known;
     struct str labels; /* Label fields in 1.0, or packed symbol references in 2.0. */
     struct str rest;   /* The other fields. Label fields among them are skipped. */
     struct str metadata;
@@ -58,11 +61,11 @@ struct in_series {
 };
 
 struct request {
-    struct receiver *r;
+    struct receiver *receiver;
     enum write_version version;
     struct arena *arena;
     wall_ms now;
-    struct in_batch in;
+    struct in_batch batch;
     struct label *labels; /* Scratch space for REMOTE_LABELS_MAX labels. */
     struct str *symbols;
     uint64_t *hashes; /* The hash of each symbol. */
@@ -70,11 +73,11 @@ struct request {
     bool has_families;
     struct str dropped_label; /* The name of the replica label to remove, or empty. */
 
-    /* `group` and `known` have GROUP elements each, of which n are in use. */
+    /* `group` and `known` have GROUP_MAX elements each, of which group_count are in use. */
     struct in_series *group;
-    struct known_item *known;
-    size_t n;
-    struct buf key;
+    struct receive_cache_item *known;
+    size_t group_count;
+    struct buf key; /* Scratch space for hash_refs(). */
 };
 
 static const struct metric_desc metrics[] = {
@@ -90,59 +93,83 @@ static const struct metric_desc metrics[] = {
         "Samples that the remote write receiver rejected because their series had invalid labels."),
 };
 
-static bool reject_malformed(struct request *q)
+static bool reject_malformed(struct request *request)
 {
-    q->in.partial = false;
-    return in_batch_problem(&q->in, 400, "proto: illegal wireType or unexpected EOF");
+    request->batch.partial = false;
+    return in_batch_problem(&request->batch, 400, "proto: illegal wireType or unexpected EOF");
+}
+
+/* ---- field numbers that depend on the version ---- */
+
+static uint32_t series_field(enum write_version version)
+{
+    if (version == WRITE_V1)
+        return V1_REQUEST_SERIES;
+    return V2_REQUEST_SERIES;
+}
+
+static uint32_t histograms_field(enum write_version version)
+{
+    if (version == WRITE_V1)
+        return V1_SERIES_HISTOGRAMS;
+    return V2_SERIES_HISTOGRAMS;
+}
+
+static uint32_t exemplars_field(enum write_version version)
+{
+    if (version == WRITE_V1)
+        return V1_SERIES_EXEMPLARS;
+    return V2_SERIES_EXEMPLARS;
 }
 
 /* ---- labels ---- */
 
 /* Appends a label. Reports an error and returns false if there are too many. */
-static bool add_label(struct request *q, size_t *n, struct str name, struct str value)
+static bool add_label(struct request *request, size_t *n, struct str name, struct str value)
 {
     if (*n == REMOTE_LABELS_MAX) {
-        in_batch_allow_oversized_skip(&q->in);
-        (void)in_batch_problem(&q->in, 400, "more than %d labels in one series", REMOTE_LABELS_MAX);
+        in_batch_allow_oversized_skip(&request->batch);
+        (void)in_batch_problem(&request->batch, 400, "more than %d labels in one series",
+                               REMOTE_LABELS_MAX);
         return false;
     }
-    q->labels[(*n)++] = (struct label){ name, value };
+    request->labels[(*n)++] = (struct label){ name, value };
     return true;
 }
 
-static size_t without_label(struct label *v, size_t n, struct str name)
+static size_t without_label(struct label *labels, size_t n, struct str name)
 {
     size_t kept = 0;
     for (size_t i = 0; i < n; i++)
-        if (!str_eq(v[i].name, name))
-            v[kept++] = v[i];
+        if (!str_eq(labels[i].name, name))
+            labels[kept++] = labels[i];
     return kept;
 }
 
 static bool read_label_v1(struct str message, struct label *l)
 {
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     *l = (struct label){ STR_EMPTY, STR_EMPTY };
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.type == PB_LEN && f.number == 1)
-            l->name = f.bytes;
-        else if (f.type == PB_LEN && f.number == 2)
-            l->value = f.bytes;
+    while (pb_next(&pb, &field)) {
+        if (field.type == PB_LEN && field.number == PROMPB_LABEL_NAME)
+            l->name = field.bytes;
+        else if (field.type == PB_LEN && field.number == PROMPB_LABEL_VALUE)
+            l->value = field.bytes;
     }
     return !pb.failed;
 }
 
-static bool read_labels_v1(struct request *q, struct str fields, size_t *n)
+static bool read_labels_v1(struct request *request, struct str fields, size_t *n)
 {
     struct pb_reader pb;
     struct label l;
     pb_reader_init(&pb, fields);
-    for (struct str message; pb_next_bytes(&pb, 1, &message);) {
+    for (struct str message; pb_next_bytes(&pb, PROMPB_SERIES_LABELS, &message);) {
         if (!read_label_v1(message, &l))
-            return reject_malformed(q);
-        if (!add_label(q, n, l.name, l.value))
+            return reject_malformed(request);
+        if (!add_label(request, n, l.name, l.value))
             return false;
     }
     return true;
@@ -150,23 +177,24 @@ static bool read_labels_v1(struct request *q, struct str fields, size_t *n)
 
 /* Copies the scattered labels or references of a series or exemplar into contiguous, packed form.
  */
-static struct str gather(const struct request *q, struct arena *a, struct str message)
+static struct str gather_labels(const struct request *request, struct arena *arena,
+                                struct str message)
 {
     struct buf b = { 0 };
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 1)
+    while (pb_next(&pb, &field)) {
+        if (field.number != PROMPB_SERIES_LABELS)
             continue;
-        if (q->version == WRITE_V1 && f.type == PB_LEN)
-            pb_write_str(&b, 1, f.bytes);
-        else if (q->version == WRITE_V2 && f.type == PB_LEN)
-            buf_str(&b, f.bytes);
-        else if (q->version == WRITE_V2 && f.type == PB_VARINT)
-            uvarint_write(&b, f.value);
+        if (request->version == WRITE_V1 && field.type == PB_LEN)
+            pb_write_str(&b, PROMPB_SERIES_LABELS, field.bytes);
+        else if (request->version == WRITE_V2 && field.type == PB_LEN)
+            buf_str(&b, field.bytes);
+        else if (request->version == WRITE_V2 && field.type == PB_VARINT)
+            uvarint_write(&b, field.value);
     }
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
 /* Reads the next symbol reference. A truncated reference ends the list. */
@@ -181,13 +209,13 @@ static void write_refs(struct buf *b, struct str packed)
 {
     uint64_t ref;
     buf_byte(b, '[');
-    while (b->n < 200 && next_ref(&packed, &ref))
+    while (b->n < REFS_TEXT_BYTES_MAX && next_ref(&packed, &ref))
         buf_printf(b, "%s%" PRIu64, b->p[b->n - 1] == '[' ? "" : " ", ref);
     buf_c(b, packed.n ? " ...]" : "]");
 }
 
 /* Returns true and appends the reason to `why` if a list of references is invalid. */
-static bool refs_are_bad(const struct request *q, struct str packed, struct buf *why)
+static bool refs_are_bad(const struct request *request, struct str packed, struct buf *why)
 {
     uint64_t ref, name = 0;
     size_t n = 0;
@@ -200,11 +228,11 @@ static bool refs_are_bad(const struct request *q, struct str packed, struct buf 
     }
 
     for (size_t i = 0; next_ref(&packed, &ref); i++) {
-        if (i % 2 && (name >= q->symbols_count || ref >= q->symbols_count)) {
+        if (i % 2 && (name >= request->symbols_count || ref >= request->symbols_count)) {
             buf_printf(why,
                        "labelRefs %" PRIu64 " (name) = %" PRIu64
                        " (value) outside of symbols table (size %zu)",
-                       name, ref, q->symbols_count);
+                       name, ref, request->symbols_count);
             return true;
         }
         name = ref;
@@ -212,11 +240,11 @@ static bool refs_are_bad(const struct request *q, struct str packed, struct buf 
     return false;
 }
 
-static bool read_labels_v2(struct request *q, struct str packed, size_t *n)
+static bool read_labels_v2(struct request *request, struct str packed, size_t *n)
 {
     uint64_t name, value;
     while (next_ref(&packed, &name) && next_ref(&packed, &value))
-        if (!add_label(q, n, q->symbols[name], q->symbols[value]))
+        if (!add_label(request, n, request->symbols[name], request->symbols[value]))
             return false;
     return true;
 }
@@ -228,50 +256,56 @@ struct metadata_refs {
 };
 static struct metadata_refs read_metadata(struct str message)
 {
-    struct metadata_refs m = { 0 };
+    struct metadata_refs refs = { 0 };
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        m.type = f.number == 1 ? f.value : m.type;
-        m.help = f.number == 3 ? f.value : m.help;
-        m.unit = f.number == 4 ? f.value : m.unit;
+    while (pb_next(&pb, &field)) {
+        if (field.number == V2_METADATA_TYPE)
+            refs.type = field.value;
+        else if (field.number == V2_METADATA_HELP)
+            refs.help = field.value;
+        else if (field.number == V2_METADATA_UNIT)
+            refs.unit = field.value;
     }
-    return m;
+    return refs;
 }
 
-static struct series_metadata metadata_of(const struct request *q, const struct in_series *s)
+static struct series_metadata metadata_of(const struct request *request,
+                                          const struct in_series *series)
 {
-    struct metadata_refs m = read_metadata(s->metadata);
-    if (s->metadata.n == 0)
+    struct metadata_refs refs = read_metadata(series->metadata);
+    if (series->metadata.n == 0)
         return (struct series_metadata){ .help = STR_EMPTY, .unit = STR_EMPTY };
-    return (struct series_metadata){ .type = m.type <= SERIES_STATESET ? (enum series_type)m.type
-                                                                       : SERIES_UNKNOWN,
-                                     .help = q->symbols[m.help],
-                                     .unit = q->symbols[m.unit] };
+    return (struct series_metadata){ .type = refs.type <= SERIES_STATESET
+                                                 ? (enum series_type)refs.type
+                                                 : SERIES_UNKNOWN,
+                                     .help = request->symbols[refs.help],
+                                     .unit = request->symbols[refs.unit] };
 }
 
-static void add_type_and_unit(struct request *q, const struct in_series *s, size_t *n)
+static void add_type_and_unit(struct request *request, const struct in_series *series, size_t *n)
 {
-    struct series_metadata m = metadata_of(q, s);
-    if (!q->r->o.type_and_unit || (m.type == SERIES_UNKNOWN && m.unit.n == 0) ||
-        *n + 2 > REMOTE_LABELS_MAX)
+    struct series_metadata metadata = metadata_of(request, series);
+    if (!request->receiver->options.type_and_unit ||
+        (metadata.type == SERIES_UNKNOWN && metadata.unit.n == 0) || *n + 2 > REMOTE_LABELS_MAX)
         return;
-    *n = without_label(q->labels, *n, STR("__type__"));
-    *n = without_label(q->labels, *n, STR("__unit__"));
-    if (m.type != SERIES_UNKNOWN)
-        q->labels[(*n)++] = (struct label){ STR("__type__"), series_type_text(m.type) };
-    if (m.unit.n)
-        q->labels[(*n)++] = (struct label){ STR("__unit__"), m.unit };
+    *n = without_label(request->labels, *n, STR("__type__"));
+    *n = without_label(request->labels, *n, STR("__unit__"));
+    if (metadata.type != SERIES_UNKNOWN)
+        request->labels[(*n)++] =
+            (struct label){ STR("__type__"), series_type_text(metadata.type) };
+    if (metadata.unit.n)
+        request->labels[(*n)++] = (struct label){ STR("__unit__"), metadata.unit };
 }
 
 /* ---- label validation ---- */
 
-static struct str repeated_name(const struct label *v, size_t n)
+static struct str repeated_name(const struct label *labels, size_t n)
 {
     for (size_t i = 1; i < n; i++) /* The labels are sorted. */
-        if (str_eq(v[i].name, v[i - 1].name))
-            return v[i].name;
+        if (str_eq(labels[i].name, labels[i - 1].name))
+            return labels[i].name;
     return STR_EMPTY;
 }
 
@@ -280,50 +314,52 @@ static int by_name(const void *a, const void *b)
     return str_cmp(((const struct label *)a)->name, ((const struct label *)b)->name);
 }
 
-static void sort(struct label *v, size_t n)
+static void sort_labels(struct label *labels, size_t n)
 {
     size_t i = 1;
-    while (i < n && by_name(&v[i - 1], &v[i]) <= 0) /* Senders normally sort the labels already. */
+    while (i < n &&
+           by_name(&labels[i - 1], &labels[i]) <= 0) /* Senders normally sort the labels already. */
         i++;
     if (i < n)
-        qsort(v, n, sizeof *v, by_name);
+        qsort(labels, n, sizeof *labels, by_name);
 }
 
-/* Decodes and validates the labels of s into q->labels. Returns false if they are invalid, after
- * reporting or counting the error. */
-static bool read_labels(struct request *q, const struct in_series *s, struct labels *out)
+/* Decodes and validates the labels of series into request->labels. Returns false if they are
+ * invalid, after reporting or counting the error. */
+static bool read_labels(struct request *request, const struct in_series *series, struct labels *out)
 {
     size_t n = 0, kept = 0;
-    if (!(q->version == WRITE_V1 ? read_labels_v1(q, s->labels, &n)
-                                 : read_labels_v2(q, s->labels, &n)))
+    const bool decoded = request->version == WRITE_V1 ? read_labels_v1(request, series->labels, &n)
+                                                      : read_labels_v2(request, series->labels, &n);
+    if (!decoded)
         return false;
-    if (q->version == WRITE_V2)
-        add_type_and_unit(q, s, &n);
-    if (q->dropped_label.n)
-        n = without_label(q->labels, n, q->dropped_label);
-    if (!in_batch_spend_labels(&q->in, (struct labels){ q->labels, n }))
+    if (request->version == WRITE_V2)
+        add_type_and_unit(request, series, &n);
+    if (request->dropped_label.n)
+        n = without_label(request->labels, n, request->dropped_label);
+    if (!in_batch_spend_labels(&request->batch, (struct labels){ request->labels, n }))
         return false;
 
-    sort(q->labels, n);
-    struct str duplicate = repeated_name(q->labels, n);
-    *out = (struct labels){ q->labels, n };
-    bool valid = series_labels_valid(*out);
+    sort_labels(request->labels, n);
+    struct str duplicate = repeated_name(request->labels, n);
+    *out = (struct labels){ request->labels, n };
+    bool valid = in_batch_labels_valid(*out);
     if (valid && duplicate.n == 0) {
         for (size_t i = 0; i < n; i++)
-            if (q->labels[i].value.n)
-                q->labels[kept++] = q->labels[i];
+            if (request->labels[i].value.n)
+                request->labels[kept++] = request->labels[i];
         out->n = kept;
         return true;
     }
 
-    counter_add_shared(&q->r->stats.invalid, s->values);
-    if (q->version == WRITE_V2) {
-        struct str text = in_batch_format_labels(&q->in, *out);
+    counter_add_shared(&request->receiver->stats.invalid, series->values);
+    if (request->version == WRITE_V2) {
+        struct str text = in_batch_format_labels(&request->batch, *out);
         if (!valid)
-            (void)in_batch_problem(&q->in, 400, "invalid metric name or labels, got %.*s",
+            (void)in_batch_problem(&request->batch, 400, "invalid metric name or labels, got %.*s",
                                    STR_ARG(text));
         else
-            (void)in_batch_problem(&q->in, 400,
+            (void)in_batch_problem(&request->batch, 400,
                                    "invalid labels for series, labels %.*s, duplicated label %.*s",
                                    STR_ARG(text), STR_ARG(duplicate));
     }
@@ -333,243 +369,263 @@ static bool read_labels(struct request *q, const struct in_series *s, struct lab
 /* ---- values ---- */
 
 struct series_context {
-    struct request *q;
-    struct in_series *s;
+    struct request *request;
+    struct in_series *series;
     struct labels labels; /* Empty until the labels are decoded. */
 };
 
 /* Decodes the labels unless that has been done. Returns false if they are invalid. */
-static bool need_labels(struct series_context *t)
+static bool need_labels(struct series_context *context)
 {
-    return t->labels.n > 0 || read_labels(t->q, t->s, &t->labels);
+    return context->labels.n > 0 ||
+           read_labels(context->request, context->series, &context->labels);
 }
 
-static bool report_rejection(struct series_context *t, enum append_status status)
+static bool report_rejection(struct series_context *context, enum append_status status)
 {
-    return need_labels(t) && in_batch_rejected(&t->q->in, status, t->labels);
+    return need_labels(context) &&
+           in_batch_rejected(&context->request->batch, status, context->labels);
 }
 
-static bool append_float(struct series_context *t, int64_t start, int64_t at, double value)
+static bool append_float(struct series_context *context, int64_t start, int64_t timestamp,
+                         double value)
 {
-    struct in_batch *in = &t->q->in;
-    struct known_item *k = t->s->known;
-    enum append_status status =
-        in_batch_sample(in, &k->ref, t->labels.n ? &t->labels : NULL, start, at, value);
+    struct in_batch *batch = &context->request->batch;
+    struct receive_cache_item *cached = context->series->known;
+    enum append_status status = in_batch_sample(
+        batch, &cached->ref, context->labels.n ? &context->labels : NULL, start, timestamp, value);
 
     /* If storage has removed the cached series, append again with labels. */
-    if (status == APPEND_UNKNOWN_SERIES && t->labels.n == 0) {
-        if (!need_labels(t))
+    if (status == APPEND_UNKNOWN_SERIES && context->labels.n == 0) {
+        if (!need_labels(context))
             return false;
-        k->ref = 0;
-        k->is_new = true;
-        status = in_batch_sample(in, &k->ref, &t->labels, start, at, value);
+        cached->ref = 0;
+        cached->is_new = true;
+        status = in_batch_sample(batch, &cached->ref, &context->labels, start, timestamp, value);
     }
-    return status == APPEND_OK || report_rejection(t, status);
+    return status == APPEND_OK || report_rejection(context, status);
 }
 
-static bool ingest_sample(struct series_context *t, struct str message)
+static bool ingest_sample(struct series_context *context, struct str message)
 {
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     double value = 0;
-    int64_t at = 0, start = 0;
+    int64_t timestamp = 0, start = 0;
 
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1 && f.type == PB_I64)
-            value = pb_f64(&f);
-        else if (f.number == 2 && f.type == PB_VARINT)
-            at = pb_i64(&f);
-        else if (f.number == 3 && f.type == PB_VARINT)
-            start = pb_i64(&f);
+    while (pb_next(&pb, &field)) {
+        if (field.number == PROMPB_SAMPLE_VALUE && field.type == PB_I64)
+            value = pb_f64(&field);
+        else if (field.number == PROMPB_SAMPLE_TIME && field.type == PB_VARINT)
+            timestamp = pb_i64(&field);
+        else if (field.number == PROMPB_SAMPLE_START && field.type == PB_VARINT)
+            start = pb_i64(&field);
     }
 
     if (pb.failed)
-        return reject_malformed(t->q);
-    return append_float(t, start, at, value);
+        return reject_malformed(context->request);
+    return append_float(context, start, timestamp, value);
 }
 
-static bool ingest_histogram(struct series_context *t, struct str message)
+static bool ingest_histogram(struct series_context *context, struct str message)
 {
-    struct in_batch *in = &t->q->in;
-    struct histogram_message m;
+    struct in_batch *batch = &context->request->batch;
+    struct histogram_message histogram;
     struct err err = { 0 };
-    if (!need_labels(t))
+    if (!need_labels(context))
         return false;
 
-    arena_reset(&in->scratch);
-    if (!histogram_message_read(&in->scratch, message, &m, &err)) {
+    arena_reset(&batch->scratch);
+    if (!histogram_message_read(&batch->scratch, message, &histogram, &err)) {
         if (err.code != ERR_LIMIT)
-            return reject_malformed(t->q);
-        in_batch_allow_oversized_skip(in);
-        return in_batch_problem(in, 400, "%s", err.text);
+            return reject_malformed(context->request);
+        in_batch_allow_oversized_skip(batch);
+        return in_batch_problem(batch, 400, "%s", err.text);
     }
 
-    struct known_item *k = t->s->known;
-    const series_ref before = k->ref;
-    enum append_status status = in_batch_histogram(in, &k->ref, &t->labels, &m);
-    k->is_new |= k->ref != before; /* The reference changes if storage had removed the series. */
-    return status == APPEND_OK || report_rejection(t, status);
+    struct receive_cache_item *cached = context->series->known;
+    const series_ref before = cached->ref;
+    enum append_status status =
+        in_batch_histogram(batch, &cached->ref, &context->labels, &histogram);
+    cached->is_new |=
+        cached->ref != before; /* The reference changes if storage had removed the series. */
+    return status == APPEND_OK || report_rejection(context, status);
 }
 
-/* Decodes the labels of an exemplar into v. Returns false if they are invalid. */
-static bool exemplar_labels(struct series_context *t, struct str message, struct label *v,
-                            size_t *n, struct buf *why)
+/* Decodes the labels of an exemplar into labels. Returns false if they are invalid. */
+static bool exemplar_labels(struct series_context *context, struct str message,
+                            struct label *labels, size_t *n, struct buf *why)
 {
-    struct request *q = t->q;
+    struct request *request = context->request;
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     uint64_t name, value;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f))
-        if (q->version == WRITE_V1 && f.number == 1 && f.type == PB_LEN &&
-            (*n == REMOTE_LABELS_MAX / 8 || !read_label_v1(f.bytes, &v[(*n)++])))
+    while (pb_next(&pb, &field)) {
+        if (request->version != WRITE_V1 || field.number != PROMPB_EXEMPLAR_LABELS ||
+            field.type != PB_LEN)
+            continue;
+        if (*n == EXEMPLAR_LABELS_MAX || !read_label_v1(field.bytes, &labels[*n]))
             return false;
-    if (pb.failed || q->version == WRITE_V1)
+        (*n)++;
+    }
+    if (pb.failed || request->version == WRITE_V1)
         return !pb.failed;
 
-    arena_reset(&q->in.scratch);
-    struct str refs = gather(q, &q->in.scratch, message);
-    if (refs_are_bad(q, refs, why))
+    arena_reset(&request->batch.scratch);
+    struct str refs = gather_labels(request, &request->batch.scratch, message);
+    if (refs_are_bad(request, refs, why))
         return false;
-    while (*n < REMOTE_LABELS_MAX / 8 && next_ref(&refs, &name) && next_ref(&refs, &value))
-        v[(*n)++] = (struct label){ q->symbols[name], q->symbols[value] };
+    while (*n < EXEMPLAR_LABELS_MAX && next_ref(&refs, &name) && next_ref(&refs, &value))
+        labels[(*n)++] = (struct label){ request->symbols[name], request->symbols[value] };
     return true;
 }
 
 /* Appends an exemplar. A rejection by storage does not justify a retry, so only out-of-order
  * exemplars are reported, and only in 2.0. */
-static bool ingest_exemplar(struct series_context *t, struct str message)
+static bool ingest_exemplar(struct series_context *context, struct str message)
 {
-    struct request *q = t->q;
-    struct label labels[REMOTE_LABELS_MAX / 8];
-    struct exemplar e = { .has_t = true };
+    struct request *request = context->request;
+    struct label labels[EXEMPLAR_LABELS_MAX];
+    struct exemplar exemplar = { .has_t = true };
     struct buf why = { 0 };
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     size_t n = 0;
 
-    if (!need_labels(t) || !in_batch_spend_exemplar(&q->in, t->labels))
+    if (!need_labels(context) || !in_batch_spend_exemplar(&request->batch, context->labels))
         return false;
-    if (!exemplar_labels(t, message, labels, &n, &why)) {
+    if (!exemplar_labels(context, message, labels, &n, &why)) {
         bool proceed = true;
         if (why.n) {
-            struct str text = in_batch_format_labels(&q->in, t->labels);
-            proceed = in_batch_problem(&q->in, 400, "parsing exemplar for series %.*s: %.*s",
-                                       STR_ARG(text), STR_ARG(buf_view(&why)));
+            struct str text = in_batch_format_labels(&request->batch, context->labels);
+            proceed =
+                in_batch_problem(&request->batch, 400, "parsing exemplar for series %.*s: %.*s",
+                                 STR_ARG(text), STR_ARG(buf_view(&why)));
         }
         buf_deinit(&why);
         return proceed;
     }
 
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 2 && f.type == PB_I64)
-            e.value = pb_f64(&f);
-        else if (f.number == 3 && f.type == PB_VARINT)
-            e.t = pb_i64(&f);
+    while (pb_next(&pb, &field)) {
+        if (field.number == PROMPB_EXEMPLAR_VALUE && field.type == PB_I64)
+            exemplar.value = pb_f64(&field);
+        else if (field.number == PROMPB_EXEMPLAR_TIME && field.type == PB_VARINT)
+            exemplar.t = pb_i64(&field);
     }
 
-    if (!in_batch_spend_labels(&q->in, (struct labels){ labels, n }))
+    if (!in_batch_spend_labels(&request->batch, (struct labels){ labels, n }))
         return false;
-    e.labels = labels_normalize(labels, n);
-    enum append_status status = e.t > q->in.latest
-                                    ? APPEND_OUT_OF_BOUNDS
-                                    : append_exemplar(q->in.appender, t->s->known->ref, &e);
-    q->in.written[WRITE_EXEMPLARS] += status == APPEND_OK;
-    return q->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER ||
-           report_rejection(t, status);
+    exemplar.labels = labels_normalize(labels, n);
+    enum append_status status =
+        exemplar.t > request->batch.latest
+            ? APPEND_OUT_OF_BOUNDS
+            : append_exemplar(request->batch.appender, context->series->known->ref, &exemplar);
+    if (status == APPEND_OK)
+        request->batch.written[WRITE_EXEMPLARS]++;
+    return request->version == WRITE_V1 || status != APPEND_EXEMPLAR_OUT_OF_ORDER ||
+           report_rejection(context, status);
 }
 
 /* Looks up a series that was sent without samples. Its exemplars can be stored only if it exists.
  */
-static bool find_series_without_samples(struct series_context *t)
+static bool find_series_without_samples(struct series_context *context)
 {
-    if (!need_labels(t))
+    if (!need_labels(context))
         return false;
-    t->s->known->ref = append_find(t->q->in.appender, &t->labels);
-    if (t->q->version == WRITE_V1 || (t->s->exemplars && t->s->known->ref))
-        return t->s->known->ref != 0;
-    struct str text = in_batch_format_labels(&t->q->in, t->labels);
+    context->series->known->ref = append_find(context->request->batch.appender, &context->labels);
+    if (context->request->version == WRITE_V1 ||
+        (context->series->exemplars && context->series->known->ref))
+        return context->series->known->ref != 0;
+    struct str text = in_batch_format_labels(&context->request->batch, context->labels);
     (void)in_batch_problem(
-        &t->q->in, 400, "TimeSeries must contain at least one sample or histogram for series %.*s",
-        STR_ARG(text));
+        &context->request->batch, 400,
+        "TimeSeries must contain at least one sample or histogram for series %.*s", STR_ARG(text));
     return false;
 }
 
-static void store_metadata(struct series_context *t)
+static void store_metadata(struct series_context *context)
 {
-    const struct series_metadata m = metadata_of(t->q, t->s);
-    if (t->s->known->ref && t->s->metadata.n && in_batch_spend(&t->q->in, m.help.n + m.unit.n) &&
-        utf8_valid(m.help) && utf8_valid(m.unit))
-        append_metadata(t->q->in.appender, t->s->known->ref, &m);
+    const struct series_metadata metadata = metadata_of(context->request, context->series);
+    if (context->series->known->ref && context->series->metadata.n &&
+        in_batch_spend(&context->request->batch, metadata.help.n + metadata.unit.n) &&
+        utf8_valid(metadata.help) && utf8_valid(metadata.unit))
+        append_metadata(context->request->batch.appender, context->series->known->ref, &metadata);
 }
 
 /* Appends the samples, histograms, metadata and exemplars of one series. */
-static void ingest_series(struct request *q, struct in_series *s)
+static void ingest_series(struct request *request, struct in_series *series)
 {
-    const uint32_t histograms = q->version == WRITE_V1 ? 4 : 3,
-                   exemplars = q->version == WRITE_V1 ? 3 : 4;
-    struct series_context t = { .q = q, .s = s };
+    const uint32_t histograms = histograms_field(request->version);
+    const uint32_t exemplars = exemplars_field(request->version);
+    struct series_context context = { .request = request, .series = series };
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
 
-    s->known->is_new = s->known->ref == 0;
-    if (s->known->is_new && !need_labels(&t))
+    series->known->is_new = series->known->ref == 0;
+    if (series->known->is_new && !need_labels(&context))
         return;
-    if (s->is_plain) {
-        (void)append_float(&t, 0, s->t, s->v);
+    if (series->is_plain) {
+        (void)append_float(&context, 0, series->t, series->v);
         return;
     }
-    if (s->values == 0 && !find_series_without_samples(&t))
+    if (series->values == 0 && !find_series_without_samples(&context))
         return;
 
-    pb_reader_init(&pb, s->rest);
-    while (pb_next(&pb, &f))
-        if (f.type == PB_LEN && ((f.number == 2 && !ingest_sample(&t, f.bytes)) ||
-                                 (f.number == histograms && !ingest_histogram(&t, f.bytes))))
+    pb_reader_init(&pb, series->rest);
+    while (pb_next(&pb, &field)) {
+        if (field.type != PB_LEN)
+            continue;
+        if (field.number == PROMPB_SERIES_SAMPLES && !ingest_sample(&context, field.bytes))
             return;
-    if (s->known->ref == 0) /* The values were rejected before storage looked up the series. */
-        s->known->ref = append_find(q->in.appender, &t.labels);
+        if (field.number == histograms && !ingest_histogram(&context, field.bytes))
+            return;
+    }
+    if (series->known->ref == 0) /* The values were rejected before storage looked up the series. */
+        series->known->ref = append_find(request->batch.appender, &context.labels);
 
-    if (s->known->is_new && q->version == WRITE_V2)
-        store_metadata(&t);
-    if (s->exemplars == 0)
+    if (series->known->is_new && request->version == WRITE_V2)
+        store_metadata(&context);
+    if (series->exemplars == 0)
         return;
 
-    pb_reader_init(&pb, s->rest);
-    while (s->known->ref && pb_next(&pb, &f))
-        if (f.type == PB_LEN && f.number == exemplars && !ingest_exemplar(&t, f.bytes))
+    pb_reader_init(&pb, series->rest);
+    while (series->known->ref && pb_next(&pb, &field))
+        if (field.type == PB_LEN && field.number == exemplars &&
+            !ingest_exemplar(&context, field.bytes))
             return;
 }
 
 /* ---- groups ---- */
 
-static void hash_key(const struct request *q, struct in_series *s, struct str what)
+static void hash_key(const struct request *request, struct in_series *series, struct str what)
 {
     /* The same encoded labels denote another series if the replica label is removed. */
-    uint64_t seed = q->r->o.seed ^ (q->dropped_label.n ? str_hash(q->dropped_label, 0) : 0);
-    s->known->key = (struct known_key){ str_hash(what, seed), str_hash(what, ~seed) };
+    uint64_t seed = request->receiver->options.seed ^
+                    (request->dropped_label.n ? str_hash(request->dropped_label, 0) : 0);
+    series->known->key = (struct receive_cache_key){ str_hash(what, seed), str_hash(what, ~seed) };
 }
 
 /* Reports invalid label or metadata references. The caller skips the series. */
-static void report_invalid_refs(struct request *q, const struct in_series *s,
-                                struct metadata_refs m)
+static void report_invalid_refs(struct request *request, const struct in_series *series,
+                                struct metadata_refs metadata)
 {
     struct buf refs = { 0 }, why = { 0 };
-    bool help = m.help >= q->symbols_count;
-    write_refs(&refs, s->labels);
+    bool help = metadata.help >= request->symbols_count;
+    write_refs(&refs, series->labels);
 
-    if (refs_are_bad(q, s->labels, &why)) {
-        counter_add_shared(&q->r->stats.invalid, s->values);
-        (void)in_batch_problem(&q->in, 400, "parsing labels for series %.*s: %.*s",
+    if (refs_are_bad(request, series->labels, &why)) {
+        counter_add_shared(&request->receiver->stats.invalid, series->values);
+        (void)in_batch_problem(&request->batch, 400, "parsing labels for series %.*s: %.*s",
                                STR_ARG(buf_view(&refs)), STR_ARG(buf_view(&why)));
     } else {
-        (void)in_batch_problem(&q->in, 400,
+        (void)in_batch_problem(&request->batch, 400,
                                "parsing metadata for series %.*s: metadata %s %" PRIu64
                                " outside of symbols table (size %zu)",
                                STR_ARG(buf_view(&refs)), help ? "help_ref" : "unit_ref",
-                               help ? m.help : m.unit, q->symbols_count);
+                               help ? metadata.help : metadata.unit, request->symbols_count);
     }
     buf_deinit(&refs);
     buf_deinit(&why);
@@ -577,33 +633,35 @@ static void report_invalid_refs(struct request *q, const struct in_series *s,
 
 /* Computes the cache key of a 2.0 series from the referenced strings, because symbol numbers change
  * between requests. Returns false if a reference is invalid. */
-static bool hash_refs(struct request *q, struct in_series *s)
+static bool hash_refs(struct request *request, struct in_series *series)
 {
-    const struct metadata_refs m = read_metadata(s->metadata);
-    struct str packed = s->labels;
+    const struct metadata_refs metadata = read_metadata(series->metadata);
+    struct str packed = series->labels;
     uint64_t ref;
     bool failed = false, known = true;
     size_t n = 0;
 
-    buf_reset(&q->key);
-    for (; known && pb_packed_varint(&packed, &ref, &failed); n++) {
-        known = ref < q->symbols_count;
+    buf_reset(&request->key);
+    while (known && pb_packed_varint(&packed, &ref, &failed)) {
+        n++;
+        known = ref < request->symbols_count;
         if (known)
-            buf_append(&q->key, &q->hashes[ref], sizeof *q->hashes);
+            buf_append(&request->key, &request->hashes[ref], sizeof *request->hashes);
     }
 
     if (!known || failed || n % 2 ||
-        (s->metadata.n && (m.help >= q->symbols_count || m.unit >= q->symbols_count))) {
-        report_invalid_refs(q, s, m);
+        (series->metadata.n &&
+         (metadata.help >= request->symbols_count || metadata.unit >= request->symbols_count))) {
+        report_invalid_refs(request, series, metadata);
         return false;
     }
 
-    if (s->metadata.n) {
-        buf_append(&q->key, &m.type, sizeof m.type);
-        buf_append(&q->key, &q->hashes[m.help], sizeof *q->hashes);
-        buf_append(&q->key, &q->hashes[m.unit], sizeof *q->hashes);
+    if (series->metadata.n) {
+        buf_append(&request->key, &metadata.type, sizeof metadata.type);
+        buf_append(&request->key, &request->hashes[metadata.help], sizeof *request->hashes);
+        buf_append(&request->key, &request->hashes[metadata.unit], sizeof *request->hashes);
     }
-    hash_key(q, s, buf_view(&q->key));
+    hash_key(request, series, buf_view(&request->key));
     return true;
 }
 
@@ -611,384 +669,417 @@ static bool hash_refs(struct request *q, struct in_series *s)
  * each. Such labels make up most of a request. */
 static size_t short_labels(struct str message)
 {
-    const uint8_t *p = (const uint8_t *)message.p;
+    const uint8_t *bytes = (const uint8_t *)message.p;
     size_t at = 0;
-    while (at + 2 <= message.n && p[at] == (1 << 3 | PB_LEN) && p[at + 1] < 0x80 &&
-           at + 2 + p[at + 1] <= message.n)
-        at += 2 + (size_t)p[at + 1];
+
+    /* Such a field begins with one byte for its tag and one for its length. */
+    while (at + 2 <= message.n && bytes[at] == (PROMPB_SERIES_LABELS << 3 | PB_LEN) &&
+           bytes[at + 1] < 0x80 && at + 2 + bytes[at + 1] <= message.n)
+        at += 2 + (size_t)bytes[at + 1];
     return at;
 }
 
-/* The fast path: returns true if s->rest is exactly one Sample in the usual encoding, which is the
- * value (omitted if 0) and then the timestamp. */
-static bool read_plain(struct in_series *s)
+/* The fast path: returns true if series->rest is exactly one Sample in the usual encoding, which
+ * is the value (omitted if 0) and then the timestamp. */
+static bool read_plain(struct in_series *series)
 {
-    const uint8_t *p = (const uint8_t *)s->rest.p;
-    size_t n = s->rest.n, at = 2;
+    const uint8_t *bytes = (const uint8_t *)series->rest.p;
+    size_t n = series->rest.n, at = 2;
     uint64_t t = 0;
-    if (n < 4 || n >= 0x80 || p[0] != (2 << 3 | PB_LEN) || p[1] != n - 2)
+
+    /* The tag and a length of one byte are followed by a timestamp field of two bytes or more. */
+    if (n < 4 || n >= 0x80 || bytes[0] != (PROMPB_SERIES_SAMPLES << 3 | PB_LEN) ||
+        bytes[1] != n - 2)
         return false;
 
-    s->v = 0;
-    if (p[at] == (1 << 3 | PB_I64) && n >= at + 9 + 2) {
-        s->v = f64_from_bits(get_le64(p + at + 1));
-        at += 9;
+    series->v = 0;
+    const size_t value_field_bytes = 1 + sizeof(double);
+    if (bytes[at] == (PROMPB_SAMPLE_VALUE << 3 | PB_I64) && n >= at + value_field_bytes + 2) {
+        series->v = f64_from_bits(get_le64(bytes + at + 1));
+        at += value_field_bytes;
     }
-    if (p[at++] != (2 << 3 | PB_VARINT) ||
-        uvarint_read(str_of(s->rest.p + at, n - at), &t) != n - at)
+    if (bytes[at] != (PROMPB_SAMPLE_TIME << 3 | PB_VARINT))
         return false;
-    s->t = (int64_t)t;
-    s->values = 1;
+    at++;
+    if (uvarint_read(str_of(series->rest.p + at, n - at), &t) != n - at)
+        return false;
+    series->t = (int64_t)t;
+    series->values = 1;
     return true;
 }
 
 /* Locates and counts the parts of a TimeSeries. */
-static bool scan_series(struct request *q, struct str message, struct in_series *s)
+static bool scan_series(struct request *request, struct str message, struct in_series *series)
 {
-    const uint32_t exemplars = q->version == WRITE_V1 ? 3 : 4;
+    const uint32_t exemplars = exemplars_field(request->version);
     bool scattered = false;
     struct pb_reader pb;
-    struct pb_field f;
-    size_t passed = q->version == WRITE_V1 ? short_labels(message) : 0;
+    struct pb_field field;
+    size_t labels_bytes = request->version == WRITE_V1 ? short_labels(message) : 0;
 
-    s->labels = str_of(message.p, passed);
-    s->rest = str_of(message.p + passed, message.n - passed);
-    s->metadata = STR_EMPTY;
-    s->values = s->exemplars = 0;
-    s->is_plain = read_plain(s);
-    if (s->is_plain)
+    series->labels = str_of(message.p, labels_bytes);
+    series->rest = str_of(message.p + labels_bytes, message.n - labels_bytes);
+    series->metadata = STR_EMPTY;
+    series->values = 0;
+    series->exemplars = 0;
+    series->is_plain = read_plain(series);
+    if (series->is_plain)
         return true;
 
-    pb_reader_init(&pb, s->rest);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1) {
-            scattered = scattered || s->values + s->exemplars || f.type != PB_LEN ||
-                        (q->version == WRITE_V2 && s->labels.n);
-            s->labels = q->version == WRITE_V1 ? str_of(message.p, (size_t)(pb.rest.p - message.p))
-                                               : f.bytes;
-            s->rest = pb.rest;
-        } else if (f.number == 5 && q->version == WRITE_V2) {
-            s->metadata = f.bytes;
-        } else if (f.type == PB_LEN) {
-            s->exemplars += f.number == exemplars;
-            s->values += f.number != exemplars && f.number <= 4;
+    pb_reader_init(&pb, series->rest);
+    while (pb_next(&pb, &field)) {
+        if (field.number == PROMPB_SERIES_LABELS) {
+            /* W1: the labels must be copied unless they form one run before the other items. */
+            if (series->values + series->exemplars || field.type != PB_LEN ||
+                (request->version == WRITE_V2 && series->labels.n))
+                scattered = true;
+            series->labels = request->version == WRITE_V1
+                                 ? str_of(message.p, (size_t)(pb.rest.p - message.p))
+                                 : field.bytes;
+            series->rest = pb.rest;
+        } else if (field.number == V2_SERIES_METADATA && request->version == WRITE_V2) {
+            series->metadata = field.bytes;
+        } else if (field.type == PB_LEN) {
+            if (field.number == exemplars)
+                series->exemplars++;
+            else if (field.number == PROMPB_SERIES_SAMPLES ||
+                     field.number == histograms_field(request->version))
+                series->values++;
         }
     }
 
     if (pb.failed)
-        return reject_malformed(q);
+        return reject_malformed(request);
     if (scattered) {
-        s->labels = gather(q, q->arena, message);
-        s->rest = message;
+        series->labels = gather_labels(request, request->arena, message);
+        series->rest = message;
     }
     return true;
 }
 
-static void ingest_group(struct request *q)
+/* Stores the pending series. The cache is locked once to look them all up, and once to add the
+ * new ones. */
+static void ingest_group(struct request *request)
 {
-    receive_cache_find(&q->r->known, q->known, q->n, q->now);
-    for (size_t i = 0; i < q->n && (q->in.status == 0 || q->in.partial); i++)
-        ingest_series(q, &q->group[i]);
-    receive_cache_insert(&q->r->known, q->known, q->n);
-    q->n = 0;
+    receive_cache_find(&request->receiver->cache, request->known, request->group_count,
+                       request->now);
+    for (size_t i = 0;
+         i < request->group_count && (request->batch.status == 0 || request->batch.partial); i++)
+        ingest_series(request, &request->group[i]);
+    receive_cache_insert(&request->receiver->cache, request->known, request->group_count);
+    request->group_count = 0;
 }
 
-static void add_series(struct request *q, struct str message)
+static void add_series(struct request *request, struct str message)
 {
-    struct in_series *s = &q->group[q->n];
-    s->known = &q->known[q->n];
-    if (!in_batch_spend(&q->in, COST_ITEM) || !scan_series(q, message, s))
+    struct in_series *series = &request->group[request->group_count];
+    series->known = &request->known[request->group_count];
+    if (!in_batch_spend(&request->batch, COST_ITEM) || !scan_series(request, message, series))
         return;
-    if (q->version == WRITE_V1)
-        hash_key(q, s, s->labels);
-    else if (!hash_refs(q, s))
+    if (request->version == WRITE_V1)
+        hash_key(request, series, series->labels);
+    else if (!hash_refs(request, series))
         return;
-    if (++q->n == GROUP)
-        ingest_group(q);
+    request->group_count++;
+    if (request->group_count == GROUP_MAX)
+        ingest_group(request);
 }
 
 /* ---- HA deduplication ---- */
 
 /* Counts all items of a request in out->written without storing them. */
-static void count_all(struct request *q, struct str message, struct write_response *out)
+static void count_all(struct request *request, struct str message, struct write_response *out)
 {
-    const uint32_t series = q->version == WRITE_V1 ? 1 : 5,
-                   histograms = q->version == WRITE_V1 ? 4 : 3;
-    struct pb_reader pb, one;
-    struct pb_field f;
+    const uint32_t series = series_field(request->version);
+    const uint32_t histograms = histograms_field(request->version);
+    struct pb_reader pb, fields;
+    struct pb_field field;
     pb_reader_init(&pb, message);
     for (struct str bytes; pb_next_bytes(&pb, series, &bytes);) {
-        pb_reader_init(&one, bytes);
-        while (pb_next(&one, &f)) {
-            if (f.number < 2 || f.number > 4 || f.type != PB_LEN)
+        pb_reader_init(&fields, bytes);
+        while (pb_next(&fields, &field)) {
+            if (field.type != PB_LEN)
                 continue;
-            enum write_kind kind = f.number == 2            ? WRITE_SAMPLES
-                                   : f.number == histograms ? WRITE_HISTOGRAMS
-                                                            : WRITE_EXEMPLARS;
-            out->written[kind]++;
+            if (field.number == PROMPB_SERIES_SAMPLES)
+                out->written[WRITE_SAMPLES]++;
+            else if (field.number == histograms)
+                out->written[WRITE_HISTOGRAMS]++;
+            else if (field.number == exemplars_field(request->version))
+                out->written[WRITE_EXEMPLARS]++;
         }
     }
 }
 
-static void prepare(struct request *q, struct str message);
-static void write_all(struct request *q, struct str message, struct write_response *out);
+static void prepare_request(struct request *request, struct str message);
+static void write_all(struct request *request, struct str message, struct write_response *out);
 
 /* Writes the buffered requests of a replica that is now elected. Samples of the previous replica
  * take precedence. This runs for every accepted request, because another node may have elected the
  * replica, and because requests from its other shards must not overtake the buffered ones. */
-static void fill_gap(struct request *now, struct str cluster, struct str replica)
+static void fill_gap(struct request *current, struct str cluster, struct str replica)
 {
-    mutex_lock(&now->r->filling);
-    struct buffered_request *k =
-        failover_window_take(&now->r->failover, cluster, replica, now->now);
-    while (k) {
-        struct buffered_request *next = k->next;
-        struct request q = {
-            .r = now->r, .version = k->version, .now = now->now, .dropped_label = now->dropped_label
-        };
+    mutex_lock(&current->receiver->filling);
+    struct buffered_request *buffered =
+        failover_window_take(&current->receiver->failover, cluster, replica, current->now);
+    while (buffered) {
+        struct buffered_request *next = buffered->next;
+        struct request replay = { .receiver = current->receiver,
+                                  .version = buffered->version,
+                                  .now = current->now,
+                                  .dropped_label = current->dropped_label };
         struct write_response out;
-        struct arena a;
+        struct arena arena;
         struct buf message = { 0 };
         struct err err = { 0 };
-        arena_init(&a, ARENA_NO_LIMIT);
-        q.arena = &a;
+        arena_init(&arena, ARENA_NO_LIMIT);
+        replay.arena = &arena;
 
-        if (snappy_decode(k->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
-            in_batch_begin(&q.in, &q.r->o, q.now, true, &a, &out)) {
-            q.in.appender->options.discard_out_of_order = true;
-            prepare(&q, buf_view(&message));
-            write_all(&q, buf_view(&message), &out);
+        if (snappy_decode(buffered->packed, REMOTE_WRITE_BYTES_MAX, &message, &err) &&
+            in_batch_begin(&replay.batch, &replay.receiver->options, replay.now, true, &arena,
+                           &out)) {
+            replay.batch.appender->options.discard_out_of_order = true;
+            prepare_request(&replay, buf_view(&message));
+            write_all(&replay, buf_view(&message), &out);
         }
 
         buf_deinit(&message);
-        arena_deinit(&a);
-        buffered_request_free(k);
-        k = next;
+        arena_deinit(&arena);
+        buffered_request_free(buffered);
+        buffered = next;
     }
-    mutex_unlock(&now->r->filling);
+    mutex_unlock(&current->receiver->filling);
 }
 
 /* Returns the value of a label of an unvalidated series, or an empty string. Errors are reported
  * later. */
-static struct str label_of(const struct request *q, const struct in_series *s, struct str name)
+static struct str label_of(const struct request *request, const struct in_series *series,
+                           struct str name)
 {
-    struct str packed = s->labels;
+    struct str packed = series->labels;
     struct pb_reader pb;
     struct str label;
     struct label l;
     uint64_t key, value;
 
-    pb_reader_init(&pb, s->labels);
-    while (q->version == WRITE_V1 && pb_next_bytes(&pb, 1, &label))
+    pb_reader_init(&pb, series->labels);
+    while (request->version == WRITE_V1 && pb_next_bytes(&pb, PROMPB_SERIES_LABELS, &label))
         if (read_label_v1(label, &l) && str_eq(l.name, name))
             return l.value;
-    while (q->version == WRITE_V2 && next_ref(&packed, &key) && next_ref(&packed, &value))
-        if (key < q->symbols_count && value < q->symbols_count && str_eq(q->symbols[key], name))
-            return q->symbols[value];
+    while (request->version == WRITE_V2 && next_ref(&packed, &key) && next_ref(&packed, &value))
+        if (key < request->symbols_count && value < request->symbols_count &&
+            str_eq(request->symbols[key], name))
+            return request->symbols[value];
     return STR_EMPTY;
 }
 
-static bool next_series(struct request *q, struct pb_reader *pb, struct in_series *s)
+static bool next_series(struct request *request, struct pb_reader *pb, struct in_series *series)
 {
     struct str message;
-    return pb_next_bytes(pb, q->version == WRITE_V1 ? 1 : 5, &message) &&
-           scan_series(q, message, s);
+    return pb_next_bytes(pb, series_field(request->version), &message) &&
+           scan_series(request, message, series);
 }
 
 /* Returns whether a label appears to be an external label. It does if it starts with two
  * underscores, which target labels never do, or if all other series have it too. */
-static bool is_external(struct request *q, struct pb_reader others, struct str name)
+static bool is_external(struct request *request, struct pb_reader others, struct str name)
 {
-    struct in_series s;
+    struct in_series series;
     if (str_starts(name, STR("__")))
         return true;
-    while (next_series(q, &others, &s))
-        if (label_of(q, &s, name).n == 0)
+    while (next_series(request, &others, &series))
+        if (label_of(request, &series, name).n == 0)
             return false;
     return true;
 }
 
 /* Returns whether to store the request, based on its first series. Otherwise sets *out to the
  * response. */
-static bool is_elected(struct request *q, struct str message, struct write_response *out)
+static bool is_elected(struct request *request, struct str message, struct write_response *out)
 {
-    const struct receiver_options *o = &q->r->o;
+    const struct receiver_options *options = &request->receiver->options;
     struct write_rejection rejection = { 0 };
     struct in_series first;
     struct pb_reader pb;
     pb_reader_init(&pb, message);
-    if (!o->elect || !next_series(q, &pb, &first))
+    if (!options->elect || !next_series(request, &pb, &first))
         return true;
 
-    struct str cluster = label_of(q, &first, o->cluster_label), replica = STR_EMPTY,
-               name = STR_EMPTY;
-    for (size_t i = 0; replica.n == 0 && i < o->replica_labels.n; i++) {
-        name = o->replica_labels.v[i];
-        replica = label_of(q, &first, name);
+    struct str cluster = label_of(request, &first, options->cluster_label);
+    struct str replica = STR_EMPTY, name = STR_EMPTY;
+    for (size_t i = 0; replica.n == 0 && i < options->replica_labels.n; i++) {
+        name = options->replica_labels.v[i];
+        replica = label_of(request, &first, name);
     }
-    if (cluster.n == 0 || replica.n == 0 || !is_external(q, pb, name))
+    if (cluster.n == 0 || replica.n == 0 || !is_external(request, pb, name))
         return true;
 
-    q->dropped_label = name;
-    bool accepted = o->elect(o->elect_arg, cluster, replica, q->now, &rejection);
-    if (accepted && o->failover_buffer_ms)
-        fill_gap(q, cluster, replica);
+    request->dropped_label = name;
+    bool accepted = options->elect(options->elect_arg, cluster, replica, request->now, &rejection);
+    if (accepted && options->failover_buffer_ms)
+        fill_gap(request, cluster, replica);
     if (accepted) {
         /* As in Mimir, samples that overlap with the previous replica do not cause the rest to be
          * rejected. */
-        q->in.partial |= q->in.status == 0;
+        request->batch.partial |= request->batch.status == 0;
         return true;
     }
 
     out->status = rejection.status;
-    out->text = arena_str(q->arena, err_text(&rejection.text));
+    out->text = arena_str(request->arena, err_text(&rejection.text));
     if (rejection.status == 202)
-        count_all(q, message, out);
-    if (rejection.status == 202 && o->failover_buffer_ms)
-        failover_window_add(&q->r->failover, cluster, replica, q->version, message, q->now);
+        count_all(request, message, out);
+    if (rejection.status == 202 && options->failover_buffer_ms)
+        failover_window_add(&request->receiver->failover, cluster, replica, request->version,
+                            message, request->now);
     return false;
 }
 
 /* ---- requests ---- */
 
-static void read_symbols(struct request *q, struct str message)
+static void read_symbols(struct request *request, struct str message)
 {
     struct pb_reader pb;
-    size_t n = pb_count(message, 4);
-    if (!in_batch_spend(&q->in, n * COST_ITEM))
+    size_t n = pb_count(message, V2_REQUEST_SYMBOLS);
+    if (!in_batch_spend(&request->batch, n * COST_ITEM))
         return;
 
-    q->symbols = arena_alloc_array(q->arena, n, sizeof *q->symbols);
-    q->hashes = arena_alloc_array(q->arena, n, sizeof *q->hashes);
+    request->symbols = arena_alloc_array(request->arena, n, sizeof *request->symbols);
+    request->hashes = arena_alloc_array(request->arena, n, sizeof *request->hashes);
     pb_reader_init(&pb, message);
-    for (struct str text; pb_next_bytes(&pb, 4, &text); q->symbols_count++) {
-        q->symbols[q->symbols_count] = text;
-        q->hashes[q->symbols_count] = str_hash(text, q->r->o.seed);
+    for (struct str text; pb_next_bytes(&pb, V2_REQUEST_SYMBOLS, &text); request->symbols_count++) {
+        request->symbols[request->symbols_count] = text;
+        request->hashes[request->symbols_count] = str_hash(text, request->receiver->options.seed);
     }
 }
 
-static void prepare(struct request *q, struct str message)
+static void prepare_request(struct request *request, struct str message)
 {
-    q->in.skips_oversized = true;
+    request->batch.skips_oversized = true;
 
     /* The array is not zeroed, because most requests never use it. */
-    q->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX, sizeof *q->labels);
-    q->group = arena_alloc_array(q->arena, GROUP, sizeof *q->group);
-    q->known = arena_alloc_array(q->arena, GROUP, sizeof *q->known);
-    if (q->version == WRITE_V2)
-        read_symbols(q, message);
+    request->labels = mem_realloc_array(NULL, REMOTE_LABELS_MAX, sizeof *request->labels);
+    request->group = arena_alloc_array(request->arena, GROUP_MAX, sizeof *request->group);
+    request->known = arena_alloc_array(request->arena, GROUP_MAX, sizeof *request->known);
+    if (request->version == WRITE_V2)
+        read_symbols(request, message);
 }
 
 /* Appends all series of the request and ends the batch. */
-static void write_all(struct request *q, struct str message, struct write_response *out)
+static void write_all(struct request *request, struct str message, struct write_response *out)
 {
-    const uint32_t series = q->version == WRITE_V1 ? 1 : 5;
+    const uint32_t series = series_field(request->version);
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
 
     pb_reader_init(&pb, message);
-    while ((q->in.status == 0 || q->in.partial) && pb_next(&pb, &f)) {
-        if (f.number == series && f.type == PB_LEN)
-            add_series(q, f.bytes);
-        q->has_families |= f.number == 3;
+    while ((request->batch.status == 0 || request->batch.partial) && pb_next(&pb, &field)) {
+        if (field.number == series && field.type == PB_LEN)
+            add_series(request, field.bytes);
+        request->has_families |= field.number == V1_REQUEST_METADATA;
     }
     if (pb.failed)
-        (void)reject_malformed(q);
+        (void)reject_malformed(request);
 
-    ingest_group(q);
-    buf_deinit(&q->key);
-    mem_free(q->labels);
-    in_batch_end(&q->in, q->arena, out);
-    receiver_count(q->r, out);
+    ingest_group(request);
+    buf_deinit(&request->key);
+    mem_free(request->labels);
+    in_batch_end(&request->batch, request->arena, out);
+    receiver_count(request->receiver, out);
 }
 
-void receiver_write(struct receiver *r, enum write_version version, struct arena *a,
+void receiver_write(struct receiver *receiver, enum write_version version, struct arena *arena,
                     struct str message, wall_ms now, struct write_response *out)
 {
-    struct request q = { .r = r, .version = version, .arena = a, .now = now };
+    struct request request = {
+        .receiver = receiver, .version = version, .arena = arena, .now = now
+    };
     struct write_response nothing;
-    if (!in_batch_begin(&q.in, &r->o, now, version == WRITE_V2, a, out))
+    if (!in_batch_begin(&request.batch, &receiver->options, now, version == WRITE_V2, arena, out))
         return;
 
-    prepare(&q, message);
-    if (is_elected(&q, message, out)) {
-        write_all(&q, message, out);
-        if (version == WRITE_V1 && q.has_families && out->status == 204)
-            store_family_metadata(a, message, r->o.storage, now);
+    prepare_request(&request, message);
+    if (is_elected(&request, message, out)) {
+        write_all(&request, message, out);
+        if (version == WRITE_V1 && request.has_families && out->status == 204)
+            receiver_store_metadata(arena, message, receiver->options.storage, now);
         return;
     }
 
-    mem_free(q.labels);
-    q.in.status = out->status;
-    q.in.partial = false;
-    in_batch_end(&q.in, a, &nothing);
+    /* The status makes in_batch_end() roll back the empty batch. */
+    mem_free(request.labels);
+    request.batch.status = out->status;
+    request.batch.partial = false;
+    in_batch_end(&request.batch, arena, &nothing);
 }
 
-struct buf receiver_acquire_buffer(struct receiver *r)
+struct buf receiver_acquire_buffer(struct receiver *receiver)
 {
-    mutex_lock(&r->spares_lock);
-    struct buf b = r->spares_count ? r->spares[--r->spares_count] : (struct buf){ 0 };
-    mutex_unlock(&r->spares_lock);
+    mutex_lock(&receiver->spares_lock);
+    struct buf b =
+        receiver->spares_count ? receiver->spares[--receiver->spares_count] : (struct buf){ 0 };
+    mutex_unlock(&receiver->spares_lock);
     return b;
 }
 
-void receiver_release_buffer(struct receiver *r, struct buf *b)
+void receiver_release_buffer(struct receiver *receiver, struct buf *b)
 {
     buf_reset(b);
-    mutex_lock(&r->spares_lock);
-    if (r->spares_count < SPARES_MAX && b->capacity <= SPARE_BYTES) {
-        r->spares[r->spares_count++] = *b;
+    mutex_lock(&receiver->spares_lock);
+    if (receiver->spares_count < SPARES_MAX && b->capacity <= SPARE_BYTES) {
+        receiver->spares[receiver->spares_count++] = *b;
         *b = (struct buf){ 0 };
     }
-    mutex_unlock(&r->spares_lock);
+    mutex_unlock(&receiver->spares_lock);
     buf_deinit(b);
 }
 
 /* ---- lifecycle ---- */
 
-const struct receiver_options *receiver_options_of(const struct receiver *r)
+const struct receiver_options *receiver_options_of(const struct receiver *receiver)
 {
-    return &r->o;
+    return &receiver->options;
 }
 
-void receiver_count(struct receiver *r, const struct write_response *a)
+void receiver_count(struct receiver *receiver, const struct write_response *response)
 {
-    counter_add_shared(&r->stats.samples, a->written[WRITE_SAMPLES]);
-    counter_add_shared(&r->stats.histograms, a->written[WRITE_HISTOGRAMS]);
-    counter_add_shared(&r->stats.exemplars, a->written[WRITE_EXEMPLARS]);
+    counter_add_shared(&receiver->stats.samples, response->written[WRITE_SAMPLES]);
+    counter_add_shared(&receiver->stats.histograms, response->written[WRITE_HISTOGRAMS]);
+    counter_add_shared(&receiver->stats.exemplars, response->written[WRITE_EXEMPLARS]);
 }
 
-struct otlp_totals *receiver_totals_of(struct receiver *r)
+struct otlp_totals *receiver_totals_of(struct receiver *receiver)
 {
-    return &r->totals;
+    return &receiver->totals;
 }
 
-struct receiver *receiver_new(const struct receiver_options *o)
+struct receiver *receiver_new(const struct receiver_options *options)
 {
-    struct receiver *r = MEM_NEW(struct receiver);
-    r->o = *o;
-    mutex_init(&r->spares_lock);
-    mutex_init(&r->filling);
-    receive_cache_init(&r->known);
-    otlp_totals_init(&r->totals, o->memory_max_bytes ? o->memory_max_bytes / 2 : SIZE_MAX);
-    failover_window_init(&r->failover, o->failover_buffer_ms);
-    if (o->memory_max_bytes && o->memory_max_bytes < WINDOW_BYTES_MAX)
-        r->failover.bytes_max = o->memory_max_bytes;
-    if (o->registry)
-        metric_registry_add(o->registry, metrics, ARRAY_LEN(metrics), &r->stats, NULL, NULL);
-    return r;
+    struct receiver *receiver = MEM_NEW(struct receiver);
+    receiver->options = *options;
+    mutex_init(&receiver->spares_lock);
+    mutex_init(&receiver->filling);
+    receive_cache_init(&receiver->cache);
+    otlp_totals_init(&receiver->totals,
+                     options->memory_max_bytes ? options->memory_max_bytes / 2 : SIZE_MAX);
+    failover_window_init(&receiver->failover, options->failover_buffer_ms);
+    if (options->memory_max_bytes && options->memory_max_bytes < WINDOW_BYTES_MAX)
+        receiver->failover.bytes_max = options->memory_max_bytes;
+    if (options->registry)
+        metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &receiver->stats, NULL,
+                            NULL);
+    return receiver;
 }
 
-void receiver_free(struct receiver *r)
+void receiver_free(struct receiver *receiver)
 {
-    if (!r)
+    if (!receiver)
         return;
-    while (r->spares_count)
-        buf_deinit(&r->spares[--r->spares_count]);
-    mutex_deinit(&r->spares_lock);
-    mutex_deinit(&r->filling);
-    receive_cache_deinit(&r->known);
-    otlp_totals_deinit(&r->totals);
-    failover_window_deinit(&r->failover);
-    mem_free(r);
+    while (receiver->spares_count)
+        buf_deinit(&receiver->spares[--receiver->spares_count]);
+    mutex_deinit(&receiver->spares_lock);
+    mutex_deinit(&receiver->filling);
+    receive_cache_deinit(&receiver->cache);
+    otlp_totals_deinit(&receiver->totals);
+    failover_window_deinit(&receiver->failover);
+    mem_free(receiver);
 }

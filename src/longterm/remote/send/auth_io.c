@@ -16,62 +16,62 @@ struct remote_auth {
 };
 
 struct remote_auth *remote_auth_new(struct http_client *client, struct fs *fs,
-                                    const struct remote_write_config *c)
+                                    const struct remote_write_config *config)
 {
-    if (!c->sigv4 && !c->azuread && !c->google_iam)
+    if (!config->sigv4 && !config->azuread && !config->google_iam)
         return NULL;
 
-    struct remote_auth *s = MEM_NEW(struct remote_auth);
-    s->fetcher = credential_fetcher_new(client, fs);
-    s->source = (struct credential_source){ .aws = c->sigv4,
-                                            .azure = c->azuread,
-                                            .http = &identity_service };
-    if (c->google_iam) {
-        s->google.scope = STR("https://www.googleapis.com/auth/monitoring.write");
-        s->google.credentials_file = c->google_iam->credentials_file;
-        s->source.google = &s->google;
+    struct remote_auth *auth = MEM_NEW(struct remote_auth);
+    auth->fetcher = credential_fetcher_new(client, fs);
+    auth->source = (struct credential_source){ .aws = config->sigv4,
+                                               .azure = config->azuread,
+                                               .http = &identity_service };
+    if (config->google_iam) {
+        auth->google.scope = STR("https://www.googleapis.com/auth/monitoring.write");
+        auth->google.credentials_file = config->google_iam->credentials_file;
+        auth->source.google = &auth->google;
     }
-    return s;
+    return auth;
 }
 
-void remote_auth_free(struct remote_auth *s)
+void remote_auth_free(struct remote_auth *auth)
 {
-    if (!s)
+    if (!auth)
         return;
-    credential_fetcher_free(s->fetcher);
-    mem_free(s);
+    credential_fetcher_free(auth->fetcher);
+    mem_free(auth);
 }
 
-bool remote_auth_ready(struct remote_auth *s, struct credential_waiter *w)
+bool remote_auth_ready(struct remote_auth *auth, struct credential_waiter *waiter)
 {
-    return credential_fetcher_ready(s->fetcher, &s->source, w);
+    return credential_fetcher_ready(auth->fetcher, &auth->source, waiter);
 }
 
-size_t remote_auth_headers(struct remote_auth *s, struct arena *a, struct str url, struct str body,
-                           const struct http_header *headers, size_t headers_count,
+size_t remote_auth_headers(struct remote_auth *auth, struct arena *arena, struct str url,
+                           struct str body, const struct http_header *headers, size_t headers_count,
                            struct http_header out[REMOTE_AUTH_HEADERS_MAX])
 {
-    struct http_url u;
+    struct http_url parsed;
     struct err ignored;
 
     /* A renewal can replace the credentials while the request is in flight. */
-    const struct credentials c =
-        credentials_copy(a, credential_provider_value(credential_fetcher_provider(s->fetcher)));
-    if (!s->source.aws) {
-        out[0] = (struct http_header){ STR("Authorization"), c.authorization };
+    const struct credentials credentials = credentials_copy(
+        arena, credential_provider_value(credential_fetcher_provider(auth->fetcher)));
+    if (!auth->source.aws) {
+        out[0] = (struct http_header){ STR("Authorization"), credentials.authorization };
         return 1;
     }
-    if (!http_url_parse(a, url, &u, &ignored))
+    if (!http_url_parse(arena, url, &parsed, &ignored))
         return 0; /* Sending the request will report the invalid URL. */
 
-    struct str service = s->source.aws->service_name;
-    const struct sigv4_request q = { .method = STR("POST"),
-                                     .url = &u,
-                                     .headers = headers,
-                                     .headers_count = headers_count,
-                                     .body = body,
-                                     .region = c.aws_region,
-                                     .service = service.n ? service : STR("aps"),
-                                     .now = clock_wall() };
-    return sigv4_sign(a, &q, &c.aws, out);
+    struct str service = auth->source.aws->service_name;
+    const struct sigv4_request request = { .method = STR("POST"),
+                                           .url = &parsed,
+                                           .headers = headers,
+                                           .headers_count = headers_count,
+                                           .body = body,
+                                           .region = credentials.aws_region,
+                                           .service = service.n ? service : STR("aps"),
+                                           .now = clock_wall() };
+    return sigv4_sign(arena, &request, &credentials.aws, out);
 }

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "base/wire/pb.h"
 #include "longterm/remote/histogram.h"
+#include "longterm/remote/prompb_int.h"
 
 /* A reset batch keeps its buffer up to this size. */
 #define KEEP_BYTES (1u << 20)
@@ -14,94 +15,97 @@
 
 struct out_batch *out_batch_new(void)
 {
-    struct out_batch *b = MEM_NEW(struct out_batch);
-    out_batch_reset(b);
-    return b;
+    struct out_batch *batch = MEM_NEW(struct out_batch);
+    out_batch_reset(batch);
+    return batch;
 }
 
-void out_batch_free(struct out_batch *b)
+void out_batch_free(struct out_batch *batch)
 {
-    buf_deinit(&b->bytes);
-    mem_free(b->v);
-    mem_free(b);
+    buf_deinit(&batch->bytes);
+    mem_free(batch->v);
+    mem_free(batch);
 }
 
-void out_batch_grow(struct out_batch *b, size_t extra)
+void out_batch_grow(struct out_batch *batch, size_t extra)
 {
-    b->capacity = mem_grow(b->capacity, b->n + extra);
-    b->v = mem_realloc_array(b->v, b->capacity, sizeof *b->v);
+    batch->capacity = mem_grow(batch->capacity, batch->n + extra);
+    batch->v = mem_realloc_array(batch->v, batch->capacity, sizeof *batch->v);
 }
 
-size_t out_batch_floats(struct out_batch *b, struct series_table *series,
-                        const struct tail_sample *v, size_t n, int64_t t)
+size_t out_batch_floats(struct out_batch *batch, struct series_table *table,
+                        const struct tail_sample *samples, size_t n, int64_t t)
 {
-    const uint32_t number = b->number;
-    bool dropped, repeats = b->repeats;
+    const uint32_t number = batch->number;
+    bool dropped, repeats = batch->repeats;
     size_t i = 0;
 
-    ASSERT(b->n <= b->capacity);
-    if (b->capacity - b->n < n)
-        out_batch_grow(b, n);
+    ASSERT(batch->n <= batch->capacity);
+    if (batch->capacity - batch->n < n)
+        out_batch_grow(batch, n);
 
-    for (struct out_item *items = b->v + b->n; i < n; i++) {
-        struct out_series *s = series_table_get(series, v[i].ref, &dropped);
-        if (!s || s->is_late || v[i].t != t)
+    for (struct out_item *items = batch->v + batch->n; i < n; i++) {
+        struct out_series *series = series_table_get(table, samples[i].ref, &dropped);
+        if (!series || series->has_deferred || samples[i].t != t)
             break;
-        __builtin_prefetch((const void *)((uintptr_t)s + AHEAD_BYTES), 1);
-        repeats |= s->batch == number;
-        s->batch = number;
-        items[i] = (struct out_item){ .series = s, .t = t, .u.v = v[i].v, .kind = OUT_FLOAT };
+        __builtin_prefetch((const void *)((uintptr_t)series + AHEAD_BYTES), 1);
+        repeats |= series->batch == number;
+        series->batch = number;
+        items[i] =
+            (struct out_item){ .series = series, .t = t, .u.v = samples[i].v, .kind = OUT_FLOAT };
     }
 
-    b->repeats = repeats;
-    b->samples += i;
-    b->n += i;
+    batch->repeats = repeats;
+    batch->samples += i;
+    batch->n += i;
     return i;
 }
 
 /* ---- histograms ---- */
 
-void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t,
+void out_batch_histogram(struct out_batch *batch, struct out_series *series, int64_t t,
                          const struct int_histogram *h, const struct float_histogram *fh)
 {
-    struct out_item *i = out_batch_add(b, s, t, OUT_HISTOGRAM);
-    i->u.bytes.at = u32_from_size(b->bytes.n);
-    histogram_message_write(&b->bytes, t, h, fh);
-    i->u.bytes.n = u32_from_size(b->bytes.n) - i->u.bytes.at;
+    struct out_item *item = out_batch_add(batch, series, t, OUT_HISTOGRAM);
+    item->u.bytes.at = u32_from_size(batch->bytes.n);
+    histogram_message_write(&batch->bytes, t, h, fh);
+    item->u.bytes.n = u32_from_size(batch->bytes.n) - item->u.bytes.at;
 }
 
 /* ---- exemplars ---- */
 
-void out_exemplar_write(struct buf *b, const struct exemplar *e)
+void out_exemplar_write(struct buf *b, const struct exemplar *exemplar)
 {
-    labels_write_pb(b, 1, e->labels);
-    pb_write_f64(b, 2, e->value);
-    pb_write_i64(b, 3, e->t);
+    labels_write_pb(b, PROMPB_EXEMPLAR_LABELS, exemplar->labels);
+    pb_write_f64(b, PROMPB_EXEMPLAR_VALUE, exemplar->value);
+    pb_write_i64(b, PROMPB_EXEMPLAR_TIME, exemplar->t);
 }
 
-void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded)
+void out_batch_exemplar(struct out_batch *batch, struct out_series *series, struct str encoded)
 {
-    ASSERT(s->batch == b->number); /* An exemplar must accompany a sample of its series. */
-    struct out_item *i = out_batch_add(b, s, 0, OUT_EXEMPLAR);
-    i->u.bytes.at = u32_from_size(b->bytes.n);
-    i->u.bytes.n = u32_from_size(encoded.n);
-    buf_str(&b->bytes, encoded);
+    ASSERT(series->batch == batch->number); /* An exemplar must accompany a sample of its series. */
+    struct out_item *item = out_batch_add(batch, series, 0, OUT_EXEMPLAR);
+    item->u.bytes.at = u32_from_size(batch->bytes.n);
+    item->u.bytes.n = u32_from_size(encoded.n);
+    buf_str(&batch->bytes, encoded);
 }
 
-void out_batch_hold(const struct out_batch *b, uint32_t segment)
+void out_batch_hold(const struct out_batch *batch, uint32_t segment)
 {
-    for (size_t i = 0; i < b->n; i++)
-        if (b->v[i].series->segment < segment)
-            b->v[i].series->segment = segment;
+    for (size_t i = 0; i < batch->n; i++)
+        if (batch->v[i].series->segment < segment)
+            batch->v[i].series->segment = segment;
 }
 
-void out_batch_reset(struct out_batch *b)
+void out_batch_reset(struct out_batch *batch)
 {
-    b->n = b->samples = b->histograms = 0;
-    b->repeats = false;
-    b->highest = INT64_MIN;
-    b->lowest = INT64_MAX;
-    if (b->bytes.capacity > KEEP_BYTES)
-        buf_deinit(&b->bytes);
-    buf_reset(&b->bytes);
+    batch->n = 0;
+    batch->samples = 0;
+    batch->histograms = 0;
+    batch->repeats = false;
+    batch->highest = INT64_MIN;
+    batch->lowest = INT64_MAX;
+    if (batch->bytes.capacity > KEEP_BYTES)
+        buf_deinit(&batch->bytes);
+    buf_reset(&batch->bytes);
 }

@@ -7,6 +7,7 @@
 #define TOCSIN_LONGTERM_REMOTE_SEND_BATCH_INT_H
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "longterm/remote/send/metadata_int.h"
 #include "longterm/remote/send/series_int.h"
 
@@ -39,7 +40,9 @@ struct item_position {
 static inline int item_position_cmp(struct item_position a, struct item_position b)
 {
     int order = tail_position_cmp(a.record, b.record);
-    return order ? order : a.index < b.index ? -1 : a.index > b.index;
+    if (order != 0)
+        return order;
+    return a.index < b.index ? -1 : a.index > b.index;
 }
 
 struct out_batch {
@@ -59,51 +62,54 @@ struct out_batch {
     mono_ms opened;
 };
 struct out_batch *out_batch_new(void);
-void out_batch_free(struct out_batch *b);
+void out_batch_free(struct out_batch *batch);
 
 /* Makes room for `extra` more items. */
-void out_batch_grow(struct out_batch *b, size_t extra);
+void out_batch_grow(struct out_batch *batch, size_t extra);
 
 /* Appends an item and returns it, so that the caller can set its value. */
-static inline struct out_item *out_batch_add(struct out_batch *b, struct out_series *s, int64_t t,
-                                             enum out_kind kind)
+static inline struct out_item *out_batch_add(struct out_batch *batch, struct out_series *series,
+                                             int64_t t, enum out_kind kind)
 {
-    if (UNLIKELY(b->n == b->capacity))
-        out_batch_grow(b, 1);
-    b->samples += kind != OUT_EXEMPLAR;
-    b->histograms += kind == OUT_HISTOGRAM;
-    b->repeats |= s->batch == b->number;
-    s->batch = b->number;
-    b->highest = t > b->highest ? t : b->highest;
-    b->lowest = t < b->lowest ? t : b->lowest;
-    b->v[b->n] = (struct out_item){ .series = s, .t = t, .kind = (uint8_t)kind };
-    return &b->v[b->n++];
+    if (UNLIKELY(batch->n == batch->capacity))
+        out_batch_grow(batch, 1);
+    if (kind != OUT_EXEMPLAR)
+        batch->samples++;
+    if (kind == OUT_HISTOGRAM)
+        batch->histograms++;
+    batch->repeats |= series->batch == batch->number;
+    series->batch = batch->number;
+    batch->highest = max_i64(t, batch->highest);
+    batch->lowest = min_i64(t, batch->lowest);
+    batch->v[batch->n] = (struct out_item){ .series = series, .t = t, .kind = (uint8_t)kind };
+    return &batch->v[batch->n++];
 }
-static inline void out_batch_float(struct out_batch *b, struct out_series *s, int64_t t, double v)
+static inline void out_batch_float(struct out_batch *batch, struct out_series *series, int64_t t,
+                                   double v)
 {
-    out_batch_add(b, s, t, OUT_FLOAT)->u.v = v;
+    out_batch_add(batch, series, t, OUT_FLOAT)->u.v = v;
 }
 
 /* Appends a run of up to n floats and returns its length. t is the timestamp of the batch's last
  * item. The run ends at the first sample that has another timestamp, an unknown or dropped series,
  * or a deferred exemplar. */
-size_t out_batch_floats(struct out_batch *b, struct series_table *series,
-                        const struct tail_sample *v, size_t n, int64_t t);
+size_t out_batch_floats(struct out_batch *batch, struct series_table *table,
+                        const struct tail_sample *samples, size_t n, int64_t t);
 
 /* Encodes and appends a histogram. Exactly one of h and fh is not NULL. */
-void out_batch_histogram(struct out_batch *b, struct out_series *s, int64_t t,
+void out_batch_histogram(struct out_batch *batch, struct out_series *series, int64_t t,
                          const struct int_histogram *h, const struct float_histogram *fh);
 
-/* Appends a copy of an encoded exemplar. The batch must already have a sample of s. */
-void out_batch_exemplar(struct out_batch *b, struct out_series *s, struct str encoded);
+/* Appends a copy of an encoded exemplar. The batch must already have a sample of series. */
+void out_batch_exemplar(struct out_batch *batch, struct out_series *series, struct str encoded);
 
 /* Appends the fields of an Exemplar message of version 1.0 to b. */
-void out_exemplar_write(struct buf *b, const struct exemplar *e);
+void out_exemplar_write(struct buf *b, const struct exemplar *exemplar);
 
 /* Marks the series of the batch as seen in this WAL segment, so that series_table_collect() keeps
  * them. */
-void out_batch_hold(const struct out_batch *b, uint32_t segment);
-void out_batch_reset(struct out_batch *b);
+void out_batch_hold(const struct out_batch *batch, uint32_t segment);
+void out_batch_reset(struct out_batch *batch);
 
 /* ---- messages ---- */
 
@@ -133,7 +139,7 @@ struct message_writer {
     } *of_label;              /* Indexed by sym. */
     size_t of_label_count;
 };
-void message_writer_deinit(struct message_writer *w);
+void message_writer_deinit(struct message_writer *writer);
 
 struct message_request {
     struct out_batch *batch;
@@ -147,11 +153,11 @@ struct message_result {
     int64_t highest, lowest; /* The range of the encoded samples' timestamps, in milliseconds. */
 };
 
-/* These replace the contents of out with the snappy-compressed request for q->batch, in remote
- * write 1.0 or 2.0. A batch can be encoded repeatedly. */
-void message_write_v1(struct message_writer *w, const struct message_request *q, struct buf *out,
-                      struct message_result *r);
-void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out,
-                      struct message_result *r);
+/* These replace the contents of out with the snappy-compressed request for request->batch, in
+ * remote write 1.0 or 2.0. A batch can be encoded repeatedly. */
+void message_write_v1(struct message_writer *writer, const struct message_request *request,
+                      struct buf *out, struct message_result *result);
+void message_write_v2(struct message_writer *writer, const struct message_request *request,
+                      struct buf *out, struct message_result *result);
 
 #endif

@@ -12,9 +12,11 @@
 #include "longterm/remote/send/batch_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/pb.h"
 #include "base/wire/snappy.h"
 #include "base/wire/varint.h"
+#include "longterm/remote/prompb_int.h"
 #include "longterm/remote/send/packer_int.h"
 
 #define KEEP_BYTES (4u << 20)
@@ -25,67 +27,72 @@
 #define PACKED_PART 4
 
 enum { /* Protobuf tags that fit in one byte. */
-       TAG_SAMPLE = 2 << 3 | PB_LEN,
-       TAG_VALUE = 1 << 3 | PB_I64,
-       TAG_TIME = 2 << 3 | PB_VARINT,
+       TAG_SAMPLE = PROMPB_SERIES_SAMPLES << 3 | PB_LEN,
+       TAG_VALUE = PROMPB_SAMPLE_VALUE << 3 | PB_I64,
+       TAG_TIME = PROMPB_SAMPLE_TIME << 3 | PB_VARINT,
 };
 
-void message_writer_deinit(struct message_writer *w)
+void message_writer_deinit(struct message_writer *writer)
 {
-    buf_deinit(&w->plain);
-    buf_deinit(&w->series);
-    map_deinit(&w->symbols);
-    mem_free(w->of_label);
-    mem_free(w->parts);
+    buf_deinit(&writer->plain);
+    buf_deinit(&writer->series);
+    map_deinit(&writer->symbols);
+    mem_free(writer->of_label);
+    mem_free(writer->parts);
 }
 
 /* ---- the chains ---- */
 
-/* Links the items of each series, omits those that are too old, and counts both groups in *r. */
-static void chain_items(const struct message_request *q, struct message_result *r)
+/* Links the items of each series, omits those that are too old, and counts both groups in
+ * *result. */
+static void chain_items(const struct message_request *request, struct message_result *result)
 {
-    struct out_item *v = q->batch->v;
-    q->batch->repeats = true;
-    *r = (struct message_result){ .highest = INT64_MIN, .lowest = INT64_MAX };
+    struct out_item *items = request->batch->v;
+    request->batch->repeats = true;
+    *result = (struct message_result){ .highest = INT64_MIN, .lowest = INT64_MAX };
 
-    for (size_t i = 0; i < q->batch->n; i++) {
-        struct out_item *one = &v[i];
-        struct out_series *s = one->series;
-        ASSERT_SLOW(s->item == 0 || (s->item <= i && v[s->item - 1].series == s)); /* ME1 */
-        one->next = 0;
-        one->follows = true;
+    for (size_t i = 0; i < request->batch->n; i++) {
+        struct out_item *item = &items[i];
+        struct out_series *series = item->series;
+        ASSERT_SLOW(series->item == 0 ||
+                    (series->item <= i && items[series->item - 1].series == series)); /* ME1 */
+        item->next = 0;
+        item->follows = true;
 
         /* An exemplar is omitted if no sample of its series precedes it in the message. */
-        if (one->kind == OUT_EXEMPLAR ? s->item == 0 : one->t < q->oldest) {
-            r->too_old.of[one->kind]++;
+        if (item->kind == OUT_EXEMPLAR ? series->item == 0 : item->t < request->oldest) {
+            result->too_old.of[item->kind]++;
             continue;
         }
 
-        if (one->kind != OUT_EXEMPLAR) {
-            r->highest = one->t > r->highest ? one->t : r->highest;
-            r->lowest = one->t < r->lowest ? one->t : r->lowest;
+        if (item->kind != OUT_EXEMPLAR) {
+            result->highest = max_i64(item->t, result->highest);
+            result->lowest = min_i64(item->t, result->lowest);
         }
-        r->sent.of[one->kind]++;
+        result->sent.of[item->kind]++;
 
-        if (s->item && (one->kind == OUT_EXEMPLAR || (one->kind == OUT_FLOAT) == s->item_is_float))
-            v[s->item - 1].next = (uint32_t)i + 1;
+        /* ME2: a change between floats and histograms starts a new chain. */
+        if (series->item &&
+            (item->kind == OUT_EXEMPLAR || (item->kind == OUT_FLOAT) == series->item_is_float))
+            items[series->item - 1].next = (uint32_t)i + 1;
         else
-            one->follows = false;
-        s->item_is_float = one->kind == OUT_EXEMPLAR ? s->item_is_float : one->kind == OUT_FLOAT;
-        s->item = (uint32_t)i + 1;
+            item->follows = false;
+        if (item->kind != OUT_EXEMPLAR)
+            series->item_is_float = item->kind == OUT_FLOAT;
+        series->item = (uint32_t)i + 1;
     }
 }
 
-static const struct out_item *next_of(const struct out_batch *b, const struct out_item *i)
+static const struct out_item *next_of(const struct out_batch *batch, const struct out_item *item)
 {
-    return i->next ? &b->v[i->next - 1] : NULL;
+    return item->next ? &batch->v[item->next - 1] : NULL;
 }
 
-static struct str bytes_of(const struct out_batch *b, const struct out_item *i)
+static struct str bytes_of(const struct out_batch *batch, const struct out_item *item)
 {
-    ASSERT(i->kind != OUT_FLOAT);
-    ASSERT((size_t)i->u.bytes.at + i->u.bytes.n <= b->bytes.n);
-    return str_of(b->bytes.p + i->u.bytes.at, i->u.bytes.n);
+    ASSERT(item->kind != OUT_FLOAT);
+    ASSERT((size_t)item->u.bytes.at + item->u.bytes.n <= batch->bytes.n);
+    return str_of(batch->bytes.p + item->u.bytes.at, item->u.bytes.n);
 }
 
 static char *put_varint(char *p, uint64_t v)
@@ -138,48 +145,49 @@ static inline char *put_sample_rest(char *p, double v, const struct time_field *
     return p + sizeof v + time->n;
 }
 
-static void grow_labels(struct message_writer *w, sym label)
+static void grow_labels(struct message_writer *writer, sym label)
 {
-    size_t n = mem_grow(w->of_label_count, (size_t)label + 1);
-    w->of_label = mem_realloc_array(w->of_label, n, sizeof *w->of_label);
-    memset(w->of_label + w->of_label_count, 0, (n - w->of_label_count) * sizeof *w->of_label);
-    w->of_label_count = n;
+    size_t n = mem_grow(writer->of_label_count, (size_t)label + 1);
+    writer->of_label = mem_realloc_array(writer->of_label, n, sizeof *writer->of_label);
+    memset(writer->of_label + writer->of_label_count, 0,
+           (n - writer->of_label_count) * sizeof *writer->of_label);
+    writer->of_label_count = n;
 }
 
-static inline struct written_label *written_label_of(struct message_writer *w, sym label)
+static inline struct written_label *written_label_of(struct message_writer *writer, sym label)
 {
-    if (UNLIKELY(label >= w->of_label_count))
-        grow_labels(w, label);
-    return &w->of_label[label];
+    if (UNLIKELY(label >= writer->of_label_count))
+        grow_labels(writer, label);
+    return &writer->of_label[label];
 }
 
-static void begin_message(struct message_writer *w, const struct message_request *q,
-                          struct message_result *r)
+static void begin_message(struct message_writer *writer, const struct message_request *request,
+                          struct message_result *result)
 {
-    const struct out_batch *b = q->batch;
-    if (b->repeats || b->lowest < q->oldest)
-        chain_items(q, r);
+    const struct out_batch *batch = request->batch;
+    if (batch->repeats || batch->lowest < request->oldest)
+        chain_items(request, result);
     else /* In the common case every item is its own chain. */
-        *r = (struct message_result){
-            .sent.of = { [OUT_FLOAT] = b->n - b->histograms, [OUT_HISTOGRAM] = b->histograms },
-            .highest = b->highest,
-            .lowest = b->lowest
-        };
-    ASSERT(out_counts_all(&r->sent) + out_counts_all(&r->too_old) == b->n);
+        *result = (struct message_result){ .sent.of = { [OUT_FLOAT] = batch->n - batch->histograms,
+                                                        [OUT_HISTOGRAM] = batch->histograms },
+                                           .highest = batch->highest,
+                                           .lowest = batch->lowest };
+    ASSERT(out_counts_all(&result->sent) + out_counts_all(&result->too_old) == batch->n);
 
-    buf_reset(&w->plain);
-    if (++w->stamp == 0) { /* After a wraparound, old stamps would look current. */
-        w->of_label_count = 0;
-        w->stamp = 1;
+    buf_reset(&writer->plain);
+    writer->stamp++;
+    if (writer->stamp == 0) { /* After a wraparound, old stamps would look current. */
+        writer->of_label_count = 0;
+        writer->stamp = 1;
     }
 }
 
-static void compress_message(struct message_writer *w, struct buf *out)
+static void compress_message(struct message_writer *writer, struct buf *out)
 {
     buf_reset(out);
-    snappy_encode(buf_view(&w->plain), out);
-    if (w->plain.capacity > KEEP_BYTES)
-        buf_deinit(&w->plain);
+    snappy_encode(buf_view(&writer->plain), out);
+    if (writer->plain.capacity > KEEP_BYTES)
+        buf_deinit(&writer->plain);
 }
 
 /* ---- version 1.0 ---- */
@@ -203,7 +211,7 @@ struct message_part {
 #define KEY_NONE   0 /* Matches no other part, and so ends any copy that reaches it. */
 
 struct packing {
-    struct packer k;
+    struct packer packer;
     struct message_part *parts;
     size_t count;
 
@@ -227,67 +235,72 @@ struct packing {
     int64_t t;
 };
 
-static inline void add_part(struct packing *m, uint32_t key, size_t n)
+static inline void add_part(struct packing *packing, uint32_t key, size_t n)
 {
-    m->parts[m->count++] = (struct message_part){ key, (uint32_t)n, m->k.at };
+    packing->parts[packing->count++] =
+        (struct message_part){ key, (uint32_t)n, packing->packer.at };
 }
 
 /* Extends the open copy by one part if the next source part has this key. Returns whether it did.
  */
-static inline bool extend_copy(struct packing *m, uint32_t key)
+static inline bool extend_copy(struct packing *packing, uint32_t key)
 {
-    if (m->parts[m->source].key != key)
+    if (packing->parts[packing->source].key != key)
         return false;
-    size_t n = m->parts[m->source++].n;
-    add_part(m, key, n);
-    m->k.at += n;
+    size_t n = packing->parts[packing->source++].n;
+    add_part(packing, key, n);
+    packing->packer.at += n;
     return true;
 }
 
-static inline void copy_from(struct packing *m, size_t part)
+static inline void copy_from(struct packing *packing, size_t part)
 {
-    m->source = part;
-    packer_copy(&m->k, m->parts[part].at);
-    (void)extend_copy(m, m->parts[part].key);
+    packing->source = part;
+    packer_copy(&packing->packer, packing->parts[part].at);
+    (void)extend_copy(packing, packing->parts[part].key);
 }
 
-static inline char *pack_new(struct packing *m, uint32_t key, size_t n)
+/* Adds a part of n bytes as a literal, and returns where the caller must write them. */
+static inline char *pack_literal(struct packing *packing, uint32_t key, size_t n)
 {
-    add_part(m, key, n);
-    m->source = 0;
-    return packer_literal(&m->k, n);
+    add_part(packing, key, n);
+    packing->source = 0;
+    return packer_literal(&packing->packer, n);
 }
 
 /* Opens a copy at an earlier occurrence of a label. If there is none, writes the label as a literal
  * and returns false. */
-static inline bool find_label(struct message_writer *w, struct packing *m, sym label)
+static inline bool find_label(struct message_writer *writer, struct packing *packing, sym label)
 {
-    if (m->parts[m->count - m->stride].key == label) {
-        m->source = m->count - m->stride;
+    if (packing->parts[packing->count - packing->stride].key == label) {
+        packing->source = packing->count - packing->stride;
     } else {
-        struct written_label *l = written_label_of(w, label);
-        m->source = l->stamp == w->stamp ? l->part : 0;
-        *l = (struct written_label){ .stamp = w->stamp, .part = (uint32_t)m->count };
-        if (UNLIKELY(m->source == 0)) {
-            struct str text = symtab_str(w->texts, label);
-            memcpy(pack_new(m, label, text.n), text.p, text.n);
+        struct written_label *written = written_label_of(writer, label);
+        packing->source = written->stamp == writer->stamp ? written->part : 0;
+        *written =
+            (struct written_label){ .stamp = writer->stamp, .part = (uint32_t)packing->count };
+        if (UNLIKELY(packing->source == 0)) {
+            struct str text = symtab_str(writer->texts, label);
+            memcpy(pack_literal(packing, label, text.n), text.p, text.n);
             return false;
         }
     }
-    packer_copy(&m->k, m->parts[m->source].at);
+    packer_copy(&packing->packer, packing->parts[packing->source].at);
     return true;
 }
 
-static inline void pack_labels(struct message_writer *w, struct packing *m, const sym *label,
-                               const sym *end)
+/* Writes labels as runs that are copied from earlier series. The distance of the longest run
+ * becomes the first guess for the next series. */
+static inline void pack_labels(struct message_writer *writer, struct packing *packing,
+                               const sym *label, const sym *end)
 {
-    size_t longest = 1, stride = m->stride;
+    size_t longest = 1, stride = packing->stride;
     for (;;) {
-        const struct message_part *from = m->parts + m->source;
-        struct message_part *to = m->parts + m->count;
-        size_t n = 0, at = m->k.at;
+        const struct message_part *from = packing->parts + packing->source;
+        struct message_part *to = packing->parts + packing->count;
+        size_t n = 0, at = packing->packer.at;
 
-        /* This is copy_goes_on() with its state in registers. */
+        /* This is extend_copy() with its state in registers. */
         for (; label + n < end && from[n].key == label[n]; n++) {
             to[n] = (struct message_part){ from[n].key, from[n].n, at };
             at += from[n].n;
@@ -295,59 +308,68 @@ static inline void pack_labels(struct message_writer *w, struct packing *m, cons
 
         if (n > longest) {
             longest = n;
-            stride = m->count - m->source;
+            stride = packing->count - packing->source;
         }
 
-        m->k.at = at;
-        m->source += n;
-        m->count += n;
+        packing->packer.at = at;
+        packing->source += n;
+        packing->count += n;
         label += n;
         if (label == end)
             break;
-        label += !find_label(w, m, *label);
+        if (!find_label(writer, packing, *label))
+            label++;
     }
-    m->stride = stride;
+    packing->stride = stride;
 }
 
 /* Writes a Sample. The high bytes of the value and the timestamp after them usually equal those of
  * the previous float, and the low bytes are usually zero, so both ends are written as copies. */
-static inline void pack_float(struct packing *m, double v, const struct time_field *time)
+static inline void pack_float(struct packing *packing, double value, const struct time_field *time)
 {
     const uint32_t key = KEY_SAMPLE | (uint32_t)time->n;
-    const uint64_t bits = f64_bits(v), differ = bits ^ m->bits;
-    const size_t after_float = m->count + 2;
+    const uint64_t bits = f64_bits(value), previous_xor = bits ^ packing->bits;
+    const size_t after_float = packing->count + 2;
 
-    if (!extend_copy(m, key))
-        put_sample_head(pack_new(m, key, SAMPLE_HEAD_BYTES), time);
-    if (LIKELY(m->after_float && m->t == time->t)) {
-        size_t same = differ ? (size_t)__builtin_clzll(differ) / 8 : sizeof bits;
-        uint64_t unlike = m->source ? bits ^ m->parts[m->source].at : 1;
-        size_t low = unlike ? (size_t)__builtin_ctzll(unlike) / 8 : sizeof bits;
-        add_part(m, KEY_NONE, 0);
-        m->k.at += low;
-        if (low + same < sizeof bits)
-            memcpy(packer_literal(&m->k, sizeof bits - low - same), &(uint64_t){ bits >> 8 * low },
-                   sizeof bits);
+    if (!extend_copy(packing, key))
+        put_sample_head(pack_literal(packing, key, SAMPLE_HEAD_BYTES), time);
+    if (LIKELY(packing->after_float && packing->t == time->t)) {
+        /* The value is little-endian. Its low bytes extend the open copy as far as they match the
+         * source of that copy. Its high bytes start a copy of the previous float. The bytes in
+         * between are a literal. */
+        size_t high_bytes = previous_xor ? (size_t)__builtin_clzll(previous_xor) / 8 : sizeof bits;
+        uint64_t source_xor = packing->source ? bits ^ packing->parts[packing->source].at : 1;
+        size_t low_bytes = source_xor ? (size_t)__builtin_ctzll(source_xor) / 8 : sizeof bits;
+        add_part(packing, KEY_NONE, 0);
+        packing->packer.at += low_bytes;
+        if (low_bytes + high_bytes < sizeof bits)
+            memcpy(packer_literal(&packing->packer, sizeof bits - low_bytes - high_bytes),
+                   &(uint64_t){ bits >> 8 * low_bytes }, sizeof bits);
         else
-            same = sizeof bits - low;
+            high_bytes = sizeof bits - low_bytes;
 
-        packer_copy(&m->k, m->float_end - time->n - same);
-        m->k.at += same + time->n;
-        m->source = m->after_float;
+        packer_copy(&packing->packer, packing->float_end - time->n - high_bytes);
+        packing->packer.at += high_bytes + time->n;
+        packing->source = packing->after_float;
     } else {
-        put_sample_rest(pack_new(m, KEY_NONE, sizeof bits + time->n), v, time);
+        put_sample_rest(pack_literal(packing, KEY_NONE, sizeof bits + time->n), value, time);
     }
 
-    m->parts[after_float - 1].at = bits;
-    m->after_float = after_float;
-    m->float_end = m->k.at;
-    m->bits = bits;
-    m->t = time->t;
+    packing->parts[after_float - 1].at = bits;
+    packing->after_float = after_float;
+    packing->float_end = packing->packer.at;
+    packing->bits = bits;
+    packing->t = time->t;
 }
 
+/* Returns the size of a field with n bytes of content, including its tag and length. */
 static size_t field_bytes(size_t n)
 {
-    return 1 + (n < 1 << 7 ? 1 : n < 1 << 14 ? 2 : uvarint_size(n)) + n;
+    if (n < 1 << 7)
+        return 2 + n;
+    if (n < 1 << 14)
+        return 3 + n;
+    return 1 + uvarint_size(n) + n;
 }
 
 static char *put_field_head(char *p, unsigned number, size_t n)
@@ -356,58 +378,68 @@ static char *put_field_head(char *p, unsigned number, size_t n)
     return put_varint(p + 1, n);
 }
 
-static inline void pack_series_header(struct packing *m, size_t n)
+/* Writes the tag and the length n of a TimeSeries, as a copy if an earlier one had the same
+ * length. */
+static inline void pack_series_header(struct packing *packing, size_t n)
 {
-    const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE,
-                   last = m->heads[n % HEADS];
-    m->heads[n % HEADS] = (uint32_t)m->count;
-    if (key == KEY_NONE || m->parts[last].key != key)
-        put_field_head(pack_new(m, key, field_bytes(n) - n), 1, n);
-    else if (!extend_copy(m, key))
-        copy_from(m, last);
+    const uint32_t key = n < KEY_SAMPLE - KEY_SERIES ? KEY_SERIES | (uint32_t)n : KEY_NONE;
+    const uint32_t last = packing->heads[n % HEADS];
+    packing->heads[n % HEADS] = (uint32_t)packing->count;
+    if (key == KEY_NONE || packing->parts[last].key != key)
+        put_field_head(pack_literal(packing, key, field_bytes(n) - n), V1_REQUEST_SERIES, n);
+    else if (!extend_copy(packing, key))
+        copy_from(packing, last);
 }
 
-static inline void make_room(struct message_writer *w, struct packing *m, struct buf *out,
-                             size_t parts, size_t bytes)
+static inline void make_room(struct message_writer *writer, struct packing *packing,
+                             struct buf *out, size_t parts, size_t bytes)
 {
-    size_t room = PACKER_ROOM(bytes + m->k.at - m->k.copy_at);
-    if (UNLIKELY(m->count + parts > w->parts_capacity)) {
-        w->parts_capacity = mem_grow(w->parts_capacity, m->count + parts);
-        m->parts = w->parts = mem_realloc_array(w->parts, w->parts_capacity, sizeof *w->parts);
+    size_t room = PACKER_ROOM(bytes + packing->packer.at - packing->packer.copy_at);
+    if (UNLIKELY(packing->count + parts > writer->parts_capacity)) {
+        writer->parts_capacity = mem_grow(writer->parts_capacity, packing->count + parts);
+        writer->parts =
+            mem_realloc_array(writer->parts, writer->parts_capacity, sizeof *writer->parts);
+        packing->parts = writer->parts;
     }
-    if (UNLIKELY(room >= out->capacity - (size_t)(m->k.p - out->p))) {
-        out->n = (size_t)(m->k.p - out->p);
+    if (UNLIKELY(room >= out->capacity - (size_t)(packing->packer.p - out->p))) {
+        out->n = (size_t)(packing->packer.p - out->p);
         buf_reserve(out, room);
-        m->k.p = out->p + out->n;
+        packing->packer.p = out->p + out->n;
     }
 }
 
-static inline void pack_series(struct message_writer *w, struct packing *m,
-                               const struct out_batch *b, const struct out_item *first,
+/* Writes the chain that begins at `first` as one TimeSeries. Its length comes first, so the
+ * chain is measured before it is written. */
+static inline void pack_series(struct message_writer *writer, struct packing *packing,
+                               const struct out_batch *batch, const struct out_item *first,
                                struct time_field *time, struct buf *out)
 {
-    struct out_series *s = first->series;
-    size_t n = s->labels_bytes, parts = 1 + (size_t)s->labels_count;
-    s->item = 0;
+    struct out_series *series = first->series;
+    size_t n = series->labels_bytes, parts = 1 + (size_t)series->labels_count;
+    series->item = 0;
 
-    for (const struct out_item *i = first; i; i = next_of(b, i), parts += 2)
-        n += i->kind == OUT_FLOAT ? sample_bytes(time_field_of(time, i->t))
-                                  : field_bytes(i->u.bytes.n);
-    make_room(w, m, out, parts, n);
+    for (const struct out_item *item = first; item; item = next_of(batch, item)) {
+        n += item->kind == OUT_FLOAT ? sample_bytes(time_field_of(time, item->t))
+                                     : field_bytes(item->u.bytes.n);
+        parts += 2; /* A float needs two parts, and any other item one. */
+    }
+    make_room(writer, packing, out, parts, n);
 
-    pack_series_header(m, n);
-    pack_labels(w, m, s->labels, s->labels + s->labels_count);
+    pack_series_header(packing, n);
+    pack_labels(writer, packing, series->labels, series->labels + series->labels_count);
 
-    for (const struct out_item *i = first; i; i = next_of(b, i)) {
-        ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
-        if (i->kind == OUT_FLOAT) {
-            pack_float(m, i->u.v, time_field_of(time, i->t));
+    for (const struct out_item *item = first; item; item = next_of(batch, item)) {
+        ASSERT_SLOW(item->kind == OUT_EXEMPLAR ? item != first
+                                               : item->kind == first->kind); /* ME2 */
+        if (item->kind == OUT_FLOAT) {
+            pack_float(packing, item->u.v, time_field_of(time, item->t));
             continue;
         }
-        struct str bytes = bytes_of(b, i);
-        memcpy(put_field_head(pack_new(m, KEY_NONE, field_bytes(bytes.n)),
-                              i->kind == OUT_HISTOGRAM ? 4 : 3, bytes.n),
-               bytes.p, bytes.n);
+        struct str bytes = bytes_of(batch, item);
+        const unsigned number =
+            item->kind == OUT_HISTOGRAM ? V1_SERIES_HISTOGRAMS : V1_SERIES_EXEMPLARS;
+        char *literal = pack_literal(packing, KEY_NONE, field_bytes(bytes.n));
+        memcpy(put_field_head(literal, number, bytes.n), bytes.p, bytes.n);
     }
 }
 
@@ -428,143 +460,156 @@ static void put_length(struct buf *out, const char *end, size_t length)
 }
 
 /* Inlining everything keeps the packer in registers. */
-__attribute__((flatten)) void message_write_v1(struct message_writer *w,
-                                               const struct message_request *q, struct buf *out,
-                                               struct message_result *r)
+__attribute__((flatten)) void message_write_v1(struct message_writer *writer,
+                                               const struct message_request *request,
+                                               struct buf *out, struct message_result *result)
 {
-    const struct out_batch *b = q->batch;
+    const struct out_batch *batch = request->batch;
     struct time_field time = { 0 };
     struct err ignored;
 
-    begin_message(w, q, r);
+    begin_message(writer, request, result);
     buf_reset(out);
     buf_fill(out, 0, LENGTH_BYTES);
     uint32_t heads[HEADS] = { 0 };
-    struct packing m = { .k.p = out->p + out->n, .parts = w->parts, .heads = heads, .stride = 1 };
-    make_room(w, &m, out, 1, 0);
-    add_part(&m, KEY_NONE, 0);
+    struct packing packing = {
+        .packer.p = out->p + out->n, .parts = writer->parts, .heads = heads, .stride = 1
+    };
+    make_room(writer, &packing, out, 1, 0);
+    add_part(&packing, KEY_NONE, 0);
 
-    for (size_t i = 0; i < b->n; i++) {
-        if (i + AHEAD < b->n)
-            __builtin_prefetch(b->v[i + AHEAD].series->labels);
-        if (!b->v[i].follows)
-            pack_series(w, &m, b, &b->v[i], &time, out);
+    for (size_t i = 0; i < batch->n; i++) {
+        if (i + AHEAD < batch->n)
+            __builtin_prefetch(batch->v[i + AHEAD].series->labels);
+        if (!batch->v[i].follows)
+            pack_series(writer, &packing, batch, &batch->v[i], &time, out);
     }
 
-    ASSERT(m.count <= w->parts_capacity);
-    packer_close(&m.k);
-    put_length(out, m.k.p, m.k.at);
-    if (out->n > m.k.at / PACKED_PART && snappy_decode(buf_view(out), m.k.at, &w->plain, &ignored))
-        compress_message(w, out);
+    ASSERT(packing.count <= writer->parts_capacity);
+    packer_close(&packing.packer);
+    put_length(out, packing.packer.p, packing.packer.at);
+    if (out->n > packing.packer.at / PACKED_PART &&
+        snappy_decode(buf_view(out), packing.packer.at, &writer->plain, &ignored))
+        compress_message(writer, out);
 }
 
 /* ---- version 2.0 ---- */
 
 /* Returns the symbol number of text, and adds it to the symbol table if necessary. */
-static uint32_t symbol(struct message_writer *w, struct str text)
+static uint32_t intern_symbol(struct message_writer *writer, struct str text)
 {
-    void *known = map_get(&w->symbols, text);
+    void *known = map_get(&writer->symbols, text);
     if (known)
         return (uint32_t)(uintptr_t)known - 1;
-    map_put(&w->symbols, text, (void *)(uintptr_t)(w->symbols.count + 1));
-    pb_write_str(&w->plain, 4, text);
-    return (uint32_t)w->symbols.count - 1;
+    map_put(&writer->symbols, text, (void *)(uintptr_t)(writer->symbols.count + 1));
+    pb_write_str(&writer->plain, V2_REQUEST_SYMBOLS, text);
+    return (uint32_t)writer->symbols.count - 1;
 }
 
-static const struct written_label *symbols_of(struct message_writer *w, sym label)
+static const struct written_label *symbols_of(struct message_writer *writer, sym label)
 {
-    if (written_label_of(w, label)->stamp != w->stamp) {
+    if (written_label_of(writer, label)->stamp != writer->stamp) {
         struct str name, value;
-        out_label_split(symtab_str(w->texts, label), &name, &value);
-        uint32_t n = symbol(w, name), v = symbol(w, value);
-        w->of_label[label] = (struct written_label){ .stamp = w->stamp, .name = n, .value = v };
+        out_label_split(symtab_str(writer->texts, label), &name, &value);
+        uint32_t name_ref = intern_symbol(writer, name), value_ref = intern_symbol(writer, value);
+        writer->of_label[label] =
+            (struct written_label){ .stamp = writer->stamp, .name = name_ref, .value = value_ref };
     }
-    return &w->of_label[label];
+    return &writer->of_label[label];
 }
 
-static void write_exemplar_v2(struct message_writer *w, struct str exemplar)
+/* Converts an Exemplar of version 1.0 by replacing its labels with symbol references. */
+static void write_exemplar_v2(struct message_writer *writer, struct str exemplar)
 {
-    struct buf *b = &w->series;
+    struct buf *out = &writer->series;
     struct pb_reader r;
-    struct pb_field f;
-    size_t at = pb_begin(b, 4), refs = pb_begin(b, 1);
+    struct pb_field field;
+    size_t at = pb_begin(out, V2_SERIES_EXEMPLARS);
+    size_t refs = pb_begin(out, PROMPB_EXEMPLAR_LABELS);
     const char *rest = exemplar.p;
 
     pb_reader_init(&r, exemplar);
-    while (pb_next(&r, &f) && f.number == 1) { /* The labels precede the other fields. */
+    while (pb_next(&r, &field) &&
+           field.number == PROMPB_EXEMPLAR_LABELS) { /* The labels precede the other fields. */
         struct str name, value;
         out_label_split(str_of(rest, (size_t)(r.rest.p - rest)), &name, &value);
-        uvarint_write(b, symbol(w, name));
-        uvarint_write(b, symbol(w, value));
+        uvarint_write(out, intern_symbol(writer, name));
+        uvarint_write(out, intern_symbol(writer, value));
         rest = r.rest.p;
     }
 
-    pb_end(b, refs);
-    buf_append(b, rest, (size_t)(exemplar.p + exemplar.n - rest));
-    pb_end(b, at);
+    pb_end(out, refs);
+    buf_append(out, rest, (size_t)(exemplar.p + exemplar.n - rest));
+    pb_end(out, at);
 }
 
-static void write_metadata_v2(struct message_writer *w, sym metadata)
+static void write_metadata_v2(struct message_writer *writer, sym metadata)
 {
-    const struct series_metadata m = out_metadata_of(w->texts, metadata);
-    size_t at = pb_begin(&w->series, 5);
-    pb_write_u64(&w->series, 1, m.type);
-    pb_write_u64(&w->series, 3, symbol(w, m.help));
-    pb_write_u64(&w->series, 4, symbol(w, m.unit));
-    pb_end(&w->series, at);
+    const struct series_metadata m = out_metadata_of(writer->texts, metadata);
+    size_t at = pb_begin(&writer->series, V2_SERIES_METADATA);
+    pb_write_u64(&writer->series, V2_METADATA_TYPE, m.type);
+    pb_write_u64(&writer->series, V2_METADATA_HELP, intern_symbol(writer, m.help));
+    pb_write_u64(&writer->series, V2_METADATA_UNIT, intern_symbol(writer, m.unit));
+    pb_end(&writer->series, at);
 }
 
-static void write_series_v2(struct message_writer *w, const struct message_request *q,
+/* Writes the chain that begins at `first` as one TimeSeries, and adds its strings to the symbol
+ * table. */
+static void write_series_v2(struct message_writer *writer, const struct message_request *request,
                             const struct out_item *first, struct time_field *time)
 {
-    struct buf *b = &w->series;
-    struct out_series *s = first->series;
-    size_t at = pb_begin(b, 5), refs = pb_begin(b, 1);
-    s->item = 0;
+    struct buf *out = &writer->series;
+    struct out_series *series = first->series;
+    size_t at = pb_begin(out, V2_REQUEST_SERIES);
+    size_t refs = pb_begin(out, PROMPB_SERIES_LABELS);
+    series->item = 0;
 
-    for (size_t i = 0; i < s->labels_count; i++) {
-        const struct written_label *l = symbols_of(w, s->labels[i]);
-        buf_reserve(b, 2 * VARINT_BYTES_MAX);
-        b->n = (size_t)(put_varint(put_varint(b->p + b->n, l->name), l->value) - b->p);
+    for (size_t i = 0; i < series->labels_count; i++) {
+        const struct written_label *written = symbols_of(writer, series->labels[i]);
+        buf_reserve(out, 2 * VARINT_BYTES_MAX);
+        char *end = put_varint(out->p + out->n, written->name);
+        end = put_varint(end, written->value);
+        out->n = (size_t)(end - out->p);
     }
-    pb_end(b, refs);
+    pb_end(out, refs);
 
-    for (const struct out_item *i = first; i; i = next_of(q->batch, i)) {
-        ASSERT_SLOW(i->kind == OUT_EXEMPLAR ? i != first : i->kind == first->kind); /* ME2 */
-        if (i->kind == OUT_FLOAT) {
-            buf_reserve(b, SAMPLE_BYTES_MAX);
-            b->n = (size_t)(put_sample_rest(put_sample_head(b->p + b->n, time_field_of(time, i->t)),
-                                            i->u.v, time) -
-                            b->p);
-        } else if (i->kind == OUT_HISTOGRAM) {
-            pb_write_str(b, 3, bytes_of(q->batch, i));
+    for (const struct out_item *item = first; item; item = next_of(request->batch, item)) {
+        ASSERT_SLOW(item->kind == OUT_EXEMPLAR ? item != first
+                                               : item->kind == first->kind); /* ME2 */
+        if (item->kind == OUT_FLOAT) {
+            buf_reserve(out, SAMPLE_BYTES_MAX);
+            char *end = put_sample_head(out->p + out->n, time_field_of(time, item->t));
+            end = put_sample_rest(end, item->u.v, time);
+            out->n = (size_t)(end - out->p);
+        } else if (item->kind == OUT_HISTOGRAM) {
+            pb_write_str(out, V2_SERIES_HISTOGRAMS, bytes_of(request->batch, item));
         } else {
-            write_exemplar_v2(w, bytes_of(q->batch, i));
+            write_exemplar_v2(writer, bytes_of(request->batch, item));
         }
     }
 
-    if (q->families)
-        family_table_describe(q->families, s);
-    if (s->metadata)
-        write_metadata_v2(w, s->metadata);
-    pb_end(b, at);
+    if (request->families)
+        family_table_describe(request->families, series);
+    if (series->metadata)
+        write_metadata_v2(writer, series->metadata);
+    pb_end(out, at);
 }
 
-void message_write_v2(struct message_writer *w, const struct message_request *q, struct buf *out,
-                      struct message_result *r)
+void message_write_v2(struct message_writer *writer, const struct message_request *request,
+                      struct buf *out, struct message_result *result)
 {
     struct time_field time = { 0 };
-    begin_message(w, q, r);
-    buf_reset(&w->series);
-    map_reset(&w->symbols);
-    (void)symbol(w, STR_EMPTY); /* The protocol requires symbol 0 to be empty. */
+    begin_message(writer, request, result);
+    buf_reset(&writer->series);
+    map_reset(&writer->symbols);
+    (void)intern_symbol(writer, STR_EMPTY); /* The protocol requires symbol 0 to be empty. */
 
-    for (size_t i = 0; i < q->batch->n; i++)
-        if (!q->batch->v[i].follows)
-            write_series_v2(w, q, &q->batch->v[i], &time);
+    for (size_t i = 0; i < request->batch->n; i++)
+        if (!request->batch->v[i].follows)
+            write_series_v2(writer, request, &request->batch->v[i], &time);
 
-    buf_str(&w->plain, buf_view(&w->series));
-    compress_message(w, out);
-    if (w->series.capacity > KEEP_BYTES)
-        buf_deinit(&w->series);
+    buf_str(&writer->plain, buf_view(&writer->series));
+    compress_message(writer, out);
+    if (writer->series.capacity > KEEP_BYTES)
+        buf_deinit(&writer->series);
 }

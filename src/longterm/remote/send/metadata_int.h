@@ -25,18 +25,18 @@ struct family_table {
     uint32_t generation;
     bool missed; /* A lookup has failed since the last refresh. */
 };
-void family_table_init(struct family_table *t, struct symtab *texts);
-void family_table_deinit(struct family_table *t);
+void family_table_init(struct family_table *table, struct symtab *texts);
+void family_table_deinit(struct family_table *table);
 
 /* Adds a family to the refresh in progress. The strings are copied. If a name is added twice, the
  * first entry is kept. */
-void family_table_add(struct family_table *t, struct str name, enum series_type type,
+void family_table_add(struct family_table *table, struct str name, enum series_type type,
                       struct str help, struct str unit);
 
 /* Replaces the contents of the table with the families added since the previous call. */
-void family_table_end(struct family_table *t);
+void family_table_end(struct family_table *table);
 
-/* Sets the metadata of s from its family, unless the WAL has provided metadata for s. */
-void family_table_describe(struct family_table *t, struct out_series *s);
+/* Sets the metadata of series from its family, unless the WAL has provided metadata for series. */
+void family_table_describe(struct family_table *table, struct out_series *series);
 
 #endif

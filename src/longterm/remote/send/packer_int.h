@@ -16,6 +16,10 @@
 #define PACKER_ROOM(n)  (3 * (n) + 64)
 #define PACKER_COPY_MAX 64 /* The greatest length of one copy element. */
 
+/* The element types of the snappy format, which are the low two bits of a tag. The copies
+ * are named after the bytes of distance that follow the tag. A literal has type 0. */
+enum { PACKER_COPY_1 = 1, PACKER_COPY_2 = 2, PACKER_COPY_4 = 3 };
+
 struct packer {
     char *p;   /* The output position of the next element. */
     size_t at; /* The uncompressed length so far. */
@@ -26,49 +30,59 @@ struct packer {
 };
 
 /* Writes the tag of an element, followed by `number` in `bytes` little-endian bytes. */
-static inline void packer_tag(struct packer *k, size_t tag, uint64_t number, size_t bytes)
+static inline void packer_tag(struct packer *packer, size_t tag, uint64_t number, size_t bytes)
 {
     const uint32_t low = (uint32_t)number;
-    k->p[0] = (char)tag;
-    memcpy(k->p + 1, &low, sizeof low);
-    k->p += 1 + bytes;
+    packer->p[0] = (char)tag;
+    memcpy(packer->p + 1, &low, sizeof low);
+    packer->p += 1 + bytes;
 }
 
 /* Writes the open copy, if any, as one or more elements. */
-static inline void packer_close(struct packer *k)
+static inline void packer_close(struct packer *packer)
 {
-    const size_t wide = k->distance > UINT16_MAX;
-    size_t n = k->at - k->copy_at;
+    const size_t type = packer->distance > UINT16_MAX ? PACKER_COPY_4 : PACKER_COPY_2;
+    const size_t distance_bytes = packer->distance > UINT16_MAX ? 4 : 2;
+    size_t n = packer->at - packer->copy_at;
     for (; n > PACKER_COPY_MAX; n -= PACKER_COPY_MAX)
-        packer_tag(k, (PACKER_COPY_MAX - 1) << 2 | (2 + wide), k->distance, 2 + 2 * wide);
-    if (n >= 4 && n < 12 && k->distance < 2048)
-        packer_tag(k, k->distance >> 8 << 5 | (n - 4) << 2 | 1, k->distance, 1);
+        packer_tag(packer, (PACKER_COPY_MAX - 1) << 2 | type, packer->distance, distance_bytes);
+
+    /* The short form has three bits of length and the top three of 11 bits of distance in its
+     * tag. */
+    if (n >= 4 && n < 12 && packer->distance < 2048)
+        packer_tag(packer, packer->distance >> 8 << 5 | (n - 4) << 2 | PACKER_COPY_1,
+                   packer->distance, 1);
     else if (n)
-        packer_tag(k, (n - 1) << 2 | (2 + wide), k->distance, 2 + 2 * wide);
-    k->copy_at = k->at;
+        packer_tag(packer, (n - 1) << 2 | type, packer->distance, distance_bytes);
+    packer->copy_at = packer->at;
 }
 
 /* Opens a copy whose source starts at uncompressed offset `from`. The caller extends the copy by
- * increasing k->at. */
-static inline void packer_copy(struct packer *k, size_t from)
+ * increasing packer->at. */
+static inline void packer_copy(struct packer *packer, size_t from)
 {
-    ASSERT_SLOW(from < k->at);
-    if (k->at - from == k->distance)
+    ASSERT_SLOW(from < packer->at);
+    if (packer->at - from == packer->distance)
         return;
-    packer_close(k);
-    k->distance = k->at - from;
+    packer_close(packer);
+    packer->distance = packer->at - from;
 }
 
 /* Starts a literal of n > 0 bytes and returns the address where the caller must write them. */
-static inline char *packer_literal(struct packer *k, size_t n)
+static inline char *packer_literal(struct packer *packer, size_t n)
 {
     ASSERT_SLOW(n > 0);
-    const size_t length_bytes = n <= 60 ? 0 : n <= 256 ? 1 : 4;
-    packer_close(k);
-    packer_tag(k, (length_bytes ? 59 + length_bytes : n - 1) << 2, n - 1, length_bytes);
-    k->copy_at = k->at += n;
-    k->p += n;
-    return k->p - n;
+
+    /* A tag holds n - 1 if that is below 60. Its values 60 to 63 mean that 1 to 4 bytes hold it. */
+    size_t length_bytes = 0;
+    if (n > 60)
+        length_bytes = n <= 256 ? 1 : 4;
+    packer_close(packer);
+    packer_tag(packer, (length_bytes ? 59 + length_bytes : n - 1) << 2, n - 1, length_bytes);
+    packer->at += n;
+    packer->copy_at = packer->at;
+    packer->p += n;
+    return packer->p - n;
 }
 
 #endif

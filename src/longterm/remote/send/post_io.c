@@ -11,11 +11,12 @@
  * - PO4: Complete response headers count as a response, even if reading the body fails. */
 #include "longterm/remote/send/post_io.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 #include "io/http/header.h"
 #include "io/http/retry_after.h"
 #include "io/os/clock_io.h"
-#include "io/os/systemd.h"
+#include "io/os/fd_limit.h"
 
 /* The limit for a response body, which is used only in error messages. */
 #define RESPONSE_BYTES_MAX 1024
@@ -31,299 +32,316 @@ static const struct str response_headers[RESPONSE_HEADERS] = {
     STR_INIT("X-Prometheus-Remote-Write-Exemplars-Written"), STR_INIT("Retry-After")
 };
 
-static void send(struct post *p);
+static void begin_attempt(struct post *post);
 
-static void end(struct post *p, struct post_result *r)
+static void finish_request(struct post *post, struct post_result *result)
 {
-    ASSERT(p->in_flight); /* PO1 */
-    p->in_flight = p->failing = false;
-    p->done(p->arg, r);
+    ASSERT(post->in_flight); /* PO1 */
+    post->in_flight = false;
+    post->failing = false;
+    post->done(post->arg, result);
 }
 
 static void retry(void *arg)
 {
-    struct post *p = arg;
-    ASSERT(p->in_flight && p->failing);
-    p->attempt++;
-    if (!p->before_retry(p->arg)) {
-        end(p, &(struct post_result){ .end = POST_EMPTY });
+    struct post *post = arg;
+    ASSERT(post->in_flight && post->failing);
+    post->attempt++;
+    if (!post->before_retry(post->arg)) {
+        finish_request(post, &(struct post_result){ .end = POST_EMPTY });
         return;
     }
-    send(p);
+    begin_attempt(post);
 }
 
 /* Schedules a retry after the delay that the endpoint requested or, if that is 0, after the current
  * backoff. */
-static void schedule_retry(struct post *p, const struct err *why, int64_t retry_after_ms)
+static void schedule_retry(struct post *post, const struct err *why, int64_t retry_after_ms)
 {
-    int64_t pause = retry_after_ms ? retry_after_ms : p->pause_ms,
-            most = p->config->queue.max_backoff_ms;
-    p->failing = true;
-    p->pause_ms = pause * 2 < most ? pause * 2 : most;
-    p->on_failure(p->arg, why, pause);
-    loop_timer_in(p->loop, &p->timer, pause);
+    int64_t pause = retry_after_ms ? retry_after_ms : post->pause_ms;
+    const int64_t pause_max_ms = post->config->queue.max_backoff_ms;
+    post->failing = true;
+    /* A delay from Retry-After is doubled too, so the next one does not follow from the
+     * number of attempts. */
+    post->pause_ms = min_i64(pause * 2, pause_max_ms);
+    post->on_failure(post->arg, why, pause);
+    loop_timer_in(post->loop, &post->timer, pause);
 }
 
 /* Ends the request or schedules a retry, depending on the result of an attempt. */
-static void handle_response(void *arg, const struct http_result *r)
+static void handle_response(void *arg, const struct http_result *result)
 {
-    struct post *p = arg;
-    struct post_result out = { .status = r->status };
+    struct post *post = arg;
+    struct post_result out = { .status = result->status };
 
-    p->on_attempt(p->arg, stopwatch_seconds(p->watch));
-    p->connected = r->arrived;
-    if (!r->arrived) {
-        schedule_retry(p, &r->err, 0);
+    post->on_attempt(post->arg, stopwatch_seconds(post->watch));
+    post->connected = result->arrived;
+    if (!result->arrived) {
+        schedule_retry(post, &result->err, 0);
         return;
     }
 
     for (size_t i = 0; i < ARRAY_LEN(out.written); i++)
-        out.counted |=
-            num_parse_u64(http_header_get(r->headers, r->headers_count, response_headers[i]), 10,
-                          &out.written[i]);
+        out.counted |= num_parse_u64(
+            http_header_get(result->headers, result->headers_count, response_headers[i]), 10,
+            &out.written[i]);
 
-    if (r->status / 100 == 2) {
-        bool nothing = p->v2 && out.written[0] + out.written[1] + out.written[2] == 0;
-        out.end = !nothing ? POST_ACCEPTED : out.counted ? POST_REJECTED : POST_UNSUPPORTED;
-        if (nothing)
-            err_set(&out.err, ERR_INVALID, "status %d, but %s", r->status,
+    if (result->status / 100 == 2) {
+        bool wrote_nothing = post->v2 && out.written[0] + out.written[1] + out.written[2] == 0;
+        out.end = POST_ACCEPTED;
+        if (wrote_nothing) {
+            out.end = out.counted ? POST_REJECTED : POST_UNSUPPORTED;
+            err_set(&out.err, ERR_INVALID, "status %d, but %s", result->status,
                     out.counted ? "nothing was written"
                                 : "the response has no written counts, so the endpoint does not "
                                   "support this protocol version");
-        end(p, &out);
+        }
+        finish_request(post, &out);
         return;
     }
 
-    struct str text = str_trim(r->body);
+    struct str text = str_trim(result->body);
     err_set(&out.err, ERR_INVALID, "server returned HTTP status %.*s: %.*s",
-            STR_ARG(r->status_text), STR_ARG(text));
-    if (r->status / 100 == 5 || (r->status == 429 && p->config->queue.retry_on_http_429)) {
-        schedule_retry(p, &out.err,
-                       http_retry_after_ms(http_header_get(r->headers, r->headers_count,
-                                                           response_headers[HEADER_RETRY_AFTER]),
-                                           clock_wall_ms()));
+            STR_ARG(result->status_text), STR_ARG(text));
+    if (result->status / 100 == 5 ||
+        (result->status == 429 && post->config->queue.retry_on_http_429)) {
+        const struct str retry_after = http_header_get(result->headers, result->headers_count,
+                                                       response_headers[HEADER_RETRY_AFTER]);
+        schedule_retry(post, &out.err, http_retry_after_ms(retry_after, clock_wall_ms()));
         return;
     }
-    out.end = p->v2 && r->status == 415 ? POST_UNSUPPORTED : POST_REJECTED;
-    end(p, &out);
+    out.end = post->v2 && result->status == 415 ? POST_UNSUPPORTED : POST_REJECTED;
+    finish_request(post, &out);
 }
 
-static void client_done(void *arg, const struct http_result *r)
+/* Handles a result of the general client. The address is kept for a keep-alive connection only
+ * if there was no redirect and the client has closed its own connection (PO3). */
+static void client_done(void *arg, const struct http_result *result)
 {
-    struct post *p = arg;
-    struct http_result whole = *r;
-    p->redirected = r->arrived && (!p->reached.port || r->status / 100 == 3);
-    if (p->redirected || !p->call.last_on_connection)
-        p->reached.port = 0;
-    if (r->head_status / 100 == 2 || r->head_status >= 400) { /* PO4 */
-        whole.arrived = true;
-        whole.status = r->head_status;
+    struct post *post = arg;
+    struct http_result adjusted = *result;
+    post->redirected = result->arrived && (!post->reached.port || result->status / 100 == 3);
+    if (post->redirected || !post->call.last_on_connection)
+        post->reached.port = 0;
+    if (result->head_status / 100 == 2 || result->head_status >= 400) { /* PO4 */
+        adjusted.arrived = true;
+        adjusted.status = result->head_status;
     }
-    handle_response(p, &whole);
+    handle_response(post, &adjusted);
 }
 
 /* ---- the keep-alive connection ---- */
 
-static void close_keepalive(struct post *p)
+static void close_keepalive(struct post *post)
 {
-    keepalive_client_free(p->keepalive);
-    p->keepalive = NULL;
+    keepalive_client_free(post->keepalive);
+    post->keepalive = NULL;
 }
 
 static bool on_keepalive_body(void *arg, struct str bytes)
 {
-    struct post *p = arg;
-    buf_str(&p->keepalive_buf, str_sub(bytes, 0, RESPONSE_BYTES_MAX - p->keepalive_buf.n));
-    return p->keepalive_buf.n < RESPONSE_BYTES_MAX;
+    struct post *post = arg;
+    buf_str(&post->keepalive_buf, str_sub(bytes, 0, RESPONSE_BYTES_MAX - post->keepalive_buf.n));
+    return post->keepalive_buf.n < RESPONSE_BYTES_MAX;
 }
 
 /* Handles the result of a keep-alive request. A broken connection, a redirect or a 408 repeats the
  * attempt with the general client. */
 static void on_keepalive_done(void *arg, enum keepalive_result end,
-                              const struct http_response_parser *a, const struct err *why)
+                              const struct http_response_parser *parser, const struct err *why)
 {
-    struct post *p = arg;
+    struct post *post = arg;
     struct http_header headers[RESPONSE_HEADERS];
-    struct http_result r = { .arrived = a->status != 0,
-                             .status = a->status,
-                             .headers = headers,
-                             .body = buf_view(&p->keepalive_buf),
-                             .err = *why };
+    struct http_result result = { .arrived = parser->status != 0,
+                                  .status = parser->status,
+                                  .headers = headers,
+                                  .body = buf_view(&post->keepalive_buf),
+                                  .err = *why };
     const bool needs_general_client = end == KEEPALIVE_STALE || end == KEEPALIVE_UNREACHABLE ||
-                                      a->status / 100 == 3 || a->status == 408;
+                                      parser->status / 100 == 3 || parser->status == 408;
 
-    if (r.arrived) {
-        r.status_text = arena_str(&p->arena, http_parser_status_text(buf_view(&a->headers)));
+    if (result.arrived) {
+        result.status_text =
+            arena_str(&post->arena, http_parser_status_text(buf_view(&parser->headers)));
         for (size_t i = 0; i < RESPONSE_HEADERS; i++)
-            headers[r.headers_count++] =
+            headers[result.headers_count++] =
                 (struct http_header){ response_headers[i],
-                                      arena_str(&p->arena,
-                                                http_parser_header(a, response_headers[i])) };
+                                      arena_str(&post->arena,
+                                                http_parser_header(parser, response_headers[i])) };
     } else {
-        err_wrap(&r.err, "Post \"%.*s\"", STR_ARG(buf_view(&p->keepalive_url)));
+        err_wrap(&result.err, "Post \"%.*s\"", STR_ARG(buf_view(&post->keepalive_url)));
     }
 
     if (!needs_general_client) {
-        handle_response(p, &r);
+        handle_response(post, &result);
         return;
     }
-    close_keepalive(p);
-    p->connected = r.arrived;
-    send(p);
+    close_keepalive(post);
+    post->connected = result.arrived;
+    begin_attempt(post);
 }
 
-/* Sends p->call over the keep-alive connection. `headers` is the call's header array and has room
- * for two more entries. Returns false if the general client must send the request. */
-static bool send_by_keepalive(struct post *p, struct http_header *headers)
+/* Sends post->call over the keep-alive connection. `headers` is the call's header array and has
+ * room for two more entries. Returns false if the general client must send the request. */
+static bool send_by_keepalive(struct post *post, struct http_header *headers)
 {
     static const struct keepalive_client_events events = { .on_body_chunk = on_keepalive_body,
                                                            .done = on_keepalive_done };
-    struct http_call *c = &p->call;
-    size_t n = c->headers_count;
-    bool plain = !c->any_address && c->timeout_ms > 0 && c->body.n <= KEEPALIVE_BODY_MAX &&
-                 keepalive_client_supports(c->url, c->config);
+    struct http_call *call = &post->call;
+    size_t n = call->headers_count;
+    bool is_eligible = !call->any_address && call->timeout_ms > 0 &&
+                       call->body.n <= KEEPALIVE_BODY_MAX &&
+                       keepalive_client_supports(call->url, call->config);
     for (size_t i = 0; i < n; i++)
-        plain = plain && http_header_name_valid(headers[i].name) &&
-                http_header_value_valid(headers[i].value);
-    const bool fits = plain && str_eq(c->url, buf_view(&p->keepalive_url));
+        is_eligible = is_eligible && http_header_name_valid(headers[i].name) &&
+                      http_header_value_valid(headers[i].value);
+    const bool may_reuse = is_eligible && str_eq(call->url, buf_view(&post->keepalive_url));
 
-    if (p->keepalive && !(fits && keepalive_client_is_open(p->keepalive)))
-        close_keepalive(p);
-    if (fits && !p->keepalive && p->reached.port && fd_limit_has_room(1, FILES_SHARE_KEPT))
-        p->keepalive = keepalive_client_new(p->loop, &p->reached, &events, p);
-    p->reached.port = 0;
+    if (post->keepalive && !(may_reuse && keepalive_client_is_open(post->keepalive)))
+        close_keepalive(post);
+    if (may_reuse && !post->keepalive && post->reached.port &&
+        fd_limit_has_room(1, FILES_SHARE_KEPT))
+        post->keepalive = keepalive_client_new(post->loop, &post->reached, &events, post);
+    post->reached.port = 0;
 
-    if (!p->keepalive) {
-        c->last_on_connection = plain && !p->redirected;
-        buf_reset(&p->keepalive_url);
-        buf_str(&p->keepalive_url, plain ? c->url : STR_EMPTY);
+    if (!post->keepalive) {
+        call->last_on_connection = is_eligible && !post->redirected;
+        buf_reset(&post->keepalive_url);
+        buf_str(&post->keepalive_url, is_eligible ? call->url : STR_EMPTY);
         return false;
     }
 
-    headers[n++] = (struct http_header){ STR("User-Agent"), p->user_agent };
-    headers[n++] =
-        (struct http_header){ STR("Content-Length"), arena_printf(&p->arena, "%zu", c->body.n) };
-    keepalive_client_write_headers(&p->keepalive_buf, c->method, c->url, headers, n);
-    buf_str(&p->keepalive_buf, c->body);
-    keepalive_client_send(p->keepalive, buf_view(&p->keepalive_buf), c->timeout_ms);
-    buf_reset(&p->keepalive_buf);
+    headers[n++] = (struct http_header){ STR("User-Agent"), post->user_agent };
+    headers[n++] = (struct http_header){ STR("Content-Length"),
+                                         arena_printf(&post->arena, "%zu", call->body.n) };
+    keepalive_client_write_headers(&post->keepalive_buf, call->method, call->url, headers, n);
+    buf_str(&post->keepalive_buf, call->body);
+    keepalive_client_send(post->keepalive, buf_view(&post->keepalive_buf), call->timeout_ms);
+    buf_reset(&post->keepalive_buf);
     return true;
 }
 
 /* ---- requests ---- */
 
-static void perform(struct post *p)
+/* Builds the headers and sends the body. The credentials, if any, must be available. */
+static void send_attempt(struct post *post)
 {
-    const struct remote_write_config *c = p->config;
+    const struct remote_write_config *config = post->config;
     size_t n = 0;
-    arena_reset(&p->arena);
-    struct http_header *v = arena_alloc_array(
-        &p->arena, HEADERS_OWN + c->headers.n + REMOTE_AUTH_HEADERS_MAX, sizeof *v);
+    arena_reset(&post->arena);
+    struct http_header *headers = arena_alloc_array(
+        &post->arena, HEADERS_OWN + config->headers.n + REMOTE_AUTH_HEADERS_MAX, sizeof *headers);
 
-    v[n++] = (struct http_header){ STR("Content-Encoding"), STR("snappy") };
-    v[n++] = (struct http_header){ STR("Content-Type"),
-                                   p->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2)
-                                         : STR("application/x-protobuf") };
-    v[n++] = (struct http_header){ STR("X-Prometheus-Remote-Write-Version"),
-                                   p->v2 ? STR("2.0.0") : STR("0.1.0") };
-    for (size_t i = 0; i < c->headers.n; i++)
+    headers[n++] = (struct http_header){ STR("Content-Encoding"), STR("snappy") };
+    headers[n++] =
+        (struct http_header){ STR("Content-Type"),
+                              post->v2 ? STR("application/x-protobuf;proto=" REMOTE_WRITE_V2)
+                                       : STR("application/x-protobuf") };
+    headers[n++] = (struct http_header){ STR("X-Prometheus-Remote-Write-Version"),
+                                         post->v2 ? STR("2.0.0") : STR("0.1.0") };
+    for (size_t i = 0; i < config->headers.n; i++)
         /* Go's HTTP client omits this header as well. */
-        if (!str_eq_nocase(c->headers.v[i].key, STR("Transfer-Encoding")))
-            v[n++] = (struct http_header){ c->headers.v[i].key, c->headers.v[i].value };
+        if (!str_eq_nocase(config->headers.v[i].key, STR("Transfer-Encoding")))
+            headers[n++] =
+                (struct http_header){ config->headers.v[i].key, config->headers.v[i].value };
 
-    if (p->auth)
-        n += remote_auth_headers(p->auth, &p->arena, c->url, buf_view(&p->body), v, n, v + n);
-    if (p->attempt)
-        v[n++] =
-            (struct http_header){ STR("Retry-Attempt"), arena_printf(&p->arena, "%u", p->attempt) };
+    if (post->auth)
+        n += remote_auth_headers(post->auth, &post->arena, config->url, buf_view(&post->body),
+                                 headers, n, headers + n);
+    if (post->attempt)
+        headers[n++] = (struct http_header){ STR("Retry-Attempt"),
+                                             arena_printf(&post->arena, "%u", post->attempt) };
 
     /* The keep-alive path adds two headers. */
-    ASSERT(n + 2 <= HEADERS_OWN + c->headers.n + REMOTE_AUTH_HEADERS_MAX);
+    ASSERT(n + 2 <= HEADERS_OWN + config->headers.n + REMOTE_AUTH_HEADERS_MAX);
 
-    p->call = (struct http_call){ .method = STR("POST"),
-                                  .url = c->url,
-                                  .headers = v,
-                                  .headers_count = n,
-                                  .files_share = FILES_SHARE_MAX,
-                                  .body = buf_view(&p->body),
-                                  .config = &c->http,
-                                  .timeout_ms = c->timeout_ms,
-                                  .response_bytes_max = RESPONSE_BYTES_MAX,
-                                  .any_address = c->round_robin_dns,
-                                  .new_connection = !p->connected,
-                                  .reached = &p->reached,
-                                  .done = client_done,
-                                  .arg = p };
+    post->call = (struct http_call){ .method = STR("POST"),
+                                     .url = config->url,
+                                     .headers = headers,
+                                     .headers_count = n,
+                                     .files_share = FILES_SHARE_MAX,
+                                     .body = buf_view(&post->body),
+                                     .config = &config->http,
+                                     .timeout_ms = config->timeout_ms,
+                                     .response_bytes_max = RESPONSE_BYTES_MAX,
+                                     .any_address = config->round_robin_dns,
+                                     .new_connection = !post->connected,
+                                     .reached = &post->reached,
+                                     .done = client_done,
+                                     .arg = post };
 
-    p->watch = stopwatch_start();
-    if (!send_by_keepalive(p, v))
-        http_client_send(p->client, &p->call);
+    post->watch = stopwatch_start();
+    if (!send_by_keepalive(post, headers))
+        http_client_send(post->client, &post->call);
 }
 
 static void on_auth_ready(void *arg, const struct err *err)
 {
-    struct post *p = arg;
-    ASSERT(p->in_flight && p->waiting); /* PO1 */
-    p->waiting = false;
+    struct post *post = arg;
+    ASSERT(post->in_flight && post->waiting); /* PO1 */
+    post->waiting = false;
     if (err)
-        schedule_retry(p, err, 0);
+        schedule_retry(post, err, 0);
     else
-        perform(p);
+        send_attempt(post);
 }
 
-static void send(struct post *p)
+/* Sends the request as soon as its credentials are available. */
+static void begin_attempt(struct post *post)
 {
-    p->waiting = true;
-    if (!p->auth || remote_auth_ready(p->auth, &p->wait))
-        on_auth_ready(p, NULL);
+    post->waiting = true;
+    if (!post->auth || remote_auth_ready(post->auth, &post->wait))
+        on_auth_ready(post, NULL);
 }
 
-void post_set_auth(struct post *p, struct remote_auth *s)
+void post_set_auth(struct post *post, struct remote_auth *auth)
 {
-    if (p->waiting)
-        credential_waiter_cancel(&p->wait);
-    p->auth = s;
-    if (p->waiting)
-        send(p);
+    if (post->waiting)
+        credential_waiter_cancel(&post->wait);
+    post->auth = auth;
+    if (post->waiting)
+        begin_attempt(post);
 }
 
 /* ---- lifecycle ---- */
 
-void post_init(struct post *p)
+void post_init(struct post *post)
 {
-    arena_init(&p->arena, ARENA_NO_LIMIT);
-    p->timer = (struct loop_timer){ .fire = retry, .arg = p };
-    p->wait = (struct credential_waiter){ .ready = on_auth_ready, .arg = p };
+    arena_init(&post->arena, ARENA_NO_LIMIT);
+    post->timer = (struct loop_timer){ .fire = retry, .arg = post };
+    post->wait = (struct credential_waiter){ .ready = on_auth_ready, .arg = post };
 }
 
-void post_start(struct post *p)
+void post_start(struct post *post)
 {
-    ASSERT(!p->in_flight);
-    p->in_flight = true;
-    p->failing = false;
-    p->attempt = 0;
-    p->pause_ms = p->config->queue.min_backoff_ms;
-    send(p);
+    ASSERT(!post->in_flight);
+    post->in_flight = true;
+    post->failing = false;
+    post->attempt = 0;
+    post->pause_ms = post->config->queue.min_backoff_ms;
+    begin_attempt(post);
 }
 
-void post_cancel(struct post *p)
+void post_cancel(struct post *post)
 {
-    if (!p->in_flight)
+    if (!post->in_flight)
         return;
-    loop_timer_stop(p->loop, &p->timer);
-    if (p->auth)
-        credential_waiter_cancel(&p->wait);
-    http_client_cancel(p->client, &p->call);
-    close_keepalive(p);
-    p->in_flight = p->failing = p->waiting = false;
+    loop_timer_stop(post->loop, &post->timer);
+    if (post->auth)
+        credential_waiter_cancel(&post->wait);
+    http_client_cancel(post->client, &post->call);
+    close_keepalive(post);
+    post->in_flight = false;
+    post->failing = false;
+    post->waiting = false;
 }
 
-void post_deinit(struct post *p)
+void post_deinit(struct post *post)
 {
-    post_cancel(p);
-    close_keepalive(p);
-    buf_deinit(&p->keepalive_url);
-    buf_deinit(&p->keepalive_buf);
-    buf_deinit(&p->body);
-    arena_deinit(&p->arena);
+    post_cancel(post);
+    close_keepalive(post);
+    buf_deinit(&post->keepalive_url);
+    buf_deinit(&post->keepalive_buf);
+    buf_deinit(&post->body);
+    arena_deinit(&post->arena);
 }

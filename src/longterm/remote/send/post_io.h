@@ -47,7 +47,7 @@ struct post {
 
     /* Called after every attempt with its duration. */
     void (*on_attempt)(void *arg, double seconds);
-    void (*done)(void *arg, const struct post_result *r);
+    void (*done)(void *arg, const struct post_result *result);
     void *arg;
 
     struct arena arena; /* Holds the headers of the current attempt. */
@@ -74,17 +74,17 @@ struct post {
 };
 
 /* Initializes the private fields, which must be zero. Call it once. */
-void post_init(struct post *p);
+void post_init(struct post *post);
 
-/* Starts sending p->body. No request may be in flight. `done` is never called before this function
- * returns. */
-void post_start(struct post *p);
+/* Starts sending post->body. No request may be in flight. `done` is never called before this
+ * function returns. */
+void post_start(struct post *post);
 
 /* Replaces the authentication state. Call it before the previous state is freed. */
-void post_set_auth(struct post *p, struct remote_auth *s);
+void post_set_auth(struct post *post, struct remote_auth *auth);
 
 /* Cancels the request in flight, if any, without calling `done`. */
-void post_cancel(struct post *p);
-void post_deinit(struct post *p);
+void post_cancel(struct post *post);
+void post_deinit(struct post *post);
 
 #endif

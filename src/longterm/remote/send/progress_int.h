@@ -29,7 +29,7 @@ struct progress {
     size_t shards; /* 0 if no progress is known. */
     struct shard_progress *v;
 };
-void progress_deinit(struct progress *p);
+void progress_deinit(struct progress *progress);
 
 struct progress_file {
     struct fs *fs;
@@ -37,19 +37,20 @@ struct progress_file {
     struct fs_file *file;
 };
 
-/* Reads a progress file into *p, which the caller releases with progress_deinit(). A missing file
- * gives 0 shards. So does a corrupt or unreadable one, with a warning in the log. */
-void progress_read(struct fs *fs, struct str path, struct progress *p);
+/* Reads a progress file into *progress, which the caller releases with progress_deinit(). A
+ * missing file gives 0 shards. So does a corrupt or unreadable one, with a warning in the log. */
+void progress_read(struct fs *fs, struct str path, struct progress *progress);
 
-/* Initializes f with a copy of path. The file is not touched before progress_save(). */
-void progress_open(struct progress_file *f, struct fs *fs, struct str path);
-void progress_close(struct progress_file *f);
+/* Initializes file with a copy of path. The file is not touched before progress_save(). */
+void progress_open(struct progress_file *file, struct fs *fs, struct str path);
+void progress_close(struct progress_file *file);
 
 /* Replaces the whole file. This is required whenever the number of shards changes. */
-MUST_CHECK bool progress_save(struct progress_file *f, const struct progress *p, struct err *err);
+MUST_CHECK bool progress_save(struct progress_file *file, const struct progress *progress,
+                              struct err *err);
 
 /* Overwrites the entry of one shard. Does nothing if the last progress_save() failed. */
-MUST_CHECK bool progress_update(struct progress_file *f, size_t shard,
-                                const struct shard_progress *s, struct err *err);
+MUST_CHECK bool progress_update(struct progress_file *file, size_t index,
+                                const struct shard_progress *progress, struct err *err);
 
 #endif

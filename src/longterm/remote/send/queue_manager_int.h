@@ -24,7 +24,7 @@
 #include "longterm/remote/sender_io.h"
 
 struct remote_sender {
-    struct remote_sender_options o;
+    struct remote_sender_options options;
     struct http_client *client;
     struct symtab *texts;
     struct message_writer writer;
@@ -47,7 +47,7 @@ struct remote_sender {
 };
 
 /* Fetches metadata from the scrape targets again if the table is at least age_ms old. */
-void sender_refresh_families(struct remote_sender *s, int64_t age_ms);
+void sender_refresh_families(struct remote_sender *sender, int64_t age_ms);
 
 struct shard {
     struct queue_manager *manager;
@@ -65,6 +65,38 @@ struct shard {
     int64_t newest_t;
 };
 
+/* The state of reading the WAL. */
+struct queue_reader {
+    struct tail *tail;
+    struct tail_batch record;
+    bool has_record;
+    size_t item;                   /* The index of the next item in `record`. */
+    struct tail_position position; /* The position after the last record read. */
+    bool blocked;                  /* Reading has paused until a request ends. */
+    bool resuming;                 /* Reading is before the end of what an earlier process sent. */
+
+    /* A later sample is read only after all earlier items have been sent (FE5). */
+    int64_t horizon;
+    bool at_horizon;
+    struct loop_timer timer; /* Continues reading after a yield or an error. */
+};
+
+/* The measurements from which the number of shards is chosen. See struct sharding_view. */
+struct queue_resharding {
+    struct moving_rate dropped, sent, busy;
+    mono_ms sent_at;    /* The end of the last request. */
+    mono_ms not_before; /* A retry postpones resharding until this time. */
+};
+
+/* The state of the metadata requests of version 1.0. */
+struct queue_metadata {
+    struct post post;
+    void *owner;   /* A reference that keeps post.config alive. */
+    size_t cursor; /* The position in the family table. */
+    size_t count;  /* The number of families in the current request. */
+    struct loop_timer timer;
+};
+
 struct queue_manager {
     struct remote_sender *sender;
     const struct remote_write_config *config;
@@ -79,17 +111,7 @@ struct queue_manager {
     uint64_t pending[OUT_KINDS];
     int64_t highest_t, highest_sent_t;
 
-    /* State for reading the WAL. */
-    struct tail *tail;
-    struct tail_batch record;
-    bool has_record, blocked, resuming;
-    size_t item;                   /* The index of the next item in `record`. */
-    struct tail_position position; /* The position after the last record read. */
-
-    /* A later sample is read only after all earlier items have been sent (FE5). */
-    int64_t horizon;
-    bool at_horizon;
-    struct loop_timer more;
+    struct queue_reader reader;
 
     /* State for sending. */
     struct shard **shards;
@@ -100,41 +122,39 @@ struct queue_manager {
     uint32_t batches_opened;
     struct loop_timer deadline;
     bool flushing;
-    struct moving_rate dropped, sent, busy;
-    mono_ms sent_at, no_resharding_until, warned_at;
+    mono_ms warned_at;
 
-    /* State for the metadata requests of version 1.0. */
-    struct post metadata;
-    void *metadata_owner;
-    size_t metadata_cursor, metadata_count;
-    struct loop_timer metadata_timer;
+    struct queue_resharding resharding;
+    struct queue_metadata metadata;
 };
 
 /* Creates a queue manager for a configuration that the caller has checked, and retains `owner`. It
  * resumes from `before`, or starts at the end of the WAL if `before` has no shards. `path` names
  * its progress file. name, hash and path are copied. */
-struct queue_manager *queue_manager_new(struct remote_sender *s,
-                                        const struct remote_write_config *c, struct labels external,
-                                        void *owner, struct str name, struct str hash,
-                                        struct str path, struct progress *before);
+struct queue_manager *queue_manager_new(struct remote_sender *sender,
+                                        const struct remote_write_config *config,
+                                        struct labels external, void *owner, struct str name,
+                                        struct str hash, struct str path, struct progress *before);
 
 /* Switches to a reloaded copy of the same configuration, in which only secrets may differ. */
-void queue_manager_configure(struct queue_manager *f, const struct remote_write_config *c,
-                             struct labels external, void *owner);
-void queue_manager_free(struct queue_manager *f);
+void queue_manager_configure(struct queue_manager *manager,
+                             const struct remote_write_config *config, struct labels external,
+                             void *owner);
+void queue_manager_free(struct queue_manager *manager);
 
 /* Reads new WAL records and sends the batches that are due. */
-void queue_manager_pump(struct queue_manager *f);
+void queue_manager_pump(struct queue_manager *manager);
 
-/* Updates the rates, decides on resharding and saves progress. Call it every SHARDING_LOOK_MS. */
-void queue_manager_tick(struct queue_manager *f);
+/* Updates the rates, decides on resharding and saves progress. Call it every
+ * SHARDING_INTERVAL_MS. */
+void queue_manager_tick(struct queue_manager *manager);
 
 /* Sends batches from now on without waiting for them to fill. */
-void queue_manager_flush(struct queue_manager *f);
+void queue_manager_flush(struct queue_manager *manager);
 
 /* Returns whether everything has been sent, except for items held up by failing requests or an
  * unreadable WAL. */
-bool queue_manager_is_drained(const struct queue_manager *f);
+bool queue_manager_is_drained(const struct queue_manager *manager);
 
 /* Returns url with its password hidden. The caller frees the result. */
 struct str queue_manager_redact_url(struct str url);
@@ -143,57 +163,60 @@ struct str queue_manager_redact_url(struct str url);
 
 /* Replaces the shards, which must be idle, with n new ones. `before` is their saved progress, or
  * NULL. */
-void shards_make(struct queue_manager *f, size_t n, const struct progress *before);
-void shards_free(struct queue_manager *f);
+void shards_make(struct queue_manager *manager, size_t n, const struct progress *before);
+void shards_free(struct queue_manager *manager);
 
 /* Returns whether no batch is queued or in flight. */
-bool shards_idle(const struct queue_manager *f);
+bool shards_idle(const struct queue_manager *manager);
 
 /* Sends the batches that are due, arms the timer for the next deadline and updates the gauges. */
-void shards_send_due(struct queue_manager *f);
+void shards_send_due(struct queue_manager *manager);
 
 /* Passes the new authentication state to the shards after a reload. */
-void shards_configure(struct queue_manager *f);
+void shards_configure(struct queue_manager *manager);
 
 /* Returns the shard of a series. The common case of one shard avoids the division. */
-static inline struct shard *shard_of(const struct queue_manager *f, const struct out_series *s)
+static inline struct shard *shard_of(const struct queue_manager *manager,
+                                     const struct out_series *series)
 {
-    return f->shards[f->shards_count > 1 ? s->hash % f->shards_count : 0];
+    return manager->shards[manager->shards_count > 1 ? series->hash % manager->shards_count : 0];
 }
 
-/* Returns the queued batch that has the newest sample of s, or NULL if that batch has left the
+/* Returns the queued batch that has the newest sample of series, or NULL if that batch has left the
  * queue. */
-struct out_batch *shard_queued_batch_of(const struct queue_manager *f, const struct out_series *s);
+struct out_batch *shard_queued_batch_of(const struct queue_manager *manager,
+                                        const struct out_series *series);
 
 /* Calls out_batch_hold() for all batches that are queued or in flight. */
-void shards_hold(const struct queue_manager *f, uint32_t segment);
+void shards_hold(const struct queue_manager *manager, uint32_t segment);
 
 /* Returns the batch for the item at the given position, and opens one if necessary. Returns NULL if
  * the shard is full. */
-struct out_batch *shard_batch_for(struct shard *s, struct item_position place);
+struct out_batch *shard_batch_for(struct shard *shard, struct item_position position);
 
 /* Returns the position of the next item to be read. */
-struct item_position queue_manager_position(const struct queue_manager *f);
-struct shard_progress shard_progress_of(const struct shard *s);
+struct item_position queue_manager_position(const struct queue_manager *manager);
+struct shard_progress shard_progress_of(const struct shard *shard);
 
 /* Returns the progress of all shards. The caller releases it with progress_deinit(). */
-struct progress queue_manager_progress(const struct queue_manager *f);
+struct progress queue_manager_progress(const struct queue_manager *manager);
 
 /* Rewrites the progress file. A failure is logged. */
-void queue_manager_save(struct queue_manager *f);
+void queue_manager_save(struct queue_manager *manager);
 
-/* Switches p to the current configuration. *owner holds the reference that keeps it alive. */
-void queue_manager_adopt_config(const struct queue_manager *f, struct post *p, void **owner);
+/* Switches post to the current configuration. *owner holds the reference that keeps it alive. */
+void queue_manager_adopt_config(const struct queue_manager *manager, struct post *post,
+                                void **owner);
 
 /* Updates the entries of all shards in the existing progress file. */
-void queue_manager_update_progress(const struct queue_manager *f);
+void queue_manager_update_progress(const struct queue_manager *manager);
 
 /* ---- metadata_io.c ---- */
 
 /* These start the periodic metadata requests, update their authentication after a reload, and stop
  * them. */
-void metadata_start(struct queue_manager *f);
-void metadata_configure(struct queue_manager *f);
-void metadata_stop(struct queue_manager *f);
+void metadata_start(struct queue_manager *manager);
+void metadata_configure(struct queue_manager *manager);
+void metadata_stop(struct queue_manager *manager);
 
 #endif

@@ -5,6 +5,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 
@@ -16,130 +17,137 @@
 
 /* ---- items ---- */
 
-struct item_position queue_manager_position(const struct queue_manager *f)
+struct item_position queue_manager_position(const struct queue_manager *manager)
 {
-    if (f->has_record)
-        return (struct item_position){ f->record.at, (uint32_t)f->item };
-    return (struct item_position){ f->position, 0 };
+    if (manager->reader.has_record)
+        return (struct item_position){ manager->reader.record.at, (uint32_t)manager->reader.item };
+    return (struct item_position){ manager->reader.position, 0 };
 }
 
-static void drop(struct queue_manager *f, enum out_kind kind, enum queue_drop_reason why)
+static void count_dropped(struct queue_manager *manager, enum out_kind kind,
+                          enum queue_drop_reason why)
 {
-    counter_add(f->stats.dropped[kind][why], 1);
-    f->dropped.events += why != DROP_TOO_OLD;
+    counter_add(manager->stats.dropped[kind][why], 1);
+    if (why != DROP_TOO_OLD)
+        manager->resharding.dropped.events++;
 }
 
 /* Returns the series of an item. Returns NULL and counts the item as dropped if it must not be
  * sent. */
-static inline struct out_series *series_for_item(struct queue_manager *f, uint64_t ref, int64_t t,
-                                                 enum out_kind kind)
+static inline struct out_series *series_for_item(struct queue_manager *manager, uint64_t ref,
+                                                 int64_t t, enum out_kind kind)
 {
     bool dropped;
-    int64_t limit = f->config->queue.sample_age_limit_ms;
+    int64_t limit = manager->config->queue.sample_age_limit_ms;
     if (limit && t < clock_wall_ms() - limit) {
-        drop(f, kind, DROP_TOO_OLD);
+        count_dropped(manager, kind, DROP_TOO_OLD);
         return NULL;
     }
 
-    struct out_series *s = series_table_get(&f->series, ref, &dropped);
-    if (!s)
-        drop(f, kind, dropped ? DROP_RELABELLED : DROP_UNKNOWN);
-    return s;
+    struct out_series *series = series_table_get(&manager->series, ref, &dropped);
+    if (!series)
+        count_dropped(manager, kind, dropped ? DROP_RELABELLED : DROP_UNKNOWN);
+    return series;
 }
 
 /* Advances the horizon beyond t. Returns false if the shards must become idle first (FE5). */
-static bool move_horizon(struct queue_manager *f, int64_t t)
+static bool move_horizon(struct queue_manager *manager, int64_t t)
 {
-    f->at_horizon = f->shards_count > 1 && !shards_idle(f);
-    if (!f->at_horizon)
-        f->horizon = t > INT64_MAX - HORIZON_MS ? INT64_MAX : t + HORIZON_MS;
-    return !f->at_horizon;
+    manager->reader.at_horizon = manager->shards_count > 1 && !shards_idle(manager);
+    if (!manager->reader.at_horizon)
+        manager->reader.horizon = t > INT64_MAX - HORIZON_MS ? INT64_MAX : t + HORIZON_MS;
+    return !manager->reader.at_horizon;
 }
 
-/* Returns the batch for a sample of s. Returns NULL with the flag cleared if reading must pause,
- * and NULL with the flag set if an earlier process has already sent the sample. */
-static inline struct out_batch *batch_for(struct queue_manager *f, const struct out_series *s,
-                                          int64_t t, bool *proceed)
+/* Returns the batch for a sample of the series. Returns NULL with *proceed cleared if reading
+ * must pause, and NULL with *proceed set if an earlier process has already sent the sample. */
+static inline struct out_batch *batch_for(struct queue_manager *manager,
+                                          const struct out_series *series, int64_t t, bool *proceed)
 {
-    struct shard *sh = shard_of(f, s);
-    struct out_batch *b = sh->last;
-    *proceed = LIKELY(t <= f->horizon) || move_horizon(f, t);
+    struct shard *shard = shard_of(manager, series);
+    struct out_batch *batch = shard->last;
+    *proceed = LIKELY(t <= manager->reader.horizon) || move_horizon(manager, t);
     if (!*proceed)
         return NULL;
 
     /* In the common case, the previous item of this record went to the same batch. */
-    if (LIKELY(b && !f->resuming && b->samples < (size_t)f->config->queue.max_samples_per_send &&
-               tail_position_cmp(b->end.record, f->record.at) == 0)) {
-        b->end.index = (uint32_t)f->item + 1;
-        return b;
+    if (LIKELY(batch && !manager->reader.resuming &&
+               batch->samples < (size_t)manager->config->queue.max_samples_per_send &&
+               tail_position_cmp(batch->end.record, manager->reader.record.at) == 0)) {
+        batch->end.index = (uint32_t)manager->reader.item + 1;
+        return batch;
     }
 
-    struct item_position place = queue_manager_position(f);
-    if (f->resuming && item_position_cmp(place, sh->resume) < 0)
+    struct item_position position = queue_manager_position(manager);
+    if (manager->reader.resuming && item_position_cmp(position, shard->resume) < 0)
         return NULL;
-    b = shard_batch_for(sh, place);
-    *proceed = b != NULL;
-    return b;
+    batch = shard_batch_for(shard, position);
+    *proceed = batch != NULL;
+    return batch;
 }
 
 /* Accounts for a new sample and appends the deferred exemplar of its series, if any. */
-static inline void added(struct queue_manager *f, struct out_batch *b, struct out_series *s,
-                         int64_t t, enum out_kind kind)
+static inline void on_sample_added(struct queue_manager *manager, struct out_batch *batch,
+                                   struct out_series *series, int64_t t, enum out_kind kind)
 {
-    f->pending[kind]++;
-    f->highest_t = t > f->highest_t ? t : f->highest_t;
-    if (UNLIKELY(s->is_late)) {
-        out_batch_exemplar(b, s, series_table_late(&f->series, s));
-        f->pending[OUT_EXEMPLAR]++;
-        series_table_set_late(&f->series, s, NULL);
+    manager->pending[kind]++;
+    manager->highest_t = max_i64(t, manager->highest_t);
+    if (UNLIKELY(series->has_deferred)) {
+        out_batch_exemplar(batch, series, series_table_deferred(&manager->series, series));
+        manager->pending[OUT_EXEMPLAR]++;
+        series_table_set_deferred(&manager->series, series, NULL);
     }
 }
 
-static bool enqueue_float(struct queue_manager *f, const struct tail_sample *x)
+static bool enqueue_float(struct queue_manager *manager, const struct tail_sample *sample)
 {
     bool proceed = true;
-    struct out_series *s = series_for_item(f, x->ref, x->t, OUT_FLOAT);
-    struct out_batch *b = s ? batch_for(f, s, x->t, &proceed) : NULL;
-    if (b) {
-        out_batch_float(b, s, x->t, x->v);
-        added(f, b, s, x->t, OUT_FLOAT);
+    struct out_series *series = series_for_item(manager, sample->ref, sample->t, OUT_FLOAT);
+    struct out_batch *batch = series ? batch_for(manager, series, sample->t, &proceed) : NULL;
+    if (batch) {
+        out_batch_float(batch, series, sample->t, sample->v);
+        on_sample_added(manager, batch, series, sample->t, OUT_FLOAT);
     }
     return proceed;
 }
 
 /* The fast path for a single shard: appends the floats that follow the current one to the same
- * batch. Leaves f->item at the last sample appended. */
-static void enqueue_following_floats(struct queue_manager *f)
+ * batch. Leaves manager->reader.item at the last sample appended. */
+static void enqueue_following_floats(struct queue_manager *manager)
 {
-    struct out_batch *b = f->shards[0]->last;
-    if (f->shards_count > 1 || f->resuming || f->config->queue.sample_age_limit_ms || !b ||
-        tail_position_cmp(b->end.record, f->record.at) != 0 || b->end.index != f->item + 1)
+    struct out_batch *batch = manager->shards[0]->last;
+    if (manager->shards_count > 1 || manager->reader.resuming ||
+        manager->config->queue.sample_age_limit_ms || !batch ||
+        tail_position_cmp(batch->end.record, manager->reader.record.at) != 0 ||
+        batch->end.index != manager->reader.item + 1)
         return;
 
-    const struct tail_sample *last = &f->record.samples[f->item];
-    const size_t room = (size_t)f->config->queue.max_samples_per_send - b->samples,
-                 left = f->record.samples_count - f->item - 1;
-    const size_t n = out_batch_floats(b, &f->series, last + 1, room < left ? room : left, last->t);
-    f->pending[OUT_FLOAT] += n;
-    f->item += n;
-    b->end.index += (uint32_t)n;
+    const struct tail_sample *last = &manager->reader.record.samples[manager->reader.item];
+    const size_t room = (size_t)manager->config->queue.max_samples_per_send - batch->samples;
+    const size_t left = manager->reader.record.samples_count - manager->reader.item - 1;
+    const size_t n =
+        out_batch_floats(batch, &manager->series, last + 1, min_size(room, left), last->t);
+    manager->pending[OUT_FLOAT] += n;
+    manager->reader.item += n;
+    batch->end.index += (uint32_t)n;
 }
 
-static bool enqueue_histogram(struct queue_manager *f, const struct tail_histogram *x)
+static bool enqueue_histogram(struct queue_manager *manager, const struct tail_histogram *sample)
 {
     bool proceed = true;
-    if (!f->config->send_native_histograms)
+    if (!manager->config->send_native_histograms)
         return true;
-    if (!f->v2 && (x->h ? x->h->schema : x->fh->schema) == HISTOGRAM_SCHEMA_CUSTOM) {
-        drop(f, OUT_HISTOGRAM, DROP_CUSTOM_BUCKETS);
+    if (!manager->v2 &&
+        (sample->h ? sample->h->schema : sample->fh->schema) == HISTOGRAM_SCHEMA_CUSTOM) {
+        count_dropped(manager, OUT_HISTOGRAM, DROP_CUSTOM_BUCKETS);
         return true;
     }
 
-    struct out_series *s = series_for_item(f, x->ref, x->t, OUT_HISTOGRAM);
-    struct out_batch *b = s ? batch_for(f, s, x->t, &proceed) : NULL;
-    if (b) {
-        out_batch_histogram(b, s, x->t, x->h, x->fh);
-        added(f, b, s, x->t, OUT_HISTOGRAM);
+    struct out_series *series = series_for_item(manager, sample->ref, sample->t, OUT_HISTOGRAM);
+    struct out_batch *batch = series ? batch_for(manager, series, sample->t, &proceed) : NULL;
+    if (batch) {
+        out_batch_histogram(batch, series, sample->t, sample->h, sample->fh);
+        on_sample_added(manager, batch, series, sample->t, OUT_HISTOGRAM);
     }
     return proceed;
 }
@@ -147,52 +155,56 @@ static bool enqueue_histogram(struct queue_manager *f, const struct tail_histogr
 /* Receivers accept no exemplar without a sample. An exemplar therefore joins the batch of the
  * preceding sample of its series, or is deferred to the next sample if that batch has left the
  * queue. */
-static void enqueue_exemplar(struct queue_manager *f, const struct tail_exemplar *x)
+static void enqueue_exemplar(struct queue_manager *manager, const struct tail_exemplar *exemplar)
 {
     struct buf encoded = { 0 };
-    struct out_series *s =
-        f->config->send_exemplars ? series_for_item(f, x->ref, x->e.t, OUT_EXEMPLAR) : NULL;
-    if (!s ||
-        (f->resuming && item_position_cmp(queue_manager_position(f), shard_of(f, s)->resume) < 0))
+    struct out_series *series =
+        manager->config->send_exemplars
+            ? series_for_item(manager, exemplar->ref, exemplar->e.t, OUT_EXEMPLAR)
+            : NULL;
+    if (!series ||
+        (manager->reader.resuming &&
+         item_position_cmp(queue_manager_position(manager), shard_of(manager, series)->resume) < 0))
         return;
 
-    out_exemplar_write(&encoded, &x->e);
-    struct out_batch *b = shard_queued_batch_of(f, s);
-    if (b) {
-        out_batch_exemplar(b, s, buf_view(&encoded));
-        f->pending[OUT_EXEMPLAR]++;
+    out_exemplar_write(&encoded, &exemplar->e);
+    struct out_batch *batch = shard_queued_batch_of(manager, series);
+    if (batch) {
+        out_batch_exemplar(batch, series, buf_view(&encoded));
+        manager->pending[OUT_EXEMPLAR]++;
         buf_deinit(&encoded);
     } else {
-        series_table_set_late(&f->series, s, &encoded);
+        series_table_set_deferred(&manager->series, series, &encoded);
     }
 }
 
-/* Enqueues the rest of the current record. Returns false if reading must pause; f->item is then the
- * item to resume at. */
-static bool enqueue_record(struct queue_manager *f)
+/* Enqueues the rest of the current record. Returns false if reading must pause;
+ * manager->reader.item is then the item to resume at. */
+static bool enqueue_record(struct queue_manager *manager)
 {
-    const struct tail_batch *r = &f->record;
-    if (f->item == 0) {
-        for (size_t i = 0; i < r->series_count; i++)
-            series_table_put(&f->series, &r->series[i], r->segment);
-        for (size_t i = 0; i < r->metadata_count; i++)
-            series_table_describe(&f->series, &r->metadata[i]);
-        if (r->series_collected) {
-            shards_hold(f, r->collected_before);
-            series_table_collect(&f->series, r->collected_before);
+    const struct tail_batch *record = &manager->reader.record;
+    if (manager->reader.item == 0) {
+        for (size_t i = 0; i < record->series_count; i++)
+            series_table_put(&manager->series, &record->series[i], record->segment);
+        for (size_t i = 0; i < record->metadata_count; i++)
+            series_table_describe(&manager->series, &record->metadata[i]);
+        if (record->series_collected) {
+            shards_hold(manager, record->collected_before);
+            series_table_collect(&manager->series, record->collected_before);
         }
     }
 
-    for (; f->item < r->samples_count; f->item++) {
-        if (!enqueue_float(f, &r->samples[f->item]))
+    /* A record holds items of one kind, so the three loops can share an index. */
+    for (; manager->reader.item < record->samples_count; manager->reader.item++) {
+        if (!enqueue_float(manager, &record->samples[manager->reader.item]))
             return false;
-        enqueue_following_floats(f);
+        enqueue_following_floats(manager);
     }
-    for (; f->item < r->histograms_count; f->item++)
-        if (!enqueue_histogram(f, &r->histograms[f->item]))
+    for (; manager->reader.item < record->histograms_count; manager->reader.item++)
+        if (!enqueue_histogram(manager, &record->histograms[manager->reader.item]))
             return false;
-    for (; f->item < r->exemplars_count; f->item++)
-        enqueue_exemplar(f, &r->exemplars[f->item]);
+    for (; manager->reader.item < record->exemplars_count; manager->reader.item++)
+        enqueue_exemplar(manager, &record->exemplars[manager->reader.item]);
     return true;
 }
 
@@ -200,92 +212,96 @@ static bool enqueue_record(struct queue_manager *f)
 
 /* Closes the WAL reader and retries later, because the error may be temporary, such as too many
  * open files. */
-static void tail_failed(struct queue_manager *f, const struct err *err)
+static void tail_failed(struct queue_manager *manager, const struct err *err)
 {
-    log_error("Failed to read WAL for remote write, retrying", LOG_STR("remote_name", f->name),
-              LOG_ERR(err));
-    if (f->tail)
-        tail_close(f->tail);
-    f->tail = NULL;
-    loop_timer_in(f->sender->o.loop, &f->more, TAIL_RETRY_MS);
+    log_error("Failed to read WAL for remote write, retrying",
+              LOG_STR("remote_name", manager->name), LOG_ERR(err));
+    if (manager->reader.tail)
+        tail_close(manager->reader.tail);
+    manager->reader.tail = NULL;
+    loop_timer_in(manager->sender->options.loop, &manager->reader.timer, TAIL_RETRY_MS);
 }
 
-static bool next_record(struct queue_manager *f)
+static bool next_record(struct queue_manager *manager)
 {
     struct err err = { 0 };
     bool got;
-    if (!tail_next(f->tail, &f->record, &got, &err)) {
-        tail_failed(f, &err);
+    if (!tail_next(manager->reader.tail, &manager->reader.record, &got, &err)) {
+        tail_failed(manager, &err);
         return false;
     }
 
     /* A new reader first returns earlier series records, which must not move the position back. */
-    if (tail_position_cmp(f->record.next, f->position) > 0)
-        f->position = f->record.next;
-    f->item = 0;
-    f->has_record = got;
+    if (tail_position_cmp(manager->reader.record.next, manager->reader.position) > 0)
+        manager->reader.position = manager->reader.record.next;
+    manager->reader.item = 0;
+    manager->reader.has_record = got;
 
-    if (got && f->record.skipped)
+    if (got && manager->reader.record.skipped)
         log_warn("WAL was truncated before remote write had sent all samples",
-                 LOG_STR("remote_name", f->name), LOG_STR("url", f->url));
+                 LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url));
     return got;
 }
 
 /* Returns whether reading is still before the end of what an earlier process sent. */
-static bool resumes(const struct queue_manager *f)
+static bool is_resuming(const struct queue_manager *manager)
 {
-    for (size_t i = 0; i < f->shards_count; i++)
-        if (item_position_cmp(queue_manager_position(f), f->shards[i]->in_flight_end) < 0)
+    for (size_t i = 0; i < manager->shards_count; i++)
+        if (item_position_cmp(queue_manager_position(manager), manager->shards[i]->in_flight_end) <
+            0)
             return true;
     return false;
 }
 
 /* Reads until the WAL is exhausted, a shard is full, or it is time to yield to the event loop. */
-static void read_records(struct queue_manager *f)
+static void read_records(struct queue_manager *manager)
 {
     size_t items = 0;
 
     /* Shards that are about to be replaced get no more items (FE2). */
-    ASSERT(f->shards_next == f->shards_count);
+    ASSERT(manager->shards_next == manager->shards_count);
     for (size_t n = 0; n < ITERATION_RECORDS_MAX && items < ITERATION_ITEMS_MAX; n++) {
-        if (!f->has_record && !next_record(f))
+        if (!manager->reader.has_record && !next_record(manager))
             return;
-        size_t from = f->item;
-        f->blocked = !enqueue_record(f);
-        items += f->item - from;
-        if (f->blocked) {
-            counter_add(f->stats.counters[QUEUE_STAT_ENQUEUE_RETRIES], !f->at_horizon);
+        size_t from = manager->reader.item;
+        manager->reader.blocked = !enqueue_record(manager);
+        items += manager->reader.item - from;
+        if (manager->reader.blocked) {
+            if (!manager->reader.at_horizon)
+                counter_add(manager->stats.counters[QUEUE_STAT_ENQUEUE_RETRIES], 1);
             return;
         }
-        f->has_record = false;
-        f->resuming = f->resuming && resumes(f);
+        manager->reader.has_record = false;
+        manager->reader.resuming = manager->reader.resuming && is_resuming(manager);
     }
-    loop_timer_in(f->sender->o.loop, &f->more, 0);
+    loop_timer_in(manager->sender->options.loop, &manager->reader.timer, 0);
 }
 
-void queue_manager_pump(struct queue_manager *f)
+void queue_manager_pump(struct queue_manager *manager)
 {
     struct err err = { 0 };
-    if (!f->tail) {
-        if (timer_is_armed(&f->more.entry))
+    if (!manager->reader.tail) {
+        if (timer_is_armed(&manager->reader.timer.entry))
             return;
-        if (!f->sender->o.open_tail(f->sender->o.arg, &f->position, &f->tail, &err)) {
-            tail_failed(f, &err);
+        if (!manager->sender->options.open_tail(manager->sender->options.arg,
+                                                &manager->reader.position, &manager->reader.tail,
+                                                &err)) {
+            tail_failed(manager, &err);
             return;
         }
     }
 
-    if (f->shards_next != f->shards_count) {
-        if (!shards_idle(f)) {
-            shards_send_due(f); /* The queued batches must be sent before resharding. */
+    if (manager->shards_next != manager->shards_count) {
+        if (!shards_idle(manager)) {
+            shards_send_due(manager); /* The queued batches must be sent before resharding. */
             return;
         }
-        shards_make(f, f->shards_next, NULL);
-        queue_manager_save(f);
+        shards_make(manager, manager->shards_next, NULL);
+        queue_manager_save(manager);
     }
 
-    read_records(f);
-    shards_send_due(f);
+    read_records(manager);
+    shards_send_due(manager);
 }
 
 static void read_more(void *arg)
@@ -301,50 +317,52 @@ static size_t shards_allowed(int64_t configured)
     return configured < PROGRESS_SHARDS_MAX ? (size_t)configured : PROGRESS_SHARDS_MAX;
 }
 
-void queue_manager_tick(struct queue_manager *f)
+void queue_manager_tick(struct queue_manager *manager)
 {
-    const struct remote_queue_config *q = &f->config->queue;
-    struct remote_sender *s = f->sender;
-    mono_ms now = loop_now(s->o.loop);
-    int64_t newest = atomic_load(&s->newest_t);
+    const struct remote_queue_config *queue = &manager->config->queue;
+    struct remote_sender *sender = manager->sender;
+    mono_ms now = loop_now(sender->options.loop);
+    int64_t newest = atomic_load(&sender->newest_t);
 
-    moving_rate_update(&f->dropped);
-    moving_rate_update(&f->sent);
-    moving_rate_update(&f->busy);
-    gauge_set(f->stats.gauges[QUEUE_STAT_BEHIND_BYTES],
-              f->tail ? (double)tail_behind_bytes(f->tail) : 0);
+    moving_rate_update(&manager->resharding.dropped);
+    moving_rate_update(&manager->resharding.sent);
+    moving_rate_update(&manager->resharding.busy);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_BEHIND_BYTES],
+              manager->reader.tail ? (double)tail_behind_bytes(manager->reader.tail) : 0);
 
-    const struct sharding_view v = {
-        .shards = f->shards_count,
-        .min = shards_allowed(q->min_shards),
-        .max = shards_allowed(q->max_shards),
-        .in = s->in.rate,
-        .dropped = f->dropped.rate,
-        .sent = f->sent.rate,
-        .busy = f->busy.rate,
-        .behind_s = newest > f->highest_sent_t && f->highest_sent_t
-                        ? (double)((newest - f->highest_sent_t) / 1000)
+    const struct sharding_view view = {
+        .shards = manager->shards_count,
+        .min = shards_allowed(queue->min_shards),
+        .max = shards_allowed(queue->max_shards),
+        .in = sender->in.rate,
+        .dropped = manager->resharding.dropped.rate,
+        .sent = manager->resharding.sent.rate,
+        .busy = manager->resharding.busy.rate,
+        .behind_s = newest > manager->highest_sent_t && manager->highest_sent_t
+                        ? (double)((newest - manager->highest_sent_t) / 1000)
                         : 0,
     };
 
     double wanted = -1;
-    size_t n = sharding_choose(&v, &wanted);
+    size_t n = sharding_choose(&view, &wanted);
 
     /* The count restored from an earlier process may be outside the limits. */
-    n = n < v.min ? v.min : n > v.max ? v.max : n;
+    n = max_size(view.min, min_size(n, view.max));
     if (wanted >= 0)
-        gauge_set(f->stats.gauges[QUEUE_STAT_SHARDS_WANTED], wanted);
+        gauge_set(manager->stats.gauges[QUEUE_STAT_SHARDS_WANTED], wanted);
 
-    bool healthy = mono_before(now, mono_add(f->sent_at, SHARDING_INTERVAL_MS)) &&
-                   !mono_before(now, f->no_resharding_until);
-    if (healthy && !f->resuming && n != f->shards_count && f->shards_next == f->shards_count) {
-        log_info("Changing the number of remote write shards", LOG_STR("remote_name", f->name),
-                 LOG_INT("from", f->shards_count), LOG_INT("to", n));
-        f->shards_next = n;
+    bool healthy = mono_before(now, mono_add(manager->resharding.sent_at, SHARDING_INTERVAL_MS)) &&
+                   !mono_before(now, manager->resharding.not_before);
+    if (healthy && !manager->reader.resuming && n != manager->shards_count &&
+        manager->shards_next == manager->shards_count) {
+        log_info("Changing the number of remote write shards",
+                 LOG_STR("remote_name", manager->name), LOG_INT("from", manager->shards_count),
+                 LOG_INT("to", n));
+        manager->shards_next = n;
     }
 
-    queue_manager_update_progress(f);
-    queue_manager_pump(f);
+    queue_manager_update_progress(manager);
+    queue_manager_pump(manager);
 }
 
 /* ---- lifecycle ---- */
@@ -356,17 +374,17 @@ static struct str copy_str(struct str s)
 
 struct str queue_manager_redact_url(struct str url)
 {
-    struct arena a;
-    struct http_url u;
+    struct arena arena;
+    struct http_url parsed;
     struct err ignored;
     struct buf b = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
-    if (http_url_parse(&a, url, &u, &ignored))
-        http_url_write_redacted(&b, &u);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    if (http_url_parse(&arena, url, &parsed, &ignored))
+        http_url_write_redacted(&b, &parsed);
 
     struct str out = copy_str(buf_view(&b));
     buf_deinit(&b);
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return out;
 }
 
@@ -379,124 +397,126 @@ static void clamp_position(struct item_position *p, struct tail_position end)
 }
 
 /* Creates the shards and starts reading at the oldest item that any of them had not sent. */
-static void restore_progress(struct queue_manager *f, struct progress *before)
+static void restore_progress(struct queue_manager *manager, struct progress *before)
 {
-    size_t n = shards_allowed(f->config->queue.min_shards);
-    f->position = f->sender->o.log_end(f->sender->o.arg);
-    for (size_t i = 0; !f->sender->applied && i < before->shards; i++) {
-        clamp_position(&before->v[i].done, f->position);
-        clamp_position(&before->v[i].in_flight_end, f->position);
+    size_t n = shards_allowed(manager->config->queue.min_shards);
+    manager->reader.position = manager->sender->options.log_end(manager->sender->options.arg);
+    for (size_t i = 0; !manager->sender->applied && i < before->shards; i++) {
+        clamp_position(&before->v[i].done, manager->reader.position);
+        clamp_position(&before->v[i].in_flight_end, manager->reader.position);
     }
 
     if (before->shards) {
         n = before->shards;
-        f->position = before->v[0].done.record;
-        f->resuming = true;
+        manager->reader.position = before->v[0].done.record;
+        manager->reader.resuming = true;
         for (size_t i = 1; i < n; i++)
-            if (tail_position_cmp(before->v[i].done.record, f->position) < 0)
-                f->position = before->v[i].done.record;
+            if (tail_position_cmp(before->v[i].done.record, manager->reader.position) < 0)
+                manager->reader.position = before->v[i].done.record;
     }
-    shards_make(f, n, before->shards ? before : NULL);
+    shards_make(manager, n, before->shards ? before : NULL);
 }
 
-static void publish_limits(struct queue_manager *f)
+static void publish_limits(struct queue_manager *manager)
 {
-    const struct remote_queue_config *q = &f->config->queue;
-    gauge_set(f->stats.gauges[QUEUE_STAT_CAPACITY], (double)q->capacity);
-    gauge_set(f->stats.gauges[QUEUE_STAT_SHARDS_MAX], (double)q->max_shards);
-    gauge_set(f->stats.gauges[QUEUE_STAT_SHARDS_MIN], (double)q->min_shards);
-    gauge_set(f->stats.gauges[QUEUE_STAT_SHARDS_WANTED], (double)q->min_shards);
-    gauge_set(f->stats.gauges[QUEUE_STAT_MOST_PER_SEND], (double)q->max_samples_per_send);
+    const struct remote_queue_config *queue = &manager->config->queue;
+    gauge_set(manager->stats.gauges[QUEUE_STAT_CAPACITY], (double)queue->capacity);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_SHARDS_MAX], (double)queue->max_shards);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_SHARDS_MIN], (double)queue->min_shards);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_SHARDS_WANTED], (double)queue->min_shards);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_MOST_PER_SEND], (double)queue->max_samples_per_send);
 }
 
-void queue_manager_configure(struct queue_manager *f, const struct remote_write_config *c,
-                             struct labels external, void *owner)
+void queue_manager_configure(struct queue_manager *manager,
+                             const struct remote_write_config *config, struct labels external,
+                             void *owner)
 {
-    struct remote_sender *s = f->sender;
-    struct remote_auth *before = f->auth;
-    void *owner_before = f->owner;
-    ASSERT(c->queue.max_samples_per_send > 0 && c->queue.capacity > 0);
+    struct remote_sender *sender = manager->sender;
+    struct remote_auth *before = manager->auth;
+    void *owner_before = manager->owner;
+    ASSERT(config->queue.max_samples_per_send > 0 && config->queue.capacity > 0);
 
-    s->o.retain(owner);
-    f->config = c;
-    f->owner = owner;
-    f->series.external = external;
-    f->series.rules = c->relabel;
-    f->series.rules_count = c->relabel_count;
+    sender->options.retain(owner);
+    manager->config = config;
+    manager->owner = owner;
+    manager->series.external = external;
+    manager->series.rules = config->relabel;
+    manager->series.rules_count = config->relabel_count;
 
-    f->auth = remote_auth_new(s->client, s->o.fs, c);
-    shards_configure(f);
-    metadata_configure(f);
+    manager->auth = remote_auth_new(sender->client, sender->options.fs, config);
+    shards_configure(manager);
+    metadata_configure(manager);
 
     remote_auth_free(before);
     if (owner_before)
-        s->o.release(owner_before);
+        sender->options.release(owner_before);
 }
 
-struct queue_manager *queue_manager_new(struct remote_sender *s,
-                                        const struct remote_write_config *c, struct labels external,
-                                        void *owner, struct str name, struct str hash,
-                                        struct str path, struct progress *before)
+struct queue_manager *queue_manager_new(struct remote_sender *sender,
+                                        const struct remote_write_config *config,
+                                        struct labels external, void *owner, struct str name,
+                                        struct str hash, struct str path, struct progress *before)
 {
-    struct queue_manager *f = MEM_NEW(struct queue_manager);
-    f->sender = s;
-    f->name = copy_str(name);
-    f->hash = copy_str(hash);
-    f->url = queue_manager_redact_url(c->url);
-    f->v2 = str_eq(c->protobuf_message, STR(REMOTE_WRITE_V2));
-    f->more = (struct loop_timer){ .fire = read_more, .arg = f };
+    struct queue_manager *manager = MEM_NEW(struct queue_manager);
+    manager->sender = sender;
+    manager->name = copy_str(name);
+    manager->hash = copy_str(hash);
+    manager->url = queue_manager_redact_url(config->url);
+    manager->v2 = str_eq(config->protobuf_message, STR(REMOTE_WRITE_V2));
+    manager->reader.timer = (struct loop_timer){ .fire = read_more, .arg = manager };
 
-    queue_stats_find(&f->stats, &s->stats, f->name, f->url);
-    series_table_init(&f->series, s->texts);
-    queue_manager_configure(f, c, external, owner);
-    publish_limits(f);
+    queue_stats_find(&manager->stats, &sender->stats, manager->name, manager->url);
+    series_table_init(&manager->series, sender->texts);
+    queue_manager_configure(manager, config, external, owner);
+    publish_limits(manager);
 
-    progress_open(&f->file, s->o.fs, path);
-    restore_progress(f, before);
-    queue_manager_save(f);
-    metadata_start(f);
-    loop_timer_in(s->o.loop, &f->more, 0);
-    return f;
+    progress_open(&manager->file, sender->options.fs, path);
+    restore_progress(manager, before);
+    queue_manager_save(manager);
+    metadata_start(manager);
+    loop_timer_in(sender->options.loop, &manager->reader.timer, 0);
+    return manager;
 }
 
-void queue_manager_free(struct queue_manager *f)
+void queue_manager_free(struct queue_manager *manager)
 {
-    struct remote_sender *s = f->sender;
-    queue_manager_save(f);
+    struct remote_sender *sender = manager->sender;
+    queue_manager_save(manager);
 
-    loop_timer_stop(s->o.loop, &f->more);
-    metadata_stop(f);
-    shards_free(f);
-    if (f->tail)
-        tail_close(f->tail);
-    remote_auth_free(f->auth);
-    series_table_deinit(&f->series);
-    progress_close(&f->file);
-    queue_stats_remove(&s->stats, f->name, f->url);
-    s->o.release(f->owner);
+    loop_timer_stop(sender->options.loop, &manager->reader.timer);
+    metadata_stop(manager);
+    shards_free(manager);
+    if (manager->reader.tail)
+        tail_close(manager->reader.tail);
+    remote_auth_free(manager->auth);
+    series_table_deinit(&manager->series);
+    progress_close(&manager->file);
+    queue_stats_remove(&sender->stats, manager->name, manager->url);
+    sender->options.release(manager->owner);
 
-    mem_free((void *)(uintptr_t)f->name.p);
-    mem_free((void *)(uintptr_t)f->url.p);
-    mem_free((void *)(uintptr_t)f->hash.p);
-    mem_free(f);
+    mem_free((void *)(uintptr_t)manager->name.p);
+    mem_free((void *)(uintptr_t)manager->url.p);
+    mem_free((void *)(uintptr_t)manager->hash.p);
+    mem_free(manager);
 }
 
-void queue_manager_flush(struct queue_manager *f)
+void queue_manager_flush(struct queue_manager *manager)
 {
-    f->flushing = true;
-    queue_manager_pump(f);
+    manager->flushing = true;
+    queue_manager_pump(manager);
 }
 
-bool queue_manager_is_drained(const struct queue_manager *f)
+bool queue_manager_is_drained(const struct queue_manager *manager)
 {
-    bool waits = false;
-    for (size_t i = 0; i < f->shards_count; i++) {
-        const struct shard *sh = f->shards[i];
-        if (sh->sending && !sh->post.failing)
+    bool is_held_up = false;
+    for (size_t i = 0; i < manager->shards_count; i++) {
+        const struct shard *shard = manager->shards[i];
+        if (shard->sending && !shard->post.failing)
             return false;
-        if (!sh->sending && sh->first)
+        if (!shard->sending && shard->first)
             return false;
-        waits |= sh->sending != NULL;
+        is_held_up |= shard->sending != NULL;
     }
-    return waits || !f->tail || (!f->has_record && tail_behind_bytes(f->tail) == 0);
+    return is_held_up || !manager->reader.tail ||
+           (!manager->reader.has_record && tail_behind_bytes(manager->reader.tail) == 0);
 }

@@ -12,12 +12,13 @@
 #include "base/mem.h"
 #include "base/wire/varint.h"
 #include "longterm/remote/external_int.h"
+#include "longterm/remote/prompb_int.h"
 
 /* ---- labels ---- */
 
 void out_label_write(struct buf *b, struct str name, struct str value)
 {
-    labels_write_pb(b, 1, (struct labels){ &(struct label){ name, value }, 1 });
+    labels_write_pb(b, PROMPB_SERIES_LABELS, (struct labels){ &(struct label){ name, value }, 1 });
 }
 
 /* Removes one length-delimited field with a one-byte tag from *rest and returns its contents. */
@@ -38,24 +39,24 @@ void out_label_split(struct str label, struct str *name, struct str *value)
     ASSERT(label.n == 0 && inner.n == 0);
 }
 
-struct str out_series_name(const struct symtab *texts, const struct out_series *s)
+struct str out_series_name(const struct symtab *texts, const struct out_series *series)
 {
-    for (size_t i = 0; i < s->labels_count; i++) {
+    for (size_t i = 0; i < series->labels_count; i++) {
         struct str name, value;
-        out_label_split(symtab_str(texts, s->labels[i]), &name, &value);
+        out_label_split(symtab_str(texts, series->labels[i]), &name, &value);
         if (str_eq(name, STR("__name__")))
             return value;
     }
     return STR_EMPTY;
 }
 
-sym out_metadata_intern(struct symtab *texts, const struct series_metadata *m)
+sym out_metadata_intern(struct symtab *texts, const struct series_metadata *metadata)
 {
     struct buf text = { 0 };
-    if (m->type == SERIES_UNKNOWN && m->help.n == 0 && m->unit.n == 0)
+    if (metadata->type == SERIES_UNKNOWN && metadata->help.n == 0 && metadata->unit.n == 0)
         return 0;
-    buf_byte(&text, (char)m->type);
-    out_label_write(&text, m->unit, m->help);
+    buf_byte(&text, (char)metadata->type);
+    out_label_write(&text, metadata->unit, metadata->help);
     sym interned = symtab_intern(texts, buf_view(&text));
     buf_deinit(&text);
     return interned;
@@ -75,38 +76,40 @@ struct series_metadata out_metadata_of(const struct symtab *texts, sym metadata)
 /* ---- one series ---- */
 
 /* Applies external labels and relabeling. Returns NULL if the series is dropped. */
-static struct out_series *out_series_new(struct series_table *t, struct labels ls)
+static struct out_series *out_series_new(struct series_table *table, struct labels labels)
 {
     struct labels relabeled;
     struct buf label = { 0 };
 
-    arena_reset(&t->scratch);
-    if (!relabel_apply(t->rules, t->rules_count, labels_with_external(&t->scratch, ls, t->external),
-                       &t->scratch, &relabeled) ||
+    arena_reset(&table->scratch);
+    if (!relabel_apply(table->rules, table->rules_count,
+                       remote_add_external_labels(&table->scratch, labels, table->external),
+                       &table->scratch, &relabeled) ||
         relabeled.n == 0 || relabeled.n > UINT16_MAX)
         return NULL;
 
-    struct out_series *s = mem_alloc(sizeof *s + relabeled.n * sizeof *s->labels);
-    s->hash = labels_fingerprint(ls);
-    s->labels_count = (uint16_t)relabeled.n;
+    struct out_series *series = mem_alloc(sizeof *series + relabeled.n * sizeof *series->labels);
+    series->hash = labels_fingerprint(labels);
+    series->labels_count = (uint16_t)relabeled.n;
     for (size_t i = 0; i < relabeled.n; i++) {
         buf_reset(&label);
         out_label_write(&label, relabeled.v[i].name, relabeled.v[i].value);
-        s->labels[i] = symtab_intern(t->texts, buf_view(&label));
-        s->labels_bytes += u32_from_size(label.n);
+        series->labels[i] = symtab_intern(table->texts, buf_view(&label));
+        series->labels_bytes += u32_from_size(label.n);
     }
 
     buf_deinit(&label);
-    return s;
+    return series;
 }
 
-static void out_series_free(struct symtab *texts, struct out_series *s)
+static void out_series_free(struct symtab *texts, struct out_series *series)
 {
-    ASSERT(!s->is_late); /* The map of deferred exemplars would keep a dangling address. */
-    for (size_t i = 0; i < s->labels_count; i++)
-        symtab_release(texts, s->labels[i]);
-    symtab_release(texts, s->metadata);
-    mem_free(s);
+    ASSERT(
+        !series->has_deferred); /* The map of deferred exemplars would keep a dangling address. */
+    for (size_t i = 0; i < series->labels_count; i++)
+        symtab_release(texts, series->labels[i]);
+    symtab_release(texts, series->metadata);
+    mem_free(series);
 }
 
 /* ---- the table ---- */
@@ -121,123 +124,127 @@ static bool is_mark(const void *value)
     return (uintptr_t)value & 1;
 }
 
-void series_table_init(struct series_table *t, struct symtab *texts)
+void series_table_init(struct series_table *table, struct symtab *texts)
 {
-    *t = (struct series_table){ .texts = texts, .page_key = UINT64_MAX };
-    arena_init(&t->scratch, ARENA_NO_LIMIT);
+    *table = (struct series_table){ .texts = texts, .page_key = UINT64_MAX };
+    arena_init(&table->scratch, ARENA_NO_LIMIT);
 }
 
-bool series_table_select_page(struct series_table *t, uint64_t page_key)
+bool series_table_select_page(struct series_table *table, uint64_t page_key)
 {
-    t->page = map64_get(&t->pages, page_key);
-    t->page_key = t->page ? page_key : UINT64_MAX;
-    return t->page != NULL;
+    table->page = map64_get(&table->pages, page_key);
+    table->page_key = table->page ? page_key : UINT64_MAX;
+    return table->page != NULL;
 }
 
-static void **get_slot(struct series_table *t, uint64_t page_key, size_t i)
+static void **get_slot(struct series_table *table, uint64_t page_key, size_t i)
 {
-    struct series_page *page = map64_get(&t->pages, page_key);
+    struct series_page *page = map64_get(&table->pages, page_key);
     if (!page) {
         page = MEM_NEW(struct series_page);
-        map64_put(&t->pages, page_key, page);
+        map64_put(&table->pages, page_key, page);
     }
     return &page->v[i];
 }
 
-void series_table_put(struct series_table *t, const struct tail_series *record, uint32_t segment)
+void series_table_put(struct series_table *table, const struct tail_series *record,
+                      uint32_t segment)
 {
-    void **slot = get_slot(t, record->ref / SERIES_PAGE, record->ref % SERIES_PAGE);
-    struct out_series *s = is_mark(*slot) ? NULL : *slot;
-    if (s && s->hash == labels_fingerprint(record->labels)) {
-        s->segment = segment;
+    void **slot = get_slot(table, record->ref / SERIES_PAGE, record->ref % SERIES_PAGE);
+    struct out_series *series = is_mark(*slot) ? NULL : *slot;
+    if (series && series->hash == labels_fingerprint(record->labels)) {
+        series->segment = segment;
         return;
     }
 
-    if (s) { /* SE3 */
-        void **spare_slot = get_slot(t, UINT64_MAX / SERIES_PAGE + 1 + t->displaced / SERIES_PAGE,
-                                     t->displaced % SERIES_PAGE);
+    if (series) { /* SE3 */
+        void **spare_slot =
+            get_slot(table, UINT64_MAX / SERIES_PAGE + 1 + table->displaced / SERIES_PAGE,
+                     table->displaced % SERIES_PAGE);
         ASSERT(!*spare_slot);
-        *spare_slot = s;
-        t->displaced++;
+        *spare_slot = series;
+        table->displaced++;
     }
 
-    s = out_series_new(t, record->labels);
-    ASSERT(!is_mark(s)); /* SE1 */
-    if (s)
-        s->segment = segment;
-    *slot = s ? s : drop_mark(segment);
+    series = out_series_new(table, record->labels);
+    ASSERT(!is_mark(series)); /* SE1 */
+    if (series)
+        series->segment = segment;
+    *slot = series ? series : drop_mark(segment);
 }
 
-void series_table_set_late(struct series_table *t, struct out_series *s, struct buf *encoded)
+void series_table_set_deferred(struct series_table *table, struct out_series *series,
+                               struct buf *encoded)
 {
-    if (s->is_late) {
-        struct buf *was = map64_remove(&t->late, (uintptr_t)s);
+    if (series->has_deferred) {
+        struct buf *was = map64_remove(&table->deferred, (uintptr_t)series);
         buf_deinit(was);
         mem_free(was);
     }
-    s->is_late = encoded != NULL;
+    series->has_deferred = encoded != NULL;
     if (encoded)
-        map64_put(&t->late, (uintptr_t)s, mem_dup(encoded, sizeof *encoded));
+        map64_put(&table->deferred, (uintptr_t)series, mem_dup(encoded, sizeof *encoded));
 }
 
-struct str series_table_late(const struct series_table *t, const struct out_series *s)
+struct str series_table_deferred(const struct series_table *table, const struct out_series *series)
 {
-    ASSERT(s->is_late);
-    return buf_view(map64_get(&t->late, (uintptr_t)s));
+    ASSERT(series->has_deferred);
+    return buf_view(map64_get(&table->deferred, (uintptr_t)series));
 }
 
-void series_table_describe(struct series_table *t, const struct tail_metadata *m)
+void series_table_describe(struct series_table *table, const struct tail_metadata *record)
 {
     bool dropped;
-    struct out_series *s = series_table_get(t, m->ref, &dropped);
-    if (!s)
+    struct out_series *series = series_table_get(table, record->ref, &dropped);
+    if (!series)
         return;
-    const sym interned = out_metadata_intern(t->texts, &m->m);
-    symtab_release(t->texts, s->metadata);
-    s->metadata = interned;
-    s->looked_up = OUT_METADATA_FROM_WAL;
+    const sym interned = out_metadata_intern(table->texts, &record->m);
+    symtab_release(table->texts, series->metadata);
+    series->metadata = interned;
+    series->metadata_generation = OUT_METADATA_FROM_WAL;
 }
 
 /* Frees the old series of a page and returns the number of slots still in use. */
-static size_t collect_page(struct series_table *t, struct series_page *page, uint64_t before)
+static size_t collect_page(struct series_table *table, struct series_page *page, uint64_t before)
 {
     size_t kept = 0;
     for (size_t i = 0; i < SERIES_PAGE; i++) {
-        struct out_series *s = is_mark(page->v[i]) ? NULL : page->v[i];
-        if (page->v[i] && (s ? s->segment : (uintptr_t)page->v[i] >> 1) >= before) {
+        struct out_series *series = is_mark(page->v[i]) ? NULL : page->v[i];
+        const uint64_t segment = series ? series->segment : (uintptr_t)page->v[i] >> 1; /* SE1 */
+        if (page->v[i] && segment >= before) {
             kept++;
             continue;
         }
         page->v[i] = NULL;
-        if (s) {
-            series_table_set_late(t, s, NULL);
-            out_series_free(t->texts, s);
+        if (series) {
+            series_table_set_deferred(table, series, NULL);
+            out_series_free(table->texts, series);
         }
     }
     return kept;
 }
 
-void series_table_collect(struct series_table *t, uint64_t before)
+void series_table_collect(struct series_table *table, uint64_t before)
 {
-    uint64_t *empty = mem_alloc_array(t->pages.count, sizeof *empty);
+    uint64_t *empty = mem_alloc_array(table->pages.count, sizeof *empty);
     size_t n = 0;
     struct series_page *page;
 
-    for (size_t i = 0; (page = map64_next(&t->pages, &i)) != NULL;)
-        if (collect_page(t, page, before) == 0)
-            empty[n++] = map64_key_at(&t->pages, i);
+    for (size_t i = 0; (page = map64_next(&table->pages, &i)) != NULL;)
+        if (collect_page(table, page, before) == 0)
+            empty[n++] = map64_key_at(&table->pages, i);
 
     while (n > 0)
-        mem_free(map64_remove(&t->pages, empty[--n]));
+        mem_free(map64_remove(&table->pages, empty[--n]));
     mem_free(empty);
-    t->page_key = UINT64_MAX;
+    table->page_key = UINT64_MAX;
 }
 
-void series_table_deinit(struct series_table *t)
+void series_table_deinit(struct series_table *table)
 {
-    series_table_collect(t, UINT64_MAX);
-    ASSERT(t->pages.count == 0 && t->late.count == 0);
-    map64_deinit(&t->pages);
-    map64_deinit(&t->late);
-    arena_deinit(&t->scratch);
+    series_table_collect(table, UINT64_MAX);
+    ASSERT(table->pages.count == 0 && table->deferred.count == 0);
+    map64_deinit(&table->pages);
+    map64_deinit(&table->deferred);
+    arena_deinit(&table->scratch);
 }

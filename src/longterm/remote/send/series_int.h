@@ -18,7 +18,7 @@ struct out_series {
     uint64_t hash;
 
     /* A reference from out_metadata_intern(). It comes from the WAL or from the family table; see
-     * `looked_up`. */
+     * `metadata_generation`. */
     sym metadata;
     uint32_t segment; /* The last WAL segment with a record of this series. */
     uint32_t batch;   /* The number of the batch with its newest sample. */
@@ -26,16 +26,16 @@ struct out_series {
     uint32_t labels_bytes;
     uint16_t labels_count;
 
-    /* The generation of the family table at the last lookup, 0 if there was none, or OUT_METADATA_FROM_WAL if
-     * the WAL provided the metadata. */
-    uint16_t looked_up : 14;
+    /* The generation of the family table at the last lookup, 0 if there was none, or
+     * OUT_METADATA_FROM_WAL if the WAL provided the metadata. */
+    uint16_t metadata_generation : 14;
     bool item_is_float : 1;
-    bool is_late : 1; /* The table holds a deferred exemplar of this series. */
+    bool has_deferred : 1; /* The table holds a deferred exemplar of this series. */
 
     /* Sorted by name. Each is an encoded Label field of a TimeSeries, including its tag. */
     sym labels[];
 };
-_Static_assert(sizeof(struct out_series) == 32, "a million of them");
+_Static_assert(sizeof(struct out_series) == 32, "there is one of these for every active series");
 #define OUT_METADATA_FROM_WAL 0x3fff
 
 /* Series are stored in pages, because the WAL numbers them consecutively and scrapes repeat that
@@ -61,51 +61,53 @@ struct series_table {
 
     /* Maps the address of a series to a struct buf with a deferred exemplar. Its sample has already
      * been sent, so it goes with the next one. */
-    struct map64 late;
+    struct map64 deferred;
     struct arena scratch;
 };
-void series_table_init(struct series_table *t, struct symtab *texts);
-void series_table_deinit(struct series_table *t);
+void series_table_init(struct series_table *table, struct symtab *texts);
+void series_table_deinit(struct series_table *table);
 
 /* Adds a series from the WAL, or records that a known series was seen in this segment. */
-void series_table_put(struct series_table *t, const struct tail_series *s, uint32_t segment);
+void series_table_put(struct series_table *table, const struct tail_series *record,
+                      uint32_t segment);
 
 /* Makes a page the most recently used one. Returns false if it does not exist. */
-bool series_table_select_page(struct series_table *t, uint64_t page_key);
+bool series_table_select_page(struct series_table *table, uint64_t page_key);
 
 /* Returns the series for ref, or NULL. *dropped distinguishes a series dropped by relabeling from
  * an unknown one. */
-static inline struct out_series *series_table_get(struct series_table *t, uint64_t ref,
+static inline struct out_series *series_table_get(struct series_table *table, uint64_t ref,
                                                   bool *dropped)
 {
-    void *value =
-        LIKELY(ref / SERIES_PAGE == t->page_key) || series_table_select_page(t, ref / SERIES_PAGE)
-            ? t->page->v[ref % SERIES_PAGE]
-            : NULL;
+    void *value = NULL;
+    if (LIKELY(ref / SERIES_PAGE == table->page_key) ||
+        series_table_select_page(table, ref / SERIES_PAGE))
+        value = table->page->v[ref % SERIES_PAGE];
     *dropped = (uintptr_t)value & 1;
     return *dropped ? NULL : value;
 }
 
-/* Replaces the deferred exemplar of s. The table takes ownership of the contents of `encoded`. NULL
- * removes the exemplar. */
-void series_table_set_late(struct series_table *t, struct out_series *s, struct buf *encoded);
+/* Replaces the deferred exemplar of series. The table takes ownership of the contents of
+ * `encoded`. NULL removes the exemplar. */
+void series_table_set_deferred(struct series_table *table, struct out_series *series,
+                               struct buf *encoded);
 
-/* Returns the deferred exemplar of s, which must have one. */
-struct str series_table_late(const struct series_table *t, const struct out_series *s);
+/* Returns the deferred exemplar of series, which must have one. */
+struct str series_table_deferred(const struct series_table *table, const struct out_series *series);
 
 /* Sets the metadata of a series from a WAL record. Unknown series are ignored. */
-void series_table_describe(struct series_table *t, const struct tail_metadata *m);
+void series_table_describe(struct series_table *table, const struct tail_metadata *record);
 
 /* Removes the series that were last seen before segment `before`. Call it after a WAL truncation,
  * and call out_batch_hold() for all batches first. */
-void series_table_collect(struct series_table *t, uint64_t before);
+void series_table_collect(struct series_table *table, uint64_t before);
 
 /* Returns the metric name, or an empty string if the series has none. */
-struct str out_series_name(const struct symtab *texts, const struct out_series *s);
+struct str out_series_name(const struct symtab *texts, const struct out_series *series);
 
 /* Interns type, help and unit as one symbol and returns a new reference. Returns 0 if all three are
  * unset. */
-sym out_metadata_intern(struct symtab *texts, const struct series_metadata *m);
+sym out_metadata_intern(struct symtab *texts, const struct series_metadata *metadata);
 struct series_metadata out_metadata_of(const struct symtab *texts, sym metadata);
 
 /* Splits an encoded label into name and value, which point into it. */

@@ -4,421 +4,452 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/os/clock_io.h"
 
 #define WARN_INTERVAL_MS 60000
 
+/* The age at which the family table is refreshed: normally, and after a lookup has failed. */
+#define FAMILIES_AGE_MS        60000
+#define FAMILIES_MISSED_AGE_MS 5000
+
 /* ---- batch queues ---- */
 
-struct out_batch *shard_queued_batch_of(const struct queue_manager *f, const struct out_series *s)
+struct out_batch *shard_queued_batch_of(const struct queue_manager *manager,
+                                        const struct out_series *series)
 {
-    struct out_batch *b = shard_of(f, s)->first;
-    while (b && b->number != s->batch)
-        b = b->next;
-    return b;
+    struct out_batch *batch = shard_of(manager, series)->first;
+    while (batch && batch->number != series->batch)
+        batch = batch->next;
+    return batch;
 }
 
-void shards_hold(const struct queue_manager *f, uint32_t segment)
+void shards_hold(const struct queue_manager *manager, uint32_t segment)
 {
-    for (size_t i = 0; i < f->shards_count; i++) {
-        if (f->shards[i]->sending)
-            out_batch_hold(f->shards[i]->sending, segment);
-        for (const struct out_batch *b = f->shards[i]->first; b; b = b->next)
-            out_batch_hold(b, segment);
+    for (size_t i = 0; i < manager->shards_count; i++) {
+        if (manager->shards[i]->sending)
+            out_batch_hold(manager->shards[i]->sending, segment);
+        for (const struct out_batch *batch = manager->shards[i]->first; batch; batch = batch->next)
+            out_batch_hold(batch, segment);
     }
 }
 
-static size_t max_samples_per_send(const struct queue_manager *f)
+static size_t max_samples_per_send(const struct queue_manager *manager)
 {
-    return (size_t)f->config->queue.max_samples_per_send;
+    return (size_t)manager->config->queue.max_samples_per_send;
 }
 
 /* Returns whether a batch must end here, so that the request that was in flight in an earlier
  * process is repeated with the same samples. */
-static bool is_boundary(const struct shard *s, const struct out_batch *b,
+static bool is_boundary(const struct shard *shard, const struct out_batch *batch,
                         struct item_position position)
 {
-    return item_position_cmp(b->first, s->in_flight_end) < 0 &&
-           item_position_cmp(position, s->in_flight_end) >= 0;
+    return item_position_cmp(batch->first, shard->in_flight_end) < 0 &&
+           item_position_cmp(position, shard->in_flight_end) >= 0;
 }
 
-struct out_batch *shard_batch_for(struct shard *s, struct item_position position)
+struct out_batch *shard_batch_for(struct shard *shard, struct item_position position)
 {
-    struct queue_manager *f = s->manager;
-    struct out_batch *b = s->last;
-    if (!b || b->samples >= max_samples_per_send(f) || is_boundary(s, b, position)) {
-        size_t batches_max = (size_t)f->config->queue.capacity / max_samples_per_send(f);
-        if (s->batches > (batches_max ? batches_max : 1))
+    struct queue_manager *manager = shard->manager;
+    struct out_batch *batch = shard->last;
+    if (!batch || batch->samples >= max_samples_per_send(manager) ||
+        is_boundary(shard, batch, position)) {
+        size_t batches_max =
+            (size_t)manager->config->queue.capacity / max_samples_per_send(manager);
+        if (shard->batches > (batches_max ? batches_max : 1))
             return NULL;
 
-        b = f->spare ? f->spare : out_batch_new();
-        f->spare = b->next;
-        ASSERT(b->n == 0);
-        b->next = NULL;
-        b->number = ++f->batches_opened;
-        b->first = position;
-        b->opened = loop_now(f->sender->o.loop);
+        batch = manager->spare ? manager->spare : out_batch_new();
+        manager->spare = batch->next;
+        ASSERT(batch->n == 0);
+        batch->next = NULL;
+        batch->number = ++manager->batches_opened;
+        batch->first = position;
+        batch->opened = loop_now(manager->sender->options.loop);
 
-        *(s->last ? &s->last->next : &s->first) = b;
-        s->last = b;
-        s->batches++;
+        if (shard->last)
+            shard->last->next = batch;
+        else
+            shard->first = batch;
+        shard->last = batch;
+        shard->batches++;
     }
 
-    b->end = (struct item_position){ position.record, position.index + 1 };
-    return b;
+    batch->end = (struct item_position){ position.record, position.index + 1 };
+    return batch;
 }
 
-static mono_ms due(const struct shard *s)
+static mono_ms send_deadline(const struct shard *shard)
 {
-    return mono_add(s->first->opened, s->manager->config->queue.batch_send_deadline_ms);
+    return mono_add(shard->first->opened, shard->manager->config->queue.batch_send_deadline_ms);
 }
 
-static bool is_due(const struct shard *s)
+/* Returns whether the first queued batch must be sent: it is complete, its deadline has passed,
+ * or the queue manager is waiting for its shards to become idle. */
+static bool is_due(const struct shard *shard)
 {
-    const struct queue_manager *f = s->manager;
-    const struct out_batch *b = s->first;
-    return b && (b != s->last || b->samples >= max_samples_per_send(f) || f->flushing ||
-                 f->shards_next != f->shards_count || f->at_horizon ||
-                 !mono_before(loop_now(f->sender->o.loop), due(s)));
+    const struct queue_manager *manager = shard->manager;
+    const struct out_batch *batch = shard->first;
+    return batch && (batch != shard->last || batch->samples >= max_samples_per_send(manager) ||
+                     manager->flushing || manager->shards_next != manager->shards_count ||
+                     manager->reader.at_horizon ||
+                     !mono_before(loop_now(manager->sender->options.loop), send_deadline(shard)));
 }
 
 /* ---- progress ---- */
 
 /* Items that an earlier process had in flight count as in flight until their request ends. */
-struct shard_progress shard_progress_of(const struct shard *s)
+struct shard_progress shard_progress_of(const struct shard *shard)
 {
-    struct item_position on_done = s->sending ? s->sending->first
-                                   : s->first ? s->first->first
-                                              : queue_manager_position(s->manager);
-    on_done = item_position_cmp(on_done, s->resume) < 0 ? s->resume : on_done;
-    struct item_position in_flight_end = s->sending ? s->sending->end : on_done;
-    return (struct shard_progress){ on_done,
-                                    item_position_cmp(in_flight_end, s->in_flight_end) < 0
-                                        ? s->in_flight_end
-                                        : in_flight_end,
-                                    s->newest_t };
+    const struct out_batch *oldest = shard->sending ? shard->sending : shard->first;
+    struct item_position done = oldest ? oldest->first : queue_manager_position(shard->manager);
+    if (item_position_cmp(done, shard->resume) < 0)
+        done = shard->resume;
+
+    struct item_position in_flight_end = shard->sending ? shard->sending->end : done;
+    if (item_position_cmp(in_flight_end, shard->in_flight_end) < 0)
+        in_flight_end = shard->in_flight_end;
+    return (struct shard_progress){ done, in_flight_end, shard->newest_t };
 }
 
-static void update_shard_progress(const struct shard *s)
+static void update_shard_progress(const struct shard *shard)
 {
     struct err err = { 0 };
-    const struct shard_progress p = shard_progress_of(s);
-    if (!progress_update(&s->manager->file, s->number, &p, &err))
-        log_error("Failed to save remote write progress", LOG_STR("remote_name", s->manager->name),
-                  LOG_ERR(&err));
+    const struct shard_progress progress = shard_progress_of(shard);
+    if (!progress_update(&shard->manager->file, shard->number, &progress, &err))
+        log_error("Failed to save remote write progress",
+                  LOG_STR("remote_name", shard->manager->name), LOG_ERR(&err));
 }
 
-void queue_manager_update_progress(const struct queue_manager *f)
+void queue_manager_update_progress(const struct queue_manager *manager)
 {
-    for (size_t i = 0; i < f->shards_count; i++)
-        update_shard_progress(f->shards[i]);
+    for (size_t i = 0; i < manager->shards_count; i++)
+        update_shard_progress(manager->shards[i]);
 }
 
-struct progress queue_manager_progress(const struct queue_manager *f)
+struct progress queue_manager_progress(const struct queue_manager *manager)
 {
-    struct progress p = { f->shards_count, mem_alloc_array(f->shards_count, sizeof *p.v) };
-    for (size_t i = 0; i < f->shards_count; i++)
-        p.v[i] = shard_progress_of(f->shards[i]);
-    return p;
+    struct progress progress = { manager->shards_count,
+                                 mem_alloc_array(manager->shards_count, sizeof *progress.v) };
+    for (size_t i = 0; i < manager->shards_count; i++)
+        progress.v[i] = shard_progress_of(manager->shards[i]);
+    return progress;
 }
 
-void queue_manager_save(struct queue_manager *f)
+void queue_manager_save(struct queue_manager *manager)
 {
     struct err err = { 0 };
-    struct progress p = queue_manager_progress(f);
-    if (!progress_save(&f->file, &p, &err))
-        log_error("Failed to save remote write progress", LOG_STR("remote_name", f->name),
+    struct progress progress = queue_manager_progress(manager);
+    if (!progress_save(&manager->file, &progress, &err))
+        log_error("Failed to save remote write progress", LOG_STR("remote_name", manager->name),
                   LOG_ERR(&err));
-    progress_deinit(&p);
+    progress_deinit(&progress);
 }
 
 /* ---- requests ---- */
 
-void queue_manager_adopt_config(const struct queue_manager *f, struct post *p, void **owner)
+void queue_manager_adopt_config(const struct queue_manager *manager, struct post *post,
+                                void **owner)
 {
     void *before = *owner;
-    if (before == f->owner)
+    if (before == manager->owner)
         return;
-    f->sender->o.retain(f->owner);
-    *owner = f->owner;
-    p->config = f->config;
+    manager->sender->options.retain(manager->owner);
+    *owner = manager->owner;
+    post->config = manager->config;
     if (before)
-        f->sender->o.release(before);
+        manager->sender->options.release(before);
 }
 
 /* Encodes the batch in flight, without the samples that are too old by now. Returns false if
  * nothing is left. */
-static bool write_message(struct shard *s)
+static bool write_message(struct shard *shard)
 {
-    struct queue_manager *f = s->manager;
-    int64_t limit = f->config->queue.sample_age_limit_ms;
-    struct out_counts before = s->message.too_old;
-    const struct message_request q = { .batch = s->sending,
-                                       .families = f->v2 ? &f->sender->families : NULL,
-                                       .oldest = limit ? clock_wall_ms() - limit : INT64_MIN };
+    struct queue_manager *manager = shard->manager;
+    int64_t limit = manager->config->queue.sample_age_limit_ms;
+    struct out_counts before = shard->message.too_old;
+    const struct message_request request = { .batch = shard->sending,
+                                             .families =
+                                                 manager->v2 ? &manager->sender->families : NULL,
+                                             .oldest =
+                                                 limit ? clock_wall_ms() - limit : INT64_MIN };
 
-    s->post.v2 = f->v2;
-    (f->v2 ? message_write_v2 : message_write_v1)(&f->sender->writer, &q, &s->post.body,
-                                                  &s->message);
+    shard->post.v2 = manager->v2;
+    if (manager->v2)
+        message_write_v2(&manager->sender->writer, &request, &shard->post.body, &shard->message);
+    else
+        message_write_v1(&manager->sender->writer, &request, &shard->post.body, &shard->message);
     for (size_t i = 0; i < OUT_KINDS; i++)
-        counter_add(f->stats.dropped[i][DROP_TOO_OLD], s->message.too_old.of[i] - before.of[i]);
-    return out_counts_all(&s->message.sent) > 0;
+        counter_add(manager->stats.dropped[i][DROP_TOO_OLD],
+                    shard->message.too_old.of[i] - before.of[i]);
+    return out_counts_all(&shard->message.sent) > 0;
 }
 
-static void end_batch(struct shard *s)
+static void end_batch(struct shard *shard)
 {
-    struct queue_manager *f = s->manager;
-    struct out_batch *b = s->sending;
-    ASSERT(!s->post.in_flight); /* FE1 */
-    ASSERT(b->histograms <= b->samples && b->samples <= b->n);
-    ASSERT(f->pending[OUT_FLOAT] + f->pending[OUT_HISTOGRAM] >= b->samples);
+    struct queue_manager *manager = shard->manager;
+    struct out_batch *batch = shard->sending;
+    ASSERT(!shard->post.in_flight); /* FE1 */
+    ASSERT(batch->histograms <= batch->samples && batch->samples <= batch->n);
+    ASSERT(manager->pending[OUT_FLOAT] + manager->pending[OUT_HISTOGRAM] >= batch->samples);
 
-    f->pending[OUT_FLOAT] -= b->samples - b->histograms;
-    f->pending[OUT_HISTOGRAM] -= b->histograms;
-    f->pending[OUT_EXEMPLAR] -= b->n - b->samples;
+    manager->pending[OUT_FLOAT] -= batch->samples - batch->histograms;
+    manager->pending[OUT_HISTOGRAM] -= batch->histograms;
+    manager->pending[OUT_EXEMPLAR] -= batch->n - batch->samples;
 
-    out_batch_reset(b);
-    b->next = f->spare;
-    f->spare = b;
-    s->sending = NULL;
+    out_batch_reset(batch);
+    batch->next = manager->spare;
+    manager->spare = batch;
+    shard->sending = NULL;
 }
 
 /* Starts a request for the first batch if the shard has none in flight and the batch is due. */
-static void send_next_batch(struct shard *s)
+static void send_next_batch(struct shard *shard)
 {
-    struct queue_manager *f = s->manager;
-    while (!s->sending && is_due(s)) {
-        struct out_batch *b = s->first;
-        s->first = b->next;
-        s->last = s->first ? s->last : NULL;
-        s->batches--;
-        ASSERT((s->batches == 0) == !s->first);
-        ASSERT(b->samples > 0); /* Only a sample opens a batch. */
+    struct queue_manager *manager = shard->manager;
+    while (!shard->sending && is_due(shard)) {
+        struct out_batch *batch = shard->first;
+        shard->first = batch->next;
+        shard->last = shard->first ? shard->last : NULL;
+        shard->batches--;
+        ASSERT((shard->batches == 0) == !shard->first);
+        ASSERT(batch->samples > 0); /* Only a sample opens a batch. */
 
-        s->sending = b;
-        s->message = (struct message_result){ 0 };
-        queue_manager_adopt_config(f, &s->post, &s->owner);
-        if (f->v2)
-            sender_refresh_families(f->sender, f->sender->families.missed ? 5000 : 60000);
-        if (!write_message(s)) {
-            end_batch(s);
+        shard->sending = batch;
+        shard->message = (struct message_result){ 0 };
+        queue_manager_adopt_config(manager, &shard->post, &shard->owner);
+        if (manager->v2)
+            sender_refresh_families(manager->sender, manager->sender->families.missed
+                                                         ? FAMILIES_MISSED_AGE_MS
+                                                         : FAMILIES_AGE_MS);
+        if (!write_message(shard)) {
+            end_batch(shard);
             continue;
         }
 
-        update_shard_progress(s);
-        s->watch = stopwatch_start();
-        post_start(&s->post);
+        update_shard_progress(shard);
+        shard->watch = stopwatch_start();
+        post_start(&shard->post);
     }
 }
 
 /* An endpoint that does not support version 2.0 has stored nothing. This batch and all later ones
  * are sent to it as 1.0. */
-static void fall_back(struct shard *s, const struct post_result *r)
+static void fall_back(struct shard *shard, const struct post_result *result)
 {
-    struct queue_manager *f = s->manager;
-    if (f->v2)
+    struct queue_manager *manager = shard->manager;
+    if (manager->v2)
         log_warn("Remote write endpoint does not support version 2.0, falling back to 1.0",
-                 LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_ERR(&r->err));
-    f->v2 = false;
-    (void)write_message(s);
-    post_start(&s->post);
+                 LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url),
+                 LOG_ERR(&result->err));
+    manager->v2 = false;
+    (void)write_message(shard);
+    post_start(&shard->post);
 }
 
-static void count_failures(struct shard *s, const struct post_result *r)
+static void count_failures(struct shard *shard, const struct post_result *result)
 {
     _Static_assert(OUT_FLOAT == 0 && OUT_HISTOGRAM == 1 && OUT_EXEMPLAR == 2,
                    "the order of post_result.written");
-    struct queue_manager *f = s->manager;
+    struct queue_manager *manager = shard->manager;
     uint64_t failed = 0;
 
     for (size_t i = 0; i < OUT_KINDS; i++) {
-        uint64_t sent = s->message.sent.of[i], accepted = r->counted                ? r->written[i]
-                                                          : r->end == POST_ACCEPTED ? sent
-                                                                                    : 0;
+        uint64_t sent = shard->message.sent.of[i];
+        uint64_t accepted = 0;
+        if (result->counted)
+            accepted = result->written[i];
+        else if (result->end == POST_ACCEPTED)
+            accepted = sent;
         if (accepted < sent) {
-            counter_add(f->stats.counters[QUEUE_STAT_FAILED + i], sent - accepted);
+            counter_add(manager->stats.counters[QUEUE_STAT_FAILED + i], sent - accepted);
             failed += sent - accepted;
         }
     }
 
-    if (r->end == POST_REJECTED)
+    if (result->end == POST_REJECTED)
         log_error("Remote write endpoint rejected request, not retrying",
-                  LOG_STR("remote_name", f->name), LOG_STR("url", f->url), LOG_INT("count", failed),
-                  LOG_ERR(&r->err));
+                  LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url),
+                  LOG_INT("count", failed), LOG_ERR(&result->err));
 }
 
-static void on_done(void *arg, const struct post_result *r)
+/* Accounts for a finished request, starts the next one, and resumes reading if that was
+ * waiting. */
+static void on_done(void *arg, const struct post_result *result)
 {
-    struct shard *s = arg;
-    struct queue_manager *f = s->manager;
-    ASSERT(s->sending); /* FE1 */
-    if (r->end == POST_UNSUPPORTED) {
-        fall_back(s, r);
+    struct shard *shard = arg;
+    struct queue_manager *manager = shard->manager;
+    ASSERT(shard->sending); /* FE1 */
+    if (result->end == POST_UNSUPPORTED) {
+        fall_back(shard, result);
         return;
     }
 
-    if (r->end != POST_EMPTY)
-        count_failures(s, r);
-    f->sent.events += (double)out_counts_all(&s->message.sent);
-    f->busy.events += stopwatch_seconds(s->watch);
-    f->sent_at = loop_now(f->sender->o.loop);
-    counter_add(f->stats.counters[QUEUE_STAT_BYTES], s->post.body.n);
-    if (s->message.highest > f->highest_sent_t) {
-        f->highest_sent_t = s->message.highest;
-        gauge_set(f->stats.gauges[QUEUE_STAT_HIGHEST_SENT], (double)(f->highest_sent_t / 1000));
+    if (result->end != POST_EMPTY)
+        count_failures(shard, result);
+    manager->resharding.sent.events += (double)out_counts_all(&shard->message.sent);
+    manager->resharding.busy.events += stopwatch_seconds(shard->watch);
+    manager->resharding.sent_at = loop_now(manager->sender->options.loop);
+    counter_add(manager->stats.counters[QUEUE_STAT_BYTES], shard->post.body.n);
+    if (shard->message.highest > manager->highest_sent_t) {
+        manager->highest_sent_t = shard->message.highest;
+        gauge_set(manager->stats.gauges[QUEUE_STAT_HIGHEST_SENT],
+                  (double)(manager->highest_sent_t / 1000));
     }
-    s->newest_t = s->message.highest > s->newest_t ? s->message.highest : s->newest_t;
+    shard->newest_t = max_i64(shard->message.highest, shard->newest_t);
 
-    end_batch(s);
-    send_next_batch(s);
-    if (!s->sending)
-        update_shard_progress(s);
-    if (f->blocked || f->shards_next != f->shards_count)
-        queue_manager_pump(f);
+    end_batch(shard);
+    send_next_batch(shard);
+    if (!shard->sending)
+        update_shard_progress(shard);
+    if (manager->reader.blocked || manager->shards_next != manager->shards_count)
+        queue_manager_pump(manager);
     else
-        shards_send_due(f);
+        shards_send_due(manager);
 }
 
 /* Counts a retry, postpones resharding and logs a rate-limited warning. */
 static void on_retryable_error(void *arg, const struct err *why, int64_t pause_ms)
 {
-    struct shard *s = arg;
-    struct queue_manager *f = s->manager;
-    mono_ms now = loop_now(f->sender->o.loop), until = mono_add(now, 2 * pause_ms);
+    struct shard *shard = arg;
+    struct queue_manager *manager = shard->manager;
+    mono_ms now = loop_now(manager->sender->options.loop), until = mono_add(now, 2 * pause_ms);
 
     for (size_t i = 0; i < OUT_KINDS; i++)
-        counter_add(f->stats.counters[QUEUE_STAT_RETRIED + i], s->message.sent.of[i]);
-    if (mono_before(f->no_resharding_until, until))
-        f->no_resharding_until = until;
+        counter_add(manager->stats.counters[QUEUE_STAT_RETRIED + i], shard->message.sent.of[i]);
+    manager->resharding.not_before = mono_max(manager->resharding.not_before, until);
 
-    if (f->warned_at.ms == 0 || !mono_before(now, mono_add(f->warned_at, WARN_INTERVAL_MS))) {
-        log_warn("Failed to send remote write request, retrying", LOG_STR("remote_name", f->name),
-                 LOG_STR("url", f->url), LOG_ERR(why));
-        f->warned_at = now;
+    if (manager->warned_at.ms == 0 ||
+        !mono_before(now, mono_add(manager->warned_at, WARN_INTERVAL_MS))) {
+        log_warn("Failed to send remote write request, retrying",
+                 LOG_STR("remote_name", manager->name), LOG_STR("url", manager->url), LOG_ERR(why));
+        manager->warned_at = now;
     }
 }
 
 static bool prepare_retry(void *arg)
 {
-    struct shard *s = arg;
-    int64_t limit = s->manager->config->queue.sample_age_limit_ms;
-    queue_manager_adopt_config(s->manager, &s->post, &s->owner);
-    return !limit || s->message.lowest >= clock_wall_ms() - limit || write_message(s);
+    struct shard *shard = arg;
+    int64_t limit = shard->manager->config->queue.sample_age_limit_ms;
+    queue_manager_adopt_config(shard->manager, &shard->post, &shard->owner);
+    return !limit || shard->message.lowest >= clock_wall_ms() - limit || write_message(shard);
 }
 
 static void on_attempt_done(void *arg, double seconds)
 {
-    struct shard *s = arg;
-    struct queue_manager *f = s->manager;
-    histogram_observe(f->stats.duration, seconds);
+    struct shard *shard = arg;
+    struct queue_manager *manager = shard->manager;
+    histogram_observe(manager->stats.duration, seconds);
     for (size_t i = 0; i < OUT_KINDS; i++)
-        counter_add(f->stats.counters[QUEUE_STAT_SENT + i], s->message.sent.of[i]);
+        counter_add(manager->stats.counters[QUEUE_STAT_SENT + i], shard->message.sent.of[i]);
 }
 
 /* ---- all shards ---- */
 
-static void deadline(void *arg)
+static void on_deadline(void *arg)
 {
     shards_send_due(arg);
 }
 
-void shards_send_due(struct queue_manager *f)
+void shards_send_due(struct queue_manager *manager)
 {
     mono_ms first = MONO_NEVER;
-    for (size_t i = 0; i < f->shards_count; i++) {
-        send_next_batch(f->shards[i]);
-        if (f->shards[i]->first && !f->shards[i]->sending)
-            first = mono_min(first, due(f->shards[i]));
+    for (size_t i = 0; i < manager->shards_count; i++) {
+        send_next_batch(manager->shards[i]);
+        if (manager->shards[i]->first && !manager->shards[i]->sending)
+            first = mono_min(first, send_deadline(manager->shards[i]));
     }
 
     for (size_t i = 0; i < OUT_KINDS; i++)
-        gauge_set(f->stats.gauges[QUEUE_STAT_PENDING + i], (double)f->pending[i]);
-    gauge_set(f->stats.gauges[QUEUE_STAT_HIGHEST], (double)(f->highest_t / 1000));
+        gauge_set(manager->stats.gauges[QUEUE_STAT_PENDING + i], (double)manager->pending[i]);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_HIGHEST], (double)(manager->highest_t / 1000));
 
-    f->deadline.fire = deadline;
-    f->deadline.arg = f;
+    manager->deadline.fire = on_deadline;
+    manager->deadline.arg = manager;
     if (first.ms == INT64_MAX)
-        loop_timer_stop(f->sender->o.loop, &f->deadline);
+        loop_timer_stop(manager->sender->options.loop, &manager->deadline);
     else
-        loop_timer_at(f->sender->o.loop, &f->deadline, first);
+        loop_timer_at(manager->sender->options.loop, &manager->deadline, first);
 }
 
-bool shards_idle(const struct queue_manager *f)
+bool shards_idle(const struct queue_manager *manager)
 {
-    for (size_t i = 0; i < f->shards_count; i++)
-        if (f->shards[i]->sending || f->shards[i]->first)
+    for (size_t i = 0; i < manager->shards_count; i++)
+        if (manager->shards[i]->sending || manager->shards[i]->first)
             return false;
     return true;
 }
 
-void shards_make(struct queue_manager *f, size_t n, const struct progress *before)
+void shards_make(struct queue_manager *manager, size_t n, const struct progress *before)
 {
     int64_t newest = INT64_MIN;
     ASSERT(n > 0);
-    ASSERT(shards_idle(f));                              /* FE2 */
-    ASSERT(before ? before->shards == n : !f->resuming); /* FE2 */
+    ASSERT(shards_idle(manager));                                     /* FE2 */
+    ASSERT(before ? before->shards == n : !manager->reader.resuming); /* FE2 */
 
-    for (size_t i = 0; i < f->shards_count; i++)
-        newest = f->shards[i]->newest_t > newest ? f->shards[i]->newest_t : newest;
-    shards_free(f);
+    for (size_t i = 0; i < manager->shards_count; i++)
+        newest = max_i64(manager->shards[i]->newest_t, newest);
+    shards_free(manager);
 
-    f->shards = mem_alloc_array(n, sizeof(struct shard *));
-    f->shards_count = f->shards_next = n;
+    manager->shards = mem_alloc_array(n, sizeof(struct shard *));
+    manager->shards_count = n;
+    manager->shards_next = n;
     for (size_t i = 0; i < n; i++) {
-        struct shard *s = f->shards[i] = MEM_NEW(struct shard);
-        s->manager = f;
-        s->number = i;
-        s->newest_t = before ? before->v[i].newest_t : newest;
+        struct shard *shard = MEM_NEW(struct shard);
+        manager->shards[i] = shard;
+        shard->manager = manager;
+        shard->number = i;
+        shard->newest_t = before ? before->v[i].newest_t : newest;
         if (before) {
-            s->resume = before->v[i].done;
-            s->in_flight_end = before->v[i].in_flight_end;
+            shard->resume = before->v[i].done;
+            shard->in_flight_end = before->v[i].in_flight_end;
         }
 
-        s->post = (struct post){ .loop = f->sender->o.loop,
-                                 .client = f->sender->client,
-                                 .user_agent = f->sender->o.user_agent,
-                                 .auth = f->auth,
-                                 .on_failure = on_retryable_error,
-                                 .before_retry = prepare_retry,
-                                 .on_attempt = on_attempt_done,
-                                 .done = on_done,
-                                 .arg = s };
-        post_init(&s->post);
+        shard->post = (struct post){ .loop = manager->sender->options.loop,
+                                     .client = manager->sender->client,
+                                     .user_agent = manager->sender->options.user_agent,
+                                     .auth = manager->auth,
+                                     .on_failure = on_retryable_error,
+                                     .before_retry = prepare_retry,
+                                     .on_attempt = on_attempt_done,
+                                     .done = on_done,
+                                     .arg = shard };
+        post_init(&shard->post);
     }
-    gauge_set(f->stats.gauges[QUEUE_STAT_SHARDS], (double)n);
+    gauge_set(manager->stats.gauges[QUEUE_STAT_SHARDS], (double)n);
 }
 
 static void free_batches(struct out_batch **first)
 {
     while (*first) {
-        struct out_batch *b = *first;
-        *first = b->next;
-        out_batch_free(b);
+        struct out_batch *batch = *first;
+        *first = batch->next;
+        out_batch_free(batch);
     }
 }
 
-void shards_free(struct queue_manager *f)
+void shards_free(struct queue_manager *manager)
 {
-    loop_timer_stop(f->sender->o.loop, &f->deadline);
-    for (size_t i = 0; i < f->shards_count; i++) {
-        struct shard *s = f->shards[i];
-        post_deinit(&s->post);
-        if (s->sending)
-            out_batch_free(s->sending);
-        free_batches(&s->first);
-        if (s->owner)
-            f->sender->o.release(s->owner);
-        mem_free(s);
+    loop_timer_stop(manager->sender->options.loop, &manager->deadline);
+    for (size_t i = 0; i < manager->shards_count; i++) {
+        struct shard *shard = manager->shards[i];
+        post_deinit(&shard->post);
+        if (shard->sending)
+            out_batch_free(shard->sending);
+        free_batches(&shard->first);
+        if (shard->owner)
+            manager->sender->options.release(shard->owner);
+        mem_free(shard);
     }
 
-    free_batches(&f->spare);
-    mem_free(f->shards);
-    f->shards = NULL;
-    f->shards_count = 0;
+    free_batches(&manager->spare);
+    mem_free(manager->shards);
+    manager->shards = NULL;
+    manager->shards_count = 0;
 }
 
-void shards_configure(struct queue_manager *f)
+void shards_configure(struct queue_manager *manager)
 {
-    for (size_t i = 0; i < f->shards_count; i++)
-        post_set_auth(&f->shards[i]->post, f->auth);
+    for (size_t i = 0; i < manager->shards_count; i++)
+        post_set_auth(&manager->shards[i]->post, manager->auth);
 }

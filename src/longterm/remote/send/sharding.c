@@ -24,25 +24,25 @@ void moving_rate_update(struct moving_rate *r)
 }
 
 /* Returns the number of concurrent requests that the input needs, as a fraction. By Little's law,
- * v->busy requests are in flight on average at the present throughput. That number is scaled to
+ * view->busy requests are in flight on average at the present throughput. That number is scaled to
  * the input rate, and raised so that a part of the backlog is sent each second as well. */
-static double required_concurrency(const struct sharding_view *v)
+static double required_concurrency(const struct sharding_view *view)
 {
-    double throughput = v->sent + v->dropped;
-    return v->busy * (v->in / throughput) * (1 + CATCH_UP * v->behind_s);
+    double throughput = view->sent + view->dropped;
+    return view->busy * (view->in / throughput) * (1 + CATCH_UP * view->behind_s);
 }
 
-size_t sharding_choose(const struct sharding_view *v, double *wanted)
+size_t sharding_choose(const struct sharding_view *view, double *wanted)
 {
-    if (v->sent <= 0)
-        return v->shards;
-    *wanted = required_concurrency(v);
+    if (view->sent <= 0)
+        return view->shards;
+    *wanted = required_concurrency(view);
 
     /* Resharding interrupts sending, so the count stays as it is within a band around its present
      * value. The band reaches down to zero while there is a backlog. */
-    double target = ceil(*wanted), present = (double)v->shards;
-    double band_low = v->behind_s > FEWER_BEHIND_S ? 0 : present * (1 - TOLERANCE);
+    double target = ceil(*wanted), present = (double)view->shards;
+    double band_low = view->behind_s > FEWER_BEHIND_S ? 0 : present * (1 - TOLERANCE);
     if (target >= band_low && target <= present * (1 + TOLERANCE))
-        return v->shards;
-    return (size_t)fmin(fmax(target, (double)v->min), (double)v->max);
+        return view->shards;
+    return (size_t)fmin(fmax(target, (double)view->min), (double)view->max);
 }

@@ -1,8 +1,8 @@
 /* Chooses the number of shards for a remote write endpoint, with the same results as
  * calculateDesiredShards in upstream's storage/remote/queue_manager.go.
  *
- * Rates are exponential moving averages, updated every SHARDING_LOOK_MS. The functions do no I/O.
- */
+ * Rates are exponential moving averages, updated every SHARDING_INTERVAL_MS. The functions do no
+ * I/O. */
 #ifndef TOCSIN_LONGTERM_REMOTE_SEND_SHARDING_INT_H
 #define TOCSIN_LONGTERM_REMOTE_SEND_SHARDING_INT_H
 
@@ -30,6 +30,6 @@ struct sharding_view {
 
 /* Returns the number of shards to use. Sets *wanted to the estimate before limits and tolerance are
  * applied, or leaves it unchanged if the send rate is zero. */
-size_t sharding_choose(const struct sharding_view *v, double *wanted);
+size_t sharding_choose(const struct sharding_view *view, double *wanted);
 
 #endif

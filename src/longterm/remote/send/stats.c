@@ -1,4 +1,5 @@
-/* Metrics of remote write. They have the same names as in Prometheus, so that existing dashboards and alerts work. */
+/* Metrics of remote write. They have the same names as in Prometheus, so that existing
+ * dashboards and alerts work. */
 #include "longterm/remote/send/stats_int.h"
 
 #include "base/compiler.h"
@@ -110,30 +111,30 @@ static const struct str drops[QUEUE_STAT_DROPS] = {
     [DROP_CUSTOM_BUCKETS] = STR_INIT("nhcb_in_rw1_not_supported"),
 };
 
-void queue_stats_find(struct queue_stats *f, struct sender_stats *s, struct str name,
+void queue_stats_find(struct queue_stats *queue, struct sender_stats *sender, struct str name,
                       struct str url)
 {
     const struct str names[] = { name, url };
     for (size_t i = 0; i < QUEUE_STAT_COUNTERS; i++)
-        f->counters[i] = metric_vec_counter(s->counters[i], names);
+        queue->counters[i] = metric_vec_counter(sender->counters[i], names);
     for (size_t i = 0; i < QUEUE_STAT_GAUGES; i++)
-        f->gauges[i] = metric_vec_gauge(s->gauges[i], names);
+        queue->gauges[i] = metric_vec_gauge(sender->gauges[i], names);
     for (size_t i = 0; i < OUT_KINDS; i++)
         for (size_t k = 0; k < QUEUE_STAT_DROPS; k++)
-            f->dropped[i][k] =
-                metric_vec_counter(s->dropped[i], (const struct str[]){ drops[k], name, url });
-    f->duration = metric_vec_histogram(s->duration, names);
+            queue->dropped[i][k] =
+                metric_vec_counter(sender->dropped[i], (const struct str[]){ drops[k], name, url });
+    queue->duration = metric_vec_histogram(sender->duration, names);
 }
 
-void queue_stats_remove(struct sender_stats *s, struct str name, struct str url)
+void queue_stats_remove(struct sender_stats *sender, struct str name, struct str url)
 {
     const struct str names[] = { name, url };
     for (size_t i = 0; i < QUEUE_STAT_COUNTERS; i++)
-        metric_vec_remove(s->counters[i], names);
+        metric_vec_remove(sender->counters[i], names);
     for (size_t i = 0; i < QUEUE_STAT_GAUGES; i++)
-        metric_vec_remove(s->gauges[i], names);
+        metric_vec_remove(sender->gauges[i], names);
     for (size_t i = 0; i < OUT_KINDS; i++)
         for (size_t k = 0; k < QUEUE_STAT_DROPS; k++)
-            metric_vec_remove(s->dropped[i], (const struct str[]){ drops[k], name, url });
-    metric_vec_remove(s->duration, names);
+            metric_vec_remove(sender->dropped[i], (const struct str[]){ drops[k], name, url });
+    metric_vec_remove(sender->duration, names);
 }

@@ -56,11 +56,11 @@ struct queue_stats {
     struct histogram *duration;
 };
 
-/* Creates or finds the metrics of one endpoint and stores pointers to them in f. */
-void queue_stats_find(struct queue_stats *f, struct sender_stats *s, struct str name,
+/* Creates or finds the metrics of one endpoint and stores pointers to them in queue. */
+void queue_stats_find(struct queue_stats *queue, struct sender_stats *sender, struct str name,
                       struct str url);
 
 /* Removes the metrics of one endpoint, which invalidates those pointers. */
-void queue_stats_remove(struct sender_stats *s, struct str name, struct str url);
+void queue_stats_remove(struct sender_stats *sender, struct str name, struct str url);
 
 #endif

@@ -148,11 +148,11 @@ static void otlp_label_set_stays_sorted_and_empty_value_removes(void **state)
         { "c", "5", "{b=\"1\", c=\"5\"}" },
     };
     struct label room[3];
-    struct label_set s = { room, 0 };
+    struct otlp_labels s = { room, 0 };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
         struct buf b = { 0 };
-        label_set_put(&s, str_c(steps[i].name), str_c(steps[i].value));
+        otlp_labels_put(&s, str_c(steps[i].name), str_c(steps[i].value));
         labels_write_prometheus(&b, (struct labels){ s.v, s.n });
         assert_string_equal(b.p, steps[i].then);
         buf_deinit(&b);

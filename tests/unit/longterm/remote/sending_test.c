@@ -98,8 +98,9 @@ static void exemplar(void)
     out_exemplar_write(
         &b, &(struct exemplar){ scenario_labels(scenario_word(3)), 0.5, (int64_t)number(1), true });
     if (scenario_has("late")) {
-        series_table_set_late(&w.table, series_of(number(2)), &b);
-        scenario_print("waits: %s", pb_as_text(series_table_late(&w.table, series_of(number(2)))));
+        series_table_set_deferred(&w.table, series_of(number(2)), &b);
+        scenario_print("waits: %s",
+                       pb_as_text(series_table_deferred(&w.table, series_of(number(2)))));
     } else {
         out_batch_exemplar(w.batch, series_of(number(2)), buf_view(&b));
         buf_deinit(&b);

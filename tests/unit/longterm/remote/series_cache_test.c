@@ -11,21 +11,21 @@
 #define TURN_MS (30 * 60 * 1000)
 
 /* Returns keys that often collide, including in the last slot, and sometimes share one half. */
-static struct known_key key_of(uint64_t i)
+static struct receive_cache_key key_of(uint64_t i)
 {
-    return (struct known_key){ i % 2 ? ~(i / 8) << 6 | 63 : i / 8 * 7, i % 8 };
+    return (struct receive_cache_key){ i % 2 ? ~(i / 8) << 6 | 63 : i / 8 * 7, i % 8 };
 }
 
 static series_ref find(struct receive_cache *k, uint64_t i, wall_ms now)
 {
-    struct known_item item = { .key = key_of(i), .ref = 99 };
+    struct receive_cache_item item = { .key = key_of(i), .ref = 99 };
     receive_cache_find(k, &item, 1, now);
     return item.ref;
 }
 
 static void learn(struct receive_cache *k, uint64_t i, series_ref ref, bool is_new)
 {
-    receive_cache_insert(k, &(struct known_item){ key_of(i), ref, is_new }, 1);
+    receive_cache_insert(k, &(struct receive_cache_item){ key_of(i), ref, is_new }, 1);
 }
 
 static void remote_write_cache_separates_keys_with_half_equal_hash(void **state)
@@ -41,7 +41,7 @@ static void remote_write_cache_separates_keys_with_half_equal_hash(void **state)
     for (wall_ms turn = 0; turn < 3; turn++)
         for (uint64_t i = 0; i <= N; i++)
             assert_int_equal(find(&k, i, turn * (TURN_MS + 1)), i < N ? i + 1 : 0);
-    assert_int_equal(k.now.count, N);
+    assert_int_equal(k.current.count, N);
     receive_cache_deinit(&k);
 }
 
@@ -54,7 +54,7 @@ static void remote_write_cache_inserts_only_new_stored_series(void **state)
     learn(&k, 1, 6, true);
     learn(&k, 1, 7, false);
     learn(&k, 1, 0, true);
-    assert_int_equal(k.now.count, 1);
+    assert_int_equal(k.current.count, 1);
     assert_int_equal(find(&k, 1, 0), 6);
     receive_cache_deinit(&k);
 }

@@ -141,7 +141,7 @@ static void remote_write_fast_path_stops_at_first_unsuitable_sample(void **state
         v[i] = (struct tail_sample){ .ref = i, .t = i == 90 };
     }
     buf_c(&exemplar, "late");
-    series_table_set_late(&t, series_table_get(&t, 80, &dropped), &exemplar);
+    series_table_set_deferred(&t, series_table_get(&t, 80, &dropped), &exemplar);
     assert_int_equal(out_batch_floats(b, &t, v, 100, 0), 70);
     assert_int_equal(out_batch_floats(b, &t, v + 71, 29, 0), 9);
     assert_int_equal(out_batch_floats(b, &t, v + 81, 19, 0), 9);
