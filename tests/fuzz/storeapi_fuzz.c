@@ -23,8 +23,8 @@ static bool look(void *arg, const struct store_series *s, struct err *err)
     while (n < ARRAY_LEN(seen->chunks) && store_chunk_next(&rest, &seen->chunks[n], &failed))
         n++;
     for (int w = VIEW_AGGREGATE_AVERAGE; w <= VIEW_AGGREGATE_COUNTER; w++) {
-        const struct view_series v = { .v = seen->chunks,
-                                       .n = n,
+        const struct view_series v = { .chunks = seen->chunks,
+                                       .chunks_count = n,
                                        .aggregate = (enum view_aggregate)w,
                                        .mint = INT64_MIN,
                                        .maxt = INT64_MAX,

@@ -26,28 +26,29 @@
 
 /* ---- one block ---- */
 
-/* Uploads the block in `dir` under its ULID. *t supplies the labels, resolution and source. The
- * file list and upload time are added to the uploaded meta.json; the local file is not changed. If
- * `hashes` is set, the list includes the SHA-256 of each file.
+/* Uploads the block in `dir` under its ULID. *thanos supplies the labels, resolution and source.
+ * The file list and upload time are added to the uploaded meta.json; the local file is not
+ * changed. If `hashes` is set, the list includes the SHA-256 of each file.
  *
  * Fails with ERR_INVALID if there are no external labels. If the upload of a data file fails, the
  * function tries to remove the partial block. */
-MUST_CHECK bool bucket_block_upload(struct bucket *b, struct fs *fs, struct str dir,
-                                    const struct thanos_meta *t, bool hashes, wall_ms now,
+MUST_CHECK bool bucket_block_upload(struct bucket *bucket, struct fs *fs, struct str dir,
+                                    const struct thanos_meta *thanos, bool hashes, wall_ms now,
                                     struct err *err);
 
-/* Stores *t in *m and uploads the result as the block's meta.json. */
-MUST_CHECK bool bucket_block_put_meta(struct bucket *b, struct block_meta *m,
-                                      const struct thanos_meta *t, struct err *err);
+/* Stores *thanos in *meta and uploads the result as the block's meta.json. */
+MUST_CHECK bool bucket_block_put_meta(struct bucket *bucket, struct block_meta *meta,
+                                      const struct thanos_meta *thanos, struct err *err);
 
 /* Downloads a block into `dir`, which is created. meta.json is written last. Memory use is a few
  * MiB regardless of the block size. The files are not synced, because they are downloaded again
  * after a restart. */
-MUST_CHECK bool bucket_block_download(struct bucket *b, const struct ulid *u, struct fs *fs,
+MUST_CHECK bool bucket_block_download(struct bucket *bucket, const struct ulid *ulid, struct fs *fs,
                                       struct str dir, struct err *err);
 
 /* Removes a block (O2). Succeeds if the block does not exist. */
-MUST_CHECK bool bucket_block_remove(struct bucket *b, const struct ulid *u, struct err *err);
+MUST_CHECK bool bucket_block_remove(struct bucket *bucket, const struct ulid *ulid,
+                                    struct err *err);
 
 /* The details of the deletion mark on a block that was replaced. Thanos uses the same texts. */
 #define MARK_DETAILS_SOURCE   "source of compacted block"
@@ -59,13 +60,13 @@ extern const char *const block_mark_names[BLOCK_MARKS]; /* "deletion-mark.json",
 /* Adds a mark to a block. `reason` is a value such as "manual" or "index-size-exceeding", and is
  * ignored for deletion marks. If `added` is not NULL, it is set to false if the mark already
  * existed. */
-MUST_CHECK bool bucket_block_mark(struct bucket *b, const struct ulid *u, enum block_mark mark,
-                                  struct str reason, struct str details, wall_ms now, bool *added,
-                                  struct err *err);
+MUST_CHECK bool bucket_block_mark(struct bucket *bucket, const struct ulid *ulid,
+                                  enum block_mark mark, struct str reason, struct str details,
+                                  wall_ms now, bool *added, struct err *err);
 
 /* Removes a mark from a block. */
-MUST_CHECK bool bucket_block_unmark(struct bucket *b, const struct ulid *u, enum block_mark mark,
-                                    struct err *err);
+MUST_CHECK bool bucket_block_unmark(struct bucket *bucket, const struct ulid *ulid,
+                                    enum block_mark mark, struct err *err);
 
 /* ---- all blocks ---- */
 
@@ -87,7 +88,7 @@ struct bucket_block {
     bool marked[BLOCK_MARKS];
     int64_t marked_s[BLOCK_MARKS]; /* The time of each mark, in Unix seconds. */
     bool replaced; /* The block is marked for deletion because other blocks contain its samples. */
-    struct arena texts;
+    struct arena texts; /* Holds the strings and lists of `thanos`. */
     struct buf why;
 };
 struct bucket_blocks { /* All blocks of a bucket, sorted by ULID. */
@@ -105,7 +106,7 @@ typedef void bucket_parallel(void *arg, size_t n, void (*one)(void *job, size_t 
  *
  * If the listing fails, *all is unchanged. If a read fails, *all keeps the results of the other
  * reads. */
-MUST_CHECK bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b,
+MUST_CHECK bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *bucket,
                                    bucket_parallel *parallel, void *parallel_arg, struct err *err);
 
 /* Selects the blocks that a component works on. Set maxt; other zeroed fields accept all unmarked
@@ -127,8 +128,9 @@ struct block_filter {
 };
 
 /* Returns a copy of the filter in which relative bounds are converted to absolute ones. */
-struct block_filter block_filter_at(const struct block_filter *f, wall_ms now);
-bool block_filter_accepts(const struct block_filter *f, const struct bucket_block *b, wall_ms now);
+struct block_filter block_filter_at(const struct block_filter *filter, wall_ms now);
+bool block_filter_accepts(const struct block_filter *filter, const struct bucket_block *block,
+                          wall_ms now);
 
 /* ---- groups ---- */
 
@@ -147,20 +149,21 @@ struct block_groups { /* sorted by key */
     struct arena arena;
 };
 
-/* Distributes the blocks over *gs, which must be zeroed. The replica labels in `without` are
+/* Distributes the blocks over *groups, which must be zeroed. The replica labels in `without` are
  * ignored. A block that has no other labels gets the first of them, with the value "deduped". The
  * blocks must outlive the groups. */
-void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, size_t n,
+void block_groups_build(struct block_groups *groups, struct bucket_block *const *v, size_t n,
                         const struct str_list *without);
-void block_groups_deinit(struct block_groups *gs);
+void block_groups_deinit(struct block_groups *groups);
 
 /* Returns the group with these labels and this resolution, or NULL. */
-const struct block_group *block_groups_find(const struct block_groups *gs, struct labels labels,
-                                            int64_t resolution_ms); /* NULL: none */
+const struct block_group *block_groups_find(const struct block_groups *groups, struct labels labels,
+                                            int64_t resolution_ms);
 
-/* Returns a block of the group that contains all sources of b, or NULL. Queries and compaction skip such a redundant b.
- * A block with a deletion mark covers only other marked blocks. Of two blocks with equal sources, the older ULID is kept. */
-const struct bucket_block *block_group_covers(const struct block_group *g,
-                                              const struct bucket_block *b);
+/* Returns a block of the group that contains all sources of block, or NULL. Queries and
+ * compaction skip such a redundant block. A block with a deletion mark covers only other marked
+ * blocks. Of two blocks with equal sources, the older ULID is kept. */
+const struct bucket_block *block_group_covers(const struct block_group *group,
+                                              const struct bucket_block *block);
 
 #endif

@@ -5,55 +5,55 @@
 
 #include <stdlib.h>
 
-static struct labels labels_without(struct arena *a, struct labels ls,
+static struct labels labels_without(struct arena *arena, struct labels labels,
                                     const struct str_list *without)
 {
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, labels.n, sizeof *v);
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        if (!str_list_has(without, ls.v[i].name))
-            v[n++] = ls.v[i];
-    if (n == 0 && ls.n > 0)
+    for (size_t i = 0; i < labels.n; i++)
+        if (!str_list_has(without, labels.v[i].name))
+            v[n++] = labels.v[i];
+    if (n == 0 && labels.n > 0)
         v[n++] = (struct label){ without->v[0], STR("deduped") };
     return (struct labels){ v, n };
 }
 
 /* A bucket with many tenants has thousands of groups, so labels are compared only if their hashes
  * match. */
-const struct block_group *block_groups_find(const struct block_groups *gs, struct labels labels,
+const struct block_group *block_groups_find(const struct block_groups *groups, struct labels labels,
                                             int64_t resolution_ms)
 {
     uint64_t hash = labels_nflog_hash(labels);
-    for (size_t i = gs->n; i-- > 0;) { /* Consecutive blocks often belong to the same group. */
-        const struct block_group *g = &gs->v[i];
-        if (g->labels_hash == hash && g->resolution_ms == resolution_ms &&
-            labels_eq(g->labels, labels))
-            return g;
+    for (size_t i = groups->n; i-- > 0;) { /* Consecutive blocks often belong to the same group. */
+        const struct block_group *group = &groups->v[i];
+        if (group->labels_hash == hash && group->resolution_ms == resolution_ms &&
+            labels_eq(group->labels, labels))
+            return group;
     }
     return NULL;
 }
 
-static struct block_group *find_or_add_group(struct block_groups *gs, struct labels labels,
+static struct block_group *find_or_add_group(struct block_groups *groups, struct labels labels,
                                              int64_t resolution_ms)
 {
-    const struct block_group *found = block_groups_find(gs, labels, resolution_ms);
+    const struct block_group *found = block_groups_find(groups, labels, resolution_ms);
     if (found)
-        return &gs->v[found - gs->v];
+        return &groups->v[found - groups->v];
 
-    MEM_RESERVE(gs->v, gs->capacity, gs->n + 1);
-    const struct thanos_meta t = { .labels = labels, .resolution_ms = resolution_ms };
-    struct block_group *g = &gs->v[gs->n++];
-    *g = (struct block_group){ .labels = labels,
-                               .labels_hash = labels_nflog_hash(labels),
-                               .resolution_ms = resolution_ms };
-    thanos_group_key(&t, &g->key);
-    return g;
+    MEM_RESERVE(groups->v, groups->capacity, groups->n + 1);
+    const struct thanos_meta thanos = { .labels = labels, .resolution_ms = resolution_ms };
+    struct block_group *group = &groups->v[groups->n++];
+    *group = (struct block_group){ .labels = labels,
+                                   .labels_hash = labels_nflog_hash(labels),
+                                   .resolution_ms = resolution_ms };
+    thanos_group_key(&thanos, &group->key);
+    return group;
 }
 
 static int compare_by_time(const void *a, const void *b)
 {
-    const struct bucket_block *x = *(struct bucket_block *const *)a,
-                              *y = *(struct bucket_block *const *)b;
+    const struct bucket_block *x = *(struct bucket_block *const *)a;
+    const struct bucket_block *y = *(struct bucket_block *const *)b;
     if (x->meta.mint != y->meta.mint)
         return x->meta.mint < y->meta.mint ? -1 : 1;
     if (x->meta.maxt != y->meta.maxt)
@@ -67,62 +67,68 @@ static int compare_by_key(const void *a, const void *b)
                    buf_view(&((const struct block_group *)b)->key));
 }
 
-void block_groups_build(struct block_groups *gs, struct bucket_block *const *v, size_t n,
+void block_groups_build(struct block_groups *groups, struct bucket_block *const *blocks, size_t n,
                         const struct str_list *without)
 {
-    ASSERT(gs->n == 0); /* Existing groups would point into the arena that is initialized next. */
-    arena_init(&gs->arena, ARENA_NO_LIMIT);
+    ASSERT(groups->n ==
+           0); /* Existing groups would point into the arena that is initialized next. */
+    arena_init(&groups->arena, ARENA_NO_LIMIT);
 
     for (size_t i = 0; i < n; i++) {
-        struct labels ls = without->n ? labels_without(&gs->arena, v[i]->thanos.labels, without)
-                                      : v[i]->thanos.labels;
-        struct block_group *g = find_or_add_group(gs, ls, v[i]->thanos.resolution_ms);
-        MEM_RESERVE(g->v, g->capacity, g->n + 1);
-        g->v[g->n++] = v[i];
+        struct labels labels =
+            without->n ? labels_without(&groups->arena, blocks[i]->thanos.labels, without)
+                       : blocks[i]->thanos.labels;
+        struct block_group *group =
+            find_or_add_group(groups, labels, blocks[i]->thanos.resolution_ms);
+        MEM_RESERVE(group->v, group->capacity, group->n + 1);
+        group->v[group->n++] = blocks[i];
     }
 
-    for (size_t i = 0; i < gs->n; i++)
-        qsort(gs->v[i].v, gs->v[i].n, sizeof *gs->v[i].v, compare_by_time);
-    mem_sort(gs->v, gs->n, sizeof *gs->v, compare_by_key);
+    for (size_t i = 0; i < groups->n; i++)
+        qsort(groups->v[i].v, groups->v[i].n, sizeof *groups->v[i].v, compare_by_time);
+    mem_sort(groups->v, groups->n, sizeof *groups->v, compare_by_key);
 }
 
-void block_groups_deinit(struct block_groups *gs)
+void block_groups_deinit(struct block_groups *groups)
 {
-    for (size_t i = 0; i < gs->n; i++) {
-        buf_deinit(&gs->v[i].key);
-        mem_free(gs->v[i].v);
+    for (size_t i = 0; i < groups->n; i++) {
+        buf_deinit(&groups->v[i].key);
+        mem_free(groups->v[i].v);
     }
-    mem_free(gs->v);
-    arena_deinit(&gs->arena);
-    *gs = (struct block_groups){ 0 };
+    mem_free(groups->v);
+    arena_deinit(&groups->arena);
+    *groups = (struct block_groups){ 0 };
 }
 
-static bool has_all_sources(const struct block_meta *more, const struct block_meta *less)
+static bool has_all_sources(const struct block_meta *superset, const struct block_meta *subset)
 {
     size_t at = 0;
-    for (size_t i = 0; i < less->sources_count; i++, at++) { /* Both lists are sorted. */
-        while (at < more->sources_count && ulid_cmp(&more->sources[at], &less->sources[i]) < 0)
+    for (size_t i = 0; i < subset->sources_count; i++) { /* Both lists are sorted. */
+        while (at < superset->sources_count &&
+               ulid_cmp(&superset->sources[at], &subset->sources[i]) < 0)
             at++;
-        if (at == more->sources_count || !ulid_eq(&more->sources[at], &less->sources[i]))
+        if (at == superset->sources_count || !ulid_eq(&superset->sources[at], &subset->sources[i]))
             return false;
+        at++;
     }
     return true;
 }
 
-const struct bucket_block *block_group_covers(const struct block_group *g,
-                                              const struct bucket_block *b)
+const struct bucket_block *block_group_covers(const struct block_group *group,
+                                              const struct bucket_block *block)
 {
     /* A downsampled block has the same sources as its input. */
-    ASSERT(b->thanos.resolution_ms == g->resolution_ms);
-    size_t count = b->meta.sources_count;
-    for (size_t i = 0; i < g->n && count > 0; i++) {
-        const struct bucket_block *c = g->v[i];
-        if (c == b || (c->marked[MARK_DELETION] && !b->marked[MARK_DELETION]) ||
-            c->meta.sources_count < count)
+    ASSERT(block->thanos.resolution_ms == group->resolution_ms);
+    size_t count = block->meta.sources_count;
+    for (size_t i = 0; i < group->n && count > 0; i++) {
+        const struct bucket_block *other = group->v[i];
+        if (other == block || (other->marked[MARK_DELETION] && !block->marked[MARK_DELETION]) ||
+            other->meta.sources_count < count)
             continue;
-        bool wins = c->meta.sources_count > count || ulid_cmp(&c->ulid, &b->ulid) < 0;
-        if (wins && has_all_sources(&c->meta, &b->meta))
-            return c;
+        bool is_preferred =
+            other->meta.sources_count > count || ulid_cmp(&other->ulid, &block->ulid) < 0;
+        if (is_preferred && has_all_sources(&other->meta, &block->meta))
+            return other;
     }
     return NULL;
 }

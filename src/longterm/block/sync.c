@@ -6,6 +6,7 @@
  *   not BLOCK_PARTIAL, because the compactor removes partial blocks. */
 #include "base/json/reader.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "longterm/block/bucketblocks.h"
 #include "tsdb/block/file.h"
 
@@ -14,50 +15,53 @@
 /* ---- listing ---- */
 
 struct listed_block {
-    struct ulid ulid;
+    struct ulid ulid; /* It comes first, so that ulid_cmp() can sort these structs. */
     uint64_t size_bytes;
     int64_t modified_ms;
-    bool meta, marked[BLOCK_MARKS];
+    bool has_meta, marked[BLOCK_MARKS];
 };
 struct listing {
     struct listed_block *v;
     size_t n, capacity;
 };
 
-static struct listed_block *listed_block_for(struct listing *w, const struct ulid *u)
+static struct listed_block *listed_block_for(struct listing *listing, const struct ulid *ulid)
 {
-    if (w->n > 0 && ulid_eq(&w->v[w->n - 1].ulid, u))
-        return &w->v[w->n - 1];
-    MEM_RESERVE(w->v, w->capacity, w->n + 1);
-    w->v[w->n] = (struct listed_block){ .ulid = *u };
-    return &w->v[w->n++];
+    if (listing->n > 0 && ulid_eq(&listing->v[listing->n - 1].ulid, ulid))
+        return &listing->v[listing->n - 1];
+    MEM_RESERVE(listing->v, listing->capacity, listing->n + 1);
+    listing->v[listing->n] = (struct listed_block){ .ulid = *ulid };
+    return &listing->v[listing->n++];
 }
 
 /* Records one listed object under its block. Objects outside block directories are ignored. */
-static bool on_object(void *arg, const struct bucket_object *o, struct err *err)
+static bool on_object(void *arg, const struct bucket_object *object, struct err *err)
 {
-    struct ulid u;
-    size_t slash = str_find_byte(o->name, '/');
+    struct ulid ulid;
+    size_t slash = str_find_byte(object->name, '/');
     (void)err;
-    if (slash == STR_NPOS || !ulid_parse(str_sub(o->name, 0, slash), &u))
+    if (slash == STR_NPOS || !ulid_parse(str_sub(object->name, 0, slash), &ulid))
         return true;
 
-    struct listed_block *f = listed_block_for(arg, &u);
-    struct str name = str_from(o->name, slash + 1);
-    f->size_bytes += o->size_bytes;
-    f->modified_ms = o->modified_ms > f->modified_ms ? o->modified_ms : f->modified_ms;
-    f->meta |= str_eq(name, STR(NAME_META));
+    struct listed_block *listed = listed_block_for(arg, &ulid);
+    struct str name = str_from(object->name, slash + 1);
+    listed->size_bytes += object->size_bytes;
+    listed->modified_ms = max_i64(object->modified_ms, listed->modified_ms);
+    listed->has_meta |= str_eq(name, STR(NAME_META));
     for (int i = 0; i < BLOCK_MARKS; i++)
-        f->marked[i] |= str_eq(name, str_c(block_mark_names[i]));
+        listed->marked[i] |= str_eq(name, str_c(block_mark_names[i]));
     return true;
 }
 
 /* ---- reading ---- */
 
+#define READ_META (-1)
+
+/* A meta.json or a mark that has to be fetched. */
 struct pending_read {
     struct bucket *bucket;
     struct bucket_block *block;
-    int mark; /* An enum block_mark, or -1 for meta.json. */
+    int mark; /* An enum block_mark, or READ_META. */
     struct err err;
 };
 struct read_list {
@@ -65,99 +69,102 @@ struct read_list {
     size_t n, capacity;
 };
 
-static void queue_read(struct read_list *r, struct bucket *bucket, struct bucket_block *b, int mark)
+static void queue_read(struct read_list *reads, struct bucket *bucket, struct bucket_block *block,
+                       int mark)
 {
-    MEM_RESERVE(r->v, r->capacity, r->n + 1);
-    r->v[r->n++] = (struct pending_read){ .bucket = bucket, .block = b, .mark = mark };
+    MEM_RESERVE(reads->v, reads->capacity, reads->n + 1);
+    reads->v[reads->n++] = (struct pending_read){ .bucket = bucket, .block = block, .mark = mark };
 }
 
-static void decode_meta(struct bucket_block *b, struct str json)
+static void decode_meta(struct bucket_block *block, struct str json)
 {
-    ASSERT(b->state == BLOCK_UNREAD); /* S1 */
+    ASSERT(block->state == BLOCK_UNREAD); /* S1 */
     struct err err = { 0 };
     bool present;
-    bool ok = block_meta_decode(json, &b->meta, &err) &&
-              thanos_meta_read(&b->meta, &b->texts, &b->thanos, &present, &err);
+    bool ok = block_meta_decode(json, &block->meta, &err) &&
+              thanos_meta_read(&block->meta, &block->texts, &block->thanos, &present, &err);
 
-    if (ok && !ulid_eq(&b->meta.ulid, &b->ulid))
-        ok = err_set(&err, ERR_INVALID, "it is that of block %s", b->meta.ulid.text);
+    if (ok && !ulid_eq(&block->meta.ulid, &block->ulid))
+        ok = err_set(&err, ERR_INVALID, "it is that of block %s", block->meta.ulid.text);
 
     /* Redundant blocks are detected by their sources, so a block without any becomes its own
      * source. */
-    if (ok && b->meta.sources_count == 0)
-        block_meta_add_source(&b->meta, &b->ulid);
-    b->state = ok ? BLOCK_COMPLETE : BLOCK_BROKEN;
-    buf_reset(&b->why);
+    if (ok && block->meta.sources_count == 0)
+        block_meta_add_source(&block->meta, &block->ulid);
+    block->state = ok ? BLOCK_COMPLETE : BLOCK_BROKEN;
+    buf_reset(&block->why);
     if (!ok)
-        buf_str(&b->why, err_text(&err));
+        buf_str(&block->why, err_text(&err));
 }
 
 /* Applies a mark to the block. An invalid mark still prevents compaction or downsampling, but never
  * causes deletion. */
-static void decode_mark(struct bucket_block *b, int mark, struct str json)
+static void decode_mark(struct bucket_block *block, int mark, struct str json)
 {
-    ASSERT(!b->marked[mark]); /* O4: a known mark is not read again. */
-    struct json_reader r;
-    struct arena a;
+    ASSERT(!block->marked[mark]); /* O4: a known mark is not read again. */
+    struct json_reader reader;
+    struct arena arena;
     struct str key, details = STR_EMPTY;
     struct err ignored;
-    int64_t at = 0;
+    int64_t time_s = 0;
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    json_reader_init(&r, json, &a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
+    arena_init(&arena, ARENA_NO_LIMIT);
+    json_reader_init(&reader, json, &arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
         if (str_ends(key, STR("_time")))
-            jr_i64(&r, &at);
+            jr_i64(&reader, &time_s);
         else if (str_eq(key, STR("details")))
-            jr_str(&r, &details);
+            jr_str(&reader, &details);
         else
-            jr_skip(&r);
+            jr_skip(&reader);
     }
 
-    bool ok = jr_finish(&r, &ignored) && at > 0;
-    b->marked[mark] = ok || mark != MARK_DELETION;
-    b->marked_s[mark] = at;
+    bool ok = jr_finish(&reader, &ignored) && time_s > 0;
+    block->marked[mark] = ok || mark != MARK_DELETION;
+    block->marked_s[mark] = time_s;
     if (mark == MARK_DELETION)
-        b->replaced = str_eq(details, STR(MARK_DETAILS_SOURCE)) ||
-                      str_eq(details, STR(MARK_DETAILS_OUTDATED));
-    arena_deinit(&a);
+        block->replaced = str_eq(details, STR(MARK_DETAILS_SOURCE)) ||
+                          str_eq(details, STR(MARK_DETAILS_OUTDATED));
+    arena_deinit(&arena);
 }
 
+/* Fetches and decodes element i of an array of pending reads. May run on a worker thread. */
 static void read_one(void *job, size_t i)
 {
-    struct pending_read *r = &((struct pending_read *)job)[i];
-    ASSERT(r->err.code == ERR_NONE); /* each is read once */
+    struct pending_read *pending = &((struct pending_read *)job)[i];
+    ASSERT(pending->err.code == ERR_NONE); /* each is read once */
     struct buf json = { 0 };
-    const char *file = r->mark < 0 ? NAME_META : block_mark_names[r->mark];
-    size_t limit = r->mark < 0 ? META_BYTES_MAX : MARK_BYTES_MAX;
+    const char *file = pending->mark == READ_META ? NAME_META : block_mark_names[pending->mark];
+    size_t limit = pending->mark == READ_META ? META_BYTES_MAX : MARK_BYTES_MAX;
 
-    if (bucket_get(r->bucket, PATH("%s/%s", r->block->ulid.text, file), 0, limit, &json, &r->err)) {
-        if (r->mark < 0)
-            decode_meta(r->block, buf_view(&json));
+    if (bucket_get(pending->bucket, PATH("%s/%s", pending->block->ulid.text, file), 0, limit, &json,
+                   &pending->err)) {
+        if (pending->mark == READ_META)
+            decode_meta(pending->block, buf_view(&json));
         else
-            decode_mark(r->block, r->mark, buf_view(&json));
-    } else if (r->err.code == ERR_NOT_FOUND) { /* The object was removed after the listing. */
-        r->err = (struct err){ 0 };
-        if (r->mark < 0)
-            r->block->state = BLOCK_PARTIAL;
+            decode_mark(pending->block, pending->mark, buf_view(&json));
+    } else if (pending->err.code == ERR_NOT_FOUND) { /* The object was removed after the listing. */
+        pending->err = (struct err){ 0 };
+        if (pending->mark == READ_META)
+            pending->block->state = BLOCK_PARTIAL;
     }
     buf_deinit(&json);
 }
 
 /* Performs the reads and returns the first error. The caller reads all meta.json files before the
  * marks, so that the two never overlap for one block. */
-static bool read_all(struct read_list *r, bucket_parallel *parallel, void *parallel_arg,
+static bool read_all(struct read_list *reads, bucket_parallel *parallel, void *parallel_arg,
                      struct err *err)
 {
     if (parallel)
-        parallel(parallel_arg, r->n, read_one, r->v);
-    for (size_t i = 0; i < r->n; i++) {
+        parallel(parallel_arg, reads->n, read_one, reads->v);
+    for (size_t i = 0; i < reads->n; i++) {
         if (!parallel)
-            read_one(r->v, i);
-        if (r->v[i].err.code != ERR_NONE) {
-            *err = r->v[i].err;
-            return err_wrap(err, "read block %s", r->v[i].block->ulid.text);
+            read_one(reads->v, i);
+        if (reads->v[i].err.code != ERR_NONE) {
+            *err = reads->v[i].err;
+            return err_wrap(err, "read block %s", reads->v[i].block->ulid.text);
         }
     }
     return true;
@@ -165,12 +172,12 @@ static bool read_all(struct read_list *r, bucket_parallel *parallel, void *paral
 
 /* ---- updating the block list ---- */
 
-static void free_block(struct bucket_block *b)
+static void free_block(struct bucket_block *block)
 {
-    block_meta_deinit(&b->meta);
-    buf_deinit(&b->why);
-    arena_deinit(&b->texts);
-    mem_free(b);
+    block_meta_deinit(&block->meta);
+    buf_deinit(&block->why);
+    arena_deinit(&block->texts);
+    mem_free(block);
 }
 
 void bucket_blocks_deinit(struct bucket_blocks *all)
@@ -182,49 +189,50 @@ void bucket_blocks_deinit(struct bucket_blocks *all)
 }
 
 /* Updates a block from the listing and queues the reads that it needs. */
-static void update_block(struct bucket_block *b, const struct listed_block *f,
+static void update_block(struct bucket_block *block, const struct listed_block *listed,
                          struct bucket *bucket, struct read_list *metas, struct read_list *marks)
 {
-    b->size_bytes = f->size_bytes;
-    b->modified_ms = f->modified_ms;
+    block->size_bytes = listed->size_bytes;
+    block->modified_ms = listed->modified_ms;
 
-    if (!f->meta) {
-        b->state = BLOCK_PARTIAL;
-    } else if (b->state != BLOCK_COMPLETE) {
-        block_meta_deinit(&b->meta);
-        arena_reset(&b->texts);
-        b->thanos = (struct thanos_meta){ 0 };
-        b->state = BLOCK_UNREAD;
-        queue_read(metas, bucket, b, -1);
+    if (!listed->has_meta) {
+        block->state = BLOCK_PARTIAL;
+    } else if (block->state != BLOCK_COMPLETE) {
+        block_meta_deinit(&block->meta);
+        arena_reset(&block->texts);
+        block->thanos = (struct thanos_meta){ 0 };
+        block->state = BLOCK_UNREAD;
+        queue_read(metas, bucket, block, READ_META);
     }
 
     for (int i = 0; i < BLOCK_MARKS; i++) {
-        if (f->marked[i] && !b->marked[i])
-            queue_read(marks, bucket, b, i);
-        b->marked[i] &= f->marked[i];
+        if (listed->marked[i] && !block->marked[i])
+            queue_read(marks, bucket, block, i);
+        block->marked[i] &= listed->marked[i];
     }
 }
 
 /* Merges the listing into the block list. Both are sorted by ULID. */
-static void merge_listing(struct bucket_blocks *all, const struct listing *w, struct bucket *bucket,
-                          struct read_list *metas, struct read_list *marks)
+static void merge_listing(struct bucket_blocks *all, const struct listing *listing,
+                          struct bucket *bucket, struct read_list *metas, struct read_list *marks)
 {
-    struct bucket_blocks next = { .v = mem_alloc_array(w->n, sizeof *next.v), .capacity = w->n };
+    struct bucket_blocks next = { .v = mem_alloc_array(listing->n, sizeof *next.v),
+                                  .capacity = listing->n };
     size_t old = 0;
 
-    for (size_t i = 0; i < w->n; i++) {
-        while (old < all->n && ulid_cmp(&all->v[old]->ulid, &w->v[i].ulid) < 0)
+    for (size_t i = 0; i < listing->n; i++) {
+        while (old < all->n && ulid_cmp(&all->v[old]->ulid, &listing->v[i].ulid) < 0)
             free_block(all->v[old++]);
-        struct bucket_block *b;
-        if (old < all->n && ulid_eq(&all->v[old]->ulid, &w->v[i].ulid)) {
-            b = all->v[old++];
+        struct bucket_block *block;
+        if (old < all->n && ulid_eq(&all->v[old]->ulid, &listing->v[i].ulid)) {
+            block = all->v[old++];
         } else {
-            b = MEM_NEW(struct bucket_block);
-            b->ulid = w->v[i].ulid;
-            arena_init(&b->texts, ARENA_NO_LIMIT);
+            block = MEM_NEW(struct bucket_block);
+            block->ulid = listing->v[i].ulid;
+            arena_init(&block->texts, ARENA_NO_LIMIT);
         }
-        update_block(b, &w->v[i], bucket, metas, marks);
-        next.v[next.n++] = b;
+        update_block(block, &listing->v[i], bucket, metas, marks);
+        next.v[next.n++] = block;
     }
 
     while (old < all->n)
@@ -233,21 +241,23 @@ static void merge_listing(struct bucket_blocks *all, const struct listing *w, st
     *all = next;
 }
 
-bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_parallel *parallel,
+bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *bucket, bucket_parallel *parallel,
                         void *parallel_arg, struct err *err)
 {
-    struct listing w = { 0 };
+    struct listing listing = { 0 };
     struct read_list metas = { 0 }, marks = { 0 };
 
-    bool ok = bucket_list(b, STR_EMPTY, true, on_object, &w, err) || err_wrap(err, "list blocks");
+    bool ok = bucket_list(bucket, STR_EMPTY, true, on_object, &listing, err) ||
+              err_wrap(err, "list blocks");
     if (ok) {
-        mem_sort(w.v, w.n, sizeof *w.v, ulid_cmp); /* The listing is usually sorted already. */
-        merge_listing(all, &w, b, &metas, &marks);
+        mem_sort(listing.v, listing.n, sizeof *listing.v,
+                 ulid_cmp); /* The listing is usually sorted already. */
+        merge_listing(all, &listing, bucket, &metas, &marks);
         ok = read_all(&metas, parallel, parallel_arg, err) &&
              read_all(&marks, parallel, parallel_arg, err);
     }
 
-    mem_free(w.v);
+    mem_free(listing.v);
     mem_free(metas.v);
     mem_free(marks.v);
     return ok;
@@ -256,51 +266,58 @@ bool bucket_blocks_sync(struct bucket_blocks *all, struct bucket *b, bucket_para
 /* ---- filtering ---- */
 
 /* Returns whether the consistency delay has passed or does not apply to the block. */
-static bool is_consistent(const struct bucket_block *b, int64_t delay_ms, wall_ms now)
+static bool is_consistent(const struct bucket_block *block, int64_t delay_ms, wall_ms now)
 {
-    static const struct str own[] = { STR_INIT("compactor"), STR_INIT("compactor.repair"),
-                                      STR_INIT("bucket.repair") };
-    if (str_among(own, ARRAY_LEN(own), b->thanos.source))
+    static const struct str exempt_sources[] = { STR_INIT("compactor"),
+                                                 STR_INIT("compactor.repair"),
+                                                 STR_INIT("bucket.repair") };
+    if (str_among(exempt_sources, ARRAY_LEN(exempt_sources), block->thanos.source))
         return true;
-    wall_ms since = wire_time_is_zero(b->thanos.uploaded) ? ulid_time(&b->ulid)
-                                                          : wire_time_to_ms(b->thanos.uploaded);
+    wall_ms since = wire_time_is_zero(block->thanos.uploaded)
+                        ? ulid_time(&block->ulid)
+                        : wire_time_to_ms(block->thanos.uploaded);
     return delay_ms <= 0 || now - since >= delay_ms;
 }
 
-static bool is_selected(const struct block_filter *f, const struct bucket_block *b)
+/* Returns whether the relabeling rules of the filter keep the block. */
+static bool is_selected(const struct block_filter *filter, const struct bucket_block *block)
 {
-    struct arena a;
+    struct arena arena;
     struct labels out;
-    if (f->rules_count == 0)
+    if (filter->rules_count == 0)
         return true;
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    struct labels in = b->thanos.labels;
-    struct label *v = arena_alloc_array(&a, in.n + 1, sizeof *v);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct labels in = block->thanos.labels;
+    struct label *v = arena_alloc_array(&arena, in.n + 1, sizeof *v);
     if (in.n)
         memcpy(v, in.v, in.n * sizeof *v);
-    v[in.n] = (struct label){ STR("__block_id"), ulid_str(&b->ulid) };
-    bool ok = relabel_apply(f->rules, f->rules_count, labels_normalize(v, in.n + 1), &a, &out);
-    arena_deinit(&a);
+    v[in.n] = (struct label){ STR("__block_id"), ulid_str(&block->ulid) };
+    bool ok = relabel_apply(filter->rules, filter->rules_count, labels_normalize(v, in.n + 1),
+                            &arena, &out);
+    arena_deinit(&arena);
     return ok;
 }
 
-struct block_filter block_filter_at(const struct block_filter *f, wall_ms now)
+struct block_filter block_filter_at(const struct block_filter *filter, wall_ms now)
 {
-    struct block_filter at = *f;
-    at.mint += f->mint_moves ? now : 0;
-    at.maxt += f->maxt_moves ? now : 0;
-    at.mint_moves = at.maxt_moves = false;
-    return at;
+    struct block_filter absolute = *filter;
+    absolute.mint += filter->mint_moves ? now : 0;
+    absolute.maxt += filter->maxt_moves ? now : 0;
+    absolute.mint_moves = false;
+    absolute.maxt_moves = false;
+    return absolute;
 }
 
-bool block_filter_accepts(const struct block_filter *f, const struct bucket_block *b, wall_ms now)
+bool block_filter_accepts(const struct block_filter *filter, const struct bucket_block *block,
+                          wall_ms now)
 {
-    const struct block_filter at = block_filter_at(f, now);
-    if (b->state != BLOCK_COMPLETE || b->meta.maxt <= at.mint || b->meta.mint > at.maxt)
+    const struct block_filter absolute = block_filter_at(filter, now);
+    if (block->state != BLOCK_COMPLETE || block->meta.maxt <= absolute.mint ||
+        block->meta.mint > absolute.maxt)
         return false;
-    if (b->marked[MARK_DELETION] && f->deletion_delay_s >= 0 &&
-        now / 1000 - b->marked_s[MARK_DELETION] > f->deletion_delay_s)
+    if (block->marked[MARK_DELETION] && filter->deletion_delay_s >= 0 &&
+        now / 1000 - block->marked_s[MARK_DELETION] > filter->deletion_delay_s)
         return false;
-    return is_consistent(b, f->delay_ms, now) && is_selected(f, b);
+    return is_consistent(block, filter->delay_ms, now) && is_selected(filter, block);
 }

@@ -30,17 +30,17 @@ struct thanos_meta {
     struct wire_time uploaded;                 /* WIRE_TIME_ZERO: unknown */
 };
 
-/* Parses the "thanos" member of *m into *t, allocating from `a`. For a plain Prometheus block, sets
- * *present to false and leaves *t empty. Fails with ERR_INVALID if the member is malformed or has
- * an unsupported version. */
-MUST_CHECK bool thanos_meta_read(const struct block_meta *m, struct arena *a, struct thanos_meta *t,
-                                 bool *present, struct err *err);
+/* Parses the "thanos" member of *meta into *thanos, allocating from `arena`. For a plain
+ * Prometheus block, sets *present to false and leaves *thanos empty. Fails with ERR_INVALID if
+ * the member is malformed or has an unsupported version. */
+MUST_CHECK bool thanos_meta_read(const struct block_meta *meta, struct arena *arena,
+                                 struct thanos_meta *thanos, bool *present, struct err *err);
 
-/* Replaces the "thanos" member of *m with *t. */
-void thanos_meta_write(struct block_meta *m, const struct thanos_meta *t);
+/* Replaces the "thanos" member of *meta with *thanos. */
+void thanos_meta_write(struct block_meta *meta, const struct thanos_meta *thanos);
 
 /* Appends the key of the block's compaction group, which consists of the resolution and a hash of
  * the external labels, for example "300000@17241709254077376921". */
-void thanos_group_key(const struct thanos_meta *t, struct buf *out);
+void thanos_group_key(const struct thanos_meta *thanos, struct buf *out);
 
 #endif

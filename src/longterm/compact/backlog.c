@@ -2,98 +2,104 @@
 #include "longterm/compact/compactor_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "longterm/compact/plan.h"
 
 #define ROUNDS_MAX 10000 /* The limit for simulated compactions per group. */
 
-void backlog_init(struct backlog *b, const struct block_group *g)
+void backlog_init(struct backlog *backlog, const struct block_group *group)
 {
-    *b = (struct backlog){ .v = mem_dup(g->v, g->n * sizeof *g->v),
-                           .n = g->n,
-                           .made = mem_alloc_array(2 * g->n, sizeof *b->made) };
+    *backlog =
+        (struct backlog){ .v = mem_dup(group->v, group->n * sizeof *group->v),
+                          .n = group->n,
+                          .outputs = mem_alloc_array(2 * group->n, sizeof *backlog->outputs) };
 }
 
-void backlog_deinit(struct backlog *b)
+void backlog_deinit(struct backlog *backlog)
 {
-    mem_free(b->v);
-    mem_free(b->made);
+    mem_free(backlog->v);
+    mem_free(backlog->outputs);
 }
 
 /* Removes the plan's blocks from the list and returns the position of the first. */
-static size_t drop_planned(struct backlog *b, const struct plan *p)
+static size_t drop_planned(struct backlog *backlog, const struct plan *plan)
 {
-    size_t n = 0, k = 0, first = 0;
-    for (size_t i = 0; i < b->n; i++) {
-        if (k < p->n && b->v[i] == p->v[k]) {
-            if (k++ == 0)
-                first = n;
+    size_t kept = 0, dropped = 0, first = 0;
+    for (size_t i = 0; i < backlog->n; i++) {
+        if (dropped < plan->n && backlog->v[i] == plan->v[dropped]) {
+            if (dropped == 0)
+                first = kept;
+            dropped++;
         } else {
-            b->v[n++] = b->v[i];
+            backlog->v[kept++] = backlog->v[i];
         }
     }
 
-    ASSERT(k == p->n); /* A plan lists blocks of the group in the group's order. */
-    b->n = n;
+    ASSERT(dropped == plan->n); /* A plan lists blocks of the group in the group's order. */
+    backlog->n = kept;
     return first;
 }
 
-void backlog_simulate(struct backlog *b, const struct plan *p)
+void backlog_simulate(struct backlog *backlog, const struct plan *plan)
 {
-    ASSERT(p->n > 0);
-    struct bucket_block *result = &b->made[b->made_count++];
-    *result = (struct bucket_block){ .state = BLOCK_UNREAD, .meta = p->v[0]->meta };
+    ASSERT(plan->n > 0);
+    struct bucket_block *result = &backlog->outputs[backlog->outputs_count++];
+    *result = (struct bucket_block){ .state = BLOCK_UNREAD, .meta = plan->v[0]->meta };
     result->meta.stats.tombstones = 0;
-    for (size_t i = 1; i < p->n; i++)
-        result->meta.maxt =
-            p->v[i]->meta.maxt > result->meta.maxt ? p->v[i]->meta.maxt : result->meta.maxt;
+    for (size_t i = 1; i < plan->n; i++)
+        result->meta.maxt = max_i64(plan->v[i]->meta.maxt, result->meta.maxt);
 
-    const size_t at = drop_planned(b, p);
-    memmove(b->v + at + 1, b->v + at, (b->n - at) * sizeof *b->v);
-    b->v[at] = result;
-    b->n++;
+    const size_t at = drop_planned(backlog, plan);
+    memmove(backlog->v + at + 1, backlog->v + at, (backlog->n - at) * sizeof *backlog->v);
+    backlog->v[at] = result;
+    backlog->n++;
 }
 
-static void count_compactions(const struct compactor *c, const struct block_group *g, double *runs,
-                              double *blocks)
+/* Adds the number of pending compactions of the group to *runs, and their inputs to *blocks. */
+static void count_compactions(const struct compactor *compactor, const struct block_group *group,
+                              double *runs, double *blocks)
 {
-    const struct plan_options o = { .level_max = c->o.level_max };
-    struct backlog b;
-    backlog_init(&b, g);
+    const struct plan_options options = { .level_max = compactor->options.level_max };
+    struct backlog backlog;
+    backlog_init(&backlog, group);
 
-    for (size_t i = 0; i < ROUNDS_MAX && b.made_count < 2 * g->n; i++) {
-        struct plan p = plan_next(b.v, b.n, &o);
-        bool ends = p.kind == PLAN_NOTHING || (p.kind == PLAN_OVERLAP && !c->o.vertical);
-        if (!ends) {
+    for (size_t i = 0; i < ROUNDS_MAX && backlog.outputs_count < 2 * group->n; i++) {
+        struct plan plan = plan_next(backlog.v, backlog.n, &options);
+        bool is_done = plan.kind == PLAN_NOTHING ||
+                       (plan.kind == PLAN_OVERLAP && !compactor->options.vertical);
+        if (!is_done) {
             ++*runs;
-            *blocks += (double)p.n;
-            backlog_simulate(&b, &p);
+            *blocks += (double)plan.n;
+            backlog_simulate(&backlog, &plan);
         }
-        mem_free(p.v);
-        if (ends)
+        mem_free(plan.v);
+        if (is_done)
             break;
     }
 
-    backlog_deinit(&b);
+    backlog_deinit(&backlog);
 }
 
-void backlog_measure(struct compactor *c)
+void backlog_measure(struct compactor *compactor)
 {
     double runs = 0, blocks = 0, downsamples = 0, deletions = 0;
     int64_t to_ms;
-    wall_ms now = c->o.now();
+    wall_ms now = compactor->options.now();
 
-    for (size_t i = 0; i < c->groups.n; i++) {
-        const struct block_group *g = &c->groups.v[i];
-        const struct block_group *coarser = view_coarser(c, g);
-        count_compactions(c, g, &runs, &blocks);
-        for (size_t k = 0; k < g->n; k++) {
-            downsamples += c->o.downsamples && plan_downsample(g->v[k], coarser, &to_ms);
-            deletions += is_expired(c, g->v[k], now);
+    for (size_t i = 0; i < compactor->groups.n; i++) {
+        const struct block_group *group = &compactor->groups.v[i];
+        const struct block_group *coarser = compactor_coarser_group(compactor, group);
+        count_compactions(compactor, group, &runs, &blocks);
+        for (size_t k = 0; k < group->n; k++) {
+            if (compactor->options.downsamples && plan_downsample(group->v[k], coarser, &to_ms))
+                downsamples++;
+            if (compactor_is_expired(compactor, group->v[k], now))
+                deletions++;
         }
     }
 
-    gauge_set(&c->stats.todo_compactions, runs);
-    gauge_set(&c->stats.todo_compaction_blocks, blocks);
-    gauge_set(&c->stats.todo_downsamples, downsamples);
-    gauge_set(&c->stats.todo_deletions, deletions);
+    gauge_set(&compactor->stats.todo_compactions, runs);
+    gauge_set(&compactor->stats.todo_compaction_blocks, blocks);
+    gauge_set(&compactor->stats.todo_downsamples, downsamples);
+    gauge_set(&compactor->stats.todo_deletions, deletions);
 }

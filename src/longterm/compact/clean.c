@@ -8,71 +8,80 @@
 /* A partial block that is unmodified for this long is an abandoned upload. */
 #define PARTIAL_AGE_MS (48 * INT64_C(3600000))
 
-bool mark(struct compactor *c, const struct ulid *u, enum block_mark kind, const char *reason,
-          struct str details, struct err *err)
+bool compactor_mark_block(struct compactor *compactor, const struct ulid *ulid,
+                          enum block_mark kind, const char *reason, struct str details,
+                          struct err *err)
 {
     bool added = false;
-    if (!bucket_block_mark(c->o.bucket, u, kind, str_c(reason), details, c->o.now(), &added, err))
+    if (!bucket_block_mark(compactor->options.bucket, ulid, kind, str_c(reason), details,
+                           compactor->options.now(), &added, err))
         return false;
     const struct str labels[] = { str_c(block_mark_names[kind]), str_c(reason) };
     if (added)
-        counter_add_shared(metric_vec_counter(c->stats.marked, labels), 1);
+        counter_add_shared(metric_vec_counter(compactor->stats.marked, labels), 1);
     return true;
 }
 
 /* ---- retention ---- */
 
-static int64_t retention_ms(const struct compactor *c, const struct bucket_block *b)
+static int64_t retention_ms(const struct compactor *compactor, const struct bucket_block *block)
 {
-    const int64_t resolution_ms = b->thanos.resolution_ms;
-    return c->o.retention_ms[resolution_ms == RESOLUTION_RAW  ? 0
-                             : resolution_ms == RESOLUTION_5M ? 1
-                                                              : 2];
+    const int64_t resolution_ms = block->thanos.resolution_ms;
+    if (resolution_ms == RESOLUTION_RAW)
+        return compactor->options.retention_ms[0];
+    if (resolution_ms == RESOLUTION_5M)
+        return compactor->options.retention_ms[1];
+    return compactor->options.retention_ms[2];
 }
 
 /* Returns whether the block still has to be downsampled. It is kept until then, because the coarser
  * resolution may have a longer retention. */
-static bool awaits_downsampling(const struct compactor *c, const struct block_group *g,
-                                const struct bucket_block *b)
+static bool awaits_downsampling(const struct compactor *compactor, const struct block_group *group,
+                                const struct bucket_block *block)
 {
     int64_t to_ms;
-    return c->o.downsamples && plan_downsample(b, view_coarser(c, g), &to_ms);
+    return compactor->options.downsamples &&
+           plan_downsample(block, compactor_coarser_group(compactor, group), &to_ms);
 }
 
-bool is_expired(const struct compactor *c, const struct bucket_block *b, wall_ms now)
+bool compactor_is_expired(const struct compactor *compactor, const struct bucket_block *block,
+                          wall_ms now)
 {
-    int64_t keep_ms = retention_ms(c, b);
-    return keep_ms > 0 && !b->marked[MARK_DELETION] && now - b->meta.maxt > keep_ms;
+    int64_t keep_ms = retention_ms(compactor, block);
+    return keep_ms > 0 && !block->marked[MARK_DELETION] && now - block->meta.maxt > keep_ms;
 }
 
-static bool expire(struct compactor *c, const struct block_group *g, const struct bucket_block *b,
-                   wall_ms now, struct err *err)
+static bool mark_if_expired(struct compactor *compactor, const struct block_group *group,
+                            const struct bucket_block *block, wall_ms now, struct err *err)
 {
-    ASSERT(b->state == BLOCK_COMPLETE); /* Its time range comes from meta.json. */
-    if (!is_expired(c, b, now) || awaits_downsampling(c, g, b))
+    ASSERT(block->state == BLOCK_COMPLETE); /* Its time range comes from meta.json. */
+    if (!compactor_is_expired(compactor, block, now) ||
+        awaits_downsampling(compactor, group, block))
         return true;
 
     struct buf text = { 0 };
     buf_c(&text, "block exceeding retention of ");
-    duration_write(&text, retention_ms(c, b));
+    duration_write(&text, retention_ms(compactor, block));
     log_info("Marking block for deletion because it is older than the retention period",
-             LOG_CSTR("block", b->ulid.text));
-    bool ok = mark(c, &b->ulid, MARK_DELETION, "", buf_view(&text), err);
+             LOG_CSTR("block", block->ulid.text));
+    bool ok =
+        compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "", buf_view(&text), err);
     buf_deinit(&text);
     return ok;
 }
 
-bool clean_retention(struct compactor *c, struct err *err)
+bool compactor_apply_retention(struct compactor *compactor, struct err *err)
 {
-    wall_ms now = c->o.now();
-    for (size_t i = 0; i < c->groups.n; i++) {
-        const struct block_group *g = &c->groups.v[i];
+    wall_ms now = compactor->options.now();
+    for (size_t i = 0; i < compactor->groups.n; i++) {
+        const struct block_group *group = &compactor->groups.v[i];
 
         /* A quarantined group has not been compacted and downsampled yet. */
-        if (quarantine_contains(c, g, NULL))
+        if (quarantine_contains(compactor, group, NULL))
             continue;
-        for (size_t k = 0; k < g->n; k++)
-            if (is_stopped(c, err) || !expire(c, g, g->v[k], now, err))
+        for (size_t k = 0; k < group->n; k++)
+            if (is_stopped(compactor, err) ||
+                !mark_if_expired(compactor, group, group->v[k], now, err))
                 return false;
     }
     return true;
@@ -80,32 +89,35 @@ bool clean_retention(struct compactor *c, struct err *err)
 
 /* ---- removal ---- */
 
-static bool is_deletion_due(const struct compactor *c, const struct bucket_block *b, wall_ms now)
+static bool is_deletion_due(const struct compactor *compactor, const struct bucket_block *block,
+                            wall_ms now)
 {
-    return b->marked[MARK_DELETION] &&
-           now / 1000 - b->marked_s[MARK_DELETION] >= c->o.delete_delay_ms / 1000;
+    return block->marked[MARK_DELETION] &&
+           now / 1000 - block->marked_s[MARK_DELETION] >= compactor->options.delete_delay_ms / 1000;
 }
 
-static bool is_abandoned(const struct bucket_block *b, wall_ms now)
+static bool is_abandoned(const struct bucket_block *block, wall_ms now)
 {
-    wall_ms touched = b->modified_ms ? b->modified_ms : ulid_time(&b->ulid);
-    return b->state == BLOCK_PARTIAL && !b->marked[MARK_DELETION] && now - touched > PARTIAL_AGE_MS;
+    wall_ms touched = block->modified_ms ? block->modified_ms : ulid_time(&block->ulid);
+    return block->state == BLOCK_PARTIAL && !block->marked[MARK_DELETION] &&
+           now - touched > PARTIAL_AGE_MS;
 }
 
 /* Returns whether every source of the block is in another complete block that is not itself
  * replaced. */
-static bool is_covered_by_others(const struct compactor *c, const struct bucket_block *b)
+static bool is_covered_by_others(const struct compactor *compactor,
+                                 const struct bucket_block *block)
 {
     /* G1: a block without sources would pass the check trivially. */
-    ASSERT(b->meta.sources_count > 0);
-    for (size_t i = 0; i < b->meta.sources_count; i++) {
+    ASSERT(block->meta.sources_count > 0);
+    for (size_t i = 0; i < block->meta.sources_count; i++) {
         bool found = false;
-        for (size_t k = 0; !found && k < c->all.n; k++) {
-            const struct bucket_block *o = c->all.v[k];
-            found = o != b && o->state == BLOCK_COMPLETE &&
-                    !(o->marked[MARK_DELETION] && o->replaced) &&
-                    o->thanos.resolution_ms == b->thanos.resolution_ms &&
-                    block_meta_has_source(&o->meta, &b->meta.sources[i]);
+        for (size_t k = 0; !found && k < compactor->all.n; k++) {
+            const struct bucket_block *other = compactor->all.v[k];
+            found = other != block && other->state == BLOCK_COMPLETE &&
+                    !(other->marked[MARK_DELETION] && other->replaced) &&
+                    other->thanos.resolution_ms == block->thanos.resolution_ms &&
+                    block_meta_has_source(&other->meta, &block->meta.sources[i]);
         }
         if (!found)
             return false;
@@ -115,53 +127,53 @@ static bool is_covered_by_others(const struct compactor *c, const struct bucket_
 
 /* If the replacement of a marked block has disappeared, the block holds the only copy of its
  * samples. In that case, tries to remove the deletion mark and returns true. */
-static bool keep_if_only_copy(struct compactor *c, const struct bucket_block *b)
+static bool keep_if_only_copy(struct compactor *compactor, const struct bucket_block *block)
 {
     struct err err = { 0 };
-    if (b->state != BLOCK_COMPLETE || !b->replaced || b->meta.stats.samples == 0 ||
-        is_covered_by_others(c, b))
+    if (block->state != BLOCK_COMPLETE || !block->replaced || block->meta.stats.samples == 0 ||
+        is_covered_by_others(compactor, block))
         return false;
 
-    if (bucket_block_unmark(c->o.bucket, &b->ulid, MARK_DELETION, &err))
+    if (bucket_block_unmark(compactor->options.bucket, &block->ulid, MARK_DELETION, &err))
         log_warn("Removed deletion mark from block because the block that replaces it is missing",
-                 LOG_CSTR("block", b->ulid.text));
+                 LOG_CSTR("block", block->ulid.text));
     else
         log_warn("Failed to remove deletion mark from block whose replacement is missing, keeping "
                  "the block",
-                 LOG_CSTR("block", b->ulid.text), LOG_ERR(&err));
+                 LOG_CSTR("block", block->ulid.text), LOG_ERR(&err));
     return true;
 }
 
-bool clean_bucket(struct compactor *c, struct err *err)
+bool compactor_clean_bucket(struct compactor *compactor, struct err *err)
 {
-    wall_ms now = c->o.now();
-    for (size_t i = 0; i < c->all.n; i++) {
-        struct bucket_block *b = c->all.v[i];
+    wall_ms now = compactor->options.now();
+    for (size_t i = 0; i < compactor->all.n; i++) {
+        struct bucket_block *block = compactor->all.v[i];
         struct err remove_err = { 0 };
-        bool abandoned = is_abandoned(b, now);
-        if (!abandoned && !is_deletion_due(c, b, now))
+        bool abandoned = is_abandoned(block, now);
+        if (!abandoned && !is_deletion_due(compactor, block, now))
             continue;
-        if (is_stopped(c, err))
+        if (is_stopped(compactor, err))
             return false;
-        if (keep_if_only_copy(c, b))
+        if (keep_if_only_copy(compactor, block))
             continue;
 
         /* G1: no other block is ever removed. */
-        ASSERT(b->marked[MARK_DELETION] ||
-               b->state == BLOCK_PARTIAL); /* G1: nothing else is ever removed */
-        counter_add(&c->stats.partial_removals, abandoned);
-        if (bucket_block_remove(c->o.bucket, &b->ulid, &remove_err)) {
-            counter_add(&c->stats.blocks_cleaned, 1);
+        ASSERT(block->marked[MARK_DELETION] || block->state == BLOCK_PARTIAL);
+        if (abandoned)
+            counter_add(&compactor->stats.partial_removals, 1);
+        if (bucket_block_remove(compactor->options.bucket, &block->ulid, &remove_err)) {
+            counter_add(&compactor->stats.blocks_cleaned, 1);
             log_info(abandoned ? "Deleted incompletely uploaded block from the bucket"
                                : "Deleted block that was marked for deletion from the bucket",
-                     LOG_CSTR("block", b->ulid.text));
+                     LOG_CSTR("block", block->ulid.text));
         } else {
-            counter_add(&c->stats.cleanup_failures, 1);
+            counter_add(&compactor->stats.cleanup_failures, 1);
             log_warn("Failed to delete block from the bucket, retrying in the next compactor run",
-                     LOG_CSTR("block", b->ulid.text), LOG_ERR(&remove_err));
+                     LOG_CSTR("block", block->ulid.text), LOG_ERR(&remove_err));
         }
     }
 
-    counter_add(&c->stats.cleanups, 1);
+    counter_add(&compactor->stats.cleanups, 1);
     return true;
 }

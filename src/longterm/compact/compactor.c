@@ -76,36 +76,36 @@ const struct metric_desc compactor_metrics[] = {
 };
 const size_t compactor_metrics_count = ARRAY_LEN(compactor_metrics);
 
-struct compactor *compactor_new(const struct compactor_options *o)
+struct compactor *compactor_new(const struct compactor_options *options)
 {
-    struct compactor *c = MEM_NEW(struct compactor);
-    c->o = *o;
-    atomic_init(&c->stopped, false);
-    rng_seed(&c->rng, o->seed);
-    metric_stats_init(compactor_metrics, compactor_metrics_count, &c->stats);
-    gauge_set(&c->stats.delete_delay, (double)o->delete_delay_ms / 1000);
-    return c;
+    struct compactor *compactor = MEM_NEW(struct compactor);
+    compactor->options = *options;
+    atomic_init(&compactor->stopped, false);
+    rng_seed(&compactor->rng, options->seed);
+    metric_stats_init(compactor_metrics, compactor_metrics_count, &compactor->stats);
+    gauge_set(&compactor->stats.delete_delay, (double)options->delete_delay_ms / 1000);
+    return compactor;
 }
 
-void compactor_free(struct compactor *c)
+void compactor_free(struct compactor *compactor)
 {
-    if (!c)
+    if (!compactor)
         return;
-    block_groups_deinit(&c->groups);
-    bucket_blocks_deinit(&c->all);
-    quarantine_deinit(c);
-    metric_stats_deinit(compactor_metrics, compactor_metrics_count, &c->stats);
-    mem_free(c);
+    block_groups_deinit(&compactor->groups);
+    bucket_blocks_deinit(&compactor->all);
+    quarantine_deinit(compactor);
+    metric_stats_deinit(compactor_metrics, compactor_metrics_count, &compactor->stats);
+    mem_free(compactor);
 }
 
-void compactor_stop(struct compactor *c)
+void compactor_stop(struct compactor *compactor)
 {
-    atomic_store(&c->stopped, true);
+    atomic_store(&compactor->stopped, true);
 }
 
-struct compactor_stats *compactor_stats(struct compactor *c)
+struct compactor_stats *compactor_stats(struct compactor *compactor)
 {
-    return &c->stats;
+    return &compactor->stats;
 }
 
 /* ---- jobs of a pass ---- */
@@ -116,108 +116,115 @@ struct jobs {
     void (*step)(struct job *j);
 };
 
-static void add_job(struct jobs *js, const struct job *j)
+static void add_job(struct jobs *jobs, const struct job *job)
 {
-    MEM_RESERVE(js->v, js->capacity, js->n + 1);
-    js->v[js->n++] = *j;
+    MEM_RESERVE(jobs->v, jobs->capacity, jobs->n + 1);
+    jobs->v[jobs->n++] = *job;
 }
 
 static void run_one(void *arg, size_t i)
 {
-    const struct jobs *js = arg;
-    struct job *j = &js->v[i];
-    if (!is_stopped(j->c, &j->err))
-        js->step(j);
+    const struct jobs *jobs = arg;
+    struct job *job = &jobs->v[i];
+    if (!is_stopped(job->compactor, &job->err))
+        jobs->step(job);
 }
 
 /* Runs the jobs, handles their results and frees the list. Sets *more if a job changed its group.
  * Fails only with ERR_CANCELLED. */
-static bool run_jobs(struct compactor *c, struct jobs *js, bool *more, struct err *err)
+static bool run_jobs(struct compactor *compactor, struct jobs *jobs, bool *more, struct err *err)
 {
     bool ok = true;
-    if (c->o.workers && js->n > 1)
-        c->o.workers(c->o.workers_arg, js->n, run_one, js);
+    if (compactor->options.workers && jobs->n > 1)
+        compactor->options.workers(compactor->options.workers_arg, jobs->n, run_one, jobs);
     else
-        for (size_t i = 0; i < js->n; i++)
-            run_one(js, i);
+        for (size_t i = 0; i < jobs->n; i++)
+            run_one(jobs, i);
 
-    for (size_t i = 0; i < js->n; i++) {
-        ok = job_handle_result(&js->v[i], err) && ok;
-        *more |= js->v[i].more;
+    for (size_t i = 0; i < jobs->n; i++) {
+        ok = compactor_handle_result(&jobs->v[i], err) && ok;
+        *more |= jobs->v[i].plan_again;
     }
-    mem_free(js->v);
+    mem_free(jobs->v);
     return ok;
 }
 
 /* ---- a round ---- */
 
-static bool compact_all(struct compactor *c, struct err *err)
+static bool compact_all(struct compactor *compactor, struct err *err)
 {
     for (bool again = true; again;) {
-        struct jobs js = { .step = step_compact };
+        struct jobs jobs = { .step = compactor_job_compact };
         again = false;
-        if (!view_refresh(c, err) || !clean_bucket(c, err))
+        if (!compactor_refresh_view(compactor, err) || !compactor_clean_bucket(compactor, err))
             return false;
 
-        for (size_t i = 0; i < c->groups.n; i++) {
-            const struct block_group *g = &c->groups.v[i];
-            const struct job j = job_of(c, g, NULL);
-            if (!quarantine_contains(c, g, NULL))
-                add_job(&js, &j);
+        for (size_t i = 0; i < compactor->groups.n; i++) {
+            const struct block_group *group = &compactor->groups.v[i];
+            const struct job job = compactor_job_for(compactor, group, NULL);
+            if (!quarantine_contains(compactor, group, NULL))
+                add_job(&jobs, &job);
         }
 
-        if (!run_jobs(c, &js, &again, err))
+        if (!run_jobs(compactor, &jobs, &again, err))
             return false;
     }
     return true;
 }
 
-static void add_downsamples(struct compactor *c, const struct block_group *g, struct jobs *js)
+static void add_downsamples(struct compactor *compactor, const struct block_group *group,
+                            struct jobs *jobs)
 {
-    ASSERT(g->resolution_ms == RESOLUTION_RAW || g->resolution_ms == RESOLUTION_5M);
-    const struct block_group *coarser = view_coarser(c, g);
-    for (size_t i = 0; i < g->n; i++) {
-        struct job j = job_of(c, g, g->v[i]);
-        if (!j.block->marked[MARK_DELETION] && plan_downsample(j.block, coarser, &j.to_ms) &&
-            !quarantine_contains(c, g, j.block))
-            add_job(js, &j);
+    ASSERT(group->resolution_ms == RESOLUTION_RAW || group->resolution_ms == RESOLUTION_5M);
+    const struct block_group *coarser = compactor_coarser_group(compactor, group);
+    for (size_t i = 0; i < group->n; i++) {
+        struct job job = compactor_job_for(compactor, group, group->v[i]);
+        if (!job.block->marked[MARK_DELETION] && plan_downsample(job.block, coarser, &job.to_ms) &&
+            !quarantine_contains(compactor, group, job.block))
+            add_job(jobs, &job);
     }
 }
 
 /* Downsamples the blocks of one resolution. The results are the input for the next resolution. */
-static bool downsample_all(struct compactor *c, int64_t from_ms, struct err *err)
+static bool downsample_all(struct compactor *compactor, int64_t from_ms, struct err *err)
 {
-    struct jobs js = { .step = step_downsample };
+    struct jobs jobs = { .step = compactor_job_downsample };
     bool more = false;
-    if (!view_refresh(c, err))
+    if (!compactor_refresh_view(compactor, err))
         return false;
 
-    for (size_t i = 0; i < c->groups.n; i++) {
-        const struct block_group *g = &c->groups.v[i];
-        if (g->resolution_ms == from_ms && !quarantine_contains(c, g, NULL))
-            add_downsamples(c, g, &js);
+    for (size_t i = 0; i < compactor->groups.n; i++) {
+        const struct block_group *group = &compactor->groups.v[i];
+        if (group->resolution_ms == from_ms && !quarantine_contains(compactor, group, NULL))
+            add_downsamples(compactor, group, &jobs);
     }
-    return run_jobs(c, &js, &more, err);
+    return run_jobs(compactor, &jobs, &more, err);
 }
 
-bool compactor_round(struct compactor *c, struct err *err)
+bool compactor_round(struct compactor *compactor, struct err *err)
 {
-    quarantine_begin_round(c);
-    step_clear(c);
+    quarantine_begin_round(compactor);
+    compactor_clear_work_dirs(compactor);
 
-    bool ok = compact_all(c, err) &&
-              (!c->o.downsamples ||
-               (downsample_all(c, RESOLUTION_RAW, err) && downsample_all(c, RESOLUTION_5M, err))) &&
-              rewrite_all(c, err) && view_refresh(c, err) && clean_retention(c, err) &&
-              view_refresh(c, err) && clean_bucket(c, err);
-    if (!ok)
+    if (!compact_all(compactor, err))
+        return false;
+    if (compactor->options.downsamples && (!downsample_all(compactor, RESOLUTION_RAW, err) ||
+                                           !downsample_all(compactor, RESOLUTION_5M, err)))
+        return false;
+    if (!compactor_rewrite_all(compactor, err))
         return false;
 
-    quarantine_end_round(c);
-    step_clear(c);
-    view_log_broken(c);
-    if (c->first_error.code != ERR_NONE)
-        return err_copy(err, &c->first_error);
-    counter_add(&c->stats.iterations, 1);
+    /* R1: each step must see the blocks and marks that the previous one added. */
+    if (!compactor_refresh_view(compactor, err) || !compactor_apply_retention(compactor, err))
+        return false;
+    if (!compactor_refresh_view(compactor, err) || !compactor_clean_bucket(compactor, err))
+        return false;
+
+    quarantine_end_round(compactor);
+    compactor_clear_work_dirs(compactor);
+    compactor_log_broken(compactor);
+    if (compactor->first_error.code != ERR_NONE)
+        return err_copy(err, &compactor->first_error);
+    counter_add(&compactor->stats.iterations, 1);
     return true;
 }

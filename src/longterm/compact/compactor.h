@@ -76,21 +76,21 @@ extern const size_t compactor_metrics_count;
 
 struct compactor;
 
-/* Creates a compactor. The strings and lists in *o must outlive it. */
-struct compactor *compactor_new(const struct compactor_options *o);
-void compactor_free(struct compactor *c);
+/* Creates a compactor. The strings and lists in *options must outlive it. */
+struct compactor *compactor_new(const struct compactor_options *options);
+void compactor_free(struct compactor *compactor);
 
 /* Makes a running round end as soon as possible. The owner of the bucket must stop the bucket
  * separately. */
-void compactor_stop(struct compactor *c);
-struct compactor_stats *compactor_stats(struct compactor *c);
+void compactor_stop(struct compactor *compactor);
+struct compactor_stats *compactor_stats(struct compactor *compactor);
 
 /* Performs all pending work. Fails with ERR_CANCELLED, or with the first temporary bucket or disk
  * error, which the next round retries. Jobs that do not depend on a failed job are still completed.
  */
-MUST_CHECK bool compactor_round(struct compactor *c, struct err *err);
+MUST_CHECK bool compactor_round(struct compactor *compactor, struct err *err);
 
 /* Returns the number of groups and blocks that are quarantined after the last round. */
-size_t compactor_quarantined_count(const struct compactor *c);
+size_t compactor_quarantined_count(const struct compactor *compactor);
 
 #endif

@@ -16,102 +16,108 @@
 /* How long a group may start compactions before the bucket is listed again. */
 #define TIME_SLICE_MS 10000
 
+/* The local state of one compaction, downsampling or rewrite. */
 struct work {
     struct job *job;
-    struct compactor *c;
+    struct compactor *compactor;
     const struct block_group *group;
-    struct bucket_block *const *v;
-    size_t n;
-    struct path dir, path;
-    struct block **blocks;
+    struct bucket_block *const *inputs;
+    size_t inputs_count;
+    struct path dir;       /* The working directory. */
+    struct path path;      /* The buffer of block_dir(). */
+    struct block **blocks; /* The inputs, once they are downloaded and opened. */
 };
 
-static bool work_begin(struct work *w, const char *kind, struct err *err)
+static bool work_begin(struct work *work, const char *kind, struct err *err)
 {
-    struct fs *fs = w->c->o.fs;
-    struct str name = name_of(w->group, w->job->block);
-    struct str dir = path_set(&w->dir, "%.*s/%s/%.*s", STR_ARG(w->c->o.dir), kind, STR_ARG(name));
-    w->blocks = mem_alloc_array(w->n, sizeof(struct block *));
+    struct fs *fs = work->compactor->options.fs;
+    struct str name = name_of(work->group, work->job->block);
+    struct str dir = path_set(&work->dir, "%.*s/%s/%.*s", STR_ARG(work->compactor->options.dir),
+                              kind, STR_ARG(name));
+    work->blocks = mem_alloc_array(work->inputs_count, sizeof(struct block *));
     return fs_remove_tree(fs, dir, err) && fs_mkdir_all(fs, dir, err);
 }
 
-static void work_end(struct work *w)
+static void work_end(struct work *work)
 {
     struct err ignored;
-    for (size_t i = 0; i < w->n; i++)
-        block_release(w->blocks[i]);
+    for (size_t i = 0; i < work->inputs_count; i++)
+        block_release(work->blocks[i]);
 
     /* If the removal fails, the next job of this group repeats it. */
-    (void)!fs_remove_tree(w->c->o.fs, buf_view(&w->dir.text), &ignored);
-    mem_free(w->blocks);
-    path_deinit(&w->dir);
-    path_deinit(&w->path);
+    (void)!fs_remove_tree(work->compactor->options.fs, buf_view(&work->dir.text), &ignored);
+    mem_free(work->blocks);
+    path_deinit(&work->dir);
+    path_deinit(&work->path);
 }
 
-static struct str block_dir(struct work *w, const struct ulid *u)
+static struct str block_dir(struct work *work, const struct ulid *ulid)
 {
-    return path_set(&w->path, "%.*s/%s", STR_ARG(buf_view(&w->dir.text)), u->text);
+    return path_set(&work->path, "%.*s/%s", STR_ARG(buf_view(&work->dir.text)), ulid->text);
 }
 
 /* Downloads and opens the input blocks. */
-static bool download_inputs(struct work *w, struct err *err)
+static bool download_inputs(struct work *work, struct err *err)
 {
-    struct fs *fs = w->c->o.fs;
-    for (size_t i = 0; i < w->n; i++) {
+    struct fs *fs = work->compactor->options.fs;
+    for (size_t i = 0; i < work->inputs_count; i++) {
         /* A placeholder from the backlog cannot be downloaded. */
-        ASSERT(w->v[i]->state == BLOCK_COMPLETE);
-        const struct ulid *u = &w->v[i]->ulid;
-        if (is_stopped(w->c, err) ||
-            !bucket_block_download(w->c->o.bucket, u, fs, block_dir(w, u), err))
+        ASSERT(work->inputs[i]->state == BLOCK_COMPLETE);
+        const struct ulid *ulid = &work->inputs[i]->ulid;
+        if (is_stopped(work->compactor, err) ||
+            !bucket_block_download(work->compactor->options.bucket, ulid, fs, block_dir(work, ulid),
+                                   err))
             return false;
 
-        w->blocks[i] = block_open(fs, block_dir(w, u), err);
-        if (!w->blocks[i]) {
-            w->job->corrupt =
+        work->blocks[i] = block_open(fs, block_dir(work, ulid), err);
+        if (!work->blocks[i]) {
+            work->job->corrupt =
                 err->code == ERR_CORRUPT || err->code == ERR_INVALID || err->code == ERR_NOT_FOUND;
             return false;
         }
 
         /* Release the pages that were read to verify the index checksums. */
-        file_map_evict(&w->blocks[i]->index_file, 0, UINT64_MAX);
+        file_map_evict(&work->blocks[i]->index_file, 0, UINT64_MAX);
     }
     return true;
 }
 
 /* Writes the merged block. Sets *written to false if it would have no samples. */
-static bool write_output(struct work *w, struct block_meta *m, const struct compact_options *o,
-                         bool *written, struct err *err)
+static bool write_output(struct work *work, struct block_meta *meta,
+                         const struct compact_options *options, bool *written, struct err *err)
 {
-    if (compact_blocks_with(w->c->o.fs, buf_view(&w->dir.text), w->blocks, w->n, m, o, written,
-                            err))
+    if (compact_blocks_with(work->compactor->options.fs, buf_view(&work->dir.text), work->blocks,
+                            work->inputs_count, meta, options, written, err))
         return true;
-    w->job->corrupt = err->code == ERR_CORRUPT || err->code == ERR_INVALID;
+    work->job->corrupt = err->code == ERR_CORRUPT || err->code == ERR_INVALID;
     return false;
 }
 
-static bool upload_output(struct work *w, const struct block_meta *m, struct labels labels,
+static bool upload_output(struct work *work, const struct block_meta *meta, struct labels labels,
                           int64_t resolution_ms, struct str rewrites, struct err *err)
 {
-    const struct thanos_meta t = { .labels = labels,
-                                   .resolution_ms = resolution_ms,
-                                   .source = STR("compactor"),
-                                   .series_max_bytes = (int64_t)m->stats.series_bytes_max,
-                                   .chunk_max_bytes = (int64_t)m->stats.chunk_bytes_max,
-                                   .rewrites = rewrites,
-                                   .extensions = STR_EMPTY };
-    return bucket_block_upload(w->c->o.bucket, w->c->o.fs, block_dir(w, &m->ulid), &t,
-                               w->c->o.hashes, w->c->o.now(), err);
+    const struct thanos_meta thanos = { .labels = labels,
+                                        .resolution_ms = resolution_ms,
+                                        .source = STR("compactor"),
+                                        .series_max_bytes = (int64_t)meta->stats.series_bytes_max,
+                                        .chunk_max_bytes = (int64_t)meta->stats.chunk_bytes_max,
+                                        .rewrites = rewrites,
+                                        .extensions = STR_EMPTY };
+    return bucket_block_upload(
+        work->compactor->options.bucket, work->compactor->options.fs, block_dir(work, &meta->ulid),
+        &thanos, work->compactor->options.hashes, work->compactor->options.now(), err);
 }
 
 /* ---- compaction ---- */
 
-static bool mark_sources(struct work *w, bool only_empty, size_t *count, struct err *err)
+static bool mark_sources(struct work *work, bool only_empty, size_t *count, struct err *err)
 {
     *count = 0;
-    for (size_t i = 0; i < w->n; i++) {
-        if (only_empty && w->v[i]->meta.stats.samples > 0)
+    for (size_t i = 0; i < work->inputs_count; i++) {
+        if (only_empty && work->inputs[i]->meta.stats.samples > 0)
             continue;
-        if (!mark(w->c, &w->v[i]->ulid, MARK_DELETION, "", STR(MARK_DETAILS_SOURCE), err))
+        if (!compactor_mark_block(work->compactor, &work->inputs[i]->ulid, MARK_DELETION, "",
+                                  STR(MARK_DETAILS_SOURCE), err))
             return false;
         ++*count;
     }
@@ -127,235 +133,263 @@ static void count_by_resolution(struct metric_vec *by_resolution, int64_t resolu
     buf_deinit(&text);
 }
 
-static bool compact(struct work *w, bool vertical, struct err *err)
+/* Merges the inputs into one block, uploads it, and marks the inputs for deletion. `vertical`
+ * means that they overlap. The caller must call work_end(). */
+static bool compact_inputs(struct work *work, bool vertical, struct err *err)
 {
-    ASSERT(!vertical || w->c->o.vertical); /* G2 */
-    struct compactor *c = w->c;
-    const struct compact_options o = { .merge = c->o.penalty ? penalty_merge : NULL,
-                                       .keeps_all = true,
-                                       .stop = &c->stopped };
-    struct ulid u = ulid_new(c->o.now(), &w->job->rng);
-    struct block_meta m = { 0 };
+    ASSERT(!vertical || work->compactor->options.vertical); /* G2 */
+    struct compactor *compactor = work->compactor;
+    const struct compact_options options = { .merge =
+                                                 compactor->options.penalty ? penalty_merge : NULL,
+                                             .keeps_all = true,
+                                             .stop = &compactor->stopped };
+    struct ulid ulid = ulid_new(compactor->options.now(), &work->job->rng);
+    struct block_meta meta = { 0 };
     bool written = false;
     size_t marked;
 
-    bool ok = work_begin(w, "compact", err) && download_inputs(w, err);
+    bool ok = work_begin(work, "compact", err) && download_inputs(work, err);
     if (ok)
-        compact_meta(w->blocks, w->n, &u, &m);
+        compact_meta(work->blocks, work->inputs_count, &ulid, &meta);
 
     /* Include the sources of blocks that are implicitly their own source. */
-    for (size_t i = 0; ok && i < w->n; i++)
-        for (size_t k = 0; k < w->v[i]->meta.sources_count; k++)
-            block_meta_add_source(&m, &w->v[i]->meta.sources[k]);
+    for (size_t i = 0; ok && i < work->inputs_count; i++)
+        for (size_t k = 0; k < work->inputs[i]->meta.sources_count; k++)
+            block_meta_add_source(&meta, &work->inputs[i]->meta.sources[k]);
 
-    ok = ok && write_output(w, &m, &o, &written, err) &&
-         (!written ||
-          upload_output(w, &m, w->group->labels, w->group->resolution_ms, STR_EMPTY, err)) &&
-         mark_sources(w, !written, &marked, err);
+    ok = ok && write_output(work, &meta, &options, &written, err);
+    if (ok && written)
+        ok = upload_output(work, &meta, work->group->labels, work->group->resolution_ms, STR_EMPTY,
+                           err);
+
+    /* G1: without an output, only the empty inputs may be deleted. */
+    ok = ok && mark_sources(work, !written, &marked, err);
     if (ok && !written && marked == 0) {
-        w->job->corrupt = true;
+        work->job->corrupt = true;
         ok = err_set(err, ERR_CORRUPT, "compacting non-empty blocks produced no samples");
     }
 
     if (ok && written) {
-        count_by_resolution(c->stats.compactions, w->group->resolution_ms);
+        count_by_resolution(compactor->stats.compactions, work->group->resolution_ms);
         if (vertical)
-            count_by_resolution(c->stats.vertical_compactions, w->group->resolution_ms);
-        log_info("Compacted blocks in the bucket into a new block", LOG_CSTR("new", u.text),
-                 LOG_INT("sources", w->n), LOG_STR("group", buf_view(&w->group->key)),
-                 LOG_INT("samples", m.stats.samples), LOG_BOOL("overlapping_blocks", vertical));
+            count_by_resolution(compactor->stats.vertical_compactions, work->group->resolution_ms);
+        log_info("Compacted blocks in the bucket into a new block", LOG_CSTR("new", ulid.text),
+                 LOG_INT("sources", work->inputs_count),
+                 LOG_STR("group", buf_view(&work->group->key)),
+                 LOG_INT("samples", meta.stats.samples), LOG_BOOL("overlapping_blocks", vertical));
     }
-    block_meta_deinit(&m);
+    block_meta_deinit(&meta);
     return ok;
 }
 
-static bool share_a_source(const struct plan *p, struct err *err)
+static bool check_distinct_sources(const struct plan *plan, struct err *err)
 {
-    for (size_t i = 0; i < p->n; i++)
+    for (size_t i = 0; i < plan->n; i++)
         for (size_t k = 0; k < i; k++)
-            for (size_t a = 0; a < p->v[i]->meta.sources_count; a++)
-                if (block_meta_has_source(&p->v[k]->meta, &p->v[i]->meta.sources[a]))
-                    return !err_set(err, ERR_CONFLICT, "blocks %s and %s both come from %s",
-                                    p->v[k]->ulid.text, p->v[i]->ulid.text,
-                                    p->v[i]->meta.sources[a].text);
-    return false;
+            for (size_t source = 0; source < plan->v[i]->meta.sources_count; source++)
+                if (block_meta_has_source(&plan->v[k]->meta, &plan->v[i]->meta.sources[source]))
+                    return err_set(err, ERR_CONFLICT, "blocks %s and %s both come from %s",
+                                   plan->v[k]->ulid.text, plan->v[i]->ulid.text,
+                                   plan->v[i]->meta.sources[source].text);
+    return true;
 }
 
-/* Returns true and sets err if blocks overlap or share a source while vertical compaction is
- * disabled. An operator must then decide which block is correct. */
-static bool is_forbidden(const struct compactor *c, const struct block_group *g,
-                         const struct plan *p, struct err *err)
+/* Fails if blocks overlap or share a source while vertical compaction is disabled. An operator
+ * must then decide which block is correct. */
+static bool check_no_conflict(const struct compactor *compactor, const struct block_group *group,
+                              const struct plan *plan, struct err *err)
 {
     const struct bucket_block *a, *b;
-    if (c->o.vertical)
-        return false;
-    if (!plan_overlap(g->v, g->n, &a, &b))
-        return share_a_source(p, err);
-    return !err_set(err, ERR_CONFLICT, "blocks overlap: %s (%lld to %lld) and %s (%lld to %lld)",
-                    a->ulid.text, (long long)a->meta.mint, (long long)a->meta.maxt, b->ulid.text,
-                    (long long)b->meta.mint, (long long)b->meta.maxt);
+    if (compactor->options.vertical)
+        return true;
+    if (!plan_overlap(group->v, group->n, &a, &b))
+        return check_distinct_sources(plan, err);
+    return err_set(err, ERR_CONFLICT, "blocks overlap: %s (%lld to %lld) and %s (%lld to %lld)",
+                   a->ulid.text, (long long)a->meta.mint, (long long)a->meta.maxt, b->ulid.text,
+                   (long long)b->meta.mint, (long long)b->meta.maxt);
 }
 
 /* Adds no-compact marks to overlapping downsampled blocks, because aggregates cannot be merged. */
-static bool exclude_aggregates(struct compactor *c, const struct plan *p, struct err *err)
+static bool exclude_aggregates(struct compactor *compactor, const struct plan *plan,
+                               struct err *err)
 {
-    ASSERT(c->o.vertical); /* G2 */
-    for (size_t i = 0; i < p->n; i++)
-        if (!mark(c, &p->v[i]->ulid, MARK_NO_COMPACT, "downsample-vertical-compaction",
-                  STR("downsampled blocks overlap"), err))
+    ASSERT(compactor->options.vertical); /* G2 */
+    for (size_t i = 0; i < plan->n; i++)
+        if (!compactor_mark_block(compactor, &plan->v[i]->ulid, MARK_NO_COMPACT,
+                                  "downsample-vertical-compaction",
+                                  STR("downsampled blocks overlap"), err))
             return false;
     return true;
 }
 
-static bool run_plan(struct work *w, const struct plan *p, struct err *err)
+static bool run_plan(struct work *work, const struct plan *plan, struct err *err)
 {
-    ASSERT((p->kind == PLAN_NOTHING) == (p->n == 0));
-    w->v = p->v;
-    w->n = p->n;
-    if (p->kind == PLAN_NOTHING)
+    ASSERT((plan->kind == PLAN_NOTHING) == (plan->n == 0));
+    work->inputs = plan->v;
+    work->inputs_count = plan->n;
+    if (plan->kind == PLAN_NOTHING)
         return true;
-    if (p->kind == PLAN_TOO_BIG)
-        return mark(w->c, &p->v[0]->ulid, MARK_NO_COMPACT, "index-size-exceeding",
-                    STR("the index of the compacted block could become too big"), err);
-    if (p->kind == PLAN_OVERLAP && w->group->resolution_ms > 0)
-        return exclude_aggregates(w->c, p, err);
+    if (plan->kind == PLAN_TOO_BIG)
+        return compactor_mark_block(
+            work->compactor, &plan->v[0]->ulid, MARK_NO_COMPACT, "index-size-exceeding",
+            STR("the index of the compacted block could become too big"), err);
+    if (plan->kind == PLAN_OVERLAP && work->group->resolution_ms > 0)
+        return exclude_aggregates(work->compactor, plan, err);
 
-    counter_add_shared(&w->c->stats.runs_started, 1);
-    bool ok = compact(w, p->kind == PLAN_OVERLAP, err);
-    work_end(w);
-    counter_add_shared(&w->c->stats.runs_completed, ok);
+    counter_add_shared(&work->compactor->stats.runs_started, 1);
+    bool ok = compact_inputs(work, plan->kind == PLAN_OVERLAP, err);
+    work_end(work);
+    if (ok)
+        counter_add_shared(&work->compactor->stats.runs_completed, 1);
     return ok;
 }
 
 /* Returns whether the plan can run without listing the bucket again, that is, whether it is a
  * compaction that needs no newly created block. */
-static bool can_follow(const struct plan *p)
+static bool can_follow(const struct plan *plan)
 {
-    for (size_t i = 0; i < p->n; i++)
-        if (p->v[i]->state != BLOCK_COMPLETE)
+    for (size_t i = 0; i < plan->n; i++)
+        if (plan->v[i]->state != BLOCK_COMPLETE)
             return false;
-    return p->kind == PLAN_COMPACT;
+    return plan->kind == PLAN_COMPACT;
 }
 
-void step_compact(struct job *j)
+void compactor_job_compact(struct job *job)
 {
-    ASSERT(j->block == NULL);
-    const struct compactor *c = j->c;
-    const struct block_group *g = j->group;
-    const struct plan_options o = { .level_max = c->o.level_max,
-                                    .index_bytes_max = c->o.index_bytes_max };
-    const wall_ms until = c->o.now() + TIME_SLICE_MS;
-    struct plan p = plan_next(g->v, g->n, &o);
-    struct backlog group;
-    backlog_init(&group, g);
+    ASSERT(job->block == NULL);
+    const struct compactor *compactor = job->compactor;
+    const struct block_group *group = job->group;
+    const struct plan_options options = { .level_max = compactor->options.level_max,
+                                          .index_bytes_max = compactor->options.index_bytes_max };
+    const wall_ms until = compactor->options.now() + TIME_SLICE_MS;
+    struct plan plan = plan_next(group->v, group->n, &options);
+    struct backlog backlog;
+    backlog_init(&backlog, group);
 
     do {
-        struct work w = { .job = j, .c = j->c, .group = g };
-        j->corrupt = is_forbidden(c, g, &p, &j->err);
-        j->ok = !j->corrupt && run_plan(&w, &p, &j->err);
-        j->more |= j->ok && p.kind != PLAN_NOTHING;
-        if (!j->ok || p.kind != PLAN_COMPACT)
+        struct work work = { .job = job, .compactor = job->compactor, .group = group };
+        job->corrupt = !check_no_conflict(compactor, group, &plan, &job->err);
+        job->ok = !job->corrupt && run_plan(&work, &plan, &job->err);
+        job->plan_again |= job->ok && plan.kind != PLAN_NOTHING;
+        if (!job->ok || plan.kind != PLAN_COMPACT)
             break;
 
-        backlog_simulate(&group, &p);
-        mem_free(p.v);
-        p = plan_next(group.v, group.n, &o);
-    } while (can_follow(&p) && c->o.now() < until);
+        backlog_simulate(&backlog, &plan);
+        mem_free(plan.v);
+        plan = plan_next(backlog.v, backlog.n, &options);
+    } while (can_follow(&plan) && compactor->options.now() < until);
 
-    backlog_deinit(&group);
-    mem_free(p.v);
+    backlog_deinit(&backlog);
+    mem_free(plan.v);
 }
 
 /* ---- downsampling ---- */
 
-static bool downsample(struct work *w, int64_t to_ms, struct err *err)
+/* Uploads a copy of the input at the resolution to_ms. If the copy would be empty, the input
+ * gets a no-downsample mark instead, so that later rounds do not try again. */
+static bool downsample_input(struct work *work, int64_t to_ms, struct err *err)
 {
-    ASSERT(to_ms > w->group->resolution_ms);
-    struct compactor *c = w->c;
-    struct downsampler d = { .from_ms = w->group->resolution_ms, .to_ms = to_ms };
-    const struct compact_options o = { .rewrite = downsample_series,
-                                       .arg = &d,
-                                       .stop = &c->stopped };
-    struct block_meta m;
+    ASSERT(to_ms > work->group->resolution_ms);
+    struct compactor *compactor = work->compactor;
+    struct downsampler downsampler = { .from_ms = work->group->resolution_ms, .to_ms = to_ms };
+    const struct compact_options options = { .rewrite = downsample_series,
+                                             .arg = &downsampler,
+                                             .stop = &compactor->stopped };
+    struct block_meta meta;
     bool written = false;
-    block_meta_copy(&w->v[0]->meta, &m); /* The result has the same sources and time range. */
-    m.ulid = ulid_new(c->o.now(), &w->job->rng);
+    block_meta_copy(&work->inputs[0]->meta,
+                    &meta); /* The result has the same sources and time range. */
+    meta.ulid = ulid_new(compactor->options.now(), &work->job->rng);
 
-    bool ok = work_begin(w, "downsample", err) && download_inputs(w, err) &&
-              write_output(w, &m, &o, &written, err) &&
-              (!written || upload_output(w, &m, w->group->labels, to_ms, STR_EMPTY, err));
+    bool ok = work_begin(work, "downsample", err) && download_inputs(work, err) &&
+              write_output(work, &meta, &options, &written, err) &&
+              (!written || upload_output(work, &meta, work->group->labels, to_ms, STR_EMPTY, err));
 
     if (ok && written)
-        log_info("Created downsampled copy of block", LOG_CSTR("from", w->v[0]->ulid.text),
-                 LOG_CSTR("to", m.ulid.text), LOG_INT("resolution", to_ms));
+        log_info("Created downsampled copy of block", LOG_CSTR("from", work->inputs[0]->ulid.text),
+                 LOG_CSTR("to", meta.ulid.text), LOG_INT("resolution", to_ms));
     if (ok && !written)
-        ok = mark(c, &w->v[0]->ulid, MARK_NO_DOWNSAMPLE, "manual",
-                  STR("nothing is left of it when it is downsampled"), err);
+        ok = compactor_mark_block(compactor, &work->inputs[0]->ulid, MARK_NO_DOWNSAMPLE, "manual",
+                                  STR("nothing is left of it when it is downsampled"), err);
 
-    downsampler_deinit(&d);
-    block_meta_deinit(&m);
-    work_end(w);
+    downsampler_deinit(&downsampler);
+    block_meta_deinit(&meta);
+    work_end(work);
     return ok;
 }
 
-void step_downsample(struct job *j)
+void compactor_job_downsample(struct job *job)
 {
-    struct work w = { .job = j, .c = j->c, .group = j->group, .v = &j->block, .n = 1 };
-    j->ok = downsample(&w, j->to_ms, &j->err);
-    count_by_resolution(j->ok ? j->c->stats.downsamples : j->c->stats.downsample_failures,
-                        j->to_ms);
+    struct work work = { .job = job,
+                         .compactor = job->compactor,
+                         .group = job->group,
+                         .inputs = &job->block,
+                         .inputs_count = 1 };
+    job->ok = downsample_input(&work, job->to_ms, &job->err);
+    count_by_resolution(job->ok ? job->compactor->stats.downsamples
+                                : job->compactor->stats.downsample_failures,
+                        job->to_ms);
 }
 
 /* ---- replacing ---- */
 
-void step_replace(struct job *j, block_change *change, void *arg, struct str rewrites)
+void compactor_job_replace(struct job *job, block_change *change, void *arg, struct str rewrites)
 {
     ASSERT(rewrites.n > 0); /* W2: without the record, every round would rewrite the block. */
-    struct compactor *c = j->c;
-    const struct bucket_block *b = j->block;
-    struct work w = { .job = j, .c = c, .group = j->group, .v = &j->block, .n = 1 };
-    const struct compact_options o = { .stop = &c->stopped };
-    struct block_meta m;
+    struct compactor *compactor = job->compactor;
+    const struct bucket_block *block = job->block;
+    struct work work = { .job = job,
+                         .compactor = compactor,
+                         .group = job->group,
+                         .inputs = &job->block,
+                         .inputs_count = 1 };
+    const struct compact_options options = { .stop = &compactor->stopped };
+    struct block_meta meta;
     bool written = false;
-    block_meta_copy(&b->meta, &m);
+    block_meta_copy(&block->meta, &meta);
 
     /* Of two blocks with equal sources, the one with the older ULID is kept. */
-    m.ulid = ulid_new(ulid_time(&b->ulid) - 1, &j->rng);
+    meta.ulid = ulid_new(ulid_time(&block->ulid) - 1, &job->rng);
 
-    j->ok = work_begin(&w, "rewrite", &j->err) && download_inputs(&w, &j->err) &&
-            change(arg, w.blocks[0], &j->err) && write_output(&w, &m, &o, &written, &j->err) &&
-            (!written ||
-             upload_output(&w, &m, b->thanos.labels, b->thanos.resolution_ms, rewrites, &j->err)) &&
-            mark(c, &b->ulid, MARK_DELETION, "",
-                 written ? STR(MARK_DETAILS_SOURCE) : STR("nothing is left of it"), &j->err);
+    job->ok = work_begin(&work, "rewrite", &job->err) && download_inputs(&work, &job->err) &&
+              change(arg, work.blocks[0], &job->err) &&
+              write_output(&work, &meta, &options, &written, &job->err);
+    if (job->ok && written)
+        job->ok = upload_output(&work, &meta, block->thanos.labels, block->thanos.resolution_ms,
+                                rewrites, &job->err);
+    job->ok = job->ok && compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "",
+                                              written ? STR(MARK_DETAILS_SOURCE)
+                                                      : STR("nothing is left of it"),
+                                              &job->err);
 
-    if (j->ok)
-        log_info("Rewrote block to delete series", LOG_CSTR("from", b->ulid.text),
-                 LOG_CSTR("to", written ? m.ulid.text : "nothing"),
-                 LOG_INT("series", m.stats.series));
+    if (job->ok)
+        log_info("Rewrote block to delete series", LOG_CSTR("from", block->ulid.text),
+                 LOG_CSTR("to", written ? meta.ulid.text : "nothing"),
+                 LOG_INT("series", meta.stats.series));
 
-    work_end(&w);
-    block_meta_deinit(&m);
+    work_end(&work);
+    block_meta_deinit(&meta);
 }
 
 /* ---- jobs ---- */
 
-void step_clear(struct compactor *c)
+void compactor_clear_work_dirs(struct compactor *compactor)
 {
     static const char *const kinds[] = { "compact", "downsample", "rewrite" };
     struct err err;
     for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
-        struct str path = PATH("%.*s/%s", STR_ARG(c->o.dir), kinds[i]);
-        if (!fs_remove_tree(c->o.fs, path, &err))
+        struct str path = PATH("%.*s/%s", STR_ARG(compactor->options.dir), kinds[i]);
+        if (!fs_remove_tree(compactor->options.fs, path, &err))
             log_warn("Failed to remove working directory of the compactor", LOG_STR("dir", path),
                      LOG_ERR(&err));
     }
 }
 
-struct job job_of(struct compactor *c, const struct block_group *g, struct bucket_block *b)
+struct job compactor_job_for(struct compactor *compactor, const struct block_group *group,
+                             struct bucket_block *block)
 {
-    ASSERT(!b || b->thanos.resolution_ms == g->resolution_ms);
-    struct job j = { .c = c, .group = g, .block = b };
-    rng_seed(&j.rng, rng_u64(&c->rng));
-    return j;
+    ASSERT(!block || block->thanos.resolution_ms == group->resolution_ms);
+    struct job job = { .compactor = compactor, .group = group, .block = block };
+    rng_seed(&job.rng, rng_u64(&compactor->rng));
+    return job;
 }

@@ -31,11 +31,12 @@ struct plan_options {
 
 /* Returns the next step for the n blocks of one group, which are in the order of struct block_group
  * and include no duplicates. */
-struct plan plan_next(struct bucket_block *const *v, size_t n, const struct plan_options *o);
+struct plan plan_next(struct bucket_block *const *blocks, size_t n,
+                      const struct plan_options *options);
 
 /* Returns whether any blocks without a no-compact mark overlap, and if so sets *a and *b to the
  * oldest such pair. */
-bool plan_overlap(struct bucket_block *const *v, size_t n, const struct bucket_block **a,
+bool plan_overlap(struct bucket_block *const *blocks, size_t n, const struct bucket_block **a,
                   const struct bucket_block **b);
 
 /* Returns whether a block is due to be downsampled, and if so sets *to_ms to the new resolution.
@@ -43,7 +44,7 @@ bool plan_overlap(struct bucket_block *const *v, size_t n, const struct bucket_b
  * A block is due if it is long enough, has no no-downsample mark, and has a source that no block of
  * `coarser` contains. `coarser` is the group with the same labels at the next resolution, or
  * NULL. */
-bool plan_downsample(const struct bucket_block *b, const struct block_group *coarser,
+bool plan_downsample(const struct bucket_block *block, const struct block_group *coarser,
                      int64_t *to_ms);
 
 #endif

@@ -26,17 +26,17 @@ static bool was_applied(struct str rewrites, struct str text)
     return found;
 }
 
-static void write_matchers(struct json_writer *w, const struct matchers *ms)
+static void write_matchers(struct json_writer *writer, const struct matchers *matchers)
 {
-    jw_array(w);
-    for (size_t i = 0; i < ms->n; i++) {
-        jw_object(w);
-        jw_kv_i64(w, STR("Type"), (int64_t)ms->v[i].op);
-        jw_kv(w, STR("Name"), ms->v[i].name);
-        jw_kv(w, STR("Value"), ms->v[i].value);
-        jw_object_end(w);
+    jw_array(writer);
+    for (size_t i = 0; i < matchers->n; i++) {
+        jw_object(writer);
+        jw_kv_i64(writer, STR("Type"), (int64_t)matchers->v[i].op);
+        jw_kv(writer, STR("Name"), matchers->v[i].name);
+        jw_kv(writer, STR("Value"), matchers->v[i].value);
+        jw_object_end(writer);
     }
-    jw_array_end(w);
+    jw_array_end(writer);
 }
 
 /* ---- which rules are due ---- */
@@ -51,183 +51,194 @@ struct due_rule {
 struct due_rules {
     struct due_rule *v;
     size_t n;
-    bool whole;
+    bool whole; /* One of the rules matches every series of the block. */
 };
 
-static bool applies(struct arena *a, const struct series_retention *rule, struct labels external,
-                    struct matchers *rest)
+/* Returns whether the external labels satisfy the rule, and sets *rest to its other matchers. */
+static bool rule_applies(struct arena *arena, const struct series_retention *rule,
+                         struct labels external, struct matchers *rest)
 {
-    rest->v = arena_alloc_array(a, rule->matchers.n, sizeof *rest->v);
+    rest->v = arena_alloc_array(arena, rule->matchers.n, sizeof *rest->v);
     rest->n = 0;
     for (size_t i = 0; i < rule->matchers.n; i++) {
-        const struct matcher *m = &rule->matchers.v[i];
-        if (!labels_has(external, m->name))
-            rest->v[rest->n++] = *m;
-        else if (!matcher_matches_value(m, labels_get(external, m->name)))
+        const struct matcher *matcher = &rule->matchers.v[i];
+        if (!labels_has(external, matcher->name))
+            rest->v[rest->n++] = *matcher;
+        else if (!matcher_matches_value(matcher, labels_get(external, matcher->name)))
             return false;
     }
     return true;
 }
 
-static struct due_rules find_due_rules(struct arena *a, const struct compactor *c,
-                                       const struct bucket_block *b)
+static struct due_rules find_due_rules(struct arena *arena, const struct compactor *compactor,
+                                       const struct bucket_block *block)
 {
-    struct due_rules d = { .v = arena_alloc_array(a, c->o.series_retention_count, sizeof *d.v) };
-    for (size_t i = 0; i < c->o.series_retention_count; i++) {
-        const struct series_retention *rule = &c->o.series_retention[i];
+    struct due_rules due = { .v = arena_alloc_array(
+                                 arena, compactor->options.series_retention_count, sizeof *due.v) };
+    for (size_t i = 0; i < compactor->options.series_retention_count; i++) {
+        const struct series_retention *rule = &compactor->options.series_retention[i];
         struct matchers rest;
-        if (c->o.now() - b->meta.maxt <= rule->keep_ms ||
-            was_applied(b->thanos.rewrites, rule->text) ||
-            !applies(a, rule, b->thanos.labels, &rest))
+        if (compactor->options.now() - block->meta.maxt <= rule->keep_ms ||
+            was_applied(block->thanos.rewrites, rule->text) ||
+            !rule_applies(arena, rule, block->thanos.labels, &rest))
             continue;
-        d.whole |= rest.n == 0;
-        d.v[d.n++] = (struct due_rule){ rule, rest };
+        due.whole |= rest.n == 0;
+        due.v[due.n++] = (struct due_rule){ rule, rest };
     }
-    return d;
+    return due;
 }
 
 /* Returns the block's `rewrites` array with an entry for the due rules appended. */
-static struct str rewrites_with(struct arena *a, const struct bucket_block *b,
-                                const struct due_rules *d)
+static struct str rewrites_with(struct arena *arena, const struct bucket_block *block,
+                                const struct due_rules *due)
 {
-    ASSERT(d->n > 0);
+    ASSERT(due->n > 0);
     struct buf out = { 0 };
-    struct json_writer w;
-    struct str old = b->thanos.rewrites;
+    struct json_writer writer;
+    struct str old = block->thanos.rewrites;
 
-    json_writer_init(&w, &out);
-    jw_object(&w);
-    jw_key_array(&w, STR("sources"));
-    jw_str(&w, ulid_str(&b->ulid));
-    jw_array_end(&w);
-    jw_key_array(&w, STR("deletions_applied"));
-    for (size_t i = 0; i < d->n; i++) {
-        jw_object(&w);
-        jw_key(&w, STR("matchers"));
-        write_matchers(&w, &d->v[i].rule->matchers);
-        jw_kv(&w, STR("request_id"), d->v[i].rule->text);
-        jw_object_end(&w);
+    json_writer_init(&writer, &out);
+    jw_object(&writer);
+    jw_key_array(&writer, STR("sources"));
+    jw_str(&writer, ulid_str(&block->ulid));
+    jw_array_end(&writer);
+    jw_key_array(&writer, STR("deletions_applied"));
+    for (size_t i = 0; i < due->n; i++) {
+        jw_object(&writer);
+        jw_key(&writer, STR("matchers"));
+        write_matchers(&writer, &due->v[i].rule->matchers);
+        jw_kv(&writer, STR("request_id"), due->v[i].rule->text);
+        jw_object_end(&writer);
     }
-    jw_array_end(&w);
-    jw_object_end(&w);
+    jw_array_end(&writer);
+    jw_object_end(&writer);
 
     struct str inner = str_starts(old, STR("[")) ? str_trim(str_sub(old, 1, old.n - 2)) : STR_EMPTY;
-    return arena_printf(a, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "",
-                        arena_str_take(a, &out).p);
+    return arena_printf(arena, "[%.*s%s%s]", STR_ARG(inner), inner.n ? "," : "",
+                        arena_str_take(arena, &out).p);
 }
 
 /* ---- the block ---- */
 
 /* Sets *any if the index has a series that matches one of the rules. */
-static bool has_series(const struct index_reader *ix, const struct due_rules *d, bool *any,
+static bool has_series(const struct index_reader *index, const struct due_rules *due, bool *any,
                        struct err *err)
 {
-    ASSERT(!d->whole); /* Every rule has series matchers. */
-    struct arena a;
+    ASSERT(!due->whole); /* Every rule has series matchers. */
+    struct arena arena;
     bool ok = true;
-    arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; ok && !*any && i < d->n; i++) {
-        struct index_reader reader = *ix; /* The postings lookup needs a mutable reader. */
-        struct postings *p = postings_for_matchers(&reader.source, &a, &d->v[i].rest, err);
-        ok = p != NULL;
-        *any = ok && postings_next(p);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    for (size_t i = 0; ok && !*any && i < due->n; i++) {
+        struct index_reader reader = *index; /* The postings lookup needs a mutable reader. */
+        struct postings *postings =
+            postings_for_matchers(&reader.source, &arena, &due->v[i].rest, err);
+        ok = postings != NULL;
+        *any = ok && postings_next(postings);
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* Downloads only the index of the block and checks it for matching series. */
-static bool check_index(struct compactor *c, const struct bucket_block *b,
-                        const struct due_rules *d, bool *any, struct err *err)
+static bool check_index(struct compactor *compactor, const struct bucket_block *block,
+                        const struct due_rules *due, bool *any, struct err *err)
 {
     struct file_map map = { 0 };
-    struct index_reader ix;
+    struct index_reader index;
     struct err ignored;
-    struct str path = PATH("%.*s/%s.index", STR_ARG(c->o.dir), b->ulid.text);
+    struct str path = PATH("%.*s/%s.index", STR_ARG(compactor->options.dir), block->ulid.text);
 
-    bool ok =
-        fs_mkdir_all(c->o.fs, c->o.dir, err) &&
-        bucket_get_file(c->o.bucket, PATH("%s/" NAME_INDEX, b->ulid.text), c->o.fs, path, err) &&
-        file_map_open(&map, c->o.fs, path, err) &&
-        index_reader_open(&ix, map.map.p, map.map.n, err);
+    bool ok = fs_mkdir_all(compactor->options.fs, compactor->options.dir, err) &&
+              bucket_get_file(compactor->options.bucket, PATH("%s/" NAME_INDEX, block->ulid.text),
+                              compactor->options.fs, path, err) &&
+              file_map_open(&map, compactor->options.fs, path, err) &&
+              index_reader_open(&index, map.map.p, map.map.n, err);
     if (ok) {
-        ok = has_series(&ix, d, any, err);
-        index_reader_close(&ix);
+        ok = has_series(&index, due, any, err);
+        index_reader_close(&index);
     }
 
     file_map_close(&map);
 
     /* If the removal fails, the file does not exist or will be overwritten. */
-    (void)!c->o.fs->remove(c->o.fs, path, &ignored);
+    (void)!compactor->options.fs->remove(compactor->options.fs, path, &ignored);
     return ok;
 }
 
 /* Records the rules in meta.json without rewriting the block (W2). */
-static bool record_rewrites(struct compactor *c, struct bucket_block *b, struct str rewrites,
-                            struct err *err)
+static bool record_rewrites(struct compactor *compactor, struct bucket_block *block,
+                            struct str rewrites, struct err *err)
 {
-    b->thanos.rewrites = arena_str(&b->texts, rewrites);
-    return bucket_block_put_meta(c->o.bucket, &b->meta, &b->thanos, err);
+    block->thanos.rewrites = arena_str(&block->texts, rewrites);
+    return bucket_block_put_meta(compactor->options.bucket, &block->meta, &block->thanos, err);
 }
 
 static bool drop_series(void *arg, struct block *block, struct err *err)
 {
-    const struct due_rules *d = arg;
+    const struct due_rules *due = arg;
     bool changed;
-    ASSERT(!d->whole); /* A rule that matches the whole block marks it instead. */
-    for (size_t i = 0; i < d->n; i++)
-        if (!block_delete(block, &d->v[i].rest, INT64_MIN, INT64_MAX, &changed, err))
+    ASSERT(!due->whole); /* A rule that matches the whole block marks it instead. */
+    for (size_t i = 0; i < due->n; i++)
+        if (!block_delete(block, &due->v[i].rest, INT64_MIN, INT64_MAX, &changed, err))
             return false;
     return true;
 }
 
-static bool rewrite(struct compactor *c, const struct block_group *g, struct bucket_block *b,
-                    struct due_rules *d, struct arena *a, struct err *err)
+/* Applies the due rules to a block. It is deleted if they match all its series, and replaced if
+ * they match some. Fails only with ERR_CANCELLED. */
+static bool rewrite_block(struct compactor *compactor, const struct block_group *group,
+                          struct bucket_block *block, struct due_rules *due, struct arena *arena,
+                          struct err *err)
 {
-    ASSERT(!b->marked[MARK_DELETION]); /* The replacement would restore the deleted data. */
-    struct job j = job_of(c, g, b);
-    struct str rewrites = rewrites_with(a, b, d);
-    bool any = false;
+    ASSERT(!block->marked[MARK_DELETION]); /* The replacement would restore the deleted data. */
+    struct job job = compactor_job_for(compactor, group, block);
+    struct str rewrites = rewrites_with(arena, block, due);
+    bool has_match = false;
 
-    j.ok = d->whole ? mark(c, &b->ulid, MARK_DELETION, "",
-                           STR("block exceeding the retention of its series"), &j.err)
-                    : check_index(c, b, d, &any, &j.err) &&
-                          (any || record_rewrites(c, b, rewrites, &j.err));
-    j.corrupt = j.err.code == ERR_CORRUPT;
-    if (any)
-        step_replace(&j, drop_series, d, rewrites);
-    return job_handle_result(&j, err);
+    if (due->whole) {
+        job.ok = compactor_mark_block(compactor, &block->ulid, MARK_DELETION, "",
+                                      STR("block exceeding the retention of its series"), &job.err);
+    } else {
+        job.ok = check_index(compactor, block, due, &has_match, &job.err);
+        if (job.ok && !has_match)
+            job.ok = record_rewrites(compactor, block, rewrites, &job.err);
+    }
+    job.corrupt = job.err.code == ERR_CORRUPT;
+    if (has_match)
+        compactor_job_replace(&job, drop_series, due, rewrites);
+    return compactor_handle_result(&job, err);
 }
 
-static bool rewrite_group(struct compactor *c, const struct block_group *g, struct err *err)
+static bool rewrite_group(struct compactor *compactor, const struct block_group *group,
+                          struct err *err)
 {
-    for (size_t i = 0; i < g->n; i++) {
-        struct bucket_block *b = g->v[i];
-        struct arena a;
-        if (is_stopped(c, err))
+    for (size_t i = 0; i < group->n; i++) {
+        struct bucket_block *block = group->v[i];
+        struct arena arena;
+        if (is_stopped(compactor, err))
             return false;
-        if (b->marked[MARK_DELETION] || quarantine_contains(c, g, b))
+        if (block->marked[MARK_DELETION] || quarantine_contains(compactor, group, block))
             continue;
 
-        arena_init(&a, ARENA_NO_LIMIT);
-        struct due_rules d = find_due_rules(&a, c, b);
-        bool ok = d.n == 0 || rewrite(c, g, b, &d, &a, err);
-        arena_deinit(&a);
+        arena_init(&arena, ARENA_NO_LIMIT);
+        struct due_rules due = find_due_rules(&arena, compactor, block);
+        bool ok = due.n == 0 || rewrite_block(compactor, group, block, &due, &arena, err);
+        arena_deinit(&arena);
         if (!ok)
             return false;
     }
     return true;
 }
 
-bool rewrite_all(struct compactor *c, struct err *err)
+bool compactor_rewrite_all(struct compactor *compactor, struct err *err)
 {
-    if (c->o.series_retention_count == 0)
+    if (compactor->options.series_retention_count == 0)
         return true;
-    if (!view_refresh(c, err))
+    if (!compactor_refresh_view(compactor, err))
         return false;
-    for (size_t i = 0; i < c->groups.n; i++) {
-        const struct block_group *g = &c->groups.v[i];
-        if (!quarantine_contains(c, g, NULL) && !rewrite_group(c, g, err))
+    for (size_t i = 0; i < compactor->groups.n; i++) {
+        const struct block_group *group = &compactor->groups.v[i];
+        if (!quarantine_contains(compactor, group, NULL) && !rewrite_group(compactor, group, err))
             return false;
     }
     return true;

@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "tsdb/block/chunkenc/chunk.h"
 
 #include <math.h>
@@ -30,12 +31,14 @@ static uint64_t distance_ms(int64_t mint, int64_t maxt)
 
 /* Returns the number of batches for a run of `samples` points from mint to maxt. The number of
  * windows is estimated from the duration, and is reduced in proportion if points are missing. */
-static size_t batches_count(const struct downsampler *d, int64_t mint, int64_t maxt, size_t samples)
+static size_t batches_count(const struct downsampler *downsampler, int64_t mint, int64_t maxt,
+                            size_t samples)
 {
     const uint64_t duration_ms = distance_ms(mint, maxt);
-    const uint64_t windows = duration_ms / (uint64_t)d->to_ms;
+    const uint64_t windows = duration_ms / (uint64_t)downsampler->to_ms;
     const double samples_if_dense =
-        (double)duration_ms / (double)(d->from_ms ? d->from_ms : RAW_INTERVAL_MS);
+        (double)duration_ms /
+        (double)(downsampler->from_ms ? downsampler->from_ms : RAW_INTERVAL_MS);
     const double density =
         (double)samples < samples_if_dense ? (double)samples / samples_if_dense : 1;
 
@@ -43,19 +46,20 @@ static size_t batches_count(const struct downsampler *d, int64_t mint, int64_t m
     return expected / (WINDOWS_TARGET + 1) + 1;
 }
 
-bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms, struct err *err)
+bool downsample_check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms,
+                           struct err *err)
 {
     if (n <= WINDOWS_MAX || distance_ms(mint, maxt) / (uint64_t)resolution_ms <= WINDOWS_MAX)
         return true;
     return err_set(err, ERR_LIMIT, "%zu samples are too far apart for one chunk", n);
 }
 
-bool add_chunk(struct downsampler *d, const struct aggr_chunk *c, int64_t mint, int64_t maxt,
-               struct chunk_list *out, struct err *err)
+bool downsample_add_chunk(struct downsampler *downsampler, const struct aggr_chunk *aggregates,
+                          int64_t mint, int64_t maxt, struct chunk_list *out, struct err *err)
 {
-    buf_reset(&d->encoded);
-    aggr_chunk_encode(c, &d->encoded);
-    const struct encoded_chunk chunk = { mint, maxt, CHUNK_AGGR, buf_view(&d->encoded) };
+    buf_reset(&downsampler->encoded);
+    aggr_chunk_encode(aggregates, &downsampler->encoded);
+    const struct encoded_chunk chunk = { mint, maxt, CHUNK_AGGR, buf_view(&downsampler->encoded) };
     return chunk_list_add(out, &chunk, err);
 }
 
@@ -72,66 +76,72 @@ struct run {
 /* Returns the value that decides whether a sample is NaN or a staleness marker. */
 static double scalar_of(const struct raw_sample *s)
 {
-    return s->h ? s->h->sum : s->fh ? s->fh->sum : f64_from_bits(s->v);
+    if (s->h)
+        return s->h->sum;
+    return s->fh ? s->fh->sum : f64_from_bits(s->v);
 }
 
-/* Decodes the run into d->samples, without staleness markers. Histograms are stored in `arena`. */
-static bool decode_run(struct downsampler *d, const struct run *run, struct arena *arena,
+/* Decodes the run into downsampler->samples, without staleness markers. Histograms are stored in
+ * `arena`. */
+static bool decode_run(struct downsampler *downsampler, const struct run *run, struct arena *arena,
                        struct err *err)
 {
-    struct raw_samples *s = &d->samples;
-    s->n = 0;
+    struct raw_samples *samples = &downsampler->samples;
+    samples->n = 0;
     for (size_t i = 0; i < run->count; i++) {
-        const size_t first = s->n;
-        if (!raw_decode(&run->chunks[i], INT64_MIN, INT64_MAX, NULL, arena, s, err))
+        const size_t first = samples->n;
+        if (!raw_decode(&run->chunks[i], INT64_MIN, INT64_MAX, NULL, arena, samples, err))
             return false;
 
         size_t kept = first;
-        for (size_t k = first; k < s->n; k++)
-            if (!is_stale_nan(scalar_of(&s->v[k])))
-                s->v[kept++] = s->v[k];
-        s->n = kept;
+        for (size_t k = first; k < samples->n; k++)
+            if (!is_stale_nan(scalar_of(&samples->v[k])))
+                samples->v[kept++] = samples->v[k];
+        samples->n = kept;
 
         /* The samples within a chunk are in order. */
-        if (first > 0 && kept > first && !check_order(s->v[first - 1].t, s->v[first].t, err))
+        if (first > 0 && kept > first &&
+            !check_order(samples->v[first - 1].t, samples->v[first].t, err))
             return false;
     }
     return true;
 }
 
 /* Writes one batch. Its NaN samples have counted toward its size, and are now removed in place. */
-static bool write_raw_batch(struct downsampler *d, const struct run *run, struct raw_sample *v,
-                            size_t count, struct chunk_list *out, struct err *err)
+static bool write_raw_batch(struct downsampler *downsampler, const struct run *run,
+                            struct raw_sample *samples, size_t count, struct chunk_list *out,
+                            struct err *err)
 {
     size_t n = 0;
     for (size_t i = 0; i < count; i++)
-        if (!isnan(scalar_of(&v[i])))
-            v[n++] = v[i];
+        if (!isnan(scalar_of(&samples[i])))
+            samples[n++] = samples[i];
     if (n == 0)
         return true;
 
-    if (!check_room(v[0].t, v[n - 1].t, n, d->to_ms, err))
+    if (!downsample_check_room(samples[0].t, samples[n - 1].t, n, downsampler->to_ms, err))
         return false;
-    return run->histograms ? histograms_from_raw(d, v, n, out, err)
-                           : floats_from_raw(d, v, n, out, err);
+    return run->histograms ? downsample_raw_histograms(downsampler, samples, n, out, err)
+                           : downsample_raw_floats(downsampler, samples, n, out, err);
 }
 
-static bool downsample_raw(struct downsampler *d, const struct run *run, struct chunk_list *out,
-                           struct err *err)
+static bool downsample_raw(struct downsampler *downsampler, const struct run *run,
+                           struct chunk_list *out, struct err *err)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    bool ok = decode_run(d, run, &arena, err);
+    bool ok = decode_run(downsampler, run, &arena, err);
 
-    struct raw_sample *v = d->samples.v;
-    const size_t n = ok ? d->samples.n : 0;
-    const size_t size = n > 0 ? n / batches_count(d, v[0].t, v[n - 1].t, n) + 1 : 0;
+    struct raw_sample *samples = downsampler->samples.v;
+    const size_t n = ok ? downsampler->samples.n : 0;
+    const size_t batch_size =
+        n > 0 ? n / batches_count(downsampler, samples[0].t, samples[n - 1].t, n) + 1 : 0;
     for (size_t first = 0, end; ok && first < n; first = end) {
-        end = size < n - first ? first + size : n;
-        const int64_t last_window = window_end(v[end - 1].t, d->to_ms);
-        while (end < n && v[end].t <= last_window)
+        end = first + min_size(batch_size, n - first);
+        const int64_t last_window = window_end(samples[end - 1].t, downsampler->to_ms);
+        while (end < n && samples[end].t <= last_window)
             end++;
-        ok = write_raw_batch(d, run, v + first, end - first, out, err);
+        ok = write_raw_batch(downsampler, run, samples + first, end - first, out, err);
     }
 
     arena_deinit(&arena);
@@ -147,26 +157,26 @@ static bool is_histogram_encoding(uint8_t encoding)
 
 /* Parses a chunk of a downsampled block. The counter determines its sample type. The sum must have
  * the same type and the other aggregates must be floats, unless they are absent. */
-static bool parse_aggregates(const struct encoded_chunk *c, struct aggr_chunk *parsed,
+static bool parse_aggregates(const struct encoded_chunk *chunk, struct aggr_chunk *parsed,
                              struct err *err)
 {
-    if (c->encoding != CHUNK_AGGR)
+    if (chunk->encoding != CHUNK_AGGR)
         return err_set(err, ERR_CORRUPT, "a chunk of encoding %u in a downsampled block",
-                       c->encoding);
-    if (!aggr_chunk_decode(c->bytes, parsed, err))
+                       chunk->encoding);
+    if (!aggr_chunk_decode(chunk->bytes, parsed, err))
         return false;
 
     const bool histograms = is_histogram_encoding(parsed->parts[AGGR_COUNTER].encoding);
-    for (size_t a = 0; a < AGGREGATES; a++) {
-        const bool expected = histograms && (a == AGGR_SUM || a == AGGR_COUNTER);
-        const uint8_t encoding = parsed->parts[a].encoding;
+    for (size_t part = 0; part < AGGREGATES; part++) {
+        const bool expected = histograms && (part == AGGR_SUM || part == AGGR_COUNTER);
+        const uint8_t encoding = parsed->parts[part].encoding;
         if (encoding != CHUNK_NONE && is_histogram_encoding(encoding) != expected)
             return err_set(err, ERR_CORRUPT, "an aggregate chunk mixes floats and histograms");
     }
     return true;
 }
 
-static bool downsample_aggregates(struct downsampler *d, const struct run *run,
+static bool downsample_aggregates(struct downsampler *downsampler, const struct run *run,
                                   struct chunk_list *out, struct err *err)
 {
     size_t points = 0;
@@ -176,59 +186,65 @@ static bool downsample_aggregates(struct downsampler *d, const struct run *run,
     }
 
     const size_t batches =
-        batches_count(d, run->chunks[0].mint, run->chunks[run->count - 1].maxt, points);
-    const size_t size = batches < run->count ? run->count / batches : 1;
+        batches_count(downsampler, run->chunks[0].mint, run->chunks[run->count - 1].maxt, points);
+    const size_t batch_size = batches < run->count ? run->count / batches : 1;
     bool ok = true;
-    for (size_t first = 0; ok && first < run->count; first += size) {
-        const struct aggr_chunk *v = run->aggregates + first;
-        const size_t n = size < run->count - first ? size : run->count - first;
-        ok = run->histograms ? histograms_from_aggregates(d, v, n, out, err)
-                             : floats_from_aggregates(d, v, n, out, err);
+    for (size_t first = 0; ok && first < run->count; first += batch_size) {
+        const struct aggr_chunk *batch = run->aggregates + first;
+        const size_t n = min_size(batch_size, run->count - first);
+        ok = run->histograms ? downsample_aggregated_histograms(downsampler, batch, n, out, err)
+                             : downsample_aggregated_floats(downsampler, batch, n, out, err);
     }
     return ok;
 }
 
 /* ---- series ---- */
 
-static bool holds_histograms(const struct downsampler *d, const struct chunk_list *in, size_t i)
+static bool holds_histograms(const struct downsampler *downsampler, const struct chunk_list *in,
+                             size_t i)
 {
-    return is_histogram_encoding(d->from_ms ? d->parsed[i].parts[AGGR_COUNTER].encoding
-                                            : in->v[i].encoding);
+    return is_histogram_encoding(downsampler->from_ms
+                                     ? downsampler->parsed[i].parts[AGGR_COUNTER].encoding
+                                     : in->v[i].encoding);
 }
 
-bool downsample_series(void *downsampler, const struct chunk_list *in, struct chunk_list *out,
+bool downsample_series(void *arg, const struct chunk_list *in, struct chunk_list *out,
                        struct err *err)
 {
-    struct downsampler *d = downsampler;
-    if (d->from_ms) {
-        MEM_RESERVE(d->parsed, d->parsed_capacity, in->n);
+    struct downsampler *downsampler = arg;
+    if (downsampler->from_ms) {
+        MEM_RESERVE(downsampler->parsed, downsampler->parsed_capacity, in->n);
         for (size_t i = 0; i < in->n; i++)
-            if (!parse_aggregates(&in->v[i], &d->parsed[i], err))
+            if (!parse_aggregates(&in->v[i], &downsampler->parsed[i], err))
                 return false;
     }
 
     for (size_t first = 0; first < in->n;) {
         struct run run = { .chunks = in->v + first,
-                           .aggregates = d->from_ms ? d->parsed + first : NULL,
-                           .histograms = holds_histograms(d, in, first) };
-        for (; first < in->n && holds_histograms(d, in, first) == run.histograms; first++)
+                           .aggregates = downsampler->from_ms ? downsampler->parsed + first : NULL,
+                           .histograms = holds_histograms(downsampler, in, first) };
+        while (first < in->n && holds_histograms(downsampler, in, first) == run.histograms) {
             run.count++;
+            first++;
+        }
 
-        if (!(run.aggregates ? downsample_aggregates : downsample_raw)(d, &run, out, err))
+        const bool ok = run.aggregates ? downsample_aggregates(downsampler, &run, out, err)
+                                       : downsample_raw(downsampler, &run, out, err);
+        if (!ok)
             return false;
     }
     return true;
 }
 
-void downsampler_deinit(struct downsampler *d)
+void downsampler_deinit(struct downsampler *downsampler)
 {
-    raw_samples_deinit(&d->samples);
-    columns_deinit(&d->columns);
-    mem_free(d->parsed);
-    mem_free(d->windows.t);
-    for (size_t a = 0; a < AGGREGATES; a++) {
-        mem_free(d->windows.v[a]);
-        mem_free(d->parts[a].bytes);
+    raw_samples_deinit(&downsampler->samples);
+    columns_deinit(&downsampler->columns);
+    mem_free(downsampler->parsed);
+    mem_free(downsampler->windows.t);
+    for (size_t part = 0; part < AGGREGATES; part++) {
+        mem_free(downsampler->windows.v[part]);
+        mem_free(downsampler->parts[part].bytes);
     }
-    buf_deinit(&d->encoded);
+    buf_deinit(&downsampler->encoded);
 }

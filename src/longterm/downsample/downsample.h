@@ -30,6 +30,8 @@ struct float_windows { /* The aggregates of one output chunk, with one element p
 };
 struct downsampler {
     int64_t from_ms, to_ms; /* The input and output resolutions; from_ms is 0 for raw input. */
+
+    /* Buffers that are reused from one series to the next. */
     struct raw_samples samples;
     struct aggr_chunk *parsed; /* the input chunks, unless they are raw */
     size_t parsed_capacity;
@@ -38,7 +40,7 @@ struct downsampler {
     struct xor_chunk parts[AGGREGATES];
     struct buf encoded;
 };
-void downsampler_deinit(struct downsampler *d);
+void downsampler_deinit(struct downsampler *downsampler);
 
 /* Downsamples one series and appends the result to `out`. The input chunks must be in order. Fails
  * with ERR_CORRUPT if they are invalid or overlap, and with ERR_LIMIT if a batch does not fit into

@@ -19,26 +19,31 @@ static inline MUST_CHECK bool check_order(int64_t before, int64_t t, struct err 
 }
 
 /* Fails with ERR_LIMIT unless the windows of n samples from mint to maxt fit into one chunk. */
-MUST_CHECK bool check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms,
-                           struct err *err);
+MUST_CHECK bool downsample_check_room(int64_t mint, int64_t maxt, size_t n, int64_t resolution_ms,
+                                      struct err *err);
 
 /* Appends one chunk computed from n > 0 raw float samples, none of which is NaN. */
-MUST_CHECK bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n,
-                                struct chunk_list *out, struct err *err);
+MUST_CHECK bool downsample_raw_floats(struct downsampler *downsampler,
+                                      const struct raw_sample *samples, size_t n,
+                                      struct chunk_list *out, struct err *err);
 
 /* Appends one chunk computed from n chunks of a finer resolution. */
-MUST_CHECK bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
-                                       struct chunk_list *out, struct err *err);
+MUST_CHECK bool downsample_aggregated_floats(struct downsampler *downsampler,
+                                             const struct aggr_chunk *chunks, size_t n,
+                                             struct chunk_list *out, struct err *err);
 
 /* These two functions do the same for histograms. They start a new chunk where the zero threshold
  * or the custom bounds change. */
-MUST_CHECK bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n,
-                                    struct chunk_list *out, struct err *err);
-MUST_CHECK bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *v,
-                                           size_t n, struct chunk_list *out, struct err *err);
+MUST_CHECK bool downsample_raw_histograms(struct downsampler *downsampler,
+                                          const struct raw_sample *samples, size_t n,
+                                          struct chunk_list *out, struct err *err);
+MUST_CHECK bool downsample_aggregated_histograms(struct downsampler *downsampler,
+                                                 const struct aggr_chunk *chunks, size_t n,
+                                                 struct chunk_list *out, struct err *err);
 
 /* Encodes the aggregates and appends them to `out` as one chunk. */
-MUST_CHECK bool add_chunk(struct downsampler *d, const struct aggr_chunk *c, int64_t mint,
-                          int64_t maxt, struct chunk_list *out, struct err *err);
+MUST_CHECK bool downsample_add_chunk(struct downsampler *downsampler,
+                                     const struct aggr_chunk *aggregates, int64_t mint,
+                                     int64_t maxt, struct chunk_list *out, struct err *err);
 
 #endif

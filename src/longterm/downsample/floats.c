@@ -3,58 +3,61 @@
 #include "longterm/downsample/downsample_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <float.h>
 #include <math.h>
 
 /* Returns window_end(t). It avoids the division if t is in the window that follows the one ending
  * at `before`. */
-static int64_t next_end(int64_t before, int64_t t, int64_t resolution_ms)
+static int64_t next_window_end(int64_t before, int64_t t, int64_t resolution_ms)
 {
     const bool is_next =
         before >= 0 && t - before <= resolution_ms && t <= INT64_MAX - resolution_ms;
     return is_next ? before + resolution_ms : window_end(t, resolution_ms);
 }
 
-/* Aggregates d->columns, which must not be empty, into d->windows. */
-static void make_windows(struct downsampler *d)
+/* Aggregates downsampler->columns, which must not be empty, into downsampler->windows. */
+static void make_windows(struct downsampler *downsampler)
 {
-    struct float_windows *w = &d->windows;
-    const int64_t *t = d->columns.t, resolution_ms = d->to_ms;
-    const double *v = d->columns.v;
-    const size_t n = d->columns.n;
-    size_t made = 0;
-    double counter = v[0];
-    int64_t end = -1;
+    struct float_windows *windows = &downsampler->windows;
+    const int64_t *times = downsampler->columns.t, resolution_ms = downsampler->to_ms;
+    const double *values = downsampler->columns.v;
+    const size_t n = downsampler->columns.n;
+    size_t window = 0;
+    double counter = values[0];
+    int64_t end_ms = -1;
 
-    if (n > w->capacity) {
-        w->capacity = mem_grow(w->capacity, n);
-        w->t = mem_realloc_array(w->t, w->capacity, sizeof *w->t);
-        for (size_t a = 0; a < AGGREGATES; a++)
-            w->v[a] = mem_realloc_array(w->v[a], w->capacity, sizeof(double));
+    if (n > windows->capacity) {
+        windows->capacity = mem_grow(windows->capacity, n);
+        windows->t = mem_realloc_array(windows->t, windows->capacity, sizeof *windows->t);
+        for (size_t part = 0; part < AGGREGATES; part++)
+            windows->v[part] =
+                mem_realloc_array(windows->v[part], windows->capacity, sizeof(double));
     }
 
-    for (size_t i = 0; i < n; made++) {
+    for (size_t i = 0; i < n; window++) {
         double count = 0, sum = 0, min = DBL_MAX, max = -DBL_MAX;
-        end = next_end(end, t[i], resolution_ms);
+        end_ms = next_window_end(end_ms, times[i], resolution_ms);
         do {
             if (i > 0)
                 /* A lower value is a counter reset. */
-                counter += v[i] < v[i - 1] ? v[i] : v[i] - v[i - 1];
-            sum += v[i];
+                counter += values[i] < values[i - 1] ? values[i] : values[i] - values[i - 1];
+            sum += values[i];
             count++;
-            min = v[i] < min ? v[i] : min;
-            max = v[i] > max ? v[i] : max;
-        } while (++i < n && t[i] <= end);
+            min = values[i] < min ? values[i] : min;
+            max = values[i] > max ? values[i] : max;
+            i++;
+        } while (i < n && times[i] <= end_ms);
 
-        w->t[made] = end < t[n - 1] ? end : t[n - 1];
-        w->v[AGGR_COUNT][made] = count;
-        w->v[AGGR_SUM][made] = sum;
-        w->v[AGGR_MIN][made] = min;
-        w->v[AGGR_MAX][made] = max;
-        w->v[AGGR_COUNTER][made] = counter;
+        windows->t[window] = min_i64(end_ms, times[n - 1]);
+        windows->v[AGGR_COUNT][window] = count;
+        windows->v[AGGR_SUM][window] = sum;
+        windows->v[AGGR_MIN][window] = min;
+        windows->v[AGGR_MAX][window] = max;
+        windows->v[AGGR_COUNTER][window] = counter;
     }
-    w->n = made;
+    windows->n = window;
 }
 
 /* ---- building a chunk ---- */
@@ -67,119 +70,132 @@ struct chunk_builder {
     int64_t mint, maxt;
 };
 
-static void write_windows(struct chunk_builder *m, enum aggregate to, const struct float_windows *w,
-                          enum aggregate from)
+static void write_windows(struct chunk_builder *builder, enum aggregate to,
+                          const struct float_windows *windows, enum aggregate from)
 {
-    m->mint = w->t[0] < m->mint ? w->t[0] : m->mint;
-    m->maxt = w->t[w->n - 1] > m->maxt ? w->t[w->n - 1] : m->maxt;
-    xor_chunk_put_all(&m->parts[to], w->t, w->v[from], w->n);
+    builder->mint = min_i64(windows->t[0], builder->mint);
+    builder->maxt = max_i64(windows->t[windows->n - 1], builder->maxt);
+    xor_chunk_put_all(&builder->parts[to], windows->t, windows->v[from], windows->n);
 }
 
 /* Writes the counter aggregate: the first input sample, the windows, and the last raw value. */
-static void write_counter(struct chunk_builder *m, const struct downsampler *d, double last_raw)
+static void write_counter(struct chunk_builder *builder, const struct downsampler *downsampler,
+                          double last_raw)
 {
-    xor_chunk_put(&m->parts[AGGR_COUNTER], d->columns.t[0], f64_bits(d->columns.v[0]));
-    write_windows(m, AGGR_COUNTER, &d->windows, AGGR_COUNTER);
-    xor_chunk_put(&m->parts[AGGR_COUNTER], d->windows.t[d->windows.n - 1], f64_bits(last_raw));
+    xor_chunk_put(&builder->parts[AGGR_COUNTER], downsampler->columns.t[0],
+                  f64_bits(downsampler->columns.v[0]));
+    write_windows(builder, AGGR_COUNTER, &downsampler->windows, AGGR_COUNTER);
+    xor_chunk_put(&builder->parts[AGGR_COUNTER], downsampler->windows.t[downsampler->windows.n - 1],
+                  f64_bits(last_raw));
 }
 
-static struct chunk_builder builder_start(struct downsampler *d)
+static struct chunk_builder builder_start(struct downsampler *downsampler)
 {
     for (size_t i = 0; i < AGGREGATES; i++)
-        d->parts[i].state = (struct xor_state){ 0 };
-    return (struct chunk_builder){ .parts = d->parts, .mint = INT64_MAX, .maxt = INT64_MIN };
+        downsampler->parts[i].state = (struct xor_state){ 0 };
+    return (
+        struct chunk_builder){ .parts = downsampler->parts, .mint = INT64_MAX, .maxt = INT64_MIN };
 }
 
-static bool end(struct downsampler *d, const struct chunk_builder *m, struct chunk_list *out,
-                struct err *err)
+/* Appends the chunk to `out`, unless no window was written. */
+static bool builder_finish(struct downsampler *downsampler, const struct chunk_builder *builder,
+                           struct chunk_list *out, struct err *err)
 {
-    struct aggr_chunk c = { 0 };
+    struct aggr_chunk aggregates = { 0 };
     for (size_t i = 0; i < AGGREGATES; i++)
-        if (i && m->repeats[i])
-            c.parts[i] = c.parts[i - 1];
-        else if (m->parts[i].state.n)
-            c.parts[i] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(&m->parts[i]) };
-    return m->mint > m->maxt || add_chunk(d, &c, m->mint, m->maxt, out, err);
+        if (i && builder->repeats[i])
+            aggregates.parts[i] = aggregates.parts[i - 1];
+        else if (builder->parts[i].state.n)
+            aggregates.parts[i] =
+                (struct aggr_part){ CHUNK_XOR, xor_chunk_view(&builder->parts[i]) };
+    if (builder->mint > builder->maxt)
+        return true;
+    return downsample_add_chunk(downsampler, &aggregates, builder->mint, builder->maxt, out, err);
 }
 
 /* ---- raw samples ---- */
 
-bool floats_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n,
-                     struct chunk_list *out, struct err *err)
+bool downsample_raw_floats(struct downsampler *downsampler, const struct raw_sample *samples,
+                           size_t n, struct chunk_list *out, struct err *err)
 {
-    struct columns *c = &d->columns;
-    struct chunk_builder m = builder_start(d);
-    columns_reset(c);
+    struct columns *columns = &downsampler->columns;
+    struct chunk_builder builder = builder_start(downsampler);
+    columns_reset(columns);
     for (size_t i = 0; i < n; i++)
-        columns_push(c, v[i].t, f64_from_bits(v[i].v));
-    make_windows(d);
+        columns_push(columns, samples[i].t, f64_from_bits(samples[i].v));
+    make_windows(downsampler);
 
-    for (enum aggregate a = AGGR_COUNT; a < AGGR_COUNTER; a++) {
-        m.repeats[a] = a > AGGR_COUNT && memcmp(d->windows.v[a], d->windows.v[a - 1],
-                                                d->windows.n * sizeof(double)) == 0;
-        if (!m.repeats[a])
-            write_windows(&m, a, &d->windows, a);
+    for (enum aggregate aggregate = AGGR_COUNT; aggregate < AGGR_COUNTER; aggregate++) {
+        builder.repeats[aggregate] =
+            aggregate > AGGR_COUNT &&
+            memcmp(downsampler->windows.v[aggregate], downsampler->windows.v[aggregate - 1],
+                   downsampler->windows.n * sizeof(double)) == 0;
+        if (!builder.repeats[aggregate])
+            write_windows(&builder, aggregate, &downsampler->windows, aggregate);
     }
 
-    write_counter(&m, d, c->v[n - 1]);
-    return end(d, &m, out, err);
+    write_counter(&builder, downsampler, columns->v[n - 1]);
+    return builder_finish(downsampler, &builder, out, err);
 }
 
 /* ---- aggregates ---- */
 
-static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a,
-                      struct err *err)
+/* Decodes one aggregate of n chunks into downsampler->columns, and checks that its windows fit
+ * into a chunk. */
+static bool read_part(struct downsampler *downsampler, const struct aggr_chunk *chunks, size_t n,
+                      enum aggregate aggregate, struct err *err)
 {
-    struct columns *c = &d->columns;
+    struct columns *columns = &downsampler->columns;
     int64_t maxt = INT64_MIN, mint = INT64_MAX;
-    columns_reset(c);
+    columns_reset(columns);
     for (size_t i = 0; i < n; i++)
-        if (!aggr_part_read(&v[i].parts[a], c, err))
+        if (!aggr_part_read(&chunks[i].parts[aggregate], columns, err))
             return false;
 
-    for (size_t i = 0; i < c->n; i++) {
+    for (size_t i = 0; i < columns->n; i++) {
         /* The counter replay drops out-of-order points, so a counter needs no check. */
-        if (a != AGGR_COUNTER && !check_order(maxt, c->t[i], err))
+        if (aggregate != AGGR_COUNTER && !check_order(maxt, columns->t[i], err))
             return false;
-        mint = c->t[i] < mint ? c->t[i] : mint;
-        maxt = c->t[i] > maxt ? c->t[i] : maxt;
+        mint = min_i64(columns->t[i], mint);
+        maxt = max_i64(columns->t[i], maxt);
     }
-    return check_room(mint, maxt, c->n, d->to_ms, err);
+    return downsample_check_room(mint, maxt, columns->n, downsampler->to_ms, err);
 }
 
-/* Returns whether aggregate `a` has the same points as the previous one, so that its windows can be
- * reused. */
-static bool repeats(const struct aggr_chunk *v, size_t n, enum aggregate a)
+/* Returns whether aggregate `aggregate` has the same points as the previous one, so that its
+ * windows can be reused. */
+static bool repeats_previous(const struct aggr_chunk *chunks, size_t n, enum aggregate aggregate)
 {
-    bool same = a != AGGR_COUNT && a != AGGR_COUNTER;
+    bool same = aggregate != AGGR_COUNT && aggregate != AGGR_COUNTER;
     for (size_t i = 0; same && i < n; i++)
-        same = v[i].parts[a].encoding == v[i].parts[a - 1].encoding &&
-               str_eq(v[i].parts[a].bytes, v[i].parts[a - 1].bytes);
+        same = chunks[i].parts[aggregate].encoding == chunks[i].parts[aggregate - 1].encoding &&
+               str_eq(chunks[i].parts[aggregate].bytes, chunks[i].parts[aggregate - 1].bytes);
     return same;
 }
 
-bool floats_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
-                            struct chunk_list *out, struct err *err)
+bool downsample_aggregated_floats(struct downsampler *downsampler, const struct aggr_chunk *chunks,
+                                  size_t n, struct chunk_list *out, struct err *err)
 {
-    struct columns *c = &d->columns;
-    struct chunk_builder m = builder_start(d);
+    struct columns *columns = &downsampler->columns;
+    struct chunk_builder builder = builder_start(downsampler);
     struct counter_replay replay = { 0 };
-    for (enum aggregate a = AGGR_COUNT; a < AGGREGATES; a++) {
-        const bool is_new = !repeats(v, n, a);
-        if (is_new && !read_part(d, v, n, a, err))
+    for (enum aggregate aggregate = AGGR_COUNT; aggregate < AGGREGATES; aggregate++) {
+        const bool is_new = !repeats_previous(chunks, n, aggregate);
+        if (is_new && !read_part(downsampler, chunks, n, aggregate, err))
             return false;
-        if (a == AGGR_COUNTER)
-            counter_replay_columns(&replay, c, 0);
-        if (c->n == 0)
+        if (aggregate == AGGR_COUNTER)
+            counter_replay_columns(&replay, columns, 0);
+        if (columns->n == 0)
             continue;
 
         if (is_new)
-            make_windows(d);
-        if (a == AGGR_COUNTER)
-            write_counter(&m, d, replay.last);
+            make_windows(downsampler);
+        if (aggregate == AGGR_COUNTER)
+            write_counter(&builder, downsampler, replay.last);
         else
             /* The new count is the sum of the input counts. */
-            write_windows(&m, a, &d->windows, a == AGGR_COUNT ? AGGR_SUM : a);
+            write_windows(&builder, aggregate, &downsampler->windows,
+                          aggregate == AGGR_COUNT ? AGGR_SUM : aggregate);
     }
-    return end(d, &m, out, err);
+    return builder_finish(downsampler, &builder, out, err);
 }

@@ -7,6 +7,7 @@
  * H3  Intermediate histograms are freed after each window, so a long series needs the memory of one window. */
 #include "longterm/downsample/downsample_int.h"
 
+#include "base/minmax.h"
 #include "tsdb/block/chunkenc/histogram.h"
 
 /* ---- building a chunk ---- */
@@ -28,33 +29,36 @@ static bool add_to_chunk(struct histogram_chunk *c, int64_t t, const struct floa
     return true;
 }
 
-static struct chunk_builder builder_start(struct downsampler *d)
+static struct chunk_builder builder_start(struct downsampler *downsampler)
 {
-    d->parts[AGGR_COUNT].state = (struct xor_state){ 0 };
-    return (struct chunk_builder){ .count = &d->parts[AGGR_COUNT],
+    downsampler->parts[AGGR_COUNT].state = (struct xor_state){ 0 };
+    return (struct chunk_builder){ .count = &downsampler->parts[AGGR_COUNT],
                                    .mint = INT64_MAX,
                                    .maxt = INT64_MIN };
 }
 
-static bool builder_finish(struct downsampler *d, struct chunk_builder *m, bool ok,
+/* Appends the chunk to `out` if `ok` is set and a window was written. Frees the builder in
+ * every case. */
+static bool builder_finish(struct downsampler *downsampler, struct chunk_builder *builder, bool ok,
                            struct chunk_list *out, struct err *err)
 {
-    struct aggr_chunk c = { 0 };
+    struct aggr_chunk aggregates = { 0 };
     const struct histogram_chunk *parts[AGGREGATES] = {
-        [AGGR_SUM] = &m->sum, [AGGR_COUNTER] = &m->counter
+        [AGGR_SUM] = &builder->sum, [AGGR_COUNTER] = &builder->counter
     };
     for (size_t i = 0; i < AGGREGATES; i++)
         if (parts[i] && parts[i]->n)
-            c.parts[i] = (struct aggr_part){ CHUNK_FLOAT_HISTOGRAM,
-                                             str_of((const char *)parts[i]->out.p,
-                                                    histogram_chunk_bytes(parts[i])) };
-    if (m->count->state.n)
-        c.parts[AGGR_COUNT] = (struct aggr_part){ CHUNK_XOR, xor_chunk_view(m->count) };
+            aggregates.parts[i] = (struct aggr_part){ CHUNK_FLOAT_HISTOGRAM,
+                                                      str_of((const char *)parts[i]->out.p,
+                                                             histogram_chunk_bytes(parts[i])) };
+    if (builder->count->state.n)
+        aggregates.parts[AGGR_COUNT] =
+            (struct aggr_part){ CHUNK_XOR, xor_chunk_view(builder->count) };
 
-    if (ok && m->mint <= m->maxt)
-        ok = add_chunk(d, &c, m->mint, m->maxt, out, err);
-    histogram_chunk_deinit(&m->sum);
-    histogram_chunk_deinit(&m->counter);
+    if (ok && builder->mint <= builder->maxt)
+        ok = downsample_add_chunk(downsampler, &aggregates, builder->mint, builder->maxt, out, err);
+    histogram_chunk_deinit(&builder->sum);
+    histogram_chunk_deinit(&builder->counter);
     return ok;
 }
 
@@ -71,43 +75,45 @@ struct windows {
 
 /* Moves to the next window and extends the time range of the chunk to it. A point is at the end of
  * its window, but not later than the last sample. Returns false when no samples are left. */
-static bool windows_next(struct windows *w, struct chunk_builder *m)
+static bool windows_next(struct windows *windows, struct chunk_builder *builder)
 {
-    w->from = w->to;
-    if (w->from == w->n)
+    windows->from = windows->to;
+    if (windows->from == windows->n)
         return false;
 
-    int64_t end_ms = window_end(w->v[w->from].t, w->resolution_ms), last_ms = w->v[w->n - 1].t;
-    while (w->to < w->n && w->v[w->to].t <= end_ms)
-        w->to++;
-    w->t = end_ms < last_ms ? end_ms : last_ms;
+    int64_t end_ms = window_end(windows->v[windows->from].t, windows->resolution_ms);
+    int64_t last_ms = windows->v[windows->n - 1].t;
+    while (windows->to < windows->n && windows->v[windows->to].t <= end_ms)
+        windows->to++;
+    windows->t = min_i64(end_ms, last_ms);
 
-    m->mint = w->t < m->mint ? w->t : m->mint;
-    m->maxt = w->t > m->maxt ? w->t : m->maxt;
+    builder->mint = min_i64(windows->t, builder->mint);
+    builder->maxt = max_i64(windows->t, builder->maxt);
     return true;
 }
 
-static int32_t coarsest(const struct raw_sample *v, size_t n)
+static int32_t coarsest_schema(const struct raw_sample *samples, size_t n)
 {
     int32_t schema = HISTOGRAM_SCHEMA_MAX;
     for (size_t i = 0; i < n; i++) {
-        int32_t s = v[i].h ? v[i].h->schema : v[i].fh->schema;
-        schema = s < schema ? s : schema;
+        int32_t s = samples[i].h ? samples[i].h->schema : samples[i].fh->schema;
+        schema = min_int(s, schema);
     }
     return schema;
 }
 
 /* Returns a copy of a sample as a float histogram whose resolution is at most `schema` (H1). */
-static struct float_histogram at_schema(struct arena *a, const struct raw_sample *s, int32_t schema)
+static struct float_histogram at_schema(struct arena *arena, const struct raw_sample *s,
+                                        int32_t schema)
 {
     struct float_histogram h;
     if (s->h)
-        float_histogram_from_int(a, s->h, &h);
+        float_histogram_from_int(arena, s->h, &h);
     else
-        float_histogram_copy(a, s->fh, &h);
+        float_histogram_copy(arena, s->fh, &h);
 
     if (h.schema > schema && histogram_schema_is_exponential(schema))
-        float_histogram_reduce(a, &h, schema);
+        float_histogram_reduce(arena, &h, schema);
     return h;
 }
 
@@ -118,32 +124,32 @@ static bool fail_incompatible(struct err *err)
 
 /* Writes the number of raw samples in each window. An input is either a histogram, which counts as
  * one, or the count of a finer window. */
-static void write_counts(struct chunk_builder *m, struct windows w)
+static void write_counts(struct chunk_builder *builder, struct windows windows)
 {
-    while (windows_next(&w, m)) {
+    while (windows_next(&windows, builder)) {
         double count = 0;
-        for (const struct raw_sample *s = &w.v[w.from]; s < &w.v[w.to]; s++)
+        for (const struct raw_sample *s = &windows.v[windows.from]; s < &windows.v[windows.to]; s++)
             count += s->h || s->fh ? 1 : f64_from_bits(s->v);
-        xor_chunk_put(m->count, w.t, f64_bits(count));
+        xor_chunk_put(builder->count, windows.t, f64_bits(count));
     }
 }
 
-static bool write_sums(struct chunk_builder *m, struct windows w, struct err *err)
+static bool write_sums(struct chunk_builder *builder, struct windows windows, struct err *err)
 {
-    int32_t schema = coarsest(w.v, w.n);
+    int32_t schema = coarsest_schema(windows.v, windows.n);
     struct histogram_notes notes = { 0 };
     struct arena arena;
     bool ok = true;
     arena_init(&arena, ARENA_NO_LIMIT);
 
-    while (ok && windows_next(&w, m)) {
-        struct float_histogram sum = at_schema(&arena, &w.v[w.from], schema);
-        for (size_t i = w.from + 1; ok && i < w.to; i++) {
-            const struct float_histogram h = at_schema(&arena, &w.v[i], schema);
+    while (ok && windows_next(&windows, builder)) {
+        struct float_histogram sum = at_schema(&arena, &windows.v[windows.from], schema);
+        for (size_t i = windows.from + 1; ok && i < windows.to; i++) {
+            const struct float_histogram h = at_schema(&arena, &windows.v[i], schema);
             ok = float_histogram_add(&arena, &sum, &h, &notes);
         }
         sum.hint = RESET_GAUGE; /* a smaller sum is not a reset */
-        ok = ok && add_to_chunk(&m->sum, w.t, &sum, FLAG_GAUGE);
+        ok = ok && add_to_chunk(&builder->sum, windows.t, &sum, FLAG_GAUGE);
         arena_reset(&arena);
     }
 
@@ -153,48 +159,51 @@ static bool write_sums(struct chunk_builder *m, struct windows w, struct err *er
 
 /* Adds to *total the change from sample v[from - 1] to sample v[to - 1]. A counter starts from
  * zero again after a reset. Returns false if the histograms are incompatible. */
-static bool add_changes(struct arena *a, struct float_histogram *total, const struct raw_sample *v,
-                        size_t from, size_t to, int32_t schema)
+static bool add_changes(struct arena *arena, struct float_histogram *total,
+                        const struct raw_sample *v, size_t from, size_t to, int32_t schema)
 {
     struct histogram_notes notes = { 0 };
-    struct float_histogram before = at_schema(a, &v[from - 1], schema);
+    struct float_histogram before = at_schema(arena, &v[from - 1], schema);
 
     for (size_t i = from; i < to; i++) {
-        const struct float_histogram now = at_schema(a, &v[i], schema);
+        const struct float_histogram now = at_schema(arena, &v[i], schema);
         struct float_histogram change; /* a copy, because subtraction may work in place */
-        float_histogram_copy(a, &now, &change);
-        bool restarted = now.hint != RESET_GAUGE && float_histogram_is_reset(a, &now, &before);
-        if (!restarted && !float_histogram_sub(a, &change, &before, &notes))
+        float_histogram_copy(arena, &now, &change);
+        bool restarted = now.hint != RESET_GAUGE && float_histogram_is_reset(arena, &now, &before);
+        if (!restarted && !float_histogram_sub(arena, &change, &before, &notes))
             return false;
-        if (!float_histogram_add(a, total, &change, &notes))
+        if (!float_histogram_add(arena, total, &change, &notes))
             return false;
         before = now;
     }
     return true;
 }
 
-static bool write_totals(struct chunk_builder *m, struct windows w, struct err *err)
+/* Writes the counter aggregate: for each window, the first sample plus all increases up to the
+ * end of the window. */
+static bool write_totals(struct chunk_builder *builder, struct windows windows, struct err *err)
 {
-    if (w.n == 0)
+    if (windows.n == 0)
         return true;
 
     /* The total of one window is read while that of the next is built, so two arenas alternate. */
     struct arena arenas[2];
     arena_init(&arenas[0], ARENA_NO_LIMIT);
     arena_init(&arenas[1], ARENA_NO_LIMIT);
-    int32_t schema = coarsest(w.v, w.n);
-    struct float_histogram total = at_schema(&arenas[1], &w.v[0], schema);
+    int32_t schema = coarsest_schema(windows.v, windows.n);
+    struct float_histogram total = at_schema(&arenas[1], &windows.v[0], schema);
     bool gauge = total.hint == RESET_GAUGE, ok = true;
 
-    for (size_t current = 0; ok && windows_next(&w, m); current ^= 1) {
+    for (size_t current = 0; ok && windows_next(&windows, builder); current ^= 1) {
         const struct float_histogram carried = total;
         arena_reset(&arenas[current]);
         float_histogram_copy(&arenas[current], &carried, &total);
-        ok = add_changes(&arenas[current], &total, w.v, w.from > 0 ? w.from : 1, w.to, schema);
+        ok = add_changes(&arenas[current], &total, windows.v, windows.from > 0 ? windows.from : 1,
+                         windows.to, schema);
 
         enum reset_flag flag = total.hint == RESET_YES ? FLAG_RESET : FLAG_NOT_RESET;
         total.hint = gauge ? RESET_GAUGE : RESET_UNKNOWN;
-        ok = ok && add_to_chunk(&m->counter, w.t, &total, gauge ? FLAG_GAUGE : flag);
+        ok = ok && add_to_chunk(&builder->counter, windows.t, &total, gauge ? FLAG_GAUGE : flag);
     }
 
     arena_deinit(&arenas[0]);
@@ -204,7 +213,7 @@ static bool write_totals(struct chunk_builder *m, struct windows w, struct err *
 
 /* ---- raw samples ---- */
 
-static bool same_bounds(const double *a, size_t a_count, const double *b, size_t b_count)
+static bool bounds_equal(const double *a, size_t a_count, const double *b, size_t b_count)
 {
     return a_count == b_count && (a_count == 0 || memcmp(a, b, a_count * sizeof *a) == 0);
 }
@@ -217,93 +226,104 @@ static bool is_compatible(const struct raw_sample *a, const struct raw_sample *b
                (a->h->hint == RESET_GAUGE) == (b->h->hint == RESET_GAUGE) &&
                histogram_schema_is_exponential(a->h->schema) ==
                    histogram_schema_is_exponential(b->h->schema) &&
-               same_bounds(a->h->custom_values, a->h->custom_values_count, b->h->custom_values,
-                           b->h->custom_values_count);
+               bounds_equal(a->h->custom_values, a->h->custom_values_count, b->h->custom_values,
+                            b->h->custom_values_count);
     if (a->fh && b->fh)
         return a->fh->zero_threshold == b->fh->zero_threshold &&
                (a->fh->hint == RESET_GAUGE) == (b->fh->hint == RESET_GAUGE) &&
                histogram_schema_is_exponential(a->fh->schema) ==
                    histogram_schema_is_exponential(b->fh->schema) &&
-               same_bounds(a->fh->custom_values, a->fh->custom_values_count, b->fh->custom_values,
-                           b->fh->custom_values_count);
+               bounds_equal(a->fh->custom_values, a->fh->custom_values_count, b->fh->custom_values,
+                            b->fh->custom_values_count);
     return false;
 }
 
-bool histograms_from_raw(struct downsampler *d, const struct raw_sample *v, size_t n,
-                         struct chunk_list *out, struct err *err)
+bool downsample_raw_histograms(struct downsampler *downsampler, const struct raw_sample *samples,
+                               size_t n, struct chunk_list *out, struct err *err)
 {
     bool ok = true;
     for (size_t from = 0, to; ok && from < n; from = to) {
-        for (to = from + 1; to < n && is_compatible(&v[to - 1], &v[to]);)
+        to = from + 1;
+        while (to < n && is_compatible(&samples[to - 1], &samples[to]))
             to++;
-        struct chunk_builder m = builder_start(d);
-        const struct windows windows = { .v = v + from, .n = to - from, .resolution_ms = d->to_ms };
-        write_counts(&m, windows);
-        ok = write_sums(&m, windows, err) && write_totals(&m, windows, err);
-        ok = builder_finish(d, &m, ok, out, err);
+        struct chunk_builder builder = builder_start(downsampler);
+        const struct windows windows = { .v = samples + from,
+                                         .n = to - from,
+                                         .resolution_ms = downsampler->to_ms };
+        write_counts(&builder, windows);
+        ok = write_sums(&builder, windows, err) && write_totals(&builder, windows, err);
+        ok = builder_finish(downsampler, &builder, ok, out, err);
     }
     return ok;
 }
 
 /* ---- aggregates ---- */
 
-static bool read_part(struct downsampler *d, const struct aggr_chunk *v, size_t n, enum aggregate a,
-                      struct arena *arena, struct err *err)
+/* Decodes one aggregate of n chunks into downsampler->samples, and checks that its windows fit
+ * into a chunk. */
+static bool read_part(struct downsampler *downsampler, const struct aggr_chunk *chunks, size_t n,
+                      enum aggregate aggregate, struct arena *arena, struct err *err)
 {
-    d->samples.n = 0;
+    downsampler->samples.n = 0;
     for (size_t i = 0; i < n; i++) {
-        const struct encoded_chunk c = { .encoding = v[i].parts[a].encoding,
-                                         .bytes = v[i].parts[a].bytes };
-        if (c.encoding != CHUNK_NONE &&
-            !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, arena, &d->samples, err))
+        const struct encoded_chunk chunk = { .encoding = chunks[i].parts[aggregate].encoding,
+                                             .bytes = chunks[i].parts[aggregate].bytes };
+        if (chunk.encoding != CHUNK_NONE &&
+            !raw_decode(&chunk, INT64_MIN, INT64_MAX, NULL, arena, &downsampler->samples, err))
             return false;
     }
 
-    const struct raw_samples *s = &d->samples;
-    for (size_t i = 1; i < s->n; i++)
-        if (!check_order(s->v[i - 1].t, s->v[i].t, err))
+    const struct raw_samples *samples = &downsampler->samples;
+    for (size_t i = 1; i < samples->n; i++)
+        if (!check_order(samples->v[i - 1].t, samples->v[i].t, err))
             return false;
-    return s->n == 0 || check_room(s->v[0].t, s->v[s->n - 1].t, s->n, d->to_ms, err);
+    return samples->n == 0 || downsample_check_room(samples->v[0].t, samples->v[samples->n - 1].t,
+                                                    samples->n, downsampler->to_ms, err);
 }
 
 /* Returns the windows of the samples that read_part() has read. */
-static struct windows part_windows(const struct downsampler *d)
+static struct windows part_windows(const struct downsampler *downsampler)
 {
-    return (struct windows){ .v = d->samples.v, .n = d->samples.n, .resolution_ms = d->to_ms };
+    return (struct windows){ .v = downsampler->samples.v,
+                             .n = downsampler->samples.n,
+                             .resolution_ms = downsampler->to_ms };
 }
 
 /* Sets *compatible if the histograms of two chunks can share a chunk. Chunks that
- * histograms_from_raw() separated stay separate. */
-static bool check_chunks_compatible(struct downsampler *d, const struct aggr_chunk *a,
+ * downsample_raw_histograms() separated stay separate. */
+static bool check_chunks_compatible(struct downsampler *downsampler, const struct aggr_chunk *a,
                                     const struct aggr_chunk *b, struct arena *arena,
                                     bool *compatible, struct err *err)
 {
     *compatible = false;
-    if (!read_part(d, a, 1, AGGR_SUM, arena, err))
+    if (!read_part(downsampler, a, 1, AGGR_SUM, arena, err))
         return false;
-    if (d->samples.n == 0)
+    if (downsampler->samples.n == 0)
         return true;
-    struct raw_sample last = d->samples.v[d->samples.n - 1];
-    if (!read_part(d, b, 1, AGGR_SUM, arena, err))
+    struct raw_sample last = downsampler->samples.v[downsampler->samples.n - 1];
+    if (!read_part(downsampler, b, 1, AGGR_SUM, arena, err))
         return false;
-    *compatible = d->samples.n > 0 && is_compatible(&last, &d->samples.v[0]);
+    *compatible = downsampler->samples.n > 0 && is_compatible(&last, &downsampler->samples.v[0]);
     return true;
 }
 
-static bool join_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
-                            struct arena *arena, struct chunk_list *out, struct err *err)
+static bool join_aggregates(struct downsampler *downsampler, const struct aggr_chunk *chunks,
+                            size_t n, struct arena *arena, struct chunk_list *out, struct err *err)
 {
-    struct chunk_builder m = builder_start(d);
-    bool ok = read_part(d, v, n, AGGR_COUNTER, arena, err) &&
-              write_totals(&m, part_windows(d), err) && read_part(d, v, n, AGGR_SUM, arena, err) &&
-              write_sums(&m, part_windows(d), err) && read_part(d, v, n, AGGR_COUNT, arena, err);
+    struct chunk_builder builder = builder_start(downsampler);
+    bool ok = read_part(downsampler, chunks, n, AGGR_COUNTER, arena, err) &&
+              write_totals(&builder, part_windows(downsampler), err) &&
+              read_part(downsampler, chunks, n, AGGR_SUM, arena, err) &&
+              write_sums(&builder, part_windows(downsampler), err) &&
+              read_part(downsampler, chunks, n, AGGR_COUNT, arena, err);
     if (ok)
-        write_counts(&m, part_windows(d));
-    return builder_finish(d, &m, ok, out, err);
+        write_counts(&builder, part_windows(downsampler));
+    return builder_finish(downsampler, &builder, ok, out, err);
 }
 
-bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *v, size_t n,
-                                struct chunk_list *out, struct err *err)
+bool downsample_aggregated_histograms(struct downsampler *downsampler,
+                                      const struct aggr_chunk *chunks, size_t n,
+                                      struct chunk_list *out, struct err *err)
 {
     struct arena arena;
     bool ok = true;
@@ -312,11 +332,12 @@ bool histograms_from_aggregates(struct downsampler *d, const struct aggr_chunk *
     for (size_t from = 0, to; ok && from < n; from = to) {
         bool compatible = true;
         for (to = from + 1; ok && to < n; to++) {
-            ok = check_chunks_compatible(d, &v[to - 1], &v[to], &arena, &compatible, err);
+            ok = check_chunks_compatible(downsampler, &chunks[to - 1], &chunks[to], &arena,
+                                         &compatible, err);
             if (!compatible)
                 break;
         }
-        ok = ok && join_aggregates(d, v + from, to - from, &arena, out, err);
+        ok = ok && join_aggregates(downsampler, chunks + from, to - from, &arena, out, err);
         arena_reset(&arena);
     }
 

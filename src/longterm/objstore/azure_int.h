@@ -33,24 +33,26 @@ struct azure_target {
     struct str sas; /* a query */
 };
 
-/* Derives the target from c. Its strings are in the arena or borrowed from c. Fails with
+/* Derives the target from config. Its strings are in the arena or borrowed from config. Fails with
  * ERR_INVALID, whose text contains no secrets. */
-MUST_CHECK bool azure_target_from_config(struct arena *a, const struct azure_config *c,
+MUST_CHECK bool azure_target_from_config(struct arena *arena, const struct azure_config *config,
                                          struct azure_target *out, struct err *err);
 
-MUST_CHECK bool azure_request(struct arena *a, const struct azure_target *p, struct wire_time now,
-                              const struct rest_operation *op, struct rest_request *out,
-                              struct err *err);
+/* Builds the URL and headers of an operation in the arena, and signs it if the target has a
+ * key. Fails if the URL is invalid. */
+MUST_CHECK bool azure_request(struct arena *arena, const struct azure_target *target,
+                              struct wire_time now, const struct rest_operation *op,
+                              struct rest_request *out, struct err *err);
 
 /* These two functions work like s3_list_query() and s3_list_page(). */
-struct str azure_list_query(struct arena *a, struct str dir, bool recursive, struct str after);
-MUST_CHECK bool azure_list_page(struct arena *a, struct str xml, bucket_visit *visit, void *arg,
+struct str azure_list_query(struct arena *arena, struct str dir, bool recursive, struct str after);
+MUST_CHECK bool azure_list_page(struct arena *arena, struct str xml, bucket_visit *visit, void *arg,
                                 struct str *after, struct err *err);
 
 /* Returns the query that uploads part i. */
-struct str azure_part_query(struct arena *a, size_t i);
+struct str azure_part_query(struct arena *arena, size_t i);
 
 /* Returns the body that commits the first n parts. */
-struct str azure_join_body(struct arena *a, size_t n);
+struct str azure_join_body(struct arena *arena, size_t n);
 
 #endif

@@ -25,7 +25,7 @@ struct bucket_object {
 };
 
 /* Receives one entry of a listing. To abort, it sets err and returns false. */
-typedef bool bucket_visit(void *arg, const struct bucket_object *o, struct err *err);
+typedef bool bucket_visit(void *arg, const struct bucket_object *object, struct err *err);
 
 #define BUCKET_TO_END UINT64_MAX
 
@@ -38,57 +38,60 @@ struct bucket {
     struct bucket_stats *stats; /* This is NULL unless metrics are registered. */
 };
 struct bucket_ops {
-    bool (*get)(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
-                struct err *err);
-    bool (*get_file)(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into,
+    bool (*get)(struct bucket *bucket, struct str name, uint64_t offset, uint64_t n,
+                struct buf *out, struct err *err);
+    bool (*get_file)(struct bucket *bucket, struct str name, struct fs *fs, struct fs_file *into,
                      struct err *err);
-    bool (*stat)(struct bucket *b, struct str name, struct bucket_object *o, struct err *err);
-    bool (*put)(struct bucket *b, struct str name, struct str bytes, struct err *err);
-    bool (*put_file)(struct bucket *b, struct str name, struct fs *fs, struct str path,
-                     struct err *err);
-    bool (*remove)(struct bucket *b, struct str name, struct err *err);
-    bool (*list)(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit, void *arg,
+    bool (*stat)(struct bucket *bucket, struct str name, struct bucket_object *object,
                  struct err *err);
-    void (*free)(struct bucket *b);
+    bool (*put)(struct bucket *bucket, struct str name, struct str bytes, struct err *err);
+    bool (*put_file)(struct bucket *bucket, struct str name, struct fs *fs, struct str path,
+                     struct err *err);
+    bool (*remove)(struct bucket *bucket, struct str name, struct err *err);
+    bool (*list)(struct bucket *bucket, struct str dir, bool recursive, bucket_visit *visit,
+                 void *arg, struct err *err);
+    void (*free)(struct bucket *bucket);
 };
 
-/* Appends n bytes from offset `at` to out, or fewer if the object ends first. BUCKET_TO_END reads
+/* Appends n bytes from `offset` to out, or fewer if the object ends first. BUCKET_TO_END reads
  * to the end. */
-MUST_CHECK bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n,
+MUST_CHECK bool bucket_get(struct bucket *bucket, struct str name, uint64_t offset, uint64_t n,
                            struct buf *out, struct err *err);
 
 /* Downloads an object to a file, which is created or truncated but not synced. After a failure, its
  * content is undefined. */
-MUST_CHECK bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
-                                struct err *err);
+MUST_CHECK bool bucket_get_file(struct bucket *bucket, struct str name, struct fs *fs,
+                                struct str path, struct err *err);
 
-/* Sets the size and modification time in o, and leaves o->name unchanged. */
-MUST_CHECK bool bucket_stat(struct bucket *b, struct str name, struct bucket_object *o,
+/* Sets the size and modification time in object, and leaves object->name unchanged. */
+MUST_CHECK bool bucket_stat(struct bucket *bucket, struct str name, struct bucket_object *object,
                             struct err *err);
-MUST_CHECK bool bucket_exists(struct bucket *b, struct str name, bool *exists, struct err *err);
-MUST_CHECK bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err *err);
+MUST_CHECK bool bucket_exists(struct bucket *bucket, struct str name, bool *exists,
+                              struct err *err);
+MUST_CHECK bool bucket_put(struct bucket *bucket, struct str name, struct str bytes,
+                           struct err *err);
 
 /* Uploads a file of any size without loading it into memory. */
-MUST_CHECK bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
-                                struct err *err);
+MUST_CHECK bool bucket_put_file(struct bucket *bucket, struct str name, struct fs *fs,
+                                struct str path, struct err *err);
 
 /* Removes an object. A missing object is not an error. */
-MUST_CHECK bool bucket_remove(struct bucket *b, struct str name, struct err *err);
+MUST_CHECK bool bucket_remove(struct bucket *bucket, struct str name, struct err *err);
 
 /* Visits the entries of dir ("" for the root) in name order. A recursive listing visits all objects
  * below dir and no directories. Names are full object names and are valid only during the callback.
  * visit may use the bucket. */
-MUST_CHECK bool bucket_list(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit,
-                            void *arg, struct err *err);
+MUST_CHECK bool bucket_list(struct bucket *bucket, struct str dir, bool recursive,
+                            bucket_visit *visit, void *arg, struct err *err);
 
 /* Removes all objects below dir. */
-MUST_CHECK bool bucket_remove_dir(struct bucket *b, struct str dir, struct err *err);
+MUST_CHECK bool bucket_remove_dir(struct bucket *bucket, struct str dir, struct err *err);
 
 /* Makes current and future operations fail with ERR_CANCELLED. */
-void bucket_stop(struct bucket *b);
+void bucket_stop(struct bucket *bucket);
 
 /* Frees the bucket, which may be NULL. No operation may be running. */
-void bucket_free(struct bucket *b);
+void bucket_free(struct bucket *bucket);
 
 /* Creates a bucket in dir, which need not exist yet. fs must outlive the bucket. */
 struct bucket *bucket_in_dir(struct fs *fs, struct str dir);
@@ -96,6 +99,7 @@ struct bucket *bucket_in_dir(struct fs *fs, struct str dir);
 /* Registers the thanos_objstore_bucket_* metrics with name as the `bucket` label. Call it before
  * the first operation. The registry must outlive the bucket and must not be collected after the
  * bucket is freed. */
-void bucket_register_metrics(struct bucket *b, struct metric_registry *r, struct str name);
+void bucket_register_metrics(struct bucket *bucket, struct metric_registry *registry,
+                             struct str name);
 
 #endif

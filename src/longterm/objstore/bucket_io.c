@@ -23,8 +23,8 @@ static const struct str operation_names[OPERATIONS] = {
 
 struct bucket_stats {
     struct metric_vec *operations, *failures, *durations, *last_upload;
-    struct counter *done[OPERATIONS], *failed[OPERATIONS];
-    struct histogram *took[OPERATIONS];
+    struct counter *operations_by_kind[OPERATIONS], *failures_by_kind[OPERATIONS];
+    struct histogram *durations_by_kind[OPERATIONS];
     struct gauge *uploaded;
 };
 static const double duration_bounds[] = { 0.001, 0.01, 0.1, 0.3, 0.6, 1,  3,
@@ -52,170 +52,184 @@ static const struct metric_desc old_names[] = {
                "Older name of thanos_objstore_bucket_operations_total.", "bucket,operation"),
 };
 
-void bucket_register_metrics(struct bucket *b, struct metric_registry *r, struct str name)
+void bucket_register_metrics(struct bucket *bucket, struct metric_registry *registry,
+                             struct str name)
 {
-    struct bucket_stats *s = MEM_NEW(struct bucket_stats);
-    metric_stats_init(descs, ARRAY_LEN(descs), s);
+    struct bucket_stats *stats = MEM_NEW(struct bucket_stats);
+    metric_stats_init(descs, ARRAY_LEN(descs), stats);
     for (size_t i = 0; i < OPERATIONS; i++) {
         const struct str values[] = { name, operation_names[i] };
-        s->done[i] = metric_vec_counter(s->operations, values);
-        s->failed[i] = metric_vec_counter(s->failures, values);
-        s->took[i] = metric_vec_histogram(s->durations, values);
+        stats->operations_by_kind[i] = metric_vec_counter(stats->operations, values);
+        stats->failures_by_kind[i] = metric_vec_counter(stats->failures, values);
+        stats->durations_by_kind[i] = metric_vec_histogram(stats->durations, values);
     }
-    s->uploaded = metric_vec_gauge(s->last_upload, &name);
-    metric_registry_add(r, descs, ARRAY_LEN(descs), s, NULL, NULL);
-    metric_registry_add(r, old_names, ARRAY_LEN(old_names), s, NULL, NULL);
-    b->stats = s;
+    stats->uploaded = metric_vec_gauge(stats->last_upload, &name);
+    metric_registry_add(registry, descs, ARRAY_LEN(descs), stats, NULL, NULL);
+    metric_registry_add(registry, old_names, ARRAY_LEN(old_names), stats, NULL, NULL);
+    bucket->stats = stats;
 }
 
 struct call {
     struct bucket *bucket;
     struct stopwatch watch;
-    struct buf memory;
+    struct buf prefixed_name;
     struct str name; /* with the prefix */
 };
 
-static bool begin_call(struct call *c, struct bucket *b, struct str name, struct err *err)
+static bool begin_call(struct call *call, struct bucket *bucket, struct str name, struct err *err)
 {
-    *c = (struct call){ .bucket = b, .watch = stopwatch_start(), .name = name };
-    if (atomic_load(&b->stopped))
+    *call = (struct call){ .bucket = bucket, .watch = stopwatch_start(), .name = name };
+    if (atomic_load(&bucket->stopped))
         return err_set(err, ERR_CANCELLED, "the bucket is closed");
-    if (b->prefix.n) {
-        buf_str(&c->memory, buf_view(&b->prefix));
-        buf_str(&c->memory, name);
-        c->name = buf_view(&c->memory);
+    if (bucket->prefix.n) {
+        buf_str(&call->prefixed_name, buf_view(&bucket->prefix));
+        buf_str(&call->prefixed_name, name);
+        call->name = buf_view(&call->prefixed_name);
     }
     return true;
 }
 
 /* Records the metrics of a finished call. A missing object does not count as a failure. */
-static bool end_call(struct call *c, enum operation op, bool ok, const struct err *err)
+static bool end_call(struct call *call, enum operation op, bool ok, const struct err *err)
 {
-    struct bucket_stats *s = c->bucket->stats;
-    buf_deinit(&c->memory);
-    if (!s)
+    struct bucket_stats *stats = call->bucket->stats;
+    buf_deinit(&call->prefixed_name);
+    if (!stats)
         return ok;
     if (ok && op == OP_UPLOAD)
-        gauge_set(s->uploaded, (double)clock_wall_ms() / 1000);
-    counter_add_shared(s->done[op], 1);
+        gauge_set(stats->uploaded, (double)clock_wall_ms() / 1000);
+    counter_add_shared(stats->operations_by_kind[op], 1);
     if (ok)
-        histogram_observe(s->took[op], stopwatch_seconds(c->watch));
+        histogram_observe(stats->durations_by_kind[op], stopwatch_seconds(call->watch));
     else if (err->code != ERR_NOT_FOUND && err->code != ERR_CANCELLED)
-        counter_add_shared(s->failed[op], 1);
+        counter_add_shared(stats->failures_by_kind[op], 1);
     return ok;
 }
 
-bool bucket_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
-                struct err *err)
+bool bucket_get(struct bucket *bucket, struct str name, uint64_t offset, uint64_t n,
+                struct buf *out, struct err *err)
 {
-    struct call c;
-    enum operation op = at == 0 && n == BUCKET_TO_END ? OP_GET : OP_GET_RANGE;
-    return begin_call(&c, b, name, err) &&
-           end_call(&c, op, n == 0 || b->ops->get(b, c.name, at, n, out, err), err);
+    struct call call;
+    enum operation op = offset == 0 && n == BUCKET_TO_END ? OP_GET : OP_GET_RANGE;
+    if (!begin_call(&call, bucket, name, err))
+        return false;
+    const bool ok = n == 0 || bucket->ops->get(bucket, call.name, offset, n, out, err);
+    return end_call(&call, op, ok, err);
 }
 
-bool bucket_get_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+bool bucket_get_file(struct bucket *bucket, struct str name, struct fs *fs, struct str path,
                      struct err *err)
 {
-    struct call c;
+    struct call call;
     struct fs_file *file;
-    if (!begin_call(&c, b, name, err) ||
+    if (!begin_call(&call, bucket, name, err) ||
         !fs->open(fs, path, FS_WRITE | FS_CREATE | FS_TRUNCATE, &file, err)) {
-        buf_deinit(&c.memory);
+        buf_deinit(&call.prefixed_name);
         return false;
     }
-    bool ok = b->ops->get_file(b, c.name, fs, file, err);
+    bool ok = bucket->ops->get_file(bucket, call.name, fs, file, err);
     fs->close(fs, file);
-    return end_call(&c, OP_GET, ok, err) || err_wrap(err, "download %.*s", STR_ARG(name));
+    return end_call(&call, OP_GET, ok, err) || err_wrap(err, "download %.*s", STR_ARG(name));
 }
 
-bool bucket_stat(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
+bool bucket_stat(struct bucket *bucket, struct str name, struct bucket_object *object,
+                 struct err *err)
 {
-    struct call c;
-    return begin_call(&c, b, name, err) &&
-           end_call(&c, OP_ATTRIBUTES, b->ops->stat(b, c.name, o, err), err);
+    struct call call;
+    if (!begin_call(&call, bucket, name, err))
+        return false;
+    const bool ok = bucket->ops->stat(bucket, call.name, object, err);
+    return end_call(&call, OP_ATTRIBUTES, ok, err);
 }
 
-bool bucket_exists(struct bucket *b, struct str name, bool *exists, struct err *err)
+bool bucket_exists(struct bucket *bucket, struct str name, bool *exists, struct err *err)
 {
-    struct bucket_object o;
+    struct bucket_object object;
     struct err why = { 0 };
-    *exists = bucket_stat(b, name, &o, &why);
+    *exists = bucket_stat(bucket, name, &object, &why);
     return *exists || why.code == ERR_NOT_FOUND || err_copy(err, &why);
 }
 
-bool bucket_put(struct bucket *b, struct str name, struct str bytes, struct err *err)
+bool bucket_put(struct bucket *bucket, struct str name, struct str bytes, struct err *err)
 {
-    struct call c;
-    return begin_call(&c, b, name, err) &&
-           end_call(&c, OP_UPLOAD, b->ops->put(b, c.name, bytes, err), err);
+    struct call call;
+    if (!begin_call(&call, bucket, name, err))
+        return false;
+    const bool ok = bucket->ops->put(bucket, call.name, bytes, err);
+    return end_call(&call, OP_UPLOAD, ok, err);
 }
 
-bool bucket_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+bool bucket_put_file(struct bucket *bucket, struct str name, struct fs *fs, struct str path,
                      struct err *err)
 {
-    struct call c;
-    return begin_call(&c, b, name, err) &&
-           end_call(&c, OP_UPLOAD, b->ops->put_file(b, c.name, fs, path, err), err);
+    struct call call;
+    if (!begin_call(&call, bucket, name, err))
+        return false;
+    const bool ok = bucket->ops->put_file(bucket, call.name, fs, path, err);
+    return end_call(&call, OP_UPLOAD, ok, err);
 }
 
-bool bucket_remove(struct bucket *b, struct str name, struct err *err)
+bool bucket_remove(struct bucket *bucket, struct str name, struct err *err)
 {
-    struct call c;
-    return begin_call(&c, b, name, err) &&
-           end_call(&c, OP_DELETE, b->ops->remove(b, c.name, err), err);
+    struct call call;
+    if (!begin_call(&call, bucket, name, err))
+        return false;
+    const bool ok = bucket->ops->remove(bucket, call.name, err);
+    return end_call(&call, OP_DELETE, ok, err);
 }
 
 /* ---- lists ---- */
 
 struct listing {
-    size_t prefix;
+    size_t prefix_bytes;
     bucket_visit *visit;
     void *arg;
 };
 
-static bool without_prefix(void *arg, const struct bucket_object *o, struct err *err)
+static bool without_prefix(void *arg, const struct bucket_object *object, struct err *err)
 {
-    const struct listing *l = arg;
-    struct bucket_object own = *o;
-    own.name = str_from(o->name, l->prefix);
-    return l->visit(l->arg, &own, err);
+    const struct listing *listing = arg;
+    struct bucket_object relative = *object;
+    relative.name = str_from(object->name, listing->prefix_bytes);
+    return listing->visit(listing->arg, &relative, err);
 }
 
-bool bucket_list(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit, void *arg,
-                 struct err *err)
+bool bucket_list(struct bucket *bucket, struct str dir, bool recursive, bucket_visit *visit,
+                 void *arg, struct err *err)
 {
-    struct call c;
-    struct listing l = { b->prefix.n, visit, arg };
-    if (!begin_call(&c, b, dir, err))
+    struct call call;
+    struct listing listing = { bucket->prefix.n, visit, arg };
+    if (!begin_call(&call, bucket, dir, err))
         return false;
-    while (str_ends(c.name, STR("/")))
-        c.name.n--;
-    return end_call(&c, OP_ITER, b->ops->list(b, c.name, recursive, without_prefix, &l, err), err);
+    while (str_ends(call.name, STR("/")))
+        call.name.n--;
+    return end_call(&call, OP_ITER,
+                    bucket->ops->list(bucket, call.name, recursive, without_prefix, &listing, err),
+                    err);
 }
 
-static bool remove_one(void *arg, const struct bucket_object *o, struct err *err)
+static bool remove_one(void *arg, const struct bucket_object *object, struct err *err)
 {
-    return bucket_remove(arg, o->name, err);
+    return bucket_remove(arg, object->name, err);
 }
 
-bool bucket_remove_dir(struct bucket *b, struct str dir, struct err *err)
+bool bucket_remove_dir(struct bucket *bucket, struct str dir, struct err *err)
 {
-    return bucket_list(b, dir, true, remove_one, b, err);
+    return bucket_list(bucket, dir, true, remove_one, bucket, err);
 }
 
-void bucket_stop(struct bucket *b)
+void bucket_stop(struct bucket *bucket)
 {
-    atomic_store(&b->stopped, true);
+    atomic_store(&bucket->stopped, true);
 }
 
-void bucket_free(struct bucket *b)
+void bucket_free(struct bucket *bucket)
 {
-    if (!b)
+    if (!bucket)
         return;
-    buf_deinit(&b->prefix);
-    if (b->stats)
-        metric_stats_deinit(descs, ARRAY_LEN(descs), b->stats);
-    mem_free(b->stats);
-    b->ops->free(b);
+    buf_deinit(&bucket->prefix);
+    if (bucket->stats)
+        metric_stats_deinit(descs, ARRAY_LEN(descs), bucket->stats);
+    mem_free(bucket->stats);
+    bucket->ops->free(bucket);
 }

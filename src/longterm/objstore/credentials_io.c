@@ -19,21 +19,21 @@ struct bucket_credentials {
     struct credential_provider *provider;
 };
 
-static bool run_exchange(struct bucket_credentials *c, struct arena *a, const _Atomic bool *stop,
-                         struct err *err)
+static bool run_exchange(struct bucket_credentials *credentials, struct arena *arena,
+                         const _Atomic bool *stop, struct err *err)
 {
-    struct credential_system system = credential_system_now(c->fs);
+    struct credential_system system = credential_system_now(credentials->fs);
     struct auth_request request;
-    enum auth_step step =
-        credential_provider_start(c->provider, &c->source, &system, &request, err);
+    enum auth_step step = credential_provider_start(credentials->provider, &credentials->source,
+                                                    &system, &request, err);
 
     while (step == AUTH_SEND_REQUEST) {
         struct buf body = { 0 };
         struct http_blocking_result result;
         struct http_call call = credential_http_call(&request, TIMEOUT_MS);
         call.body_into = &body;
-        const bool ended = http_blocking_request(c->blocking, &call, stop, &result);
-        const struct str text = arena_str_take(a, &body);
+        const bool ended = http_blocking_request(credentials->blocking, &call, stop, &result);
+        const struct str text = arena_str_take(arena, &body);
         if (!ended)
             return err_set(err, ERR_CANCELLED, "stopped");
 
@@ -42,21 +42,22 @@ static bool run_exchange(struct bucket_credentials *c, struct arena *a, const _A
                                           .body = text };
         if (!result.arrived)
             err_set(&response.err, ERR_UNAVAILABLE, "%s", result.err.text);
-        system = credential_system_now(c->fs);
-        step = credential_provider_resume(c->provider, &system, &response, &request, err);
+        system = credential_system_now(credentials->fs);
+        step = credential_provider_resume(credentials->provider, &system, &response, &request, err);
     }
     return step == AUTH_DONE;
 }
 
-bool bucket_credentials_get(struct bucket_credentials *c, struct arena *a, const _Atomic bool *stop,
-                            struct credentials *out, struct err *err)
+bool bucket_credentials_get(struct bucket_credentials *credentials, struct arena *arena,
+                            const _Atomic bool *stop, struct credentials *out, struct err *err)
 {
-    mutex_lock(&c->lock);
-    const bool ok = credential_provider_state(c->provider, clock_mono()) == CREDENTIALS_FRESH ||
-                    run_exchange(c, a, stop, err);
+    mutex_lock(&credentials->lock);
+    const bool ok =
+        credential_provider_state(credentials->provider, clock_mono()) == CREDENTIALS_FRESH ||
+        run_exchange(credentials, arena, stop, err);
     if (ok)
-        *out = credentials_copy(a, credential_provider_value(c->provider));
-    mutex_unlock(&c->lock);
+        *out = credentials_copy(arena, credential_provider_value(credentials->provider));
+    mutex_unlock(&credentials->lock);
     return ok;
 }
 
@@ -65,21 +66,21 @@ struct bucket_credentials *bucket_credentials_new(struct credential_source sourc
 {
     static const struct http_client_config identity_service = { .proxy.proxy_from_environment =
                                                                     true };
-    struct bucket_credentials *c = MEM_NEW(struct bucket_credentials);
-    c->source = source;
-    c->source.http = source.http ? source.http : &identity_service;
-    c->blocking = blocking;
-    c->fs = fs;
-    c->provider = credential_provider_new();
-    mutex_init(&c->lock);
-    return c;
+    struct bucket_credentials *credentials = MEM_NEW(struct bucket_credentials);
+    credentials->source = source;
+    credentials->source.http = source.http ? source.http : &identity_service;
+    credentials->blocking = blocking;
+    credentials->fs = fs;
+    credentials->provider = credential_provider_new();
+    mutex_init(&credentials->lock);
+    return credentials;
 }
 
-void bucket_credentials_free(struct bucket_credentials *c)
+void bucket_credentials_free(struct bucket_credentials *credentials)
 {
-    if (!c)
+    if (!credentials)
         return;
-    credential_provider_free(c->provider);
-    mutex_deinit(&c->lock);
-    mem_free(c);
+    credential_provider_free(credentials->provider);
+    mutex_deinit(&credentials->lock);
+    mem_free(credentials);
 }

@@ -38,7 +38,7 @@ struct objstore {
     struct bucket *bucket;
 };
 
-static bool is_name(char c)
+static bool is_name_char(char c)
 {
     return ascii_is_alnum(c) || c == '_' || c == '-' || c == '.';
 }
@@ -47,17 +47,18 @@ bool objstore_expand(struct str text, struct str (*environment)(const char *name
                      struct err *err)
 {
     for (size_t i = 0; i < text.n; i++) {
-        size_t end = i + 2;
+        const size_t start = i + strlen("$(");
+        size_t end = start;
         char name[256];
-        while (end < text.n && is_name(text.p[end]))
+        while (end < text.n && is_name_char(text.p[end]))
             end++;
-        if (!str_starts(str_from(text, i), STR("$(")) || end == i + 2 || end == text.n ||
-            text.p[end] != ')' || end - i - 2 >= sizeof name) {
+        if (!str_starts(str_from(text, i), STR("$(")) || end == start || end == text.n ||
+            text.p[end] != ')' || end - start >= sizeof name) {
             buf_byte(out, text.p[i]);
             continue;
         }
-        memcpy(name, text.p + i + 2, end - i - 2);
-        name[end - i - 2] = 0;
+        memcpy(name, text.p + start, end - start);
+        name[end - start] = 0;
         struct str value = environment(name);
         if (!value.p)
             return err_set(err, ERR_INVALID, "found reference to unset environment variable \"%s\"",
@@ -75,39 +76,42 @@ struct open_env {
     struct str user_agent;
 };
 
-static struct bucket *open_filesystem(struct objstore *o, const struct open_env *s, struct err *err)
+static struct bucket *open_filesystem(struct objstore *store, const struct open_env *env,
+                                      struct err *err)
 {
-    o->name = o->directory = o->config.filesystem.directory;
-    if (o->name.n)
-        return bucket_in_dir(s->fs, o->name);
+    store->directory = store->config.filesystem.directory;
+    store->name = store->directory;
+    if (store->name.n)
+        return bucket_in_dir(env->fs, store->name);
     err_set(err, ERR_INVALID, "missing directory for filesystem bucket");
     return NULL;
 }
 
-static struct bucket *open_s3(struct objstore *o, const struct open_env *s, struct err *err)
+static struct bucket *open_s3(struct objstore *store, const struct open_env *env, struct err *err)
 {
-    o->name = o->config.s3.bucket;
-    return s3_bucket_new(&o->config.s3, s->fs, s->user_agent, err);
+    store->name = store->config.s3.bucket;
+    return s3_bucket_new(&store->config.s3, env->fs, env->user_agent, err);
 }
 
-static struct bucket *open_gcs(struct objstore *o, const struct open_env *s, struct err *err)
+static struct bucket *open_gcs(struct objstore *store, const struct open_env *env, struct err *err)
 {
-    o->name = o->config.gcs.bucket;
-    return gcs_bucket_new(&o->config.gcs,
-                          arena_str(&o->arena, s->environment("STORAGE_EMULATOR_HOST")), s->fs,
-                          s->user_agent, err);
+    store->name = store->config.gcs.bucket;
+    return gcs_bucket_new(&store->config.gcs,
+                          arena_str(&store->arena, env->environment("STORAGE_EMULATOR_HOST")),
+                          env->fs, env->user_agent, err);
 }
 
-static struct bucket *open_azure(struct objstore *o, const struct open_env *s, struct err *err)
+static struct bucket *open_azure(struct objstore *store, const struct open_env *env,
+                                 struct err *err)
 {
-    o->name = o->config.azure.container;
-    return azure_bucket_new(&o->config.azure, s->fs, s->user_agent, err);
+    store->name = store->config.azure.container;
+    return azure_bucket_new(&store->config.azure, env->fs, env->user_agent, err);
 }
 
 static const struct bucket_type {
     const char *name;
     const struct bind_type *bind;
-    struct bucket *(*open)(struct objstore *o, const struct open_env *s, struct err *err);
+    struct bucket *(*open)(struct objstore *store, const struct open_env *env, struct err *err);
     bool ignores_unknown; /* Unknown keys are accepted for this type, as they are upstream. */
 } types[] = {
     { "S3", &s3_config_bind, open_s3, false },
@@ -137,13 +141,16 @@ static bool read_settings(struct objstore *o, const struct bucket_type *type,
     return ok;
 }
 
-static bool open_type(struct objstore *o, const struct top *top, const struct open_env *s,
+static bool open_type(struct objstore *store, const struct top *top, const struct open_env *env,
                       struct err *err)
 {
     for (const struct bucket_type *t = types; t < types + ARRAY_LEN(types); t++) {
-        if (str_eq_nocase(top->type, str_c(t->name)))
-            return read_settings(o, t, top->config, err) &&
-                   (o->bucket = t->open(o, s, err)) != NULL;
+        if (!str_eq_nocase(top->type, str_c(t->name)))
+            continue;
+        if (!read_settings(store, t, top->config, err))
+            return false;
+        store->bucket = t->open(store, env, err);
+        return store->bucket != NULL;
     }
     return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));
 }
@@ -171,36 +178,36 @@ static bool open_bucket(struct objstore *o, struct str text, const struct open_e
 struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name),
                                struct fs *fs, struct str user_agent, struct err *err)
 {
-    struct objstore *o = MEM_NEW(struct objstore);
-    arena_init(&o->arena, ARENA_NO_LIMIT);
-    if (open_bucket(o, text, &(struct open_env){ environment, fs, user_agent }, err))
-        return o;
-    objstore_free(o);
+    struct objstore *store = MEM_NEW(struct objstore);
+    arena_init(&store->arena, ARENA_NO_LIMIT);
+    if (open_bucket(store, text, &(struct open_env){ environment, fs, user_agent }, err))
+        return store;
+    objstore_free(store);
     return NULL;
 }
 
-struct bucket *objstore_bucket(struct objstore *o)
+struct bucket *objstore_bucket(struct objstore *store)
 {
-    return o->bucket;
+    return store->bucket;
 }
 
-struct str objstore_name(const struct objstore *o)
+struct str objstore_name(const struct objstore *store)
 {
-    return o->name;
+    return store->name;
 }
 
-struct str objstore_dir(const struct objstore *o)
+struct str objstore_dir(const struct objstore *store)
 {
-    return o->directory;
+    return store->directory;
 }
 
-void objstore_free(struct objstore *o)
+void objstore_free(struct objstore *store)
 {
-    if (!o)
+    if (!store)
         return;
-    bucket_free(o->bucket);
-    yaml_doc_deinit(&o->doc);
-    buf_deinit(&o->text);
-    arena_deinit(&o->arena);
-    mem_free(o);
+    bucket_free(store->bucket);
+    yaml_doc_deinit(&store->doc);
+    buf_deinit(&store->text);
+    arena_deinit(&store->arena);
+    mem_free(store);
 }

@@ -12,16 +12,16 @@ struct objstore;
  * the configuration is invalid or references an unset variable. fs must outlive the result. */
 struct objstore *objstore_open(struct str text, struct str (*environment)(const char *name),
                                struct fs *fs, struct str user_agent, struct err *err);
-struct bucket *objstore_bucket(struct objstore *o);
+struct bucket *objstore_bucket(struct objstore *store);
 
 /* Returns the name of the bucket, container or directory, for use in metrics. */
-struct str objstore_name(const struct objstore *o);
+struct str objstore_name(const struct objstore *store);
 
 /* Returns the directory of a FILESYSTEM bucket, and an empty string for other types. */
-struct str objstore_dir(const struct objstore *o);
+struct str objstore_dir(const struct objstore *store);
 
-/* Frees o and its bucket. o may be NULL. */
-void objstore_free(struct objstore *o);
+/* Frees store and its bucket. store may be NULL. */
+void objstore_free(struct objstore *store);
 
 /* Appends text to out with each $(NAME) expanded, as Thanos does in its configuration files. Fails
  * with ERR_INVALID if environment returns a string whose p is NULL. */

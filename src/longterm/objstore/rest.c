@@ -38,29 +38,29 @@ static const struct bind http_fields[] = {
 const struct bind_type rest_http_bind =
     BIND_TYPE("exthttp.HTTPConfig", struct rest_http_config, http_fields);
 
-void rest_header(struct rest_request *q, struct str name, struct str value)
+void rest_header(struct rest_request *request, struct str name, struct str value)
 {
-    if (q->headers_count < REST_HEADERS_MAX - SIGV4_HEADERS_MAX)
-        q->headers[q->headers_count++] = (struct http_header){ name, value };
+    if (request->headers_count < REST_HEADERS_MAX - SIGV4_HEADERS_MAX)
+        request->headers[request->headers_count++] = (struct http_header){ name, value };
 }
 
-struct str rest_base64(struct arena *a, struct str bytes)
+struct str rest_base64(struct arena *arena, struct str bytes)
 {
     struct buf b = { 0 };
     base64_encode(bytes, BASE64_STD, &b);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
-struct str rest_md5(struct arena *a, struct str bytes)
+struct str rest_md5(struct arena *arena, struct str bytes)
 {
     uint8_t sum[MD5_BYTES];
     hash_md5(bytes, sum);
-    return rest_base64(a, str_of((const char *)sum, sizeof sum));
+    return rest_base64(arena, str_of((const char *)sum, sizeof sum));
 }
 
-struct str rest_body_md5(struct arena *a, const struct rest_operation *op)
+struct str rest_body_md5(struct arena *arena, const struct rest_operation *op)
 {
-    return op->md5.n ? op->md5 : rest_md5(a, op->body);
+    return op->md5.n ? op->md5 : rest_md5(arena, op->body);
 }
 
 void rest_parameter(struct buf *query, const char *name, struct str value)
@@ -69,11 +69,11 @@ void rest_parameter(struct buf *query, const char *name, struct str value)
     http_uri_encode(query, value, false);
 }
 
-struct str rest_date(struct arena *a, struct wire_time t)
+struct str rest_date(struct arena *arena, struct wire_time t)
 {
     struct buf b = { 0 };
     go_time_format(&b, STR(DATE_LAYOUT), &(struct go_time){ .t = t });
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
 int64_t rest_date_ms(struct str date)
@@ -83,10 +83,10 @@ int64_t rest_date_ms(struct str date)
     return go_time_parse(STR(DATE_LAYOUT), date, &t, &ignored) ? wire_time_to_ms(t.t) : 0;
 }
 
-bool rest_response_error(struct arena *a, int status, struct str body, struct err *err)
+bool rest_response_error(struct arena *arena, int status, struct str body, struct err *err)
 {
     struct err ignored;
-    const struct xml_node *top = body.n ? xml_parse(a, body, &ignored) : NULL;
+    const struct xml_node *top = body.n ? xml_parse(arena, body, &ignored) : NULL;
     struct str code = xml_text(top, "Code"), message = xml_text(top, "Message");
 
     /* Azure appends the request ID and time on further lines. */
@@ -95,11 +95,11 @@ bool rest_response_error(struct arena *a, int status, struct str body, struct er
         !str_eq(code, STR("ContainerNotFound")))
         return err_set(err, ERR_NOT_FOUND, "The specified key does not exist.");
 
-    bool again = status == 429 || status == 408 || status >= 500 || str_eq(code, STR("SlowDown")) ||
-                 str_eq(code, STR("RequestTimeout"));
+    bool retryable = status == 429 || status == 408 || status >= 500 ||
+                     str_eq(code, STR("SlowDown")) || str_eq(code, STR("RequestTimeout"));
     if (message.n)
-        return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "%.*s: %.*s", STR_ARG(code),
+        return err_set(err, retryable ? ERR_UNAVAILABLE : ERR_IO, "%.*s: %.*s", STR_ARG(code),
                        STR_ARG(message));
-    return err_set(err, again ? ERR_UNAVAILABLE : ERR_IO, "the object store returned %d %.*s",
+    return err_set(err, retryable ? ERR_UNAVAILABLE : ERR_IO, "the object store returned %d %.*s",
                    status, STR_ARG(http_status_text(status)));
 }

@@ -46,22 +46,24 @@ struct rest_request {
 };
 
 /* Adds a header, or drops it if only the slots reserved for the signature remain. */
-void rest_header(struct rest_request *q, struct str name, struct str value);
+void rest_header(struct rest_request *request, struct str name, struct str value);
+/* Appends name=value to a query string, with the value URI-encoded. */
 void rest_parameter(struct buf *query, const char *name, struct str value);
-struct str rest_base64(struct arena *a, struct str bytes);
+struct str rest_base64(struct arena *arena, struct str bytes);
 
 /* Returns the digest in the format of Content-MD5. */
-struct str rest_md5(struct arena *a, struct str bytes);
-struct str rest_body_md5(struct arena *a, const struct rest_operation *op);
+struct str rest_md5(struct arena *arena, struct str bytes);
+/* Returns op->md5, or computes it if it is empty. */
+struct str rest_body_md5(struct arena *arena, const struct rest_operation *op);
 
 /* Formats an HTTP date. */
-struct str rest_date(struct arena *a, struct wire_time t);
+struct str rest_date(struct arena *arena, struct wire_time t);
 
 /* Parses an HTTP date into Unix milliseconds. Returns 0 if it is invalid. */
 int64_t rest_date_ms(struct str date);
 
 /* Converts an error response to ERR_NOT_FOUND, ERR_UNAVAILABLE (retryable) or ERR_IO. Always
  * returns false. */
-bool rest_response_error(struct arena *a, int status, struct str body, struct err *err);
+bool rest_response_error(struct arena *arena, int status, struct str body, struct err *err);
 
 #endif

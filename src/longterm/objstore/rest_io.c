@@ -7,8 +7,10 @@
  * - Multipart uploads send four parts at a time and are aborted on failure. */
 #include "longterm/objstore/sending_int.h"
 
+#include "base/backoff.h"
 #include "base/base64.h"
 #include "base/crypto/hash.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "io/http_client/http_blocking.h"
 
@@ -27,10 +29,13 @@
 #define ERROR_BODY_BYTES     8192
 #define SLOWEST_BYTES_PER_MS 50 /* The minimum transfer rate. A slower transfer times out. */
 
+/* The size from which the timeout is computed when an object is read to its unknown end. */
+#define ASSUMED_OBJECT_BYTES ((uint64_t)1 << 30)
+
 /* The state of one request across all its attempts. */
 struct transfer {
     struct rest_operation op;
-    uint64_t expected; /* The expected response size in bytes. */
+    uint64_t expected_bytes; /* The expected response size in bytes. */
     struct arena *arena;
     struct rest_request request;
     struct http_call call;
@@ -39,393 +44,420 @@ struct transfer {
     bool ok;
     struct err err;
     struct fs *fs;
-    const struct fs_map *from; /* If set, the request body is a part of this mapping. */
-    struct fs_file *into; /* If set, the response body is written to this file at offset `at`. */
-    uint64_t at, moved;   /* moved counts the body bytes that were released or written. */
+    const struct fs_map *source_map; /* If set, the request body is a part of this mapping. */
+    struct fs_file
+        *target_file; /* If set, the response body is written to this file at `offset`. */
+    uint64_t offset;
+    uint64_t done_bytes; /* The part of the body that was released or written. */
     bool disk_failed;
 };
 
 /* ---- bodies in files ---- */
 
-static void release_pages(void *arg, size_t n)
+/* Releases the mapped pages of the first done_bytes of the body, in steps of TRAIL_BYTES and at
+ * the end. */
+static void release_pages(void *arg, size_t done_bytes)
 {
-    struct transfer *f = arg;
-    const struct str body = f->op.body;
-    if (!f->fs->forget || n == f->moved || n > body.n || (n < body.n && n - f->moved < TRAIL_BYTES))
+    struct transfer *transfer = arg;
+    const struct str body = transfer->op.body;
+    if (!transfer->fs->forget || done_bytes == transfer->done_bytes || done_bytes > body.n ||
+        (done_bytes < body.n && done_bytes - transfer->done_bytes < TRAIL_BYTES))
         return;
-    f->fs->forget(f->fs, f->from, (size_t)(body.p - (const char *)f->from->p), n);
-    f->moved = n;
+    transfer->fs->forget(transfer->fs, transfer->source_map,
+                         (size_t)(body.p - (const char *)transfer->source_map->p), done_bytes);
+    transfer->done_bytes = done_bytes;
 }
 
-static void hash_body(struct transfer *f)
+/* Computes both digests of a mapped body in one pass, so that it need not stay resident. */
+static void hash_body(struct transfer *transfer)
 {
     struct hash_stream *md5 = hash_md5_start(), *sha256 = hash_sha256_start();
     struct buf hex = { 0 };
     uint8_t sum[SHA256_BYTES];
 
-    for (size_t at = 0; at < f->op.body.n; at += TRAIL_BYTES) {
-        const struct str slice = str_sub(str_from(f->op.body, at), 0, TRAIL_BYTES);
+    for (size_t offset = 0; offset < transfer->op.body.n; offset += TRAIL_BYTES) {
+        const struct str slice = str_sub(str_from(transfer->op.body, offset), 0, TRAIL_BYTES);
         hash_add(md5, slice);
         hash_add(sha256, slice);
-        release_pages(f, at + slice.n);
+        release_pages(transfer, offset + slice.n);
     }
 
     hash_end(md5, sum);
-    f->op.md5 = rest_base64(f->arena, str_of((const char *)sum, MD5_BYTES));
+    transfer->op.md5 = rest_base64(transfer->arena, str_of((const char *)sum, MD5_BYTES));
     hash_end(sha256, sum);
     hex_encode(str_of((const char *)sum, SHA256_BYTES), &hex);
-    f->op.sha256 = arena_str_take(f->arena, &hex);
+    transfer->op.sha256 = arena_str_take(transfer->arena, &hex);
 }
 
 /* Writes a chunk of the response to the file. The start of the body is also buffered, because it
  * may turn out to be an error response. */
 static bool write_chunk(void *arg, struct str bytes)
 {
-    struct transfer *f = arg;
-    buf_str(&f->bytes, str_sub(bytes, 0, ERROR_BODY_BYTES - f->bytes.n));
-    f->disk_failed = !f->fs->write(f->fs, f->into, f->at + f->moved, bytes.p, bytes.n, &f->err);
-    f->moved += bytes.n;
-    return !f->disk_failed;
+    struct transfer *transfer = arg;
+    buf_str(&transfer->bytes, str_sub(bytes, 0, ERROR_BODY_BYTES - transfer->bytes.n));
+    transfer->disk_failed = !transfer->fs->write(transfer->fs, transfer->target_file,
+                                                 transfer->offset + transfer->done_bytes, bytes.p,
+                                                 bytes.n, &transfer->err);
+    transfer->done_bytes += bytes.n;
+    return !transfer->disk_failed;
 }
 
 /* ---- Sending and retrying ---- */
 
-static void on_response(void *arg, const struct http_result *r)
+static void on_response(void *arg, const struct http_result *result)
 {
-    struct transfer *f = arg;
-    if (f->disk_failed)
+    struct transfer *transfer = arg;
+    if (transfer->disk_failed)
         return;
 
-    f->response.status = r->status;
-    for (size_t i = 0; i < r->headers_count; i++) {
-        struct str *into =
-            str_eq_nocase(r->headers[i].name, STR("ETag"))             ? &f->response.etag
-            : str_eq_nocase(r->headers[i].name, STR("Content-Length")) ? &f->response.length
-            : str_eq_nocase(r->headers[i].name, STR("Last-Modified"))  ? &f->response.modified
-                                                                       : NULL;
-        if (into)
-            *into = arena_str(f->arena, r->headers[i].value);
+    transfer->response.status = result->status;
+    for (size_t i = 0; i < result->headers_count; i++) {
+        const struct str name = result->headers[i].name, value = result->headers[i].value;
+        if (str_eq_nocase(name, STR("ETag")))
+            transfer->response.etag = arena_str(transfer->arena, value);
+        else if (str_eq_nocase(name, STR("Content-Length")))
+            transfer->response.length = arena_str(transfer->arena, value);
+        else if (str_eq_nocase(name, STR("Last-Modified")))
+            transfer->response.modified = arena_str(transfer->arena, value);
     }
 
-    f->ok = r->arrived && r->err.code == ERR_NONE && r->status / 100 == 2;
-    if (!r->arrived || r->err.code != ERR_NONE) {
-        f->err = r->err;
-        f->err.code = ERR_UNAVAILABLE;
-    } else if (!f->ok) {
-        (void)rest_response_error(f->arena, r->status, buf_view(&f->bytes), &f->err);
+    transfer->ok = result->arrived && result->err.code == ERR_NONE && result->status / 100 == 2;
+    if (!result->arrived || result->err.code != ERR_NONE) {
+        transfer->err = result->err;
+        transfer->err.code = ERR_UNAVAILABLE;
+    } else if (!transfer->ok) {
+        (void)rest_response_error(transfer->arena, result->status, buf_view(&transfer->bytes),
+                                  &transfer->err);
     }
 }
 
-static bool prepare(struct rest_bucket *r, struct transfer *f, struct err *err)
+/* Signs the request and sets up its HTTP call, discarding the body of an earlier attempt. */
+static bool prepare_attempt(struct rest_bucket *rest, struct transfer *transfer, struct err *err)
 {
     struct credentials token;
-    if (f->from && f->op.md5.n == 0)
-        hash_body(f);
-    if (!r->provider->request(r, f->arena, &f->op, &f->request, err))
+    if (transfer->source_map && transfer->op.md5.n == 0)
+        hash_body(transfer);
+    if (!rest->provider->request(rest, transfer->arena, &transfer->op, &transfer->request, err))
         return false;
 
-    if (r->bearer) {
-        if (!bucket_credentials_get(r->bearer, f->arena, &r->base.stopped, &token, err))
+    if (rest->bearer) {
+        if (!bucket_credentials_get(rest->bearer, transfer->arena, &rest->base.stopped, &token,
+                                    err))
             return err_wrap(err, "could not get a token");
-        rest_header(&f->request, STR("Authorization"), token.authorization);
+        rest_header(&transfer->request, STR("Authorization"), token.authorization);
     }
 
-    buf_reset(&f->bytes);
-    f->moved = 0;
-    const int64_t transfer_ms = (int64_t)((f->op.body.n + f->expected) / SLOWEST_BYTES_PER_MS);
-    f->call = (struct http_call){ .method = str_c(f->op.method),
-                                  .url = f->request.url,
-                                  .secret_url = f->request.url_is_secret,
-                                  .headers = f->request.headers,
-                                  .headers_count = f->request.headers_count,
-                                  .body = f->op.body,
-                                  .config = &r->http,
-                                  .timeout_ms = r->timeout_ms + transfer_ms,
-                                  .response_bytes_max = BODY_BYTES_MAX,
-                                  .fail_if_truncated = true,
-                                  .body_into = &f->bytes,
-                                  .on_body_chunk = f->into ? write_chunk : NULL,
-                                  .sent = f->from ? release_pages : NULL,
-                                  .done = on_response,
-                                  .arg = f };
+    buf_reset(&transfer->bytes);
+    transfer->done_bytes = 0;
+    const int64_t transfer_ms =
+        (int64_t)((transfer->op.body.n + transfer->expected_bytes) / SLOWEST_BYTES_PER_MS);
+    transfer->call =
+        (struct http_call){ .method = str_c(transfer->op.method),
+                            .url = transfer->request.url,
+                            .secret_url = transfer->request.url_is_secret,
+                            .headers = transfer->request.headers,
+                            .headers_count = transfer->request.headers_count,
+                            .body = transfer->op.body,
+                            .config = &rest->http,
+                            .timeout_ms = rest->timeout_ms + transfer_ms,
+                            .response_bytes_max = BODY_BYTES_MAX,
+                            .fail_if_truncated = true,
+                            .body_into = &transfer->bytes,
+                            .on_body_chunk = transfer->target_file ? write_chunk : NULL,
+                            .sent = transfer->source_map ? release_pages : NULL,
+                            .done = on_response,
+                            .arg = transfer };
     return true;
 }
 
 /* Makes one attempt for each request that has not succeeded yet. */
-static bool send_round(struct rest_bucket *r, struct transfer *v, size_t n, struct err *err)
+static bool send_round(struct rest_bucket *rest, struct transfer *transfers, size_t n,
+                       struct err *err)
 {
     struct http_call *calls[PARTS_AT_ONCE] = { 0 };
     size_t count = 0;
     ASSERT(n <= PARTS_AT_ONCE);
 
     for (size_t i = 0; i < n; i++) {
-        if (v[i].ok)
+        if (transfers[i].ok)
             continue;
-        if (!prepare(r, &v[i], err)) {
+        if (!prepare_attempt(rest, &transfers[i], err)) {
             /* A missing credentials file must not be reported as a missing object. */
             if (err->code == ERR_NOT_FOUND)
                 err->code = ERR_IO;
             return false;
         }
-        calls[count++] = &v[i].call;
+        calls[count++] = &transfers[i].call;
     }
 
-    return http_blocking_run(r->blocking, calls, count, &r->base.stopped) ||
+    return http_blocking_run(rest->blocking, calls, count, &rest->base.stopped) ||
            err_set(err, ERR_CANCELLED, "stopped");
 }
 
 /* Returns the most severe error of the requests, or NULL if all succeeded. */
-static const struct err *worst_error(const struct transfer *v, size_t n)
+static const struct err *worst_error(const struct transfer *transfers, size_t n)
 {
     const struct err *worst = NULL;
     for (size_t i = 0; i < n; i++)
-        if (!v[i].ok && (!worst || worst->code == ERR_UNAVAILABLE))
-            worst = &v[i].err;
+        if (!transfers[i].ok && (!worst || worst->code == ERR_UNAVAILABLE))
+            worst = &transfers[i].err;
     return worst;
 }
 
-static bool send(struct rest_bucket *r, struct transfer *v, size_t n, struct err *err)
+/* Sends up to PARTS_AT_ONCE requests concurrently, and repeats those that fail temporarily. */
+static bool send_with_retries(struct rest_bucket *rest, struct transfer *transfers, size_t n,
+                              struct err *err)
 {
-    int64_t left = r->retries ? r->retries : RETRIES,
-            pause = r->pause_first_ms ? r->pause_first_ms : PAUSE_FIRST_MS;
-    const int64_t pause_max = r->pause_max_ms ? r->pause_max_ms : PAUSE_MAX_MS;
+    const int64_t retries_max = rest->retries ? rest->retries : RETRIES;
+    const struct backoff backoff = {
+        .first_ms = rest->pause_first_ms ? rest->pause_first_ms : PAUSE_FIRST_MS,
+        .max_ms = rest->pause_max_ms ? rest->pause_max_ms : PAUSE_MAX_MS,
+        .factor = 2
+    };
+    int64_t pause_ms = backoff.first_ms;
 
-    for (;;) {
-        if (!send_round(r, v, n, err))
+    for (unsigned retries = 0;; retries++) {
+        if (!send_round(rest, transfers, n, err))
             return false;
-        const struct err *why = worst_error(v, n);
+        const struct err *why = worst_error(transfers, n);
         if (!why)
             return true;
-        if (why->code != ERR_UNAVAILABLE || left-- <= 0)
+        if (why->code != ERR_UNAVAILABLE || retries >= retries_max)
             return err_copy(err, why);
-        if (!http_blocking_pause(r->blocking, pause, &r->base.stopped))
+        if (!http_blocking_pause(rest->blocking, pause_ms, &rest->base.stopped))
             return err_set(err, ERR_CANCELLED, "stopped");
-        pause = pause * 2 < pause_max ? pause * 2 : pause_max;
+        pause_ms = backoff_delay_ms(&backoff, retries + 1, NULL);
     }
 }
 
-bool rest_send(struct rest_bucket *r, struct arena *a, const struct rest_operation *op,
+bool rest_send(struct rest_bucket *rest, struct arena *arena, const struct rest_operation *op,
                struct rest_response *response, struct err *err)
 {
-    struct transfer f = { .op = *op, .arena = a };
-    bool ok = send(r, &f, 1, err);
-    f.response.body = arena_str_take(a, &f.bytes);
+    struct transfer transfer = { .op = *op, .arena = arena };
+    bool ok = send_with_retries(rest, &transfer, 1, err);
+    transfer.response.body = arena_str_take(arena, &transfer.bytes);
     if (response)
-        *response = f.response;
+        *response = transfer.response;
     return ok;
 }
 
 /* Starts an operation and initializes its arena. If provider setup fails, the following request
  * reports the cause. */
-static struct rest_bucket *begin_operation(struct bucket *b, struct arena *a)
+static struct rest_bucket *begin_operation(struct bucket *bucket, struct arena *arena)
 {
-    struct rest_bucket *r = container_of(b, struct rest_bucket, base);
-    arena_init(a, ARENA_NO_LIMIT);
-    if (!atomic_load(&r->prepared) && r->provider->settle(r, a))
-        atomic_store(&r->prepared, true);
-    return r;
+    struct rest_bucket *rest = container_of(bucket, struct rest_bucket, base);
+    arena_init(arena, ARENA_NO_LIMIT);
+    if (!atomic_load(&rest->prepared) && rest->provider->prepare(rest, arena))
+        atomic_store(&rest->prepared, true);
+    return rest;
 }
 
 /* ---- reading ---- */
 
-static struct transfer read_transfer(struct arena *a, struct str name, uint64_t at, uint64_t n)
+static struct transfer read_transfer(struct arena *arena, struct str name, uint64_t offset,
+                                     uint64_t n)
 {
-    struct transfer f = { .op = { .kind = REST_READS, .method = "GET", .name = name },
-                          .arena = a,
-                          .at = at,
-                          .expected = n == BUCKET_TO_END ? (uint64_t)1 << 30 : n };
+    struct transfer transfer = { .op = { .kind = REST_READS, .method = "GET", .name = name },
+                                 .arena = arena,
+                                 .offset = offset,
+                                 .expected_bytes = n == BUCKET_TO_END ? ASSUMED_OBJECT_BYTES : n };
     if (n != BUCKET_TO_END)
-        f.op.range = arena_printf(a, "bytes=%llu-%llu", (unsigned long long)at,
-                                  (unsigned long long)(at + n - 1));
-    else if (at)
-        f.op.range = arena_printf(a, "bytes=%llu-", (unsigned long long)at);
-    return f;
+        transfer.op.range = arena_printf(arena, "bytes=%llu-%llu", (unsigned long long)offset,
+                                         (unsigned long long)(offset + n - 1));
+    else if (offset)
+        transfer.op.range = arena_printf(arena, "bytes=%llu-", (unsigned long long)offset);
+    return transfer;
 }
 
-static bool rest_get(struct bucket *b, struct str name, uint64_t at, uint64_t n, struct buf *out,
-                     struct err *err)
+static bool rest_get(struct bucket *bucket, struct str name, uint64_t offset, uint64_t n,
+                     struct buf *out, struct err *err)
 {
-    struct arena a;
-    struct rest_bucket *r = begin_operation(b, &a);
-    struct transfer f = read_transfer(&a, name, at, n);
+    struct arena arena;
+    struct rest_bucket *rest = begin_operation(bucket, &arena);
+    struct transfer transfer = read_transfer(&arena, name, offset, n);
 
-    bool ok = send(r, &f, 1, err);
+    bool ok = send_with_retries(rest, &transfer, 1, err);
     if (ok) {
-        struct str bytes = buf_view(&f.bytes);
-        if (f.op.range.n && f.response.status == 200) /* The server ignored the Range header. */
-            bytes = str_sub(str_from(bytes, at < bytes.n ? (size_t)at : bytes.n), 0,
-                            n < bytes.n ? (size_t)n : bytes.n);
+        struct str bytes = buf_view(&transfer.bytes);
+        if (transfer.op.range.n &&
+            transfer.response.status == 200) /* The server ignored the Range header. */
+            bytes = str_sub(str_from(bytes, (size_t)min_u64(offset, bytes.n)), 0,
+                            (size_t)min_u64(n, bytes.n));
         buf_str(out, bytes);
     }
 
     /* Status 416 means that the range starts after the end of the object. */
-    ok = ok || f.response.status == 416;
-    buf_deinit(&f.bytes);
-    arena_deinit(&a);
+    ok = ok || transfer.response.status == 416;
+    buf_deinit(&transfer.bytes);
+    arena_deinit(&arena);
     return ok;
 }
 
-static bool rest_stat(struct bucket *b, struct str name, struct bucket_object *o, struct err *err)
+static bool rest_stat(struct bucket *bucket, struct str name, struct bucket_object *object,
+                      struct err *err)
 {
-    struct arena a;
+    struct arena arena;
     struct rest_response response;
     bool ok =
-        rest_send(begin_operation(b, &a), &a,
+        rest_send(begin_operation(bucket, &arena), &arena,
                   &(struct rest_operation){ .kind = REST_READS, .method = "HEAD", .name = name },
                   &response, err);
-    if (ok && !num_parse_u64(response.length, 10, &o->size_bytes))
+    if (ok && !num_parse_u64(response.length, 10, &object->size_bytes))
         ok = err_set(err, ERR_INVALID, "the object store returned no size for %.*s", STR_ARG(name));
-    o->modified_ms = rest_date_ms(response.modified);
-    arena_deinit(&a);
+    object->modified_ms = rest_date_ms(response.modified);
+    arena_deinit(&arena);
     return ok;
 }
 
-static bool rest_get_file(struct bucket *b, struct str name, struct fs *fs, struct fs_file *into,
-                          struct err *err)
+static bool rest_get_file(struct bucket *bucket, struct str name, struct fs *fs,
+                          struct fs_file *into, struct err *err)
 {
-    struct bucket_object o = { 0 };
-    struct arena a;
-    if (!rest_stat(b, name, &o, err))
+    struct bucket_object object = { 0 };
+    struct arena arena;
+    if (!rest_stat(bucket, name, &object, err))
         return false;
 
-    struct rest_bucket *r = begin_operation(b, &a);
+    struct rest_bucket *rest = begin_operation(bucket, &arena);
     bool ok = true;
-    for (uint64_t at = 0; ok && at < o.size_bytes; arena_reset(&a)) {
-        struct transfer f = read_transfer(
-            &a, name, at, o.size_bytes - at < RANGE_BYTES ? o.size_bytes - at : RANGE_BYTES);
-        f.fs = fs;
-        f.into = into;
-        ok = send(r, &f, 1, err);
-        at += f.moved;
-        if (ok && f.moved != f.expected && at != o.size_bytes)
+    for (uint64_t offset = 0; ok && offset < object.size_bytes;) {
+        struct transfer transfer =
+            read_transfer(&arena, name, offset, min_u64(object.size_bytes - offset, RANGE_BYTES));
+        transfer.fs = fs;
+        transfer.target_file = into;
+        ok = send_with_retries(rest, &transfer, 1, err);
+        offset += transfer.done_bytes;
+        if (ok && transfer.done_bytes != transfer.expected_bytes && offset != object.size_bytes)
             ok = err_set(err, ERR_IO, "received %llu bytes, expected %llu",
-                         (unsigned long long)f.moved, (unsigned long long)f.expected);
-        buf_deinit(&f.bytes);
+                         (unsigned long long)transfer.done_bytes,
+                         (unsigned long long)transfer.expected_bytes);
+        buf_deinit(&transfer.bytes);
+        arena_reset(&arena);
     }
 
-    arena_deinit(&a);
+    arena_deinit(&arena);
 
     /* Truncate, because an error response written earlier may have been longer than the object. */
-    return ok && fs->truncate(fs, into, o.size_bytes, err);
+    return ok && fs->truncate(fs, into, object.size_bytes, err);
 }
 
-static bool rest_list(struct bucket *b, struct str dir, bool recursive, bucket_visit *visit,
+static bool rest_list(struct bucket *bucket, struct str dir, bool recursive, bucket_visit *visit,
                       void *arg, struct err *err)
 {
-    struct arena a;
-    struct rest_bucket *r = begin_operation(b, &a);
+    struct arena arena;
+    struct rest_bucket *rest = begin_operation(bucket, &arena);
     struct buf after = { 0 };
 
     bool ok;
     do {
-        struct str next = arena_str(&a, buf_view(&after)),
-                   prefix = arena_printf(&a, "%.*s%s", STR_ARG(dir), dir.n ? "/" : "");
-        ok = r->provider->list_page(r, &a, prefix, recursive, visit, arg, &next, err);
+        struct str next = arena_str(&arena, buf_view(&after));
+        struct str prefix = arena_printf(&arena, "%.*s%s", STR_ARG(dir), dir.n ? "/" : "");
+        ok = rest->provider->list_page(rest, &arena, prefix, recursive, visit, arg, &next, err);
         if (ok && next.n && str_eq(next, buf_view(&after)))
             ok = err_set(err, ERR_INVALID, "the object store sends the same page of a list again");
         buf_reset(&after);
         buf_str(&after, next);
-        arena_reset(&a);
+        arena_reset(&arena);
     } while (ok && after.n);
     buf_deinit(&after);
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* ---- writing ---- */
 
-static bool send_operation(struct bucket *b, const struct rest_operation *op, struct err *err)
+static bool send_operation(struct bucket *bucket, const struct rest_operation *op, struct err *err)
 {
-    struct arena a;
-    bool ok = rest_send(begin_operation(b, &a), &a, op, NULL, err);
-    arena_deinit(&a);
+    struct arena arena;
+    bool ok = rest_send(begin_operation(bucket, &arena), &arena, op, NULL, err);
+    arena_deinit(&arena);
     return ok;
 }
 
-static bool rest_put(struct bucket *b, struct str name, struct str bytes, struct err *err)
+static bool rest_put(struct bucket *bucket, struct str name, struct str bytes, struct err *err)
 {
-    return send_operation(b,
+    return send_operation(bucket,
                           &(struct rest_operation){
                               .kind = REST_CREATES, .method = "PUT", .name = name, .body = bytes },
                           err);
 }
 
-static bool rest_remove(struct bucket *b, struct str name, struct err *err)
+static bool rest_remove(struct bucket *bucket, struct str name, struct err *err)
 {
     struct err why = { 0 };
     if (send_operation(
-            b, &(struct rest_operation){ .kind = REST_REMOVES, .method = "DELETE", .name = name },
+            bucket,
+            &(struct rest_operation){ .kind = REST_REMOVES, .method = "DELETE", .name = name },
             &why) ||
         why.code == ERR_NOT_FOUND)
         return true;
     return err_copy(err, &why);
 }
 
-static bool put_whole(struct bucket *b, const struct transfer *whole, struct err *err)
+static bool put_whole(struct bucket *bucket, const struct transfer *whole, struct err *err)
 {
-    struct arena a;
-    struct transfer f = *whole;
-    f.arena = &a;
-    bool ok = send(begin_operation(b, &a), &f, 1, err);
-    buf_deinit(&f.bytes);
-    arena_deinit(&a);
+    struct arena arena;
+    struct transfer transfer = *whole;
+    transfer.arena = &arena;
+    bool ok = send_with_retries(begin_operation(bucket, &arena), &transfer, 1, err);
+    buf_deinit(&transfer.bytes);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* Uploads one batch of parts in parallel, starting with part number `from`. */
-static bool put_parts(struct rest_bucket *r, struct rest_upload *u, const struct transfer *whole,
-                      size_t part, size_t from, struct err *err)
+static bool put_parts(struct rest_bucket *rest, struct rest_upload *upload,
+                      const struct transfer *whole, size_t part_bytes, size_t from, struct err *err)
 {
-    struct transfer v[PARTS_AT_ONCE] = { 0 };
-    const size_t n = u->count - from < PARTS_AT_ONCE ? u->count - from : PARTS_AT_ONCE;
+    struct transfer transfers[PARTS_AT_ONCE] = { 0 };
+    const size_t n = min_size(upload->count - from, PARTS_AT_ONCE);
     for (size_t i = 0; i < n; i++) {
-        v[i] = *whole;
-        v[i].arena = &u->arena;
-        v[i].op =
-            (struct rest_operation){ .kind = REST_WRITES_PART,
-                                     .method = "PUT",
-                                     .name = u->name,
-                                     .query = r->provider->part_query(u, from + i),
-                                     .body = str_sub(str_from(whole->op.body, (from + i) * part), 0,
-                                                     part) };
+        transfers[i] = *whole;
+        transfers[i].arena = &upload->arena;
+        transfers[i].op = (struct rest_operation){
+            .kind = REST_WRITES_PART,
+            .method = "PUT",
+            .name = upload->name,
+            .query = rest->provider->part_query(upload, from + i),
+            .body = str_sub(str_from(whole->op.body, (from + i) * part_bytes), 0, part_bytes)
+        };
     }
 
-    bool ok = send(r, v, n, err);
+    bool ok = send_with_retries(rest, transfers, n, err);
     for (size_t i = 0; i < n; i++) {
-        u->etags[from + i] = v[i].response.etag;
-        buf_deinit(&v[i].bytes);
+        upload->etags[from + i] = transfers[i].response.etag;
+        buf_deinit(&transfers[i].bytes);
     }
 
     return ok;
 }
 
-static bool put_in_parts(struct bucket *b, const struct transfer *whole, size_t part,
+static bool put_in_parts(struct bucket *bucket, const struct transfer *whole, size_t part_bytes,
                          struct err *err)
 {
-    struct rest_upload u = { .name = whole->op.name,
-                             .count = (whole->op.body.n + part - 1) / part };
-    struct rest_bucket *r = begin_operation(b, &u.arena);
-    const struct rest_provider *d = r->provider;
-    u.etags = arena_alloc_array(&u.arena, u.count, sizeof *u.etags);
-    const bool begun = !d->begin_parts || d->begin_parts(r, &u, err);
+    struct rest_upload upload = { .name = whole->op.name,
+                                  .count = (whole->op.body.n + part_bytes - 1) / part_bytes };
+    struct rest_bucket *rest = begin_operation(bucket, &upload.arena);
+    const struct rest_provider *provider = rest->provider;
+    upload.etags = arena_alloc_array(&upload.arena, upload.count, sizeof *upload.etags);
+    const bool begun = !provider->begin_parts || provider->begin_parts(rest, &upload, err);
 
     bool ok = begun;
-    for (size_t i = 0; ok && i < u.count; i += PARTS_AT_ONCE)
-        ok = put_parts(r, &u, whole, part, i, err);
-    ok = ok && d->join_parts(r, &u, err);
-    if (begun && !ok && d->drop_parts)
-        d->drop_parts(r, &u);
-    arena_deinit(&u.arena);
+    for (size_t i = 0; ok && i < upload.count; i += PARTS_AT_ONCE)
+        ok = put_parts(rest, &upload, whole, part_bytes, i, err);
+    ok = ok && provider->join_parts(rest, &upload, err);
+    if (begun && !ok && provider->drop_parts)
+        provider->drop_parts(rest, &upload);
+    arena_deinit(&upload.arena);
     return ok;
 }
 
-static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, struct str path,
+static bool rest_put_file(struct bucket *bucket, struct str name, struct fs *fs, struct str path,
                           struct err *err)
 {
     struct fs_file *file;
     struct fs_map map = { 0 };
     uint64_t size;
-    size_t part = container_of(b, struct rest_bucket, base)->part_bytes;
+    size_t part_bytes = container_of(bucket, struct rest_bucket, base)->part_bytes;
     if (!fs->open(fs, path, FS_READ, &file, err))
         return false;
 
@@ -435,12 +467,12 @@ static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, stru
         const struct transfer whole = {
             .op = { .kind = REST_CREATES, .method = "PUT", .name = name, .body = bytes },
             .fs = fs,
-            .from = &map
+            .source_map = &map
         };
-        while (part && bytes.n / part >= PARTS_MAX)
-            part *= 2;
-        ok = part && bytes.n >= part ? put_in_parts(b, &whole, part, err)
-                                     : put_whole(b, &whole, err);
+        while (part_bytes && bytes.n / part_bytes >= PARTS_MAX)
+            part_bytes *= 2;
+        ok = part_bytes && bytes.n >= part_bytes ? put_in_parts(bucket, &whole, part_bytes, err)
+                                                 : put_whole(bucket, &whole, err);
     }
 
     if (map.p)
@@ -451,12 +483,12 @@ static bool rest_put_file(struct bucket *b, struct str name, struct fs *fs, stru
 
 /* ---- Lifecycle ---- */
 
-static void rest_free(struct bucket *b)
+static void rest_free(struct bucket *bucket)
 {
-    struct rest_bucket *r = container_of(b, struct rest_bucket, base);
-    bucket_credentials_free(r->bearer);
-    http_blocking_free(r->blocking);
-    r->provider->free(r);
+    struct rest_bucket *rest = container_of(bucket, struct rest_bucket, base);
+    bucket_credentials_free(rest->bearer);
+    http_blocking_free(rest->blocking);
+    rest->provider->free(rest);
 }
 
 static const struct bucket_ops rest_ops = {
@@ -470,19 +502,19 @@ static const struct bucket_ops rest_ops = {
     .free = rest_free,
 };
 
-void rest_bucket_init(struct rest_bucket *r, const struct rest_provider *provider,
+void rest_bucket_init(struct rest_bucket *rest, const struct rest_provider *provider,
                       const struct rest_http_config *http, struct str user_agent)
 {
-    r->base.ops = &rest_ops;
-    r->provider = provider;
-    http_client_config_init(&r->http);
+    rest->base.ops = &rest_ops;
+    rest->provider = provider;
+    http_client_config_init(&rest->http);
 
     /* A redirected PUT would become a GET, whose success would be mistaken for a completed upload.
      */
-    r->http.follow_redirects = false;
-    r->http.tls_config = http->tls_config;
-    r->http.tls_config.insecure_skip_verify |= http->insecure_skip_verify;
-    r->http.proxy.proxy_from_environment = true;
-    r->timeout_ms = http->response_header_timeout_ms;
-    r->blocking = http_blocking_new("objstore", user_agent);
+    rest->http.follow_redirects = false;
+    rest->http.tls_config = http->tls_config;
+    rest->http.tls_config.insecure_skip_verify |= http->insecure_skip_verify;
+    rest->http.proxy.proxy_from_environment = true;
+    rest->timeout_ms = http->response_header_timeout_ms;
+    rest->blocking = http_blocking_new("objstore", user_agent);
 }

@@ -32,10 +32,10 @@ struct s3_config {
     struct s3_sse_config sse_config;
 };
 extern const struct bind_type s3_config_bind;
-MUST_CHECK bool s3_config_check(const struct s3_config *c, struct err *err);
+MUST_CHECK bool s3_config_check(const struct s3_config *config, struct err *err);
 
 /* Returns the endpoint without the slash that it may end with. */
-struct str s3_endpoint_host(const struct s3_config *c);
+struct str s3_endpoint_host(const struct s3_config *config);
 
 struct gcs_config {
     struct str bucket, service_account;
@@ -46,9 +46,9 @@ struct gcs_config {
 };
 extern const struct bind_type gcs_config_bind;
 
-/* Returns an equivalent S3 configuration that borrows from c. emulator is the "host:port" or URL of
- * a GCS emulator, or empty. */
-struct s3_config gcs_as_s3(const struct gcs_config *c, struct str emulator);
+/* Returns an equivalent S3 configuration that borrows from config. emulator is the "host:port"
+ * or URL of a GCS emulator, or empty. */
+struct s3_config s3_config_from_gcs(const struct gcs_config *config, struct str emulator);
 
 /* The location of the bucket and the credentials for a request. */
 struct s3_target {
@@ -59,26 +59,28 @@ struct s3_target {
     struct wire_time now;
 };
 
-MUST_CHECK bool s3_request(struct arena *a, const struct s3_target *p,
+/* Builds the URL and headers of an operation, and signs it if the target has credentials. Fails
+ * if the URL is invalid. */
+MUST_CHECK bool s3_request(struct arena *arena, const struct s3_target *target,
                            const struct rest_operation *op, struct rest_request *out,
                            struct err *err);
 
 /* Returns the query for one page of a listing. dir is empty or ends with '/'. after is the previous
  * page's token, or empty for the first page. */
-struct str s3_list_query(struct arena *a, const struct s3_config *c, struct str dir, bool recursive,
-                         struct str after);
+struct str s3_list_query(struct arena *arena, const struct s3_config *config, struct str dir,
+                         bool recursive, struct str after);
 
 /* Visits the entries of a page, except dir itself and directory markers. Sets *after to the next
  * token, which is empty after the last page. */
-MUST_CHECK bool s3_list_page(struct arena *a, const struct s3_config *c, struct str dir,
+MUST_CHECK bool s3_list_page(struct arena *arena, const struct s3_config *config, struct str dir,
                              struct str xml, bucket_visit *visit, void *arg, struct str *after,
                              struct err *err);
 
 /* Returns the body that completes a multipart upload. */
-struct str s3_complete_body(struct arena *a, const struct str *etags, size_t n);
+struct str s3_complete_body(struct arena *arena, const struct str *etags, size_t n);
 
 /* Returns the region in a successful or failed response to GET ?location, or the default region if
  * it names none. */
-struct str s3_region_in(struct arena *a, struct str xml);
+struct str s3_region_in(struct arena *arena, struct str xml);
 
 #endif

@@ -41,7 +41,8 @@ static struct function_needs needs_of(struct str function)
 {
     for (size_t i = 0; i < ARRAY_LEN(functions); i++) {
         const struct str name = str_c(functions[i].name);
-        if (name.p[name.n - 1] == '_' ? str_starts(function, name) : str_eq(function, name))
+        const bool is_prefix = str_ends(name, STR("_"));
+        if (is_prefix ? str_starts(function, name) : str_eq(function, name))
             return functions[i];
     }
     return (struct function_needs){ .aggregate = VIEW_AGGREGATE_AVERAGE };
@@ -58,32 +59,32 @@ int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms)
     return limited ? range_ms / 2 : max_ms;
 }
 
-static struct view_lane_reader reader_of(const struct view_series *s)
+static struct view_lane_reader reader_of(const struct view_series *series)
 {
-    return (struct view_lane_reader){ .aggregate = s->aggregate,
-                                      .remove_resets = s->aggregate == VIEW_AGGREGATE_COUNTER,
-                                      .mint = s->mint,
-                                      .maxt = s->maxt };
+    return (struct view_lane_reader){ .aggregate = series->aggregate,
+                                      .remove_resets = series->aggregate == VIEW_AGGREGATE_COUNTER,
+                                      .mint = series->mint,
+                                      .maxt = series->maxt };
 }
 
-static bool has_overlaps(const struct view_series *s)
+static bool has_overlaps(const struct view_series *series)
 {
-    for (size_t i = 1; i < s->n; i++)
-        if (s->v[i].mint <= s->v[i - 1].maxt)
+    for (size_t i = 1; i < series->chunks_count; i++)
+        if (series->chunks[i].mint <= series->chunks[i - 1].maxt)
             return true;
     return false;
 }
 
-static bool read_one_lane(const struct view_series *s, int64_t mint, int64_t maxt,
+static bool read_one_lane(const struct view_series *series, int64_t mint, int64_t maxt,
                           struct columns *out, struct err *err)
 {
-    struct view_lane_reader reader = reader_of(s);
-    const size_t n = out->n, hn = out->hn;
-    for (size_t i = 0; i < s->n; i++)
-        if (!view_lane_reader_append(&reader, &s->v[i], out, err))
+    struct view_lane_reader reader = reader_of(series);
+    const size_t first_float = out->n, first_histogram = out->hn;
+    for (size_t i = 0; i < series->chunks_count; i++)
+        if (!view_lane_reader_append(&reader, &series->chunks[i], out, err))
             return false;
 
-    view_lane_trim(out, n, hn, mint, maxt);
+    view_lane_trim(out, first_float, first_histogram, mint, maxt);
     return true;
 }
 
@@ -96,15 +97,17 @@ struct lane_set {
     size_t count, capacity;
 };
 
-static bool fill_lanes(const struct view_series *s, struct lane_set *set, struct err *err)
+/* Decodes each chunk into the first lane that it does not overlap, and opens lanes as needed. */
+static bool fill_lanes(const struct view_series *series, struct lane_set *set, struct err *err)
 {
-    for (const struct store_chunk *chunk = s->v; chunk < s->v + s->n; chunk++) {
+    for (const struct store_chunk *chunk = series->chunks;
+         chunk < series->chunks + series->chunks_count; chunk++) {
         size_t i = 0;
         while (i < set->count && set->v[i].chunks_maxt >= chunk->mint)
             i++;
         if (i == set->count) {
             MEM_RESERVE(set->v, set->capacity, set->count + 1);
-            set->v[set->count++] = (struct open_lane){ .reader = reader_of(s) };
+            set->v[set->count++] = (struct open_lane){ .reader = reader_of(series) };
         }
 
         set->v[i].chunks_maxt = chunk->maxt;
@@ -114,7 +117,8 @@ static bool fill_lanes(const struct view_series *s, struct lane_set *set, struct
     return true;
 }
 
-static void merge_lanes(const struct view_series *s, struct lane_set *set, int64_t mint,
+/* Appends the samples in [mint, maxt] that penalty deduplication chooses from the lanes. */
+static void merge_lanes(const struct view_series *series, struct lane_set *set, int64_t mint,
                         int64_t maxt, struct columns *out)
 {
     struct penalty_lane *inputs = mem_alloc_array(set->count, sizeof *inputs);
@@ -122,38 +126,40 @@ static void merge_lanes(const struct view_series *s, struct lane_set *set, int64
     for (size_t i = 0; i < count; i++) {
         struct columns *samples = &set->v[i].lane.samples;
         view_lane_index(&set->v[i].lane);
-        columns_reserve(samples, samples->n == 0); /* An empty counter needs an array too. */
+        if (samples->n == 0)
+            columns_reserve(samples, 1); /* An empty counter needs an array too. */
         inputs[i] = (struct penalty_lane){ .times = samples->t,
                                            .stride_bytes = sizeof *samples->t,
                                            .count = samples->n,
-                                           .counter = s->is_counter ? samples->v : NULL };
+                                           .counter = series->is_counter ? samples->v : NULL };
     }
 
-    for (const struct penalty_lane *p = penalty_first(inputs, count); p;
-         p = penalty_next(inputs, count)) {
-        const struct view_lane *lane = &set->v[p - inputs].lane;
-        const int64_t t = lane->samples.t[p->at];
+    for (const struct penalty_lane *chosen = penalty_first(inputs, count); chosen;
+         chosen = penalty_next(inputs, count)) {
+        const struct view_lane *lane = &set->v[chosen - inputs].lane;
+        const int64_t t = lane->samples.t[chosen->at];
         if (t > maxt)
             break;
 
         /* Adding even zero would change the bits of a staleness marker. */
-        const double value = lane->samples.v[p->at];
+        const double value = lane->samples.v[chosen->at];
         if (t >= mint)
-            view_lane_emit(lane, p->at, p->offset > 0 ? value + p->offset : value, out);
+            view_lane_emit(lane, chosen->at, chosen->offset > 0 ? value + chosen->offset : value,
+                           out);
     }
     mem_free(inputs);
 }
 
-bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt, struct columns *out,
-                      struct err *err)
+bool view_series_read(const struct view_series *series, int64_t mint, int64_t maxt,
+                      struct columns *out, struct err *err)
 {
-    if (!s->dedup || !has_overlaps(s))
-        return read_one_lane(s, mint, maxt, out, err);
+    if (!series->dedup || !has_overlaps(series))
+        return read_one_lane(series, mint, maxt, out, err);
 
     struct lane_set set = { 0 };
-    const bool ok = fill_lanes(s, &set, err);
+    const bool ok = fill_lanes(series, &set, err);
     if (ok)
-        merge_lanes(s, &set, mint, maxt, out);
+        merge_lanes(series, &set, mint, maxt, out);
 
     for (size_t i = 0; i < set.count; i++)
         view_lane_deinit(&set.v[i].lane);

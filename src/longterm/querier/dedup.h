@@ -25,30 +25,30 @@ enum view_aggregate {
 enum view_aggregate view_aggregate_for(struct str function);
 
 /* Returns the value of store_request.aggregates that fetches the aggregate. */
-unsigned view_aggregates(enum view_aggregate w);
+unsigned view_aggregates(enum view_aggregate aggregate);
 
 /* Returns the coarsest resolution for a selector, at most max_ms. A function that compares samples
  * needs two points within range_ms, which is 0 for an instant selector. */
 int64_t view_resolution(int64_t max_ms, struct str function, int64_t range_ms);
 
 struct view_series {
-    const struct store_chunk *v; /* borrowed; sorted by start time, without duplicates */
-    size_t n;
+    const struct store_chunk *chunks; /* borrowed; sorted by start time, without duplicates */
+    size_t chunks_count;
     enum view_aggregate aggregate;
     int64_t mint, maxt; /* of the query; samples outside take no part in deduplication */
     bool dedup;         /* If false, a sample is kept if it is later than all samples before it. */
     bool is_counter;    /* Values are adjusted where the output changes to another replica. */
 };
 
-/* Appends the samples in [mint, maxt] to `out`. The chunks of all replicas are in `s`.
+/* Appends the samples in [mint, maxt] to `out`. The chunks of all replicas are in `series`.
  *
  * Fails with ERR_CORRUPT or ERR_INVALID if a chunk cannot be decoded. `out` may then have grown. */
-MUST_CHECK bool view_series_read(const struct view_series *s, int64_t mint, int64_t maxt,
+MUST_CHECK bool view_series_read(const struct view_series *series, int64_t mint, int64_t maxt,
                                  struct columns *out, struct err *err);
 
 /* Does the same for n > 0 replicas with one series each, by interval. The series may differ only
  * in their chunks, and `dedup` is ignored. */
-MUST_CHECK bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint,
+MUST_CHECK bool view_replicas_read(const struct view_series *series, size_t n, int64_t mint,
                                    int64_t maxt, struct columns *out, struct err *err);
 
 #endif

@@ -21,7 +21,7 @@ struct configured { /* The endpoints from options and files. */
     struct tls_client **tls; /* A reference to the context of each spec, or NULL. */
 };
 struct endpoints {
-    struct endpoints_options o;
+    struct endpoints_options options;
     struct periodic_task task;
     struct mutex lock; /* Protects `view` and `published`. Rank: 30. */
     struct cond on_publish;
@@ -39,37 +39,37 @@ struct endpoints {
 
 /* ---- probing ---- */
 
-static const struct endpoint *find_endpoint(const struct endpoints_view *v, struct str address)
+static const struct endpoint *find_endpoint(const struct endpoints_view *view, struct str address)
 {
-    for (size_t i = 0; v && i < v->n; i++)
-        if (str_eq(v->v[i].address, address))
-            return &v->v[i];
+    for (size_t i = 0; view && i < view->n; i++)
+        if (str_eq(view->v[i].address, address))
+            return &view->v[i];
     return NULL;
 }
 
-static struct store_info copy_info(struct arena *a, const struct store_info *from)
+static struct store_info copy_info(struct arena *arena, const struct store_info *from)
 {
     struct store_info out = *from;
-    out.component = arena_str(a, from->component);
-    out.spans = arena_alloc_array(a, from->spans_count, sizeof *out.spans);
+    out.component = arena_str(arena, from->component);
+    out.spans = arena_alloc_array(arena, from->spans_count, sizeof *out.spans);
     for (size_t i = 0; i < from->spans_count; i++) {
         out.spans[i] = from->spans[i];
-        out.spans[i].labels = labels_copy(a, from->spans[i].labels);
+        out.spans[i].labels = labels_copy(arena, from->spans[i].labels);
     }
     return out;
 }
 
-static struct matchers copy_selected(struct arena *a, const struct matchers *from)
+static struct matchers copy_selected(struct arena *arena, const struct matchers *from)
 {
-    struct matcher *v = arena_alloc_array(a, from->n, sizeof *v);
+    struct matcher *v = arena_alloc_array(arena, from->n, sizeof *v);
     for (size_t i = 0; i < from->n; i++)
         v[i] = (struct matcher){ .op = from->v[i].op,
-                                 .name = arena_str(a, from->v[i].name),
-                                 .value = arena_str(a, from->v[i].value) };
+                                 .name = arena_str(arena, from->v[i].name),
+                                 .value = arena_str(arena, from->v[i].value) };
     return (struct matchers){ v, from->n };
 }
 
-static bool read_info(struct arena *a, const struct grpc_request *call, struct store_info *info,
+static bool read_info(struct arena *arena, const struct grpc_request *call, struct store_info *info,
                       struct err *err)
 {
     struct str rest = buf_view(&call->messages), message;
@@ -77,52 +77,52 @@ static bool read_info(struct arena *a, const struct grpc_request *call, struct s
         return err_copy(err, &call->err);
     if (!grpc_next(&rest, &message))
         return err_set(err, ERR_INVALID, "empty Info response");
-    return store_info_read(a, message, info, err);
+    return store_info_read(arena, message, info, err);
 }
 
-/* Records the results of the Info calls to p->targets, and removes the addresses that failed. If all
- * failed, the information from `before` is kept. */
-static void record_probe(struct arena *a, struct endpoint *p, const struct grpc_request *calls,
-                         const struct endpoint *before)
+/* Records the results of the Info calls to endpoint->targets, and removes the addresses that
+ * failed. If all failed, the information from `before` is kept. */
+static void record_probe(struct arena *arena, struct endpoint *endpoint,
+                         const struct grpc_request *calls, const struct endpoint *before)
 {
-    struct str *healthy = arena_alloc_array(a, p->targets.n, sizeof *healthy);
+    struct str *healthy = arena_alloc_array(arena, endpoint->targets.n, sizeof *healthy);
     size_t healthy_count = 0;
     struct err err;
     err_set(&err, ERR_UNAVAILABLE, "the name has no addresses");
 
-    for (size_t i = 0; i < p->targets.n; i++) {
+    for (size_t i = 0; i < endpoint->targets.n; i++) {
         struct store_info info;
-        if (!read_info(a, &calls[i], &info, &err))
+        if (!read_info(arena, &calls[i], &info, &err))
             continue;
         if (healthy_count == 0)
-            p->info = copy_info(a, &info);
-        healthy[healthy_count++] = p->targets.v[i];
+            endpoint->info = copy_info(arena, &info);
+        healthy[healthy_count++] = endpoint->targets.v[i];
     }
-    if (healthy_count || !p->strict)
-        p->targets = (struct str_list){ healthy, healthy_count };
+    if (healthy_count || !endpoint->strict)
+        endpoint->targets = (struct str_list){ healthy, healthy_count };
 
-    p->last_probe = clock_wall_ms();
-    p->first_probe = before ? before->first_probe : p->last_probe;
+    endpoint->last_probe = clock_wall_ms();
+    endpoint->first_probe = before ? before->first_probe : endpoint->last_probe;
     if (healthy_count) {
-        p->last_success = p->last_probe;
-        p->known = true;
+        endpoint->last_success = endpoint->last_probe;
+        endpoint->known = true;
         return;
     }
 
-    p->error = arena_str(a, err_text(&err));
+    endpoint->error = arena_str(arena, err_text(&err));
     if (before && before->known) {
-        p->info = copy_info(a, &before->info);
-        p->selected = copy_selected(a, &before->selected);
-        p->last_success = before->last_success;
-        p->known = true;
+        endpoint->info = copy_info(arena, &before->info);
+        endpoint->selected = copy_selected(arena, &before->selected);
+        endpoint->last_success = before->last_success;
+        endpoint->known = true;
     }
     if (!before || before->error.n == 0)
         log_warn("Failed to get the labels and time range of a StoreAPI endpoint",
-                 LOG_STR("address", p->address), LOG_STR("err", p->error));
+                 LOG_STR("address", endpoint->address), LOG_STR("err", endpoint->error));
 }
 
-/* Appends an endpoint. A name that is configured twice keeps its first settings, but is strict if either
- * entry is. */
+/* Appends an endpoint. A name that is configured twice keeps its first settings, but is strict
+ * if either entry is. */
 static void add_endpoint(struct endpoints_view *view, size_t *capacity,
                          const struct endpoint_spec *spec, struct tls_client *tls, struct str name,
                          struct str_list targets)
@@ -145,102 +145,107 @@ static void add_endpoint(struct endpoints_view *view, size_t *capacity,
 }
 
 /* Returns a snapshot that lists the endpoints with all their addresses, before they are probed. */
-static struct endpoints_view *list_endpoints(const struct endpoints *e)
+static struct endpoints_view *list_endpoints(const struct endpoints *set)
 {
     struct endpoints_view *view = MEM_NEW(struct endpoints_view);
     size_t capacity = 0;
     refcount_init(&view->refs);
     arena_init(&view->arena, ARENA_NO_LIMIT);
 
-    for (size_t i = 0; i < e->configured.specs.n; i++) {
-        const struct endpoint_spec *spec = &e->configured.specs.v[i];
+    for (size_t i = 0; i < set->configured.specs.n; i++) {
+        const struct endpoint_spec *spec = &set->configured.specs.v[i];
         struct str *addresses = NULL;
         size_t count = 0, addresses_capacity = 0;
-        for (size_t k = 0; k < e->names.results_count; k++) {
-            if (!str_eq(e->names.results[k].origin, spec->address))
+        for (size_t k = 0; k < set->names.results_count; k++) {
+            if (!str_eq(set->names.results[k].origin, spec->address))
                 continue;
             ARENA_RESERVE(&view->arena, addresses, addresses_capacity, count + 1);
-            addresses[count++] = arena_str(&view->arena, e->names.results[k].address);
+            addresses[count++] = arena_str(&view->arena, set->names.results[k].address);
         }
 
         if (spec->group.n)
-            add_endpoint(view, &capacity, spec, e->configured.tls[i], spec->group,
+            add_endpoint(view, &capacity, spec, set->configured.tls[i], spec->group,
                          (struct str_list){ addresses, count });
         for (size_t k = 0; spec->group.n == 0 && k < count; k++)
-            add_endpoint(view, &capacity, spec, e->configured.tls[i], addresses[k],
+            add_endpoint(view, &capacity, spec, set->configured.tls[i], addresses[k],
                          (struct str_list){ &addresses[k], 1 });
     }
     return view;
 }
 
-static void publish(struct endpoints *e, struct endpoints_view *fresh)
+static void publish(struct endpoints *set, struct endpoints_view *fresh)
 {
-    mutex_lock(&e->lock);
-    struct endpoints_view *old = e->view;
-    e->view = fresh;
-    e->published = true;
-    cond_broadcast(&e->on_publish);
-    mutex_unlock(&e->lock);
+    mutex_lock(&set->lock);
+    struct endpoints_view *old = set->view;
+    set->view = fresh;
+    set->published = true;
+    cond_broadcast(&set->on_publish);
+    mutex_unlock(&set->lock);
     endpoints_release(old);
 }
 
 /* Probes all endpoints and publishes a snapshot. Returns whether all of them responded. */
-static bool probe_all(struct endpoints *e)
+static bool probe_all(struct endpoints *set)
 {
-    struct endpoints_view *fresh = list_endpoints(e), *old = endpoints_acquire(e);
+    struct endpoints_view *fresh = list_endpoints(set), *old = endpoints_acquire(set);
     struct grpc_request *calls = NULL;
-    size_t n = 0, capacity = 0;
-    bool all = true;
+    size_t total_calls = 0, capacity = 0;
+    bool all_respond = true;
 
     for (size_t i = 0; i < fresh->n; i++) {
-        const struct endpoint *p = &fresh->v[i];
-        MEM_RESERVE(calls, capacity, n + p->targets.n + 1);
-        for (size_t k = 0; k < p->targets.n; k++)
-            calls[n++] = (struct grpc_request){ .target = p->targets.v[k],
-                                                .authority = p->authority,
-                                                .tls = p->tls,
-                                                .method = STR(STORE_INFO),
-                                                .timeout_ms = e->o.info_timeout_ms };
+        const struct endpoint *endpoint = &fresh->v[i];
+        MEM_RESERVE(calls, capacity, total_calls + endpoint->targets.n + 1);
+        for (size_t k = 0; k < endpoint->targets.n; k++)
+            calls[total_calls++] =
+                (struct grpc_request){ .target = endpoint->targets.v[k],
+                                       .authority = endpoint->authority,
+                                       .tls = endpoint->tls,
+                                       .method = STR(STORE_INFO),
+                                       .timeout_ms = set->options.info_timeout_ms };
     }
 
-    bool ended = grpc_request_all(e->o.client, calls, n, &e->stop);
+    bool completed = grpc_request_all(set->options.client, calls, total_calls, &set->stop);
     for (size_t i = 0, first_call = 0; i < fresh->n; i++) {
-        struct endpoint *p = &fresh->v[i];
-        const size_t calls_count = p->targets.n;
-        record_probe(&fresh->arena, p, &calls[first_call], find_endpoint(old, p->address));
+        struct endpoint *endpoint = &fresh->v[i];
+        const size_t calls_count = endpoint->targets.n;
+        record_probe(&fresh->arena, endpoint, &calls[first_call],
+                     find_endpoint(old, endpoint->address));
         first_call += calls_count;
-        if (p->error.n == 0)
-            p->selected =
-                selector_filter_spans(&fresh->arena, e->o.selector, e->o.selector_count, &p->info);
-        all &= p->error.n == 0;
-        p->awaited = !p->known && !e->o.find && p->last_probe - p->first_probe < e->o.unhealthy_ms;
+        if (endpoint->error.n == 0)
+            endpoint->selected = selector_filter_spans(
+                &fresh->arena, set->options.selector, set->options.selector_count, &endpoint->info);
+        all_respond &= endpoint->error.n == 0;
+        endpoint->awaited =
+            !endpoint->known && !set->options.find &&
+            endpoint->last_probe - endpoint->first_probe < set->options.unhealthy_ms;
 
         /* An endpoint that has been down for too long no longer causes warnings. It stays in the
          * list, because it would otherwise be awaited again as a new endpoint. */
-        p->known &=
-            p->strict || p->error.n == 0 || p->last_probe - p->last_success < e->o.unhealthy_ms;
-        if (!p->known)
-            p->info = (struct store_info){ 0 };
+        if (!endpoint->strict && endpoint->error.n &&
+            endpoint->last_probe - endpoint->last_success >= set->options.unhealthy_ms)
+            endpoint->known = false;
+        if (!endpoint->known)
+            endpoint->info = (struct store_info){ 0 };
     }
 
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < total_calls; i++)
         buf_deinit(&calls[i].messages);
     mem_free(calls);
     endpoints_release(old);
-    if (ended)
-        publish(e, fresh);
+    if (completed)
+        publish(set, fresh);
     else
         endpoints_release(fresh);
-    return all;
+    return all_respond;
 }
 
 /* ---- configured addresses ---- */
 
-static void configured_deinit(struct configured *c)
+static void configured_deinit(struct configured *configured)
 {
-    for (size_t i = 0; c->tls && i < c->specs.n; i++)
-        tls_client_release(c->tls[i]);
-    arena_deinit(&c->arena);
+    for (size_t i = 0; configured->tls && i < configured->specs.n; i++)
+        tls_client_release(configured->tls[i]);
+    arena_deinit(&configured->arena);
 }
 
 static bool is_same_tls(const struct http_tls_config *a, const struct http_tls_config *b)
@@ -250,18 +255,19 @@ static bool is_same_tls(const struct http_tls_config *a, const struct http_tls_c
            a->insecure_skip_verify == b->insecure_skip_verify && a->min_version == b->min_version;
 }
 
-/* Returns a new reference to a context in c that has these settings, or NULL. */
-static struct tls_client *find_tls(const struct configured *c, const struct http_tls_config *config)
+/* Returns a new reference to a context in configured that has these settings, or NULL. */
+static struct tls_client *find_tls(const struct configured *configured,
+                                   const struct http_tls_config *config)
 {
-    for (size_t i = 0; i < c->specs.n; i++)
-        if (c->tls[i] && is_same_tls(&c->specs.v[i].tls.config, config))
-            return tls_client_retain(c->tls[i]);
+    for (size_t i = 0; i < configured->specs.n; i++)
+        if (configured->tls[i] && is_same_tls(&configured->specs.v[i].tls.config, config))
+            return tls_client_retain(configured->tls[i]);
     return NULL;
 }
 
-/* Sets the TLS contexts of `fresh`. The gRPC client reuses a connection only with the same context, so
- * unchanged settings keep theirs. */
-static bool load_tls(const struct endpoints *e, struct configured *fresh, struct err *err)
+/* Sets the TLS contexts of `fresh`. The gRPC client reuses a connection only with the same
+ * context, so unchanged settings keep theirs. */
+static bool load_tls(const struct endpoints *set, struct configured *fresh, struct err *err)
 {
     fresh->tls = arena_alloc_array(&fresh->arena, fresh->specs.n, sizeof(struct tls_client *));
     for (size_t i = 0; i < fresh->specs.n; i++) {
@@ -269,11 +275,11 @@ static bool load_tls(const struct endpoints *e, struct configured *fresh, struct
         if (!spec->tls.enabled)
             continue;
 
-        struct tls_client *tls = find_tls(&e->configured, &spec->tls.config);
+        struct tls_client *tls = find_tls(&set->configured, &spec->tls.config);
         if (!tls)
             tls = find_tls(fresh, &spec->tls.config);
         if (!tls)
-            tls = tls_client_load(&spec->tls.config, e->o.files.fs, err);
+            tls = tls_client_load(&spec->tls.config, set->options.files.fs, err);
         if (!tls)
             return err_wrap(err, "TLS settings of %.*s", STR_ARG(spec->address));
         fresh->tls[i] = tls;
@@ -283,63 +289,65 @@ static bool load_tls(const struct endpoints *e, struct configured *fresh, struct
 
 /* Reads the configured endpoints. Fails if the endpoint configuration or a TLS file is invalid, and
  * sets *complete to false if a target file is. Call configured_deinit() in every case. */
-static bool read_configured(const struct endpoints *e, struct configured *out, bool *complete,
+static bool read_configured(const struct endpoints *set, struct configured *out, bool *complete,
                             struct notices *notices, struct err *err)
 {
-    const struct endpoints_options *o = &e->o;
+    const struct endpoints_options *options = &set->options;
     struct str_list targets = { 0 };
     *out = (struct configured){ 0 };
     arena_init(&out->arena, ARENA_NO_LIMIT);
 
-    ARENA_RESERVE(&out->arena, out->specs.v, out->specs.capacity, o->specs.n);
-    for (size_t i = 0; i < o->specs.n; i++)
-        out->specs.v[out->specs.n++] = o->specs.v[i];
+    ARENA_RESERVE(&out->arena, out->specs.v, out->specs.capacity, options->specs.n);
+    for (size_t i = 0; i < options->specs.n; i++)
+        out->specs.v[out->specs.n++] = options->specs.v[i];
 
-    if (o->find)
-        o->find(o->find_arg, &out->arena, &targets);
-    *complete = sd_files_read_targets(o->files.fs, &out->arena, &o->files.patterns, &targets, err);
+    if (options->find)
+        options->find(options->find_arg, &out->arena, &targets);
+    *complete = sd_files_read_targets(options->files.fs, &out->arena, &options->files.patterns,
+                                      &targets, err);
     for (size_t i = 0; i < targets.n; i++)
         *complete &=
             sd_files_add_endpoint(&out->arena, targets.v[i], false, false, &out->specs, err);
 
-    return sd_files_read_endpoints(&o->files, &o->tls, &out->arena, &out->specs, notices, err) &&
-           load_tls(e, out, err);
+    return sd_files_read_endpoints(&options->files, &options->tls, &out->arena, &out->specs,
+                                   notices, err) &&
+           load_tls(set, out, err);
 }
 
 /* Reads the files again and returns whether the addresses changed. */
-static bool reload_configured(struct endpoints *e)
+static bool reload_configured(struct endpoints *set)
 {
     struct configured fresh;
     struct err err = { 0 };
     bool complete;
-    const bool ok = read_configured(e, &fresh, &complete, NULL, &err) && complete;
-    if (!ok && !e->files_are_broken)
+    const bool ok = read_configured(set, &fresh, &complete, NULL, &err) && complete;
+    if (!ok && !set->files_are_broken)
         log_warn("Failed to read StoreAPI endpoint discovery file, keeping the previous addresses",
                  LOG_ERR(&err));
-    e->files_are_broken = !ok;
+    set->files_are_broken = !ok;
     if (!ok) {
         configured_deinit(&fresh);
         return false;
     }
 
-    bool changed = fresh.specs.n != e->configured.specs.n;
+    bool changed = fresh.specs.n != set->configured.specs.n;
     for (size_t i = 0; !changed && i < fresh.specs.n; i++)
-        changed = !str_eq(fresh.specs.v[i].address, e->configured.specs.v[i].address);
-    configured_deinit(&e->configured);
-    e->configured = fresh;
+        changed = !str_eq(fresh.specs.v[i].address, set->configured.specs.v[i].address);
+    configured_deinit(&set->configured);
+    set->configured = fresh;
     return changed;
 }
 
 /* Reads the files for the first time, and warns about keys that have no effect. */
-static bool load_configured(struct endpoints *e, struct err *err)
+static bool load_configured(struct endpoints *set, struct err *err)
 {
     struct configured first;
     struct notices notices;
     bool complete; /* The thread logs errors in target files. */
     notices_init(&notices);
-    const bool ok = read_configured(e, &first, &complete, &notices, err);
-    configured_deinit(&e->configured);
-    e->configured = first;
+    const bool ok = read_configured(set, &first, &complete, &notices, err);
+    configured_deinit(&set->configured);
+    set->configured = first;
 
     for (size_t i = 0; ok && i < notices.n; i++) {
         struct buf text = { 0 };
@@ -351,14 +359,15 @@ static bool load_configured(struct endpoints *e, struct err *err)
     return ok;
 }
 
-static void refresh_addresses(struct endpoints *e)
+static void refresh_addresses(struct endpoints *set)
 {
-    const bool changed = reload_configured(e);
-    const struct endpoint_specs *specs = &e->configured.specs;
+    const bool changed = reload_configured(set);
+    const struct endpoint_specs *specs = &set->configured.specs;
     struct str *addresses = mem_alloc_array(specs->n, sizeof *addresses);
     for (size_t i = 0; i < specs->n; i++)
         addresses[i] = specs->v[i].address;
-    names_refresh(&e->names, &(struct str_list){ addresses, specs->n }, changed ? 0 : e->o.dns_ms);
+    names_refresh(&set->names, &(struct str_list){ addresses, specs->n },
+                  changed ? 0 : set->options.dns_ms);
     mem_free(addresses);
 }
 
@@ -367,78 +376,79 @@ static void refresh_addresses(struct endpoints *e)
 /* Refreshes the set once, and returns the milliseconds until the next refresh. */
 static int64_t refresh_endpoints(void *arg)
 {
-    struct endpoints *e = arg;
-    refresh_addresses(e);
-    const bool all_respond = probe_all(e);
-    e->refreshes++;
+    struct endpoints *set = arg;
+    refresh_addresses(set);
+    const bool all_respond = probe_all(set);
+    set->refreshes++;
 
     /* A discovered address may not be a store, so its failure does not shorten the interval.
-         * The first rounds are short instead, because the addresses arrive just after the start. */
-    const bool is_waiting = e->o.find ? e->refreshes <= INFO_MS / RETRY_MS : !all_respond;
+     * The first rounds are short instead, because the addresses arrive just after the start. */
+    const bool is_waiting = set->options.find ? set->refreshes <= INFO_MS / RETRY_MS : !all_respond;
     return is_waiting ? RETRY_MS : INFO_MS;
 }
 
-struct endpoints *endpoints_start(const struct endpoints_options *o, struct err *err)
+struct endpoints *endpoints_start(const struct endpoints_options *options, struct err *err)
 {
-    struct endpoints *e = MEM_NEW(struct endpoints);
-    e->o = *o;
-    e->names = (struct names){ .lookups = o->dns_lookups, .failures = o->dns_failures };
-    e->view = MEM_NEW(struct endpoints_view);
-    refcount_init(&e->view->refs);
-    arena_init(&e->view->arena, ARENA_NO_LIMIT);
+    struct endpoints *set = MEM_NEW(struct endpoints);
+    set->options = *options;
+    set->names =
+        (struct names){ .lookups = options->dns_lookups, .failures = options->dns_failures };
+    set->view = MEM_NEW(struct endpoints_view);
+    refcount_init(&set->view->refs);
+    arena_init(&set->view->arena, ARENA_NO_LIMIT);
 
-    mutex_init(&e->lock);
-    cond_init(&e->on_publish);
-    arena_init(&e->configured.arena, ARENA_NO_LIMIT);
-    if ((o->find || load_configured(e, err)) &&
-        periodic_task_start(&e->task, "endpoints", refresh_endpoints, e, err))
-        return e;
-    endpoints_stop(e);
+    mutex_init(&set->lock);
+    cond_init(&set->on_publish);
+    arena_init(&set->configured.arena, ARENA_NO_LIMIT);
+    if ((options->find || load_configured(set, err)) &&
+        periodic_task_start(&set->task, "endpoints", refresh_endpoints, set, err))
+        return set;
+    endpoints_stop(set);
     return NULL;
 }
 
-void endpoints_stop(struct endpoints *e)
+void endpoints_stop(struct endpoints *set)
 {
-    if (!e)
+    if (!set)
         return;
-    atomic_store(&e->stop, true);
-    periodic_task_stop(&e->task);
-    endpoints_release(e->view);
-    names_deinit(&e->names);
-    configured_deinit(&e->configured);
-    cond_deinit(&e->on_publish);
-    mutex_deinit(&e->lock);
-    mem_free(e);
+    atomic_store(&set->stop, true);
+    periodic_task_stop(&set->task);
+    endpoints_release(set->view);
+    names_deinit(&set->names);
+    configured_deinit(&set->configured);
+    cond_deinit(&set->on_publish);
+    mutex_deinit(&set->lock);
+    mem_free(set);
 }
 
-void endpoints_wait(struct endpoints *e)
+void endpoints_wait(struct endpoints *set)
 {
-    mutex_lock(&e->lock);
-    while (!e->published)
-        cond_wait(&e->on_publish, &e->lock);
-    mutex_unlock(&e->lock);
+    mutex_lock(&set->lock);
+    while (!set->published)
+        cond_wait(&set->on_publish, &set->lock);
+    mutex_unlock(&set->lock);
 }
 
-struct endpoints_view *endpoints_acquire(struct endpoints *e)
+struct endpoints_view *endpoints_acquire(struct endpoints *set)
 {
-    mutex_lock(&e->lock);
-    struct endpoints_view *v = e->view;
-    refcount_retain(&v->refs);
-    mutex_unlock(&e->lock);
-    return v;
+    mutex_lock(&set->lock);
+    struct endpoints_view *view = set->view;
+    refcount_retain(&view->refs);
+    mutex_unlock(&set->lock);
+    return view;
 }
 
-void endpoints_release(struct endpoints_view *v)
+void endpoints_release(struct endpoints_view *view)
 {
-    if (!v || !refcount_release(&v->refs))
+    if (!view || !refcount_release(&view->refs))
         return;
-    for (size_t i = 0; i < v->n; i++)
-        tls_client_release(v->v[i].tls);
-    arena_deinit(&v->arena);
-    mem_free(v);
+    for (size_t i = 0; i < view->n; i++)
+        tls_client_release(view->v[i].tls);
+    arena_deinit(&view->arena);
+    mem_free(view);
 }
 
-size_t endpoints_next_rotation(struct endpoints *e)
+size_t endpoints_next_rotation(struct endpoints *set)
 {
-    return atomic_fetch_add_explicit(&e->rotation, 1, memory_order_relaxed);
+    return atomic_fetch_add_explicit(&set->rotation, 1, memory_order_relaxed);
 }

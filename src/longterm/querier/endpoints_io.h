@@ -2,12 +2,12 @@
  * every --store.sd-dns-interval (see resolver_io.h) and sends each endpoint an Info request every 5
  * seconds.
  *
- * An endpoint is not queried while its last Info request has failed, unless it is strict. Its labels
- * and time range are remembered for unhealthy_ms, so that queries can warn that it is missing. The
- * same period applies to a new endpoint that has not responded yet.
+ * An endpoint is not queried while its last Info request has failed, unless it is strict. Its
+ * labels and time range are remembered for unhealthy_ms, so that queries can warn that it is
+ * missing. The same period applies to a new endpoint that has not responded yet.
  *
- * A group is one endpoint with several addresses that serve the same data. Each address is probed, and
- * the group is healthy if any of them is.
+ * A group is one endpoint with several addresses that serve the same data. Each address is
+ * probed, and the group is healthy if any of them is.
  *
  * Start and stop the set on the main thread. Snapshots may be used on any thread. Upstream: thanos
  * pkg/query/endpointset.go, pkg/discovery/dns. */
@@ -29,8 +29,8 @@ struct endpoints_options {
      * kept. */
     struct sd_files files;
 
-    /* If not NULL, supplies the addresses instead of `specs` and `files`. It runs on the background thread
-     * and may block. */
+    /* If not NULL, supplies the addresses instead of `specs` and `files`. It runs on the
+     * background thread and may block. */
     void (*find)(void *find_arg, struct arena *a, struct str_list *out);
     void *find_arg;
     int64_t info_timeout_ms, unhealthy_ms, dns_ms;
@@ -41,15 +41,16 @@ struct endpoints_options {
 };
 struct endpoints;
 
-/* Starts the background thread. Returns NULL if the endpoint configuration or a TLS file is invalid, or if the thread
- * cannot start. */
-MUST_CHECK struct endpoints *endpoints_start(const struct endpoints_options *o, struct err *err);
+/* Starts the background thread. Returns NULL if the endpoint configuration or a TLS file is
+ * invalid, or if the thread cannot start. */
+MUST_CHECK struct endpoints *endpoints_start(const struct endpoints_options *options,
+                                             struct err *err);
 
 /* Stops the thread and frees the set, which may be NULL. */
-void endpoints_stop(struct endpoints *e);
+void endpoints_stop(struct endpoints *set);
 
 /* Blocks until the first refresh has probed all addresses that could be resolved. */
-void endpoints_wait(struct endpoints *e);
+void endpoints_wait(struct endpoints *set);
 
 struct endpoint {
     struct str address; /* The host:port, or the name of a group. */
@@ -77,10 +78,10 @@ struct endpoints_view { /* An immutable, reference-counted snapshot of the set. 
 };
 
 /* Returns the current snapshot, which is never NULL. Release it with endpoints_release(). */
-struct endpoints_view *endpoints_acquire(struct endpoints *e);
-void endpoints_release(struct endpoints_view *v);
+struct endpoints_view *endpoints_acquire(struct endpoints *set);
+void endpoints_release(struct endpoints_view *view);
 
 /* Returns a number that increases with each call, for choosing the members of groups in turn. */
-size_t endpoints_next_rotation(struct endpoints *e);
+size_t endpoints_next_rotation(struct endpoints *set);
 
 #endif

@@ -6,25 +6,26 @@
 
 struct view_exemplar {
     struct labels series;
-    struct exemplar x;
+    struct exemplar exemplar;
 };
 
 void view_exemplars_add(struct view_exemplars *all, const Thanos__ExemplarData *data,
-                        const struct matchers *ms)
+                        const struct matchers *matchers)
 {
-    if (!matchers_match(ms, proto_to_labels(all->arena, data->series_labels, NULL)))
+    if (!matchers_match(matchers, proto_to_labels(all->arena, data->series_labels, NULL)))
         return;
 
     const struct labels series =
         proto_to_labels(all->arena, data->series_labels, &all->replica_labels);
     MEM_RESERVE(all->v, all->capacity, all->n + data->n_exemplars);
     for (size_t i = 0; i < data->n_exemplars; i++) {
-        const Thanos__Exemplar *m = data->exemplars[i];
-        const struct exemplar x = { .labels = proto_to_labels(all->arena, m->labels, NULL),
-                                    .value = m->value,
-                                    .t = m->timestamp_ms,
-                                    .has_t = true };
-        all->v[all->n++] = (struct view_exemplar){ series, x };
+        const Thanos__Exemplar *message = data->exemplars[i];
+        const struct exemplar exemplar = { .labels =
+                                               proto_to_labels(all->arena, message->labels, NULL),
+                                           .value = message->value,
+                                           .t = message->timestamp_ms,
+                                           .has_t = true };
+        all->v[all->n++] = (struct view_exemplar){ series, exemplar };
     }
 }
 
@@ -32,8 +33,11 @@ static int by_series_and_time(const void *x, const void *y)
 {
     const struct view_exemplar *a = x, *b = y;
     int order = labels_cmp_prometheus(a->series, b->series);
-    order = order ? order : a->x.t < b->x.t ? -1 : a->x.t > b->x.t;
-    return order ? order : labels_cmp_prometheus(a->x.labels, b->x.labels);
+    if (order != 0)
+        return order;
+    if (a->exemplar.t != b->exemplar.t)
+        return a->exemplar.t < b->exemplar.t ? -1 : 1;
+    return labels_cmp_prometheus(a->exemplar.labels, b->exemplar.labels);
 }
 
 void view_exemplars_finish(struct view_exemplars *all, struct exemplar_series **out, size_t *n)
@@ -48,7 +52,7 @@ void view_exemplars_finish(struct view_exemplars *all, struct exemplar_series **
             continue;
         if (i == 0 || !labels_eq(all->v[i - 1].series, all->v[i].series))
             (*out)[(*n)++] = (struct exemplar_series){ .labels = all->v[i].series, .v = next };
-        *next++ = all->v[i].x;
+        *next++ = all->v[i].exemplar;
         (*out)[*n - 1].n++;
     }
 

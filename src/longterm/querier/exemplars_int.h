@@ -12,10 +12,10 @@ struct view_exemplars {
     size_t n, capacity;
 };
 
-/* Adds the exemplars of `data` if its series matches `ms`. The result borrows the texts of `data`.
- */
+/* Adds the exemplars of `data` if its series matches `matchers`. The result borrows the texts of
+ * `data`. */
 void view_exemplars_add(struct view_exemplars *all, const Thanos__ExemplarData *data,
-                        const struct matchers *ms);
+                        const struct matchers *matchers);
 
 /* Returns the exemplars in the arena, sorted by series and time and without duplicates. `all` must
  * not be used afterwards. */

@@ -1,6 +1,6 @@
-/* Runs the calls in rounds. Each round sends the calls that have no final result to an address that has
- * not failed yet. Every repetition excludes one more address, so the number of rounds is bounded by
- * the size of the largest group. */
+/* Runs the calls in rounds. Each round sends the calls that have no final result to an address
+ * that has not failed yet. Every repetition excludes one more address, so the number of rounds
+ * is bounded by the size of the largest group. */
 #include "longterm/querier/fanout_io.h"
 
 #include "base/mem.h"
@@ -11,38 +11,38 @@ struct fanout_failure {
     struct err err;
 };
 
-static const struct fanout_failure *find_failure(const struct fanout *f,
+static const struct fanout_failure *find_failure(const struct fanout *fanout,
                                                  const struct grpc_request *call)
 {
-    const struct fanout_failure *failure = f->failures;
+    const struct fanout_failure *failure = fanout->failures;
     while (failure &&
            !(str_eq(failure->target, call->target) && str_eq(failure->authority, call->authority)))
         failure = failure->next;
     return failure;
 }
 
-static void add_failure(struct fanout *f, const struct grpc_request *call)
+static void add_failure(struct fanout *fanout, const struct grpc_request *call)
 {
-    struct fanout_failure *failure = ARENA_NEW(f->arena, struct fanout_failure);
-    *failure = (struct fanout_failure){ .next = f->failures,
-                                        .target = arena_str(f->arena, call->target),
-                                        .authority = arena_str(f->arena, call->authority),
+    struct fanout_failure *failure = ARENA_NEW(fanout->arena, struct fanout_failure);
+    *failure = (struct fanout_failure){ .next = fanout->failures,
+                                        .target = arena_str(fanout->arena, call->target),
+                                        .authority = arena_str(fanout->arena, call->authority),
                                         .err = call->err };
-    f->failures = failure;
+    fanout->failures = failure;
 }
 
-/* Directs the call to the next address of the endpoint that has not failed. If there is none, sets the
- * error of the call and returns false. */
-static bool choose_target(const struct fanout *f, const struct endpoint *e, size_t rotation,
-                          struct grpc_request *call)
+/* Directs the call to the next address of the endpoint that has not failed. If there is none,
+ * sets the error of the call and returns false. */
+static bool choose_target(const struct fanout *fanout, const struct endpoint *endpoint,
+                          size_t rotation, struct grpc_request *call)
 {
-    call->authority = e->authority;
-    call->tls = e->tls;
-    err_set(&call->err, ERR_UNAVAILABLE, "%.*s", STR_ARG(e->error));
+    call->authority = endpoint->authority;
+    call->tls = endpoint->tls;
+    err_set(&call->err, ERR_UNAVAILABLE, "%.*s", STR_ARG(endpoint->error));
 
-    for (size_t i = 0; i < e->targets.n; i++) {
-        call->target = e->targets.v[(rotation + i) % e->targets.n];
-        const struct fanout_failure *failure = find_failure(f, call);
+    for (size_t i = 0; i < endpoint->targets.n; i++) {
+        call->target = endpoint->targets.v[(rotation + i) % endpoint->targets.n];
+        const struct fanout_failure *failure = find_failure(fanout, call);
         call->err = failure ? failure->err : (struct err){ 0 };
         if (!failure)
             return true;
@@ -50,34 +50,35 @@ static bool choose_target(const struct fanout *f, const struct endpoint *e, size
     return false;
 }
 
-static bool is_interrupted(const void *interrupt)
+static bool is_interrupted(const void *arg)
 {
-    const struct fanout_interrupt *i = interrupt;
+    const struct fanout_interrupt *interrupt = arg;
     struct err ignored;
-    return !i->check(i->arg, &ignored);
+    return !interrupt->check(interrupt->arg, &ignored);
 }
 
-bool fanout_call(struct fanout *f, const struct endpoint *const *to, struct grpc_request *calls,
-                 size_t n, struct err *err)
+bool fanout_call(struct fanout *fanout, const struct endpoint *const *to,
+                 struct grpc_request *calls, size_t n, struct err *err)
 {
-    const size_t rotation = endpoints_next_rotation(f->endpoints);
+    const size_t rotation = endpoints_next_rotation(fanout->endpoints);
     struct grpc_request *round = mem_alloc_array(n, sizeof *round);
     size_t *pending = mem_alloc_array(n, sizeof *pending); /* Indexes into `calls`. */
     size_t count = 0;
-    bool ended = true;
+    bool completed = true;
 
     for (size_t i = 0; i < n; i++)
-        if (choose_target(f, to[i], rotation, &calls[i]))
+        if (choose_target(fanout, to[i], rotation, &calls[i]))
             pending[count++] = i;
 
-    while (ended && count) {
+    while (completed && count) {
         /* The next member sends the whole response again, so an incomplete one is discarded. */
         for (size_t k = 0; k < count; k++) {
             buf_reset(&calls[pending[k]].messages);
             round[k] = calls[pending[k]];
         }
-        ended = grpc_request_until(f->client, round, count,
-                                   f->interrupt.check ? is_interrupted : NULL, &f->interrupt);
+        completed =
+            grpc_request_until(fanout->client, round, count,
+                               fanout->interrupt.check ? is_interrupted : NULL, &fanout->interrupt);
 
         const size_t sent = count;
         count = 0;
@@ -86,16 +87,19 @@ bool fanout_call(struct fanout *f, const struct endpoint *const *to, struct grpc
             calls[i] = round[k];
             if (calls[i].ok || calls[i].err.code != ERR_UNAVAILABLE)
                 continue;
-            add_failure(f, &calls[i]);
-            if (choose_target(f, to[i], rotation, &calls[i]))
+            add_failure(fanout, &calls[i]);
+            if (choose_target(fanout, to[i], rotation, &calls[i]))
                 pending[count++] = i;
         }
     }
 
     mem_free(pending);
     mem_free(round);
-    if (ended)
+    if (completed)
         return true;
-    return f->interrupt.check(f->interrupt.arg, err) &&
-           err_set(err, ERR_CANCELLED, "the request was interrupted");
+
+    /* The check supplies the reason for the interruption. */
+    if (!fanout->interrupt.check(fanout->interrupt.arg, err))
+        return false;
+    return err_set(err, ERR_CANCELLED, "the request was interrupted");
 }

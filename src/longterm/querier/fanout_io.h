@@ -1,8 +1,9 @@
-/* Sends one call to each of several endpoints concurrently, on behalf of one request to the querier.
+/* Sends one call to each of several endpoints concurrently, on behalf of one request to the
+ * querier.
  *
- * The members of a group receive the calls in turn. If a member is unavailable, the call is repeated on
- * the next one. An address that was unavailable is not called again for the same request, so a query
- * with many selectors waits for a suspended store only once.
+ * The members of a group receive the calls in turn. If a member is unavailable, the call is
+ * repeated on the next one. An address that was unavailable is not called again for the same
+ * request, so a query with many selectors waits for a suspended store only once.
  *
  * A struct fanout belongs to the thread of its request. */
 #ifndef TOCSIN_LONGTERM_QUERIER_FANOUT_IO_H
@@ -10,8 +11,8 @@
 
 #include "longterm/querier/endpoints_io.h"
 
-/* Lets the owner of a request end its wait for the stores. `check` is polled, and returns false and sets
- * err once the request has timed out or was cancelled. It may be NULL. */
+/* Lets the owner of a request end its wait for the stores. `check` is polled, and returns false
+ * and sets err once the request has timed out or was cancelled. It may be NULL. */
 struct fanout_interrupt {
     bool (*check)(const void *arg, struct err *err);
     const void *arg;
@@ -28,10 +29,11 @@ struct fanout {
     struct fanout_failure *failures; /* The addresses that were unavailable. */
 };
 
-/* Sends calls[i] to *to[i] for each i < n, and waits for the results. The caller sets the method, the
- * message and the limits of each call, and frees its `messages` in every case. A call that fails
- * reports that in its own result. The function itself fails only if the request was interrupted. */
-MUST_CHECK bool fanout_call(struct fanout *f, const struct endpoint *const *to,
+/* Sends calls[i] to *to[i] for each i < n, and waits for the results. The caller sets the
+ * method, the message and the limits of each call, and frees its `messages` in every case. A
+ * call that fails reports that in its own result. The function itself fails only if the request
+ * was interrupted. */
+MUST_CHECK bool fanout_call(struct fanout *fanout, const struct endpoint *const *to,
                             struct grpc_request *calls, size_t n, struct err *err);
 
 #endif

@@ -7,9 +7,9 @@
 #define FILE_BYTES_MAX ((size_t)16 << 20)
 
 /* Reallocates the list with room for `more` further elements and returns the new array. */
-static struct str *grow_list(struct arena *a, struct str_list *list, size_t more)
+static struct str *grow_list(struct arena *arena, struct str_list *list, size_t more)
 {
-    struct str *v = arena_alloc_array(a, list->n + more, sizeof *v);
+    struct str *v = arena_alloc_array(arena, list->n + more, sizeof *v);
     for (size_t i = 0; i < list->n; i++)
         v[i] = list->v[i];
     list->v = v;
@@ -37,7 +37,7 @@ static const struct yaml_node *targets_of(const struct yaml_node *group)
     return targets && targets->kind == YAML_SEQUENCE ? targets : &none;
 }
 
-static bool add_targets(struct fs *fs, struct arena *a, struct str path, struct str_list *out,
+static bool add_targets(struct fs *fs, struct arena *arena, struct str path, struct str_list *out,
                         struct err *err)
 {
     struct yaml_doc doc = { 0 };
@@ -49,11 +49,11 @@ static bool add_targets(struct fs *fs, struct arena *a, struct str path, struct 
     for (size_t i = 0; is_list && i < doc.root->n; i++)
         count += targets_of(doc.root->items[i])->n;
 
-    struct str *v = grow_list(a, out, count);
+    struct str *addresses = grow_list(arena, out, count);
     for (size_t i = 0; is_list && i < doc.root->n; i++) {
         const struct yaml_node *targets = targets_of(doc.root->items[i]);
         for (size_t k = 0; k < targets->n; k++)
-            v[out->n++] = arena_str(a, targets->items[k]->text);
+            addresses[out->n++] = arena_str(arena, targets->items[k]->text);
     }
 
     yaml_doc_deinit(&doc);
@@ -63,7 +63,7 @@ static bool add_targets(struct fs *fs, struct arena *a, struct str path, struct 
            err_set(err, ERR_INVALID, "%.*s: not a list of groups of targets", STR_ARG(path));
 }
 
-bool sd_files_read_targets(struct fs *fs, struct arena *a, const struct str_list *patterns,
+bool sd_files_read_targets(struct fs *fs, struct arena *arena, const struct str_list *patterns,
                            struct str_list *addresses, struct err *err)
 {
     struct buf paths = { 0 };
@@ -74,7 +74,7 @@ bool sd_files_read_targets(struct fs *fs, struct arena *a, const struct str_list
     struct str rest = buf_view(&paths), path;
     while (str_split(&rest, '\0', &path))
         if (path.n)
-            ok &= add_targets(fs, a, path, addresses, err);
+            ok &= add_targets(fs, arena, path, addresses, err);
     buf_deinit(&paths);
     return ok;
 }
@@ -141,7 +141,7 @@ static const struct bind entries_fields[] = {
 };
 static const struct bind_type entries_bind = BIND_TYPE("endpoints", struct entries, entries_fields);
 
-bool sd_files_add_endpoint(struct arena *a, struct str address, bool is_strict, bool is_group,
+bool sd_files_add_endpoint(struct arena *arena, struct str address, bool is_strict, bool is_group,
                            struct endpoint_specs *to, struct err *err)
 {
     const struct str dns_target = STR("dns:///");
@@ -161,32 +161,32 @@ bool sd_files_add_endpoint(struct arena *a, struct str address, bool is_strict, 
                        "%.*s: a strict endpoint is one address, not a name for many",
                        STR_ARG(address));
 
-    struct endpoint_spec spec = { .address = arena_str(a, address), .strict = is_strict };
+    struct endpoint_spec spec = { .address = arena_str(arena, address), .strict = is_strict };
     if (is_group && plus == STR_NPOS) {
         spec.group = spec.address;
-        spec.address = arena_printf(a, "dns+%.*s", STR_ARG(address));
+        spec.address = arena_printf(arena, "dns+%.*s", STR_ARG(address));
     } else if (is_group) {
         spec.group = str_from(spec.address, plus + 1);
     }
-    ARENA_RESERVE(a, to->v, to->capacity, to->n + 1);
+    ARENA_RESERVE(arena, to->v, to->capacity, to->n + 1);
     to->v[to->n++] = spec;
     return true;
 }
 
 /* The value is copied because it points into the YAML document. */
-static void override(struct arena *a, struct str *value, struct str given)
+static void override(struct arena *arena, struct str *value, struct str given)
 {
     if (given.p)
-        *value = arena_str(a, given);
+        *value = arena_str(arena, given);
 }
 
 /* Overrides the settings in *tls with those that the section contains. */
-static bool apply_client(struct arena *a, struct endpoint_tls *tls, const struct client *c,
+static bool apply_client(struct arena *arena, struct endpoint_tls *tls, const struct client *client,
                          struct err *err)
 {
     static const struct str versions[] = { STR_INIT("1.0"), STR_INIT("1.1"), STR_INIT("1.2"),
                                            STR_INIT("1.3") };
-    const struct client_tls *given = &c->tls;
+    const struct client_tls *given = &client->tls;
 
     if (given->enabled != TRISTATE_ABSENT)
         tls->enabled = given->enabled == TRISTATE_TRUE;
@@ -196,10 +196,10 @@ static bool apply_client(struct arena *a, struct endpoint_tls *tls, const struct
 
     if (given->insecure != TRISTATE_ABSENT)
         tls->config.insecure_skip_verify = given->insecure == TRISTATE_TRUE;
-    override(a, &tls->config.ca_file, given->ca_file);
-    override(a, &tls->config.cert_file, given->cert_file);
-    override(a, &tls->config.key_file, given->key_file);
-    override(a, &tls->config.server_name, c->server_name);
+    override(arena, &tls->config.ca_file, given->ca_file);
+    override(arena, &tls->config.cert_file, given->cert_file);
+    override(arena, &tls->config.key_file, given->key_file);
+    override(arena, &tls->config.server_name, client->server_name);
     if (given->min_version.n == 0)
         return true;
 

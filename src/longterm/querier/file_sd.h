@@ -13,7 +13,7 @@
 
 /* Appends the targets of all files that match a pattern. If a file cannot be read, fails with an
  * error that names it, but still appends the targets of the other files. */
-MUST_CHECK bool sd_files_read_targets(struct fs *fs, struct arena *a,
+MUST_CHECK bool sd_files_read_targets(struct fs *fs, struct arena *arena,
                                       const struct str_list *patterns, struct str_list *addresses,
                                       struct err *err);
 
@@ -37,10 +37,10 @@ struct endpoint_specs {
     size_t n, capacity;
 };
 
-/* Appends one endpoint without TLS. The gRPC target "dns:///host:port" is a group even if is_group is
- * false. Fails with ERR_INVALID if the address is empty or has another URI scheme, or if a strict
- * endpoint that is not a group has a DNS lookup prefix. */
-MUST_CHECK bool sd_files_add_endpoint(struct arena *a, struct str address, bool is_strict,
+/* Appends one endpoint without TLS. The gRPC target "dns:///host:port" is a group even if
+ * is_group is false. Fails with ERR_INVALID if the address is empty or has another URI scheme,
+ * or if a strict endpoint that is not a group has a DNS lookup prefix. */
+MUST_CHECK bool sd_files_add_endpoint(struct arena *arena, struct str address, bool is_strict,
                                       bool is_group, struct endpoint_specs *to, struct err *err);
 
 struct sd_files {
@@ -51,12 +51,12 @@ struct sd_files {
     struct str_list patterns; /* Glob patterns of target files. */
 };
 
-/* Appends the endpoints of the endpoint configuration, and sets the TLS settings of all endpoints in
- * the list. Each setting comes from the endpoint's client_config, or else from default_client_config,
- * or else from `flags`. `notices` may be NULL, and receives the keys that have no effect. Fails if the
- * file cannot be read or is invalid. */
+/* Appends the endpoints of the endpoint configuration, and sets the TLS settings of all
+ * endpoints in the list. Each setting comes from the endpoint's client_config, or else from
+ * default_client_config, or else from `flags`. `notices` may be NULL, and receives the keys that
+ * have no effect. Fails if the file cannot be read or is invalid. */
 MUST_CHECK bool sd_files_read_endpoints(const struct sd_files *f, const struct endpoint_tls *flags,
-                                        struct arena *a, struct endpoint_specs *list,
+                                        struct arena *arena, struct endpoint_specs *list,
                                         struct notices *notices, struct err *err);
 
 #endif

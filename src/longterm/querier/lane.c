@@ -14,16 +14,18 @@ static const enum aggregate aggregate_of[] = {
     [VIEW_AGGREGATE_COUNTER] = AGGR_COUNTER,
 };
 
-unsigned view_aggregates(enum view_aggregate w)
+unsigned view_aggregates(enum view_aggregate aggregate)
 {
-    if (w == VIEW_AGGREGATE_AVERAGE)
+    if (aggregate == VIEW_AGGREGATE_AVERAGE)
         return view_aggregates(VIEW_AGGREGATE_COUNT) | view_aggregates(VIEW_AGGREGATE_SUM);
-    return 1u << (1 + aggregate_of[w]);
+    return 1u << (1 + aggregate_of[aggregate]);
 }
 
-static const struct aggr_part *part_of(const struct store_chunk *chunk, enum view_aggregate w)
+/* Returns an aggregate of the chunk. The aggregates follow the raw part, which has index 0. */
+static const struct aggr_part *part_of(const struct store_chunk *chunk,
+                                       enum view_aggregate aggregate)
 {
-    return &chunk->parts[1 + aggregate_of[w]];
+    return &chunk->parts[1 + aggregate_of[aggregate]];
 }
 
 /* Appends the samples of a part, which may be absent, in ascending order. */
@@ -36,110 +38,116 @@ static bool decode_part(const struct aggr_part *part, struct columns *out, struc
 /* Appends the quotients of the sums and the counts. A sum without a count is dropped. */
 static bool decode_averages(const struct store_chunk *chunk, struct columns *out, struct err *err)
 {
-    size_t n = out->n, hn = out->hn;
+    size_t floats_end = out->n, histograms_end = out->hn;
     struct columns counts = { 0 };
     const bool ok = decode_part(part_of(chunk, VIEW_AGGREGATE_COUNT), &counts, err) &&
                     decode_part(part_of(chunk, VIEW_AGGREGATE_SUM), out, err);
 
-    for (size_t i = 0; ok && i < counts.n && n < out->n; i++)
-        out->v[n++] /= counts.v[i];
-    for (size_t i = 0; ok && i < counts.n && hn < out->hn; i++)
-        float_histogram_div(out->h[hn++], counts.v[i]);
-    out->n = n;
-    out->hn = hn;
+    for (size_t i = 0; ok && i < counts.n && floats_end < out->n; i++)
+        out->v[floats_end++] /= counts.v[i];
+    for (size_t i = 0; ok && i < counts.n && histograms_end < out->hn; i++)
+        float_histogram_div(out->h[histograms_end++], counts.v[i]);
+    out->n = floats_end;
+    out->hn = histograms_end;
 
     columns_deinit(&counts);
     return ok;
 }
 
-static bool decode(struct view_lane_reader *r, const struct store_chunk *chunk, struct columns *out,
-                   struct err *err)
+/* Appends the raw samples of the chunk or, if it is downsampled, the reader's aggregate. */
+static bool decode_chunk(struct view_lane_reader *reader, const struct store_chunk *chunk,
+                         struct columns *out, struct err *err)
 {
     const struct aggr_part *part = &chunk->parts[STORE_RAW];
     if (part->encoding == CHUNK_NONE) {
-        if (r->aggregate == VIEW_AGGREGATE_AVERAGE)
+        if (reader->aggregate == VIEW_AGGREGATE_AVERAGE)
             return decode_averages(chunk, out, err);
-        part = part_of(chunk, r->aggregate);
+        part = part_of(chunk, reader->aggregate);
     }
-    if (!r->remove_resets)
+    if (!reader->remove_resets)
         return decode_part(part, out, err);
 
     /* A counter aggregate repeats its last timestamp, and the replay needs both of these points. */
     const size_t first = out->n;
     if (!aggr_part_read(part, out, err))
         return false;
-    counter_replay_columns(&r->replay, out, first);
+    counter_replay_columns(&reader->replay, out, first);
     return true;
 }
 
 /* Trims one pair of timestamp and value arrays from the index `first` on, and returns the new
  * count. */
-static size_t trim(int64_t *t, void *values, size_t value_bytes, size_t first, size_t count,
-                   int64_t mint, int64_t maxt)
+static size_t trim_arrays(int64_t *times, void *values, size_t value_bytes, size_t first,
+                          size_t count, int64_t mint, int64_t maxt)
 {
     size_t from = first;
-    while (count > first && t[count - 1] > maxt)
+    while (count > first && times[count - 1] > maxt)
         count--;
-    while (from < count && t[from] < mint)
+    while (from < count && times[from] < mint)
         from++;
 
     if (from > first) {
-        char *v = values;
-        memmove(t + first, t + from, (count - from) * sizeof *t);
-        memmove(v + first * value_bytes, v + from * value_bytes, (count - from) * value_bytes);
+        char *bytes = values;
+        memmove(times + first, times + from, (count - from) * sizeof *times);
+        memmove(bytes + first * value_bytes, bytes + from * value_bytes,
+                (count - from) * value_bytes);
     }
     return first + count - from;
 }
 
-void view_lane_trim(struct columns *c, size_t n, size_t hn, int64_t mint, int64_t maxt)
+void view_lane_trim(struct columns *samples, size_t first_float, size_t first_histogram,
+                    int64_t mint, int64_t maxt)
 {
-    c->n = trim(c->t, c->v, sizeof *c->v, n, c->n, mint, maxt);
-    c->hn = trim(c->ht, c->h, sizeof(struct float_histogram *), hn, c->hn, mint, maxt);
+    samples->n = trim_arrays(samples->t, samples->v, sizeof *samples->v, first_float, samples->n,
+                             mint, maxt);
+    samples->hn = trim_arrays(samples->ht, samples->h, sizeof(struct float_histogram *),
+                              first_histogram, samples->hn, mint, maxt);
 }
 
-bool view_lane_reader_append(struct view_lane_reader *r, const struct store_chunk *chunk,
+bool view_lane_reader_append(struct view_lane_reader *reader, const struct store_chunk *chunk,
                              struct columns *out, struct err *err)
 {
-    const size_t n = out->n, hn = out->hn;
-    if (r->exhausted)
+    const size_t first_float = out->n, first_histogram = out->hn;
+    if (reader->exhausted)
         return true;
-    if (!decode(r, chunk, out, err))
+    if (!decode_chunk(reader, chunk, out, err))
         return false;
-    view_lane_trim(out, n, hn, r->mint, r->maxt);
+    view_lane_trim(out, first_float, first_histogram, reader->mint, reader->maxt);
 
     /* A chunk holds either floats or histograms. */
-    if (out->n > n || out->hn > hn) {
-        const int64_t latest = out->n > n ? out->t[out->n - 1] : out->ht[out->hn - 1];
-        r->exhausted = latest == r->maxt;
-        if (!r->exhausted)
-            r->mint = latest + 1;
+    if (out->n > first_float || out->hn > first_histogram) {
+        const int64_t latest = out->n > first_float ? out->t[out->n - 1] : out->ht[out->hn - 1];
+        reader->exhausted = latest == reader->maxt;
+        if (!reader->exhausted)
+            reader->mint = latest + 1;
     }
     return true;
 }
 
 void view_lane_index(struct view_lane *lane)
 {
-    struct columns *c = &lane->samples;
-    if (c->hn == 0)
+    struct columns *samples = &lane->samples;
+    if (samples->hn == 0)
         return;
 
-    size_t floats = c->n, histograms = c->hn;
-    columns_reserve(c, histograms);
-    c->n += histograms;
-    lane->histograms = mem_alloc_array(c->n, sizeof(struct float_histogram *));
+    size_t floats = samples->n, histograms = samples->hn;
+    columns_reserve(samples, histograms);
+    samples->n += histograms;
+    lane->histograms = mem_alloc_array(samples->n, sizeof(struct float_histogram *));
 
     /* Merging from the back moves each float before its slot is overwritten. */
     while (histograms > 0) {
         const size_t to = floats + histograms - 1;
-        if (floats > 0 && c->t[floats - 1] > c->ht[histograms - 1]) {
+        if (floats > 0 && samples->t[floats - 1] > samples->ht[histograms - 1]) {
             floats--;
-            c->t[to] = c->t[floats];
-            c->v[to] = c->v[floats];
+            samples->t[to] = samples->t[floats];
+            samples->v[to] = samples->v[floats];
         } else {
             histograms--;
-            lane->histograms[to] = c->h[histograms];
-            c->t[to] = c->ht[histograms];
-            c->v[to] = float_histogram_is_stale(c->h[histograms]) ? stale_nan() : (double)NAN;
+            lane->histograms[to] = samples->h[histograms];
+            samples->t[to] = samples->ht[histograms];
+            samples->v[to] =
+                float_histogram_is_stale(samples->h[histograms]) ? stale_nan() : (double)NAN;
         }
     }
 }

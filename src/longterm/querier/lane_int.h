@@ -18,18 +18,22 @@ struct view_lane_reader {
 
 /* Appends the samples of the lane's next chunk that are later than all samples before them. Fails
  * with ERR_CORRUPT or ERR_INVALID if the chunk cannot be decoded. */
-MUST_CHECK bool view_lane_reader_append(struct view_lane_reader *r, const struct store_chunk *chunk,
-                                        struct columns *out, struct err *err);
+MUST_CHECK bool view_lane_reader_append(struct view_lane_reader *reader,
+                                        const struct store_chunk *chunk, struct columns *out,
+                                        struct err *err);
 
-/* Among the floats from the index `n` on and the histograms from `hn` on, removes those outside
- * [mint, maxt]. Both must be in ascending order. */
-void view_lane_trim(struct columns *c, size_t n, size_t hn, int64_t mint, int64_t maxt);
+/* Removes the samples outside [mint, maxt], starting at the given indexes. The samples
+ * must be in ascending order. */
+
+void view_lane_trim(struct columns *samples, size_t first_float, size_t first_histogram,
+                    int64_t mint, int64_t maxt);
 
 /* The decoded samples of a lane. It is filled through `samples`, and then indexed. */
 struct view_lane {
     struct columns samples;
-    const struct float_histogram *
-        *histograms; /* by index, NULL for a float; NULL if all are floats */
+    /* The histogram at each index, or NULL for a float. The array is NULL if all samples are
+     * floats. */
+    const struct float_histogram **histograms;
 };
 
 /* Merges the histograms into samples.t and samples.v, so that one index addresses all samples. A

@@ -1,5 +1,5 @@
-/* Sends a Rules, Targets, Metadata or Exemplars request to all healthy stores concurrently. A store that
- * fails produces a warning.
+/* Sends a Rules, Targets, Metadata or Exemplars request to all healthy stores concurrently. A
+ * store that fails produces a warning.
  *
  * The functions may be called on any thread and block until the responses arrive. Upstream: thanos
  * pkg/rules/proxy.go, targets/proxy.go, metadata/proxy.go. */
@@ -16,10 +16,10 @@ struct view_api_result {
     struct str_list warnings;
 };
 
-/* Sends the request, whose type must belong to the API `t`, and returns the responses in the arena of
- * the fanout. Fails if the request is interrupted. */
-MUST_CHECK bool view_api_request(const struct view *v, struct fanout *fanout, enum metadata_api t,
-                                 const ProtobufCMessage *request, struct view_api_result *out,
-                                 struct err *err);
+/* Sends the request, whose type must belong to the API `api`, and returns the responses in the
+ * arena of the fanout. Fails if the request is interrupted. */
+MUST_CHECK bool view_api_request(const struct view *view, struct fanout *fanout,
+                                 enum metadata_api api, const ProtobufCMessage *request,
+                                 struct view_api_result *out, struct err *err);
 
 #endif

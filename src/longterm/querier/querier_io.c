@@ -4,6 +4,7 @@
 #include "longterm/querier/querier_io.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "longterm/querier/dedup.h"
 #include "longterm/querier/exemplars_int.h"
 #include "longterm/querier/metadata_apis_io.h"
@@ -140,11 +141,12 @@ static struct str encode_request(struct view_querier *querier, enum store_method
                                  struct store_request request, const struct matchers *more)
 {
     struct buf message = { 0 };
-    struct matcher *v =
-        arena_alloc_array(querier->base.arena, request.matchers.n + more->n, sizeof *v);
+    struct matcher *combined =
+        arena_alloc_array(querier->base.arena, request.matchers.n + more->n, sizeof *combined);
     for (size_t i = 0; i < request.matchers.n + more->n; i++)
-        v[i] = i < request.matchers.n ? request.matchers.v[i] : more->v[i - request.matchers.n];
-    request.matchers = (struct matchers){ v, request.matchers.n + more->n };
+        combined[i] =
+            i < request.matchers.n ? request.matchers.v[i] : more->v[i - request.matchers.n];
+    request.matchers = (struct matchers){ combined, request.matchers.n + more->n };
     store_request_write(&message, method, &request);
     return arena_str_take(querier->base.arena, &message);
 }
@@ -236,7 +238,8 @@ static bool chunks_of(const struct part *parts, size_t n, struct store_chunks *o
     return !failed || err_set(err, ERR_INVALID, "a store sent a corrupt chunk");
 }
 
-/* Reads a series with interval deduplication. `settings` holds the settings that all replicas share. */
+/* Reads a series with interval deduplication. `settings` holds the settings that all replicas
+ * share. */
 static bool read_by_interval(const struct joined_series *series, struct view_series settings,
                              int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
@@ -295,16 +298,17 @@ static bool joined_chunks(struct series *base, int64_t mint, int64_t maxt, chunk
     struct store_chunks chunks = { 0 };
     struct buf aggr = { 0 };
     bool ok = chunks_of(series->parts, series->parts_count, &chunks, err);
-    const struct store_chunk *v = chunks.v;
+    const struct store_chunk *sorted = chunks.v;
 
     for (size_t i = 0; ok && i < chunks.n; i++) {
-        const struct aggr_part *raw = &v[i].parts[STORE_RAW];
-        struct encoded_chunk encoded = { v[i].mint, v[i].maxt, raw->encoding, raw->bytes };
-        if (v[i].maxt < mint || v[i].mint > maxt)
+        const struct aggr_part *raw = &sorted[i].parts[STORE_RAW];
+        struct encoded_chunk encoded = { sorted[i].mint, sorted[i].maxt, raw->encoding,
+                                         raw->bytes };
+        if (sorted[i].maxt < mint || sorted[i].mint > maxt)
             continue;
         if (raw->encoding == CHUNK_NONE) {
             struct aggr_chunk parts;
-            memcpy(parts.parts, &v[i].parts[1], sizeof parts.parts);
+            memcpy(parts.parts, &sorted[i].parts[1], sizeof parts.parts);
             buf_reset(&aggr);
             aggr_chunk_encode(&parts, &aggr);
             encoded.encoding = CHUNK_AGGR;
@@ -449,14 +453,14 @@ static struct store_request request_of(const struct view_querier *querier,
 
     /* Every request for series, label names, label values or exemplars passes through here. */
     if (options->tenant.name.n) {
-        struct matcher *v =
-            arena_alloc_array(querier->base.arena, request.matchers.n + 1, sizeof *v);
+        struct matcher *combined =
+            arena_alloc_array(querier->base.arena, request.matchers.n + 1, sizeof *combined);
         for (size_t i = 0; i < request.matchers.n; i++)
-            v[i] = request.matchers.v[i];
-        v[request.matchers.n] = (struct matcher){ .op = MATCH_EQ,
-                                                  .name = options->tenant.name,
-                                                  .value = options->tenant.value };
-        request.matchers = (struct matchers){ v, request.matchers.n + 1 };
+            combined[i] = request.matchers.v[i];
+        combined[request.matchers.n] = (struct matcher){ .op = MATCH_EQ,
+                                                         .name = options->tenant.name,
+                                                         .value = options->tenant.value };
+        request.matchers = (struct matchers){ combined, request.matchers.n + 1 };
     }
 
     if (options->dedup)
@@ -478,8 +482,8 @@ static bool view_select(struct querier *base, const struct matchers *matchers,
     if (options->only_samples)
         request.hints.function = STR_EMPTY;
     if (request.hints.mint || request.hints.maxt) {
-        request.mint = request.hints.mint > request.mint ? request.hints.mint : request.mint;
-        request.maxt = request.hints.maxt < request.maxt ? request.hints.maxt : request.maxt;
+        request.mint = max_i64(request.hints.mint, request.mint);
+        request.maxt = min_i64(request.hints.maxt, request.maxt);
     }
 
     request.limit = request.hints.limit;
@@ -585,8 +589,8 @@ static Thanos__ExemplarsRequest exemplars_request(const struct view_querier *que
 
     Thanos__ExemplarsRequest request = THANOS__EXEMPLARS_REQUEST__INIT;
     request.query = proto_from_str(arena_str_take(querier->base.arena, &query));
-    request.start = querier->base.mint > 0 ? querier->base.mint : 0;
-    request.end = querier->base.maxt < YEAR_10000_MS ? querier->base.maxt : YEAR_10000_MS;
+    request.start = max_i64(querier->base.mint, 0);
+    request.end = min_i64(querier->base.maxt, YEAR_10000_MS);
     return request;
 }
 

@@ -1,10 +1,11 @@
 /* Presents a set of stores as one storage. A query is sent to the stores concurrently, their
  * responses are merged, and replicas are deduplicated.
  *
- * A store that fails causes a warning and a partial response, or an error if the request disables
- * partial responses. A store whose last Info request failed is not queried, unless it is strict. It
- * causes a warning if partial responses are allowed. Otherwise it is omitted, as in Thanos, so that the
- * remaining replicas keep rules working; the request then fails only if no store is left.
+ * A store that fails causes a warning and a partial response, or an error if the request
+ * disables partial responses. A store whose last Info request failed is not queried, unless it
+ * is strict. It causes a warning if partial responses are allowed. Otherwise it is omitted, as
+ * in Thanos, so that the remaining replicas keep rules working; the request then fails only if
+ * no store is left.
  *
  * Queries may run on any thread and block it. Upstream: thanos pkg/query/querier.go,
  * pkg/store/proxy.go. */
@@ -45,14 +46,15 @@ struct view_options {
 
     /* If 0, the function around a selector determines the aggregates. Otherwise, these aggregates
      * are requested and the chunks are forwarded without decoding. */
-    unsigned
-        aggregates; /* 0: as the function around a selector wants it; else chunks are passed on, not read */
+    unsigned aggregates;
 };
 
 /* Returns the state for the calls of one request, which allocates from the arena. */
-struct fanout view_fanout(const struct view *v, struct arena *a, struct fanout_interrupt interrupt);
+struct fanout view_fanout(const struct view *view, struct arena *arena,
+                          struct fanout_interrupt interrupt);
 
 /* Returns a storage that is allocated from the arena and may be opened any number of times. */
-struct storage *view_storage(const struct view *v, struct arena *a, const struct view_options *o);
+struct storage *view_storage(const struct view *view, struct arena *arena,
+                             const struct view_options *options);
 
 #endif

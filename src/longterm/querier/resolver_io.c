@@ -9,29 +9,32 @@
 
 #define LOOKUP_TIMEOUT_MS 30000
 
+/* The results of the refresh that is in progress. They replace those in `names` at its end. */
 struct found {
     struct names *names;
     struct arena *arena;
     struct str origin; /* The address that is being resolved. */
-    struct str *v;
-    size_t n, capacity;
+    struct str *distinct;
+    size_t distinct_count, distinct_capacity;
     struct resolved_address *results;
     size_t results_count, results_capacity;
 };
 
-static void add_result(struct found *f, struct str address)
+static void add_result(struct found *found, struct str address)
 {
-    for (size_t i = 0; i < f->results_count; i++)
-        if (str_eq(f->results[i].address, address) && str_eq(f->results[i].origin, f->origin))
+    for (size_t i = 0; i < found->results_count; i++)
+        if (str_eq(found->results[i].address, address) &&
+            str_eq(found->results[i].origin, found->origin))
             return;
 
-    address = arena_str(f->arena, address);
-    ARENA_RESERVE(f->arena, f->results, f->results_capacity, f->results_count + 1);
-    f->results[f->results_count++] = (struct resolved_address){ f->origin, address };
-    if (str_among(f->v, f->n, address))
+    address = arena_str(found->arena, address);
+    ARENA_RESERVE(found->arena, found->results, found->results_capacity, found->results_count + 1);
+    found->results[found->results_count++] = (struct resolved_address){ found->origin, address };
+    if (str_among(found->distinct, found->distinct_count, address))
         return;
-    ARENA_RESERVE(f->arena, f->v, f->capacity, f->n + 1);
-    f->v[f->n++] = address;
+    ARENA_RESERVE(found->arena, found->distinct, found->distinct_capacity,
+                  found->distinct_count + 1);
+    found->distinct[found->distinct_count++] = address;
 }
 
 /* The result of one lookup, in the arena of the refresh. A failed lookup has no records. */
@@ -45,13 +48,14 @@ static void on_records(void *arg, const struct dns_record *records, size_t count
                        const struct err *err)
 {
     (void)err;
-    struct lookup *l = arg;
-    l->records = arena_alloc_array(l->found->arena, count, sizeof *l->records);
-    for (l->count = 0; l->count < count; l->count++) {
-        l->records[l->count] = records[l->count];
-        l->records[l->count].name = arena_str(l->found->arena, records[l->count].name);
+    struct lookup *lookup = arg;
+    lookup->records = arena_alloc_array(lookup->found->arena, count, sizeof *lookup->records);
+    for (lookup->count = 0; lookup->count < count; lookup->count++) {
+        lookup->records[lookup->count] = records[lookup->count];
+        lookup->records[lookup->count].name =
+            arena_str(lookup->found->arena, records[lookup->count].name);
     }
-    loop_stop(l->found->names->loop);
+    loop_stop(lookup->found->names->loop);
 }
 
 static void on_addresses(void *arg, const struct addr *addrs, size_t count, const struct err *err)
@@ -71,46 +75,51 @@ static struct dns *resolver_of(struct names *names)
     return names->dns;
 }
 
-static void add_host_port(struct found *f, struct str host, struct str port)
+static void add_host_port(struct found *found, struct str host, struct str port)
 {
     struct buf text = { 0 };
     host_port_join(&text, host, port);
-    add_result(f, buf_view(&text));
+    add_result(found, buf_view(&text));
     buf_deinit(&text);
 }
 
-static bool add_addresses(struct found *f, struct str host, struct str port)
+static bool add_addresses(struct found *found, struct str host, struct str port)
 {
-    struct lookup l = { .found = f };
-    dns_resolve(resolver_of(f->names), host, 0, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
-                on_addresses, &l);
-    loop_run(f->names->loop);
+    struct lookup lookup = { .found = found };
+    dns_resolve(resolver_of(found->names), host, 0, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+                on_addresses, &lookup);
+    loop_run(found->names->loop);
 
-    for (size_t i = 0; i < l.count; i++) {
+    for (size_t i = 0; i < lookup.count; i++) {
         struct buf ip = { 0 };
-        ip_write(&ip, &l.records[i].ip);
-        add_host_port(f, buf_view(&ip), port);
+        ip_write(&ip, &lookup.records[i].ip);
+        add_host_port(found, buf_view(&ip), port);
         buf_deinit(&ip);
     }
-    return l.count > 0;
+    return lookup.count > 0;
 }
 
-static bool add_services(struct found *f, struct str name, bool addresses)
+/* Adds the targets of the SRV records of a name. A target that cannot be resolved is added by
+ * its name. Returns false if there are no records. */
+static bool add_services(struct found *found, struct str name, bool resolve_targets)
 {
-    struct lookup l = { .found = f };
-    dns_query(resolver_of(f->names), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
-              on_records, &l);
-    loop_run(f->names->loop);
+    struct lookup lookup = { .found = found };
+    dns_query(resolver_of(found->names), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+              on_records, &lookup);
+    loop_run(found->names->loop);
 
-    for (const struct dns_record *r = l.records; r < l.records + l.count; r++) {
-        struct str port = arena_printf(f->arena, "%u", r->port);
-        if (!addresses || !add_addresses(f, r->name, port))
-            add_host_port(f, r->name, port);
+    for (const struct dns_record *record = lookup.records; record < lookup.records + lookup.count;
+         record++) {
+        struct str port = arena_printf(found->arena, "%u", record->port);
+        if (!resolve_targets || !add_addresses(found, record->name, port))
+            add_host_port(found, record->name, port);
     }
-    return l.count > 0;
+    return lookup.count > 0;
 }
 
-static bool resolve(const struct names *names, struct found *f, struct str address)
+/* Adds the results for one address, by the kind of lookup that its prefix names. Returns false
+ * if the lookup found nothing. */
+static bool resolve(const struct names *names, struct found *found, struct str address)
 {
     static const struct {
         struct str scheme;
@@ -128,25 +137,25 @@ static bool resolve(const struct names *names, struct found *f, struct str addre
         if (names->lookups)
             counter_add_shared(names->lookups, 1);
         if (schemes[i].service)
-            return add_services(f, name, schemes[i].addresses);
+            return add_services(found, name, schemes[i].addresses);
         return colon != STR_NPOS &&
-               add_addresses(f, str_trim_set(str_sub(name, 0, colon), STR("[]")),
+               add_addresses(found, str_trim_set(str_sub(name, 0, colon), STR("[]")),
                              str_from(name, colon + 1));
     }
 
-    add_result(f, address);
+    add_result(found, address);
     return true;
 }
 
-static void keep_old(const struct names *names, struct found *f)
+static void keep_previous_results(const struct names *names, struct found *found)
 {
     log_warn("Failed to resolve address, keeping the previous results",
-             LOG_STR("address", f->origin));
+             LOG_STR("address", found->origin));
     if (names->failures)
         counter_add_shared(names->failures, 1);
     for (size_t i = 0; i < names->results_count; i++)
-        if (str_eq(names->results[i].origin, f->origin))
-            add_result(f, names->results[i].address);
+        if (str_eq(names->results[i].origin, found->origin))
+            add_result(found, names->results[i].address);
 }
 
 void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms)
@@ -156,16 +165,16 @@ void names_refresh(struct names *names, const struct str_list *addresses, int64_
         return;
 
     arena_init(&fresh, ARENA_NO_LIMIT);
-    struct found f = { .names = names, .arena = &fresh };
+    struct found found = { .names = names, .arena = &fresh };
     for (size_t i = 0; i < addresses->n; i++) {
-        f.origin = arena_str(&fresh, addresses->v[i]);
-        if (!resolve(names, &f, f.origin))
-            keep_old(names, &f);
+        found.origin = arena_str(&fresh, addresses->v[i]);
+        if (!resolve(names, &found, found.origin))
+            keep_previous_results(names, &found);
     }
 
-    names->found = (struct str_list){ f.v, f.n };
-    names->results = f.results;
-    names->results_count = f.results_count;
+    names->found = (struct str_list){ found.distinct, found.distinct_count };
+    names->results = found.results;
+    names->results_count = found.results_count;
     arena_deinit(&names->arena);
     names->arena = fresh;
     names->looked_up = clock_mono();

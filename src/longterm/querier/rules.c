@@ -4,7 +4,7 @@
 #include "base/mem.h"
 #include "longterm/storeapi/metadata_apis.h"
 
-struct one_rule {
+struct rule_entry {
     Thanos__Rule *message;
     bool is_alert;
     struct str name, query;
@@ -13,39 +13,39 @@ struct one_rule {
     Thanos__AlertState state;
     struct wire_time evaluated;
 };
-struct one_group {
+struct group_entry {
     const Thanos__RuleGroup *message;
     struct str file, name;
-    struct one_rule *rules;
+    struct rule_entry *rules;
     size_t n;
 };
 
 /* ---- filtering ---- */
 
 /* Extracts the fields by which rules are filtered and ordered. */
-static struct one_rule rule_of(struct arena *a, Thanos__Rule *message,
-                               const struct str_list *without)
+static struct rule_entry rule_of(struct arena *arena, Thanos__Rule *message,
+                                 const struct str_list *without)
 {
     if (message->kind_case == THANOS__RULE__KIND_ALERTING) {
-        const Thanos__AlertingRule *m = message->alerting;
-        return (struct one_rule){ .message = message,
-                                  .is_alert = true,
-                                  .name = proto_to_str(m->name),
-                                  .query = proto_to_str(m->query),
-                                  .labels = proto_to_labels(a, m->labels, without),
-                                  .evaluated = proto_to_time(m->last_evaluation),
-                                  .duration = m->duration,
-                                  .state = m->state };
+        const Thanos__AlertingRule *rule = message->alerting;
+        return (struct rule_entry){ .message = message,
+                                    .is_alert = true,
+                                    .name = proto_to_str(rule->name),
+                                    .query = proto_to_str(rule->query),
+                                    .labels = proto_to_labels(arena, rule->labels, without),
+                                    .evaluated = proto_to_time(rule->last_evaluation),
+                                    .duration = rule->duration,
+                                    .state = rule->state };
     }
     if (message->kind_case == THANOS__RULE__KIND_RECORDING) {
-        const Thanos__RecordingRule *m = message->recording;
-        return (struct one_rule){ .message = message,
-                                  .name = proto_to_str(m->name),
-                                  .query = proto_to_str(m->query),
-                                  .labels = proto_to_labels(a, m->labels, without),
-                                  .evaluated = proto_to_time(m->last_evaluation) };
+        const Thanos__RecordingRule *rule = message->recording;
+        return (struct rule_entry){ .message = message,
+                                    .name = proto_to_str(rule->name),
+                                    .query = proto_to_str(rule->query),
+                                    .labels = proto_to_labels(arena, rule->labels, without),
+                                    .evaluated = proto_to_time(rule->last_evaluation) };
     }
-    return (struct one_rule){ .message = message };
+    return (struct rule_entry){ .message = message };
 }
 
 static bool is_listed(const struct str_list *l, struct str s)
@@ -53,140 +53,151 @@ static bool is_listed(const struct str_list *l, struct str s)
     return l->n == 0 || str_list_has(l, s);
 }
 
-static bool passes(const struct view_rules_filter *f, const struct one_rule *r)
+static bool passes_filter(const struct view_rules_filter *filter, const struct rule_entry *rule)
 {
-    bool matches = f->sets_count == 0;
-    for (size_t i = 0; !matches && i < f->sets_count; i++)
-        matches = matchers_match(&f->sets[i], r->labels);
-    return matches && is_listed(&f->names, r->name);
+    bool matches = filter->sets_count == 0;
+    for (size_t i = 0; !matches && i < filter->sets_count; i++)
+        matches = matchers_match(&filter->sets[i], rule->labels);
+    return matches && is_listed(&filter->names, rule->name);
 }
 
-static struct one_group filter_group(struct arena *a, const Thanos__RuleGroup *message,
-                                     const struct view_rules_filter *filter)
+static struct group_entry filter_group(struct arena *arena, const Thanos__RuleGroup *message,
+                                       const struct view_rules_filter *filter)
 {
-    struct one_group g = { .message = message,
-                           .file = proto_to_str(message->file),
-                           .name = proto_to_str(message->name),
-                           .rules = arena_alloc_array(a, message->n_rules, sizeof *g.rules) };
+    struct group_entry group = { .message = message,
+                                 .file = proto_to_str(message->file),
+                                 .name = proto_to_str(message->name),
+                                 .rules = arena_alloc_array(arena, message->n_rules,
+                                                            sizeof *group.rules) };
     for (size_t i = 0; i < message->n_rules; i++) {
-        g.rules[g.n] = rule_of(a, message->rules[i], &filter->replica_labels);
-        g.n += passes(filter, &g.rules[g.n]);
+        group.rules[group.n] = rule_of(arena, message->rules[i], &filter->replica_labels);
+        if (passes_filter(filter, &group.rules[group.n]))
+            group.n++;
     }
-    return g;
+    return group;
 }
 
 /* ---- order ---- */
 
 static int compare_groups(const void *x, const void *y)
 {
-    const struct one_group *a = x, *b = y;
-    int d = str_cmp(a->file, b->file);
-    return d ? d : str_cmp(a->name, b->name);
+    const struct group_entry *a = x, *b = y;
+    int order = str_cmp(a->file, b->file);
+    return order ? order : str_cmp(a->name, b->name);
 }
 
 /* Returns 0 if both are the same rule. */
-static int compare(const struct one_rule *a, const struct one_rule *b)
+static int compare_identity(const struct rule_entry *a, const struct rule_entry *b)
 {
-    int d = b->is_alert - a->is_alert;
-    d = d ? d : str_cmp(a->name, b->name);
-    d = d ? d : labels_cmp_prometheus(a->labels, b->labels);
-    d = d ? d : str_cmp(a->query, b->query);
-    return d ? d : (a->duration > b->duration) - (a->duration < b->duration);
+    if (a->is_alert != b->is_alert)
+        return a->is_alert ? -1 : 1;
+
+    int order = str_cmp(a->name, b->name);
+    if (order == 0)
+        order = labels_cmp_prometheus(a->labels, b->labels);
+    if (order == 0)
+        order = str_cmp(a->query, b->query);
+    if (order != 0)
+        return order;
+    return a->duration < b->duration ? -1 : a->duration > b->duration;
 }
 
 /* Orders equal rules by state, firing first, and then by evaluation time, latest first. */
 static int compare_rules(const void *x, const void *y)
 {
-    const struct one_rule *a = x, *b = y;
-    int d = compare(a, b);
-    d = d ? d : (a->state < b->state) - (a->state > b->state);
-    return d ? d : wire_time_cmp(b->evaluated, a->evaluated);
+    const struct rule_entry *a = x, *b = y;
+    int order = compare_identity(a, b);
+    if (order == 0 && a->state != b->state)
+        order = a->state > b->state ? -1 : 1;
+    return order ? order : wire_time_cmp(b->evaluated, a->evaluated);
 }
 
 /* Merges consecutive equal groups, removes duplicate rules, and returns the new number of groups.
  */
-static size_t merge_groups(struct arena *a, struct one_group *v, size_t n)
+static size_t merge_groups(struct arena *arena, struct group_entry *groups, size_t n)
 {
     size_t kept = 0;
     for (size_t i = 0, end; i < n; i = end) {
-        size_t rules = 0;
-        for (end = i; end < n && compare_groups(&v[i], &v[end]) == 0; end++)
-            rules += v[end].n;
+        size_t rules_count = 0;
+        for (end = i; end < n && compare_groups(&groups[i], &groups[end]) == 0; end++)
+            rules_count += groups[end].n;
 
-        struct one_group *g = &v[kept++];
-        struct one_rule *all = arena_alloc_array(a, rules, sizeof *all);
-        rules = 0;
+        struct group_entry *group = &groups[kept++];
+        struct rule_entry *all = arena_alloc_array(arena, rules_count, sizeof *all);
+        rules_count = 0;
         for (size_t k = i; k < end; k++)
-            for (size_t r = 0; r < v[k].n; r++)
-                all[rules++] = v[k].rules[r];
+            for (size_t r = 0; r < groups[k].n; r++)
+                all[rules_count++] = groups[k].rules[r];
 
-        *g = v[i];
-        g->rules = all;
-        mem_sort(all, rules, sizeof *all, compare_rules);
-        g->n = 0;
-        for (size_t r = 0; r < rules; r++)
-            if (g->n == 0 || compare(&all[g->n - 1], &all[r]) != 0)
-                all[g->n++] = all[r];
+        *group = groups[i];
+        group->rules = all;
+        mem_sort(all, rules_count, sizeof *all, compare_rules);
+        group->n = 0;
+        for (size_t r = 0; r < rules_count; r++)
+            if (group->n == 0 || compare_identity(&all[group->n - 1], &all[r]) != 0)
+                all[group->n++] = all[r];
     }
     return kept;
 }
 
 /* ---- writing ---- */
 
-static void write_group(struct arena *a, const struct one_group *g, const struct str_list *without,
-                        struct json_writer *w)
+static void write_group(struct arena *arena, const struct group_entry *group,
+                        const struct str_list *without, struct json_writer *writer)
 {
-    Thanos__RuleGroup merged = *g->message;
-    merged.n_rules = g->n;
-    merged.rules = arena_alloc_array(a, g->n, sizeof(Thanos__Rule *));
-    for (size_t i = 0; i < g->n; i++)
-        merged.rules[i] = g->rules[i].message;
-    metadata_api_write_json(w, &merged.base, without);
+    Thanos__RuleGroup merged = *group->message;
+    merged.n_rules = group->n;
+    merged.rules = arena_alloc_array(arena, group->n, sizeof(Thanos__Rule *));
+    for (size_t i = 0; i < group->n; i++)
+        merged.rules[i] = group->rules[i].message;
+    metadata_api_write_json(writer, &merged.base, without);
 }
 
-static void write_alerts(const struct one_group *g, struct json_writer *w)
+static void write_alerts(const struct group_entry *group, struct json_writer *writer)
 {
-    for (const struct one_rule *r = g->rules; r < g->rules + g->n; r++)
-        for (size_t i = 0; r->is_alert && i < r->message->alerting->n_alerts; i++)
-            metadata_api_write_json(w, &r->message->alerting->alerts[i]->base, NULL);
+    for (const struct rule_entry *rule = group->rules; rule < group->rules + group->n; rule++)
+        for (size_t i = 0; rule->is_alert && i < rule->message->alerting->n_alerts; i++)
+            metadata_api_write_json(writer, &rule->message->alerting->alerts[i]->base, NULL);
 }
 
-void view_rules_write(struct arena *a, ProtobufCMessage *const *groups, size_t n,
+void view_rules_write(struct arena *arena, ProtobufCMessage *const *groups, size_t n,
                       const struct view_rules_filter *filter, bool alerts_only,
-                      struct json_writer *w)
+                      struct json_writer *writer)
 {
-    struct one_group *v = arena_alloc_array(a, n, sizeof *v);
-    const bool chosen =
+    struct group_entry *merged = arena_alloc_array(arena, n, sizeof *merged);
+    const bool has_filter =
         filter->names.n || filter->groups.n || filter->files.n || filter->sets_count;
     size_t count = 0;
     for (size_t i = 0; i < n; i++) {
-        v[count] = filter_group(a, (const Thanos__RuleGroup *)groups[i], filter);
-        count += (v[count].n || !chosen) && is_listed(&filter->groups, v[count].name) &&
-                 is_listed(&filter->files, v[count].file);
+        merged[count] = filter_group(arena, (const Thanos__RuleGroup *)groups[i], filter);
+        if ((merged[count].n || !has_filter) && is_listed(&filter->groups, merged[count].name) &&
+            is_listed(&filter->files, merged[count].file))
+            count++;
     }
 
-    mem_sort(v, count, sizeof *v, compare_groups);
-    count = merge_groups(a, v, count);
+    mem_sort(merged, count, sizeof *merged, compare_groups);
+    count = merge_groups(arena, merged, count);
 
-    jw_object(w);
-    jw_key(w, alerts_only ? STR("alerts") : STR("groups"));
+    jw_object(writer);
+    jw_key(writer, alerts_only ? STR("alerts") : STR("groups"));
     size_t alerting = 0;
     for (size_t i = 0; i < count; i++)
-        for (size_t r = 0; r < v[i].n; r++)
-            alerting += v[i].rules[r].state >= THANOS__ALERT_STATE__PENDING;
+        for (size_t r = 0; r < merged[i].n; r++)
+            if (merged[i].rules[r].state >= THANOS__ALERT_STATE__PENDING)
+                alerting++;
     if (alerts_only && alerting == 0) { /* Thanos writes null for an empty list. */
-        jw_null(w);
-        jw_object_end(w);
+        jw_null(writer);
+        jw_object_end(writer);
         return;
     }
 
-    jw_array(w);
+    jw_array(writer);
     for (size_t i = 0; i < count; i++) {
         if (alerts_only)
-            write_alerts(&v[i], w);
+            write_alerts(&merged[i], writer);
         else
-            write_group(a, &v[i], &filter->replica_labels, w);
+            write_group(arena, &merged[i], &filter->replica_labels, writer);
     }
-    jw_array_end(w);
-    jw_object_end(w);
+    jw_array_end(writer);
+    jw_object_end(writer);
 }

@@ -18,8 +18,8 @@ struct view_rules_filter {
 
 /* Writes {"groups":[...]} or, if alerts_only is set, {"alerts":[...]} with the pending and firing
  * alerts. `groups` holds n RuleGroup messages. */
-void view_rules_write(struct arena *a, ProtobufCMessage *const *groups, size_t n,
+void view_rules_write(struct arena *arena, ProtobufCMessage *const *groups, size_t n,
                       const struct view_rules_filter *filter, bool alerts_only,
-                      struct json_writer *w);
+                      struct json_writer *writer);
 
 #endif

@@ -1,11 +1,12 @@
 /* Applies the selector flags of a querier to announced label sets and to requests. */
 #include "longterm/querier/selectors.h"
 
-/* Returns a regular expression for the values that the label has in the spans. A span without the label
- * contributes the empty string. */
-static struct str values_pattern(struct arena *a, const struct store_info *info, struct str name)
+/* Returns a regular expression for the values that the label has in the spans. A span without
+ * the label contributes the empty string. */
+static struct str values_pattern(struct arena *arena, const struct store_info *info,
+                                 struct str name)
 {
-    struct str *values = arena_alloc_array(a, info->spans_count, sizeof *values);
+    struct str *values = arena_alloc_array(arena, info->spans_count, sizeof *values);
     for (size_t i = 0; i < info->spans_count; i++)
         values[i] = labels_get(info->spans[i].labels, name);
     const size_t count = str_sort_unique(values, info->spans_count, 0);
@@ -20,68 +21,69 @@ static struct str values_pattern(struct arena *a, const struct store_info *info,
             buf_byte(&pattern, values[i].p[k]);
         }
     }
-    return arena_str_take(a, &pattern);
+    return arena_str_take(arena, &pattern);
 }
 
 /* Returns one matcher for each label name in the spans. */
-static struct matchers matchers_of_spans(struct arena *a, const struct store_info *info)
+static struct matchers matchers_of_spans(struct arena *arena, const struct store_info *info)
 {
     struct str *names = NULL;
     size_t count = 0, capacity = 0;
     for (size_t i = 0; i < info->spans_count; i++) {
-        const struct labels ls = info->spans[i].labels;
-        ARENA_RESERVE(a, names, capacity, count + ls.n + 1);
-        for (size_t k = 0; k < ls.n; k++)
-            names[count++] = ls.v[k].name;
+        const struct labels labels = info->spans[i].labels;
+        ARENA_RESERVE(arena, names, capacity, count + labels.n + 1);
+        for (size_t k = 0; k < labels.n; k++)
+            names[count++] = labels.v[k].name;
     }
     count = str_sort_unique(names, count, 0);
 
-    struct matcher *v = arena_alloc_array(a, count, sizeof *v);
+    struct matcher *v = arena_alloc_array(arena, count, sizeof *v);
     for (size_t i = 0; i < count; i++)
         v[i] = (struct matcher){ .op = MATCH_RE,
                                  .name = names[i],
-                                 .value = values_pattern(a, info, names[i]) };
+                                 .value = values_pattern(arena, info, names[i]) };
     return (struct matchers){ v, count };
 }
 
-struct matchers selector_filter_spans(struct arena *a, const struct relabel_rule *rules,
+struct matchers selector_filter_spans(struct arena *arena, const struct relabel_rule *rules,
                                       size_t rules_count, struct store_info *info)
 {
     const size_t announced = info->spans_count;
     info->spans_count = 0;
     for (size_t i = 0; i < announced; i++) {
         struct labels relabeled;
-        if (relabel_apply(rules, rules_count, info->spans[i].labels, a, &relabeled))
+        if (relabel_apply(rules, rules_count, info->spans[i].labels, arena, &relabeled))
             info->spans[info->spans_count++] = info->spans[i];
     }
 
     if (announced > 0 && info->spans_count == 0)
         info->has_store = false;
-    return info->has_store && info->spans_count < announced ? matchers_of_spans(a, info)
+    return info->has_store && info->spans_count < announced ? matchers_of_spans(arena, info)
                                                             : (struct matchers){ 0 };
 }
 
-bool selector_labels_match(struct arena *a, struct labels selector, struct matchers *ms)
+bool selector_labels_match(struct arena *arena, struct labels selector, struct matchers *matchers)
 {
-    struct matchers rest = { .v = arena_alloc_array(a, ms->n, sizeof *rest.v) };
-    for (size_t i = 0; i < ms->n; i++) {
-        if (!labels_has(selector, ms->v[i].name))
-            rest.v[rest.n++] = ms->v[i];
-        else if (!matcher_matches_value(&ms->v[i], labels_get(selector, ms->v[i].name)))
+    struct matchers rest = { .v = arena_alloc_array(arena, matchers->n, sizeof *rest.v) };
+    for (size_t i = 0; i < matchers->n; i++) {
+        if (!labels_has(selector, matchers->v[i].name))
+            rest.v[rest.n++] = matchers->v[i];
+        else if (!matcher_matches_value(&matchers->v[i], labels_get(selector, matchers->v[i].name)))
             return false;
     }
-    *ms = rest;
+    *matchers = rest;
     return true;
 }
 
-struct labels selector_labels_add(struct arena *a, struct labels selector, struct labels announced)
+struct labels selector_labels_add(struct arena *arena, struct labels selector,
+                                  struct labels announced)
 {
-    struct label *v = arena_alloc_array(a, selector.n + announced.n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, selector.n + announced.n, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < announced.n; i++)
         if (!labels_has(selector, announced.v[i].name))
             v[n++] = announced.v[i];
     for (size_t i = 0; i < selector.n; i++)
         v[n++] = selector.v[i];
-    return labels_copy(a, labels_normalize(v, n));
+    return labels_copy(arena, labels_normalize(v, n));
 }

@@ -52,10 +52,10 @@ static uint64_t distance_ms(int64_t earlier, int64_t later)
  * if the replica has only that sample. */
 static uint64_t interval_at(struct position p)
 {
-    const struct columns *c = &p.replica->lane.samples;
+    const struct columns *samples = &p.replica->lane.samples;
     uint64_t least = 0;
-    for (size_t i = p.index > 2 ? p.index - 1 : 1; i < c->n && i <= p.index + 2; i++) {
-        const uint64_t distance = distance_ms(c->t[i - 1], c->t[i]);
+    for (size_t i = p.index > 2 ? p.index - 1 : 1; i < samples->n && i <= p.index + 2; i++) {
+        const uint64_t distance = distance_ms(samples->t[i - 1], samples->t[i]);
         if (least == 0 || distance < least)
             least = distance;
     }
@@ -71,31 +71,31 @@ static bool continues(struct position p, uint64_t interval_ms)
            distance_ms(time_at(p), time_at(next)) - interval_ms <= interval_ms / 2;
 }
 
-/* Returns the sample of `r` that could follow the output `last`, if there is one. */
-static struct position candidate_of(struct replica *r, struct position last, uint64_t interval_ms)
+/* Returns the sample of `replica` that could follow the output `last`, if there is one. */
+static struct position candidate_of(struct replica *replica, struct position last,
+                                    uint64_t interval_ms)
 {
-    const struct columns *c = &r->lane.samples;
+    const struct columns *samples = &replica->lane.samples;
     if (last.replica)
-        while (r->next < c->n && c->t[r->next] <= time_at(last))
-            r->next++;
+        while (replica->next < samples->n && samples->t[replica->next] <= time_at(last))
+            replica->next++;
 
-    struct position p = { r, r->next };
-    if (last.replica && last.replica != r && p.index < c->n) {
+    struct position p = { replica, replica->next };
+    if (last.replica && last.replica != replica && p.index < samples->n) {
         const uint64_t copies_ms = (interval_ms ? interval_ms : interval_at(p)) / 2;
-        while (p.index < c->n && distance_ms(time_at(last), time_at(p)) <= copies_ms)
+        while (p.index < samples->n && distance_ms(time_at(last), time_at(p)) <= copies_ms)
             p.index++;
-        r->next = p.index;
+        replica->next = p.index;
     }
-    return p.index < c->n ? p : (struct position){ 0 };
+    return p.index < samples->n ? p : (struct position){ 0 };
 }
 
 /* Returns the time at which a candidate competes with those of other replicas. */
 static int64_t due_time(struct position p, uint64_t interval_ms)
 {
+    const uint64_t penalty_ms = is_stale_nan(value_at(p)) ? interval_ms : 0;
     int64_t due;
-    return __builtin_add_overflow(time_at(p), is_stale_nan(value_at(p)) ? interval_ms : 0, &due)
-               ? INT64_MAX
-               : due;
+    return __builtin_add_overflow(time_at(p), penalty_ms, &due) ? INT64_MAX : due;
 }
 
 /* Returns the output that follows `last`, or the first output if `last` has no replica. */
@@ -125,8 +125,9 @@ static double value_seen_by(struct position next, struct position last)
      * time that the output is about to advance. */
     struct position before = next;
     do {
-        if (before.index-- == 0)
+        if (before.index == 0)
             return reported;
+        before.index--;
     } while (time_at(before) > t || !isfinite(value_at(before)));
     const uint64_t age_ms = distance_ms(time_at(before), t);
     if (age_ms > interval_at(next) + distance_ms(t, time_at(next)))
@@ -161,42 +162,42 @@ static double counter_value(struct counter_state *counter, struct position next)
     return value + counter->offset;
 }
 
-static bool has_downsampled_chunks(const struct view_series *v, size_t n)
+static bool has_downsampled_chunks(const struct view_series *series, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        for (size_t k = 0; k < v[i].n; k++)
-            if (v[i].v[k].parts[STORE_RAW].encoding == CHUNK_NONE)
+        for (size_t k = 0; k < series[i].chunks_count; k++)
+            if (series[i].chunks[k].parts[STORE_RAW].encoding == CHUNK_NONE)
                 return true;
     return false;
 }
 
-static bool read_replica(const struct view_series *s, struct view_lane_reader reader,
+static bool read_replica(const struct view_series *series, struct view_lane_reader reader,
                          struct view_lane *lane, struct err *err)
 {
-    for (size_t i = 0; i < s->n; i++)
-        if (!view_lane_reader_append(&reader, &s->v[i], &lane->samples, err))
+    for (size_t i = 0; i < series->chunks_count; i++)
+        if (!view_lane_reader_append(&reader, &series->chunks[i], &lane->samples, err))
             return false;
     view_lane_index(lane);
     return true;
 }
 
-bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint, int64_t maxt,
+bool view_replicas_read(const struct view_series *series, size_t n, int64_t mint, int64_t maxt,
                         struct columns *out, struct err *err)
 {
     ASSERT(n > 0);
 
     /* A downsampled counter is meaningful only with its resets removed, and all replicas must be
      * treated alike to remain comparable. */
-    const struct view_lane_reader reader = {
-        .aggregate = v->aggregate,
-        .remove_resets = v->aggregate == VIEW_AGGREGATE_COUNTER && has_downsampled_chunks(v, n),
-        .mint = v->mint,
-        .maxt = v->maxt
-    };
+    const struct view_lane_reader reader = { .aggregate = series->aggregate,
+                                             .remove_resets =
+                                                 series->aggregate == VIEW_AGGREGATE_COUNTER &&
+                                                 has_downsampled_chunks(series, n),
+                                             .mint = series->mint,
+                                             .maxt = series->maxt };
     struct replica *replicas = mem_alloc_array(n, sizeof *replicas);
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++)
-        ok = read_replica(&v[i], reader, &replicas[i].lane, err);
+        ok = read_replica(&series[i], reader, &replicas[i].lane, err);
 
     struct counter_state counter = { 0 };
     for (struct position last = { 0 }, next; ok; last = next) {
@@ -204,7 +205,7 @@ bool view_replicas_read(const struct view_series *v, size_t n, int64_t mint, int
         if (!next.replica || time_at(next) > maxt)
             break;
 
-        const double value = v->is_counter ? counter_value(&counter, next) : value_at(next);
+        const double value = series->is_counter ? counter_value(&counter, next) : value_at(next);
         if (time_at(next) >= mint)
             view_lane_emit(&next.replica->lane, next.index, value, out);
     }

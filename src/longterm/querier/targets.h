@@ -12,12 +12,12 @@
 #include "longterm/storeapi/proto.h"
 
 /* Writes {"activeTargets":[..],"droppedTargets":[..]} from n TargetDiscovery messages. */
-void view_targets_write(struct arena *a, ProtobufCMessage *const *messages, size_t n,
-                        const struct str_list *replica_labels, struct json_writer *w);
+void view_targets_write(struct arena *arena, ProtobufCMessage *const *messages, size_t n,
+                        const struct str_list *replica_labels, struct json_writer *writer);
 
 /* Writes {"up":[{"type":..,"help":..,"unit":..}]}, with all entries of each metric, from n
  * MetricMetadata messages. A negative limit means no limit. */
-void view_metadata_write(struct arena *a, ProtobufCMessage *const *messages, size_t n,
-                         int64_t limit, struct json_writer *w);
+void view_metadata_write(struct arena *arena, ProtobufCMessage *const *messages, size_t n,
+                         int64_t limit, struct json_writer *writer);
 
 #endif

@@ -17,13 +17,13 @@
 #define FILE_BYTES_MAX ((size_t)16 << 20)
 #define STAGE          "thanos/upload"
 
-struct done { /* Lists of these entries are sorted by ULID. */
+struct done_entry { /* Lists of these entries are sorted by ULID. */
     struct ulid ulid;
     bool uploaded; /* If false, the block will never be uploaded. */
     bool stuck;    /* The block should be uploaded but overlaps the bucket. */
 };
 struct done_list {
-    struct done *v;
+    struct done_entry *v;
     size_t n, capacity;
 };
 struct shipper_stats {
@@ -46,7 +46,7 @@ static const struct metric_desc descs[] = {
 };
 
 struct shipper {
-    struct shipper_options o;
+    struct shipper_options options;
     struct arena texts;
     struct str file;
     struct mutex lock; /* Protects `done`. Rank: 20. */
@@ -58,46 +58,46 @@ struct shipper {
 
 /* ---- processed blocks ---- */
 
-static const struct done *find(const struct done_list *l, const struct ulid *u)
+static const struct done_entry *done_find(const struct done_list *list, const struct ulid *ulid)
 {
-    return l->n ? bsearch(u, l->v, l->n, sizeof *l->v, ulid_cmp) : NULL;
+    return list->n ? bsearch(ulid, list->v, list->n, sizeof *list->v, ulid_cmp) : NULL;
 }
 
-static void add(struct done_list *l, struct done d)
+static void done_add(struct done_list *list, struct done_entry entry)
 {
-    ASSERT(!(d.uploaded && d.stuck));
-    MEM_RESERVE(l->v, l->capacity, l->n + 1);
-    l->v[l->n++] = d;
+    ASSERT(!(entry.uploaded && entry.stuck));
+    MEM_RESERVE(list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = entry;
 }
 
-static void sort(struct done_list *l)
+static void done_sort(struct done_list *list)
 {
-    mem_sort(l->v, l->n, sizeof *l->v, ulid_cmp);
+    mem_sort(list->v, list->n, sizeof *list->v, ulid_cmp);
 }
 
-static void mark_done(struct shipper *s, struct done d)
+static void mark_done(struct shipper *shipper, struct done_entry entry)
 {
-    mutex_lock(&s->lock);
-    ASSERT(!find(&s->done, &d.ulid)); /* SH1 */
-    add(&s->done, d);
-    sort(&s->done);
-    mutex_unlock(&s->lock);
+    mutex_lock(&shipper->lock);
+    ASSERT(!done_find(&shipper->done, &entry.ulid)); /* SH1 */
+    done_add(&shipper->done, entry);
+    done_sort(&shipper->done);
+    mutex_unlock(&shipper->lock);
 }
 
-bool shipper_needs(struct shipper *s, const struct ulid *u)
+bool shipper_needs(struct shipper *shipper, const struct ulid *ulid)
 {
-    mutex_lock(&s->lock);
-    bool needs = !find(&s->done, u);
-    mutex_unlock(&s->lock);
+    mutex_lock(&shipper->lock);
+    bool needs = !done_find(&shipper->done, ulid);
+    mutex_unlock(&shipper->lock);
     return needs;
 }
 
-bool shipper_is_stuck(struct shipper *s, const struct ulid *u)
+bool shipper_is_stuck(struct shipper *shipper, const struct ulid *ulid)
 {
-    mutex_lock(&s->lock);
-    const struct done *d = find(&s->done, u);
-    const bool stuck = d && d->stuck;
-    mutex_unlock(&s->lock);
+    mutex_lock(&shipper->lock);
+    const struct done_entry *entry = done_find(&shipper->done, ulid);
+    const bool stuck = entry && entry->stuck;
+    mutex_unlock(&shipper->lock);
     return stuck;
 }
 
@@ -107,11 +107,11 @@ static bool read_names(const json_t *names, struct done_list *out, struct err *e
 {
     for (size_t i = 0; i < json_array_size(names); i++) {
         struct str name = js_text(json_array_get(names, i));
-        struct ulid u;
-        if (!ulid_parse(name, &u))
+        struct ulid ulid;
+        if (!ulid_parse(name, &ulid))
             return err_set(err, ERR_INVALID, "uploaded[%zu]: \"%.*s\" is not a valid block ID", i,
                            STR_ARG(name));
-        add(out, (struct done){ .ulid = u, .uploaded = true });
+        done_add(out, (struct done_entry){ .ulid = ulid, .uploaded = true });
     }
     return true;
 }
@@ -131,50 +131,53 @@ static bool read_list(struct fs *fs, struct str path, struct buf *text, struct d
 
     if (!ok)
         out->n = 0;
-    sort(out);
+    done_sort(out);
     return ok;
 }
 
-bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *u)
+bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *ulid)
 {
     struct buf text = { 0 };
-    struct done_list l = { 0 };
+    struct done_list list = { 0 };
     struct err ignored;
-    bool lacks = read_list(fs, path, &text, &l, &ignored) && !find(&l, u);
-    mem_free(l.v);
+    bool lacks = read_list(fs, path, &text, &list, &ignored) && !done_find(&list, ulid);
+    mem_free(list.v);
     buf_deinit(&text);
     return lacks;
 }
 
-static void load(struct shipper *s)
+static void load_list(struct shipper *shipper)
 {
     struct err err = { 0 };
-    if (read_list(s->o.fs, s->file, &s->written, &s->done, &err))
+    if (read_list(shipper->options.fs, shipper->file, &shipper->written, &shipper->done, &err))
         return;
-    buf_reset(&s->written);
+    buf_reset(&shipper->written);
     if (err.code != ERR_NOT_FOUND)
         log_warn("Failed to read the list of uploaded blocks, checking each block in the bucket",
-                 LOG_STR("file", s->file), LOG_ERR(&err));
+                 LOG_STR("file", shipper->file), LOG_ERR(&err));
 }
 
 /* Writes the upload list in the order of the local blocks, if it has changed. */
-static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct err *err)
+static bool save_list(struct shipper *shipper, const struct block_meta *metas, size_t n,
+                      struct err *err)
 {
     struct buf text = { 0 };
     size_t written = 0;
     buf_c(&text, "{\n\t\"version\": 1,\n\t\"uploaded\": [");
     for (size_t i = 0; i < n; i++) {
-        const struct done *d = find(&s->done, &v[i].ulid);
-        if (d && d->uploaded)
-            buf_printf(&text, "%s\n\t\t\"%s\"", written++ ? "," : "", v[i].ulid.text);
+        const struct done_entry *entry = done_find(&shipper->done, &metas[i].ulid);
+        if (!entry || !entry->uploaded)
+            continue;
+        buf_printf(&text, "%s\n\t\t\"%s\"", written ? "," : "", metas[i].ulid.text);
+        written++;
     }
     buf_c(&text, written ? "\n\t]\n}\n" : "]\n}\n");
 
-    bool ok = str_eq(buf_view(&text), buf_view(&s->written)) ||
-              fs_replace_file(s->o.fs, s->file, buf_view(&text), err);
+    bool ok = str_eq(buf_view(&text), buf_view(&shipper->written)) ||
+              fs_replace_file(shipper->options.fs, shipper->file, buf_view(&text), err);
     if (ok) {
-        buf_reset(&s->written);
-        buf_str(&s->written, buf_view(&text));
+        buf_reset(&shipper->written);
+        buf_str(&shipper->written, buf_view(&text));
     }
     buf_deinit(&text);
     return ok;
@@ -182,57 +185,64 @@ static bool save(struct shipper *s, const struct block_meta *v, size_t n, struct
 
 /* ---- local blocks ---- */
 
-struct local {
+struct local_blocks {
     struct block_meta *v;
     size_t n, capacity;
 };
 
-static bool is_gone(struct shipper *s, const struct ulid *u)
+static bool is_gone(struct shipper *shipper, const struct ulid *ulid)
 {
-    return !fs_exists(s->o.fs, PATH("%.*s/%s/" NAME_META, STR_ARG(s->o.dir), u->text));
+    return !fs_exists(shipper->options.fs,
+                      PATH("%.*s/%s/" NAME_META, STR_ARG(shipper->options.dir), ulid->text));
 }
 
 /* Lists the local blocks, and returns false if the directory cannot be read. An unreadable block
  * sets *err but does not stop the scan. If such a block is already done, its ULID stays in the list
  * so that it is not uploaded again. */
-static bool list_local(struct shipper *s, struct local *l, struct err *err)
+static bool list_local(struct shipper *shipper, struct local_blocks *local, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
-    struct ulid u;
+    struct ulid ulid;
     struct err why;
-    bool listed = s->o.fs->list(s->o.fs, s->o.dir, &names, err);
+    bool listed = shipper->options.fs->list(shipper->options.fs, shipper->options.dir, &names, err);
 
-    for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
-        if (!ulid_parse(name, &u))
+    rest = buf_view(&names);
+    while (listed && names_next(&rest, &name)) {
+        if (!ulid_parse(name, &ulid))
             continue;
-        MEM_RESERVE(l->v, l->capacity, l->n + 1);
-        if (block_meta_read(s->o.fs, PATH("%.*s/%s", STR_ARG(s->o.dir), u.text), &l->v[l->n], &why))
-            l->n++;
-        else if (!is_gone(s, &u) && !err_copy(err, &why) && !shipper_needs(s, &u))
-            l->v[l->n++] = (struct block_meta){ .ulid = u };
+        MEM_RESERVE(local->v, local->capacity, local->n + 1);
+        if (block_meta_read(shipper->options.fs,
+                            PATH("%.*s/%s", STR_ARG(shipper->options.dir), ulid.text),
+                            &local->v[local->n], &why)) {
+            local->n++;
+        } else if (!is_gone(shipper, &ulid)) {
+            err_copy(err, &why);
+            if (!shipper_needs(shipper, &ulid))
+                local->v[local->n++] = (struct block_meta){ .ulid = ulid };
+        }
     }
 
-    mem_sort(l->v, l->n, sizeof *l->v, block_meta_cmp);
+    mem_sort(local->v, local->n, sizeof *local->v, block_meta_cmp);
     buf_deinit(&names);
     return listed;
 }
 
 /* Removes deleted blocks from the done list. */
-static void prune_done(struct shipper *s, const struct local *l)
+static void prune_done(struct shipper *shipper, const struct local_blocks *local)
 {
     struct done_list left = { 0 };
-    for (size_t i = 0; i < l->n; i++) {
-        const struct done *d = find(&s->done, &l->v[i].ulid);
-        if (d)
-            add(&left, *d);
+    for (size_t i = 0; i < local->n; i++) {
+        const struct done_entry *entry = done_find(&shipper->done, &local->v[i].ulid);
+        if (entry)
+            done_add(&left, *entry);
     }
-    sort(&left);
+    done_sort(&left);
 
-    mutex_lock(&s->lock);
-    struct done_list before = s->done;
-    s->done = left;
-    mutex_unlock(&s->lock);
+    mutex_lock(&shipper->lock);
+    struct done_list before = shipper->done;
+    shipper->done = left;
+    mutex_unlock(&shipper->lock);
     mem_free(before.v);
 }
 
@@ -241,56 +251,64 @@ static void prune_done(struct shipper *s, const struct local *l)
 /* How a compacted local block relates to the blocks in the bucket. */
 enum bucket_relation { DISJOINT, CONTAINED, OVERLAPPING };
 
-static bool is_same_stream(const struct bucket_block *b, struct labels external)
+static bool is_same_stream(const struct bucket_block *block, struct labels external)
 {
-    return b->state == BLOCK_COMPLETE && b->thanos.resolution_ms == RESOLUTION_RAW &&
-           labels_eq(b->thanos.labels, external);
+    return block->state == BLOCK_COMPLETE && block->thanos.resolution_ms == RESOLUTION_RAW &&
+           labels_eq(block->thanos.labels, external);
 }
 
-static enum bucket_relation find_relation(const struct bucket_blocks *there,
-                                          const struct block_meta *m, struct labels external)
+static enum bucket_relation find_relation(const struct bucket_blocks *remote,
+                                          const struct block_meta *meta, struct labels external)
 {
     size_t found = 0;
     bool overlaps = false;
-    for (size_t i = 0; i < there->n; i++)
-        overlaps |= is_same_stream(there->v[i], external) && there->v[i]->meta.mint < m->maxt &&
-                    m->mint < there->v[i]->meta.maxt;
+    for (size_t i = 0; i < remote->n; i++)
+        overlaps |= is_same_stream(remote->v[i], external) &&
+                    remote->v[i]->meta.mint < meta->maxt && meta->mint < remote->v[i]->meta.maxt;
 
-    for (size_t k = 0; k < m->sources_count; k++)
-        for (size_t i = 0; i < there->n; i++)
+    for (size_t k = 0; k < meta->sources_count; k++)
+        for (size_t i = 0; i < remote->n; i++)
             /* The source may also be in a deduplicated or downsampled block. */
-            if (there->v[i]->state == BLOCK_COMPLETE &&
-                block_meta_has_source(&there->v[i]->meta, &m->sources[k])) {
+            if (remote->v[i]->state == BLOCK_COMPLETE &&
+                block_meta_has_source(&remote->v[i]->meta, &meta->sources[k])) {
                 found++;
                 break;
             }
-    return found == m->sources_count ? CONTAINED : overlaps ? OVERLAPPING : DISJOINT;
+    if (found == meta->sources_count)
+        return CONTAINED;
+    return overlaps ? OVERLAPPING : DISJOINT;
 }
 
 enum upload_decision { SHIP, NEVER, STUCK, ALREADY_THERE };
 
-static bool decide_upload(struct shipper *s, const struct block_meta *m, struct labels external,
-                          enum upload_decision *v, struct err *err)
+/* Decides what to do with a local block. A block that was made from others is first compared
+ * with the bucket, because its sources may have been uploaded already. */
+static bool decide_upload(struct shipper *shipper, const struct block_meta *meta,
+                          struct labels external, enum upload_decision *decision, struct err *err)
 {
-    bool there = false, made_of_others = m->level > 1 || m->parents_count > 0;
-    *v = NEVER;
-    if (m->stats.samples == 0 || (m->level > 1 && !s->o.compacted))
+    bool exists = false, made_of_others = meta->level > 1 || meta->parents_count > 0;
+    *decision = NEVER;
+    if (meta->stats.samples == 0 || (meta->level > 1 && !shipper->options.compacted))
         return true;
 
-    bool ok = bucket_exists(s->o.bucket, PATH("%s/" NAME_META, m->ulid.text), &there, err);
-    *v = there ? ALREADY_THERE : SHIP;
-    if (!ok || there || !made_of_others || s->o.allow_out_of_order)
+    bool ok = bucket_exists(shipper->options.bucket, PATH("%s/" NAME_META, meta->ulid.text),
+                            &exists, err);
+    *decision = exists ? ALREADY_THERE : SHIP;
+    if (!ok || exists || !made_of_others || shipper->options.allow_out_of_order)
         return ok;
 
-    if (!bucket_blocks_sync(&s->remote, s->o.bucket, NULL, NULL, err))
+    if (!bucket_blocks_sync(&shipper->remote, shipper->options.bucket, NULL, NULL, err))
         return false;
-    enum bucket_relation how = find_relation(&s->remote, m, external);
-    *v = how == DISJOINT ? SHIP : how == OVERLAPPING ? STUCK : NEVER;
-    if (how == OVERLAPPING)
+    enum bucket_relation relation = find_relation(&shipper->remote, meta, external);
+    if (relation == CONTAINED) {
+        *decision = NEVER;
+    } else if (relation == OVERLAPPING) {
+        *decision = STUCK;
         log_warn("Skipping upload of block that overlaps blocks in the bucket and has additional "
                  "samples",
-                 LOG_CSTR("block", m->ulid.text), LOG_INT("mint", m->mint),
-                 LOG_INT("maxt", m->maxt));
+                 LOG_CSTR("block", meta->ulid.text), LOG_INT("mint", meta->mint),
+                 LOG_INT("maxt", meta->maxt));
+    }
     return true;
 }
 
@@ -309,7 +327,8 @@ static bool link_block(struct fs *fs, struct str from, struct str to, struct err
     bool ok = fs_remove_tree(fs, to, err) &&
               fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(to)), err) &&
               fs->list(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(from)), &names, err);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);)
+    rest = buf_view(&names);
+    while (ok && names_next(&rest, &name))
         ok = link_file(fs, from, to, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)).p, err);
     ok = ok && link_file(fs, from, to, NAME_INDEX, err) && link_file(fs, from, to, NAME_META, err);
     buf_deinit(&names);
@@ -317,141 +336,150 @@ static bool link_block(struct fs *fs, struct str from, struct str to, struct err
 }
 
 /* Merges two label sets. The configured external labels override those of the block. */
-static struct labels join_labels(struct arena *a, struct labels own, struct labels external)
+static struct labels join_labels(struct arena *arena, struct labels own, struct labels external)
 {
-    struct label *v = arena_alloc_array(a, own.n + external.n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, own.n + external.n, sizeof *v);
     for (size_t i = 0; i < own.n + external.n; i++)
         v[i] = i < own.n ? own.v[i] : external.v[i - own.n];
     return labels_normalize(v, own.n + external.n);
 }
 
-static bool upload(struct shipper *s, const struct block_meta *m, struct labels external,
-                   wall_ms now, struct err *err)
+/* Uploads a local block with the external labels added. */
+static bool upload_block(struct shipper *shipper, const struct block_meta *meta,
+                         struct labels external, wall_ms now, struct err *err)
 {
-    ASSERT(m->stats.samples > 0); /* The block is not a placeholder for an unreadable one. */
-    struct arena a;
-    struct thanos_meta t;
+    ASSERT(meta->stats.samples > 0); /* The block is not a placeholder for an unreadable one. */
+    struct arena arena;
+    struct thanos_meta thanos;
     struct err ignored;
     bool present;
-    arena_init(&a, ARENA_NO_LIMIT);
-    struct str from = PATH("%.*s/%s", STR_ARG(s->o.dir), m->ulid.text);
-    struct str to = PATH("%.*s/" STAGE "/%s", STR_ARG(s->o.dir), m->ulid.text);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct str from = PATH("%.*s/%s", STR_ARG(shipper->options.dir), meta->ulid.text);
+    struct str to = PATH("%.*s/" STAGE "/%s", STR_ARG(shipper->options.dir), meta->ulid.text);
 
-    bool ok = thanos_meta_read(m, &a, &t, &present, err);
+    bool ok = thanos_meta_read(meta, &arena, &thanos, &present, err);
     if (ok) {
-        t.labels = join_labels(&a, t.labels, external);
-        t.source = s->o.source;
+        thanos.labels = join_labels(&arena, thanos.labels, external);
+        thanos.source = shipper->options.source;
 
         /* If hard links are unavailable, the block is uploaded from its original directory. */
-        bool linked = s->o.staged && link_block(s->o.fs, from, to, &ignored);
-        ok = bucket_block_upload(s->o.bucket, s->o.fs, linked ? to : from, &t, s->o.hashes, now,
-                                 err);
+        bool linked =
+            shipper->options.staged && link_block(shipper->options.fs, from, to, &ignored);
+        ok = bucket_block_upload(shipper->options.bucket, shipper->options.fs, linked ? to : from,
+                                 &thanos, shipper->options.hashes, now, err);
     }
 
-    if (s->o.staged && !fs_remove_tree(s->o.fs, to, &ignored))
+    if (shipper->options.staged && !fs_remove_tree(shipper->options.fs, to, &ignored))
         log_warn("Failed to remove upload staging directory", LOG_STR("dir", to),
                  LOG_ERR(&ignored));
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* Processes one block that is not done yet. */
-static bool ship(struct shipper *s, const struct block_meta *m, struct labels external, wall_ms now,
-                 bool *uploaded, struct err *err)
+static bool process_block(struct shipper *shipper, const struct block_meta *meta,
+                          struct labels external, wall_ms now, bool *uploaded, struct err *err)
 {
     ASSERT(!*uploaded); /* A round uploads at most one block. */
-    enum upload_decision v;
-    if (!decide_upload(s, m, external, &v, err))
+    enum upload_decision decision;
+    if (!decide_upload(shipper, meta, external, &decision, err))
         return false;
-    if (v == SHIP && !upload(s, m, external, now, err)) {
-        if (is_gone(s, &m->ulid))
+    if (decision == SHIP && !upload_block(shipper, meta, external, now, err)) {
+        if (is_gone(shipper, &meta->ulid))
             return true;
-        counter_add(&s->stats.upload_failures, 1);
+        counter_add(&shipper->stats.upload_failures, 1);
         return false;
     }
 
-    *uploaded = v == SHIP;
+    *uploaded = decision == SHIP;
     if (*uploaded) {
-        counter_add(&s->stats.uploads, 1);
-        log_info("Uploaded block to the bucket", LOG_CSTR("id", m->ulid.text));
+        counter_add(&shipper->stats.uploads, 1);
+        log_info("Uploaded block to the bucket", LOG_CSTR("id", meta->ulid.text));
     }
-    mark_done(s, (struct done){ .ulid = m->ulid,
-                                .uploaded = v == SHIP || v == ALREADY_THERE,
-                                .stuck = v == STUCK });
+    mark_done(shipper,
+              (struct done_entry){ .ulid = meta->ulid,
+                                   .uploaded = decision == SHIP || decision == ALREADY_THERE,
+                                   .stuck = decision == STUCK });
     return true;
 }
 
-static void count_waiting(struct shipper *s, const struct local *l)
+static void count_waiting(struct shipper *shipper, const struct local_blocks *local)
 {
     size_t n = 0;
-    for (size_t i = 0; i < l->n; i++)
-        n += shipper_needs(s, &l->v[i].ulid) || shipper_is_stuck(s, &l->v[i].ulid);
-    gauge_set(&s->stats.waiting, (double)n);
+    for (size_t i = 0; i < local->n; i++)
+        if (shipper_needs(shipper, &local->v[i].ulid) ||
+            shipper_is_stuck(shipper, &local->v[i].ulid))
+            n++;
+    gauge_set(&shipper->stats.waiting, (double)n);
 }
 
-bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more,
+bool shipper_round(struct shipper *shipper, struct labels external, wall_ms now, bool *more,
                    struct err *err)
 {
-    struct local l = { 0 };
-    struct err first = { 0 }, own = { 0 };
+    struct local_blocks local = { 0 };
+    struct err first_error = { 0 }, error = { 0 };
     *more = false;
-    counter_add(&s->stats.rounds, 1);
+    counter_add(&shipper->stats.rounds, 1);
 
-    const bool listed = list_local(s, &l, &first);
+    const bool listed = list_local(shipper, &local, &first_error);
     if (listed)
-        prune_done(s, &l);
-    count_waiting(s, &l);
+        prune_done(shipper, &local);
+    count_waiting(shipper, &local);
 
-    for (size_t i = 0; i < l.n && !*more; i++) {
-        if (!shipper_needs(s, &l.v[i].ulid) || ship(s, &l.v[i], external, now, more, &own))
+    for (size_t i = 0; i < local.n && !*more; i++) {
+        if (!shipper_needs(shipper, &local.v[i].ulid) ||
+            process_block(shipper, &local.v[i], external, now, more, &error))
             continue;
-        if (first.code == ERR_NONE)
-            first = own;
-        if (!s->o.allow_out_of_order || own.code == ERR_CANCELLED)
+        if (first_error.code == ERR_NONE)
+            first_error = error;
+        if (!shipper->options.allow_out_of_order || error.code == ERR_CANCELLED)
             break;
     }
 
-    if (listed && !save(s, l.v, l.n, &own) && first.code == ERR_NONE)
-        first = own;
-    count_waiting(s, &l);
-    for (size_t i = 0; i < l.n; i++)
-        block_meta_deinit(&l.v[i]);
-    mem_free(l.v);
+    if (listed && !save_list(shipper, local.v, local.n, &error) && first_error.code == ERR_NONE)
+        first_error = error;
+    count_waiting(shipper, &local);
+    for (size_t i = 0; i < local.n; i++)
+        block_meta_deinit(&local.v[i]);
+    mem_free(local.v);
 
-    gauge_set(&s->stats.compacted_done, s->o.compacted && !*more && first.code == ERR_NONE);
-    if (first.code == ERR_NONE)
+    gauge_set(&shipper->stats.compacted_done,
+              shipper->options.compacted && !*more && first_error.code == ERR_NONE);
+    if (first_error.code == ERR_NONE)
         return true;
-    counter_add(&s->stats.round_failures, 1);
-    return err_copy(err, &first);
+    counter_add(&shipper->stats.round_failures, 1);
+    return err_copy(err, &first_error);
 }
 
 /* ---- creation and destruction ---- */
 
-struct shipper *shipper_new(const struct shipper_options *o)
+struct shipper *shipper_new(const struct shipper_options *options)
 {
-    struct shipper *s = MEM_NEW(struct shipper);
-    s->o = *o;
-    mutex_init(&s->lock);
-    arena_init(&s->texts, ARENA_NO_LIMIT);
-    s->o.dir = arena_str(&s->texts, o->dir);
-    s->o.source = arena_str(&s->texts, o->source);
-    s->file = arena_printf(&s->texts, "%.*s/%.*s", STR_ARG(o->dir),
-                           STR_ARG(o->file_name.n ? o->file_name : STR(FILE_NAME)));
+    struct shipper *shipper = MEM_NEW(struct shipper);
+    shipper->options = *options;
+    mutex_init(&shipper->lock);
+    arena_init(&shipper->texts, ARENA_NO_LIMIT);
+    shipper->options.dir = arena_str(&shipper->texts, options->dir);
+    shipper->options.source = arena_str(&shipper->texts, options->source);
+    shipper->file =
+        arena_printf(&shipper->texts, "%.*s/%.*s", STR_ARG(options->dir),
+                     STR_ARG(options->file_name.n ? options->file_name : STR(FILE_NAME)));
 
-    if (o->registry)
-        metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
-    load(s);
-    return s;
+    if (options->registry)
+        metric_registry_add(options->registry, descs, ARRAY_LEN(descs), &shipper->stats, NULL,
+                            NULL);
+    load_list(shipper);
+    return shipper;
 }
 
-void shipper_free(struct shipper *s)
+void shipper_free(struct shipper *shipper)
 {
-    if (!s)
+    if (!shipper)
         return;
-    mem_free(s->done.v);
-    bucket_blocks_deinit(&s->remote);
-    mutex_deinit(&s->lock);
-    arena_deinit(&s->texts);
-    buf_deinit(&s->written);
-    mem_free(s);
+    mem_free(shipper->done.v);
+    bucket_blocks_deinit(&shipper->remote);
+    mutex_deinit(&shipper->lock);
+    arena_deinit(&shipper->texts);
+    buf_deinit(&shipper->written);
+    mem_free(shipper);
 }

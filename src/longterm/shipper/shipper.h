@@ -35,25 +35,25 @@ struct shipper_options {
 struct shipper;
 
 /* Creates a shipper and loads the list of uploaded blocks. Strings are copied. */
-struct shipper *shipper_new(const struct shipper_options *o);
+struct shipper *shipper_new(const struct shipper_options *options);
 
 /* Frees the shipper, which may be NULL. */
-void shipper_free(struct shipper *s);
+void shipper_free(struct shipper *shipper);
 
 /* Runs one round. Sets *more if a block was uploaded, in which case another may be waiting. On
  * failure, err is the first error, and completed work is kept. */
-MUST_CHECK bool shipper_round(struct shipper *s, struct labels external, wall_ms now, bool *more,
-                              struct err *err);
+MUST_CHECK bool shipper_round(struct shipper *shipper, struct labels external, wall_ms now,
+                              bool *more, struct err *err);
 
 /* Returns whether the block must not be deleted yet, because the shipper has not processed it. */
-bool shipper_needs(struct shipper *s, const struct ulid *u);
+bool shipper_needs(struct shipper *shipper, const struct ulid *ulid);
 
 /* Returns whether the block has samples that the bucket lacks, but cannot be uploaded because of an
  * overlap. */
-bool shipper_is_stuck(struct shipper *s, const struct ulid *u);
+bool shipper_is_stuck(struct shipper *shipper, const struct ulid *ulid);
 
 /* Returns whether the block is missing from the upload list of another process at `path`. Returns
  * false if the list cannot be read. */
-bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *u);
+bool shipper_list_lacks(struct fs *fs, struct str path, const struct ulid *ulid);
 
 #endif

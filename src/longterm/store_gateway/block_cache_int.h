@@ -23,19 +23,20 @@ struct cached_block {
     struct block *block; /* Reading its chunks downloads the missing pages. */
     struct fetched_file *files;
     size_t files_count, files_capacity;
-    struct mutex lock;  /* Protects the read-ahead state, `next_page` and `pages`. Rank: 45. */
-    uint64_t next_page; /* The page that follows the last request. */
-    unsigned pages;
-    _Atomic uint64_t bytes; /* The number of bytes in the directory. */
+    struct mutex
+        lock; /* Protects the read-ahead state, `next_page` and `read_ahead_pages`. Rank: 45. */
+    uint64_t next_page;        /* The page that follows the last request. */
+    unsigned read_ahead_pages; /* The current size of the read-ahead. */
+    _Atomic uint64_t bytes;    /* The number of bytes in the directory. */
 };
 
 /* Downloads the index, meta.json and the first page of each chunk file, and opens the block.
  * Returns NULL on failure. */
-struct cached_block *cached_block_open(struct bucket *b, struct fs *fs, struct str dir,
-                                       const struct ulid *u, struct err *err);
+struct cached_block *cached_block_open(struct bucket *bucket, struct fs *fs, struct str dir,
+                                       const struct ulid *ulid, struct err *err);
 
-/* Closes a block that has no readers, and deletes its directory if `remove` is set. f may be NULL.
- */
-void cached_block_close(struct cached_block *f, bool remove);
+/* Closes a block that has no readers, and deletes its directory if `remove` is set. cached may
+ * be NULL. */
+void cached_block_close(struct cached_block *cached, bool remove);
 
 #endif

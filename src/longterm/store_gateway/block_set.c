@@ -2,6 +2,7 @@
 #include "longterm/store_gateway/block_set.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <stdbool.h>
 
@@ -16,9 +17,9 @@ static int compare_blocks(const void *x, const void *y)
     return a->maxt < b->maxt ? -1 : a->maxt > b->maxt;
 }
 
-void choose_sort(struct known_block *v, size_t n)
+void block_set_sort(struct known_block *blocks, size_t n)
 {
-    mem_sort(v, n, sizeof *v, compare_blocks);
+    mem_sort(blocks, n, sizeof *blocks, compare_blocks);
 }
 
 struct choice {
@@ -27,19 +28,19 @@ struct choice {
 };
 
 /* Adds a block unless it has been chosen already. */
-static void add_choice(struct choice *c, const struct known_block *b)
+static void add_choice(struct choice *chosen, const struct known_block *block)
 {
-    for (size_t i = 0; i < c->n; i++)
-        if (c->v[i] == b)
+    for (size_t i = 0; i < chosen->n; i++)
+        if (chosen->v[i] == block)
             return;
-    c->v[c->n++] = b;
+    chosen->v[chosen->n++] = block;
 }
 
 /* Sweeps over the time range. At each instant, the blocks of the coarsest permitted resolution
  * that contain it are chosen. The sweep then jumps to the next instant at which that set can
  * change: where one of those blocks ends, or where a block that is at least as coarse starts. */
-size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt,
-                     int64_t max_ms, const struct known_block **out)
+size_t block_set_choose(const struct known_block *blocks, size_t n, int64_t mint, int64_t maxt,
+                        int64_t max_ms, const struct known_block **out)
 {
     struct choice chosen = { out, 0 };
 
@@ -47,14 +48,15 @@ size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_
         int64_t finest_ms = INT64_MIN; /* finer blocks are hidden at t */
         next = INT64_MAX;
 
-        for (const struct known_block *b = v; b < v + n && b->resolution_ms >= finest_ms; b++) {
-            if (b->resolution_ms > max_ms || b->maxt <= t)
+        for (const struct known_block *block = blocks;
+             block < blocks + n && block->resolution_ms >= finest_ms; block++) {
+            if (block->resolution_ms > max_ms || block->maxt <= t)
                 continue;
-            int64_t boundary = b->mint > t ? b->mint : b->maxt;
-            next = boundary < next ? boundary : next;
-            if (b->mint <= t) {
-                add_choice(&chosen, b);
-                finest_ms = b->resolution_ms;
+            int64_t boundary = block->mint > t ? block->mint : block->maxt;
+            next = min_i64(boundary, next);
+            if (block->mint <= t) {
+                add_choice(&chosen, block);
+                finest_ms = block->resolution_ms;
             }
         }
     }

@@ -11,13 +11,13 @@ struct known_block {
     int64_t resolution_ms;
     size_t index; /* For the caller's use. */
 };
-/* Sorts the blocks of one label set for choose_blocks(). */
-void choose_sort(struct known_block *v, size_t n);
+/* Sorts the blocks of one label set for block_set_choose(). */
+void block_set_sort(struct known_block *blocks, size_t n);
 
 /* Selects, from sorted blocks with equal labels, those that cover [mint, maxt]. It prefers the
  * coarsest resolution up to max_ms and fills gaps with finer ones. Stores each selected block once
  * in `out`, which must have room for n, and returns their number. */
-size_t choose_blocks(const struct known_block *v, size_t n, int64_t mint, int64_t maxt,
-                     int64_t max_ms, const struct known_block **out);
+size_t block_set_choose(const struct known_block *blocks, size_t n, int64_t mint, int64_t maxt,
+                        int64_t max_ms, const struct known_block **out);
 
 #endif

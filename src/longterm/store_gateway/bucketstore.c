@@ -9,6 +9,8 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
+#include "base/refcount.h"
 #include "longterm/store_gateway/block_cache_int.h"
 #include "longterm/store_gateway/block_set.h"
 
@@ -18,7 +20,7 @@ struct block_entry { /* A block, shared by all views that contain it. */
     struct bucket_store *store;
     struct block_entry *next; /* Links blocks that are in no view but still have readers. */
     struct ulid ulid;
-    _Atomic uint32_t count;
+    struct refcount refs;
     struct mutex lock; /* Protects `fetched`. Rank: 40. */
     struct cached_block *fetched;
 
@@ -27,18 +29,18 @@ struct block_entry { /* A block, shared by all views that contain it. */
     _Atomic bool fetched_again;
 
     /* The sequence number of the last use, or 0 if the block is not open. */
-    _Atomic uint64_t used;
+    _Atomic uint64_t last_use;
 
     /* The size of an index left by an earlier process, until the block is opened. */
-    _Atomic uint64_t left_bytes;
+    _Atomic uint64_t leftover_bytes;
 };
 struct label_set {
     struct labels labels;
-    struct known_block *v;
-    size_t n;
+    struct known_block *blocks;
+    size_t blocks_count;
 };
 struct view {
-    _Atomic uint32_t count;
+    struct refcount refs;
     struct arena arena;
     struct block_filter filter; /* The filter as of the sync. */
     struct block_entry **blocks;
@@ -63,12 +65,12 @@ static const struct metric_desc descs[] = {
 };
 
 struct bucket_store {
-    struct bucket_store_options o;
+    struct bucket_store_options options;
     struct buf dir;
     struct bucket_blocks all; /* Used only by the sync. */
-    struct mutex lock;        /* Protects `view` and `dying`. Rank: 30. */
+    struct mutex lock;        /* Protects `view` and `retired`. Rank: 30. */
     struct view *view;
-    struct block_entry *dying;
+    struct block_entry *retired;
     bool closing; /* The store is being freed, and cached files are kept for the next process. */
     _Atomic uint64_t use_counter;
     struct store_stats stats;
@@ -76,473 +78,504 @@ struct bucket_store {
 
 /* ---- blocks ---- */
 
-static void remove_below(const struct bucket_store *s, const struct ulid *u, const char *name)
+static void remove_below(const struct bucket_store *store, const struct ulid *ulid,
+                         const char *name)
 {
     struct err ignored;
-    (void)!fs_remove_tree(s->o.fs, PATH("%.*s/%s%s", STR_ARG(s->o.dir), u->text, name), &ignored);
+    (void)!fs_remove_tree(store->options.fs,
+                          PATH("%.*s/%s%s", STR_ARG(store->options.dir), ulid->text, name),
+                          &ignored);
 }
 
 /* Deletes the index that an earlier process left, and returns its size. */
-static uint64_t drop_left(struct block_entry *h)
+static uint64_t drop_leftover(struct block_entry *entry)
 {
-    if (atomic_load(&h->left_bytes) == 0)
+    if (atomic_load(&entry->leftover_bytes) == 0)
         return 0;
-    mutex_lock(&h->lock);
-    const uint64_t n = atomic_exchange(&h->left_bytes, 0);
+    mutex_lock(&entry->lock);
+    const uint64_t n = atomic_exchange(&entry->leftover_bytes, 0);
     if (n)
-        remove_below(h->store, &h->ulid, "");
-    mutex_unlock(&h->lock);
+        remove_below(entry->store, &entry->ulid, "");
+    mutex_unlock(&entry->lock);
     return n;
 }
 
-static void free_entry(struct block_entry *h)
+static void free_entry(struct block_entry *entry)
 {
-    if (!h->store->closing)
-        drop_left(h);
-    cached_block_close(h->fetched, !h->store->closing);
-    mutex_deinit(&h->lock);
-    mem_free(h);
+    if (!entry->store->closing)
+        drop_leftover(entry);
+    cached_block_close(entry->fetched, !entry->store->closing);
+    mutex_deinit(&entry->lock);
+    mem_free(entry);
 }
 
-static bool has_readers(const struct block_entry *h)
+static bool has_readers(const struct block_entry *entry)
 {
-    return h->fetched && atomic_load(&h->fetched->block->count) > 1;
+    return entry->fetched && refcount_is_shared(&entry->fetched->block->refs);
 }
 
-static void release_entry(struct block_entry *h)
+static void release_entry(struct block_entry *entry)
 {
-    struct bucket_store *s = h->store;
-    if (atomic_fetch_sub(&h->count, 1) != 1)
+    struct bucket_store *store = entry->store;
+    if (!refcount_release(&entry->refs))
         return;
-    counter_add_shared(&s->stats.dropped, 1);
-    if (!has_readers(h)) {
-        free_entry(h);
+    counter_add_shared(&store->stats.dropped, 1);
+    if (!has_readers(entry)) {
+        free_entry(entry);
         return;
     }
 
-    mutex_lock(&s->lock);
-    h->next = s->dying;
-    s->dying = h;
-    mutex_unlock(&s->lock);
+    mutex_lock(&store->lock);
+    entry->next = store->retired;
+    store->retired = entry;
+    mutex_unlock(&store->lock);
 }
 
-static void sweep(struct bucket_store *s)
+/* Frees the entries that are in no view and whose last reader has finished. */
+static void free_retired(struct bucket_store *store)
 {
-    mutex_lock(&s->lock);
-    for (struct block_entry **at = &s->dying, *h; (h = *at) != NULL;) {
-        if (has_readers(h)) {
-            at = &h->next;
+    mutex_lock(&store->lock);
+    struct block_entry **link = &store->retired;
+    while (*link) {
+        struct block_entry *entry = *link;
+        if (has_readers(entry)) {
+            link = &entry->next;
         } else {
-            *at = h->next;
-            free_entry(h);
+            *link = entry->next;
+            free_entry(entry);
         }
     }
-    mutex_unlock(&s->lock);
+    mutex_unlock(&store->lock);
 }
 
-static struct block_entry *find_entry(const struct view *v, const struct ulid *u)
+static struct block_entry *find_entry(const struct view *view, const struct ulid *ulid)
 {
-    for (size_t i = 0; v && i < v->blocks_count; i++)
-        if (ulid_eq(&v->blocks[i]->ulid, u))
-            return v->blocks[i];
+    for (size_t i = 0; view && i < view->blocks_count; i++)
+        if (ulid_eq(&view->blocks[i]->ulid, ulid))
+            return view->blocks[i];
     return NULL;
 }
 
-static struct block_entry *retain_entry(struct bucket_store *s, const struct view *old,
-                                        const struct ulid *u)
+static struct block_entry *retain_entry(struct bucket_store *store, const struct view *old,
+                                        const struct ulid *ulid)
 {
-    struct block_entry *h = find_entry(old, u);
-    if (h) {
-        atomic_fetch_add(&h->count, 1);
-        atomic_store(&h->fetched_again, false);
-        return h;
+    struct block_entry *entry = find_entry(old, ulid);
+    if (entry) {
+        refcount_retain(&entry->refs);
+        atomic_store(&entry->fetched_again, false);
+        return entry;
     }
 
-    h = MEM_NEW(struct block_entry);
-    h->store = s;
-    h->ulid = *u;
-    atomic_store(&h->count, 1);
-    mutex_init(&h->lock);
-    return h;
+    entry = MEM_NEW(struct block_entry);
+    entry->store = store;
+    entry->ulid = *ulid;
+    refcount_init(&entry->refs);
+    mutex_init(&entry->lock);
+    return entry;
 }
 
 /* Closes and deletes the cached block. The caller holds its lock, and there are no readers. */
-static void drop_fetched(struct block_entry *h)
+static void drop_fetched(struct block_entry *entry)
 {
-    cached_block_close(h->fetched, true);
-    h->fetched = NULL;
-    atomic_store(&h->used, 0);
+    cached_block_close(entry->fetched, true);
+    entry->fetched = NULL;
+    atomic_store(&entry->last_use, 0);
 }
 
 /* Opens the block if necessary and returns a new reference, or NULL on failure. */
-static struct block *open_entry(struct bucket_store *s, struct block_entry *h, struct err *err)
+static struct block *open_entry(struct bucket_store *store, struct block_entry *entry,
+                                struct err *err)
 {
-    struct block *b = NULL;
-    mutex_lock(&h->lock);
-    if (h->fetched && atomic_load(&h->fetched->block->corrupt) && !has_readers(h) &&
-        !atomic_exchange(&h->fetched_again, true))
-        drop_fetched(h);
+    struct block *block = NULL;
+    mutex_lock(&entry->lock);
+    if (entry->fetched && atomic_load(&entry->fetched->block->corrupt) && !has_readers(entry) &&
+        !atomic_exchange(&entry->fetched_again, true))
+        drop_fetched(entry);
 
-    if (!h->fetched) {
-        atomic_store(&h->left_bytes, 0);
-        counter_add_shared(&s->stats.loads, 1);
-        h->fetched = cached_block_open(s->o.bucket, s->o.fs, buf_view(&s->dir), &h->ulid, err);
-        if (!h->fetched)
-            counter_add_shared(&s->stats.load_failures, 1);
+    if (!entry->fetched) {
+        atomic_store(&entry->leftover_bytes, 0);
+        counter_add_shared(&store->stats.loads, 1);
+        entry->fetched = cached_block_open(store->options.bucket, store->options.fs,
+                                           buf_view(&store->dir), &entry->ulid, err);
+        if (!entry->fetched)
+            counter_add_shared(&store->stats.load_failures, 1);
     }
 
-    if (h->fetched) {
-        b = block_retain(h->fetched->block);
-        atomic_store(&h->used, atomic_fetch_add(&s->use_counter, 1) + 1);
+    if (entry->fetched) {
+        block = block_retain(entry->fetched->block);
+        atomic_store(&entry->last_use, atomic_fetch_add(&store->use_counter, 1) + 1);
     }
-    mutex_unlock(&h->lock);
-    return b;
+    mutex_unlock(&entry->lock);
+    return block;
 }
 
 /* Evicts the block if it is open and has no readers, and returns whether it did. */
-static bool evict_entry(struct block_entry *h)
+static bool evict_entry(struct block_entry *entry)
 {
-    mutex_lock(&h->lock);
-    bool idle = h->fetched && atomic_load(&h->fetched->block->count) == 1;
+    mutex_lock(&entry->lock);
+    bool idle = entry->fetched && !has_readers(entry);
     if (idle)
-        drop_fetched(h);
-    mutex_unlock(&h->lock);
+        drop_fetched(entry);
+    mutex_unlock(&entry->lock);
     return idle;
 }
 
 /* ---- views ---- */
 
-static struct view *acquire_view(struct bucket_store *s)
+static struct view *acquire_view(struct bucket_store *store)
 {
-    mutex_lock(&s->lock);
-    struct view *v = s->view;
-    if (v)
-        atomic_fetch_add(&v->count, 1);
-    mutex_unlock(&s->lock);
-    return v;
+    mutex_lock(&store->lock);
+    struct view *view = store->view;
+    if (view)
+        refcount_retain(&view->refs);
+    mutex_unlock(&store->lock);
+    return view;
 }
 
-static void release_view(struct view *v)
+static void release_view(struct view *view)
 {
-    if (!v || atomic_fetch_sub(&v->count, 1) != 1)
+    if (!view || !refcount_release(&view->refs))
         return;
-    for (size_t i = 0; i < v->blocks_count; i++)
-        release_entry(v->blocks[i]);
-    arena_deinit(&v->arena);
-    mem_free(v);
+    for (size_t i = 0; i < view->blocks_count; i++)
+        release_entry(view->blocks[i]);
+    arena_deinit(&view->arena);
+    mem_free(view);
 }
 
-static uint64_t bytes_of(struct block_entry *h)
+static uint64_t bytes_of(struct block_entry *entry)
 {
-    if (atomic_load(&h->used) == 0) /* Avoid the lock, which may be held for a whole download. */
-        return atomic_load(&h->left_bytes);
-    mutex_lock(&h->lock);
-    uint64_t n = h->fetched ? atomic_load(&h->fetched->bytes) : 0;
-    mutex_unlock(&h->lock);
+    if (atomic_load(&entry->last_use) ==
+        0) /* Avoid the lock, which may be held for a whole download. */
+        return atomic_load(&entry->leftover_bytes);
+    mutex_lock(&entry->lock);
+    uint64_t n = entry->fetched ? atomic_load(&entry->fetched->bytes) : 0;
+    mutex_unlock(&entry->lock);
     return n;
 }
 
 /* Evicts idle blocks, least recently used first, until the cache is within its limit. */
-static void make_room(struct bucket_store *s, struct view *v)
+static void make_room(struct bucket_store *store, struct view *view)
 {
-    uint64_t bytes = 0, max = s->o.dir_bytes_max ? s->o.dir_bytes_max : CACHE_BYTES_DEFAULT;
-    for (size_t i = 0; i < v->blocks_count; i++)
-        bytes += bytes_of(v->blocks[i]);
-    for (size_t i = 0; i < v->blocks_count && bytes > max; i++)
-        bytes -= drop_left(v->blocks[i]);
+    uint64_t bytes = 0;
+    uint64_t bytes_max =
+        store->options.dir_bytes_max ? store->options.dir_bytes_max : CACHE_BYTES_DEFAULT;
+    for (size_t i = 0; i < view->blocks_count; i++)
+        bytes += bytes_of(view->blocks[i]);
+    for (size_t i = 0; i < view->blocks_count && bytes > bytes_max; i++)
+        bytes -= drop_leftover(view->blocks[i]);
 
-    for (uint64_t newer_than = 0; bytes > max;) {
+    /* A block with readers stays open, so each search starts after the previous candidate. */
+    for (uint64_t newer_than = 0; bytes > bytes_max;) {
         struct block_entry *oldest = NULL;
-        for (size_t i = 0; i < v->blocks_count; i++) {
-            uint64_t used = atomic_load(&v->blocks[i]->used);
-            if (used > newer_than && (!oldest || used < atomic_load(&oldest->used)))
-                oldest = v->blocks[i];
+        for (size_t i = 0; i < view->blocks_count; i++) {
+            uint64_t used = atomic_load(&view->blocks[i]->last_use);
+            if (used > newer_than && (!oldest || used < atomic_load(&oldest->last_use)))
+                oldest = view->blocks[i];
         }
         if (!oldest)
             return;
-        newer_than = atomic_load(&oldest->used);
-        uint64_t own = bytes_of(oldest);
+        newer_than = atomic_load(&oldest->last_use);
+        uint64_t oldest_bytes = bytes_of(oldest);
         if (evict_entry(oldest))
-            bytes -= own < bytes ? own : bytes;
+            bytes -= min_u64(oldest_bytes, bytes);
     }
 }
 
-static struct view *build_view(struct bucket_store *s, const struct view *old, wall_ms now)
+/* Builds a view of the accepted blocks, without redundant ones. It shares the entries of `old`,
+ * which may be NULL, so that cached blocks stay open. */
+static struct view *build_view(struct bucket_store *store, const struct view *old, wall_ms now)
 {
-    struct view *v = MEM_NEW(struct view);
-    struct bucket_block **accepted = mem_alloc_array(s->all.n, sizeof *accepted);
+    struct view *view = MEM_NEW(struct view);
+    struct bucket_block **accepted = mem_alloc_array(store->all.n, sizeof *accepted);
     struct block_groups groups = { 0 };
     size_t n = 0;
-    atomic_store(&v->count, 1);
-    arena_init(&v->arena, ARENA_NO_LIMIT);
-    v->filter = block_filter_at(&s->o.filter, now);
+    refcount_init(&view->refs);
+    arena_init(&view->arena, ARENA_NO_LIMIT);
+    view->filter = block_filter_at(&store->options.filter, now);
 
-    for (size_t i = 0; i < s->all.n; i++)
-        if (block_filter_accepts(&s->o.filter, s->all.v[i], now))
-            accepted[n++] = s->all.v[i];
+    for (size_t i = 0; i < store->all.n; i++)
+        if (block_filter_accepts(&store->options.filter, store->all.v[i], now))
+            accepted[n++] = store->all.v[i];
     block_groups_build(&groups, accepted, n, &(struct str_list){ 0 });
 
-    v->blocks = arena_alloc_array(&v->arena, n, sizeof *v->blocks);
-    v->sets = arena_alloc_array(&v->arena, groups.n, sizeof *v->sets);
+    view->blocks = arena_alloc_array(&view->arena, n, sizeof *view->blocks);
+    view->sets = arena_alloc_array(&view->arena, groups.n, sizeof *view->sets);
 
     /* Groups with equal labels and different resolutions form one label set. */
     for (size_t g = 0; g < groups.n; g++) {
-        struct label_set *set = v->sets;
-        while (set < v->sets + v->sets_count && !labels_eq(set->labels, groups.v[g].labels))
+        struct label_set *set = view->sets;
+        while (set < view->sets + view->sets_count && !labels_eq(set->labels, groups.v[g].labels))
             set++;
-        if (set == v->sets + v->sets_count) {
-            *set = (struct label_set){ .labels = labels_copy(&v->arena, groups.v[g].labels),
-                                       .v = arena_alloc_array(&v->arena, n, sizeof *set->v) };
-            v->sets_count++;
+        if (set == view->sets + view->sets_count) {
+            *set = (struct label_set){ .labels = labels_copy(&view->arena, groups.v[g].labels),
+                                       .blocks = arena_alloc_array(&view->arena, n,
+                                                                   sizeof *set->blocks) };
+            view->sets_count++;
         }
         for (size_t i = 0; i < groups.v[g].n; i++) {
-            const struct bucket_block *b = groups.v[g].v[i];
-            if (block_group_covers(&groups.v[g], b))
+            const struct bucket_block *block = groups.v[g].v[i];
+            if (block_group_covers(&groups.v[g], block))
                 continue;
-            set->v[set->n++] = (struct known_block){ b->meta.mint, b->meta.maxt,
-                                                     b->thanos.resolution_ms, v->blocks_count };
-            v->blocks[v->blocks_count++] = retain_entry(s, old, &b->ulid);
+            set->blocks[set->blocks_count++] =
+                (struct known_block){ block->meta.mint, block->meta.maxt,
+                                      block->thanos.resolution_ms, view->blocks_count };
+            view->blocks[view->blocks_count++] = retain_entry(store, old, &block->ulid);
         }
     }
 
-    for (size_t i = 0; i < v->sets_count; i++)
-        choose_sort(v->sets[i].v, v->sets[i].n);
+    for (size_t i = 0; i < view->sets_count; i++)
+        block_set_sort(view->sets[i].blocks, view->sets[i].blocks_count);
     block_groups_deinit(&groups);
     mem_free(accepted);
-    return v;
+    return view;
 }
 
 /* Deletes the files of an earlier process, except for the indexes of served blocks. */
-static void clean_cache_dir(struct bucket_store *s, const struct view *v)
+static void clean_cache_dir(struct bucket_store *store, const struct view *view)
 {
     struct buf names = { 0 };
     struct str rest, name;
     struct err ignored;
-    bool ok = s->o.fs->list(s->o.fs, s->o.dir, &names, &ignored);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    bool ok = store->options.fs->list(store->options.fs, store->options.dir, &names, &ignored);
+    rest = buf_view(&names);
+    while (ok && names_next(&rest, &name)) {
         struct fs_stat st;
-        struct ulid u;
-        if (!ulid_parse(name, &u))
+        struct ulid ulid;
+        if (!ulid_parse(name, &ulid))
             continue;
 
-        struct block_entry *h = find_entry(v, &u);
+        struct block_entry *entry = find_entry(view, &ulid);
         const bool stays =
-            h && s->o.fs->stat(s->o.fs, PATH("%.*s/%s/" NAME_INDEX, STR_ARG(s->o.dir), u.text), &st,
-                               &ignored);
+            entry &&
+            store->options.fs->stat(
+                store->options.fs,
+                PATH("%.*s/%s/" NAME_INDEX, STR_ARG(store->options.dir), ulid.text), &st, &ignored);
         if (stays)
-            atomic_store(&h->left_bytes, st.size_bytes);
-        remove_below(s, &u, stays ? "/" NAME_CHUNKS : "");
+            atomic_store(&entry->leftover_bytes, st.size_bytes);
+        remove_below(store, &ulid, stays ? "/" NAME_CHUNKS : "");
     }
     buf_deinit(&names);
 }
 
-bool bucket_store_sync(struct bucket_store *s, wall_ms now, struct err *err)
+bool bucket_store_sync(struct bucket_store *store, wall_ms now, struct err *err)
 {
-    if (!bucket_blocks_sync(&s->all, s->o.bucket, s->o.parallel, s->o.parallel_arg, err))
+    if (!bucket_blocks_sync(&store->all, store->options.bucket, store->options.parallel,
+                            store->options.parallel_arg, err))
         return false;
 
-    struct view *old = acquire_view(s), *fresh = build_view(s, old, now);
+    struct view *old = acquire_view(store), *fresh = build_view(store, old, now);
     if (!old)
-        clean_cache_dir(s, fresh);
-    gauge_set(&s->stats.loaded, (double)fresh->blocks_count);
-    make_room(s, fresh);
+        clean_cache_dir(store, fresh);
+    gauge_set(&store->stats.loaded, (double)fresh->blocks_count);
+    make_room(store, fresh);
 
-    mutex_lock(&s->lock);
-    struct view *was = s->view;
-    s->view = fresh;
-    mutex_unlock(&s->lock);
+    mutex_lock(&store->lock);
+    struct view *was = store->view;
+    store->view = fresh;
+    mutex_unlock(&store->lock);
 
     release_view(was);
     release_view(old);
-    sweep(s);
+    free_retired(store);
     return true;
 }
 
 /* ---- requests ---- */
 
-static size_t choose(const struct label_set *set, const struct store_request *q,
-                     const struct known_block **out)
+static size_t choose_for_request(const struct label_set *set, const struct store_request *request,
+                                 const struct known_block **out)
 {
     size_t n = 0;
-    if (q->kind == STORE_METHOD_SERIES)
-        return choose_blocks(set->v, set->n, q->mint, q->maxt, q->resolution_ms, out);
+    if (request->kind == STORE_METHOD_SERIES)
+        return block_set_choose(set->blocks, set->blocks_count, request->mint, request->maxt,
+                                request->resolution_ms, out);
 
     /* Label names and values are read from blocks of every resolution. */
-    for (size_t i = 0; i < set->n; i++)
-        if (set->v[i].mint <= q->maxt && set->v[i].maxt > q->mint)
-            out[n++] = &set->v[i];
+    for (size_t i = 0; i < set->blocks_count; i++)
+        if (set->blocks[i].mint <= request->maxt && set->blocks[i].maxt > request->mint)
+            out[n++] = &set->blocks[i];
     return n;
 }
 
 /* Returns false if the external labels alone rule out a match. */
-static bool may_match(const struct label_set *set, const struct matchers *ms)
+static bool may_match(const struct label_set *set, const struct matchers *matchers)
 {
-    for (size_t i = 0; i < ms->n; i++)
-        if (labels_has(set->labels, ms->v[i].name) &&
-            !matcher_matches_value(&ms->v[i], labels_get(set->labels, ms->v[i].name)))
+    for (size_t i = 0; i < matchers->n; i++)
+        if (labels_has(set->labels, matchers->v[i].name) &&
+            !matcher_matches_value(&matchers->v[i], labels_get(set->labels, matchers->v[i].name)))
             return false;
     return true;
 }
 
-struct wanted {
+/* A block that a request needs. */
+struct needed_block {
     struct labels external;
     int64_t resolution_ms;
-    struct block_entry *held;
+    struct block_entry *entry;
     struct block *block; /* A reference, or NULL with the reason in `err`. */
     struct err err;
 };
-struct opening {
+struct needed_blocks {
     struct bucket_store *store;
-    struct wanted *v;
+    struct needed_block *v;
     size_t n;
 };
 
 static void open_one(void *job, size_t i)
 {
-    const struct opening *o = job;
-    o->v[i].block = open_entry(o->store, o->v[i].held, &o->v[i].err);
+    const struct needed_blocks *needed = job;
+    needed->v[i].block = open_entry(needed->store, needed->v[i].entry, &needed->v[i].err);
 }
 
 /* Opens the blocks, in parallel if more than one must be downloaded. */
-static void open_all(struct opening *o)
+static void open_all(struct needed_blocks *needed)
 {
-    const struct bucket_store_options *s = &o->store->o;
-    size_t fresh = 0;
-    for (size_t i = 0; i < o->n; i++)
-        fresh += atomic_load(&o->v[i].held->used) == 0;
-    if (fresh > 1 && s->parallel)
-        s->parallel(s->parallel_arg, o->n, open_one, o);
+    const struct bucket_store_options *options = &needed->store->options;
+    size_t unopened = 0;
+    for (size_t i = 0; i < needed->n; i++)
+        if (atomic_load(&needed->v[i].entry->last_use) == 0)
+            unopened++;
+    if (unopened > 1 && options->parallel)
+        options->parallel(options->parallel_arg, needed->n, open_one, needed);
     else
-        for (size_t i = 0; i < o->n; i++)
-            open_one(o, i);
+        for (size_t i = 0; i < needed->n; i++)
+            open_one(needed, i);
 }
 
 /* Adds an opened block to the parts, or a warning for a failed one. Fails if the block failed and
  * partial responses are disabled. */
-static bool add_part(struct arena *a, const struct store_request *q, const struct wanted *w,
-                     struct store_part *parts, size_t *n, struct strs *warnings, struct err *err)
+static bool add_part(struct arena *arena, const struct store_request *request,
+                     const struct needed_block *needed, struct store_part *parts, size_t *n,
+                     struct strs *warnings, struct err *err)
 {
-    if (w->block) {
-        struct querier *querier = block_querier(w->block, a, q->mint, q->maxt);
-        if (q->borrows_labels)
+    if (needed->block) {
+        struct querier *querier = block_querier(needed->block, arena, request->mint, request->maxt);
+        if (request->borrows_labels)
             block_querier_reuse_labels(querier);
-        parts[(*n)++] =
-            (struct store_part){ labels_copy(a, w->external), querier, w->resolution_ms };
-        block_release(w->block); /* the querier has its own reference */
+        parts[(*n)++] = (struct store_part){ labels_copy(arena, needed->external), querier,
+                                             needed->resolution_ms };
+        block_release(needed->block); /* the querier has its own reference */
         return true;
     }
 
-    log_warn("Failed to open block from the bucket", LOG_CSTR("block", w->held->ulid.text),
-             LOG_ERR(&w->err));
-    warnings->v[warnings->n++] = arena_printf(a, "block %s: %s", w->held->ulid.text, w->err.text);
-    if (q->abort)
-        *err = w->err;
-    return !q->abort;
+    log_warn("Failed to open block from the bucket", LOG_CSTR("block", needed->entry->ulid.text),
+             LOG_ERR(&needed->err));
+    warnings->v[warnings->n++] =
+        arena_printf(arena, "block %s: %s", needed->entry->ulid.text, needed->err.text);
+    if (request->abort)
+        *err = needed->err;
+    return !request->abort;
 }
 
-static bool store_open(void *arg, struct arena *a, const struct store_request *q,
+/* Implements store_source.open with one part for each block that the request needs. */
+static bool store_open(void *arg, struct arena *arena, const struct store_request *request,
                        struct store_part **parts, size_t *n, struct strs *warnings, struct err *err)
 {
-    struct bucket_store *s = arg;
-    struct view *v = acquire_view(s);
+    struct bucket_store *store = arg;
+    struct view *view = acquire_view(store);
     bool ok = true;
-    if (!v)
+    if (!view)
         return err_set(err, ERR_UNAVAILABLE, "the blocks of the bucket are not known yet");
 
-    struct store_request within = *q;
-    within.mint = q->mint > v->filter.mint ? q->mint : v->filter.mint;
-    within.maxt = q->maxt < v->filter.maxt ? q->maxt : v->filter.maxt;
-    struct opening o = { .store = s, .v = arena_alloc_array(a, v->blocks_count, sizeof *o.v) };
+    struct store_request clamped = *request;
+    clamped.mint = max_i64(request->mint, view->filter.mint);
+    clamped.maxt = min_i64(request->maxt, view->filter.maxt);
+    struct needed_blocks needed = {
+        .store = store, .v = arena_alloc_array(arena, view->blocks_count, sizeof *needed.v)
+    };
     const struct known_block **chosen =
-        arena_alloc_array(a, v->blocks_count, sizeof(struct known_block *));
-    for (size_t i = 0; i < v->sets_count; i++) {
-        size_t count =
-            may_match(&v->sets[i], &q->matchers) ? choose(&v->sets[i], &within, chosen) : 0;
+        arena_alloc_array(arena, view->blocks_count, sizeof(struct known_block *));
+    for (size_t i = 0; i < view->sets_count; i++) {
+        size_t count = may_match(&view->sets[i], &request->matchers)
+                           ? choose_for_request(&view->sets[i], &clamped, chosen)
+                           : 0;
         for (size_t k = 0; k < count; k++)
-            o.v[o.n++] = (struct wanted){ .external = v->sets[i].labels,
-                                          .resolution_ms = chosen[k]->resolution_ms,
-                                          .held = v->blocks[chosen[k]->index] };
+            needed.v[needed.n++] = (struct needed_block){ .external = view->sets[i].labels,
+                                                          .resolution_ms = chosen[k]->resolution_ms,
+                                                          .entry = view->blocks[chosen[k]->index] };
     }
 
-    open_all(&o);
-    make_room(s, v);
-    *parts = arena_alloc_array(a, o.n, sizeof **parts);
-    warnings->v = arena_alloc_array(a, o.n, sizeof *warnings->v);
+    open_all(&needed);
+    make_room(store, view);
+    *parts = arena_alloc_array(arena, needed.n, sizeof **parts);
+    warnings->v = arena_alloc_array(arena, needed.n, sizeof *warnings->v);
     *n = 0;
-    for (size_t i = 0; i < o.n; i++)
-        ok = add_part(a, &within, &o.v[i], *parts, n, warnings, err) && ok;
-    release_view(v);
+    for (size_t i = 0; i < needed.n; i++)
+        ok = add_part(arena, &clamped, &needed.v[i], *parts, n, warnings, err) && ok;
+    release_view(view);
     return ok;
 }
 
+/* Merges the span into one that it overlaps, searching from the index `first`, or else appends
+ * it. */
 static void add_span(struct store_info *out, size_t first, const struct store_span *span)
 {
     for (size_t i = first; i < out->spans_count; i++) {
-        struct store_span *x = &out->spans[i];
-        if (span->mint >= x->maxt || span->maxt <= x->mint)
+        struct store_span *existing = &out->spans[i];
+        if (span->mint >= existing->maxt || span->maxt <= existing->mint)
             continue;
-        x->mint = span->mint < x->mint ? span->mint : x->mint;
-        x->maxt = span->maxt > x->maxt ? span->maxt : x->maxt;
+        existing->mint = min_i64(span->mint, existing->mint);
+        existing->maxt = max_i64(span->maxt, existing->maxt);
         return;
     }
     out->spans[out->spans_count++] = *span;
 }
 
-static void store_info(void *arg, struct arena *a, struct store_info *out)
+static void store_info(void *arg, struct arena *arena, struct store_info *out)
 {
-    struct view *v = acquire_view(arg);
+    struct view *view = acquire_view(arg);
     *out = (struct store_info){ .component = STR("store"),
                                 .has_store = true,
                                 .strips_replicas = true,
                                 .mint = INT64_MAX,
                                 .maxt = INT64_MIN,
-                                .is_unready = !v,
-                                .spans = arena_alloc_array(a, v ? v->blocks_count : 0,
+                                .is_unready = !view,
+                                .spans = arena_alloc_array(arena, view ? view->blocks_count : 0,
                                                            sizeof *out->spans) };
 
-    for (size_t i = 0; v && i < v->sets_count; i++) {
+    for (size_t i = 0; view && i < view->sets_count; i++) {
         size_t first = out->spans_count;
-        struct labels labels = labels_copy(a, v->sets[i].labels);
-        for (size_t k = 0; k < v->sets[i].n; k++) {
-            const struct known_block *b = &v->sets[i].v[k];
-            add_span(out, first, &(struct store_span){ labels, b->mint, b->maxt });
-            out->mint = b->mint < out->mint ? b->mint : out->mint;
-            out->maxt = b->maxt > out->maxt ? b->maxt : out->maxt;
+        struct labels labels = labels_copy(arena, view->sets[i].labels);
+        for (size_t k = 0; k < view->sets[i].blocks_count; k++) {
+            const struct known_block *block = &view->sets[i].blocks[k];
+            add_span(out, first, &(struct store_span){ labels, block->mint, block->maxt });
+            out->mint = min_i64(block->mint, out->mint);
+            out->maxt = max_i64(block->maxt, out->maxt);
         }
     }
-    release_view(v);
+    release_view(view);
 }
 
-struct store_source bucket_store_source(struct bucket_store *s)
+struct store_source bucket_store_source(struct bucket_store *store)
 {
-    return (struct store_source){ .open = store_open, .info = store_info, .arg = s };
+    return (struct store_source){ .open = store_open, .info = store_info, .arg = store };
 }
 
 /* ---- creation and destruction ---- */
 
-struct bucket_store *bucket_store_new(const struct bucket_store_options *o)
+struct bucket_store *bucket_store_new(const struct bucket_store_options *options)
 {
-    struct bucket_store *s = MEM_NEW(struct bucket_store);
-    s->o = *o;
-    buf_str(&s->dir, o->dir);
-    s->o.dir = buf_view(&s->dir);
-    mutex_init(&s->lock);
-    metric_stats_init(descs, ARRAY_LEN(descs), &s->stats);
-    if (o->registry)
-        metric_registry_add(o->registry, descs, ARRAY_LEN(descs), &s->stats, NULL, NULL);
-    return s;
+    struct bucket_store *store = MEM_NEW(struct bucket_store);
+    store->options = *options;
+    buf_str(&store->dir, options->dir);
+    store->options.dir = buf_view(&store->dir);
+    mutex_init(&store->lock);
+    metric_stats_init(descs, ARRAY_LEN(descs), &store->stats);
+    if (options->registry)
+        metric_registry_add(options->registry, descs, ARRAY_LEN(descs), &store->stats, NULL, NULL);
+    return store;
 }
 
-void bucket_store_free(struct bucket_store *s)
+void bucket_store_free(struct bucket_store *store)
 {
-    if (!s)
+    if (!store)
         return;
-    s->closing = true;
-    release_view(s->view);
-    sweep(s);
-    bucket_blocks_deinit(&s->all);
-    metric_stats_deinit(descs, ARRAY_LEN(descs), &s->stats);
-    buf_deinit(&s->dir);
-    mutex_deinit(&s->lock);
-    mem_free(s);
+    store->closing = true;
+    release_view(store->view);
+    free_retired(store);
+    bucket_blocks_deinit(&store->all);
+    metric_stats_deinit(descs, ARRAY_LEN(descs), &store->stats);
+    buf_deinit(&store->dir);
+    mutex_deinit(&store->lock);
+    mem_free(store);
 }

@@ -28,15 +28,15 @@ struct bucket_store_options {
     struct metric_registry *registry; /* May be NULL. */
 };
 struct bucket_store;
-struct bucket_store *bucket_store_new(const struct bucket_store_options *o);
+struct bucket_store *bucket_store_new(const struct bucket_store_options *options);
 
 /* Frees the store, which may be NULL. No request may be in progress. */
-void bucket_store_free(struct bucket_store *s);
+void bucket_store_free(struct bucket_store *store);
 
 /* Updates the set of served blocks from the bucket. On failure, the previous set stays in use. */
-MUST_CHECK bool bucket_store_sync(struct bucket_store *s, wall_ms now, struct err *err);
+MUST_CHECK bool bucket_store_sync(struct bucket_store *store, wall_ms now, struct err *err);
 
 /* Returns the source for store_serve(). It is valid as long as the store. */
-struct store_source bucket_store_source(struct bucket_store *s);
+struct store_source bucket_store_source(struct bucket_store *store);
 
 #endif

@@ -72,36 +72,37 @@ static bool method_labels(struct str method, struct str *values)
 
 struct call_metrics *call_metrics_new(struct metric_registry *registry, enum call_side side)
 {
-    struct call_metrics *m = MEM_NEW(struct call_metrics);
-    m->side = side;
-    metric_stats_init(descs[side], ARRAY_LEN(descs[side]), m);
-    metric_registry_add(registry, descs[side], ARRAY_LEN(descs[side]), m, NULL, NULL);
-    return m;
+    struct call_metrics *metrics = MEM_NEW(struct call_metrics);
+    metrics->side = side;
+    metric_stats_init(descs[side], ARRAY_LEN(descs[side]), metrics);
+    metric_registry_add(registry, descs[side], ARRAY_LEN(descs[side]), metrics, NULL, NULL);
+    return metrics;
 }
 
-void call_metrics_free(struct call_metrics *m)
+void call_metrics_free(struct call_metrics *metrics)
 {
-    if (!m)
+    if (!metrics)
         return;
-    metric_stats_deinit(descs[m->side], ARRAY_LEN(descs[m->side]), m);
-    mem_free(m);
+    metric_stats_deinit(descs[metrics->side], ARRAY_LEN(descs[metrics->side]), metrics);
+    mem_free(metrics);
 }
 
-void call_metrics_started(struct call_metrics *m, struct str method)
+void call_metrics_started(struct call_metrics *metrics, struct str method)
 {
     struct str values[3];
-    if (m && method_labels(method, values))
-        counter_add_shared(metric_vec_counter(m->started, values), 1);
+    if (metrics && method_labels(method, values))
+        counter_add_shared(metric_vec_counter(metrics->started, values), 1);
 }
 
-void call_metrics_handled(struct call_metrics *m, struct str method, int status, double seconds)
+void call_metrics_handled(struct call_metrics *metrics, struct str method, int status,
+                          double seconds)
 {
     struct str values[4];
-    if (!m || !method_labels(method, values))
+    if (!metrics || !method_labels(method, values))
         return;
 
     values[3] =
         status >= 0 && (size_t)status < ARRAY_LEN(codes) ? str_c(codes[status]) : STR("Unknown");
-    counter_add_shared(metric_vec_counter(m->handled, values), 1);
-    histogram_observe(metric_vec_histogram(m->duration, values), seconds);
+    counter_add_shared(metric_vec_counter(metrics->handled, values), 1);
+    histogram_observe(metric_vec_histogram(metrics->duration, values), seconds);
 }

@@ -5,6 +5,7 @@
 
 #include "base/crypto/hash.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/regex/effort.h"
 #include "base/wire/pb.h"
 #include "longterm/storeapi/proto.h"
@@ -64,23 +65,24 @@ struct common_fields {
                                                     : THANOS__PARTIAL_RESPONSE_STRATEGY__WARN;     \
     } while (0)
 
-static bool read_common_fields(struct arena *a, struct common_fields c, struct store_request *out,
-                               struct err *err)
+static bool read_common_fields(struct arena *arena, struct common_fields common,
+                               struct store_request *out, struct err *err)
 {
-    if (c.without_count > STORE_LABEL_LIST_MAX)
+    if (common.without_count > STORE_LABEL_LIST_MAX)
         return err_set(err, ERR_INVALID, "too many labels in without_replica_labels");
-    out->without = (struct strs){ proto_to_strs(a, c.without, c.without_count), c.without_count };
-    out->mint = c.mint;
-    out->maxt = c.maxt;
-    out->limit = c.limit > 0 ? (size_t)c.limit : 0;
-    out->abort = c.abort;
+    out->without = (struct strs){ proto_to_strs(arena, common.without, common.without_count),
+                                  common.without_count };
+    out->mint = common.mint;
+    out->maxt = common.maxt;
+    out->limit = common.limit > 0 ? (size_t)common.limit : 0;
+    out->abort = common.abort;
 
     size_t effort = 0;
-    out->matchers.v = arena_alloc_array(a, c.matchers_count, sizeof *out->matchers.v);
-    for (size_t i = 0; i < c.matchers_count; i++) {
-        const Thanos__LabelMatcher *m = c.matchers[i];
-        if (!matcher_from_fields(m->type, proto_to_str(m->name), proto_to_str(m->value),
-                                 &out->matchers.v[i], err))
+    out->matchers.v = arena_alloc_array(arena, common.matchers_count, sizeof *out->matchers.v);
+    for (size_t i = 0; i < common.matchers_count; i++) {
+        const Thanos__LabelMatcher *matcher = common.matchers[i];
+        if (!matcher_from_fields(matcher->type, proto_to_str(matcher->name),
+                                 proto_to_str(matcher->value), &out->matchers.v[i], err))
             return false;
         out->matchers.n++;
         if (!regex_spend(&effort, out->matchers.v[i].re, err))
@@ -89,18 +91,17 @@ static bool read_common_fields(struct arena *a, struct common_fields c, struct s
     return true;
 }
 
-static bool read_series_request(struct arena *a, const Thanos__SeriesRequest *m,
+static bool read_series_request(struct arena *arena, const Thanos__SeriesRequest *message,
                                 struct store_request *out, struct err *err)
 {
-    out->resolution_ms = m->max_resolution_window;
-    out->skip_chunks = m->skip_chunks;
-    out->batch =
-        (uint64_t)m->response_batch_size < BATCH_MAX ? (size_t)m->response_batch_size : BATCH_MAX;
-    for (size_t i = 0; i < m->n_aggregates; i++)
-        if ((unsigned)m->aggregates[i] < STORE_PARTS)
-            out->aggregates |= 1u << m->aggregates[i];
+    out->resolution_ms = message->max_resolution_window;
+    out->skip_chunks = message->skip_chunks;
+    out->batch = (size_t)min_u64((uint64_t)message->response_batch_size, BATCH_MAX);
+    for (size_t i = 0; i < message->n_aggregates; i++)
+        if ((unsigned)message->aggregates[i] < STORE_PARTS)
+            out->aggregates |= 1u << message->aggregates[i];
 
-    const Thanos__ShardInfo *shard = m->shard_info;
+    const Thanos__ShardInfo *shard = message->shard_info;
     if (shard && shard->n_labels > STORE_LABEL_LIST_MAX)
         return err_set(err, ERR_INVALID, "too many labels in shard_info");
     if (shard)
@@ -108,12 +109,12 @@ static bool read_series_request(struct arena *a, const Thanos__SeriesRequest *m,
             (struct store_shard){ .index = shard->shard_index,
                                   .total = shard->total_shards,
                                   .by = shard->by,
-                                  .labels = { proto_to_strs(a, shard->labels, shard->n_labels),
+                                  .labels = { proto_to_strs(arena, shard->labels, shard->n_labels),
                                               shard->n_labels } };
-    return read_common_fields(a, COMMON_FIELDS(m, min_time, max_time), out, err);
+    return read_common_fields(arena, COMMON_FIELDS(message, min_time, max_time), out, err);
 }
 
-bool store_request_read(struct arena *a, enum store_method kind, struct str message,
+bool store_request_read(struct arena *arena, enum store_method kind, struct str message,
                         struct store_request *out, struct err *err)
 {
     static const ProtobufCMessageDescriptor *const types[STORE_METHODS] = {
@@ -122,89 +123,92 @@ bool store_request_read(struct arena *a, enum store_method kind, struct str mess
         [STORE_METHOD_LABEL_VALUES] = &thanos__label_values_request__descriptor,
     };
     *out = (struct store_request){ .kind = kind };
-    const void *decoded = proto_decode(a, types[kind], message, PROTO_REQUEST_MEMORY_MAX, err);
+    const void *decoded = proto_decode(arena, types[kind], message, PROTO_REQUEST_MEMORY_MAX, err);
     if (!decoded)
         return false;
 
     if (kind == STORE_METHOD_SERIES)
-        return read_series_request(a, decoded, out, err);
+        return read_series_request(arena, decoded, out, err);
     if (kind == STORE_METHOD_LABEL_NAMES) {
         const Thanos__LabelNamesRequest *names = decoded;
-        return read_common_fields(a, COMMON_FIELDS(names, start, end), out, err);
+        return read_common_fields(arena, COMMON_FIELDS(names, start, end), out, err);
     }
     const Thanos__LabelValuesRequest *values = decoded;
     out->label = proto_to_str(values->label);
-    return read_common_fields(a, COMMON_FIELDS(values, start, end), out, err);
+    return read_common_fields(arena, COMMON_FIELDS(values, start, end), out, err);
 }
 
-void store_request_deinit(struct store_request *q)
+void store_request_deinit(struct store_request *request)
 {
-    matchers_deinit(&q->matchers);
+    matchers_deinit(&request->matchers);
 }
 
-static struct common_fields common_fields_of(struct arena *a, const struct store_request *q)
+static struct common_fields common_fields_of(struct arena *arena,
+                                             const struct store_request *request)
 {
     Thanos__LabelMatcher **matchers =
-        arena_alloc_array(a, q->matchers.n, sizeof(Thanos__LabelMatcher *));
-    for (size_t i = 0; i < q->matchers.n; i++) {
-        matchers[i] = proto_new(a, &thanos__label_matcher__descriptor);
-        matchers[i]->type = (Thanos__LabelMatcher__Type)q->matchers.v[i].op;
-        matchers[i]->name = proto_from_str(q->matchers.v[i].name);
-        matchers[i]->value = proto_from_str(q->matchers.v[i].value);
+        arena_alloc_array(arena, request->matchers.n, sizeof(Thanos__LabelMatcher *));
+    for (size_t i = 0; i < request->matchers.n; i++) {
+        matchers[i] = proto_new(arena, &thanos__label_matcher__descriptor);
+        matchers[i]->type = (Thanos__LabelMatcher__Type)request->matchers.v[i].op;
+        matchers[i]->name = proto_from_str(request->matchers.v[i].name);
+        matchers[i]->value = proto_from_str(request->matchers.v[i].value);
     }
     return (struct common_fields){ .matchers = matchers,
-                                   .matchers_count = q->matchers.n,
-                                   .without = proto_from_strs(a, q->without.v, q->without.n),
-                                   .without_count = q->without.n,
-                                   .mint = q->mint,
-                                   .maxt = q->maxt,
-                                   .limit = (int64_t)q->limit,
-                                   .abort = q->abort };
+                                   .matchers_count = request->matchers.n,
+                                   .without = proto_from_strs(arena, request->without.v,
+                                                              request->without.n),
+                                   .without_count = request->without.n,
+                                   .mint = request->mint,
+                                   .maxt = request->maxt,
+                                   .limit = (int64_t)request->limit,
+                                   .abort = request->abort };
 }
 
-static Thanos__QueryHints *hints_of(struct arena *a, const struct select_hints *h)
+static Thanos__QueryHints *hints_of(struct arena *arena, const struct select_hints *hints)
 {
-    Thanos__QueryHints *m = proto_new(a, &thanos__query_hints__descriptor);
-    m->step_millis = h->step_ms;
-    m->func = proto_new(a, &thanos__query_hints__function__descriptor);
-    m->func->name = proto_from_str(h->function);
-    m->grouping = proto_new(a, &thanos__query_hints__grouping__descriptor);
-    m->grouping->by = h->by;
-    m->grouping->labels = proto_from_strs(a, h->grouping, h->grouping_count);
-    m->grouping->n_labels = h->grouping_count;
-    m->range = proto_new(a, &thanos__query_hints__range__descriptor);
-    m->range->millis = h->range_ms;
-    return m;
+    Thanos__QueryHints *message = proto_new(arena, &thanos__query_hints__descriptor);
+    message->step_millis = hints->step_ms;
+    message->func = proto_new(arena, &thanos__query_hints__function__descriptor);
+    message->func->name = proto_from_str(hints->function);
+    message->grouping = proto_new(arena, &thanos__query_hints__grouping__descriptor);
+    message->grouping->by = hints->by;
+    message->grouping->labels = proto_from_strs(arena, hints->grouping, hints->grouping_count);
+    message->grouping->n_labels = hints->grouping_count;
+    message->range = proto_new(arena, &thanos__query_hints__range__descriptor);
+    message->range->millis = hints->range_ms;
+    return message;
 }
 
-void store_request_write(struct buf *out, enum store_method kind, const struct store_request *q)
+void store_request_write(struct buf *out, enum store_method kind,
+                         const struct store_request *request)
 {
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    const struct common_fields common = common_fields_of(&a, q);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const struct common_fields common = common_fields_of(&arena, request);
 
     if (kind == STORE_METHOD_SERIES) {
-        Thanos__SeriesRequest m = THANOS__SERIES_REQUEST__INIT;
-        SET_COMMON_FIELDS(&m, min_time, max_time, &common);
-        m.max_resolution_window = q->resolution_ms;
-        m.skip_chunks = q->skip_chunks;
-        m.query_hints = hints_of(&a, &q->hints);
-        m.aggregates = arena_alloc_array(&a, STORE_PARTS, sizeof *m.aggregates);
+        Thanos__SeriesRequest message = THANOS__SERIES_REQUEST__INIT;
+        SET_COMMON_FIELDS(&message, min_time, max_time, &common);
+        message.max_resolution_window = request->resolution_ms;
+        message.skip_chunks = request->skip_chunks;
+        message.query_hints = hints_of(&arena, &request->hints);
+        message.aggregates = arena_alloc_array(&arena, STORE_PARTS, sizeof *message.aggregates);
         for (unsigned part = 0; part < STORE_PARTS; part++)
-            if (q->aggregates & 1u << part)
-                m.aggregates[m.n_aggregates++] = (Thanos__Aggr)part;
-        proto_encode(out, &m.base);
+            if (request->aggregates & (1u << part))
+                message.aggregates[message.n_aggregates++] = (Thanos__Aggr)part;
+        proto_encode(out, &message.base);
     } else if (kind == STORE_METHOD_LABEL_NAMES) {
-        Thanos__LabelNamesRequest m = THANOS__LABEL_NAMES_REQUEST__INIT;
-        SET_COMMON_FIELDS(&m, start, end, &common);
-        proto_encode(out, &m.base);
+        Thanos__LabelNamesRequest message = THANOS__LABEL_NAMES_REQUEST__INIT;
+        SET_COMMON_FIELDS(&message, start, end, &common);
+        proto_encode(out, &message.base);
     } else {
-        Thanos__LabelValuesRequest m = THANOS__LABEL_VALUES_REQUEST__INIT;
-        SET_COMMON_FIELDS(&m, start, end, &common);
-        m.label = proto_from_str(q->label);
-        proto_encode(out, &m.base);
+        Thanos__LabelValuesRequest message = THANOS__LABEL_VALUES_REQUEST__INIT;
+        SET_COMMON_FIELDS(&message, start, end, &common);
+        message.label = proto_from_str(request->label);
+        proto_encode(out, &message.base);
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
 /* ---- shards ---- */
@@ -214,25 +218,34 @@ bool store_shard_has(const struct store_shard *shard, struct labels series)
     if (shard->total <= 0)
         return true;
 
-    struct xxh64_stream x;
-    xxh64_start(&x);
+    struct xxh64_stream hash;
+    xxh64_start(&hash);
     for (size_t i = 0; i < series.n; i++) {
         if (str_list_has(&shard->labels, series.v[i].name) != shard->by)
             continue;
-        xxh64_add(&x, series.v[i].name);
-        xxh64_add(&x, STR("\xff"));
-        xxh64_add(&x, series.v[i].value);
-        xxh64_add(&x, STR("\xff"));
+        xxh64_add(&hash, series.v[i].name);
+        xxh64_add(&hash, STR("\xff"));
+        xxh64_add(&hash, series.v[i].value);
+        xxh64_add(&hash, STR("\xff"));
     }
-    return xxh64_value(&x) % (uint64_t)shard->total == (uint64_t)shard->index;
+    return xxh64_value(&hash) % (uint64_t)shard->total == (uint64_t)shard->index;
 }
 
 /* ---- series ---- */
 
+/* Field numbers of the messages Series, Label, AggrChunk and Chunk, which holds one part. */
+enum { SERIES_LABELS = 1, SERIES_CHUNKS = 2 };
+enum { LABEL_FIELD_NAME = 1, LABEL_FIELD_VALUE = 2 };
+enum { CHUNK_MIN_TIME = 1, CHUNK_MAX_TIME = 2, CHUNK_FIRST_PART = 3 };
+enum { PART_ENCODING = 1, PART_DATA = 2 };
+
+/* Replaces a received encoding that is too large, so that it cannot wrap around to a valid one. */
+#define UNKNOWN_ENCODING 200
+
 size_t store_series_begin(struct buf *out, struct labels labels)
 {
-    size_t mark = pb_begin(out, 1);
-    labels_write_pb(out, 1, labels);
+    size_t mark = pb_begin(out, STORE_RESPONSE_SERIES);
+    labels_write_pb(out, SERIES_LABELS, labels);
     return mark;
 }
 
@@ -253,33 +266,34 @@ static size_t field_header_bytes(uint64_t v)
     return 1 + uvarint_len(v);
 }
 
-static size_t part_bytes(const struct aggr_part *p)
+static size_t part_bytes(const struct aggr_part *part)
 {
-    return (p->encoding != CHUNK_XOR ? field_header_bytes(p->encoding - 1u) : 0) +
-           field_header_bytes(p->bytes.n) + p->bytes.n;
+    return (part->encoding != CHUNK_XOR ? field_header_bytes(part->encoding - 1u) : 0) +
+           field_header_bytes(part->bytes.n) + part->bytes.n;
 }
 
 /* This runs millions of times per response, so it computes the lengths first and writes in place.
  */
-void store_chunk_write(struct buf *out, const struct store_chunk *c)
+void store_chunk_write(struct buf *out, const struct store_chunk *chunk)
 {
-    size_t n = field_header_bytes((uint64_t)c->mint) + field_header_bytes((uint64_t)c->maxt);
+    size_t n =
+        field_header_bytes((uint64_t)chunk->mint) + field_header_bytes((uint64_t)chunk->maxt);
     for (size_t i = 0; i < STORE_PARTS; i++)
-        if (c->parts[i].encoding != CHUNK_NONE)
-            n += field_header_bytes(part_bytes(&c->parts[i])) + part_bytes(&c->parts[i]);
+        if (chunk->parts[i].encoding != CHUNK_NONE)
+            n += field_header_bytes(part_bytes(&chunk->parts[i])) + part_bytes(&chunk->parts[i]);
     buf_reserve(out, field_header_bytes(n) + n);
 
-    uint8_t *p = write_field_header((uint8_t *)out->p + out->n, 2, PB_LEN, n);
-    p = write_field_header(p, 1, PB_VARINT, (uint64_t)c->mint);
-    p = write_field_header(p, 2, PB_VARINT, (uint64_t)c->maxt);
+    uint8_t *p = write_field_header((uint8_t *)out->p + out->n, SERIES_CHUNKS, PB_LEN, n);
+    p = write_field_header(p, CHUNK_MIN_TIME, PB_VARINT, (uint64_t)chunk->mint);
+    p = write_field_header(p, CHUNK_MAX_TIME, PB_VARINT, (uint64_t)chunk->maxt);
     for (unsigned i = 0; i < STORE_PARTS; i++) {
-        const struct aggr_part *part = &c->parts[i];
+        const struct aggr_part *part = &chunk->parts[i];
         if (part->encoding == CHUNK_NONE)
             continue;
-        p = write_field_header(p, 3 + i, PB_LEN, part_bytes(part));
+        p = write_field_header(p, CHUNK_FIRST_PART + i, PB_LEN, part_bytes(part));
         if (part->encoding != CHUNK_XOR)
-            p = write_field_header(p, 1, PB_VARINT, part->encoding - 1u);
-        p = write_field_header(p, 2, PB_LEN, part->bytes.n);
+            p = write_field_header(p, PART_ENCODING, PB_VARINT, part->encoding - 1u);
+        p = write_field_header(p, PART_DATA, PB_LEN, part->bytes.n);
         if (part->bytes.n)
             p = mempcpy(p, part->bytes.p, part->bytes.n);
     }
@@ -289,24 +303,26 @@ void store_chunk_write(struct buf *out, const struct store_chunk *c)
 
 void store_warning_write(struct buf *out, struct str text)
 {
-    pb_write_str(out, 2, text);
+    pb_write_str(out, STORE_RESPONSE_WARNING, text);
 }
 
-static bool read_labels(struct arena *a, struct str message, struct labels *out)
+static bool read_labels(struct arena *arena, struct str message, struct labels *out)
 {
-    struct pb_reader pb, one;
-    struct pb_field f;
-    struct label *v = arena_alloc_array(a, pb_count(message, 1), sizeof *v);
+    struct pb_reader pb, pair;
+    struct pb_field field;
+    struct label *v = arena_alloc_array(arena, pb_count(message, SERIES_LABELS), sizeof *v);
     size_t n = 0;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number != 1 || f.type != PB_LEN)
+    while (pb_next(&pb, &field)) {
+        if (field.number != SERIES_LABELS || field.type != PB_LEN)
             continue;
         v[n] = (struct label){ STR_EMPTY, STR_EMPTY };
-        pb_reader_init(&one, f.bytes);
-        while (pb_next(&one, &f)) {
-            v[n].name = f.number == 1 ? f.bytes : v[n].name;
-            v[n].value = f.number == 2 ? f.bytes : v[n].value;
+        pb_reader_init(&pair, field.bytes);
+        while (pb_next(&pair, &field)) {
+            if (field.number == LABEL_FIELD_NAME)
+                v[n].name = field.bytes;
+            else if (field.number == LABEL_FIELD_VALUE)
+                v[n].value = field.bytes;
         }
         n++;
     }
@@ -314,71 +330,77 @@ static bool read_labels(struct arena *a, struct str message, struct labels *out)
     return !pb.failed;
 }
 
-static bool visit_series(struct arena *a, struct str message, const struct store_frame_calls *calls,
-                         struct err *err)
+static bool visit_series(struct arena *arena, struct str message,
+                         const struct store_frame_calls *calls, struct err *err)
 {
     struct store_series s = { .message = message };
-    return read_labels(a, message, &s.labels) ? calls->series(calls->arg, &s, err)
-                                              : fail_malformed(err);
+    return read_labels(arena, message, &s.labels) ? calls->series(calls->arg, &s, err)
+                                                  : fail_malformed(err);
 }
 
-bool store_frame_read(struct arena *a, struct str message, const struct store_frame_calls *calls,
-                      struct err *err)
+bool store_frame_read(struct arena *arena, struct str message,
+                      const struct store_frame_calls *calls, struct err *err)
 {
     struct pb_reader pb, batch;
-    struct pb_field f;
+    struct pb_field field;
     bool ok = true;
     pb_reader_init(&pb, message);
-    while (ok && pb_next(&pb, &f)) {
-        if (f.type != PB_LEN)
+    while (ok && pb_next(&pb, &field)) {
+        if (field.type != PB_LEN)
             continue;
-        if (f.number == 1)
-            ok = visit_series(a, f.bytes, calls, err);
-        if (f.number == 2)
-            calls->warning(calls->arg, f.bytes);
-        if (f.number != 4)
-            continue;
-        pb_reader_init(&batch, f.bytes);
-        while (ok && pb_next(&batch, &f))
-            ok = f.number != 1 || f.type != PB_LEN || visit_series(a, f.bytes, calls, err);
-        ok = ok && (!batch.failed || fail_malformed(err));
+        if (field.number == STORE_RESPONSE_SERIES) {
+            ok = visit_series(arena, field.bytes, calls, err);
+        } else if (field.number == STORE_RESPONSE_WARNING) {
+            calls->warning(calls->arg, field.bytes);
+        } else if (field.number == STORE_RESPONSE_BATCH) {
+            pb_reader_init(&batch, field.bytes);
+            while (ok && pb_next(&batch, &field))
+                if (field.number == STORE_RESPONSE_SERIES && field.type == PB_LEN)
+                    ok = visit_series(arena, field.bytes, calls, err);
+            if (ok && batch.failed)
+                ok = fail_malformed(err);
+        }
     }
     return ok && (!pb.failed || fail_malformed(err));
 }
 
 static struct aggr_part read_part(struct str message)
 {
-    struct aggr_part p = { CHUNK_XOR, STR_EMPTY };
+    struct aggr_part part = { CHUNK_XOR, STR_EMPTY };
     struct pb_reader pb;
-    struct pb_field f;
+    struct pb_field field;
     pb_reader_init(&pb, message);
-    while (pb_next(&pb, &f)) {
-        if (f.number == 1)
-            p.encoding = f.value < 200 ? (uint8_t)(f.value + 1) : 200;
-        if (f.number == 2)
-            p.bytes = f.bytes;
+    while (pb_next(&pb, &field)) {
+        if (field.number == PART_ENCODING)
+            part.encoding =
+                field.value < UNKNOWN_ENCODING ? (uint8_t)(field.value + 1) : UNKNOWN_ENCODING;
+        if (field.number == PART_DATA)
+            part.bytes = field.bytes;
     }
-    return p;
+    return part;
 }
 
-bool store_chunk_next(struct str *rest, struct store_chunk *c, bool *failed)
+bool store_chunk_next(struct str *rest, struct store_chunk *chunk, bool *failed)
 {
-    struct pb_reader pb, chunk;
-    struct pb_field f;
+    struct pb_reader pb, fields;
+    struct pb_field field;
     struct str message;
     pb_reader_init(&pb, *rest);
-    if (pb_next_bytes(&pb, 2, &message)) {
+    if (pb_next_bytes(&pb, SERIES_CHUNKS, &message)) {
         *rest = pb.rest;
-        *c = (struct store_chunk){ 0 };
-        pb_reader_init(&chunk, message);
-        while (pb_next(&chunk, &f)) {
-            c->mint = f.number == 1 ? pb_i64(&f) : c->mint;
-            c->maxt = f.number == 2 ? pb_i64(&f) : c->maxt;
-            if (f.number >= 3 && f.number < 3 + STORE_PARTS && f.type == PB_LEN)
-                c->parts[f.number - 3] = read_part(f.bytes);
+        *chunk = (struct store_chunk){ 0 };
+        pb_reader_init(&fields, message);
+        while (pb_next(&fields, &field)) {
+            if (field.number == CHUNK_MIN_TIME)
+                chunk->mint = pb_i64(&field);
+            else if (field.number == CHUNK_MAX_TIME)
+                chunk->maxt = pb_i64(&field);
+            else if (field.number >= CHUNK_FIRST_PART &&
+                     field.number < CHUNK_FIRST_PART + STORE_PARTS && field.type == PB_LEN)
+                chunk->parts[field.number - CHUNK_FIRST_PART] = read_part(field.bytes);
         }
-        *failed |= chunk.failed;
-        return !chunk.failed;
+        *failed |= fields.failed;
+        return !fields.failed;
     }
     *failed |= pb.failed;
     *rest = STR_EMPTY;
@@ -393,21 +415,24 @@ int store_chunk_cmp(const struct store_chunk *a, const struct store_chunk *b)
     if (a->maxt != b->maxt)
         return a->maxt < b->maxt ? -1 : 1;
     for (size_t i = 0; order == 0 && i < STORE_PARTS; i++) {
-        const struct aggr_part *p = &a->parts[i], *q = &b->parts[i];
-        bool both = p->encoding != CHUNK_NONE && q->encoding != CHUNK_NONE;
-        order = both ? (int)p->encoding - (int)q->encoding : (int)q->encoding - (int)p->encoding;
-        order = order ? order : str_cmp(q->bytes, p->bytes);
+        const struct aggr_part *part_a = &a->parts[i], *part_b = &b->parts[i];
+        /* A part that is present sorts before an absent one. */
+        bool both = part_a->encoding != CHUNK_NONE && part_b->encoding != CHUNK_NONE;
+        order = both ? (int)part_a->encoding - (int)part_b->encoding
+                     : (int)part_b->encoding - (int)part_a->encoding;
+        if (order == 0)
+            order = str_cmp(part_b->bytes, part_a->bytes);
     }
     return order;
 }
 
-void store_chunks_add(struct store_chunks *all, const struct store_chunk *c)
+void store_chunks_add(struct store_chunks *all, const struct store_chunk *chunk)
 {
     MEM_RESERVE(all->v, all->capacity, all->n + 1);
-    all->v[all->n++] = *c;
+    all->v[all->n++] = *chunk;
 }
 
-static int by_time(const void *x, const void *y)
+static int compare_chunks(const void *x, const void *y)
 {
     return store_chunk_cmp(x, y);
 }
@@ -421,7 +446,7 @@ void store_chunks_order(struct store_chunks *all)
     if (ordered >= all->n)
         return;
 
-    qsort(all->v, all->n, sizeof *all->v, by_time);
+    qsort(all->v, all->n, sizeof *all->v, compare_chunks);
     for (size_t i = 1; i < all->n; i++)
         if (store_chunk_cmp(&all->v[kept - 1], &all->v[i]) != 0)
             all->v[kept++] = all->v[i];
@@ -432,25 +457,25 @@ void store_chunks_order(struct store_chunks *all)
 
 void store_texts_write(struct buf *out, const struct strs *texts, const struct strs *warnings)
 {
-    Thanos__LabelValuesResponse m = THANOS__LABEL_VALUES_RESPONSE__INIT;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    m.values = proto_from_strs(&a, texts->v, texts->n);
-    m.n_values = texts->n;
-    m.warnings = proto_from_strs(&a, warnings->v, warnings->n);
-    m.n_warnings = warnings->n;
-    proto_encode(out, &m.base);
-    arena_deinit(&a);
+    Thanos__LabelValuesResponse response = THANOS__LABEL_VALUES_RESPONSE__INIT;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    response.values = proto_from_strs(&arena, texts->v, texts->n);
+    response.n_values = texts->n;
+    response.warnings = proto_from_strs(&arena, warnings->v, warnings->n);
+    response.n_warnings = warnings->n;
+    proto_encode(out, &response.base);
+    arena_deinit(&arena);
 }
 
-static bool copy_texts(struct arena *a, const ProtobufCBinaryData *texts, size_t n,
+static bool copy_texts(struct arena *arena, const ProtobufCBinaryData *texts, size_t n,
                        struct strs *out, struct err *err)
 {
     size_t bytes = 1;
     for (size_t i = 0; i < n; i++)
         bytes += texts[i].len;
-    char *next = arena_try_alloc(a, bytes);
-    struct str *v = arena_try_alloc_array(a, n + 1, sizeof *v);
+    char *next = arena_try_alloc(arena, bytes);
+    struct str *v = arena_try_alloc_array(arena, n + 1, sizeof *v);
     if (!next || !v)
         return err_set(err, ERR_LIMIT, "too many labels: the query exceeds its memory limit");
 
@@ -463,95 +488,100 @@ static bool copy_texts(struct arena *a, const ProtobufCBinaryData *texts, size_t
 }
 
 /* The decoder needs several times the size of the result, so it does not use the query's arena. */
-bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
+bool store_texts_read(struct arena *arena, struct str message, struct strs *texts,
                       struct strs *warnings, struct err *err)
 {
     struct arena scratch;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    *texts = *warnings = (struct strs){ 0 };
-    const Thanos__LabelValuesResponse *m =
+    *texts = (struct strs){ 0 };
+    *warnings = (struct strs){ 0 };
+    const Thanos__LabelValuesResponse *response =
         proto_decode(&scratch, &thanos__label_values_response__descriptor, message,
                      PROTO_RESPONSE_MEMORY_MAX, err);
-    const bool ok = m && copy_texts(a, m->values, m->n_values, texts, err) &&
-                    copy_texts(a, m->warnings, m->n_warnings, warnings, err);
+    const bool ok = response &&
+                    copy_texts(arena, response->values, response->n_values, texts, err) &&
+                    copy_texts(arena, response->warnings, response->n_warnings, warnings, err);
     arena_deinit(&scratch);
     return ok;
 }
 
 /* ---- Info ---- */
 
-static Thanos__Info__StoreInfo *store_info_of(struct arena *a, const struct store_info *info)
+static Thanos__Info__StoreInfo *store_info_of(struct arena *arena, const struct store_info *info)
 {
-    Thanos__Info__StoreInfo *m = proto_new(a, &thanos__info__store_info__descriptor);
-    m->min_time = info->mint;
-    m->max_time = info->maxt;
-    m->supports_sharding = true;
-    m->supports_without_replica_labels = info->strips_replicas;
+    Thanos__Info__StoreInfo *message = proto_new(arena, &thanos__info__store_info__descriptor);
+    message->min_time = info->mint;
+    message->max_time = info->maxt;
+    message->supports_sharding = true;
+    message->supports_without_replica_labels = info->strips_replicas;
 
-    m->n_tsdb_infos = info->spans_count;
-    m->tsdb_infos = arena_alloc_array(a, info->spans_count, sizeof(Thanos__Info__TSDBInfo *));
+    message->n_tsdb_infos = info->spans_count;
+    message->tsdb_infos =
+        arena_alloc_array(arena, info->spans_count, sizeof(Thanos__Info__TSDBInfo *));
     for (size_t i = 0; i < info->spans_count; i++) {
-        m->tsdb_infos[i] = proto_new(a, &thanos__info__tsdbinfo__descriptor);
-        m->tsdb_infos[i]->labels = proto_from_labels(a, info->spans[i].labels);
-        m->tsdb_infos[i]->min_time = info->spans[i].mint;
-        m->tsdb_infos[i]->max_time = info->spans[i].maxt;
+        message->tsdb_infos[i] = proto_new(arena, &thanos__info__tsdbinfo__descriptor);
+        message->tsdb_infos[i]->labels = proto_from_labels(arena, info->spans[i].labels);
+        message->tsdb_infos[i]->min_time = info->spans[i].mint;
+        message->tsdb_infos[i]->max_time = info->spans[i].maxt;
     }
-    return m;
+    return message;
 }
 
 void store_info_write(struct buf *out, const struct store_info *info)
 {
-    Thanos__Info__InfoResponse m = THANOS__INFO__INFO_RESPONSE__INIT;
+    Thanos__Info__InfoResponse response = THANOS__INFO__INFO_RESPONSE__INIT;
     Thanos__Info__Served served = THANOS__INFO__SERVED__INIT;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
 
-    m.label_sets = arena_alloc_array(&a, info->spans_count, sizeof(Thanos__ZLabelSet *));
+    response.label_sets = arena_alloc_array(&arena, info->spans_count, sizeof(Thanos__ZLabelSet *));
     for (size_t i = 0; i < info->spans_count; i++) {
         bool is_duplicate = false;
         for (size_t k = 0; k < i; k++)
             is_duplicate |= labels_eq(info->spans[k].labels, info->spans[i].labels);
         if (!is_duplicate)
-            m.label_sets[m.n_label_sets++] = proto_from_labels(&a, info->spans[i].labels);
+            response.label_sets[response.n_label_sets++] =
+                proto_from_labels(&arena, info->spans[i].labels);
     }
 
-    m.componenttype = proto_from_str(info->component);
-    m.store = info->has_store ? store_info_of(&a, info) : NULL;
-    m.rules = info->has_rules ? &served : NULL;
-    m.metric_metadata = info->has_metadata ? &served : NULL;
-    m.targets = info->has_targets ? &served : NULL;
-    m.exemplars = info->has_exemplars ? &served : NULL;
-    m.query = info->has_query ? &served : NULL;
-    m.status = info->has_status ? &served : NULL;
+    response.componenttype = proto_from_str(info->component);
+    response.store = info->has_store ? store_info_of(&arena, info) : NULL;
+    response.rules = info->has_rules ? &served : NULL;
+    response.metric_metadata = info->has_metadata ? &served : NULL;
+    response.targets = info->has_targets ? &served : NULL;
+    response.exemplars = info->has_exemplars ? &served : NULL;
+    response.query = info->has_query ? &served : NULL;
+    response.status = info->has_status ? &served : NULL;
 
-    proto_encode(out, &m.base);
-    arena_deinit(&a);
+    proto_encode(out, &response.base);
+    arena_deinit(&arena);
 }
 
-bool store_info_read(struct arena *a, struct str message, struct store_info *out, struct err *err)
+bool store_info_read(struct arena *arena, struct str message, struct store_info *out,
+                     struct err *err)
 {
-    const Thanos__Info__InfoResponse *m = proto_decode(a, &thanos__info__info_response__descriptor,
-                                                       message, PROTO_RESPONSE_MEMORY_MAX, err);
-    if (!m)
+    const Thanos__Info__InfoResponse *response = proto_decode(
+        arena, &thanos__info__info_response__descriptor, message, PROTO_RESPONSE_MEMORY_MAX, err);
+    if (!response)
         return false;
 
     *out = (struct store_info){
-        .component = proto_to_str(m->componenttype),
-        .spans = arena_alloc_array(a, m->n_label_sets, sizeof *out->spans),
-        .spans_count = m->n_label_sets,
-        .mint = m->store ? m->store->min_time : 0,
-        .maxt = m->store ? m->store->max_time : 0,
-        .strips_replicas = m->store && m->store->supports_without_replica_labels,
-        .has_store = m->store != NULL,
-        .has_rules = m->rules != NULL,
-        .has_metadata = m->metric_metadata != NULL,
-        .has_targets = m->targets != NULL,
-        .has_exemplars = m->exemplars != NULL,
-        .has_query = m->query != NULL,
-        .has_status = m->status != NULL,
+        .component = proto_to_str(response->componenttype),
+        .spans = arena_alloc_array(arena, response->n_label_sets, sizeof *out->spans),
+        .spans_count = response->n_label_sets,
+        .mint = response->store ? response->store->min_time : 0,
+        .maxt = response->store ? response->store->max_time : 0,
+        .strips_replicas = response->store && response->store->supports_without_replica_labels,
+        .has_store = response->store != NULL,
+        .has_rules = response->rules != NULL,
+        .has_metadata = response->metric_metadata != NULL,
+        .has_targets = response->targets != NULL,
+        .has_exemplars = response->exemplars != NULL,
+        .has_query = response->query != NULL,
+        .has_status = response->status != NULL,
     };
-    for (size_t i = 0; i < m->n_label_sets; i++)
-        out->spans[i] =
-            (struct store_span){ proto_to_labels(a, m->label_sets[i], NULL), out->mint, out->maxt };
+    for (size_t i = 0; i < response->n_label_sets; i++)
+        out->spans[i] = (struct store_span){ proto_to_labels(arena, response->label_sets[i], NULL),
+                                             out->mint, out->maxt };
     return true;
 }

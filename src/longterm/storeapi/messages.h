@@ -57,21 +57,26 @@ struct store_request {
      * next series. */
     bool borrows_labels;
 
-    /* Not transmitted. It becomes nonzero when the call has timed out or was cancelled. May be NULL. */
+    /* Not transmitted. It becomes nonzero when the call has timed out or was cancelled. May be
+     * NULL. */
     const _Atomic int *stop;
 };
 
 /* Decodes a request. Fails with ERR_INVALID if the message or a regular expression is invalid, and
  * with ERR_LIMIT if it needs too much memory. Call store_request_deinit() even after a failure. */
-MUST_CHECK bool store_request_read(struct arena *a, enum store_method kind, struct str message,
+MUST_CHECK bool store_request_read(struct arena *arena, enum store_method kind, struct str message,
                                    struct store_request *out, struct err *err);
-void store_request_deinit(struct store_request *q);
-void store_request_write(struct buf *out, enum store_method kind, const struct store_request *q);
+void store_request_deinit(struct store_request *request);
+void store_request_write(struct buf *out, enum store_method kind,
+                         const struct store_request *request);
 
 /* Returns whether the series belongs to the shard. */
 bool store_shard_has(const struct store_shard *shard, struct labels series);
 
 /* ---- responses ---- */
+
+/* The field numbers of a SeriesResponse. A batch repeats STORE_RESPONSE_SERIES. */
+enum { STORE_RESPONSE_SERIES = 1, STORE_RESPONSE_WARNING = 2, STORE_RESPONSE_BATCH = 4 };
 
 struct store_chunk {
     int64_t mint, maxt;
@@ -81,15 +86,14 @@ struct store_chunk {
 /* Begins a series within a SeriesResponse or a batch. Write its chunks, and then pass the result to
  * store_series_end(). */
 size_t store_series_begin(struct buf *out, struct labels labels);
-void store_chunk_write(struct buf *out, const struct store_chunk *c);
+void store_chunk_write(struct buf *out, const struct store_chunk *chunk);
 void store_series_end(struct buf *out, size_t mark);
 
 /* Appends a SeriesResponse that holds a warning. */
 void store_warning_write(struct buf *out, struct str text);
 
 /* Appends a LabelNamesResponse or LabelValuesResponse. */
-void store_texts_write(struct buf *out, const struct strs *texts,
-                       const struct strs *warnings); /* LabelNames-, LabelValuesResponse */
+void store_texts_write(struct buf *out, const struct strs *texts, const struct strs *warnings);
 
 struct store_series { /* A received series whose chunks are not decoded yet. */
     struct labels labels;
@@ -102,12 +106,12 @@ struct store_frame_calls {
     void (*warning)(void *arg, struct str text);
     void *arg;
 };
-MUST_CHECK bool store_frame_read(struct arena *a, struct str message,
+MUST_CHECK bool store_frame_read(struct arena *arena, struct str message,
                                  const struct store_frame_calls *calls, struct err *err);
 
 /* Decodes the next chunk from *rest, which is initially the series message. Returns false at the
  * end, and also sets *failed if the message is malformed. */
-bool store_chunk_next(struct str *rest, struct store_chunk *c, bool *failed);
+bool store_chunk_next(struct str *rest, struct store_chunk *chunk, bool *failed);
 
 /* Orders chunks by mint, then by maxt, and then by descending bytes. Thanos uses the same order,
  * which determines the samples that a reader keeps. Returns 0 for duplicates. */
@@ -116,11 +120,12 @@ struct store_chunks { /* A list of chunks. Zero it initially, and free `v` with 
     struct store_chunk *v;
     size_t n, capacity;
 };
-void store_chunks_add(struct store_chunks *all, const struct store_chunk *c);
+void store_chunks_add(struct store_chunks *all, const struct store_chunk *chunk);
 
 /* Sorts the chunks and removes duplicates. */
 void store_chunks_order(struct store_chunks *all);
-MUST_CHECK bool store_texts_read(struct arena *a, struct str message, struct strs *texts,
+/* Decodes a LabelNamesResponse or LabelValuesResponse. Fails with ERR_INVALID or ERR_LIMIT. */
+MUST_CHECK bool store_texts_read(struct arena *arena, struct str message, struct strs *texts,
                                  struct strs *warnings, struct err *err);
 
 /* ---- Info ---- */
@@ -140,8 +145,8 @@ struct store_info {
     /* Not transmitted. The local store is not ready, so Info fails. */
     bool is_unready;
 };
-void store_info_write(struct buf *out, const struct store_info *i);
-MUST_CHECK bool store_info_read(struct arena *a, struct str message, struct store_info *out,
+void store_info_write(struct buf *out, const struct store_info *info);
+MUST_CHECK bool store_info_read(struct arena *arena, struct str message, struct store_info *out,
                                 struct err *err);
 
 #endif

@@ -2,7 +2,8 @@
  * API. Converts requests to HTTP paths, and JSON responses to protobuf. One table per message maps
  * JSON members to fields.
  *
- * The targets of a large server are hundreds of megabytes of JSON, so the pull parser reads them. */
+ * The targets of a large server are hundreds of megabytes of JSON, so the pull parser reads
+ * them. */
 #include "longterm/storeapi/metadata_apis_int.h"
 
 #include "base/json/reader.h"
@@ -19,6 +20,7 @@ const struct str metadata_api_methods[METADATA_APIS] = {
 
 /* ---- requests ---- */
 
+/* Appends a parameter for an enum field with the value 1 or 2. The value 0 means no filter. */
 static void param_choice(struct buf *b, const char *name, unsigned choice, const char *one,
                          const char *two)
 {
@@ -26,42 +28,44 @@ static void param_choice(struct buf *b, const char *name, unsigned choice, const
         buf_printf(b, "&%s=%s", name, choice == 1 ? one : two);
 }
 
-static void write_path(enum metadata_api t, const void *request, struct buf *b)
+/* Appends the HTTP path and query for a decoded request message of the API. */
+static void write_path(enum metadata_api api, const void *message, struct buf *out)
 {
-    switch (t) {
+    switch (api) {
     case METADATA_API_RULES: {
-        const Thanos__RulesRequest *q = request;
-        buf_c(b, "rules?");
-        param_choice(b, "type", q->type, "alert", "record");
+        const Thanos__RulesRequest *request = message;
+        buf_c(out, "rules?");
+        param_choice(out, "type", request->type, "alert", "record");
         break;
     }
     case METADATA_API_TARGETS: {
-        const Thanos__TargetsRequest *q = request;
-        buf_c(b, "targets?");
-        param_choice(b, "state", q->state, "active", "dropped");
+        const Thanos__TargetsRequest *request = message;
+        buf_c(out, "targets?");
+        param_choice(out, "state", request->state, "active", "dropped");
         break;
     }
     case METADATA_API_METADATA: {
-        const Thanos__MetricMetadataRequest *q = request;
-        buf_c(b, "metadata?");
-        if (q->metric.len)
-            http_form_add(b, "metric", proto_to_str(q->metric));
-        if (q->limit >= 0)
-            buf_printf(b, "&limit=%d", q->limit);
+        const Thanos__MetricMetadataRequest *request = message;
+        buf_c(out, "metadata?");
+        if (request->metric.len)
+            http_form_add(out, "metric", proto_to_str(request->metric));
+        if (request->limit >= 0)
+            buf_printf(out, "&limit=%d", request->limit);
         break;
     }
     case METADATA_API_EXEMPLARS: {
-        const Thanos__ExemplarsRequest *q = request;
-        buf_c(b, "query_exemplars?");
-        http_form_add(b, "query", proto_to_str(q->query));
-        buf_printf(b, "&start=%.3f&end=%.3f", (double)q->start / 1000, (double)q->end / 1000);
+        const Thanos__ExemplarsRequest *request = message;
+        buf_c(out, "query_exemplars?");
+        http_form_add(out, "query", proto_to_str(request->query));
+        buf_printf(out, "&start=%.3f&end=%.3f", (double)request->start / 1000,
+                   (double)request->end / 1000);
         break;
     }
     case METADATA_API_STATISTICS: {
-        const Thanos__TSDBStatisticsRequest *q = request;
-        buf_c(b, "status/tsdb?");
-        if (q->limit > 0)
-            buf_printf(b, "&limit=%d", q->limit);
+        const Thanos__TSDBStatisticsRequest *request = message;
+        buf_c(out, "status/tsdb?");
+        if (request->limit > 0)
+            buf_printf(out, "&limit=%d", request->limit);
         break;
     }
     case METADATA_APIS:
@@ -69,7 +73,7 @@ static void write_path(enum metadata_api t, const void *request, struct buf *b)
     }
 }
 
-bool metadata_api_path(enum metadata_api t, struct str message, struct buf *out, struct err *err)
+bool metadata_api_path(enum metadata_api api, struct str message, struct buf *out, struct err *err)
 {
     static const ProtobufCMessageDescriptor *const types[METADATA_APIS] = {
         [METADATA_API_RULES] = &thanos__rules_request__descriptor,
@@ -78,35 +82,35 @@ bool metadata_api_path(enum metadata_api t, struct str message, struct buf *out,
         [METADATA_API_EXEMPLARS] = &thanos__exemplars_request__descriptor,
         [METADATA_API_STATISTICS] = &thanos__tsdbstatistics_request__descriptor,
     };
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    const void *request = proto_decode(&a, types[t], message, PROTO_REQUEST_MEMORY_MAX, err);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    const void *request = proto_decode(&arena, types[api], message, PROTO_REQUEST_MEMORY_MAX, err);
     if (request)
-        write_path(t, request, out);
-    arena_deinit(&a);
+        write_path(api, request, out);
+    arena_deinit(&arena);
     return request != NULL;
 }
 
 /* ---- responses ---- */
 
-bool metadata_api_data(struct arena *a, struct str body, int status, struct str *data,
+bool metadata_api_data(struct arena *arena, struct str body, int status, struct str *data,
                        struct err *err)
 {
-    struct json_reader r;
+    struct json_reader reader;
     struct str key, error_text = STR_EMPTY;
     *data = STR_EMPTY;
 
-    json_reader_init(&r, body, a);
-    jr_object(&r);
-    while (jr_member(&r, &key)) {
+    json_reader_init(&reader, body, arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
         if (str_eq(key, STR("data")))
-            jr_raw(&r, data);
-        else if (str_eq(key, STR("error")) && jr_peek(&r) == JR_STRING)
-            jr_str(&r, &error_text);
+            jr_raw(&reader, data);
+        else if (str_eq(key, STR("error")) && jr_peek(&reader) == JR_STRING)
+            jr_str(&reader, &error_text);
         else
-            jr_skip(&r);
+            jr_skip(&reader);
     }
-    bool ok = jr_finish(&r, err);
+    bool ok = jr_finish(&reader, err);
 
     if (status / 100 != 2)
         return err_set(err, status == 400 || status == 422 ? ERR_INVALID : ERR_UNAVAILABLE,
@@ -125,7 +129,7 @@ bool metadata_api_data(struct arena *a, struct str body, int status, struct str 
             *warning = proto_to_str(m->warning);                                                   \
     } while (0)
 
-bool metadata_api_response_read(struct arena *a, enum metadata_api t, struct str message,
+bool metadata_api_response_read(struct arena *arena, enum metadata_api api, struct str message,
                                 ProtobufCMessage **result, struct str *warning, struct err *err)
 {
     static const ProtobufCMessageDescriptor *const types[METADATA_APIS] = {
@@ -134,18 +138,18 @@ bool metadata_api_response_read(struct arena *a, enum metadata_api t, struct str
         [METADATA_API_METADATA] = &thanos__metric_metadata_response__descriptor,
         [METADATA_API_EXEMPLARS] = &thanos__exemplars_response__descriptor,
     };
-    ASSERT(types[t]);
+    ASSERT(types[api]);
     *result = NULL;
     *warning = STR_EMPTY;
-    const void *response = proto_decode(a, types[t], message, PROTO_RESPONSE_MEMORY_MAX, err);
+    const void *response = proto_decode(arena, types[api], message, PROTO_RESPONSE_MEMORY_MAX, err);
     if (!response)
         return false;
 
-    if (t == METADATA_API_RULES)
+    if (api == METADATA_API_RULES)
         SPLIT_RESPONSE(Thanos__RulesResponse, THANOS__RULES_RESPONSE, GROUP, group);
-    else if (t == METADATA_API_TARGETS)
+    else if (api == METADATA_API_TARGETS)
         SPLIT_RESPONSE(Thanos__TargetsResponse, THANOS__TARGETS_RESPONSE, TARGETS, targets);
-    else if (t == METADATA_API_METADATA)
+    else if (api == METADATA_API_METADATA)
         SPLIT_RESPONSE(Thanos__MetricMetadataResponse, THANOS__METRIC_METADATA_RESPONSE, METADATA,
                        metadata);
     else
@@ -205,8 +209,8 @@ static const struct schema_field rule_group_fields[] = {
     FIELD("evaluationTime", Thanos__RuleGroup, evaluation_time, NUMBER),
     FIELD("lastEvaluation", Thanos__RuleGroup, last_evaluation, TIME),
     FIELD("partialResponseStrategy", Thanos__RuleGroup, partial_response_strategy, WORD,
-          .words = strategies, .otherwise = THANOS__PARTIAL_RESPONSE_STRATEGY__ABORT),
-    FIELD("limit", Thanos__RuleGroup, limit, WHOLE),
+          .words = strategies, .default_value = THANOS__PARTIAL_RESPONSE_STRATEGY__ABORT),
+    FIELD("limit", Thanos__RuleGroup, limit, INTEGER),
     REPEATED("rules", Thanos__RuleGroup, rules, thanos__rule__descriptor),
 };
 static const struct schema_field active_target_fields[] = {
@@ -244,15 +248,15 @@ static const struct schema_field exemplar_data_fields[] = {
     REPEATED("exemplars", Thanos__ExemplarData, exemplars, thanos__exemplar__descriptor),
 };
 static const struct schema_field head_statistics_fields[] = {
-    FIELD("numSeries", Thanos__HeadStatistics, series, WHOLE),
-    FIELD("numLabelPairs", Thanos__HeadStatistics, label_pairs, WHOLE),
-    FIELD("chunkCount", Thanos__HeadStatistics, chunks, WHOLE),
-    FIELD("minTime", Thanos__HeadStatistics, min_time, WHOLE),
-    FIELD("maxTime", Thanos__HeadStatistics, max_time, WHOLE),
+    FIELD("numSeries", Thanos__HeadStatistics, series, INTEGER),
+    FIELD("numLabelPairs", Thanos__HeadStatistics, label_pairs, INTEGER),
+    FIELD("chunkCount", Thanos__HeadStatistics, chunks, INTEGER),
+    FIELD("minTime", Thanos__HeadStatistics, min_time, INTEGER),
+    FIELD("maxTime", Thanos__HeadStatistics, max_time, INTEGER),
 };
 static const struct schema_field statistic_fields[] = {
     FIELD("name", Thanos__Statistic, name, TEXT),
-    FIELD("value", Thanos__Statistic, value, WHOLE),
+    FIELD("value", Thanos__Statistic, value, INTEGER),
 };
 static const struct schema_field statistics_fields[] = {
     FIELD("headStats", Thanos__Statistics, head, OBJECT,
@@ -283,170 +287,180 @@ const struct message_schema *metadata_api_schema(const ProtobufCMessageDescripto
 
 /* ---- from JSON to messages ---- */
 
-struct sending {
-    struct json_reader r;
+struct converter {
+    struct json_reader reader;
     struct arena arena; /* Holds the message that is being built. */
     struct labels external;
     struct buf out;
     store_send *send;
     void *arg;
-    bool gone;
+    bool stopped; /* The JSON is malformed or the client has gone away. */
 };
 
-static Thanos__ZLabelSet *with_external_labels(struct sending *s, struct labels ls)
+static Thanos__ZLabelSet *with_external_labels(struct converter *converter, struct labels labels)
 {
-    struct label *v = arena_alloc_array(&s->arena, ls.n + s->external.n, sizeof *v);
-    for (size_t i = 0; i < ls.n; i++)
-        v[i] = ls.v[i];
-    for (size_t i = 0; i < s->external.n; i++)
-        v[ls.n + i] = s->external.v[i];
+    struct label *v =
+        arena_alloc_array(&converter->arena, labels.n + converter->external.n, sizeof *v);
+    for (size_t i = 0; i < labels.n; i++)
+        v[i] = labels.v[i];
+    for (size_t i = 0; i < converter->external.n; i++)
+        v[labels.n + i] = converter->external.v[i];
 
     /* Of equal names, the last is kept. */
-    return proto_from_labels(&s->arena, labels_normalize(v, ls.n + s->external.n));
+    return proto_from_labels(&converter->arena,
+                             labels_normalize(v, labels.n + converter->external.n));
 }
 
-static Thanos__Timestamp *read_time(struct sending *s)
+static Thanos__Timestamp *read_time(struct converter *converter)
 {
     struct str text;
     struct wire_time t = { 0 };
     int32_t offset;
-    if (jr_str(&s->r, &text) && !rfc3339_parse(text, &t, &offset))
-        jr_fail(&s->r, "\"%.*s\" is not a valid timestamp", STR_ARG(text));
+    if (jr_str(&converter->reader, &text) && !rfc3339_parse(text, &t, &offset))
+        jr_fail(&converter->reader, "\"%.*s\" is not a valid timestamp", STR_ARG(text));
 
-    Thanos__Timestamp *timestamp = proto_new(&s->arena, &thanos__timestamp__descriptor);
+    Thanos__Timestamp *timestamp = proto_new(&converter->arena, &thanos__timestamp__descriptor);
     timestamp->seconds = t.s;
     timestamp->nanos = t.ns;
     return timestamp;
 }
 
-static double read_number(struct json_reader *r)
+static double read_number(struct json_reader *reader)
 {
     struct str text;
     double v = 0;
-    if (jr_peek(r) != JR_STRING)
-        jr_f64(r, &v);
-    else if (jr_str(r, &text) && !num_parse_f64(text, &v, NULL))
-        jr_fail(r, "\"%.*s\" is not a valid number", STR_ARG(text));
+    if (jr_peek(reader) != JR_STRING)
+        jr_f64(reader, &v);
+    else if (jr_str(reader, &text) && !num_parse_f64(text, &v, NULL))
+        jr_fail(reader, "\"%.*s\" is not a valid number", STR_ARG(text));
     return v;
 }
 
-static int64_t read_seconds_as_ms(struct json_reader *r)
+static int64_t read_seconds_as_ms(struct json_reader *reader)
 {
-    const double ms = read_number(r) * 1000 + 0.5;
+    const double ms = read_number(reader) * 1000 + 0.5;
     if (ms > -0x1p63 && ms < 0x1p63)
         return (int64_t)ms;
-    jr_fail(r, "the timestamp is out of range");
+    jr_fail(reader, "the timestamp is out of range");
     return 0;
 }
 
-static void *read_object(struct sending *s, const ProtobufCMessageDescriptor *type);
+static void *read_object(struct converter *converter, const ProtobufCMessageDescriptor *type);
 
 /* Reads an array of objects, and returns the array of pointers to their messages. */
-static void *read_objects(struct sending *s, const ProtobufCMessageDescriptor *type, size_t *n)
+static void *read_objects(struct converter *converter, const ProtobufCMessageDescriptor *type,
+                          size_t *n)
 {
     void **v = NULL;
     size_t capacity = 0;
     *n = 0;
-    for (jr_array(&s->r); jr_element(&s->r); ++*n) {
-        ARENA_RESERVE(&s->arena, v, capacity, *n + 1);
-        v[*n] = read_object(s, type);
+    jr_array(&converter->reader);
+    while (jr_element(&converter->reader)) {
+        ARENA_RESERVE(&converter->arena, v, capacity, *n + 1);
+        v[*n] = read_object(converter, type);
+        (*n)++;
     }
     return v;
 }
 
 /* Reads a rule. Its "type" member may come last, so a copy of the reader looks ahead. */
-static Thanos__Rule *read_rule(struct sending *s)
+static Thanos__Rule *read_rule(struct converter *converter)
 {
-    struct json_reader ahead = s->r;
+    struct json_reader ahead = converter->reader;
     struct str key, type = STR_EMPTY;
-    for (jr_object(&ahead); jr_member(&ahead, &key);)
+    jr_object(&ahead);
+    while (jr_member(&ahead, &key))
         if (str_eq(key, STR("type")))
             jr_str(&ahead, &type);
         else
             jr_skip(&ahead);
 
-    Thanos__Rule *rule = proto_new(&s->arena, &thanos__rule__descriptor);
+    Thanos__Rule *rule = proto_new(&converter->arena, &thanos__rule__descriptor);
     if (str_eq(type, STR("alerting"))) {
         rule->kind_case = THANOS__RULE__KIND_ALERTING;
-        rule->alerting = read_object(s, &thanos__alerting_rule__descriptor);
+        rule->alerting = read_object(converter, &thanos__alerting_rule__descriptor);
     } else {
         rule->kind_case = THANOS__RULE__KIND_RECORDING;
-        rule->recording = read_object(s, &thanos__recording_rule__descriptor);
+        rule->recording = read_object(converter, &thanos__recording_rule__descriptor);
     }
     return rule;
 }
 
-static void read_field(struct sending *s, const struct schema_field *f, char *message)
+/* Reads the next JSON value into the member of the message that the field describes. */
+static void read_field(struct converter *converter, const struct schema_field *field, char *message)
 {
-    void *field = message + f->offset;
+    void *member = message + field->offset;
     struct str text = STR_EMPTY;
-    struct labels ls;
-    switch (f->kind) {
+    struct labels labels;
+    switch (field->kind) {
     case TEXT:
-        jr_str(&s->r, &text);
-        *(ProtobufCBinaryData *)field = proto_from_str(text);
+        jr_str(&converter->reader, &text);
+        *(ProtobufCBinaryData *)member = proto_from_str(text);
         break;
-    case WHOLE:
-        jr_i64(&s->r, field);
+    case INTEGER:
+        jr_i64(&converter->reader, member);
         break;
     case NUMBER:
-        *(double *)field = read_number(&s->r);
+        *(double *)member = read_number(&converter->reader);
         break;
     case SECONDS:
-        *(int64_t *)field = read_seconds_as_ms(&s->r);
+        *(int64_t *)member = read_seconds_as_ms(&converter->reader);
         break;
     case TIME:
-        *(Thanos__Timestamp **)field = read_time(s);
+        *(Thanos__Timestamp **)member = read_time(converter);
         break;
     case LABELS:
     case OWN_LABELS:
-        labels_read_json(&s->r, &s->arena, &ls);
-        *(Thanos__ZLabelSet **)field =
-            f->kind == OWN_LABELS ? with_external_labels(s, ls) : proto_from_labels(&s->arena, ls);
+        labels_read_json(&converter->reader, &converter->arena, &labels);
+        *(Thanos__ZLabelSet **)member = field->kind == OWN_LABELS
+                                            ? with_external_labels(converter, labels)
+                                            : proto_from_labels(&converter->arena, labels);
         break;
     case WORD:
-        jr_str(&s->r, &text);
-        for (int i = 0; f->words[i]; i++)
-            if (str_eq(text, str_c(f->words[i])))
-                *(int *)field = i;
+        jr_str(&converter->reader, &text);
+        for (int i = 0; field->words[i]; i++)
+            if (str_eq(text, str_c(field->words[i])))
+                *(int *)member = i;
         break;
     case OBJECT:
-        *(void **)field = read_object(s, f->type);
+        *(void **)member = read_object(converter, field->type);
         break;
     case OBJECTS:
-        *(void **)field = read_objects(s, f->type, (void *)(message + f->count_offset));
+        *(void **)member =
+            read_objects(converter, field->type, (void *)(message + field->count_offset));
         break;
     }
 }
 
 /* Returns the message for the next JSON object. It is incomplete if the reader has failed. */
-static void *read_object(struct sending *s, const ProtobufCMessageDescriptor *type)
+static void *read_object(struct converter *converter, const ProtobufCMessageDescriptor *type)
 {
     if (type == &thanos__rule__descriptor)
-        return read_rule(s);
+        return read_rule(converter);
     const struct message_schema *schema = metadata_api_schema(type);
     const struct schema_field *const end = schema->fields + schema->n;
-    char *message = proto_new(&s->arena, type);
-    for (const struct schema_field *f = schema->fields; f < end; f++)
-        if (f->kind == WORD)
-            *(int *)(void *)(message + f->offset) = f->otherwise;
+    char *message = proto_new(&converter->arena, type);
+    for (const struct schema_field *field = schema->fields; field < end; field++)
+        if (field->kind == WORD)
+            *(int *)(void *)(message + field->offset) = field->default_value;
 
     struct str key;
-    for (jr_object(&s->r); jr_member(&s->r, &key);) {
-        const struct schema_field *f = schema->fields;
-        while (f < end && !str_eq(key, str_c(f->name)))
-            f++;
-        if (f == end)
-            jr_skip(&s->r);
-        else if (!jr_take_null(&s->r))
-            read_field(s, f, message);
+    jr_object(&converter->reader);
+    while (jr_member(&converter->reader, &key)) {
+        const struct schema_field *field = schema->fields;
+        while (field < end && !str_eq(key, str_c(field->name)))
+            field++;
+        if (field == end)
+            jr_skip(&converter->reader);
+        else if (!jr_take_null(&converter->reader))
+            read_field(converter, field, message);
     }
 
     /* Older Prometheus versions omit empty label sets. */
-    for (const struct schema_field *f = schema->fields; f < end; f++) {
-        Thanos__ZLabelSet **set = (void *)(message + f->offset);
-        if (f->kind == OWN_LABELS && !*set)
-            *set = proto_from_labels(&s->arena, s->external);
+    for (const struct schema_field *field = schema->fields; field < end; field++) {
+        Thanos__ZLabelSet **set = (void *)(message + field->offset);
+        if (field->kind == OWN_LABELS && !*set)
+            *set = proto_from_labels(&converter->arena, converter->external);
     }
     return message;
 }
@@ -454,79 +468,85 @@ static void *read_object(struct sending *s, const ProtobufCMessageDescriptor *ty
 /* ---- complete responses ---- */
 
 /* Sends the response unless the JSON was malformed, and frees it. */
-static void send_response(struct sending *s, const ProtobufCMessage *response)
+static void send_response(struct converter *converter, const ProtobufCMessage *response)
 {
-    buf_reset(&s->out);
-    proto_encode(&s->out, response);
-    s->gone |= s->r.failed || !s->send(s->arg, buf_view(&s->out));
-    arena_reset(&s->arena);
+    buf_reset(&converter->out);
+    proto_encode(&converter->out, response);
+    if (converter->reader.failed || !converter->send(converter->arg, buf_view(&converter->out)))
+        converter->stopped = true;
+    arena_reset(&converter->arena);
 }
 
-static void send_groups(struct sending *s)
+static void send_groups(struct converter *converter)
 {
     Thanos__RulesResponse response = THANOS__RULES_RESPONSE__INIT;
     response.result_case = THANOS__RULES_RESPONSE__RESULT_GROUP;
-    for (jr_array(&s->r); !s->gone && jr_element(&s->r);) {
-        response.group = read_object(s, &thanos__rule_group__descriptor);
-        send_response(s, &response.base);
+    jr_array(&converter->reader);
+    while (!converter->stopped && jr_element(&converter->reader)) {
+        response.group = read_object(converter, &thanos__rule_group__descriptor);
+        send_response(converter, &response.base);
     }
 }
 
-static void send_rules(struct sending *s)
+static void send_rules(struct converter *converter)
 {
     struct str key;
-    for (jr_object(&s->r); !s->gone && jr_member(&s->r, &key);)
+    jr_object(&converter->reader);
+    while (!converter->stopped && jr_member(&converter->reader, &key))
         if (str_eq(key, STR("groups")))
-            send_groups(s);
+            send_groups(converter);
         else
-            jr_skip(&s->r);
+            jr_skip(&converter->reader);
 }
 
-static void send_targets(struct sending *s)
+static void send_targets(struct converter *converter)
 {
     Thanos__TargetsResponse response = THANOS__TARGETS_RESPONSE__INIT;
     response.result_case = THANOS__TARGETS_RESPONSE__RESULT_TARGETS;
-    response.targets = read_object(s, &thanos__target_discovery__descriptor);
-    send_response(s, &response.base);
+    response.targets = read_object(converter, &thanos__target_discovery__descriptor);
+    send_response(converter, &response.base);
 }
 
-static void send_metadata(struct sending *s)
+static void send_metadata(struct converter *converter)
 {
     Thanos__MetricMetadata all = THANOS__METRIC_METADATA__INIT;
     size_t capacity = 0;
     struct str metric;
-    for (jr_object(&s->r); jr_member(&s->r, &metric);) {
+    jr_object(&converter->reader);
+    while (jr_member(&converter->reader, &metric)) {
         Thanos__MetricMetadata__Entry *entry =
-            proto_new(&s->arena, &thanos__metric_metadata__entry__descriptor);
+            proto_new(&converter->arena, &thanos__metric_metadata__entry__descriptor);
         entry->key = proto_from_str(metric);
-        entry->value = proto_new(&s->arena, &thanos__meta_list__descriptor);
-        entry->value->metas = read_objects(s, &thanos__meta__descriptor, &entry->value->n_metas);
-        ARENA_RESERVE(&s->arena, all.entries, capacity, all.n_entries + 1);
+        entry->value = proto_new(&converter->arena, &thanos__meta_list__descriptor);
+        entry->value->metas =
+            read_objects(converter, &thanos__meta__descriptor, &entry->value->n_metas);
+        ARENA_RESERVE(&converter->arena, all.entries, capacity, all.n_entries + 1);
         all.entries[all.n_entries++] = entry;
     }
 
     Thanos__MetricMetadataResponse response = THANOS__METRIC_METADATA_RESPONSE__INIT;
     response.result_case = THANOS__METRIC_METADATA_RESPONSE__RESULT_METADATA;
     response.metadata = &all;
-    send_response(s, &response.base);
+    send_response(converter, &response.base);
 }
 
-static void send_exemplars(struct sending *s)
+static void send_exemplars(struct converter *converter)
 {
     Thanos__ExemplarsResponse response = THANOS__EXEMPLARS_RESPONSE__INIT;
     response.result_case = THANOS__EXEMPLARS_RESPONSE__RESULT_DATA;
-    for (jr_array(&s->r); !s->gone && jr_element(&s->r);) {
-        response.data = read_object(s, &thanos__exemplar_data__descriptor);
-        send_response(s, &response.base);
+    jr_array(&converter->reader);
+    while (!converter->stopped && jr_element(&converter->reader)) {
+        response.data = read_object(converter, &thanos__exemplar_data__descriptor);
+        send_response(converter, &response.base);
     }
 }
 
 /* Sends the statistics under the empty tenant name. */
-static void send_statistics(struct sending *s)
+static void send_statistics(struct converter *converter)
 {
     Thanos__TenantStatistics__Entry entry = THANOS__TENANT_STATISTICS__ENTRY__INIT;
     Thanos__TenantStatistics__Entry *entries[] = { &entry };
-    entry.value = read_object(s, &thanos__statistics__descriptor);
+    entry.value = read_object(converter, &thanos__statistics__descriptor);
 
     Thanos__TenantStatistics tenants = THANOS__TENANT_STATISTICS__INIT;
     tenants.entries = entries;
@@ -534,25 +554,26 @@ static void send_statistics(struct sending *s)
 
     Thanos__TSDBStatisticsResponse response = THANOS__TSDBSTATISTICS_RESPONSE__INIT;
     response.statistics = &tenants;
-    send_response(s, &response.base);
+    send_response(converter, &response.base);
 }
 
-bool metadata_api_send(enum metadata_api t, struct str data, struct labels external,
+bool metadata_api_send(enum metadata_api api, struct str data, struct labels external,
                        store_send *send, void *arg, struct err *err)
 {
-    static void (*const senders[METADATA_APIS])(struct sending *) = {
+    static void (*const senders[METADATA_APIS])(struct converter *) = {
         [METADATA_API_RULES] = send_rules,           [METADATA_API_TARGETS] = send_targets,
         [METADATA_API_METADATA] = send_metadata,     [METADATA_API_EXEMPLARS] = send_exemplars,
         [METADATA_API_STATISTICS] = send_statistics,
     };
-    struct sending s = { .external = external, .send = send, .arg = arg };
-    arena_init(&s.arena, ARENA_NO_LIMIT);
-    json_reader_init(&s.r, data, &s.arena);
+    struct converter converter = { .external = external, .send = send, .arg = arg };
+    arena_init(&converter.arena, ARENA_NO_LIMIT);
+    json_reader_init(&converter.reader, data, &converter.arena);
 
-    senders[t](&s);
-    bool ok = s.gone && !s.r.failed ? err_set(err, ERR_CANCELLED, "the client has gone")
-                                    : jr_finish(&s.r, err);
-    buf_deinit(&s.out);
-    arena_deinit(&s.arena);
+    senders[api](&converter);
+    bool ok = converter.stopped && !converter.reader.failed
+                  ? err_set(err, ERR_CANCELLED, "the client has gone")
+                  : jr_finish(&converter.reader, err);
+    buf_deinit(&converter.out);
+    arena_deinit(&converter.arena);
     return ok;
 }

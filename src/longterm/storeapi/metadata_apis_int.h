@@ -7,7 +7,7 @@
 
 enum schema_field_kind {
     TEXT,       /* ProtobufCBinaryData */
-    WHOLE,      /* int64_t */
+    INTEGER,    /* int64_t */
     NUMBER,     /* double */
     SECONDS,    /* int64_t milliseconds, which are seconds in JSON. */
     TIME,       /* A Timestamp, which is RFC 3339 in JSON. */
@@ -25,8 +25,8 @@ struct schema_field {
     size_t count_offset;                    /* OBJECTS */
     const ProtobufCMessageDescriptor *type; /* OBJECT and OBJECTS */
     const char *const *words;
-    int otherwise;    /* The value of an enum that is absent from the JSON. */
-    bool is_optional; /* The member is omitted from the JSON if the text is empty. */
+    int default_value; /* The value of an enum that is absent from the JSON. */
+    bool is_optional;  /* The member is omitted from the JSON if the text is empty. */
 };
 
 struct message_schema {

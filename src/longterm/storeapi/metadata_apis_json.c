@@ -4,13 +4,13 @@
 
 #include <math.h>
 
-static void write_labels(struct json_writer *w, const Thanos__ZLabelSet *set,
+static void write_labels(struct json_writer *writer, const Thanos__ZLabelSet *set,
                          const struct str_list *without)
 {
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    labels_write_json(w, proto_to_labels(&a, set, without));
-    arena_deinit(&a);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    labels_write_json(writer, proto_to_labels(&arena, set, without));
+    arena_deinit(&arena);
 }
 
 static struct str word_of(const char *const *words, int value)
@@ -21,42 +21,44 @@ static struct str word_of(const char *const *words, int value)
     return str_c(words[0]);
 }
 
-static void write_field(struct json_writer *w, const struct schema_field *f, const char *message,
-                        const struct str_list *without)
+/* Writes the member of the message that the field describes, with its JSON key. */
+static void write_field(struct json_writer *writer, const struct schema_field *field,
+                        const char *message, const struct str_list *without)
 {
-    const void *field = message + f->offset;
-    const struct str key = str_c(f->name);
-    switch (f->kind) {
+    const void *member = message + field->offset;
+    const struct str key = str_c(field->name);
+    switch (field->kind) {
     case TEXT: {
-        const struct str text = proto_to_str(*(const ProtobufCBinaryData *)field);
-        if (text.n || !f->is_optional)
-            jw_kv(w, key, text);
+        const struct str text = proto_to_str(*(const ProtobufCBinaryData *)member);
+        if (text.n || !field->is_optional)
+            jw_kv(writer, key, text);
         break;
     }
-    case WHOLE:
-        jw_kv_i64(w, key, *(const int64_t *)field);
+    case INTEGER:
+        jw_kv_i64(writer, key, *(const int64_t *)member);
         break;
     case NUMBER: /* JSON cannot represent infinities or NaN. */
-        jw_kv_f64(w, key, isfinite(*(const double *)field) ? *(const double *)field : 0);
+        jw_kv_f64(writer, key, isfinite(*(const double *)member) ? *(const double *)member : 0);
         break;
     case TIME:
-        jw_time(w, key, proto_to_time(*(Thanos__Timestamp *const *)field));
+        jw_time(writer, key, proto_to_time(*(Thanos__Timestamp *const *)member));
         break;
     case LABELS:
     case OWN_LABELS:
-        jw_key(w, key);
-        write_labels(w, *(Thanos__ZLabelSet *const *)field, f->kind == OWN_LABELS ? without : NULL);
+        jw_key(writer, key);
+        write_labels(writer, *(Thanos__ZLabelSet *const *)member,
+                     field->kind == OWN_LABELS ? without : NULL);
         break;
     case WORD:
-        jw_kv(w, key, word_of(f->words, *(const int *)field));
+        jw_kv(writer, key, word_of(field->words, *(const int *)member));
         break;
     case OBJECTS: {
-        ProtobufCMessage *const *v = *(ProtobufCMessage * *const *)field;
-        const size_t *n = (const void *)(message + f->count_offset);
-        jw_key_array(w, key);
+        ProtobufCMessage *const *elements = *(ProtobufCMessage * *const *)member;
+        const size_t *n = (const void *)(message + field->count_offset);
+        jw_key_array(writer, key);
         for (size_t i = 0; i < *n; i++)
-            metadata_api_write_json(w, v[i], without);
-        jw_array_end(w);
+            metadata_api_write_json(writer, elements[i], without);
+        jw_array_end(writer);
         break;
     }
     case SECONDS: /* Only exemplars and statistics use these kinds, and they are not converted. */
@@ -65,34 +67,34 @@ static void write_field(struct json_writer *w, const struct schema_field *f, con
     }
 }
 
-static void write_fields(struct json_writer *w, const ProtobufCMessage *message,
+static void write_fields(struct json_writer *writer, const ProtobufCMessage *message,
                          const struct str_list *without)
 {
     const struct message_schema *schema = metadata_api_schema(message->descriptor);
     for (size_t i = 0; i < schema->n; i++)
-        write_field(w, &schema->fields[i], (const char *)message, without);
+        write_field(writer, &schema->fields[i], (const char *)message, without);
 }
 
-static void write_rule(struct json_writer *w, const Thanos__Rule *rule,
+static void write_rule(struct json_writer *writer, const Thanos__Rule *rule,
                        const struct str_list *without)
 {
     static const Thanos__RecordingRule empty = THANOS__RECORDING_RULE__INIT;
     if (rule->kind_case == THANOS__RULE__KIND_ALERTING) {
-        write_fields(w, &rule->alerting->base, without);
-        jw_kv(w, STR("type"), STR("alerting"));
+        write_fields(writer, &rule->alerting->base, without);
+        jw_kv(writer, STR("type"), STR("alerting"));
     } else {
-        write_fields(w, rule->kind_case ? &rule->recording->base : &empty.base, without);
-        jw_kv(w, STR("type"), STR("recording"));
+        write_fields(writer, rule->kind_case ? &rule->recording->base : &empty.base, without);
+        jw_kv(writer, STR("type"), STR("recording"));
     }
 }
 
-void metadata_api_write_json(struct json_writer *w, const ProtobufCMessage *message,
+void metadata_api_write_json(struct json_writer *writer, const ProtobufCMessage *message,
                              const struct str_list *without)
 {
-    jw_object(w);
+    jw_object(writer);
     if (message->descriptor == &thanos__rule__descriptor)
-        write_rule(w, (const Thanos__Rule *)message, without);
+        write_rule(writer, (const Thanos__Rule *)message, without);
     else
-        write_fields(w, message, without);
-    jw_object_end(w);
+        write_fields(writer, message, without);
+    jw_object_end(writer);
 }

@@ -34,18 +34,18 @@ static void leave_to_arena(void *arg, void *memory)
     (void)memory;
 }
 
-void *proto_decode(struct arena *a, const ProtobufCMessageDescriptor *type, struct str bytes,
+void *proto_decode(struct arena *arena, const ProtobufCMessageDescriptor *type, struct str bytes,
                    size_t memory_max, struct err *err)
 {
     /* The caller needs the other half of the arena to convert the message. */
-    size_t budget = (a->limit_bytes - a->used_bytes) / 2;
+    size_t budget = (arena->limit_bytes - arena->used_bytes) / 2;
     if (memory_max < budget)
         budget = memory_max;
     if (bytes.n < budget / MEMORY_PER_BYTE &&
         MEMORY_BASE_BYTES < budget - bytes.n * MEMORY_PER_BYTE)
         budget = MEMORY_BASE_BYTES + bytes.n * MEMORY_PER_BYTE;
 
-    struct allocation state = { .arena = a, .used_bytes_max = a->used_bytes + budget };
+    struct allocation state = { .arena = arena, .used_bytes_max = arena->used_bytes + budget };
     ProtobufCAllocator allocator = { allocate, leave_to_arena, &state };
     void *message = protobuf_c_message_unpack(type, &allocator, bytes.n, (const uint8_t *)bytes.p);
 
@@ -64,34 +64,34 @@ void proto_encode(struct buf *out, const ProtobufCMessage *message)
     out->p[out->n] = 0;
 }
 
-void *proto_new(struct arena *a, const ProtobufCMessageDescriptor *type)
+void *proto_new(struct arena *arena, const ProtobufCMessageDescriptor *type)
 {
-    void *message = arena_alloc(a, type->sizeof_message);
+    void *message = arena_alloc(arena, type->sizeof_message);
     protobuf_c_message_init(type, message);
     return message;
 }
 
-struct str *proto_to_strs(struct arena *a, const ProtobufCBinaryData *texts, size_t n)
+struct str *proto_to_strs(struct arena *arena, const ProtobufCBinaryData *texts, size_t n)
 {
-    struct str *v = arena_alloc_array(a, n, sizeof *v);
+    struct str *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = proto_to_str(texts[i]);
     return v;
 }
 
-ProtobufCBinaryData *proto_from_strs(struct arena *a, const struct str *texts, size_t n)
+ProtobufCBinaryData *proto_from_strs(struct arena *arena, const struct str *texts, size_t n)
 {
-    ProtobufCBinaryData *v = arena_alloc_array(a, n, sizeof *v);
+    ProtobufCBinaryData *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = proto_from_str(texts[i]);
     return v;
 }
 
-struct labels proto_to_labels(struct arena *a, const Thanos__ZLabelSet *set,
+struct labels proto_to_labels(struct arena *arena, const Thanos__ZLabelSet *set,
                               const struct str_list *without)
 {
     const size_t count = set ? set->n_labels : 0;
-    struct label *v = arena_alloc_array(a, count, sizeof *v);
+    struct label *v = arena_alloc_array(arena, count, sizeof *v);
     size_t n = 0;
     for (size_t i = 0; i < count; i++) {
         const struct str name = proto_to_str(set->labels[i]->name);
@@ -101,13 +101,13 @@ struct labels proto_to_labels(struct arena *a, const Thanos__ZLabelSet *set,
     return labels_normalize(v, n);
 }
 
-Thanos__ZLabelSet *proto_from_labels(struct arena *a, struct labels labels)
+Thanos__ZLabelSet *proto_from_labels(struct arena *arena, struct labels labels)
 {
-    Thanos__ZLabelSet *set = proto_new(a, &thanos__zlabel_set__descriptor);
+    Thanos__ZLabelSet *set = proto_new(arena, &thanos__zlabel_set__descriptor);
     set->n_labels = labels.n;
-    set->labels = arena_alloc_array(a, labels.n, sizeof(Thanos__Label *));
+    set->labels = arena_alloc_array(arena, labels.n, sizeof(Thanos__Label *));
     for (size_t i = 0; i < labels.n; i++) {
-        set->labels[i] = proto_new(a, &thanos__label__descriptor);
+        set->labels[i] = proto_new(arena, &thanos__label__descriptor);
         set->labels[i]->name = proto_from_str(labels.v[i].name);
         set->labels[i]->value = proto_from_str(labels.v[i].value);
     }

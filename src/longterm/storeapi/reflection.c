@@ -29,15 +29,15 @@ static void *decode_embedded(const ProtobufCMessageDescriptor *type, struct str 
 
 static void build_index(void)
 {
-    struct arena *a = &schema.arena;
-    arena_init(a, ARENA_NO_LIMIT);
+    struct arena *arena = &schema.arena;
+    arena_init(arena, ARENA_NO_LIMIT);
     schema.encoded = decode_embedded(
         &reflection__files__descriptor,
         str_of((const char *)embedded_descriptors_pb, sizeof embedded_descriptors_pb));
-    schema.files = arena_alloc_array(a, schema.encoded->n_files, sizeof(Reflection__File *));
+    schema.files = arena_alloc_array(arena, schema.encoded->n_files, sizeof(Reflection__File *));
 
     Reflection__Response__Services *list =
-        proto_new(a, &reflection__response__services__descriptor);
+        proto_new(arena, &reflection__response__services__descriptor);
     size_t capacity = 0;
     for (size_t i = 0; i < schema.encoded->n_files; i++) {
         Reflection__File *file =
@@ -46,9 +46,9 @@ static void build_index(void)
         for (size_t k = 0; k < file->n_services; k++) {
             const struct str parts[] = { proto_to_str(file->package), STR("."),
                                          proto_to_str(file->services[k]->name) };
-            Reflection__Named *service = proto_new(a, &reflection__named__descriptor);
-            service->name = proto_from_str(arena_concat(a, parts, ARRAY_LEN(parts)));
-            ARENA_RESERVE(a, list->services, capacity, list->n_services + 1);
+            Reflection__Named *service = proto_new(arena, &reflection__named__descriptor);
+            service->name = proto_from_str(arena_concat(arena, parts, ARRAY_LEN(parts)));
+            ARENA_RESERVE(arena, list->services, capacity, list->n_services + 1);
             list->services[list->n_services++] = service;
         }
     }
@@ -96,13 +96,13 @@ void store_reflect(struct str bytes, struct buf *out)
     Reflection__Response response = REFLECTION__RESPONSE__INIT;
     Reflection__Response__Error error = REFLECTION__RESPONSE__ERROR__INIT;
     Reflection__Files found = REFLECTION__FILES__INIT;
-    struct arena a;
+    struct arena arena;
     struct err err;
     pthread_once(&schema_once, build_index);
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
 
-    const Reflection__Request *request =
-        proto_decode(&a, &reflection__request__descriptor, bytes, PROTO_REQUEST_MEMORY_MAX, &err);
+    const Reflection__Request *request = proto_decode(&arena, &reflection__request__descriptor,
+                                                      bytes, PROTO_REQUEST_MEMORY_MAX, &err);
     found.files = request ? find_file(request) : NULL;
     response.request = proto_from_str(bytes);
 
@@ -121,5 +121,5 @@ void store_reflect(struct str bytes, struct buf *out)
     }
 
     proto_encode(out, &response.base);
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }

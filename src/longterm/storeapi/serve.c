@@ -6,6 +6,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/pb.h"
 #include "longterm/storeapi/metadata_apis.h"
 #include "tsdb/block/chunkenc/chunk.h"
@@ -32,32 +33,42 @@ struct row { /* One series of the response. */
     struct labels labels;
     struct series **series; /* The series in each part that has it. */
     size_t n, capacity;
-    size_t at;            /* The insertion order, which keeps the sort stable. */
+    size_t sequence;      /* The insertion order, which keeps the sort stable. */
     struct row *follower; /* The row that followed this one in the last part that contained it. */
-    struct row *collides; /* The next row with the same fingerprint. */
+    struct row *next_collision; /* The next row with the same fingerprint. */
 };
 struct row_chunks { /* The encoded chunks of a row. */
-    struct serving *serving;
+    struct store_call *call;
     struct buf bytes;
     int64_t last_mint;
     bool out_of_order;
 };
-struct serving {
+
+/* The state of one call. */
+struct store_call {
     const struct store_source *source;
-    struct store_request q;
+    struct store_request request;
     struct arena arena;
     struct store_part *parts;
     size_t parts_count;
     struct strs warnings;
+
+    /* Collecting the series. */
     struct row **rows;
-    size_t rows_count, capacity;
+    size_t rows_count, rows_capacity;
     struct map64 by_fingerprint;
     struct arena scratch; /* Reset for each series. */
+
+    /* Reading the chunks. */
     struct row_chunks tile[TILE_ROWS];
     struct store_chunks chunks;
     uint64_t samples; /* The number of samples read so far. */
+
+    /* Sending the response. */
     struct buf frame;
-    size_t batch_mark, batched;
+    size_t batch_mark; /* The result of pb_begin() for the open batch. */
+    size_t batched;    /* The number of series in `frame`. */
+
     store_send *send;
     void *arg;
     size_t memory_max;
@@ -65,14 +76,14 @@ struct serving {
 
 /* Stores in *own the matchers that are not on external labels. Returns false if the external labels
  * do not match. */
-static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct labels external,
-                             struct matchers *own)
+static bool matchers_of_part(struct arena *arena, const struct matchers *matchers,
+                             struct labels external, struct matchers *own)
 {
-    *own = (struct matchers){ arena_alloc_array(a, ms->n, sizeof *own->v), 0 };
-    for (size_t i = 0; i < ms->n; i++) {
-        if (!labels_has(external, ms->v[i].name))
-            own->v[own->n++] = ms->v[i];
-        else if (!matcher_matches_value(&ms->v[i], labels_get(external, ms->v[i].name)))
+    *own = (struct matchers){ arena_alloc_array(arena, matchers->n, sizeof *own->v), 0 };
+    for (size_t i = 0; i < matchers->n; i++) {
+        if (!labels_has(external, matchers->v[i].name))
+            own->v[own->n++] = matchers->v[i];
+        else if (!matcher_matches_value(&matchers->v[i], labels_get(external, matchers->v[i].name)))
             return false;
     }
     return true;
@@ -82,61 +93,71 @@ static bool matchers_of_part(struct arena *a, const struct matchers *ms, struct 
 
 /* Merges the labels of a series with the external labels, which take precedence, and removes the
  * replica labels. */
-static struct labels final_labels(struct arena *a, struct labels own, struct labels external,
+static struct labels final_labels(struct arena *arena, struct labels own, struct labels external,
                                   const struct strs *without)
 {
-    struct label *v = arena_alloc_array(a, own.n + external.n, sizeof *v);
+    struct label *merged = arena_alloc_array(arena, own.n + external.n, sizeof *merged);
     size_t n = 0, i = 0, k = 0;
     while (i < own.n || k < external.n) {
-        int order = i == own.n        ? 1
-                    : k == external.n ? -1
-                                      : str_cmp(own.v[i].name, external.v[k].name);
-        const struct label *l = order < 0 ? &own.v[i] : &external.v[k];
-        i += order <= 0;
-        k += order >= 0;
-        if (!str_among(without->v, without->n, l->name))
-            v[n++] = *l;
+        int order;
+        if (i == own.n)
+            order = 1;
+        else if (k == external.n)
+            order = -1;
+        else
+            order = str_cmp(own.v[i].name, external.v[k].name);
+
+        const struct label *label = order < 0 ? &own.v[i] : &external.v[k];
+        if (order <= 0)
+            i++;
+        if (order >= 0)
+            k++;
+        if (!str_among(without->v, without->n, label->name))
+            merged[n++] = *label;
     }
-    return (struct labels){ v, n };
+    return (struct labels){ merged, n };
 }
 
-static struct row *add_row(struct serving *s, struct labels labels)
+static struct row *add_row(struct store_call *call, struct labels labels)
 {
-    struct row *row = ARENA_NEW(&s->arena, struct row);
-    struct label *v = arena_alloc_array(&s->arena, labels.n, sizeof *v);
+    struct row *row = ARENA_NEW(&call->arena, struct row);
+    struct label *v = arena_alloc_array(&call->arena, labels.n, sizeof *v);
     for (size_t i = 0; i < labels.n; i++)
         v[i] = labels.v[i];
-    *row = (struct row){ .labels = { v, labels.n }, .at = s->rows_count };
-    MEM_RESERVE(s->rows, s->capacity, s->rows_count + 1);
-    return s->rows[s->rows_count++] = row;
+    *row = (struct row){ .labels = { v, labels.n }, .sequence = call->rows_count };
+    MEM_RESERVE(call->rows, call->rows_capacity, call->rows_count + 1);
+    call->rows[call->rows_count++] = row;
+    return row;
 }
 
-static struct row *row_of(struct serving *s, const struct row *before, struct labels labels)
+/* Finds or adds the row with these labels. Parts mostly list the same series in the same order,
+ * so the follower of the previous row is tried before the hash table. */
+static struct row *row_of(struct store_call *call, const struct row *before, struct labels labels)
 {
     /* A leaf sends equal series separately and in its own order, because that order determines
      * which samples a reader keeps. */
-    if (s->source->is_leaf)
-        return add_row(s, labels);
+    if (call->source->is_leaf)
+        return add_row(call, labels);
     if (before && before->follower && labels_eq(before->follower->labels, labels))
         return before->follower;
 
     const fingerprint key = labels_fingerprint(labels);
-    struct row *row = map64_get(&s->by_fingerprint, key);
+    struct row *row = map64_get(&call->by_fingerprint, key);
     while (row && !labels_eq(row->labels, labels))
-        row = row->collides;
+        row = row->next_collision;
     if (!row) {
-        row = add_row(s, labels);
-        row->collides = map64_put(&s->by_fingerprint, key, row);
+        row = add_row(call, labels);
+        row->next_collision = map64_put(&call->by_fingerprint, key, row);
     }
     return row;
 }
 
 /* Adds a series to its row and returns the row. `before` is the row of the part's previous series,
  * or NULL. */
-static struct row *add_series(struct serving *s, struct row *before, struct labels labels,
+static struct row *add_series(struct store_call *call, struct row *before, struct labels labels,
                               struct series *series)
 {
-    struct row *row = row_of(s, before, labels);
+    struct row *row = row_of(call, before, labels);
     if (before)
         before->follower = row;
     if (row->follower)
@@ -151,211 +172,227 @@ static struct row *add_series(struct serving *s, struct row *before, struct labe
     return row;
 }
 
-static size_t response_rows(const struct serving *s)
+static size_t response_rows(const struct store_call *call)
 {
-    return s->q.limit && !s->source->is_leaf && s->q.limit < s->rows_count ? s->q.limit
-                                                                           : s->rows_count;
+    return call->request.limit && !call->source->is_leaf && call->request.limit < call->rows_count
+               ? call->request.limit
+               : call->rows_count;
 }
 
-static bool has_too_many_series(const struct serving *s)
+static bool has_too_many_series(const struct store_call *call)
 {
-    return s->source->series_max && response_rows(s) > s->source->series_max;
+    return call->source->series_max && response_rows(call) > call->source->series_max;
 }
 
-static bool gather_part(struct serving *s, const struct store_part *p, struct err *err)
+/* Selects the matching series of one part and adds them to the rows, within the limits of the
+ * request. */
+static bool gather_part(struct store_call *call, const struct store_part *part, struct err *err)
 {
     struct matchers own;
     struct series_set *set;
     struct series *series = NULL;
     struct row *row = NULL;
-    const struct select_hints hints = { .mint = p->querier->mint,
-                                        .maxt = p->querier->maxt,
-                                        .function = s->q.skip_chunks ? STR("series") : STR_EMPTY };
+    const struct select_hints hints = { .mint = part->querier->mint,
+                                        .maxt = part->querier->maxt,
+                                        .function =
+                                            call->request.skip_chunks ? STR("series") : STR_EMPTY };
 
-    if (!matchers_of_part(&s->arena, &s->q.matchers, p->external, &own))
+    if (!matchers_of_part(&call->arena, &call->request.matchers, part->external, &own))
         return true;
     if (own.n == 0)
-        return !s->source->is_leaf ||
+        return !call->source->is_leaf ||
                err_set(err, ERR_INVALID, "no matchers specified (excluding external labels)");
 
-    if (!querier_select(p->querier, &own, &hints, &set, err))
+    if (!querier_select(part->querier, &own, &hints, &set, err))
         return false;
     while (series_set_next(set, &series, err)) {
         if (!series)
             return true;
-        arena_reset(&s->scratch);
-        struct labels ls = final_labels(&s->scratch, series->labels, p->external, &s->q.without);
-        if (s->arena.used_bytes > s->memory_max)
+        arena_reset(&call->scratch);
+        struct labels labels =
+            final_labels(&call->scratch, series->labels, part->external, &call->request.without);
+        if (call->arena.used_bytes > call->memory_max)
             return err_set(err, ERR_LIMIT, "too many series; use narrower matchers");
-        if (store_shard_has(&s->q.shard, ls))
-            row = add_series(s, row, ls, series);
-        if (has_too_many_series(s))
+        if (store_shard_has(&call->request.shard, labels))
+            row = add_series(call, row, labels, series);
+        if (has_too_many_series(call))
             return err_set(err, ERR_LIMIT, "more than the limit of %llu series in one request",
-                           (unsigned long long)s->source->series_max);
+                           (unsigned long long)call->source->series_max);
     }
     return false;
 }
 
-static int by_labels(const void *x, const void *y)
+static int compare_rows(const void *x, const void *y)
 {
     const struct row *a = *(struct row *const *)x, *b = *(struct row *const *)y;
     int order = labels_cmp_prometheus(a->labels, b->labels);
-    return order ? order : a->at < b->at ? -1 : 1;
+    if (order != 0)
+        return order;
+    return a->sequence < b->sequence ? -1 : 1;
 }
 
 /* Extracts the requested parts of a chunk and enforces the sample limit. */
-static bool read_chunk(struct serving *s, const struct encoded_chunk *e, struct store_chunk *out,
-                       struct err *err)
+static bool read_chunk(struct store_call *call, const struct encoded_chunk *encoded,
+                       struct store_chunk *out, struct err *err)
 {
-    const uint64_t samples_max = s->source->samples_max;
+    const uint64_t samples_max = call->source->samples_max;
     struct aggr_chunk aggr;
-    *out = (struct store_chunk){ .mint = e->mint, .maxt = e->maxt };
-    if (samples_max && (s->samples += chunk_samples(e->encoding, e->bytes)) > samples_max)
+    *out = (struct store_chunk){ .mint = encoded->mint, .maxt = encoded->maxt };
+    if (samples_max)
+        call->samples += chunk_samples(encoded->encoding, encoded->bytes);
+    if (samples_max && call->samples > samples_max)
         return err_set(err, ERR_LIMIT, "more than the limit of %llu samples in one request",
                        (unsigned long long)samples_max);
 
-    if (e->encoding != CHUNK_AGGR) {
-        out->parts[STORE_RAW] = (struct aggr_part){ e->encoding, e->bytes };
+    if (encoded->encoding != CHUNK_AGGR) {
+        out->parts[STORE_RAW] = (struct aggr_part){ encoded->encoding, encoded->bytes };
         return true;
     }
 
-    if (!aggr_chunk_decode(e->bytes, &aggr, err))
+    if (!aggr_chunk_decode(encoded->bytes, &aggr, err))
         return false;
     for (size_t i = 0; i < AGGREGATES; i++)
-        if (s->q.aggregates & 2u << i)
+        if (call->request.aggregates & (1u << (1 + i)))
             out->parts[1 + i] = aggr.parts[i];
     return true;
 }
 
-static bool add_chunk(void *arg, const struct encoded_chunk *e, struct err *err)
+static bool encode_chunk(void *arg, const struct encoded_chunk *encoded, struct err *err)
 {
-    struct row_chunks *r = arg;
+    struct row_chunks *chunks = arg;
     struct store_chunk chunk;
-    if (!read_chunk(r->serving, e, &chunk, err))
+    if (!read_chunk(chunks->call, encoded, &chunk, err))
         return false;
-    r->out_of_order |= r->bytes.n && e->mint <= r->last_mint;
-    r->last_mint = e->mint;
-    store_chunk_write(&r->bytes, &chunk);
+    chunks->out_of_order |= chunks->bytes.n && encoded->mint <= chunks->last_mint;
+    chunks->last_mint = encoded->mint;
+    store_chunk_write(&chunks->bytes, &chunk);
     return true;
 }
 
-static bool read_tile(struct serving *s, struct row *const *rows, size_t n, struct err *err)
+static bool read_tile(struct store_call *call, struct row *const *rows, size_t n, struct err *err)
 {
-    size_t deepest = 0;
+    size_t parts_max = 0;
     for (size_t i = 0; i < n; i++) {
-        buf_reset(&s->tile[i].bytes);
-        s->tile[i] = (struct row_chunks){ .serving = s, .bytes = s->tile[i].bytes };
-        deepest = rows[i]->n > deepest ? rows[i]->n : deepest;
+        buf_reset(&call->tile[i].bytes);
+        call->tile[i] = (struct row_chunks){ .call = call, .bytes = call->tile[i].bytes };
+        parts_max = max_size(rows[i]->n, parts_max);
     }
 
-    for (size_t k = 0; k < deepest; k++) {
+    for (size_t k = 0; k < parts_max; k++) {
         for (size_t i = 0; i < n; i++) {
             if (k + 1 < rows[i]->n)
                 __builtin_prefetch(rows[i]->series[k + 1]);
-            if (k < rows[i]->n && !series_chunks(rows[i]->series[k], s->q.mint, s->q.maxt,
-                                                 add_chunk, &s->tile[i], err))
+            if (k < rows[i]->n &&
+                !series_chunks(rows[i]->series[k], call->request.mint, call->request.maxt,
+                               encode_chunk, &call->tile[i], err))
                 return false;
         }
     }
     return true;
 }
 
-static void write_in_order(struct serving *s, struct str chunks)
+/* Appends encoded chunks to the frame, sorted and without duplicates. */
+static void write_in_order(struct store_call *call, struct str chunks)
 {
     struct store_chunk chunk;
     bool failed = false;
-    s->chunks.n = 0;
+    call->chunks.n = 0;
     while (store_chunk_next(&chunks, &chunk, &failed))
-        store_chunks_add(&s->chunks, &chunk);
+        store_chunks_add(&call->chunks, &chunk);
     ASSERT(!failed);
 
-    store_chunks_order(&s->chunks);
-    for (size_t i = 0; i < s->chunks.n; i++)
-        store_chunk_write(&s->frame, &s->chunks.v[i]);
+    store_chunks_order(&call->chunks);
+    for (size_t i = 0; i < call->chunks.n; i++)
+        store_chunk_write(&call->frame, &call->chunks.v[i]);
 }
 
 /* Sends the pending message. Returns false if the client has gone away. */
-static bool flush(struct serving *s)
+static bool flush_frame(struct store_call *call)
 {
-    if (s->batched && s->q.batch > 1)
-        pb_end(&s->frame, s->batch_mark);
-    const bool wanted = s->frame.n == 0 || s->send(s->arg, buf_view(&s->frame));
-    buf_reset(&s->frame);
-    s->batched = 0;
-    return wanted;
+    if (call->batched && call->request.batch > 1)
+        pb_end(&call->frame, call->batch_mark);
+    const bool sent = call->frame.n == 0 || call->send(call->arg, buf_view(&call->frame));
+    buf_reset(&call->frame);
+    call->batched = 0;
+    return sent;
 }
 
-static bool write_series(struct serving *s, const struct row *row, const struct row_chunks *chunks,
-                         struct err *err)
+static bool write_series(struct store_call *call, const struct row *row,
+                         const struct row_chunks *chunks, struct err *err)
 {
-    if (s->q.batch > 1 && s->batched == 0)
-        s->batch_mark = pb_begin(&s->frame, 4);
-    size_t mark = store_series_begin(&s->frame, row->labels);
+    if (call->request.batch > 1 && call->batched == 0)
+        call->batch_mark = pb_begin(&call->frame, STORE_RESPONSE_BATCH);
+    size_t mark = store_series_begin(&call->frame, row->labels);
     if (row->n > 1 && chunks->out_of_order)
-        write_in_order(s, buf_view(&chunks->bytes));
+        write_in_order(call, buf_view(&chunks->bytes));
     else
-        buf_str(&s->frame, buf_view(&chunks->bytes));
-    store_series_end(&s->frame, mark);
-    s->batched++;
-    return s->batched < s->q.batch || flush(s) ||
-           err_set(err, ERR_CANCELLED, "the client has gone");
+        buf_str(&call->frame, buf_view(&chunks->bytes));
+    store_series_end(&call->frame, mark);
+    call->batched++;
+    if (call->batched < call->request.batch)
+        return true;
+    return flush_frame(call) || err_set(err, ERR_CANCELLED, "the client has gone");
 }
 
-static bool write_rows(struct serving *s, struct err *err)
+/* Reads and sends all rows, a tile at a time. The size of each tile determines the number of
+ * rows in the next. */
+static bool write_rows(struct store_call *call, struct err *err)
 {
-    for (size_t at = 0, n = 1; at < response_rows(s);) {
+    for (size_t first = 0, tile_rows = 1; first < response_rows(call);) {
         size_t bytes = 1;
-        n = n < TILE_ROWS ? n : TILE_ROWS;
-        n = n < response_rows(s) - at ? n : response_rows(s) - at;
-        if (!s->q.skip_chunks && !read_tile(s, s->rows + at, n, err))
+        tile_rows = min_size(tile_rows, TILE_ROWS);
+        tile_rows = min_size(tile_rows, response_rows(call) - first);
+        if (!call->request.skip_chunks && !read_tile(call, call->rows + first, tile_rows, err))
             return false;
 
-        for (size_t i = 0; i < n; i++) {
-            if (!write_series(s, s->rows[at++], &s->tile[i], err))
+        for (size_t i = 0; i < tile_rows; i++) {
+            if (!write_series(call, call->rows[first + i], &call->tile[i], err))
                 return false;
-            bytes += s->tile[i].bytes.n;
+            bytes += call->tile[i].bytes.n;
         }
-        n = 1 + n * TILE_BYTES / bytes;
+        first += tile_rows;
+        tile_rows = 1 + tile_rows * TILE_BYTES / bytes;
     }
     return true;
 }
 
 /* Returns the warnings from opening the parts, followed by those of their queriers. */
-static struct strs all_warnings(struct serving *s)
+static struct strs all_warnings(struct store_call *call)
 {
-    size_t n = s->warnings.n;
-    for (size_t i = 0; i < s->parts_count; i++)
-        n += querier_warnings(s->parts[i].querier).n;
+    size_t n = call->warnings.n;
+    for (size_t i = 0; i < call->parts_count; i++)
+        n += querier_warnings(call->parts[i].querier).n;
 
-    struct strs all = { arena_alloc_array(&s->arena, n, sizeof *all.v), 0 };
-    for (size_t i = 0; i <= s->parts_count; i++) {
-        const struct strs some = i ? querier_warnings(s->parts[i - 1].querier) : s->warnings;
+    struct strs all = { arena_alloc_array(&call->arena, n, sizeof *all.v), 0 };
+    for (size_t i = 0; i <= call->parts_count; i++) {
+        const struct strs some = i ? querier_warnings(call->parts[i - 1].querier) : call->warnings;
         for (size_t k = 0; k < some.n; k++)
             all.v[all.n++] = some.v[k];
     }
     return all;
 }
 
-static bool warn(struct serving *s)
+static bool send_warnings(struct store_call *call)
 {
-    const struct strs warnings = all_warnings(s);
+    const struct strs warnings = all_warnings(call);
     for (size_t i = 0; i < warnings.n; i++) {
-        store_warning_write(&s->frame, warnings.v[i]);
-        if (!flush(s))
+        store_warning_write(&call->frame, warnings.v[i]);
+        if (!flush_frame(call))
             return false;
     }
     return true;
 }
 
-static bool serve_series(struct serving *s, struct err *err)
+static bool serve_series(struct store_call *call, struct err *err)
 {
-    for (size_t i = 0; i < s->parts_count; i++)
-        if (!gather_part(s, &s->parts[i], err))
+    for (size_t i = 0; i < call->parts_count; i++)
+        if (!gather_part(call, &call->parts[i], err))
             return false;
-    mem_sort(s->rows, s->rows_count, sizeof(struct row *), by_labels);
-    if (!write_rows(s, err))
+    mem_sort(call->rows, call->rows_count, sizeof(struct row *), compare_rows);
+    if (!write_rows(call, err))
         return false;
-    return (flush(s) && warn(s)) || err_set(err, ERR_CANCELLED, "the client has gone");
+    return (flush_frame(call) && send_warnings(call)) ||
+           err_set(err, ERR_CANCELLED, "the client has gone");
 }
 
 /* ---- names and values ---- */
@@ -365,74 +402,86 @@ struct texts {
     size_t n, capacity;
 };
 
-static void add_text(struct texts *t, struct str s)
+static void add_text(struct texts *texts, struct str s)
 {
-    MEM_RESERVE(t->v, t->capacity, t->n + 1);
-    t->v[t->n++] = s;
+    MEM_RESERVE(texts->v, texts->capacity, texts->n + 1);
+    texts->v[texts->n++] = s;
 }
 
-static bool names_of_part(struct serving *s, const struct store_part *p, const struct matchers *own,
-                          struct texts *out, struct err *err)
+static bool names_of_part(struct store_call *call, const struct store_part *part,
+                          const struct matchers *own, struct texts *out, struct err *err)
 {
     struct strs names;
-    if (!querier_label_names(p->querier, own, 0, &names, err))
+    if (!querier_label_names(part->querier, own, 0, &names, err))
         return false;
     for (size_t i = 0; i < names.n; i++)
-        if (!str_among(s->q.without.v, s->q.without.n, names.v[i]))
+        if (!str_among(call->request.without.v, call->request.without.n, names.v[i]))
             add_text(out, names.v[i]);
-    for (size_t i = 0; names.n && i < p->external.n; i++)
-        if (!str_among(s->q.without.v, s->q.without.n, p->external.v[i].name))
-            add_text(out, p->external.v[i].name);
+    for (size_t i = 0; names.n && i < part->external.n; i++)
+        if (!str_among(call->request.without.v, call->request.without.n, part->external.v[i].name))
+            add_text(out, part->external.v[i].name);
     return true;
 }
 
-static bool values_of_part(struct serving *s, const struct store_part *p,
+static bool values_of_part(struct store_call *call, const struct store_part *part,
                            const struct matchers *own, struct texts *out, struct err *err)
 {
     struct strs found;
-    bool external = labels_has(p->external, s->q.label);
-    if (str_among(s->q.without.v, s->q.without.n, s->q.label))
+    bool external = labels_has(part->external, call->request.label);
+    if (str_among(call->request.without.v, call->request.without.n, call->request.label))
         return true;
-    if (external ? !querier_label_names(p->querier, own, 1, &found, err)
-                 : !querier_label_values(p->querier, s->q.label, own, s->q.limit, &found, err))
+
+    if (!external) {
+        if (!querier_label_values(part->querier, call->request.label, own, call->request.limit,
+                                  &found, err))
+            return false;
+        for (size_t i = 0; i < found.n; i++)
+            add_text(out, found.v[i]);
+        return true;
+    }
+
+    /* The value of an external label counts only if the part has a matching series. */
+    if (!querier_label_names(part->querier, own, 1, &found, err))
         return false;
-    for (size_t i = 0; !external && i < found.n; i++)
-        add_text(out, found.v[i]);
-    if (external && found.n)
-        add_text(out, labels_get(p->external, s->q.label));
+    if (found.n)
+        add_text(out, labels_get(part->external, call->request.label));
     return true;
 }
 
-static bool gather_texts(struct serving *s, bool names, struct texts *t, struct err *err)
+static bool gather_texts(struct store_call *call, bool names, struct texts *texts, struct err *err)
 {
-    for (size_t i = 0; i < s->parts_count; i++) {
-        const struct store_part *p = &s->parts[i];
+    for (size_t i = 0; i < call->parts_count; i++) {
+        const struct store_part *part = &call->parts[i];
         struct matchers own;
-        if (matchers_of_part(&s->arena, &s->q.matchers, p->external, &own) &&
-            !(names ? names_of_part(s, p, &own, t, err) : values_of_part(s, p, &own, t, err)))
+        if (!matchers_of_part(&call->arena, &call->request.matchers, part->external, &own))
+            continue;
+        const bool ok = names ? names_of_part(call, part, &own, texts, err)
+                              : values_of_part(call, part, &own, texts, err);
+        if (!ok)
             return false;
     }
     return true;
 }
 
-static bool serve_texts(struct serving *s, bool names, struct err *err)
+static bool serve_texts(struct store_call *call, bool names, struct err *err)
 {
-    struct texts t = { 0 };
+    struct texts texts = { 0 };
     bool ok = true;
-    if (!names && s->q.label.n == 0 && s->source->is_leaf)
+    if (!names && call->request.label.n == 0 && call->source->is_leaf)
         return err_set(err, ERR_INVALID, "label name parameter cannot be empty");
-    if (!names && s->q.label.n == 0)
-        add_text(&t, STR_EMPTY); /* A Thanos store gateway responds the same way. */
+    if (!names && call->request.label.n == 0)
+        add_text(&texts, STR_EMPTY); /* A Thanos store gateway responds the same way. */
     else
-        ok = gather_texts(s, names, &t, err);
+        ok = gather_texts(call, names, &texts, err);
 
     if (ok) {
-        const struct strs unique = { t.v, str_sort_unique(t.v, t.n, s->q.limit) };
-        const struct strs warnings = all_warnings(s);
-        store_texts_write(&s->frame, &unique, &warnings);
-        (void)s->send(s->arg, buf_view(&s->frame));
+        const struct strs unique = { texts.v,
+                                     str_sort_unique(texts.v, texts.n, call->request.limit) };
+        const struct strs warnings = all_warnings(call);
+        store_texts_write(&call->frame, &unique, &warnings);
+        (void)call->send(call->arg, buf_view(&call->frame));
     }
-    mem_free(t.v);
+    mem_free(texts.v);
     return ok;
 }
 
@@ -447,73 +496,78 @@ static int status_of(const struct err *err)
     return codes[err->code] ? codes[err->code] : UNKNOWN;
 }
 
-static bool serve_store(struct serving *s, enum store_method kind, struct str message,
+/* Serves a Series, LabelNames or LabelValues call. */
+static bool serve_store(struct store_call *call, enum store_method kind, struct str message,
                         const _Atomic int *stop, struct err *err)
 {
-    arena_init(&s->scratch, ARENA_NO_LIMIT);
-    bool ok = store_request_read(&s->arena, kind, message, &s->q, err);
-    s->q.borrows_labels = true;
-    s->q.stop = stop;
-    ok = ok &&
-         s->source->open(s->source->arg, &s->arena, &s->q, &s->parts, &s->parts_count, &s->warnings,
-                         err) &&
-         (kind == STORE_METHOD_SERIES ? serve_series(s, err)
-                                      : serve_texts(s, kind == STORE_METHOD_LABEL_NAMES, err));
+    arena_init(&call->scratch, ARENA_NO_LIMIT);
+    bool ok = store_request_read(&call->arena, kind, message, &call->request, err);
+    call->request.borrows_labels = true;
+    call->request.stop = stop;
+    ok = ok && call->source->open(call->source->arg, &call->arena, &call->request, &call->parts,
+                                  &call->parts_count, &call->warnings, err);
+    if (ok && kind == STORE_METHOD_SERIES)
+        ok = serve_series(call, err);
+    else if (ok)
+        ok = serve_texts(call, kind == STORE_METHOD_LABEL_NAMES, err);
 
-    for (size_t i = 0; i < s->parts_count; i++)
-        querier_close(s->parts[i].querier);
-    store_request_deinit(&s->q);
-    for (size_t i = 0; i < s->rows_count; i++)
-        mem_free(s->rows[i]->series);
+    for (size_t i = 0; i < call->parts_count; i++)
+        querier_close(call->parts[i].querier);
+    store_request_deinit(&call->request);
+    for (size_t i = 0; i < call->rows_count; i++)
+        mem_free(call->rows[i]->series);
     for (size_t i = 0; i < TILE_ROWS; i++)
-        buf_deinit(&s->tile[i].bytes);
-    mem_free(s->rows);
-    mem_free(s->chunks.v);
-    map64_deinit(&s->by_fingerprint);
-    arena_deinit(&s->scratch);
+        buf_deinit(&call->tile[i].bytes);
+    mem_free(call->rows);
+    mem_free(call->chunks.v);
+    map64_deinit(&call->by_fingerprint);
+    arena_deinit(&call->scratch);
     return ok;
 }
 
-static bool serve_info(struct serving *s, struct err *err)
+static bool serve_info(struct store_call *call, struct err *err)
 {
     struct store_info info = { 0 };
-    s->source->info(s->source->arg, &s->arena, &info);
+    call->source->info(call->source->arg, &call->arena, &info);
     if (info.is_unready)
         return err_set(err, ERR_UNAVAILABLE, "the store is not ready");
-    store_info_write(&s->frame, &info);
-    flush(s);
+    store_info_write(&call->frame, &info);
+    flush_frame(call);
     return true;
 }
 
-static bool serve_metadata_api(struct serving *s, enum metadata_api t, struct str message,
+static bool serve_metadata_api(struct store_call *call, enum metadata_api api, struct str message,
                                struct err *err)
 {
     struct str data;
     struct labels external;
-    struct buf *path = &s->frame; /* The frame buffer is otherwise unused in this call. */
-    return metadata_api_path(t, message, path, err) &&
-           s->source->api_get(s->source->arg, &s->arena, buf_view(path), &data, &external, err) &&
-           metadata_api_send(t, data, external, s->send, s->arg, err);
+    struct buf *path = &call->frame; /* The frame buffer is otherwise unused in this call. */
+    return metadata_api_path(api, message, path, err) &&
+           call->source->api_get(call->source->arg, &call->arena, buf_view(path), &data, &external,
+                                 err) &&
+           metadata_api_send(api, data, external, call->send, call->arg, err);
 }
 
 void store_serve(const struct store_source *source, struct str method, struct str message,
                  size_t memory_max, const _Atomic int *stop, store_send *send, void *arg,
                  int *status, struct err *err)
 {
-    const size_t store_index = str_index(store_method_paths, STORE_METHODS, method),
-                 api_index = str_index(metadata_api_methods, METADATA_APIS, method);
-    struct serving s = { .source = source, .send = send, .arg = arg, .memory_max = memory_max };
-    arena_init(&s.arena, ARENA_NO_LIMIT);
+    const size_t store_index = str_index(store_method_paths, STORE_METHODS, method);
+    const size_t api_index = str_index(metadata_api_methods, METADATA_APIS, method);
+    struct store_call call = {
+        .source = source, .send = send, .arg = arg, .memory_max = memory_max
+    };
+    arena_init(&call.arena, ARENA_NO_LIMIT);
     *status = OK;
 
     if (str_eq(method, STR(STORE_INFO))) {
-        *status = serve_info(&s, err) ? OK : status_of(err);
+        *status = serve_info(&call, err) ? OK : status_of(err);
     } else if (store_index < STORE_METHODS) {
-        *status = serve_store(&s, (enum store_method)store_index, message, stop, err)
+        *status = serve_store(&call, (enum store_method)store_index, message, stop, err)
                       ? OK
                       : status_of(err);
     } else if (source->api_get && api_index < METADATA_APIS) {
-        *status = serve_metadata_api(&s, (enum metadata_api)api_index, message, err)
+        *status = serve_metadata_api(&call, (enum metadata_api)api_index, message, err)
                       ? OK
                       : status_of(err);
     } else if (!source->query ||
@@ -522,6 +576,6 @@ void store_serve(const struct store_source *source, struct str method, struct st
         err_set(err, ERR_NOT_FOUND, "unknown method %.*s", STR_ARG(method));
     }
 
-    buf_deinit(&s.frame);
-    arena_deinit(&s.arena);
+    buf_deinit(&call.frame);
+    arena_deinit(&call.arena);
 }

@@ -23,14 +23,14 @@ struct store_part {
 typedef bool store_send(void *arg, struct str message);
 struct store_source {
     /* Opens the parts for the range and resolution of the request, allocating from the arena. A
-     * part that cannot be opened causes a warning, or an error if q->abort is set. */
-    bool (*open)(void *arg, struct arena *a, const struct store_request *q, struct store_part **v,
-                 size_t *n, struct strs *warnings, struct err *err);
-    void (*info)(void *arg, struct arena *a, struct store_info *out);
+     * part that cannot be opened causes a warning, or an error if request->abort is set. */
+    bool (*open)(void *arg, struct arena *arena, const struct store_request *request,
+                 struct store_part **parts, size_t *n, struct strs *warnings, struct err *err);
+    void (*info)(void *arg, struct arena *arena, struct store_info *out);
 
     /* Returns, in the arena, the "data" member of the response to GET /api/v1/<path> and the
      * external labels. If NULL, the metadata APIs are not served. */
-    bool (*api_get)(void *arg, struct arena *a, struct str path, struct str *data,
+    bool (*api_get)(void *arg, struct arena *arena, struct str path, struct str *data,
                     struct labels *external, struct err *err);
 
     /* Serves thanos.Query, or is NULL. A nonzero *stop cancels the query. Returns false if the
@@ -49,7 +49,7 @@ struct store_source {
 
 /* Serves one gRPC call. Sets *status to the gRPC status code and, unless that is 0, sets err.
  * memory_max limits the bytes that are used to collect series. */
-void store_serve(const struct store_source *s, struct str method, struct str message,
+void store_serve(const struct store_source *source, struct str method, struct str message,
                  size_t memory_max, const _Atomic int *stop, store_send *send, void *arg,
                  int *status, struct err *err);
 

@@ -56,7 +56,7 @@ static void gcs(void)
 {
     struct gcs_config c = { 0 };
     read_config(&gcs_config_bind, &c);
-    w.s3 = gcs_as_s3(&c, scenario_option("emulator"));
+    w.s3 = s3_config_from_gcs(&c, scenario_option("emulator"));
     scenario_print("region %.*s, parts of %llu bytes, %lld retries, idle for %lld ms",
                    STR_ARG(w.s3.region), (unsigned long long)w.s3.part_size,
                    (long long)w.s3.max_retries, (long long)w.s3.http_config.idle_conn_timeout_ms);

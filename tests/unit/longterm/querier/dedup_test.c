@@ -58,7 +58,9 @@ static void deduplication_follows_a_replica_until_it_has_a_gap(void **state)
     arena_init(&c.arena, ARENA_NO_LIMIT);
     add(&c, 10, 190, 10, 80, 120, 0);
     add(&c, 12, 192, 10, 1000, 1000, 0);
-    const struct view_series s = { .v = c.v, .n = c.n, .mint = 0, .maxt = 1000000, .dedup = true };
+    const struct view_series s = {
+        .chunks = c.v, .chunks_count = c.n, .mint = 0, .maxt = 1000000, .dedup = true
+    };
     assert_true(view_series_read(&s, 0, 1000000, &out, &err));
     assert_int_equal(out.n, ARRAY_LEN(want));
     for (size_t i = 0; i < out.n; i++)
@@ -79,7 +81,9 @@ static void deduplication_keeps_staleness_marker_at_series_end(void **state)
         assert_true(raw_encode(&(struct raw_samples){ .v = v, .n = 2 }, (struct raw_limits){ 0 },
                                keep, &c, &err));
     }
-    const struct view_series s = { .v = c.v, .n = c.n, .maxt = 1000000, .dedup = true };
+    const struct view_series s = {
+        .chunks = c.v, .chunks_count = c.n, .maxt = 1000000, .dedup = true
+    };
     assert_true(view_series_read(&s, 0, 1000000, &out, &err));
     assert_true(out.n == 2 && is_stale_nan(out.v[1]));
     columns_deinit(&out);
@@ -95,8 +99,8 @@ static void deduplicated_counters_do_not_fall_when_replicas_change(void **state)
     arena_init(&c.arena, ARENA_NO_LIMIT);
     add(&c, 10, 70, 10, 1000, 1000, 500);
     add(&c, 12, 192, 10, 1000, 1000, 0);
-    const struct view_series s = { .v = c.v,
-                                   .n = c.n,
+    const struct view_series s = { .chunks = c.v,
+                                   .chunks_count = c.n,
                                    .aggregate = VIEW_AGGREGATE_COUNTER,
                                    .maxt = 1000000,
                                    .dedup = true,
@@ -130,8 +134,8 @@ static void assert_spliced(const char *a, const char *b, const char *want)
                         .v = f64_bits(num_parse_i64(value, 10, &v) ? (double)v : stale_nan()) });
         assert_true(raw_encode(&s, (struct raw_limits){ 0 }, keep, &c, &err));
         raw_samples_deinit(&s);
-        replicas[i] = (struct view_series){ .v = &c.v[i],
-                                            .n = 1,
+        replicas[i] = (struct view_series){ .chunks = &c.v[i],
+                                            .chunks_count = 1,
                                             .aggregate = VIEW_AGGREGATE_COUNTER,
                                             .maxt = INT64_MAX,
                                             .is_counter = true };

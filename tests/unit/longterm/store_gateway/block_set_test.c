@@ -22,16 +22,16 @@ static void higher_resolution_blocks_fill_gaps_of_downsampled_ones(void **state)
                                { 40, 50, 300000, 6 }, { 0, 10, 3600000, 7 } };
     const struct known_block *out[ARRAY_LEN(v)];
     (void)state;
-    choose_sort(v, ARRAY_LEN(v));
-    size_t n = choose_blocks(v, ARRAY_LEN(v), 0, 45, 3600000, out);
+    block_set_sort(v, ARRAY_LEN(v));
+    size_t n = block_set_choose(v, ARRAY_LEN(v), 0, 45, 3600000, out);
     const size_t want[] = { 7, 5, 2, 3, 6 };
     assert_int_equal(n, ARRAY_LEN(want));
     for (size_t i = 0; i < n; i++)
         assert_int_equal(out[i]->index, want[i]);
-    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 0, 45, 0, out), 5);
-    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 12, 15, 299999, out), 1);
+    assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 0, 45, 0, out), 5);
+    assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 12, 15, 299999, out), 1);
     assert_int_equal(out[0]->index, 1);
-    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 50, 60, 0, out), 0);
+    assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 50, 60, 0, out), 0);
 }
 
 static void store_gateway_selects_block_nested_in_another(void **state)
@@ -39,7 +39,7 @@ static void store_gateway_selects_block_nested_in_another(void **state)
     struct known_block v[] = { { 0, 40, 0, 0 }, { 0, 40, 0, 1 }, { 10, 20, 0, 2 } };
     const struct known_block *out[ARRAY_LEN(v)];
     (void)state;
-    assert_int_equal(choose_blocks(v, ARRAY_LEN(v), 0, 45, 0, out), 3);
+    assert_int_equal(block_set_choose(v, ARRAY_LEN(v), 0, 45, 0, out), 3);
 }
 
 enum { TIMES = 12, BLOCKS = 7 };
@@ -79,11 +79,11 @@ static void store_gateway_selects_block_without_downsampled_copy(void **state)
         }
         const int64_t mint = (int64_t)(rng_u64(&rng) % TIMES),
                       maxt = mint + (int64_t)(rng_u64(&rng) % TIMES), max_ms = round % 4 - 1;
-        choose_sort(v, BLOCKS);
+        block_set_sort(v, BLOCKS);
         for (const struct known_block *b = v + 1; b < v + BLOCKS; b++)
             assert_true(-b[-1].resolution_ms * 10000 + b[-1].mint * 100 + b[-1].maxt <=
                         -b->resolution_ms * 10000 + b->mint * 100 + b->maxt);
-        for (size_t n = choose_blocks(v, BLOCKS, mint, maxt, max_ms, out); n-- > 0;)
+        for (size_t n = block_set_choose(v, BLOCKS, mint, maxt, max_ms, out); n-- > 0;)
             chosen[out[n]->index]++;
         for (size_t i = 0; i < BLOCKS; i++)
             assert_int_equal(chosen[v[i].index], is_wanted(v, &v[i], mint, maxt, max_ms));
