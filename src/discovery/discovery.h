@@ -54,10 +54,11 @@ struct discovery *discovery_new(const struct discovery_options *options);
 /* Replaces the list of consumers, at startup and on each reload. Providers with an unchanged
  * configuration keep running; the others are stopped or started. Removed consumers receive no final
  * update. */
-void discovery_apply(struct discovery *d, const struct discovery_consumer *consumers, size_t n);
+void discovery_apply(struct discovery *discovery, const struct discovery_consumer *consumers,
+                     size_t n);
 
 /* Stops all providers and frees the engine. May also be called from another thread after the loop
  * has ended. Accepts NULL. */
-void discovery_free(struct discovery *d);
+void discovery_free(struct discovery *discovery);
 
 #endif

@@ -77,19 +77,24 @@ const struct bind_type discovery_configs_bind =
     BIND_TYPE("discovery.Configs", struct discovery_configs, fields);
 
 /* ---- Iteration ---- */
-bool discovery_configs_next(const struct discovery_configs *c, struct discovery_walk *w)
-{
-    for (; w->row < ARRAY_LEN(fields); w->row++, w->at = 0) {
-        const struct bind *f = &fields[w->row];
-        if (f->type == &static_config_bind)
-            continue;
-        const struct discovery_list *list = (const void *)((const char *)c + f->offset);
-        if (w->at == list->n)
-            continue;
 
-        w->kind = (const void *)f->type; /* The bind_type is the first member of the descriptor. */
-        w->key = f->key;
-        w->config = (void *)((char *)list->v + w->at++ * f->type->size);
+bool discovery_configs_next(const struct discovery_configs *configs, struct discovery_walk *walk)
+{
+    for (; walk->row < ARRAY_LEN(fields); walk->row++) {
+        const struct bind *field = &fields[walk->row];
+        if (field->type == &static_config_bind)
+            continue;
+        const struct discovery_list *list = (const void *)((const char *)configs + field->offset);
+        if (walk->at == list->n) {
+            walk->at = 0;
+            continue;
+        }
+
+        walk->kind =
+            (const void *)field->type; /* The bind_type is the first member of the descriptor. */
+        walk->key = field->key;
+        walk->config = (void *)((char *)list->v + walk->at * field->type->size);
+        walk->at++;
         return true;
     }
 
@@ -110,49 +115,52 @@ static bool reject_null(const char *key, uint32_t line, struct err *err)
     return err_set_at(err, ERR_INVALID, line, 0, "empty or null section in %s", key);
 }
 
-bool discovery_configs_check(const struct discovery_configs *c, struct err *err)
+bool discovery_configs_check(const struct discovery_configs *configs, struct err *err)
 {
-    for (struct discovery_walk w = { 0 }; discovery_configs_next(c, &w);)
-        if (w.config->null)
-            return reject_null(w.key, w.config->line, err);
-    for (size_t i = 0; i < c->statics_count; i++)
-        if (c->statics[i].null)
-            return reject_null("static_configs", c->statics[i].line, err);
+    for (struct discovery_walk walk = { 0 }; discovery_configs_next(configs, &walk);)
+        if (walk.config->null)
+            return reject_null(walk.key, walk.config->line, err);
+    for (size_t i = 0; i < configs->statics_count; i++)
+        if (configs->statics[i].null)
+            return reject_null("static_configs", configs->statics[i].line, err);
     return true;
 }
 
-void discovery_configs_resolve(struct discovery_configs *c, struct str base_dir, struct arena *a)
+void discovery_configs_resolve(struct discovery_configs *configs, struct str base_dir,
+                               struct arena *arena)
 {
-    for (struct discovery_walk w = { 0 }; discovery_configs_next(c, &w);) {
-        w.config->base_dir = base_dir;
-        if (!w.kind->keeps_paths)
-            http_client_config_resolve(&w.config->http, base_dir, a);
-        if (w.kind->resolve)
-            w.kind->resolve(w.config, base_dir, a);
+    for (struct discovery_walk walk = { 0 }; discovery_configs_next(configs, &walk);) {
+        walk.config->base_dir = base_dir;
+        if (!walk.kind->keeps_paths)
+            http_client_config_resolve(&walk.config->http, base_dir, arena);
+        if (walk.kind->resolve)
+            walk.kind->resolve(walk.config, base_dir, arena);
     }
 }
 
-bool discovery_configs_check_sandbox(const struct discovery_configs *c, struct fs *fs,
+bool discovery_configs_check_sandbox(const struct discovery_configs *configs, struct fs *fs,
                                      struct err *err)
 {
-    for (struct discovery_walk w = { 0 }; discovery_configs_next(c, &w);)
-        if (w.kind->check_sandbox && !w.kind->check_sandbox(w.config, fs, err))
-            return err_wrap(err, "%s in line %u", w.key, w.config->line);
+    for (struct discovery_walk walk = { 0 }; discovery_configs_next(configs, &walk);)
+        if (walk.kind->check_sandbox && !walk.kind->check_sandbox(walk.config, fs, err))
+            return err_wrap(err, "%s in line %u", walk.key, walk.config->line);
     return true;
 }
 
-struct str_list discovery_configs_target_files(const struct discovery_configs *c, struct arena *a)
+struct str_list discovery_configs_target_files(const struct discovery_configs *configs,
+                                               struct arena *arena)
 {
     size_t n = 0;
-    for (struct discovery_walk w = { 0 }; discovery_configs_next(c, &w);)
-        n += w.kind->lists ? w.kind->lists(w.config).n : 0;
+    for (struct discovery_walk walk = { 0 }; discovery_configs_next(configs, &walk);)
+        n += walk.kind->target_files ? walk.kind->target_files(walk.config).n : 0;
 
-    struct str *v = arena_alloc_array(a, n, sizeof *v);
+    struct str *paths = arena_alloc_array(arena, n, sizeof *paths);
     n = 0;
-    for (struct discovery_walk w = { 0 }; discovery_configs_next(c, &w);) {
-        struct str_list l = w.kind->lists ? w.kind->lists(w.config) : (struct str_list){ 0 };
-        for (size_t i = 0; i < l.n; i++)
-            v[n++] = l.v[i];
+    for (struct discovery_walk walk = { 0 }; discovery_configs_next(configs, &walk);) {
+        struct str_list files =
+            walk.kind->target_files ? walk.kind->target_files(walk.config) : (struct str_list){ 0 };
+        for (size_t i = 0; i < files.n; i++)
+            paths[n++] = files.v[i];
     }
-    return (struct str_list){ v, n };
+    return (struct str_list){ paths, n };
 }

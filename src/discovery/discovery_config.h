@@ -46,19 +46,21 @@ extern const struct bind_type discovery_configs_bind;
 
 /* Rejects null list elements with ERR_INVALID, such as "empty or null section in static_configs".
  */
-MUST_CHECK bool discovery_configs_check(const struct discovery_configs *c, struct err *err);
+MUST_CHECK bool discovery_configs_check(const struct discovery_configs *configs, struct err *err);
 
 /* Resolves relative file names against base_dir. The new names are allocated in the arena. */
-void discovery_configs_resolve(struct discovery_configs *c, struct str base_dir, struct arena *a);
+void discovery_configs_resolve(struct discovery_configs *configs, struct str base_dir,
+                               struct arena *arena);
 
-/* Checks that the resolved providers can work under --sandbox, and reads the files from fs that this
- * depends on. Fails with ERR_INVALID and a message that names the line and the remedies. */
-MUST_CHECK bool discovery_configs_check_sandbox(const struct discovery_configs *c, struct fs *fs,
-                                                struct err *err);
+/* Checks that the resolved providers can work under --sandbox, and reads the files from fs that
+ * this depends on. Fails with ERR_INVALID and a message that names the line and the remedies. */
+MUST_CHECK bool discovery_configs_check_sandbox(const struct discovery_configs *configs,
+                                                struct fs *fs, struct err *err);
 
 /* Returns the file names of all file_sd_configs, with patterns unexpanded. The list is allocated in
  * the arena. */
-struct str_list discovery_configs_target_files(const struct discovery_configs *c, struct arena *a);
+struct str_list discovery_configs_target_files(const struct discovery_configs *configs,
+                                               struct arena *arena);
 
 /* Calls visit() with the short name of each provider type, such as "kubernetes". */
 void discovery_list_kinds(void (*visit)(void *arg, struct str name), void *arg);

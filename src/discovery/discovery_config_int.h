@@ -15,6 +15,6 @@ struct discovery_walk {
 
 /* Advances to the next provider configuration and sets kind, key and config. Returns false at the
  * end. Skips static_configs. */
-bool discovery_configs_next(const struct discovery_configs *c, struct discovery_walk *w);
+bool discovery_configs_next(const struct discovery_configs *configs, struct discovery_walk *walk);
 
 #endif

@@ -21,8 +21,8 @@
 #define CONNECTIONS_MAX   1024
 
 struct transfer {
-    struct discovery *d;
-    struct provider *p;
+    struct discovery *discovery;
+    struct provider *provider;
     struct sd_request *request;
     LIST_ENTRY(transfer) link; /* Link in the provider's list of transfers. */
     struct http_call call;
@@ -33,8 +33,8 @@ struct transfer {
     struct loop_timer start_failure;
 };
 struct runner { /* The driver's state for one provider. */
-    struct discovery *d;
-    struct provider *p;
+    struct discovery *discovery;
+    struct provider *provider;
     LIST_HEAD(, transfer) transfers;
     struct loop_timer timer;
 };
@@ -50,98 +50,100 @@ struct discovery {
     struct discovery_stats *own_stats; /* NULL if the caller supplied the metrics. */
 };
 
-static void apply_effects(struct provider *p);
+static void apply_effects(struct provider *provider);
 
 /* Updates the mechanism's clocks. Must be called before each event. */
-static struct mechanism *prepare_event(struct provider *p)
+static struct mechanism *prepare_event(struct provider *provider)
 {
-    struct runner *r = p->driver;
-    p->m->now = loop_now(r->d->options.loop);
-    p->m->wall = clock_wall();
-    return p->m;
+    struct runner *runner = provider->driver;
+    provider->mechanism->now = loop_now(runner->discovery->options.loop);
+    provider->mechanism->wall = clock_wall();
+    return provider->mechanism;
 }
 
 /* ---- Transfers ---- */
-static void free_transfer(struct transfer *f)
+
+static void free_transfer(struct transfer *transfer)
 {
-    http_client_cancel(f->d->http, &f->call);
-    if (f->lookup)
-        dns_cancel(f->lookup);
-    dir_watch_free(f->dir_watch);
-    zookeeper_watch_free(f->zookeeper);
-    command_cancel(f->command);
-    loop_timer_stop(f->d->options.loop, &f->start_failure);
-    LIST_REMOVE(f, link);
-    f->request->transfer = NULL;
-    mem_free(f);
+    http_client_cancel(transfer->discovery->http, &transfer->call);
+    if (transfer->lookup)
+        dns_cancel(transfer->lookup);
+    dir_watch_free(transfer->dir_watch);
+    zookeeper_watch_free(transfer->zookeeper);
+    command_cancel(transfer->command);
+    loop_timer_stop(transfer->discovery->options.loop, &transfer->start_failure);
+    LIST_REMOVE(transfer, link);
+    transfer->request->transfer = NULL;
+    mem_free(transfer);
 }
 
 /* Frees the transfer and passes the completed request to its mechanism. */
-static void complete_transfer(struct transfer *f)
+static void complete_transfer(struct transfer *transfer)
 {
-    struct provider *p = f->p;
-    struct sd_request *a = f->request;
-    free_transfer(f);
+    struct provider *provider = transfer->provider;
+    struct sd_request *request = transfer->request;
+    free_transfer(transfer);
 
-    struct mechanism *m = prepare_event(p);
-    m->type->on_response(m, a);
-    apply_effects(p);
+    struct mechanism *mechanism = prepare_event(provider);
+    mechanism->type->on_response(mechanism, request);
+    apply_effects(provider);
 }
 
 /* ---- HTTP ---- */
 
-static void http_done(void *arg, const struct http_result *r)
+static void http_done(void *arg, const struct http_result *result)
 {
-    struct transfer *f = arg;
-    struct sd_request *a = f->request;
-    struct sd_response *out = &a->response;
-    out->arrived = r->arrived && r->err.code == ERR_NONE;
-    out->status = r->status;
-    out->err = r->err;
-    out->url = arena_str(&a->arena, r->url);
+    struct transfer *transfer = arg;
+    struct sd_request *request = transfer->request;
+    struct sd_response *out = &request->response;
+    out->arrived = result->arrived && result->err.code == ERR_NONE;
+    out->status = result->status;
+    out->err = result->err;
+    out->url = arena_str(&request->arena, result->url);
 
-    struct http_header *headers = arena_alloc_array(&a->arena, r->headers_count, sizeof *headers);
-    for (size_t i = 0; i < r->headers_count; i++)
-        headers[i] = (struct http_header){ arena_str(&a->arena, r->headers[i].name),
-                                           arena_str(&a->arena, r->headers[i].value) };
+    struct http_header *headers =
+        arena_alloc_array(&request->arena, result->headers_count, sizeof *headers);
+    for (size_t i = 0; i < result->headers_count; i++)
+        headers[i] = (struct http_header){ arena_str(&request->arena, result->headers[i].name),
+                                           arena_str(&request->arena, result->headers[i].value) };
     out->headers = headers;
-    out->headers_count = r->headers_count;
+    out->headers_count = result->headers_count;
 
-    complete_transfer(f);
+    complete_transfer(transfer);
 }
 
 static bool http_body_chunk(void *arg, struct str bytes)
 {
-    struct transfer *f = arg;
-    struct provider *p = f->p;
-    struct mechanism *m = prepare_event(p);
-    bool more = m->type->on_data(m, f->request, bytes);
-    apply_effects(p);
+    struct transfer *transfer = arg;
+    struct provider *provider = transfer->provider;
+    struct mechanism *mechanism = prepare_event(provider);
+    bool more = mechanism->type->on_data(mechanism, transfer->request, bytes);
+    apply_effects(provider);
     return more;
 }
 
-static void start_http(struct transfer *f)
+static void start_http(struct transfer *transfer)
 {
-    struct sd_request *a = f->request;
-    f->call = (struct http_call){
-        .method = a->method,
-        .url = a->url,
-        .headers = a->headers,
-        .headers_count = a->headers_count,
+    struct sd_request *request = transfer->request;
+    transfer->call = (struct http_call){
+        .method = request->method,
+        .url = request->url,
+        .headers = request->headers,
+        .headers_count = request->headers_count,
         .files_share = FILES_SHARE_MAX,
-        .body = a->body,
-        .unix_socket = a->unix_socket,
-        .config = a->http,
-        .timeout_ms = a->timeout_ms,
+        .body = request->body,
+        .unix_socket = request->unix_socket,
+        .config = request->http,
+        .timeout_ms = request->timeout_ms,
         .response_bytes_max = SD_RESPONSE_BYTES_MAX,
-        .accept_gzip = a->accept_gzip,
+        .accept_gzip = request->accept_gzip,
         .fail_if_truncated = true,
-        .body_into = a->streamed ? NULL : &a->response.body,
-        .on_body_chunk = a->streamed ? http_body_chunk : NULL,
+        .body_into = request->streamed ? NULL : &request->response.body,
+        .on_body_chunk = request->streamed ? http_body_chunk : NULL,
         .done = http_done,
-        .arg = f,
+        .arg = transfer,
     };
-    http_client_send(f->d->http, &f->call);
+    http_client_send(transfer->discovery->http, &transfer->call);
 }
 
 /* ---- DNS ---- */
@@ -149,40 +151,41 @@ static void start_http(struct transfer *f)
 static void dns_done(void *arg, const struct dns_record *records, size_t count,
                      const struct err *err)
 {
-    struct transfer *f = arg;
-    struct sd_request *a = f->request;
-    f->lookup = NULL;
+    struct transfer *transfer = arg;
+    struct sd_request *request = transfer->request;
+    transfer->lookup = NULL;
 
-    struct dns_record *copies = arena_alloc_array(&a->arena, count, sizeof *copies);
+    struct dns_record *copies = arena_alloc_array(&request->arena, count, sizeof *copies);
     for (size_t i = 0; i < count; i++) {
         copies[i] = records[i];
-        copies[i].name = arena_str(&a->arena, records[i].name);
+        copies[i].name = arena_str(&request->arena, records[i].name);
     }
-    a->response = (struct sd_response){
+    request->response = (struct sd_response){
         .arrived = err->code == ERR_NONE, .records = copies, .records_count = count, .err = *err
     };
-    complete_transfer(f);
+    complete_transfer(transfer);
 }
 
 /* ---- Directory watches ---- */
+
 static void directory_changed(void *arg)
 {
-    struct transfer *f = arg;
-    struct provider *p = f->p;
-    struct mechanism *m = prepare_event(p);
-    (void)m->type->on_data(m, f->request, STR_EMPTY);
-    apply_effects(p);
+    struct transfer *transfer = arg;
+    struct provider *provider = transfer->provider;
+    struct mechanism *mechanism = prepare_event(provider);
+    (void)mechanism->type->on_data(mechanism, transfer->request, STR_EMPTY);
+    apply_effects(provider);
 }
 
 /* ---- ZooKeeper ---- */
 
 static void zookeeper_node_changed(void *arg, struct str path, struct str data)
 {
-    struct transfer *f = arg;
-    struct mechanism *m = prepare_event(f->p);
-    f->request->response.node_path = path;
-    (void)m->type->on_data(m, f->request, data);
-    apply_effects(f->p);
+    struct transfer *transfer = arg;
+    struct mechanism *mechanism = prepare_event(transfer->provider);
+    transfer->request->response.node_path = path;
+    (void)mechanism->type->on_data(mechanism, transfer->request, data);
+    apply_effects(transfer->provider);
 }
 
 static void zookeeper_synced(void *arg)
@@ -192,24 +195,24 @@ static void zookeeper_synced(void *arg)
 
 static void zookeeper_failed(void *arg, const struct err *err)
 {
-    struct transfer *f = arg;
-    f->request->response.err = *err;
-    complete_transfer(f);
+    struct transfer *transfer = arg;
+    transfer->request->response.err = *err;
+    complete_transfer(transfer);
 }
 
-static void start_zookeeper(struct transfer *f)
+static void start_zookeeper(struct transfer *transfer)
 {
-    const struct sd_request *a = f->request;
-    f->zookeeper = zookeeper_watch_new(&(struct zookeeper_watch_options){
-        .loop = f->d->options.loop,
-        .dns = f->d->dns,
-        .servers = a->zookeeper.servers,
-        .paths = a->zookeeper.paths,
-        .timeout_ms = a->timeout_ms,
+    const struct sd_request *request = transfer->request;
+    transfer->zookeeper = zookeeper_watch_new(&(struct zookeeper_watch_options){
+        .loop = transfer->discovery->options.loop,
+        .dns = transfer->discovery->dns,
+        .servers = request->zookeeper.servers,
+        .paths = request->zookeeper.paths,
+        .timeout_ms = request->timeout_ms,
         .node_changed = zookeeper_node_changed,
         .synced = zookeeper_synced,
         .failed = zookeeper_failed,
-        .arg = f,
+        .arg = transfer,
     });
 }
 
@@ -217,94 +220,102 @@ static void start_zookeeper(struct transfer *f)
 
 static void command_done(void *arg, struct str output, const struct err *err)
 {
-    struct transfer *f = arg;
-    struct sd_response *out = &f->request->response;
-    f->command = NULL;
+    struct transfer *transfer = arg;
+    struct sd_response *out = &transfer->request->response;
+    transfer->command = NULL;
     out->arrived = err->code == ERR_NONE;
     out->err = *err;
     buf_str(&out->body, output);
-    complete_transfer(f);
+    complete_transfer(transfer);
 }
 
-static void start_command(struct transfer *f)
+static void start_command(struct transfer *transfer)
 {
-    const struct sd_request *a = f->request;
-    const struct command_options options = { .arguments = a->command.arguments,
-                                             .environment = a->command.environment,
-                                             .timeout_ms = a->timeout_ms,
+    const struct sd_request *request = transfer->request;
+    const struct command_options options = { .arguments = request->command.arguments,
+                                             .environment = request->command.environment,
+                                             .timeout_ms = request->timeout_ms,
                                              .done = command_done,
-                                             .arg = f };
-    f->command = command_start(f->d->options.loop, &options);
+                                             .arg = transfer };
+    transfer->command = command_start(transfer->discovery->options.loop, &options);
 }
 
 /* ---- Applying effects ---- */
+
 static void report_start_failure(void *arg)
 {
-    struct transfer *f = arg;
-    complete_transfer(f);
+    struct transfer *transfer = arg;
+    complete_transfer(transfer);
 }
 
-static void start_transfer(struct provider *p, struct sd_request *a)
+/* Starts the I/O for a request. Its result always arrives in a later event. */
+static void start_transfer(struct provider *provider, struct sd_request *request)
 {
-    struct runner *r = p->driver;
-    struct transfer *f = MEM_NEW(struct transfer);
+    struct runner *runner = provider->driver;
+    struct transfer *transfer = MEM_NEW(struct transfer);
     struct err err = { 0 };
-    *f = (struct transfer){ .d = r->d, .p = p, .request = a };
-    LIST_INSERT_HEAD(&r->transfers, f, link);
-    a->transfer = f;
-    f->start_failure = (struct loop_timer){ .fire = report_start_failure, .arg = f };
+    *transfer = (struct transfer){ .discovery = runner->discovery,
+                                   .provider = provider,
+                                   .request = request };
+    LIST_INSERT_HEAD(&runner->transfers, transfer, link);
+    request->transfer = transfer;
+    transfer->start_failure = (struct loop_timer){ .fire = report_start_failure, .arg = transfer };
 
-    switch (a->kind) {
+    switch (request->kind) {
     case SD_REQUEST_HTTP:
-        start_http(f);
+        start_http(transfer);
         return;
     case SD_REQUEST_DNS:
-        f->lookup = dns_query(r->d->dns, a->url, a->dns_type,
-                              a->timeout_ms ? mono_add(clock_mono(), a->timeout_ms) : MONO_NEVER,
-                              dns_done, f);
+        transfer->lookup = dns_query(
+            runner->discovery->dns, request->url, request->dns_type,
+            request->timeout_ms ? mono_add(clock_mono(), request->timeout_ms) : MONO_NEVER,
+            dns_done, transfer);
         return;
     case SD_REQUEST_ZOOKEEPER:
-        start_zookeeper(f);
+        start_zookeeper(transfer);
         return;
     case SD_REQUEST_COMMAND:
-        start_command(f);
+        start_command(transfer);
         return;
     case SD_REQUEST_WATCH_DIR:
-        f->dir_watch = dir_watch_new(r->d->options.loop, a->url, directory_changed, f, &err);
+        transfer->dir_watch = dir_watch_new(runner->discovery->options.loop, request->url,
+                                            directory_changed, transfer, &err);
         break;
     }
 
     if (err.code == ERR_NONE)
         return;
-    a->response.err = err;
+    request->response.err = err;
 
     /* Report the failure from a timer, so that the mechanism is not re-entered. */
-    loop_timer_in(r->d->options.loop, &f->start_failure, 0);
+    loop_timer_in(runner->discovery->options.loop, &transfer->start_failure, 0);
 }
 
-static void free_cancelled_requests(struct provider *p)
+static void free_cancelled_requests(struct provider *provider)
 {
-    for (struct sd_request *a; (a = p->m->dropped) != NULL;) {
-        p->m->dropped = a->next;
-        if (a->transfer)
-            free_transfer(a->transfer);
-        sd_request_free(a);
+    while (provider->mechanism->dropped) {
+        struct sd_request *request = provider->mechanism->dropped;
+        provider->mechanism->dropped = request->next;
+        if (request->transfer)
+            free_transfer(request->transfer);
+        sd_request_free(request);
     }
 }
 
-static void arm(struct discovery *d, struct loop_timer *timer, mono_ms at)
+static void arm_timer(struct discovery *discovery, struct loop_timer *timer, mono_ms at)
 {
     if (at.ms == MONO_NEVER.ms)
-        loop_timer_stop(d->options.loop, timer);
+        loop_timer_stop(discovery->options.loop, timer);
     else
-        loop_timer_at(d->options.loop, timer, at);
+        loop_timer_at(discovery->options.loop, timer, at);
 }
 
-/* Applies the effects that an event of m had on other mechanisms. */
-static void apply_effects_on_others(struct mechanism *m)
+/* Applies the effects that an event of mechanism had on other mechanisms. */
+static void apply_effects_on_others(struct mechanism *mechanism)
 {
-    for (struct mechanism *other; (other = m->affected) != NULL;) {
-        m->affected = other->next_affected;
+    while (mechanism->affected) {
+        struct mechanism *other = mechanism->affected;
+        mechanism->affected = other->next_affected;
         other->is_affected = false;
         apply_effects(other->provider);
     }
@@ -312,128 +323,137 @@ static void apply_effects_on_others(struct mechanism *m)
 
 /* Applies the effects of an event: ends cancelled requests, starts new ones in creation order, arms
  * the wake-up timer and reports changes to the manager. */
-static void apply_effects(struct provider *p)
+static void apply_effects(struct provider *provider)
 {
-    struct runner *r = p->driver;
-    struct mechanism *m = p->m;
-    free_cancelled_requests(p);
+    struct runner *runner = provider->driver;
+    struct mechanism *mechanism = provider->mechanism;
+    free_cancelled_requests(provider);
 
     struct sd_request *oldest_first = NULL;
-    for (struct sd_request *a; (a = m->requests) != NULL;) {
-        m->requests = a->next;
-        a->next = oldest_first;
-        oldest_first = a;
+    while (mechanism->requests) {
+        struct sd_request *request = mechanism->requests;
+        mechanism->requests = request->next;
+        request->next = oldest_first;
+        oldest_first = request;
     }
-    for (struct sd_request *a; (a = oldest_first) != NULL;) {
-        oldest_first = a->next;
-        a->next = NULL;
-        start_transfer(p, a);
+    while (oldest_first) {
+        struct sd_request *request = oldest_first;
+        oldest_first = request->next;
+        request->next = NULL;
+        start_transfer(provider, request);
     }
 
-    arm(r->d, &r->timer, m->wake);
-    if (m->changed || m->received) {
-        manager_provider_updated(&r->d->manager, p, m->now);
-        arm(r->d, &r->d->update_timer, manager_deadline(&r->d->manager));
+    arm_timer(runner->discovery, &runner->timer, mechanism->wake);
+    if (mechanism->changed || mechanism->received) {
+        manager_provider_updated(&runner->discovery->manager, provider, mechanism->now);
+        arm_timer(runner->discovery, &runner->discovery->update_timer,
+                  manager_deadline(&runner->discovery->manager));
     }
-    apply_effects_on_others(m);
+    apply_effects_on_others(mechanism);
 }
 
-static void wake(void *arg)
+static void on_wake_timer(void *arg)
 {
-    struct runner *r = arg;
-    struct mechanism *m = prepare_event(r->p);
-    m->wake = MONO_NEVER;
-    m->type->wake(m);
-    apply_effects(r->p);
+    struct runner *runner = arg;
+    struct mechanism *mechanism = prepare_event(runner->provider);
+    mechanism->wake = MONO_NEVER;
+    mechanism->type->wake(mechanism);
+    apply_effects(runner->provider);
 }
 
 /* ---- Providers ---- */
 
-static void start_provider(struct discovery *d, struct provider *p)
+static void start_provider(struct discovery *discovery, struct provider *provider)
 {
-    struct runner *r = MEM_NEW(struct runner);
-    *r = (struct runner){ .d = d, .p = p, .timer = { .fire = wake, .arg = r } };
-    p->driver = r;
-    p->started = true;
-    p->m->provider = p;
+    struct runner *runner = MEM_NEW(struct runner);
+    *runner = (struct runner){ .discovery = discovery,
+                               .provider = provider,
+                               .timer = { .fire = on_wake_timer, .arg = runner } };
+    provider->driver = runner;
+    provider->started = true;
+    provider->mechanism->provider = provider;
 
-    struct mechanism *m = prepare_event(p);
-    m->type->start(m);
-    apply_effects(p);
+    struct mechanism *mechanism = prepare_event(provider);
+    mechanism->type->start(mechanism);
+    apply_effects(provider);
 }
 
-static void stop_provider(struct discovery *d, struct provider *p)
+static void stop_provider(struct discovery *discovery, struct provider *provider)
 {
-    struct runner *r = p->driver;
-    if (r) {
-        mechanism_stop(prepare_event(p));
-        free_cancelled_requests(p);
-        apply_effects_on_others(p->m);
-        ASSERT(LIST_EMPTY(&r->transfers));
-        loop_timer_stop(d->options.loop, &r->timer);
-        mem_free(r);
+    struct runner *runner = provider->driver;
+    if (runner) {
+        mechanism_stop(prepare_event(provider));
+        free_cancelled_requests(provider);
+        apply_effects_on_others(provider->mechanism);
+        ASSERT(LIST_EMPTY(&runner->transfers));
+        loop_timer_stop(discovery->options.loop, &runner->timer);
+        mem_free(runner);
     }
-    manager_free_provider(&d->manager, p);
+    manager_free_provider(&discovery->manager, provider);
 }
 
 static void send_updates(void *arg)
 {
-    struct discovery *d = arg;
-    manager_send_updates(&d->manager, loop_now(d->options.loop),
-                         (double)wire_time_to_ms(clock_wall()) / 1e3, d->options.updated,
-                         d->options.arg);
-    arm(d, &d->update_timer, manager_deadline(&d->manager));
+    struct discovery *discovery = arg;
+    manager_send_updates(&discovery->manager, loop_now(discovery->options.loop),
+                         (double)wire_time_to_ms(clock_wall()) / 1e3, discovery->options.updated,
+                         discovery->options.arg);
+    arm_timer(discovery, &discovery->update_timer, manager_deadline(&discovery->manager));
 }
 
 struct discovery *discovery_new(const struct discovery_options *options)
 {
-    struct discovery *d = MEM_NEW(struct discovery);
-    d->options = *options;
-    d->update_timer = (struct loop_timer){ .fire = send_updates, .arg = d };
-    if (!options->stats)
-        d->own_stats = d->options.stats = discovery_stats_new(NULL);
-    if (gethostname(d->host, sizeof d->host - 1) != 0)
-        memcpy(d->host, "prometheus", sizeof "prometheus");
+    struct discovery *discovery = MEM_NEW(struct discovery);
+    discovery->options = *options;
+    discovery->update_timer = (struct loop_timer){ .fire = send_updates, .arg = discovery };
+    if (!options->stats) {
+        discovery->own_stats = discovery_stats_new(NULL);
+        discovery->options.stats = discovery->own_stats;
+    }
+    if (gethostname(discovery->host, sizeof discovery->host - 1) != 0)
+        memcpy(discovery->host, "prometheus", sizeof "prometheus");
 
     struct http_client_options http = { .connections_max = CONNECTIONS_MAX,
                                         .user_agent = options->user_agent };
-    d->http = http_client_new(options->loop, &http);
-    d->dns = dns_new(options->loop, DNS_POOL_GENERAL);
+    discovery->http = http_client_new(options->loop, &http);
+    discovery->dns = dns_new(options->loop, DNS_POOL_GENERAL);
 
     struct mechanism_env env = { .fs = options->fs,
                                  .environ = (const char *const *)environ,
-                                 .host_name = str_c(d->host),
-                                 .stats = d->options.stats,
-                                 .kubernetes_watches = &d->kubernetes_watches,
+                                 .host_name = str_c(discovery->host),
+                                 .stats = discovery->options.stats,
+                                 .kubernetes_watches = &discovery->kubernetes_watches,
                                  .seed = (uint64_t)clock_mono_ns() };
-    manager_init(&d->manager, &env, str_c(options->purpose),
+    manager_init(&discovery->manager, &env, str_c(options->purpose),
                  options->settle_ms ? options->settle_ms : SETTLE_MS_DEFAULT);
-    return d;
+    return discovery;
 }
 
-void discovery_apply(struct discovery *d, const struct discovery_consumer *consumers, size_t n)
+void discovery_apply(struct discovery *discovery, const struct discovery_consumer *consumers,
+                     size_t n)
 {
-    manager_apply(&d->manager, loop_now(d->options.loop), consumers, n);
-    for (struct provider *p = d->manager.providers, *next; p; p = next) {
-        next = p->next;
-        if (!p->wanted)
-            stop_provider(d, p);
-        else if (!p->started)
-            start_provider(d, p);
+    manager_apply(&discovery->manager, loop_now(discovery->options.loop), consumers, n);
+    for (struct provider *provider = discovery->manager.providers, *next; provider;
+         provider = next) {
+        next = provider->next;
+        if (!provider->wanted)
+            stop_provider(discovery, provider);
+        else if (!provider->started)
+            start_provider(discovery, provider);
     }
-    arm(d, &d->update_timer, manager_deadline(&d->manager));
+    arm_timer(discovery, &discovery->update_timer, manager_deadline(&discovery->manager));
 }
 
-void discovery_free(struct discovery *d)
+void discovery_free(struct discovery *discovery)
 {
-    if (!d)
+    if (!discovery)
         return;
-    while (d->manager.providers)
-        stop_provider(d, d->manager.providers);
-    manager_deinit(&d->manager);
-    loop_timer_stop(d->options.loop, &d->update_timer);
-    http_client_free(d->http);
-    dns_free(d->dns);
-    discovery_stats_free(d->own_stats);
-    mem_free(d);
+    while (discovery->manager.providers)
+        stop_provider(discovery, discovery->manager.providers);
+    manager_deinit(&discovery->manager);
+    loop_timer_stop(discovery->options.loop, &discovery->update_timer);
+    http_client_free(discovery->http);
+    dns_free(discovery->dns);
+    discovery_stats_free(discovery->own_stats);
+    mem_free(discovery);
 }

@@ -33,31 +33,33 @@ struct group_builder {
 
 /* Initializes an empty builder that allocates from the arena. The source, which identifies the
  * group, is borrowed. */
-void group_builder_init(struct group_builder *g, struct arena *a, struct str source);
+void group_builder_init(struct group_builder *builder, struct arena *arena, struct str source);
 
 /* Adds a target and returns its label list. The pointer is valid until the next call. */
-struct target_labels *group_builder_add_target(struct group_builder *g);
+struct target_labels *group_builder_add_target(struct group_builder *builder);
 
 /* Returns the finished group with one reference, which the caller owns. Returns NULL with ERR_LIMIT
  * if a limit was exceeded. */
-const struct target_group *group_builder_finish(struct group_builder *g, struct err *err);
+const struct target_group *group_builder_finish(struct group_builder *builder, struct err *err);
 
 /* These functions add one label. The name is not copied. */
-void label_put(struct target_labels *l, const char *name, struct str value);
-void label_putf(struct target_labels *l, const char *name, const char *fmt, ...) PRINTF_LIKE(3, 4);
-void label_put_i64(struct target_labels *l, const char *name, int64_t value);
+void sd_label_put(struct target_labels *labels, const char *name, struct str value);
+void sd_label_putf(struct target_labels *labels, const char *name, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
+void sd_label_put_i64(struct target_labels *labels, const char *name, int64_t value);
 
 /* Adds a label with the value "true" or "false". */
-void label_put_bool(struct target_labels *l, const char *name, bool value);
+void sd_label_put_bool(struct target_labels *labels, const char *name, bool value);
 
 /* Sets __address__ to host:port, with brackets around an IPv6 address. */
-void label_put_address(struct target_labels *l, struct str host, int64_t port);
+void sd_label_put_address(struct target_labels *labels, struct str host, int64_t port);
 
 /* Adds a label whose name is prefix followed by key. Each character of key that is not an ASCII
  * letter or digit becomes an underscore. */
-void label_put_key(struct target_labels *l, const char *prefix, struct str key, struct str value);
+void sd_label_put_key(struct target_labels *labels, const char *prefix, struct str key,
+                      struct str value);
 
 /* Adds all the given labels unchanged. */
-void label_put_list(struct target_labels *l, const struct labels *all);
+void sd_label_put_list(struct target_labels *labels, const struct labels *all);
 
 #endif

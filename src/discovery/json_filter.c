@@ -14,77 +14,84 @@ static bool is_space(char c)
 }
 
 /* Skips whitespace and returns the next byte without consuming it, or 0 at the end of the text. */
-static char peek(struct scanner *s)
+static char peek(struct scanner *scanner)
 {
-    while (s->at < s->end && is_space(*s->at))
-        s->at++;
-    return s->at < s->end ? *s->at : '\0';
+    while (scanner->at < scanner->end && is_space(*scanner->at))
+        scanner->at++;
+    return scanner->at < scanner->end ? *scanner->at : '\0';
 }
 
-static bool consume(struct scanner *s, char c)
+static bool consume(struct scanner *scanner, char c)
 {
-    if (peek(s) != c)
+    if (peek(scanner) != c)
         return false;
-    s->at++;
+    scanner->at++;
     return true;
 }
 
 /* Skips the string whose opening quote is the next byte. */
-static bool skip_string(struct scanner *s)
+static bool skip_string(struct scanner *scanner)
 {
-    for (const char *p = s->at + 1; p < s->end; p++) {
+    for (const char *p = scanner->at + 1; p < scanner->end; p++) {
         if (*p == '"') {
-            s->at = p + 1;
+            scanner->at = p + 1;
             return true;
         }
-        if (*p == '\\' && ++p == s->end)
-            break;
+        if (*p == '\\') {
+            p++;
+            if (p == scanner->end)
+                break;
+        }
     }
     return false;
 }
 
 /* Skips the object or array whose opening bracket is the next byte. */
-static bool skip_container(struct scanner *s)
+static bool skip_container(struct scanner *scanner)
 {
     size_t depth = 0;
-    while (s->at < s->end) {
-        const char c = *s->at;
+    while (scanner->at < scanner->end) {
+        const char c = *scanner->at;
         if (c == '"') {
-            if (!skip_string(s))
+            if (!skip_string(scanner))
                 return false;
             continue;
         }
 
-        s->at++;
-        if (c == '{' || c == '[')
+        scanner->at++;
+        if (c == '{' || c == '[') {
             depth++;
-        else if ((c == '}' || c == ']') && --depth == 0)
-            return true;
+        } else if (c == '}' || c == ']') {
+            depth--;
+            if (depth == 0)
+                return true;
+        }
     }
     return false;
 }
 
-static bool skip_value(struct scanner *s)
+static bool skip_value(struct scanner *scanner)
 {
-    const char first = peek(s);
+    const char first = peek(scanner);
     if (first == '"')
-        return skip_string(s);
+        return skip_string(scanner);
     if (first == '{' || first == '[')
-        return skip_container(s);
+        return skip_container(scanner);
 
-    const char *start = s->at;
-    while (s->at < s->end && (ascii_is_alnum(*s->at) || memchr("+-.", *s->at, 3)))
-        s->at++;
-    return s->at > start;
+    const char *start = scanner->at;
+    while (scanner->at < scanner->end &&
+           (ascii_is_alnum(*scanner->at) || memchr("+-.", *scanner->at, 3)))
+        scanner->at++;
+    return scanner->at > start;
 }
 
-static bool copy_value(struct scanner *s, struct buf *out)
+static bool copy_value(struct scanner *scanner, struct buf *out)
 {
-    (void)peek(s);
-    const char *start = s->at;
-    if (!skip_value(s))
+    (void)peek(scanner);
+    const char *start = scanner->at;
+    if (!skip_value(scanner))
         return false;
-    buf_append(out, start, (size_t)(s->at - start));
+    buf_append(out, start, (size_t)(scanner->at - start));
     return true;
 }
 
@@ -98,57 +105,62 @@ static const struct json_member *find_member(const struct json_member *members, 
     return str_find_byte(name, '\\') == STR_NPOS ? NULL : &whole;
 }
 
-static bool filter_value(struct scanner *s, const struct json_member *members, struct buf *out);
+static bool filter_value(struct scanner *scanner, const struct json_member *members,
+                         struct buf *out);
 
 /* Filters an object. Any other value is copied. */
-static bool filter_object(struct scanner *s, const struct json_member *members, struct buf *out)
+static bool filter_object(struct scanner *scanner, const struct json_member *members,
+                          struct buf *out)
 {
-    if (!consume(s, '{'))
-        return copy_value(s, out);
+    if (!consume(scanner, '{'))
+        return copy_value(scanner, out);
 
     buf_byte(out, '{');
     size_t kept = 0;
-    for (bool more = peek(s) != '}'; more; more = consume(s, ',')) {
-        if (peek(s) != '"')
+    for (bool more = peek(scanner) != '}'; more; more = consume(scanner, ',')) {
+        if (peek(scanner) != '"')
             return false;
-        const char *start = s->at;
-        if (!skip_string(s))
+        const char *start = scanner->at;
+        if (!skip_string(scanner))
             return false;
-        const struct str quoted = str_of(start, (size_t)(s->at - start));
-        if (!consume(s, ':'))
+        const struct str quoted = str_of(start, (size_t)(scanner->at - start));
+        if (!consume(scanner, ':'))
             return false;
 
         const struct json_member *member = find_member(members, str_of(start + 1, quoted.n - 2));
         if (member) {
-            if (kept++)
+            if (kept > 0)
                 buf_byte(out, ',');
+            kept++;
             buf_str(out, quoted);
             buf_byte(out, ':');
         }
-        if (!(member ? filter_value(s, member->members, out) : skip_value(s)))
+        const bool ok = member ? filter_value(scanner, member->members, out) : skip_value(scanner);
+        if (!ok)
             return false;
     }
     buf_byte(out, '}');
-    return consume(s, '}');
+    return consume(scanner, '}');
 }
 
-static bool filter_value(struct scanner *s, const struct json_member *members, struct buf *out)
+static bool filter_value(struct scanner *scanner, const struct json_member *members,
+                         struct buf *out)
 {
     if (!members)
-        return copy_value(s, out);
-    if (!consume(s, '['))
-        return filter_object(s, members, out);
+        return copy_value(scanner, out);
+    if (!consume(scanner, '['))
+        return filter_object(scanner, members, out);
 
     buf_byte(out, '[');
-    for (bool more = peek(s) != ']'; more;) {
-        if (!filter_object(s, members, out))
+    for (bool more = peek(scanner) != ']'; more;) {
+        if (!filter_object(scanner, members, out))
             return false;
-        more = consume(s, ',');
+        more = consume(scanner, ',');
         if (more)
             buf_byte(out, ',');
     }
     buf_byte(out, ']');
-    return consume(s, ']');
+    return consume(scanner, ']');
 }
 
 bool json_filter(struct str text, const struct json_member *members, struct buf *out)
@@ -156,9 +168,9 @@ bool json_filter(struct str text, const struct json_member *members, struct buf 
     if (text.n == 0)
         return false;
 
-    struct scanner s = { text.p, text.p + text.n };
-    if (!filter_value(&s, members, out))
+    struct scanner scanner = { text.p, text.p + text.n };
+    if (!filter_value(&scanner, members, out))
         return false;
-    (void)peek(&s);
-    return s.at == s.end;
+    (void)peek(&scanner);
+    return scanner.at == scanner.end;
 }

@@ -5,20 +5,26 @@
 
 #include <string.h>
 
-void json_split_reset(struct json_split *s, enum split_mode mode)
+/* The depth inside an array that is a member of the top-level object. */
+#define ITEMS_DEPTH 2
+
+void json_split_reset(struct json_split *split, enum split_mode mode)
 {
-    buf_reset(&s->value);
-    buf_reset(&s->rest);
-    s->value.limit_bytes = s->rest.limit_bytes = SPLIT_VALUE_BYTES_MAX;
-    s->mode = mode;
-    s->depth = s->level = 0;
-    s->in_string = s->escaped = false;
+    buf_reset(&split->value);
+    buf_reset(&split->rest);
+    split->value.limit_bytes = SPLIT_VALUE_BYTES_MAX;
+    split->rest.limit_bytes = SPLIT_VALUE_BYTES_MAX;
+    split->mode = mode;
+    split->depth = 0;
+    split->split_depth = 0;
+    split->in_string = false;
+    split->escaped = false;
 }
 
-void json_split_deinit(struct json_split *s)
+void json_split_deinit(struct json_split *split)
 {
-    buf_deinit(&s->value);
-    buf_deinit(&s->rest);
+    buf_deinit(&split->value);
+    buf_deinit(&split->rest);
 }
 
 /* Returns true if the text ends with `"items":`, ignoring whitespace. */
@@ -32,16 +38,16 @@ static bool after_items(struct str text)
 }
 
 /* Returns the offset after the closing quote of the current string, or the end of the chunk. */
-static size_t skip_string(struct json_split *s, struct str chunk, size_t i)
+static size_t skip_string(struct json_split *split, struct str chunk, size_t i)
 {
     for (; i < chunk.n; i++) {
         char c = chunk.p[i];
-        if (s->escaped) {
-            s->escaped = false;
+        if (split->escaped) {
+            split->escaped = false;
         } else if (c == '\\') {
-            s->escaped = true;
+            split->escaped = true;
         } else if (c == '"') {
-            s->in_string = false;
+            split->in_string = false;
             return i + 1;
         }
     }
@@ -49,65 +55,67 @@ static size_t skip_string(struct json_split *s, struct str chunk, size_t i)
 }
 
 /* Returns true if the input currently belongs to the split values rather than to `rest`. */
-static bool in_values(const struct json_split *s)
+static bool in_values(const struct json_split *split)
 {
-    return s->mode == SPLIT_VALUES || s->level;
+    return split->mode == SPLIT_VALUES || split->split_depth;
 }
 
-bool json_split_feed(struct json_split *s, struct str chunk,
+bool json_split_feed(struct json_split *split, struct str chunk,
                      bool (*on_value)(void *arg, struct str value), void *arg)
 {
-    size_t kept = 0; /* The bytes before this offset have been stored or skipped. */
+    size_t consumed = 0; /* The bytes before this offset have been stored or skipped. */
     for (size_t i = 0; i < chunk.n;) {
-        if (s->in_string) {
-            i = skip_string(s, chunk, i);
+        if (split->in_string) {
+            i = skip_string(split, chunk, i);
             continue;
         }
 
-        struct buf *to = in_values(s) ? &s->value : &s->rest;
+        struct buf *to = in_values(split) ? &split->value : &split->rest;
         char c = chunk.p[i++];
         switch (c) {
         case '"':
-            s->in_string = true;
+            split->in_string = true;
             break;
         case '{':
         case '[':
-            s->depth++;
-            if (s->mode == SPLIT_ITEMS && !s->level && s->depth == 2 && c == '[') {
-                buf_append(to, chunk.p + kept, i - 1 - kept);
-                bool items = after_items(buf_view(to));
+            split->depth++;
+            if (split->mode == SPLIT_ITEMS && !split->split_depth && split->depth == ITEMS_DEPTH &&
+                c == '[') {
+                buf_append(to, chunk.p + consumed, i - 1 - consumed);
+                bool is_items = after_items(buf_view(to));
                 buf_byte(to, c);
-                kept = i;
-                s->level = items ? 2 : 0;
+                consumed = i;
+                split->split_depth = is_items ? ITEMS_DEPTH : 0;
             }
             break;
         case '}':
         case ']':
-            if (s->depth == 0)
+            if (split->depth == 0)
                 return false;
-            s->depth--;
-            if (in_values(s) && s->depth == s->level) {
-                buf_append(to, chunk.p + kept, i - kept);
-                kept = i;
+            split->depth--;
+            if (in_values(split) && split->depth == split->split_depth) {
+                buf_append(to, chunk.p + consumed, i - consumed);
+                consumed = i;
                 if (to->overflow || !on_value(arg, buf_view(to)))
                     return false;
                 buf_reset(to);
-            } else if (s->level && s->depth < s->level) { /* The "items" array has ended. */
-                s->level = 0;
-                buf_reset(&s->value);
-                kept = i - 1;
+            } else if (split->split_depth &&
+                       split->depth < split->split_depth) { /* The "items" array has ended. */
+                split->split_depth = 0;
+                buf_reset(&split->value);
+                consumed = i - 1;
             }
             break;
         case ',': /* Skip the comma between two values. */
-            if (in_values(s) && s->depth == s->level)
-                kept = i;
+            if (in_values(split) && split->depth == split->split_depth)
+                consumed = i;
             break;
         default:
             break;
         }
     }
 
-    struct buf *to = in_values(s) ? &s->value : &s->rest;
-    buf_append(to, chunk.p + kept, chunk.n - kept);
+    struct buf *to = in_values(split) ? &split->value : &split->rest;
+    buf_append(to, chunk.p + consumed, chunk.n - consumed);
     return !to->overflow;
 }

@@ -25,18 +25,18 @@ struct json_split {
 
     /* The current nesting depth, and the depth at which values are split: 0, or 2 inside "items".
      */
-    unsigned depth, level;
+    unsigned depth, split_depth;
     bool in_string, escaped;
 };
 
 /* Prepares for a new stream and keeps the allocated buffers. Also initializes a zeroed struct. */
-void json_split_reset(struct json_split *s, enum split_mode mode);
-void json_split_deinit(struct json_split *s);
+void json_split_reset(struct json_split *split, enum split_mode mode);
+void json_split_deinit(struct json_split *split);
 
 /* Consumes a chunk and calls on_value() for each value that it completes. The value is valid only
  * during the call. Returns false if the callback returns false, a value is too long, or a closing
  * bracket has no opening one. */
-MUST_CHECK bool json_split_feed(struct json_split *s, struct str chunk,
+MUST_CHECK bool json_split_feed(struct json_split *split, struct str chunk,
                                 bool (*on_value)(void *arg, struct str value), void *arg);
 
 #endif

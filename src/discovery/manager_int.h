@@ -18,7 +18,7 @@
 
 struct consumer;
 struct provider {
-    struct mechanism *m;
+    struct mechanism *mechanism;
 
     /* The retained consumer whose configuration the provider uses. */
     struct discovery_consumer owner;
@@ -40,32 +40,32 @@ struct manager {
 
 /* Initializes a manager. It copies *env and borrows purpose, the value of the metric label `name`.
  */
-void manager_init(struct manager *m, const struct mechanism_env *env, struct str purpose,
+void manager_init(struct manager *manager, const struct mechanism_env *env, struct str purpose,
                   int64_t settle_ms);
 
 /* Replaces the consumers and creates missing providers. The caller must then start the new
  * providers, and stop and free those that are no longer wanted. */
-void manager_apply(struct manager *m, mono_ms now, const struct discovery_consumer *consumers,
+void manager_apply(struct manager *manager, mono_ms now, const struct discovery_consumer *consumers,
                    size_t n);
 
 /* Unlinks and frees a provider. It must be stopped and have no requests in flight. */
-void manager_free_provider(struct manager *m, struct provider *p);
+void manager_free_provider(struct manager *manager, struct provider *provider);
 
 /* Records that the provider received data or changed its groups, and schedules updates for its
  * consumers. */
-void manager_provider_updated(struct manager *m, struct provider *p, mono_ms now);
+void manager_provider_updated(struct manager *manager, struct provider *provider, mono_ms now);
 
 /* Returns the time at which the next update is due, or MONO_NEVER. */
-mono_ms manager_deadline(const struct manager *m);
+mono_ms manager_deadline(const struct manager *manager);
 
 /* Calls updated() for each consumer whose update is due. The callback must release the set. wall_s
  * is Unix time in seconds, for the metrics. */
-void manager_send_updates(struct manager *m, mono_ms now, double wall_s,
+void manager_send_updates(struct manager *manager, mono_ms now, double wall_s,
                           void (*updated)(void *arg, struct str consumer,
                                           const struct target_set *set),
                           void *arg);
 
 /* Frees the consumers. All providers must have been freed. */
-void manager_deinit(struct manager *m);
+void manager_deinit(struct manager *manager);
 
 #endif

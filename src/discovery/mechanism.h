@@ -83,31 +83,31 @@ struct sd_request {
 
 /* Queues a request, which is sent after the current event, and copies the URL. The mechanism must
  * free the request after it completes, or cancel it before that. */
-struct sd_request *mechanism_request(struct mechanism *m, enum sd_request_kind kind,
+struct sd_request *mechanism_request(struct mechanism *mechanism, enum sd_request_kind kind,
                                      struct str url);
 
 /* Adds a header. The value is copied and the name is borrowed. */
-void sd_request_add_header(struct sd_request *a, const char *name, struct str value);
+void sd_request_add_header(struct sd_request *request, const char *name, struct str value);
 
 /* Makes the request a POST. The body is borrowed. */
-void sd_request_set_post(struct sd_request *a, const char *content_type, struct str body);
+void sd_request_set_post(struct sd_request *request, const char *content_type, struct str body);
 
 /* Frees a completed request. Accepts NULL. */
-void sd_request_free(struct sd_request *a);
+void sd_request_free(struct sd_request *request);
 
 /* Cancels a request that has not completed. The caller must not use it afterwards. */
-void mechanism_cancel_request(struct mechanism *m, struct sd_request *a);
+void mechanism_cancel_request(struct mechanism *mechanism, struct sd_request *request);
 
 /* Returns a response header, or an empty string if it is absent. The name is case-insensitive. */
-struct str sd_response_header(const struct sd_response *r, struct str name);
+struct str sd_response_header(const struct sd_response *response, struct str name);
 
 /* Checks that a response arrived with status 200. Otherwise sets err to the transport error, or to
  * ERR_UNAVAILABLE with a text such as "server returned HTTP status 500 Internal Server Error". */
-MUST_CHECK bool sd_response_check(const struct sd_response *r, struct err *err);
+MUST_CHECK bool sd_response_check(const struct sd_response *response, struct err *err);
 
 /* Checks that the content type is JSON, which Prometheus requires for some providers. Fails with
  * ERR_INVALID "unsupported content type". */
-MUST_CHECK bool sd_response_check_json(const struct sd_response *r, struct err *err);
+MUST_CHECK bool sd_response_check_json(const struct sd_response *response, struct err *err);
 
 /* ---- Mechanisms ---- */
 
@@ -118,27 +118,28 @@ struct mechanism_env { /* The environment that all mechanisms share. It outlives
     struct discovery_stats *stats;
     uint64_t seed;
 
-    /* The head of the list of Kubernetes watches that providers can share. NULL disables sharing. */
+    /* The head of the list of Kubernetes watches that providers can share. NULL disables
+     * sharing. */
     struct k8s_watch **kubernetes_watches;
 };
 
 struct mechanism_type {
     size_t size; /* Size of the provider's state struct, whose first member is struct mechanism. */
-    void (*start)(struct mechanism *m);
+    void (*start)(struct mechanism *mechanism);
 
-    /* Called when the time in m->wake is reached. m->wake is reset to MONO_NEVER before the call.
-     */
-    void (*wake)(struct mechanism *m);
+    /* Called when the time in mechanism->wake is reached. mechanism->wake is reset to MONO_NEVER
+     * before the call. */
+    void (*wake)(struct mechanism *mechanism);
 
     /* Receives a chunk of a streamed body. Returning false ends the request with ERR_CANCELLED. The
      * callback must not cancel the request itself. May be NULL if nothing is streamed. */
-    bool (*on_data)(struct mechanism *m, struct sd_request *a, struct str bytes);
+    bool (*on_data)(struct mechanism *mechanism, struct sd_request *request, struct str bytes);
 
     /* Called when a request completes or fails. The mechanism now owns the request. */
-    void (*on_response)(struct mechanism *m, struct sd_request *a);
+    void (*on_response)(struct mechanism *mechanism, struct sd_request *request);
 
     /* Frees the provider's state and cancels its requests. May be NULL. */
-    void (*stop)(struct mechanism *m);
+    void (*stop)(struct mechanism *mechanism);
 };
 
 struct mechanism {
@@ -173,35 +174,36 @@ struct mechanism *mechanism_new(const struct discovery_kind *kind,
 
 /* Stops the mechanism. The I/O driver must then end the cancelled requests before it calls
  * mechanism_free(). */
-void mechanism_stop(struct mechanism *m);
+void mechanism_stop(struct mechanism *mechanism);
 
 /* Frees a stopped mechanism and releases its groups. Accepts NULL. */
-void mechanism_free(struct mechanism *m);
+void mechanism_free(struct mechanism *mechanism);
 
-/* Prepares `other` for being changed during an event of m, which happens when both use a shared
- * resource. It sets the clocks of `other`, and makes the I/O driver apply its effects after those of
- * m. It does nothing if both are the same mechanism. */
-void mechanism_affect(struct mechanism *m, struct mechanism *other);
+/* Prepares `other` for being changed during an event of mechanism, which happens when both use a
+ * shared resource. It sets the clocks of `other`, and makes the I/O driver apply its effects
+ * after those of mechanism. It does nothing if both are the same mechanism. */
+void mechanism_affect(struct mechanism *mechanism, struct mechanism *other);
 
 /* Returns true if two parts of a configuration have the same YAML, apart from the order of keys. */
 bool mechanism_yaml_eq(const struct yaml_node *a, const struct yaml_node *b);
 
-/* Adds or replaces the group with g's source, and takes over the caller's reference. An identical
- * group causes no change. A group without targets removes the existing one. */
-void mechanism_put_group(struct mechanism *m, const struct target_group *g);
+/* Adds or replaces the group with group's source, and takes over the caller's reference. An
+ * identical group causes no change. A group without targets removes the existing one. */
+void mechanism_put_group(struct mechanism *mechanism, const struct target_group *group);
 
 /* Removes the group with this source, if there is one. */
-void mechanism_drop_group(struct mechanism *m, struct str source);
+void mechanism_drop_group(struct mechanism *mechanism, struct str source);
 
 /* Returns an environment variable, or an empty string if it is unset. */
-struct str mechanism_getenv(const struct mechanism_env *w, const char *name);
+struct str mechanism_getenv(const struct mechanism_env *env, const char *name);
 
 /* Reads a file of at most bytes_max bytes into the arena. On failure, err holds the file system
  * error. */
-MUST_CHECK bool mechanism_read_file(const struct mechanism_env *w, struct arena *a, struct str path,
-                                    size_t bytes_max, struct str *text, struct err *err);
+MUST_CHECK bool mechanism_read_file(const struct mechanism_env *env, struct arena *arena,
+                                    struct str path, size_t bytes_max, struct str *text,
+                                    struct err *err);
 
 /* Returns the URL without trailing slashes. */
-struct str url_without_slash(struct str url);
+struct str sd_url_trim_slashes(struct str url);
 
 #endif

@@ -20,206 +20,225 @@ struct fetched {
 struct pagination {
     struct http_header headers[HEADERS_MAX];
     size_t headers_count;
-    struct fetched *v;
-    size_t n;
+    struct fetched *lists;
+    size_t lists_count;
     bool in_progress;
     struct list_query *added; /* The queries that the last step added. */
     size_t added_count, added_capacity, step;
 };
 
-static struct pagination *pagination_of(struct refresh *r)
+static struct pagination *pagination_of(struct refresh *refresh)
 {
-    if (!r->lists)
-        r->lists = ARENA_NEW(r->arena, struct pagination);
-    return r->lists;
+    if (!refresh->pagination)
+        refresh->pagination = ARENA_NEW(refresh->arena, struct pagination);
+    return refresh->pagination;
 }
 
-void pagination_add_header(struct refresh *r, const char *name, struct str value)
+void pagination_add_header(struct refresh *refresh, const char *name, struct str value)
 {
-    struct pagination *l = pagination_of(r);
-    ASSERT(l->headers_count < HEADERS_MAX);
-    l->headers[l->headers_count++] = (struct http_header){ str_c(name), value };
+    struct pagination *pagination = pagination_of(refresh);
+    ASSERT(pagination->headers_count < HEADERS_MAX);
+    pagination->headers[pagination->headers_count++] = (struct http_header){ str_c(name), value };
 }
 
-const json_t *pagination_items(const struct refresh *r, size_t i)
+const json_t *pagination_items(const struct refresh *refresh, size_t i)
 {
-    ASSERT(i < r->lists->n);
-    return r->lists->v[i].items;
+    ASSERT(i < refresh->pagination->lists_count);
+    return refresh->pagination->lists[i].items;
 }
 
-json_t *pagination_all_items(struct refresh *r, const struct list_format *form)
+json_t *pagination_all_items(struct refresh *refresh, const struct list_format *form)
 {
-    json_t *all = refresh_own(r, json_array());
-    for (size_t i = 0; i < r->lists->n; i++)
-        if (r->lists->v[i].form == form)
-            json_array_extend(all, r->lists->v[i].items);
+    json_t *all = refresh_own(refresh, json_array());
+    for (size_t i = 0; i < refresh->pagination->lists_count; i++)
+        if (refresh->pagination->lists[i].form == form)
+            json_array_extend(all, refresh->pagination->lists[i].items);
     return all;
 }
 
 /* Queues the request for one page. `next` is a URL, or the token for form->send_request. */
-static bool request_page(struct refresh *r, const struct list_query *q, struct fetched *f,
-                         struct str next, size_t *request_count, struct err *err)
+static bool request_page(struct refresh *refresh, const struct list_query *query,
+                         struct fetched *list, struct str next, size_t *request_count,
+                         struct err *err)
 {
-    const struct pagination *l = r->lists;
-    f->pending = true;
-    f->response_index = (*request_count)++;
-    if (q->form->send_request)
-        return q->form->send_request(r, q, next, err);
+    const struct pagination *pagination = refresh->pagination;
+    list->pending = true;
+    list->response_index = (*request_count)++;
+    if (query->form->send_request)
+        return query->form->send_request(refresh, query, next, err);
 
-    struct sd_request *a = refresh_get(r, next);
-    for (size_t i = 0; i < l->headers_count; i++)
-        sd_request_add_header(a, l->headers[i].name.p, l->headers[i].value);
+    struct sd_request *request = refresh_get(refresh, next);
+    for (size_t i = 0; i < pagination->headers_count; i++)
+        sd_request_add_header(request, pagination->headers[i].name.p, pagination->headers[i].value);
     return true;
 }
 
 /* Combines the scheme and host of `first` with the path and query of `next`. This ensures that
  * credentials go only to the configured host. */
-static struct str with_original_host(struct refresh *r, struct str first, struct str next)
+static struct str with_original_host(struct refresh *refresh, struct str first, struct str next)
 {
-    struct http_url a, b;
+    struct http_url original, linked;
     struct err err = { 0 };
     struct buf text = { 0 };
-    if (!http_url_parse(r->arena, first, &a, &err) || !http_url_parse(r->arena, next, &b, &err))
+    if (!http_url_parse(refresh->arena, first, &original, &err) ||
+        !http_url_parse(refresh->arena, next, &linked, &err))
         return STR_EMPTY;
 
-    b.scheme = a.scheme;
-    b.host = a.host;
-    b.has_user = b.has_password = false;
-    http_url_write(&text, &b);
-    return arena_str_take(r->arena, &text);
+    linked.scheme = original.scheme;
+    linked.host = original.host;
+    linked.has_user = false;
+    linked.has_password = false;
+    http_url_write(&text, &linked);
+    return arena_str_take(refresh->arena, &text);
 }
 
 /* Returns the URL or token of the next page, or an empty string after the last page. */
-static struct str next_page(struct refresh *r, const struct list_query *q, struct fetched *f,
-                            const json_t *document, size_t got)
+static struct str next_page(struct refresh *refresh, const struct list_query *query,
+                            struct fetched *list, const json_t *document, size_t page_items)
 {
-    const struct list_format *form = q->form;
-    struct str number = arena_printf(r->arena, "%lld", (long long)++f->page);
+    const struct list_format *form = query->form;
+    list->page++;
+    struct str number = arena_printf(refresh->arena, "%lld", (long long)list->page);
     if (form->pages) {
-        bool more = f->page <= json_integer_value(js_at(document, form->pages));
-        return more ? refresh_url_with(r, q->url, form->parameter, number) : STR_EMPTY;
+        bool more = list->page <= json_integer_value(js_at(document, form->pages));
+        return more ? refresh_url_with(refresh, query->url, form->parameter, number) : STR_EMPTY;
     }
 
     if (form->count) {
         const json_t *count = js_at(document, form->count);
-        int64_t all = json_integer_value(count);
+        int64_t total = json_integer_value(count);
         if (!count)
-            (void)!num_parse_i64(sd_response_header(&r->completed[f->response_index]->response,
-                                                    STR("X-Total-Count")),
-                                 10, &all);
-        bool more = got && (int64_t)json_array_size(f->items) < all;
-        return more ? refresh_url_with(r, q->url, form->parameter, number) : STR_EMPTY;
+            (void)!num_parse_i64(
+                sd_response_header(&refresh->completed[list->response_index]->response,
+                                   STR("X-Total-Count")),
+                10, &total);
+        bool more = page_items && (int64_t)json_array_size(list->items) < total;
+        return more ? refresh_url_with(refresh, query->url, form->parameter, number) : STR_EMPTY;
     }
 
     const json_t *next = form->next ? js_at(document, form->next) : NULL;
     struct str text = form->rel ? js_str(js_find(next, "rel", str_c(form->rel)), "href")
-                                : js_scalar(r->arena, next);
+                                : js_scalar(refresh->arena, next);
     if (form->header)
-        text = arena_str(r->arena, sd_response_header(&r->completed[f->response_index]->response,
-                                                      str_c(form->header)));
+        text = arena_str(refresh->arena,
+                         sd_response_header(&refresh->completed[list->response_index]->response,
+                                            str_c(form->header)));
 
     if (text.n == 0 || form->send_request)
         return text;
-    return form->parameter ? refresh_url_with(r, q->url, form->parameter, text)
-                           : with_original_host(r, q->url, text);
+    return form->parameter ? refresh_url_with(refresh, query->url, form->parameter, text)
+                           : with_original_host(refresh, query->url, text);
 }
 
 /* Appends the start of an error response to err, because cloud APIs give the reason in the body.
  * Always returns false. */
-static bool append_body_to_error(const struct sd_response *a, struct err *err)
+static bool append_body_to_error(const struct sd_response *response, struct err *err)
 {
-    struct str body = str_sub(str_trim(buf_view(&a->body)), 0, EXPLANATION_BYTES);
+    struct str body = str_sub(str_trim(buf_view(&response->body)), 0, EXPLANATION_BYTES);
     struct err status = *err;
-    return a->status == 200 || !a->arrived || body.n == 0
-               ? false
-               : err_set(err, status.code, "%s: %.*s", status.text, STR_ARG(body));
+    if (response->status == 200 || !response->arrived || body.n == 0)
+        return false;
+    return err_set(err, status.code, "%s: %.*s", status.text, STR_ARG(body));
 }
 
-static const json_t *xml_as_json(struct refresh *r, size_t i, struct err *err)
+static const json_t *xml_as_json(struct refresh *refresh, size_t i, struct err *err)
 {
-    const struct xml_node *top = refresh_xml(r, i, err);
-    return top ? refresh_own(r, xml_to_json(top)) : NULL;
+    const struct xml_node *top = refresh_xml(refresh, i, err);
+    return top ? refresh_own(refresh, xml_to_json(top)) : NULL;
 }
 
 /* Collects the items of one page and requests the next page, if there is one. */
-static bool handle_page(struct refresh *r, const struct list_query *q, struct fetched *f,
-                        size_t *request_count, struct err *err)
+static bool handle_page(struct refresh *refresh, const struct list_query *query,
+                        struct fetched *list, size_t *request_count, struct err *err)
 {
-    if (q->may_be_missing && r->completed[f->response_index]->response.status == 404)
+    if (query->may_be_missing && refresh->completed[list->response_index]->response.status == 404)
         return true;
 
-    const json_t *document = (q->form->xml ? xml_as_json : refresh_json)(r, f->response_index, err);
-    const json_t *items = q->form->items ? js_at(document, q->form->items) : document;
+    const json_t *document = query->form->xml ? xml_as_json(refresh, list->response_index, err)
+                                              : refresh_json(refresh, list->response_index, err);
+    const json_t *items = query->form->items ? js_at(document, query->form->items) : document;
     if (!document)
-        return append_body_to_error(&r->completed[f->response_index]->response, err);
+        return append_body_to_error(&refresh->completed[list->response_index]->response, err);
 
-    size_t before = json_array_size(f->items);
+    size_t before = json_array_size(list->items);
     if (json_is_object(items))
-        json_array_append(f->items, (json_t *)(uintptr_t)items);
+        json_array_append(list->items, (json_t *)(uintptr_t)items);
     else if (json_is_array(items))
-        json_array_extend(f->items, (json_t *)(uintptr_t)items);
+        json_array_extend(list->items, (json_t *)(uintptr_t)items);
 
-    struct str next = next_page(r, q, f, document, json_array_size(f->items) - before);
-    return next.n == 0 || request_page(r, q, f, next, request_count, err);
+    struct str next =
+        next_page(refresh, query, list, document, json_array_size(list->items) - before);
+    return next.n == 0 || request_page(refresh, query, list, next, request_count, err);
 }
 
-enum refresh_next pagination_fetch(struct refresh *r, const struct list_query *queries, size_t n,
-                                   struct err *err)
+enum refresh_next pagination_fetch(struct refresh *refresh, const struct list_query *queries,
+                                   size_t n, struct err *err)
 {
-    struct pagination *l = pagination_of(r);
+    struct pagination *pagination = pagination_of(refresh);
     size_t request_count = 0;
-    if (!l->in_progress) {
-        l->in_progress = true;
-        l->n = n;
-        l->v = arena_alloc_array(r->arena, n, sizeof *l->v);
+    if (!pagination->in_progress) {
+        pagination->in_progress = true;
+        pagination->lists_count = n;
+        pagination->lists = arena_alloc_array(refresh->arena, n, sizeof *pagination->lists);
         for (size_t i = 0; i < n; i++) {
-            l->v[i] = (struct fetched){ .form = queries[i].form,
-                                        .items = refresh_own(r, json_array()),
-                                        .page = 1 };
-            if (!request_page(r, &queries[i], &l->v[i],
+            pagination->lists[i] = (struct fetched){ .form = queries[i].form,
+                                                     .items = refresh_own(refresh, json_array()),
+                                                     .page = 1 };
+            if (!request_page(refresh, &queries[i], &pagination->lists[i],
                               queries[i].form->send_request ? STR_EMPTY : queries[i].url,
                               &request_count, err))
                 return REFRESH_FAILED;
         }
     } else {
-        ASSERT(n == l->n);
+        ASSERT(n == pagination->lists_count);
         for (size_t i = 0; i < n; i++) {
-            bool has_response = l->v[i].pending;
-            l->v[i].pending = false;
-            if (has_response && !handle_page(r, &queries[i], &l->v[i], &request_count, err))
+            bool has_response = pagination->lists[i].pending;
+            pagination->lists[i].pending = false;
+            if (has_response &&
+                !handle_page(refresh, &queries[i], &pagination->lists[i], &request_count, err))
                 return REFRESH_FAILED;
         }
     }
 
-    l->in_progress = request_count != 0;
+    pagination->in_progress = request_count != 0;
     return request_count ? REFRESH_PENDING : REFRESH_DONE;
 }
 
-enum refresh_next pagination_for_each(struct refresh *r, const struct list_query *lists, size_t n,
-                                      void (*put)(struct refresh *r, const json_t *item),
+enum refresh_next pagination_for_each(struct refresh *refresh, const struct list_query *lists,
+                                      size_t n,
+                                      void (*put)(struct refresh *refresh, const json_t *item),
                                       struct err *err)
 {
-    enum refresh_next next = pagination_fetch(r, lists, n, err);
-    for (size_t i = 0; next == REFRESH_DONE && i < json_array_size(pagination_items(r, 0)); i++)
-        put(r, json_array_get(pagination_items(r, 0), i));
+    enum refresh_next next = pagination_fetch(refresh, lists, n, err);
+    for (size_t i = 0; next == REFRESH_DONE && i < json_array_size(pagination_items(refresh, 0));
+         i++)
+        put(refresh, json_array_get(pagination_items(refresh, 0), i));
     return next;
 }
 
-void pagination_add_query(struct refresh *r, struct list_query q)
+void pagination_add_query(struct refresh *refresh, struct list_query query)
 {
-    struct pagination *l = r->lists;
-    ARENA_RESERVE(r->arena, l->added, l->added_capacity, l->added_count + 1);
-    l->added[l->added_count++] = q;
+    struct pagination *pagination = refresh->pagination;
+    ARENA_RESERVE(refresh->arena, pagination->added, pagination->added_capacity,
+                  pagination->added_count + 1);
+    pagination->added[pagination->added_count++] = query;
 }
 
-enum refresh_next pagination_run_steps(struct refresh *r, pagination_step *const *steps,
+enum refresh_next pagination_run_steps(struct refresh *refresh, pagination_step *const *steps,
                                        struct err *err)
 {
-    for (struct pagination *l = pagination_of(r); r->err.code == ERR_NONE; steps[l->step++](r)) {
-        enum refresh_next next = pagination_fetch(r, l->added, l->added_count, err);
-        if (next != REFRESH_DONE || !steps[l->step])
+    struct pagination *pagination = pagination_of(refresh);
+
+    /* The fetch before the first step has no lists, and is done at once. */
+    while (refresh->err.code == ERR_NONE) {
+        enum refresh_next next =
+            pagination_fetch(refresh, pagination->added, pagination->added_count, err);
+        if (next != REFRESH_DONE || !steps[pagination->step])
             return next;
-        l->added_count = 0;
+
+        pagination->added_count = 0;
+        pagination_step *step = steps[pagination->step++];
+        step(refresh);
     }
     return REFRESH_FAILED;
 }

@@ -5,7 +5,7 @@
  *     static const struct list_format format = {
  *         .items = "servers", .next = "meta.pagination.next_page", .parameter = "page" };
  *     const struct list_query lists[] = { { .url = url, .form = &format } };
- *     return pagination_for_each(r, lists, 1, put_server, err);
+ *     return pagination_for_each(refresh, lists, 1, put_server, err);
  *
  * The limits and the thread are those of the refresh (refresh.h). Later pages are always requested
  * from the host of the first page, even if a response links to another host. */
@@ -42,7 +42,7 @@ struct list_format {
 
     /* Optional. Creates exactly one request for a page, instead of a plain GET. `next` identifies
      * the page and is empty for the first one. */
-    bool (*send_request)(struct refresh *r, const struct list_query *q, struct str next,
+    bool (*send_request)(struct refresh *refresh, const struct list_query *query, struct str next,
                          struct err *err);
     const void *api; /* Argument for send_request. */
 };
@@ -56,35 +56,36 @@ struct list_query {
 
 /* Adds a header to all plain GET list requests of this refresh. The strings must live until the
  * refresh ends. */
-void pagination_add_header(struct refresh *r, const char *name, struct str value);
+void pagination_add_header(struct refresh *refresh, const char *name, struct str value);
 
 /* Fetches n lists. The caller repeats the call with the same lists in each round while it returns
  * REFRESH_PENDING. After REFRESH_DONE, other lists may be fetched. REFRESH_FAILED sets err. */
-enum refresh_next pagination_fetch(struct refresh *r, const struct list_query *lists, size_t n,
-                                   struct err *err);
+enum refresh_next pagination_fetch(struct refresh *refresh, const struct list_query *lists,
+                                   size_t n, struct err *err);
 
 /* Returns the item array of list i of the last fetch. The refresh owns it. */
-const json_t *pagination_items(const struct refresh *r, size_t i);
+const json_t *pagination_items(const struct refresh *refresh, size_t i);
 
 /* Returns one array with the items of all lists of the last fetch that use this format. The refresh
  * owns it. */
-json_t *pagination_all_items(struct refresh *r, const struct list_format *form);
+json_t *pagination_all_items(struct refresh *refresh, const struct list_format *form);
 
 /* Runs pagination_fetch() and, when it is done, calls put() for each item of the first list. */
-enum refresh_next pagination_for_each(struct refresh *r, const struct list_query *lists, size_t n,
-                                      void (*put)(struct refresh *r, const json_t *item),
+enum refresh_next pagination_for_each(struct refresh *refresh, const struct list_query *lists,
+                                      size_t n,
+                                      void (*put)(struct refresh *refresh, const json_t *item),
                                       struct err *err);
 
 /* One step of a sequence of dependent fetches. A step reads the last fetch and adds the queries for
- * the next one. It fails the refresh by setting r->err. */
-typedef void pagination_step(struct refresh *r);
+ * the next one. It fails the refresh by setting refresh->err. */
+typedef void pagination_step(struct refresh *refresh);
 
 /* Runs a NULL-terminated array of steps and fetches the added lists after each. Returns the same
  * results as pagination_fetch(). */
-enum refresh_next pagination_run_steps(struct refresh *r, pagination_step *const *steps,
+enum refresh_next pagination_run_steps(struct refresh *refresh, pagination_step *const *steps,
                                        struct err *err);
 
 /* Adds a list to be fetched after the current step. */
-void pagination_add_query(struct refresh *r, struct list_query q);
+void pagination_add_query(struct refresh *refresh, struct list_query query);
 
 #endif

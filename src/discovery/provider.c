@@ -45,6 +45,7 @@ bool provider_check_url(struct binding *b, struct str url, struct err *err)
 }
 
 /* ---- Enumerations ---- */
+
 bool provider_parse_enum(struct str text, const char *const *names, const char *error_prefix,
                          struct str *out, struct err *err)
 {

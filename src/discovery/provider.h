@@ -35,18 +35,18 @@ struct discovery_kind {
     const char *name; /* Value of the metric label `mechanism`, such as "kubernetes". */
 
     /* Resolves the provider's own file names. May be NULL. */
-    void (*resolve)(void *config, struct str base_dir, struct arena *a);
+    void (*resolve)(void *config, struct str base_dir, struct arena *arena);
     bool keeps_paths; /* File names in `http` are used unresolved, as in Prometheus. */
 
     /* Returns the target files that the provider reads. May be NULL. */
-    struct str_list (*lists)(const void *config);
+    struct str_list (*target_files)(const void *config);
 
     /* Fails if the resolved configuration cannot work under --sandbox. May be NULL. */
     bool (*check_sandbox)(const void *config, struct fs *fs, struct err *err);
 
     /* A provider sets either a periodic step function (refresh.h) or its own state machine
      * (mechanism.h). */
-    enum refresh_next (*refresh)(struct refresh *r, struct err *err);
+    enum refresh_next (*refresh)(struct refresh *refresh, struct err *err);
     const struct mechanism_type *mechanism;
 };
 

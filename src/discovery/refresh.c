@@ -1,7 +1,7 @@
 /* Runs the step function of a polling provider at each refresh interval.
  *
  * Invariants:
- * - R1: Either a refresh is running, or the next one is due at m->wake, but never both.
+ * - R1: Either a refresh is running, or the next one is due at mechanism.wake, but never both.
  * - R2: Groups are published only when the refresh succeeds. A failed refresh changes nothing.
  * - R3: The requests, responses, JSON documents and arena of a refresh live until it ends.
  * - R4: At most CONCURRENT_REQUESTS_MAX requests are in flight, because APIs reject clients that
@@ -27,7 +27,7 @@ struct cache_entry {
 };
 
 struct refresher {
-    struct mechanism m; /* Must be the first member. */
+    struct mechanism mechanism; /* Must be the first member. */
     struct cache_entry cache[REFRESH_CACHE_MAX];
     size_t cache_count;
     struct credential_provider *credentials; /* NULL until it is first needed. */
@@ -36,184 +36,203 @@ struct refresher {
     struct stopwatch watch;
     mono_ms due;
     struct sd_request **requests; /* All requests of the current refresh. */
-    size_t requests_count, requests_capacity, round_start, open;
-    size_t released; /* Number of requests passed to the I/O driver. */
-    size_t bytes;    /* Total size of the response bodies. */
+    size_t requests_count, requests_capacity;
+    size_t round_start; /* The index of the first request of the next round. */
+    size_t outstanding; /* Number of requests of this round that have not completed. */
+    size_t released;    /* Number of requests passed to the I/O driver. */
+    size_t bytes;       /* Total size of the response bodies. */
     json_t **documents;
     size_t documents_count, documents_capacity;
     const struct target_group **groups; /* The groups that the current refresh has produced. */
     size_t groups_count, groups_capacity;
 };
 
-static struct refresher *refresher_of(const struct refresh *r)
+static struct refresher *refresher_of(const struct refresh *refresh)
 {
-    return (struct refresher *)r->m; /* The mechanism is the first member. */
+    return (struct refresher *)refresh->mechanism; /* The mechanism is the first member. */
 }
 
 /* ---- Running a refresh ---- */
-static void reset_refresh(struct refresher *f)
-{
-    for (size_t i = 0; i < f->documents_count; i++)
-        json_decref(f->documents[i]);
-    for (size_t i = 0; i < f->requests_count; i++)
-        if (f->requests[i]->user_data || i >= f->released)
-            sd_request_free(f->requests[i]);
-        else
-            mechanism_cancel_request(&f->m, f->requests[i]);
-    for (size_t i = 0; i < f->groups_count; i++)
-        target_group_release(f->groups[i]);
 
-    f->documents_count = f->requests_count = f->groups_count = f->open = f->round_start =
-        f->released = f->bytes = 0;
-    arena_reset(&f->arena);
+static void reset_refresh(struct refresher *refresher)
+{
+    for (size_t i = 0; i < refresher->documents_count; i++)
+        json_decref(refresher->documents[i]);
+
+    /* A completed request has user_data. Only those in flight belong to the I/O driver. */
+    for (size_t i = 0; i < refresher->requests_count; i++)
+        if (refresher->requests[i]->user_data || i >= refresher->released)
+            sd_request_free(refresher->requests[i]);
+        else
+            mechanism_cancel_request(&refresher->mechanism, refresher->requests[i]);
+    for (size_t i = 0; i < refresher->groups_count; i++)
+        target_group_release(refresher->groups[i]);
+
+    refresher->documents_count = 0;
+    refresher->requests_count = 0;
+    refresher->groups_count = 0;
+    refresher->outstanding = 0;
+    refresher->round_start = 0;
+    refresher->released = 0;
+    refresher->bytes = 0;
+    arena_reset(&refresher->arena);
 }
 
 /* Replaces all the mechanism's groups with those of this refresh. */
-static void publish(struct refresher *f)
+static void publish(struct refresher *refresher)
 {
-    struct mechanism *m = &f->m;
-    struct map now = { 0 };
-    for (size_t i = 0; i < f->groups_count; i++)
-        map_put(&now, f->groups[i]->source, f);
+    struct mechanism *mechanism = &refresher->mechanism;
+    struct map sources = { 0 };
+    for (size_t i = 0; i < refresher->groups_count; i++)
+        map_put(&sources, refresher->groups[i]->source, refresher);
 
-    const struct target_group *g,
-        **gone = arena_alloc_array(&f->arena, m->groups.count, sizeof *gone);
+    const struct target_group *group;
+    const struct target_group **gone =
+        arena_alloc_array(&refresher->arena, mechanism->groups.count, sizeof *gone);
     size_t gone_count = 0;
-    for (size_t i = 0; (g = map_next(&m->groups, &i)) != NULL;)
-        if (!map_get(&now, g->source))
-            gone[gone_count++] = g;
-    map_deinit(&now);
+    for (size_t i = 0; (group = map_next(&mechanism->groups, &i)) != NULL;)
+        if (!map_get(&sources, group->source))
+            gone[gone_count++] = group;
+    map_deinit(&sources);
 
     for (size_t i = 0; i < gone_count; i++)
-        mechanism_drop_group(m, gone[i]->source);
+        mechanism_drop_group(mechanism, gone[i]->source);
 
-    for (size_t i = 0; i < f->groups_count; i++)
-        mechanism_put_group(m, f->groups[i]);
-    f->groups_count = 0;
-    m->received = true;
+    for (size_t i = 0; i < refresher->groups_count; i++)
+        mechanism_put_group(mechanism, refresher->groups[i]);
+    refresher->groups_count = 0;
+    mechanism->received = true;
 }
 
 /* Records metrics, publishes the groups or logs the error, and schedules the next refresh. */
-static void finish_refresh(struct refresher *f, bool ok)
+static void finish_refresh(struct refresher *refresher, bool ok)
 {
-    struct mechanism *m = &f->m;
-    struct discovery_stats *stats = m->env->stats;
-    const struct str labels[] = { m->consumer, str_c(m->kind->name) };
-    double seconds = stopwatch_seconds(f->watch);
+    struct mechanism *mechanism = &refresher->mechanism;
+    struct discovery_stats *stats = mechanism->env->stats;
+    const struct str labels[] = { mechanism->consumer, str_c(mechanism->kind->name) };
+    double seconds = stopwatch_seconds(refresher->watch);
     histogram_observe(metric_vec_histogram(stats->refresh_duration, labels), seconds);
     histogram_observe(metric_vec_histogram(stats->refresh_duration_histogram, labels), seconds);
     struct counter *failures = metric_vec_counter(stats->refresh_failures, labels);
 
     if (ok) {
-        publish(f);
+        publish(refresher);
     } else {
         counter_add_shared(failures, 1);
-        log_error("Service discovery failed to refresh its targets", LOG_ERR(&f->current.err),
-                  LOG_CSTR("discovery", m->kind->name), LOG_STR("config", m->consumer));
+        log_error("Service discovery failed to refresh its targets",
+                  LOG_ERR(&refresher->current.err), LOG_CSTR("discovery", mechanism->kind->name),
+                  LOG_STR("config", mechanism->consumer));
     }
 
-    reset_refresh(f);
-    int64_t interval = m->config->refresh_ms > 0 ? m->config->refresh_ms : REFRESH_MS_DEFAULT;
-    f->due = mono_add(f->due.ms ? f->due : m->now, interval);
-    if (mono_before(f->due, m->now))
-        f->due = m->now;
-    m->wake = f->due;
+    reset_refresh(refresher);
+    int64_t interval =
+        mechanism->config->refresh_ms > 0 ? mechanism->config->refresh_ms : REFRESH_MS_DEFAULT;
+    refresher->due = mono_add(refresher->due.ms ? refresher->due : mechanism->now, interval);
+    refresher->due = mono_max(refresher->due, mechanism->now);
+    mechanism->wake = refresher->due;
 }
 
 /* Passes the next queued request to the I/O driver. */
-static void release_next(struct refresher *f)
+static void release_next(struct refresher *refresher)
 {
-    if (f->released == f->requests_count)
+    if (refresher->released == refresher->requests_count)
         return;
-    struct sd_request *a = f->requests[f->released++];
-    a->next = f->m.requests;
-    f->m.requests = a;
+    struct sd_request *request = refresher->requests[refresher->released++];
+    request->next = refresher->mechanism.requests;
+    refresher->mechanism.requests = request;
 }
 
 /* Calls the step function until it finishes or has requests to wait for. */
-static void run_rounds(struct refresher *f)
+static void run_rounds(struct refresher *refresher)
 {
-    struct refresh *r = &f->current;
+    struct refresh *refresh = &refresher->current;
     for (;;) {
-        r->err.code = ERR_NONE;
-        enum refresh_next next = f->m.kind->refresh(r, &r->err);
-        r->round++;
+        refresh->err.code = ERR_NONE;
+        enum refresh_next next = refresher->mechanism.kind->refresh(refresh, &refresh->err);
+        refresh->round++;
         if (next != REFRESH_PENDING) {
-            bool ok = next == REFRESH_DONE &&
-                      (r->targets.targets_count == 0 || refresh_put(r, &r->targets, &r->err));
-            if (!ok && r->failures)
-                counter_add_shared(r->failures, 1);
-            finish_refresh(f, ok);
+            bool ok =
+                next == REFRESH_DONE && (refresh->targets.targets_count == 0 ||
+                                         refresh_put(refresh, &refresh->targets, &refresh->err));
+            if (!ok && refresh->failures)
+                counter_add_shared(refresh->failures, 1);
+            finish_refresh(refresher, ok);
             return;
         }
 
-        if (f->requests_count > REFRESH_REQUESTS_MAX) {
-            err_set(&r->err, ERR_LIMIT, "more than %d requests are needed", REFRESH_REQUESTS_MAX);
-            finish_refresh(f, false);
+        if (refresher->requests_count > REFRESH_REQUESTS_MAX) {
+            err_set(&refresh->err, ERR_LIMIT, "more than %d requests are needed",
+                    REFRESH_REQUESTS_MAX);
+            finish_refresh(refresher, false);
             return;
         }
 
-        r->completed_count = f->requests_count - f->round_start;
-        r->completed = arena_alloc_array(&f->arena, r->completed_count, sizeof *r->completed);
+        refresh->completed_count = refresher->requests_count - refresher->round_start;
+        refresh->completed = arena_alloc_array(&refresher->arena, refresh->completed_count,
+                                               sizeof *refresh->completed);
 
         /* Copy the pointers, because the request array can be reallocated while the step function
          * reads responses. */
-        for (size_t i = 0; i < r->completed_count; i++)
-            r->completed[i] = f->requests[f->round_start + i];
+        for (size_t i = 0; i < refresh->completed_count; i++)
+            refresh->completed[i] = refresher->requests[refresher->round_start + i];
 
-        f->round_start = f->requests_count;
-        f->open = r->completed_count;
+        refresher->round_start = refresher->requests_count;
+        refresher->outstanding = refresh->completed_count;
         for (size_t i = 0; i < CONCURRENT_REQUESTS_MAX; i++)
-            release_next(f);
-        if (f->open)
+            release_next(refresher);
+        if (refresher->outstanding)
             return;
     }
 }
 
-static void begin_refresh(struct mechanism *m)
+static void begin_refresh(struct mechanism *mechanism)
 {
-    struct refresher *f = (struct refresher *)m;
-    f->watch = stopwatch_start();
-    f->current = (struct refresh){ .m = m, .config = m->config, .arena = &f->arena };
-    group_builder_init(&f->current.targets, &f->arena, str_c(m->kind->name));
-    run_rounds(f);
+    struct refresher *refresher = (struct refresher *)mechanism;
+    refresher->watch = stopwatch_start();
+    refresher->current = (struct refresh){ .mechanism = mechanism,
+                                           .config = mechanism->config,
+                                           .arena = &refresher->arena };
+    group_builder_init(&refresher->current.targets, &refresher->arena,
+                       str_c(mechanism->kind->name));
+    run_rounds(refresher);
 }
 
-static void start(struct mechanism *m)
+static void start(struct mechanism *mechanism)
 {
-    struct refresher *f = (struct refresher *)m;
-    arena_init(&f->arena, ARENA_NO_LIMIT);
-    begin_refresh(m);
+    struct refresher *refresher = (struct refresher *)mechanism;
+    arena_init(&refresher->arena, ARENA_NO_LIMIT);
+    begin_refresh(mechanism);
 }
 
-static void on_response(struct mechanism *m, struct sd_request *a)
+static void on_response(struct mechanism *mechanism, struct sd_request *request)
 {
-    struct refresher *f = (struct refresher *)m;
-    a->user_data = f; /* Mark the request as completed. */
-    f->bytes += a->response.body.n;
-    if (f->bytes > REFRESH_BYTES_MAX) {
-        buf_deinit(&a->response.body);
-        a->response.arrived = false;
-        err_set(&a->response.err, ERR_LIMIT, "the responses exceed %zu MiB",
+    struct refresher *refresher = (struct refresher *)mechanism;
+    request->user_data = refresher; /* Mark the request as completed. */
+    refresher->bytes += request->response.body.n;
+    if (refresher->bytes > REFRESH_BYTES_MAX) {
+        buf_deinit(&request->response.body);
+        request->response.arrived = false;
+        err_set(&request->response.err, ERR_LIMIT, "the responses exceed %zu MiB",
                 REFRESH_BYTES_MAX >> 20);
     }
 
-    release_next(f);
-    if (--f->open == 0)
-        run_rounds(f);
+    release_next(refresher);
+    refresher->outstanding--;
+    if (refresher->outstanding == 0)
+        run_rounds(refresher);
 }
 
-static void stop(struct mechanism *m)
+static void stop(struct mechanism *mechanism)
 {
-    struct refresher *f = (struct refresher *)m;
-    reset_refresh(f);
-    arena_deinit(&f->arena);
-    mem_free(f->requests);
-    mem_free(f->documents);
-    mem_free(f->groups);
-    credential_provider_free(f->credentials);
-    for (size_t i = 0; i < f->cache_count; i++)
-        mem_free(f->cache[i].text);
+    struct refresher *refresher = (struct refresher *)mechanism;
+    reset_refresh(refresher);
+    arena_deinit(&refresher->arena);
+    mem_free(refresher->requests);
+    mem_free(refresher->documents);
+    mem_free(refresher->groups);
+    credential_provider_free(refresher->credentials);
+    for (size_t i = 0; i < refresher->cache_count; i++)
+        mem_free(refresher->cache[i].text);
 }
 
 const struct mechanism_type refresh_mechanism = {
@@ -225,14 +244,16 @@ const struct mechanism_type refresh_mechanism = {
 };
 
 /* ---- Helpers for step functions ---- */
-const char *refresh_segment(struct refresh *r, struct str text)
+
+const char *refresh_segment(struct refresh *refresh, struct str text)
 {
     struct buf b = { 0 };
     http_path_escape(&b, text);
-    return arena_str_take(r->arena, &b).p;
+    return arena_str_take(refresh->arena, &b).p;
 }
 
-struct str refresh_url_with(struct refresh *r, struct str url, const char *name, struct str value)
+struct str refresh_url_with(struct refresh *refresh, struct str url, const char *name,
+                            struct str value)
 {
     struct buf b = { 0 };
     if (value.n == 0)
@@ -240,96 +261,99 @@ struct str refresh_url_with(struct refresh *r, struct str url, const char *name,
     buf_str(&b, url);
     buf_printf(&b, "%c%s=", str_find_byte(url, '?') == STR_NPOS ? '?' : '&', name);
     http_query_escape(&b, value);
-    return arena_str_take(r->arena, &b);
+    return arena_str_take(refresh->arena, &b);
 }
 
-struct str refresh_join_commas(struct refresh *r, struct str_list texts)
+struct str refresh_join_commas(struct refresh *refresh, struct str_list texts)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < texts.n; i++)
         buf_printf(&b, "%s%.*s", i ? "," : "", STR_ARG(texts.v[i]));
-    return arena_str_take(r->arena, &b);
+    return arena_str_take(refresh->arena, &b);
 }
 
-struct sd_request *refresh_get(struct refresh *r, struct str url)
+struct sd_request *refresh_get(struct refresh *refresh, struct str url)
 {
-    struct sd_request *a = refresh_request(r, SD_REQUEST_HTTP, url);
-    a->timeout_ms = r->m->config->refresh_ms;
-    return a;
+    struct sd_request *request = refresh_request(refresh, SD_REQUEST_HTTP, url);
+    request->timeout_ms = refresh->mechanism->config->refresh_ms;
+    return request;
 }
 
-struct sd_request *refresh_request(struct refresh *r, enum sd_request_kind kind, struct str url)
+struct sd_request *refresh_request(struct refresh *refresh, enum sd_request_kind kind,
+                                   struct str url)
 {
-    struct refresher *f = refresher_of(r);
-    struct sd_request *a = mechanism_request(r->m, kind, url);
-    r->m->requests = a->next; /* Unlink the request until release_next() starts it. */
-    a->next = NULL;
-    MEM_RESERVE(f->requests, f->requests_capacity, f->requests_count + 1);
-    f->requests[f->requests_count++] = a;
-    return a;
+    struct refresher *refresher = refresher_of(refresh);
+    struct sd_request *request = mechanism_request(refresh->mechanism, kind, url);
+    refresh->mechanism->requests =
+        request->next; /* Unlink the request until release_next() starts it. */
+    request->next = NULL;
+    MEM_RESERVE(refresher->requests, refresher->requests_capacity, refresher->requests_count + 1);
+    refresher->requests[refresher->requests_count++] = request;
+    return request;
 }
 
-struct sd_request *refresh_getf(struct refresh *r, const char *fmt, ...)
+struct sd_request *refresh_getf(struct refresh *refresh, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    struct str url = arena_vprintf(r->arena, fmt, ap);
+    struct str url = arena_vprintf(refresh->arena, fmt, ap);
     va_end(ap);
-    return refresh_get(r, url);
+    return refresh_get(refresh, url);
 }
 
-bool refresh_body(struct refresh *r, size_t i, struct str *body, struct err *err)
+bool refresh_body(struct refresh *refresh, size_t i, struct str *body, struct err *err)
 {
-    ASSERT(i < r->completed_count);
-    if (!sd_response_check(&r->completed[i]->response, err))
+    ASSERT(i < refresh->completed_count);
+    if (!sd_response_check(&refresh->completed[i]->response, err))
         return false;
-    *body = buf_view(&r->completed[i]->response.body);
+    *body = buf_view(&refresh->completed[i]->response.body);
     return true;
 }
 
-json_t *refresh_own(struct refresh *r, json_t *document)
+json_t *refresh_own(struct refresh *refresh, json_t *document)
 {
-    struct refresher *f = refresher_of(r);
-    MEM_RESERVE(f->documents, f->documents_capacity, f->documents_count + 1);
-    f->documents[f->documents_count++] = document;
+    struct refresher *refresher = refresher_of(refresh);
+    MEM_RESERVE(refresher->documents, refresher->documents_capacity,
+                refresher->documents_count + 1);
+    refresher->documents[refresher->documents_count++] = document;
     return document;
 }
 
-const json_t *refresh_json(struct refresh *r, size_t i, struct err *err)
+const json_t *refresh_json(struct refresh *refresh, size_t i, struct err *err)
 {
     struct str body;
-    if (!refresh_body(r, i, &body, err))
+    if (!refresh_body(refresh, i, &body, err))
         return NULL;
 
     json_t *document = js_parse(body, err);
     if (!document) {
         struct http_url url;
         struct buf shown = { 0 };
-        if (http_url_parse(r->arena, r->completed[i]->url, &url, &(struct err){ 0 }))
+        if (http_url_parse(refresh->arena, refresh->completed[i]->url, &url, &(struct err){ 0 }))
             http_url_write_redacted(&shown, &url);
         err_wrap(err, "%.*s", STR_ARG(buf_view(&shown)));
         buf_deinit(&shown);
         return NULL;
     }
 
-    return refresh_own(r, document);
+    return refresh_own(refresh, document);
 }
 
-const json_t *refresh_array(struct refresh *r, size_t i, struct err *err)
+const json_t *refresh_array(struct refresh *refresh, size_t i, struct err *err)
 {
-    const json_t *document = refresh_json(r, i, err);
+    const json_t *document = refresh_json(refresh, i, err);
     return document && js_expect(document, JSON_ARRAY, err) ? document : NULL;
 }
 
-const struct xml_node *refresh_xml(struct refresh *r, size_t i, struct err *err)
+const struct xml_node *refresh_xml(struct refresh *refresh, size_t i, struct err *err)
 {
     struct str body;
-    return refresh_body(r, i, &body, err) ? xml_parse(r->arena, body, err) : NULL;
+    return refresh_body(refresh, i, &body, err) ? xml_parse(refresh->arena, body, err) : NULL;
 }
 
-json_t *refresh_index(struct refresh *r, const json_t *array, const char *key)
+json_t *refresh_index(struct refresh *refresh, const json_t *array, const char *key)
 {
-    json_t *index = refresh_own(r, json_object());
+    json_t *index = refresh_own(refresh, json_object());
     for (size_t i = 0; i < json_array_size(array); i++) {
         struct str name = js_str(json_array_get(array, i), key);
         json_object_setn_nocheck(index, name.p, name.n, json_array_get(array, i));
@@ -337,84 +361,88 @@ json_t *refresh_index(struct refresh *r, const json_t *array, const char *key)
     return index;
 }
 
-struct target_labels *refresh_target(struct refresh *r)
+struct target_labels *refresh_target(struct refresh *refresh)
 {
-    return group_builder_add_target(&r->targets);
+    return group_builder_add_target(&refresh->targets);
 }
 
-void refresh_put_group(struct refresh *r, const struct target_group *g)
+void refresh_put_group(struct refresh *refresh, const struct target_group *group)
 {
-    struct refresher *f = refresher_of(r);
-    MEM_RESERVE(f->groups, f->groups_capacity, f->groups_count + 1);
-    f->groups[f->groups_count++] = g;
+    struct refresher *refresher = refresher_of(refresh);
+    MEM_RESERVE(refresher->groups, refresher->groups_capacity, refresher->groups_count + 1);
+    refresher->groups[refresher->groups_count++] = group;
 }
 
-bool refresh_put(struct refresh *r, struct group_builder *g, struct err *err)
+bool refresh_put(struct refresh *refresh, struct group_builder *builder, struct err *err)
 {
-    const struct target_group *made = group_builder_finish(g, err);
+    const struct target_group *made = group_builder_finish(builder, err);
     if (made)
-        refresh_put_group(r, made);
+        refresh_put_group(refresh, made);
     return made != NULL;
 }
 
-void refresh_put_unchanged(struct refresh *r, struct str source)
+void refresh_put_unchanged(struct refresh *refresh, struct str source)
 {
-    const struct target_group *before = map_get(&r->m->groups, source);
+    const struct target_group *before = map_get(&refresh->mechanism->groups, source);
     if (before)
-        refresh_put_group(r, target_group_retain(before));
+        refresh_put_group(refresh, target_group_retain(before));
 }
 
-static struct cache_entry *find_cache_entry(struct refresher *f, struct str name)
+static struct cache_entry *find_cache_entry(struct refresher *refresher, struct str name)
 {
-    for (size_t i = 0; i < f->cache_count; i++)
-        if (str_eq(name, str_of(f->cache[i].text, f->cache[i].name_bytes)))
-            return &f->cache[i];
+    for (size_t i = 0; i < refresher->cache_count; i++)
+        if (str_eq(name, str_of(refresher->cache[i].text, refresher->cache[i].name_bytes)))
+            return &refresher->cache[i];
     return NULL;
 }
 
-void refresh_cache_set(struct refresh *r, struct str name, struct str text)
+void refresh_cache_set(struct refresh *refresh, struct str name, struct str text)
 {
-    struct refresher *f = refresher_of(r);
-    struct cache_entry *k = find_cache_entry(f, name);
-    if (!k) /* If the cache is full, overwrite its last entry. */
-        k = &f->cache[f->cache_count < REFRESH_CACHE_MAX ? f->cache_count++
-                                                         : REFRESH_CACHE_MAX - 1];
+    struct refresher *refresher = refresher_of(refresh);
+    struct cache_entry *entry = find_cache_entry(refresher, name);
+    if (!entry) {
+        /* If the cache is full, its last entry is overwritten. */
+        if (refresher->cache_count < REFRESH_CACHE_MAX)
+            refresher->cache_count++;
+        entry = &refresher->cache[refresher->cache_count - 1];
+    }
 
     struct buf b = { 0 };
     buf_str(&b, name);
     buf_str(&b, text);
-    mem_free(k->text);
-    *k = (struct cache_entry){ .name_bytes = name.n, .value_bytes = text.n };
+    mem_free(entry->text);
+    *entry = (struct cache_entry){ .name_bytes = name.n, .value_bytes = text.n };
     size_t n;
-    k->text = buf_take(&b, &n);
+    entry->text = buf_take(&b, &n);
 }
 
-struct str refresh_cache_get(const struct refresh *r, struct str name)
+struct str refresh_cache_get(const struct refresh *refresh, struct str name)
 {
-    const struct cache_entry *k = find_cache_entry(refresher_of(r), name);
-    return k ? str_of(k->text + k->name_bytes, k->value_bytes) : STR_EMPTY;
+    const struct cache_entry *entry = find_cache_entry(refresher_of(refresh), name);
+    return entry ? str_of(entry->text + entry->name_bytes, entry->value_bytes) : STR_EMPTY;
 }
 
-struct credential_provider *refresh_credentials(struct refresh *r)
+struct credential_provider *refresh_credentials(struct refresh *refresh)
 {
-    struct refresher *f = refresher_of(r);
-    if (!f->credentials)
-        f->credentials = credential_provider_new();
-    return f->credentials;
+    struct refresher *refresher = refresher_of(refresh);
+    if (!refresher->credentials)
+        refresher->credentials = credential_provider_new();
+    return refresher->credentials;
 }
 
-void label_put_object(struct target_labels *l, const char *prefix, const json_t *object)
+void sd_label_put_object(struct target_labels *labels, const char *prefix, const json_t *object)
 {
     const char *key;
     size_t key_bytes;
     json_t *value;
     json_object_keylen_foreach ((json_t *)(uintptr_t)object, key, key_bytes, value)
-        label_put_key(l, prefix, str_of(key, key_bytes), js_text(value));
+        sd_label_put_key(labels, prefix, str_of(key, key_bytes), js_text(value));
 }
 
-void label_put_paths(struct target_labels *l, const struct label_path *paths, size_t n,
-                     const json_t *object)
+void sd_label_put_paths(struct target_labels *labels, const struct label_path *paths, size_t n,
+                        const json_t *object)
 {
     for (size_t i = 0; i < n; i++)
-        label_put(l, paths[i].label, js_scalar(l->group->arena, js_at(object, paths[i].path)));
+        sd_label_put(labels, paths[i].label,
+                     js_scalar(labels->group->arena, js_at(object, paths[i].path)));
 }

@@ -78,17 +78,17 @@ static const struct metric_desc descs[] = {
 
 struct discovery_stats *discovery_stats_new(struct metric_registry *registry)
 {
-    struct discovery_stats *s = MEM_NEW(struct discovery_stats);
-    metric_stats_init(descs, ARRAY_LEN(descs), s);
+    struct discovery_stats *stats = MEM_NEW(struct discovery_stats);
+    metric_stats_init(descs, ARRAY_LEN(descs), stats);
     if (registry)
-        metric_registry_add(registry, descs, ARRAY_LEN(descs), s, NULL, NULL);
-    return s;
+        metric_registry_add(registry, descs, ARRAY_LEN(descs), stats, NULL, NULL);
+    return stats;
 }
 
-void discovery_stats_free(struct discovery_stats *s)
+void discovery_stats_free(struct discovery_stats *stats)
 {
-    if (!s)
+    if (!stats)
         return;
-    metric_stats_deinit(descs, ARRAY_LEN(descs), s);
-    mem_free(s);
+    metric_stats_deinit(descs, ARRAY_LEN(descs), stats);
+    mem_free(stats);
 }

@@ -33,6 +33,6 @@ struct discovery_stats {
 struct discovery_stats *discovery_stats_new(struct metric_registry *registry);
 
 /* Frees the metrics. Accepts NULL. */
-void discovery_stats_free(struct discovery_stats *s);
+void discovery_stats_free(struct discovery_stats *stats);
 
 #endif

@@ -9,12 +9,12 @@ bool target_address_check(struct str address, struct err *err)
     return true;
 }
 
-bool static_targets_check(const struct discovery_configs *c, struct err *err)
+bool static_targets_check(const struct discovery_configs *configs, struct err *err)
 {
-    for (size_t i = 0; i < c->statics_count; i++)
-        for (size_t k = 0; k < c->statics[i].targets.n; k++)
-            if (!target_address_check(c->statics[i].targets.v[k], err)) {
-                err->line = c->statics[i].line;
+    for (size_t i = 0; i < configs->statics_count; i++)
+        for (size_t k = 0; k < configs->statics[i].targets.n; k++)
+            if (!target_address_check(configs->statics[i].targets.v[k], err)) {
+                err->line = configs->statics[i].line;
                 return false;
             }
     return true;

@@ -166,9 +166,9 @@ const struct target_group *target_list_group(struct arena *a, const struct targe
     const struct static_config *c = &l->v[i];
     struct group_builder g;
     group_builder_init(&g, a, target_list_source(a, origin, i));
-    label_put_list(&g.labels, &c->labels);
-    label_put(&g.labels, label, origin);
+    sd_label_put_list(&g.labels, &c->labels);
+    sd_label_put(&g.labels, label, origin);
     for (size_t k = 0; k < c->targets.n; k++)
-        label_put(group_builder_add_target(&g), "__address__", c->targets.v[k]);
+        sd_label_put(group_builder_add_target(&g), "__address__", c->targets.v[k]);
     return group_builder_finish(&g, err);
 }

@@ -19,8 +19,8 @@ struct k8s_client {
 /* Fills *out with strings that point into the arena or the configuration. Fails if the kubeconfig
  * file or the in-cluster environment is missing or invalid. Error texts match Prometheus where they
  * are known. Runs on the thread of the discovery loop. */
-MUST_CHECK bool k8s_client_find(struct arena *a, const struct kubernetes_config *c,
-                                const struct mechanism_env *w, struct k8s_client *out,
+MUST_CHECK bool k8s_client_find(struct arena *arena, const struct kubernetes_config *config,
+                                const struct mechanism_env *env, struct k8s_client *out,
                                 struct err *err);
 
 /* Returns true if both clients reach the same API server with the same settings and credentials, so

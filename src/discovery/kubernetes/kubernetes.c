@@ -29,6 +29,7 @@ static const struct bind_scalar role_scalar = {
 };
 
 /* ---- Configuration ---- */
+
 static const struct bind namespaces_fields[] = {
     BIND_BOOL(struct kubernetes_namespaces, own_namespace, "own_namespace",
               "The namespace that this server runs in.", .always = true),
@@ -218,148 +219,151 @@ struct scope {
 };
 
 struct kubernetes {
-    struct mechanism m; /* Must be the first member. */
-    struct arena arena; /* Holds the client settings, scopes and watches. */
+    struct mechanism mechanism; /* Must be the first member. */
+    struct arena arena;         /* Holds the client settings, scopes and watches. */
     struct arena scratch;
     struct k8s_client client;
-    enum k8s_resource own; /* The role's main resource. */
+    enum k8s_resource main_resource; /* The role's main resource. */
     struct scope *scopes;
     size_t scopes_count;
     struct k8s_watch *watches; /* The watches of all scopes. */
     size_t watches_count;
 };
 
-static const struct kubernetes_config *config_of(const struct kubernetes *k)
+static const struct kubernetes_config *config_of(const struct kubernetes *kubernetes)
 {
-    return (const void *)k->m.config;
+    return (const void *)kubernetes->mechanism.config;
 }
 
-static const struct kubernetes_selector *selector_of(const struct kubernetes_config *c,
+static const struct kubernetes_selector *selector_of(const struct kubernetes_config *config,
                                                      enum k8s_resource resource)
 {
-    for (size_t i = 0; i < c->selectors_count; i++)
-        if (role_of(c->selectors[i].role)->resource == resource)
-            return &c->selectors[i];
+    for (size_t i = 0; i < config->selectors_count; i++)
+        if (role_of(config->selectors[i].role)->resource == resource)
+            return &config->selectors[i];
     return NULL;
 }
 
 /* Returns true if the role or its attach_metadata options require a watch on the resource. */
-static bool needs(const struct kubernetes_config *c, enum k8s_resource own,
-                  enum k8s_resource resource)
+static bool needs_watch(const struct kubernetes_config *config, enum k8s_resource main_resource,
+                        enum k8s_resource resource)
 {
-    bool endpoints = own == K8S_ENDPOINTS || own == K8S_ENDPOINTSLICES,
-         pods = endpoints || own == K8S_PODS;
+    bool endpoints = main_resource == K8S_ENDPOINTS || main_resource == K8S_ENDPOINTSLICES;
+    bool pods = endpoints || main_resource == K8S_PODS;
     switch (resource) {
     case K8S_PODS:
     case K8S_SERVICES:
-        return own == resource || endpoints;
+        return main_resource == resource || endpoints;
     case K8S_NODES:
-        return own == resource || (pods && c->attach.node);
+        return main_resource == resource || (pods && config->attach.node);
     case K8S_NAMESPACES:
-        return own != K8S_NODES && c->attach.namespace;
+        return main_resource != K8S_NODES && config->attach.namespace;
     case K8S_REPLICASETS:
-        return pods && c->attach.deployment;
+        return pods && config->attach.deployment;
     case K8S_JOBS:
-        return pods && (c->attach.job || c->attach.cronjob);
+        return pods && (config->attach.job || config->attach.cronjob);
     case K8S_ENDPOINTS:
     case K8S_ENDPOINTSLICES:
     case K8S_INGRESSES:
     case K8S_RESOURCES:
         break;
     }
-    return own == resource;
+    return main_resource == resource;
 }
 
 /* ---- Groups ---- */
 
-static struct k8s_stores stores_of(const struct kubernetes *k, const struct scope *s)
+static struct k8s_stores stores_of(const struct kubernetes *kubernetes, const struct scope *scope)
 {
-    struct k8s_stores stores = { .attach = &config_of(k)->attach };
+    struct k8s_stores stores = { .attach = &config_of(kubernetes)->attach };
     for (size_t r = 0; r < K8S_RESOURCES; r++)
-        stores.of[r] = s->watches[r] ? k8s_watch_objects(s->watches[r]) : NULL;
+        stores.of[r] = scope->watches[r] ? k8s_watch_objects(scope->watches[r]) : NULL;
     return stores;
 }
 
 /* Rebuilds the target group of one object. */
-static void publish(struct kubernetes *k, const struct scope *s, const struct k8s_object *o)
+static void publish_object(struct kubernetes *kubernetes, const struct scope *scope,
+                           const struct k8s_object *object)
 {
-    struct k8s_stores stores = stores_of(k, s);
-    struct group_builder g;
+    struct k8s_stores stores = stores_of(kubernetes, scope);
+    struct group_builder builder;
     struct err err = { 0 };
-    if (k8s_targets(k->own, o, &stores, &k->scratch, &g)) {
-        const struct target_group *made = group_builder_finish(&g, &err);
+    if (k8s_targets(kubernetes->main_resource, object, &stores, &kubernetes->scratch, &builder)) {
+        const struct target_group *made = group_builder_finish(&builder, &err);
         if (made)
-            mechanism_put_group(&k->m, made);
+            mechanism_put_group(&kubernetes->mechanism, made);
         else
             log_error(
                 "Discovered target group exceeds the size limit, keeping the previous targets",
                 LOG_ERR(&err), LOG_CSTR("discovery", "kubernetes"),
-                LOG_STR("config", k->m.consumer));
+                LOG_STR("config", kubernetes->mechanism.consumer));
     }
-    arena_reset(&k->scratch);
+    arena_reset(&kubernetes->scratch);
 }
 
-static bool refers_to(const struct k8s_object *o, const char *kind, const struct k8s_object *to)
+static bool is_controlled_by(const struct k8s_object *object, const char *kind,
+                             const struct k8s_object *to)
 {
-    return str_eq(o->controller.kind, str_c(kind)) && str_eq(o->controller.name, to->name) &&
-           str_eq(o->namespace, to->namespace);
+    return str_eq(object->controller.kind, str_c(kind)) &&
+           str_eq(object->controller.name, to->name) && str_eq(object->namespace, to->namespace);
 }
 
-/* Returns true if an endpoint of o refers to the given pod or node. As in Prometheus, only the
+/* Returns true if an endpoint of object refers to the given pod or node. As in Prometheus, only the
  * ready addresses of an Endpoints object count. */
-static bool has_endpoint(const struct k8s_object *o, bool slice, enum k8s_resource resource,
+static bool has_endpoint(const struct k8s_object *object, bool slice, enum k8s_resource resource,
                          const struct k8s_object *target)
 {
-    for (size_t i = 0; i < o->u.endpoints.subsets_count; i++)
-        for (size_t k = 0; k < o->u.endpoints.subsets[i].endpoints_count; k++) {
-            const struct k8s_endpoint *e = &o->u.endpoints.subsets[i].endpoints[k];
-            bool pod = str_eq(e->target.kind, STR("Pod"));
-            if (!slice && e->ready != TRISTATE_TRUE)
+    for (size_t i = 0; i < object->u.endpoints.subsets_count; i++)
+        for (size_t k = 0; k < object->u.endpoints.subsets[i].endpoints_count; k++) {
+            const struct k8s_endpoint *endpoint = &object->u.endpoints.subsets[i].endpoints[k];
+            bool pod = str_eq(endpoint->target.kind, STR("Pod"));
+            if (!slice && endpoint->ready != TRISTATE_TRUE)
                 continue;
-            if (resource == K8S_PODS && pod && str_eq(e->target.name, target->name) &&
-                str_eq(e->target.namespace, target->namespace))
+            if (resource == K8S_PODS && pod && str_eq(endpoint->target.name, target->name) &&
+                str_eq(endpoint->target.namespace, target->namespace))
                 return true;
-            if (resource == K8S_NODES &&
-                (pod ? str_eq(e->node, target->name)
-                     : str_eq(e->target.kind, STR("Node")) && str_eq(e->target.name, target->name)))
+            if (resource == K8S_NODES && (pod ? str_eq(endpoint->node, target->name)
+                                              : str_eq(endpoint->target.kind, STR("Node")) &&
+                                                    str_eq(endpoint->target.name, target->name)))
                 return true;
         }
     return false;
 }
 
 /* Returns true if this event on a related resource can affect any group. */
-static bool event_is_relevant(enum k8s_resource own, enum k8s_resource resource,
-                              const struct k8s_object *before, const struct k8s_object *now)
+static bool event_is_relevant(enum k8s_resource main_resource, enum k8s_resource resource,
+                              const struct k8s_object *before, const struct k8s_object *after)
 {
     if (resource == K8S_NAMESPACES)
-        return before && now;
+        return before && after;
     if (resource == K8S_PODS)
-        return own == K8S_ENDPOINTS && before && now &&
-               !str_eq(before->u.pod.phase, now->u.pod.phase);
-    return (resource != K8S_REPLICASETS && resource != K8S_JOBS) || own == K8S_PODS;
+        return main_resource == K8S_ENDPOINTS && before && after &&
+               !str_eq(before->u.pod.phase, after->u.pod.phase);
+    return (resource != K8S_REPLICASETS && resource != K8S_JOBS) || main_resource == K8S_PODS;
 }
 
-/* Returns true if an event on `other` affects the group of o. */
-static bool group_is_affected(enum k8s_resource own, const struct k8s_object *o,
+/* Returns true if an event on `other` affects the group of object. */
+static bool group_is_affected(enum k8s_resource main_resource, const struct k8s_object *object,
                               enum k8s_resource resource, const struct k8s_object *other)
 {
-    bool slice = own == K8S_ENDPOINTSLICES;
+    bool slice = main_resource == K8S_ENDPOINTSLICES;
     switch (resource) {
     case K8S_NAMESPACES:
-        return str_eq(o->namespace, other->name);
+        return str_eq(object->namespace, other->name);
     case K8S_NODES:
-        return own == K8S_PODS ? str_eq(o->u.pod.node, other->name)
-                               : has_endpoint(o, slice, K8S_NODES, other);
+        return main_resource == K8S_PODS ? str_eq(object->u.pod.node, other->name)
+                                         : has_endpoint(object, slice, K8S_NODES, other);
     case K8S_REPLICASETS:
-        return refers_to(o, "ReplicaSet", other);
+        return is_controlled_by(object, "ReplicaSet", other);
     case K8S_JOBS:
-        return refers_to(o, "Job", other);
+        return is_controlled_by(object, "Job", other);
     case K8S_SERVICES:
-        return str_eq(o->namespace, other->namespace) &&
-               str_eq(slice ? str_map_get(&o->labels, STR("kubernetes.io/service-name")) : o->name,
+        return str_eq(object->namespace, other->namespace) &&
+               str_eq(slice ? str_map_get(&object->labels, STR("kubernetes.io/service-name"))
+                            : object->name,
                       other->name);
     case K8S_PODS:
-        return has_endpoint(o, slice, K8S_PODS, other);
+        return has_endpoint(object, slice, K8S_PODS, other);
     case K8S_ENDPOINTS:
     case K8S_ENDPOINTSLICES:
     case K8S_INGRESSES:
@@ -369,196 +373,213 @@ static bool group_is_affected(enum k8s_resource own, const struct k8s_object *o,
     return false;
 }
 
-static void publish_affected(struct kubernetes *k, const struct scope *s,
+static void publish_affected(struct kubernetes *kubernetes, const struct scope *scope,
                              enum k8s_resource resource, const struct k8s_object *before,
-                             const struct k8s_object *now)
+                             const struct k8s_object *after)
 {
-    const struct map *own = k8s_watch_objects(s->watches[k->own]);
-    const struct k8s_object *o;
-    if (!event_is_relevant(k->own, resource, before, now))
+    const struct map *objects = k8s_watch_objects(scope->watches[kubernetes->main_resource]);
+    const struct k8s_object *object;
+    if (!event_is_relevant(kubernetes->main_resource, resource, before, after))
         return;
-    for (size_t i = 0; (o = map_next(own, &i)) != NULL;)
-        if (group_is_affected(k->own, o, resource, now ? now : before))
-            publish(k, s, o);
+    for (size_t i = 0; (object = map_next(objects, &i)) != NULL;)
+        if (group_is_affected(kubernetes->main_resource, object, resource, after ? after : before))
+            publish_object(kubernetes, scope, object);
 }
 
-static void count_event(struct kubernetes *k, enum k8s_resource resource,
-                        const struct k8s_object *before, const struct k8s_object *now)
+static void count_event(struct kubernetes *kubernetes, enum k8s_resource resource,
+                        const struct k8s_object *before, const struct k8s_object *after)
 {
     for (size_t i = 0; i < ARRAY_LEN(roles_of); i++)
         if (roles_of[i].resource == resource) {
-            const struct str labels[] = { !before ? STR("add")
-                                          : now   ? STR("update")
-                                                  : STR("delete"),
-                                          str_c(roles_of[i].name) };
-            counter_add_shared(metric_vec_counter(k->m.env->stats->kubernetes_events, labels), 1);
+            struct str event = STR("update");
+            if (!before)
+                event = STR("add");
+            else if (!after)
+                event = STR("delete");
+            const struct str labels[] = { event, str_c(roles_of[i].name) };
+            counter_add_shared(
+                metric_vec_counter(kubernetes->mechanism.env->stats->kubernetes_events, labels), 1);
         }
 }
 
-static void on_object_changed(struct k8s_watch *w, const struct k8s_object *before,
-                              const struct k8s_object *now)
+static void on_object_changed(struct k8s_watch *watch, const struct k8s_object *before,
+                              const struct k8s_object *after)
 {
-    struct kubernetes *k = w->owner;
-    count_event(k, w->resource, before, now);
-    for (size_t i = 0; i < k->scopes_count; i++) {
-        struct scope *s = &k->scopes[i];
-        if (s->watches[w->resource] != w || !s->published)
+    struct kubernetes *kubernetes = watch->owner;
+    count_event(kubernetes, watch->resource, before, after);
+    for (size_t i = 0; i < kubernetes->scopes_count; i++) {
+        struct scope *scope = &kubernetes->scopes[i];
+        if (scope->watches[watch->resource] != watch || !scope->published)
             continue;
 
-        k->m.received = true;
-        if (w->resource != k->own) {
-            publish_affected(k, s, w->resource, before, now);
-        } else if (now) {
-            publish(k, s, now);
+        kubernetes->mechanism.received = true;
+        if (watch->resource != kubernetes->main_resource) {
+            publish_affected(kubernetes, scope, watch->resource, before, after);
+        } else if (after) {
+            publish_object(kubernetes, scope, after);
         } else {
-            mechanism_drop_group(&k->m, k8s_source(&k->scratch, k->own, before->key));
-            arena_reset(&k->scratch);
+            mechanism_drop_group(
+                &kubernetes->mechanism,
+                k8s_source(&kubernetes->scratch, kubernetes->main_resource, before->key));
+            arena_reset(&kubernetes->scratch);
         }
     }
 }
 
 /* Publishes each scope whose watches have now all completed their first list. */
-static void publish_synced(struct kubernetes *k)
+static void publish_synced(struct kubernetes *kubernetes)
 {
-    for (size_t i = 0; i < k->scopes_count; i++) {
-        struct scope *s = &k->scopes[i];
-        bool synced = !s->published;
+    for (size_t i = 0; i < kubernetes->scopes_count; i++) {
+        struct scope *scope = &kubernetes->scopes[i];
+        bool synced = !scope->published;
         for (size_t r = 0; synced && r < K8S_RESOURCES; r++)
-            synced = !s->watches[r] || k8s_watch_is_synced(s->watches[r]);
+            synced = !scope->watches[r] || k8s_watch_is_synced(scope->watches[r]);
         if (!synced)
             continue;
 
-        const struct k8s_object *o;
-        for (size_t n = 0; (o = map_next(k8s_watch_objects(s->watches[k->own]), &n)) != NULL;)
-            publish(k, s, o);
-        s->published = true;
-        k->m.received = true;
+        const struct k8s_object *object;
+        for (size_t n = 0;
+             (object = map_next(k8s_watch_objects(scope->watches[kubernetes->main_resource]),
+                                &n)) != NULL;)
+            publish_object(kubernetes, scope, object);
+        scope->published = true;
+        kubernetes->mechanism.received = true;
     }
 }
 
-static void on_watch_synced(struct k8s_watch *w)
+static void on_watch_synced(struct k8s_watch *watch)
 {
-    publish_synced(w->owner);
+    publish_synced(watch->owner);
 }
 
 /* ---- Lifecycle ---- */
-static struct k8s_watch *add_watch(struct kubernetes *k, enum k8s_resource resource,
+
+static struct k8s_watch *add_watch(struct kubernetes *kubernetes, enum k8s_resource resource,
                                    struct str namespace)
 {
-    struct k8s_watch *w = &k->watches[k->watches_count++];
-    *w = (struct k8s_watch){
-        .m = &k->m,
-        .client = &k->client,
+    struct k8s_watch *watch = &kubernetes->watches[kubernetes->watches_count++];
+    *watch = (struct k8s_watch){
+        .mechanism = &kubernetes->mechanism,
+        .client = &kubernetes->client,
         .resource = resource,
         .namespace = namespace,
-        .selector = selector_of(config_of(k), resource),
+        .selector = selector_of(config_of(kubernetes), resource),
         .changed = on_object_changed,
         .became_synced = on_watch_synced,
-        .owner = k,
+        .owner = kubernetes,
     };
-    return w;
+    return watch;
 }
 
-static void make_scopes(struct kubernetes *k)
+static void make_scopes(struct kubernetes *kubernetes)
 {
-    const struct kubernetes_config *c = config_of(k);
-    const struct kubernetes_namespaces *n = &c->namespaces;
-    bool all = k->own == K8S_NODES || (n->names.n == 0 && !n->own_namespace);
-    size_t named = all ? 0 : n->names.n;
-    k->scopes_count = all ? 1 : named + (k->client.own_namespace.n != 0);
-    k->scopes = arena_alloc_array(&k->arena, k->scopes_count, sizeof *k->scopes);
-    k->watches = arena_alloc_array(&k->arena, k->scopes_count * K8S_RESOURCES, sizeof *k->watches);
+    const struct kubernetes_config *config = config_of(kubernetes);
+    const struct kubernetes_namespaces *namespaces = &config->namespaces;
+    bool all = kubernetes->main_resource == K8S_NODES ||
+               (namespaces->names.n == 0 && !namespaces->own_namespace);
+    size_t named = all ? 0 : namespaces->names.n;
 
-    for (size_t i = 0; i < k->scopes_count; i++) {
-        struct str namespace = all         ? STR_EMPTY
-                               : i < named ? n->names.v[i]
-                                           : k->client.own_namespace;
-        for (enum k8s_resource r = 0; r < K8S_RESOURCES; r++) {
-            bool shared = i > 0 && (r == K8S_NODES || r == K8S_NAMESPACES);
-            if (needs(c, k->own, r))
-                k->scopes[i].watches[r] =
-                    shared ? k->scopes[0].watches[r] : add_watch(k, r, namespace);
+    /* The named scopes may be followed by one for all namespaces or for the server's own. */
+    kubernetes->scopes_count = all || kubernetes->client.own_namespace.n ? named + 1 : named;
+    kubernetes->scopes =
+        arena_alloc_array(&kubernetes->arena, kubernetes->scopes_count, sizeof *kubernetes->scopes);
+    kubernetes->watches = arena_alloc_array(
+        &kubernetes->arena, kubernetes->scopes_count * K8S_RESOURCES, sizeof *kubernetes->watches);
+
+    for (size_t i = 0; i < kubernetes->scopes_count; i++) {
+        struct str namespace = STR_EMPTY;
+        if (!all)
+        namespace = i < named ? namespaces->names.v[i] : kubernetes->client.own_namespace;
+        for (enum k8s_resource resource = 0; resource < K8S_RESOURCES; resource++) {
+            bool shared = i > 0 && (resource == K8S_NODES || resource == K8S_NAMESPACES);
+            if (needs_watch(config, kubernetes->main_resource, resource))
+                kubernetes->scopes[i].watches[resource] =
+                    shared ? kubernetes->scopes[0].watches[resource]
+                           : add_watch(kubernetes, resource, namespace);
         }
     }
 }
 
-static void publish_and_schedule(struct kubernetes *k)
+static void publish_and_schedule(struct kubernetes *kubernetes)
 {
-    publish_synced(k);
-    k->m.wake = MONO_NEVER;
-    for (size_t i = 0; i < k->watches_count; i++)
-        k->m.wake = mono_min(k->m.wake, k8s_watch_next(&k->watches[i]));
+    publish_synced(kubernetes);
+    kubernetes->mechanism.wake = MONO_NEVER;
+    for (size_t i = 0; i < kubernetes->watches_count; i++)
+        kubernetes->mechanism.wake =
+            mono_min(kubernetes->mechanism.wake, k8s_watch_next(&kubernetes->watches[i]));
 }
 
-static void start(struct mechanism *m)
+static void start(struct mechanism *mechanism)
 {
-    struct kubernetes *k = (struct kubernetes *)m;
+    struct kubernetes *kubernetes = (struct kubernetes *)mechanism;
     struct err err = { 0 };
-    arena_init(&k->arena, ARENA_NO_LIMIT);
-    arena_init(&k->scratch, ARENA_NO_LIMIT);
-    k->own = role_of(config_of(k)->role)->resource;
+    arena_init(&kubernetes->arena, ARENA_NO_LIMIT);
+    arena_init(&kubernetes->scratch, ARENA_NO_LIMIT);
+    kubernetes->main_resource = role_of(config_of(kubernetes)->role)->resource;
 
-    if (!k8s_client_find(&k->arena, config_of(k), m->env, &k->client, &err)) {
+    if (!k8s_client_find(&kubernetes->arena, config_of(kubernetes), mechanism->env,
+                         &kubernetes->client, &err)) {
         log_error("Failed to create service discovery provider", LOG_ERR(&err),
-                  LOG_CSTR("type", "kubernetes"), LOG_STR("config", m->consumer));
+                  LOG_CSTR("type", "kubernetes"), LOG_STR("config", mechanism->consumer));
         return;
     }
 
-    make_scopes(k);
-    for (size_t i = 0; i < k->watches_count; i++)
-        k8s_watch_start(&k->watches[i]);
-    publish_and_schedule(k);
+    make_scopes(kubernetes);
+    for (size_t i = 0; i < kubernetes->watches_count; i++)
+        k8s_watch_start(&kubernetes->watches[i]);
+    publish_and_schedule(kubernetes);
 }
 
-static void wake(struct mechanism *m)
+static void wake(struct mechanism *mechanism)
 {
-    struct kubernetes *k = (struct kubernetes *)m;
-    for (size_t i = 0; i < k->watches_count; i++)
-        if (!mono_before(m->now, k8s_watch_next(&k->watches[i])))
-            k8s_watch_wake(&k->watches[i]);
-    publish_and_schedule(k);
+    struct kubernetes *kubernetes = (struct kubernetes *)mechanism;
+    for (size_t i = 0; i < kubernetes->watches_count; i++)
+        if (!mono_before(mechanism->now, k8s_watch_next(&kubernetes->watches[i])))
+            k8s_watch_wake(&kubernetes->watches[i]);
+    publish_and_schedule(kubernetes);
 }
 
-static bool on_data(struct mechanism *m, struct sd_request *a, struct str bytes)
+static bool on_data(struct mechanism *mechanism, struct sd_request *request, struct str bytes)
 {
-    bool more = k8s_watch_on_data(a->user_data, bytes);
-    m->wake = mono_min(m->wake, k8s_watch_next(a->user_data));
+    bool more = k8s_watch_on_data(request->user_data, bytes);
+    mechanism->wake = mono_min(mechanism->wake, k8s_watch_next(request->user_data));
     return more;
 }
 
-static void on_plugin_finished(struct kubernetes *k)
+static void on_plugin_finished(struct kubernetes *kubernetes)
 {
     struct err err = { 0 };
-    const bool ok = k8s_plugin_finish(k->client.plugin, &k->m, &err);
+    const bool ok = k8s_plugin_finish(kubernetes->client.plugin, &kubernetes->mechanism, &err);
     if (!ok) {
-        counter_add_shared(&k->m.env->stats->kubernetes_failures, 1);
+        counter_add_shared(&kubernetes->mechanism.env->stats->kubernetes_failures, 1);
         log_error("Failed to obtain Kubernetes credentials", LOG_ERR(&err),
-                  LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", k->m.consumer));
+                  LOG_CSTR("discovery", "kubernetes"),
+                  LOG_STR("config", kubernetes->mechanism.consumer));
     }
 
-    for (size_t i = 0; i < k->watches_count; i++)
-        k8s_watch_on_plugin_finished(&k->watches[i], ok);
+    for (size_t i = 0; i < kubernetes->watches_count; i++)
+        k8s_watch_on_plugin_finished(&kubernetes->watches[i], ok);
 }
 
-static void on_response(struct mechanism *m, struct sd_request *a)
+static void on_response(struct mechanism *mechanism, struct sd_request *request)
 {
-    struct kubernetes *k = (struct kubernetes *)m;
-    if (a->kind == SD_REQUEST_COMMAND)
-        on_plugin_finished(k);
+    struct kubernetes *kubernetes = (struct kubernetes *)mechanism;
+    if (request->kind == SD_REQUEST_COMMAND)
+        on_plugin_finished(kubernetes);
     else
-        k8s_watch_on_response(a->user_data);
-    publish_and_schedule(k);
+        k8s_watch_on_response(request->user_data);
+    publish_and_schedule(kubernetes);
 }
 
-static void stop(struct mechanism *m)
+static void stop(struct mechanism *mechanism)
 {
-    struct kubernetes *k = (struct kubernetes *)m;
-    for (size_t i = 0; i < k->watches_count; i++)
-        k8s_watch_stop(&k->watches[i]);
-    if (k->client.plugin)
-        k8s_plugin_stop(k->client.plugin, m);
-    arena_deinit(&k->scratch);
-    arena_deinit(&k->arena);
+    struct kubernetes *kubernetes = (struct kubernetes *)mechanism;
+    for (size_t i = 0; i < kubernetes->watches_count; i++)
+        k8s_watch_stop(&kubernetes->watches[i]);
+    if (kubernetes->client.plugin)
+        k8s_plugin_stop(kubernetes->client.plugin, mechanism);
+    arena_deinit(&kubernetes->scratch);
+    arena_deinit(&kubernetes->arena);
 }
 
 static const struct mechanism_type kubernetes_mechanism = {

@@ -118,10 +118,10 @@ struct k8s_object {
 struct k8s_object *k8s_object_new(enum k8s_resource resource, const json_t *json, struct err *err);
 
 /* Frees an object. Accepts NULL. */
-void k8s_object_free(struct k8s_object *o);
+void k8s_object_free(struct k8s_object *object);
 
 /* Returns "namespace/name", or the name if namespace is empty, allocated in the arena. */
-struct str k8s_key(struct arena *a, struct str namespace, struct str name);
+struct str k8s_key(struct arena *arena, struct str namespace, struct str name);
 
 /* These functions parse the JSON text of an object and of a watch event. They omit the members that
  * discovery does not use, such as managedFields. The caller releases the result with json_decref().

@@ -1,5 +1,5 @@
-/* A credential plugin is a program that a kubeconfig names under `exec` and that prints a token or a
- * client certificate. The protocol is described under "client-go credential plugins" in the
+/* A credential plugin is a program that a kubeconfig names under `exec` and that prints a token
+ * or a client certificate. The protocol is described under "client-go credential plugins" in the
  * authentication chapter of the Kubernetes manual.
  *
  * The credentials are cached until they expire or the API server rejects them. All watches of a
@@ -22,20 +22,22 @@ struct k8s_plugin {
     mono_ms expires;
 };
 
-/* Returns true if valid credentials are cached. Otherwise starts the plugin unless it is running. */
-bool k8s_plugin_ready(struct k8s_plugin *p, struct mechanism *m);
+/* Returns true if valid credentials are cached. Otherwise starts the plugin unless it is
+ * running. */
+bool k8s_plugin_ready(struct k8s_plugin *plugin, struct mechanism *mechanism);
 
-/* Stores the result of the completed request p->run, and frees the request. Fails if the plugin
- * failed or its output is invalid. */
-MUST_CHECK bool k8s_plugin_finish(struct k8s_plugin *p, const struct mechanism *m, struct err *err);
+/* Stores the result of the completed request plugin->run, and frees the request. Fails if the
+ * plugin failed or its output is invalid. */
+MUST_CHECK bool k8s_plugin_finish(struct k8s_plugin *plugin, const struct mechanism *mechanism,
+                                  struct err *err);
 
 /* Replaces the HTTP configuration of a request by a copy that includes the cached credentials. */
-void k8s_plugin_authorize(const struct k8s_plugin *p, struct sd_request *request);
+void k8s_plugin_authorize(const struct k8s_plugin *plugin, struct sd_request *request);
 
 /* Discards the credentials of this generation after a response with status 401. */
-void k8s_plugin_invalidate(struct k8s_plugin *p, uint64_t generation);
+void k8s_plugin_invalidate(struct k8s_plugin *plugin, uint64_t generation);
 
 /* Cancels a run and frees the credentials. */
-void k8s_plugin_stop(struct k8s_plugin *p, struct mechanism *m);
+void k8s_plugin_stop(struct k8s_plugin *plugin, struct mechanism *mechanism);
 
 #endif

@@ -103,19 +103,19 @@ static bool check_set(struct str *rest, struct err *err)
     struct str token = next_token(rest);
     if (!str_eq(token, STR("(")))
         return expected(token, "'('", err);
-    for (bool word = false;;) {
+    for (bool after_value = false;;) {
         token = next_token(rest);
         if (str_eq(token, STR(")")))
             return true;
         if (str_eq(token, STR(","))) {
-            word = false;
+            after_value = false;
             continue;
         }
-        if (token.n == 0 || word || is_any_of(token, STR("=!(<>")))
+        if (token.n == 0 || after_value || is_any_of(token, STR("=!(<>")))
             return expected(token, "',' or ')'", err);
         if (!check_value(token, err))
             return false;
-        word = true;
+        after_value = true;
     }
 }
 
@@ -191,7 +191,8 @@ static bool check_term(struct str all, struct str term, struct err *err)
                            "invalid field selector: unescaped character in value: =");
         if (value.p[i] != '\\')
             continue;
-        if (++i == value.n || str_find_byte(STR("\\,="), value.p[i]) == STR_NPOS)
+        i++;
+        if (i == value.n || str_find_byte(STR("\\,="), value.p[i]) == STR_NPOS)
             return err_set(err, ERR_INVALID,
                            "invalid field selector: invalid escape sequence: %.*s",
                            STR_ARG(str_sub(value, i - 1, 2)));

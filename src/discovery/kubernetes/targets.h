@@ -14,13 +14,14 @@ struct k8s_stores {
     const struct kubernetes_attach *attach;
 };
 
-/* Initializes g and fills it with the targets of o, an object of the role's main resource. Returns
- * false if the previous group must be kept, which happens for a node without an address. */
-MUST_CHECK bool k8s_targets(enum k8s_resource resource, const struct k8s_object *o,
-                            const struct k8s_stores *stores, struct arena *a,
-                            struct group_builder *g);
+/* Initializes builder and fills it with the targets of object, an object of the role's main
+ * resource. Returns false if the previous group must be kept, which happens for a node without
+ * an address. */
+MUST_CHECK bool k8s_targets(enum k8s_resource resource, const struct k8s_object *object,
+                            const struct k8s_stores *stores, struct arena *arena,
+                            struct group_builder *builder);
 
 /* Returns the group source for an object key, such as "pod/ns/name", allocated in the arena. */
-struct str k8s_source(struct arena *a, enum k8s_resource resource, struct str key);
+struct str k8s_source(struct arena *arena, enum k8s_resource resource, struct str key);
 
 #endif

@@ -12,12 +12,13 @@
  *   would alternate every second. */
 #include "discovery/kubernetes/watch.h"
 
+#include "base/backoff.h"
 #include "base/json/tree.h"
 #include "base/log.h"
 
 #include <stdio.h>
 
-#define PAGE           500
+#define PAGE_OBJECTS   500
 #define BACKOFF_MS_MIN 800
 #define BACKOFF_MS_MAX 30000
 
@@ -52,67 +53,73 @@ static void set_text(struct buf *b, struct str text)
 }
 
 /* ---- Sending requests ---- */
-static void send_request(struct k8s_watch *w)
+
+/* Sends the next page request of a list, or the watch request. If the credential plugin must
+ * run first, the request is sent when it has finished. */
+static void send_request(struct k8s_watch *watch)
 {
-    struct k8s_plugin *plugin = w->client->plugin;
-    w->retry = w->idle_check = MONO_NEVER;
-    w->awaits_plugin = plugin && !k8s_plugin_ready(plugin, w->m);
-    if (w->awaits_plugin)
+    struct k8s_plugin *plugin = watch->client->plugin;
+    watch->retry = MONO_NEVER;
+    watch->stream.idle_check = MONO_NEVER;
+    watch->awaits_plugin = plugin && !k8s_plugin_ready(plugin, watch->mechanism);
+    if (watch->awaits_plugin)
         return;
 
     struct buf url = { 0 };
-    int64_t seconds = WATCH_S_MIN + (int64_t)rng_below(&w->m->rng, WATCH_S_MIN);
+    int64_t timeout_s = WATCH_S_MIN + (int64_t)rng_below(&watch->mechanism->rng, WATCH_S_MIN);
 
-    buf_str(&url, w->client->server);
-    buf_c(&url, resources[w->resource].api);
-    if (resources[w->resource].namespaced && w->namespace.n) {
+    buf_str(&url, watch->client->server);
+    buf_c(&url, resources[watch->resource].api);
+    if (resources[watch->resource].namespaced && watch->namespace.n) {
         buf_c(&url, "/namespaces/");
-        http_path_escape(&url, w->namespace);
+        http_path_escape(&url, watch->namespace);
     }
-    buf_printf(&url, "/%s?", resources[w->resource].name);
+    buf_printf(&url, "/%s?", resources[watch->resource].name);
 
-    if (w->stage == K8S_WATCH) {
+    if (watch->stage == K8S_WATCH) {
         buf_printf(&url, "allowWatchBookmarks=true&timeoutSeconds=%lld&watch=true",
-                   (long long)seconds);
-        http_form_add(&url, "resourceVersion", buf_view(&w->version));
+                   (long long)timeout_s);
+        http_form_add(&url, "resourceVersion", buf_view(&watch->version));
     } else {
-        buf_printf(&url, "limit=%d", PAGE);
-        if (w->next_page.n)
-            http_form_add(&url, "continue", buf_view(&w->next_page));
-        else if (!w->bypass_cache)
+        buf_printf(&url, "limit=%d", PAGE_OBJECTS);
+        if (watch->next_page.n)
+            http_form_add(&url, "continue", buf_view(&watch->next_page));
+        else if (!watch->bypass_cache)
             buf_c(&url, "&resourceVersion=0"); /* Allow a response from the API server's cache. */
     }
 
-    if (w->selector && w->selector->label.n)
-        http_form_add(&url, "labelSelector", w->selector->label);
-    if (w->selector && w->selector->field.n)
-        http_form_add(&url, "fieldSelector", w->selector->field);
+    if (watch->selector && watch->selector->label.n)
+        http_form_add(&url, "labelSelector", watch->selector->label);
+    if (watch->selector && watch->selector->field.n)
+        http_form_add(&url, "fieldSelector", watch->selector->field);
 
-    w->request = mechanism_request(w->m, SD_REQUEST_HTTP, buf_view(&url));
+    watch->request = mechanism_request(watch->mechanism, SD_REQUEST_HTTP, buf_view(&url));
     buf_deinit(&url);
-    w->request->http = w->client->http;
-    w->request->streamed = true;
-    w->request->accept_gzip = w->stage == K8S_LIST;
-    w->request->user_data = w;
-    w->request->timeout_ms =
-        w->stage == K8S_WATCH ? seconds * 1000 + WATCH_GRACE_MS : LIST_TIMEOUT_MS;
-    sd_request_add_header(w->request, "Accept", STR("application/json"));
+    watch->request->http = watch->client->http;
+    watch->request->streamed = true;
+    watch->request->accept_gzip = watch->stage == K8S_LIST;
+    watch->request->user_data = watch;
+    watch->request->timeout_ms =
+        watch->stage == K8S_WATCH ? timeout_s * 1000 + WATCH_GRACE_MS : LIST_TIMEOUT_MS;
+    sd_request_add_header(watch->request, "Accept", STR("application/json"));
     if (plugin) {
-        k8s_plugin_authorize(plugin, w->request);
-        w->credentials = plugin->generation;
+        k8s_plugin_authorize(plugin, watch->request);
+        watch->stream.credentials = plugin->generation;
     }
 
-    w->since = w->last_received = w->m->now;
-    w->events = 0;
-    json_split_reset(&w->split, w->stage == K8S_WATCH ? SPLIT_VALUES : SPLIT_ITEMS);
+    watch->stream.started_at = watch->mechanism->now;
+    watch->stream.last_received = watch->mechanism->now;
+    watch->stream.events = 0;
+    json_split_reset(&watch->stream.split, watch->stage == K8S_WATCH ? SPLIT_VALUES : SPLIT_ITEMS);
 }
 
-static void begin_list(struct k8s_watch *w)
+static void begin_list(struct k8s_watch *watch)
 {
-    w->stage = K8S_LIST;
-    w->list++;
-    w->gone = w->broken = false;
-    buf_reset(&w->next_page);
+    watch->stage = K8S_LIST;
+    watch->list++;
+    watch->gone = false;
+    watch->broken = false;
+    buf_reset(&watch->next_page);
 }
 
 /* ---- Sharing ---- */
@@ -120,300 +127,314 @@ static void begin_list(struct k8s_watch *w)
 static bool can_share(const struct k8s_watch *a, const struct k8s_watch *b)
 {
     static const struct kubernetes_selector all;
-    const struct kubernetes_selector *x = a->selector ? a->selector : &all,
-                                     *y = b->selector ? b->selector : &all;
+    const struct kubernetes_selector *x = a->selector ? a->selector : &all;
+    const struct kubernetes_selector *y = b->selector ? b->selector : &all;
     return a->resource == b->resource &&
            (!resources[a->resource].namespaced || str_eq(a->namespace, b->namespace)) &&
            str_eq(x->label, y->label) && str_eq(x->field, y->field) &&
            k8s_client_eq(a->client, b->client);
 }
 
-static struct k8s_watch *find_leader(const struct k8s_watch *w)
+static struct k8s_watch *find_leader(const struct k8s_watch *watch)
 {
-    struct k8s_watch *const *leaders = w->m->env->kubernetes_watches;
+    struct k8s_watch *const *leaders = watch->mechanism->env->kubernetes_watches;
     struct k8s_watch *leader = leaders ? *leaders : NULL;
-    while (leader && !can_share(leader, w))
+    while (leader && !can_share(leader, watch))
         leader = leader->next_leader;
     return leader;
 }
 
-/* Makes w the leader of itself and of the watches that follow it in the list. */
-static void become_leader(struct k8s_watch *w)
+/* Makes watch the leader of itself and of the watches that follow it in the list. */
+static void become_leader(struct k8s_watch *watch)
 {
-    struct k8s_watch **leaders = w->m->env->kubernetes_watches;
-    for (struct k8s_watch *user = w; user; user = user->next_follower)
-        user->leader = w;
+    struct k8s_watch **leaders = watch->mechanism->env->kubernetes_watches;
+    for (struct k8s_watch *user = watch; user; user = user->next_follower)
+        user->leader = watch;
     if (leaders) {
-        w->next_leader = *leaders;
-        *leaders = w;
+        watch->next_leader = *leaders;
+        *leaders = watch;
     }
 }
 
-/* Removes the leader w from the shared list. Its first follower, if there is one, takes over the
- * objects and sends the next request with its own client. An incomplete list starts again. */
-static void resign(struct k8s_watch *w)
+/* Removes the leader watch from the shared list. Its first follower, if there is one, takes over
+ * the objects and sends the next request with its own client. An incomplete list starts again. */
+static void resign(struct k8s_watch *watch)
 {
-    struct k8s_watch **link = w->m->env->kubernetes_watches, *successor = w->next_follower;
+    struct k8s_watch **link = watch->mechanism->env->kubernetes_watches;
+    struct k8s_watch *successor = watch->next_follower;
     if (link) {
-        while (*link != w)
+        while (*link != watch)
             link = &(*link)->next_leader;
-        *link = w->next_leader;
+        *link = watch->next_leader;
     }
     if (!successor)
         return;
 
-    mechanism_affect(w->m, successor->m);
+    mechanism_affect(watch->mechanism, successor->mechanism);
     become_leader(successor);
-    successor->objects = w->objects;
-    w->objects = (struct map){ 0 };
-    successor->synced = w->synced;
-    successor->list = w->list;
-    successor->bypass_cache = w->bypass_cache;
-    successor->stage = w->stage;
-    set_text(&successor->version, buf_view(&w->version));
+    successor->objects = watch->objects;
+    watch->objects = (struct map){ 0 };
+    successor->synced = watch->synced;
+    successor->list = watch->list;
+    successor->bypass_cache = watch->bypass_cache;
+    successor->stage = watch->stage;
+    set_text(&successor->version, buf_view(&watch->version));
     if (successor->stage == K8S_LIST)
         begin_list(successor);
 
     /* The request waits for a wake-up, because the same reload may stop the successor too. */
-    successor->retry = successor->m->wake = w->m->now;
+    successor->retry = watch->mechanism->now;
+    successor->mechanism->wake = watch->mechanism->now;
 }
 
-static void stop_following(struct k8s_watch *w)
+static void stop_following(struct k8s_watch *watch)
 {
-    struct k8s_watch **link = &w->leader->next_follower;
-    while (*link != w)
+    struct k8s_watch **link = &watch->leader->next_follower;
+    while (*link != watch)
         link = &(*link)->next_follower;
-    *link = w->next_follower;
+    *link = watch->next_follower;
 }
 
-/* Reports a change to the leader w and to its followers. */
-static void report_change(struct k8s_watch *w, const struct k8s_object *before,
-                          const struct k8s_object *now)
+/* Reports a change to the leader watch and to its followers. */
+static void report_change(struct k8s_watch *watch, const struct k8s_object *before,
+                          const struct k8s_object *after)
 {
-    for (struct k8s_watch *user = w; user; user = user->next_follower) {
-        mechanism_affect(w->m, user->m);
-        user->changed(user, before, now);
+    for (struct k8s_watch *user = watch; user; user = user->next_follower) {
+        mechanism_affect(watch->mechanism, user->mechanism);
+        user->changed(user, before, after);
     }
 }
 
-static void mark_synced(struct k8s_watch *w)
+static void mark_synced(struct k8s_watch *watch)
 {
-    w->synced = true;
-    for (struct k8s_watch *user = w; user; user = user->next_follower) {
-        mechanism_affect(w->m, user->m);
+    watch->synced = true;
+    for (struct k8s_watch *user = watch; user; user = user->next_follower) {
+        mechanism_affect(watch->mechanism, user->mechanism);
         user->became_synced(user);
     }
 }
 
-const struct map *k8s_watch_objects(const struct k8s_watch *w)
+const struct map *k8s_watch_objects(const struct k8s_watch *watch)
 {
-    return &w->leader->objects;
+    return &watch->leader->objects;
 }
 
-bool k8s_watch_is_synced(const struct k8s_watch *w)
+bool k8s_watch_is_synced(const struct k8s_watch *watch)
 {
-    return w->leader->synced;
+    return watch->leader->synced;
 }
 
 /* ---- Scheduling ---- */
 
-void k8s_watch_start(struct k8s_watch *w)
+void k8s_watch_start(struct k8s_watch *watch)
 {
-    w->leader = find_leader(w);
-    if (w->leader) {
-        w->next_follower = w->leader->next_follower;
-        w->leader->next_follower = w;
-        w->retry = w->idle_check = MONO_NEVER;
+    watch->leader = find_leader(watch);
+    if (watch->leader) {
+        watch->next_follower = watch->leader->next_follower;
+        watch->leader->next_follower = watch;
+        watch->retry = MONO_NEVER;
+        watch->stream.idle_check = MONO_NEVER;
         return;
     }
 
-    become_leader(w);
-    begin_list(w);
-    send_request(w);
+    become_leader(watch);
+    begin_list(watch);
+    send_request(watch);
 }
 
-mono_ms k8s_watch_next(const struct k8s_watch *w)
+mono_ms k8s_watch_next(const struct k8s_watch *watch)
 {
-    return w->request ? w->idle_check : w->retry;
+    return watch->request ? watch->stream.idle_check : watch->retry;
 }
 
-void k8s_watch_wake(struct k8s_watch *w)
+void k8s_watch_wake(struct k8s_watch *watch)
 {
-    mono_ms until = mono_add(w->last_received, IDLE_TIMEOUT_MS);
-    if (w->request && mono_before(w->m->now, until)) {
-        w->idle_check = until;
+    mono_ms until = mono_add(watch->stream.last_received, IDLE_TIMEOUT_MS);
+    if (watch->request && mono_before(watch->mechanism->now, until)) {
+        watch->stream.idle_check = until;
         return;
     }
 
-    if (w->request) {
+    if (watch->request) {
         log_warn("Kubernetes watch received no data, reconnecting",
-                 LOG_CSTR("resource", resources[w->resource].name),
-                 LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
-        mechanism_cancel_request(w->m, w->request);
-        w->request = NULL;
+                 LOG_CSTR("resource", resources[watch->resource].name),
+                 LOG_CSTR("discovery", "kubernetes"),
+                 LOG_STR("config", watch->mechanism->consumer));
+        mechanism_cancel_request(watch->mechanism, watch->request);
+        watch->request = NULL;
     }
 
-    send_request(w);
+    send_request(watch);
 }
 
 /* Schedules a retry with exponential backoff and jitter. */
-static void retry(struct k8s_watch *w)
+static void schedule_retry(struct k8s_watch *watch)
 {
-    int64_t ms = w->backoff_ms ? 2 * w->backoff_ms : BACKOFF_MS_MIN;
-    w->backoff_ms = ms < BACKOFF_MS_MAX ? ms : BACKOFF_MS_MAX;
-    w->retry = mono_add(w->m->now,
-                        w->backoff_ms + (int64_t)rng_below(&w->m->rng, (uint64_t)w->backoff_ms));
+    static const struct backoff backoff = { .first_ms = BACKOFF_MS_MIN,
+                                            .max_ms = BACKOFF_MS_MAX,
+                                            .factor = 2 };
+    const int64_t delay_ms = backoff_delay_ms(&backoff, watch->retries, NULL);
+    watch->retries++;
+    watch->retry =
+        mono_add(watch->mechanism->now,
+                 delay_ms + (int64_t)rng_below(&watch->mechanism->rng, (uint64_t)delay_ms));
 }
 
-void k8s_watch_on_plugin_finished(struct k8s_watch *w, bool succeeded)
+void k8s_watch_on_plugin_finished(struct k8s_watch *watch, bool succeeded)
 {
-    if (!w->awaits_plugin)
+    if (!watch->awaits_plugin)
         return;
 
-    w->awaits_plugin = false;
+    watch->awaits_plugin = false;
     if (succeeded)
-        send_request(w);
+        send_request(watch);
     else
-        retry(w);
+        schedule_retry(watch);
 }
 
 /* ---- Objects ---- */
 
 /* Stores an object, takes ownership of it and reports the change. New objects beyond
  * K8S_OBJECTS_MAX are discarded and counted, and a warning is logged once per list. */
-static void store(struct k8s_watch *w, struct k8s_object *now)
+static void store_object(struct k8s_watch *watch, struct k8s_object *after)
 {
-    struct k8s_object *before = map_remove(&w->objects, now->key);
-    if (!before && w->objects.count == K8S_OBJECTS_MAX) {
-        counter_add_shared(&w->m->env->stats->kubernetes_objects_dropped, 1);
-        if (w->overflowed_list != w->list)
+    struct k8s_object *before = map_remove(&watch->objects, after->key);
+    if (!before && watch->objects.count == K8S_OBJECTS_MAX) {
+        counter_add_shared(&watch->mechanism->env->stats->kubernetes_objects_dropped, 1);
+        if (watch->overflowed_list != watch->list)
             log_warn("Too many Kubernetes objects, ignoring further ones",
-                     LOG_CSTR("resource", resources[w->resource].name),
+                     LOG_CSTR("resource", resources[watch->resource].name),
                      LOG_INT("limit", K8S_OBJECTS_MAX), LOG_CSTR("discovery", "kubernetes"),
-                     LOG_STR("config", w->m->consumer));
-        w->overflowed_list = w->list;
-        k8s_object_free(now);
+                     LOG_STR("config", watch->mechanism->consumer));
+        watch->overflowed_list = watch->list;
+        k8s_object_free(after);
         return;
     }
 
-    now->listed = w->list;
-    map_put(&w->objects, now->key, now);
+    after->listed = watch->list;
+    map_put(&watch->objects, after->key, after);
 
     /* A repeated list also returns unchanged objects. */
-    if (!before || !str_eq(before->version, now->version))
-        report_change(w, before, now);
+    if (!before || !str_eq(before->version, after->version))
+        report_change(watch, before, after);
     k8s_object_free(before);
 }
 
-static void remove_object(struct k8s_watch *w, struct str key)
+static void remove_object(struct k8s_watch *watch, struct str key)
 {
-    struct k8s_object *before = map_remove(&w->objects, key);
+    struct k8s_object *before = map_remove(&watch->objects, key);
     if (before)
-        report_change(w, before, NULL);
+        report_change(watch, before, NULL);
     k8s_object_free(before);
 }
 
 /* Logs invalid data and marks the watch as broken. Returns false, which ends the request. */
-static bool reject_response(struct k8s_watch *w, const struct err *err)
+static bool reject_response(struct k8s_watch *watch, const struct err *err)
 {
-    w->broken = true;
+    watch->broken = true;
     log_warn("Invalid response from the Kubernetes API", LOG_ERR(err),
-             LOG_CSTR("resource", resources[w->resource].name), LOG_CSTR("discovery", "kubernetes"),
-             LOG_STR("config", w->m->consumer));
+             LOG_CSTR("resource", resources[watch->resource].name),
+             LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", watch->mechanism->consumer));
     return false;
 }
 
 static bool handle_item(void *arg, struct str text)
 {
-    struct k8s_watch *w = arg;
+    struct k8s_watch *watch = arg;
     struct err err = { 0 };
     json_t *json = k8s_parse_object(text, &err);
-    struct k8s_object *o = json ? k8s_object_new(w->resource, json, &err) : NULL;
+    struct k8s_object *object = json ? k8s_object_new(watch->resource, json, &err) : NULL;
     json_decref(json);
-    if (!o)
-        return reject_response(w, &err);
-    store(w, o);
+    if (!object)
+        return reject_response(watch, &err);
+    store_object(watch, object);
     return true;
 }
 
-static bool handle_error(struct k8s_watch *w, const json_t *status)
+/* Records the Status object with which the server ends a watch. Always returns false. */
+static bool handle_error(struct k8s_watch *watch, const json_t *status)
 {
     struct err err = { 0 };
     struct str reason = js_str(status, "reason");
-    w->gone = js_i64(status, "code") == 410 || str_eq(reason, STR("Expired")) ||
-              str_eq(reason, STR("Gone"));
-    if (w->gone || js_i64(status, "code") == 429)
+    watch->gone = js_i64(status, "code") == 410 || str_eq(reason, STR("Expired")) ||
+                  str_eq(reason, STR("Gone"));
+    if (watch->gone || js_i64(status, "code") == 429)
         return false;
     err_set(&err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(status, "message")));
-    return reject_response(w, &err);
+    return reject_response(watch, &err);
 }
 
+/* Applies one event of a watch. Returns false if the request must end. */
 static bool handle_event(void *arg, struct str text)
 {
-    struct k8s_watch *w = arg;
+    struct k8s_watch *watch = arg;
     struct err err = { 0 };
     json_t *json = k8s_parse_event(text, &err);
     if (!json)
-        return reject_response(w, &err);
+        return reject_response(watch, &err);
 
     struct str type = js_str(json, "type");
-    const json_t *object = json_object_get(json, "object");
+    const json_t *payload = json_object_get(json, "object");
     bool ok = true;
 
     /* A rejected request returns a bare Status object instead of an ERROR event. */
     if (str_eq(type, STR("ERROR")) || str_eq(js_str(json, "kind"), STR("Status"))) {
-        ok = handle_error(w, object ? object : json);
+        ok = handle_error(watch, payload ? payload : json);
     } else if (str_eq(type, STR("BOOKMARK"))) {
-        set_text(&w->version, js_str(json_object_get(object, "metadata"), "resourceVersion"));
-        if (w->idle_check.ms == MONO_NEVER.ms)
-            w->idle_check = mono_add(w->m->now, IDLE_TIMEOUT_MS);
+        set_text(&watch->version, js_str(json_object_get(payload, "metadata"), "resourceVersion"));
+        if (watch->stream.idle_check.ms == MONO_NEVER.ms)
+            watch->stream.idle_check = mono_add(watch->mechanism->now, IDLE_TIMEOUT_MS);
     } else {
-        struct k8s_object *o = k8s_object_new(w->resource, object, &err);
-        ok = o || reject_response(w, &err);
-        if (o) {
-            set_text(&w->version, o->version);
+        struct k8s_object *object = k8s_object_new(watch->resource, payload, &err);
+        ok = object || reject_response(watch, &err);
+        if (object) {
+            set_text(&watch->version, object->version);
             if (str_eq(type, STR("DELETED"))) {
-                remove_object(w, o->key);
-                k8s_object_free(o);
+                remove_object(watch, object->key);
+                k8s_object_free(object);
             } else {
-                store(w, o);
+                store_object(watch, object);
             }
         }
     }
 
-    w->events += ok;
+    if (ok)
+        watch->stream.events++;
     json_decref(json);
     return ok;
 }
 
-bool k8s_watch_on_data(struct k8s_watch *w, struct str bytes)
+bool k8s_watch_on_data(struct k8s_watch *watch, struct str bytes)
 {
-    w->last_received = w->m->now;
-    return json_split_feed(&w->split, bytes, w->stage == K8S_WATCH ? handle_event : handle_item, w);
+    watch->stream.last_received = watch->mechanism->now;
+    return json_split_feed(&watch->stream.split, bytes,
+                           watch->stage == K8S_WATCH ? handle_event : handle_item, watch);
 }
 
 /* ---- Completing a list or watch ---- */
-static void remove_unlisted(struct k8s_watch *w)
+
+/* Deletes the objects that the completed list did not contain (W2). */
+static void remove_unlisted(struct k8s_watch *watch)
 {
     struct arena scratch;
-    struct k8s_object *o;
+    struct k8s_object *object;
     size_t n = 0;
     arena_init(&scratch, ARENA_NO_LIMIT);
 
-    struct str *keys = arena_alloc_array(&scratch, w->objects.count, sizeof *keys);
-    for (size_t i = 0; (o = map_next(&w->objects, &i)) != NULL;)
-        if (o->listed != w->list)
-            keys[n++] = arena_str(&scratch, o->key);
+    struct str *keys = arena_alloc_array(&scratch, watch->objects.count, sizeof *keys);
+    for (size_t i = 0; (object = map_next(&watch->objects, &i)) != NULL;)
+        if (object->listed != watch->list)
+            keys[n++] = arena_str(&scratch, object->key);
 
     for (size_t i = 0; i < n; i++)
-        remove_object(w, keys[i]);
+        remove_object(watch, keys[i]);
     arena_deinit(&scratch);
 }
 
 /* Reads the resource version and the continue token from the text around the items. */
-static bool end_page(struct k8s_watch *w, struct err *err)
+static bool end_page(struct k8s_watch *watch, struct err *err)
 {
-    json_t *json = js_parse(buf_view(&w->split.rest), err);
+    json_t *json = js_parse(buf_view(&watch->stream.split.rest), err);
     const json_t *meta = json_object_get(json, "metadata");
     struct str version = js_str(meta, "resourceVersion");
     if (json && version.n == 0)
@@ -421,8 +442,8 @@ static bool end_page(struct k8s_watch *w, struct err *err)
     bool ok = json && version.n;
 
     if (ok) {
-        set_text(&w->version, version);
-        set_text(&w->next_page, js_str(meta, "continue"));
+        set_text(&watch->version, version);
+        set_text(&watch->next_page, js_str(meta, "continue"));
     }
     json_decref(json);
     return ok;
@@ -430,13 +451,14 @@ static bool end_page(struct k8s_watch *w, struct err *err)
 
 /* Checks a list response. On failure, adds the server's message to err, such as "pods is
  * forbidden". */
-static bool check_list(struct k8s_watch *w, const struct sd_response *r, struct err *err)
+static bool check_list(struct k8s_watch *watch, const struct sd_response *response, struct err *err)
 {
     struct err ignored = { 0 };
-    if (sd_response_check(r, err))
-        return end_page(w, err);
+    if (sd_response_check(response, err))
+        return end_page(watch, err);
 
-    json_t *json = r->arrived ? js_parse(buf_view(&w->split.rest), &ignored) : NULL;
+    json_t *json =
+        response->arrived ? js_parse(buf_view(&watch->stream.split.rest), &ignored) : NULL;
     struct str why = js_str(json, "message");
     if (why.n) {
         struct err status = *err;
@@ -446,103 +468,109 @@ static bool check_list(struct k8s_watch *w, const struct sd_response *r, struct 
     return false;
 }
 
-static void end_list(struct k8s_watch *w)
+static void end_list(struct k8s_watch *watch)
 {
-    if (w->next_page.n) {
-        send_request(w);
+    if (watch->next_page.n) {
+        send_request(watch);
         return;
     }
 
-    w->bypass_cache = false;
-    w->stage = K8S_WATCH;
-    remove_unlisted(w);
-    if (!w->synced)
-        mark_synced(w);
-    send_request(w);
+    watch->bypass_cache = false;
+    watch->stage = K8S_WATCH;
+    remove_unlisted(watch);
+    if (!watch->synced)
+        mark_synced(watch);
+    send_request(watch);
 }
 
-static void count_response(struct k8s_watch *w, const struct sd_response *r)
+static void count_response(struct k8s_watch *watch, const struct sd_response *response)
 {
     char code[16];
-    snprintf(code, sizeof code, "%d", r->status);
-    const struct str label = r->status ? str_c(code) : STR("<error>");
-    counter_add_shared(metric_vec_counter(w->m->env->stats->kubernetes_requests, &label), 1);
+    snprintf(code, sizeof code, "%d", response->status);
+    const struct str label = response->status ? str_c(code) : STR("<error>");
+    counter_add_shared(
+        metric_vec_counter(watch->mechanism->env->stats->kubernetes_requests, &label), 1);
 }
 
-static void fail(struct k8s_watch *w, const struct err *err)
+static void report_failure(struct k8s_watch *watch, const struct err *err)
 {
-    counter_add_shared(&w->m->env->stats->kubernetes_failures, 1);
+    counter_add_shared(&watch->mechanism->env->stats->kubernetes_failures, 1);
     log_error("Failed to list or watch Kubernetes objects", LOG_ERR(err),
-              LOG_CSTR("resource", resources[w->resource].name),
-              LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", w->m->consumer));
-    retry(w);
+              LOG_CSTR("resource", resources[watch->resource].name),
+              LOG_CSTR("discovery", "kubernetes"), LOG_STR("config", watch->mechanism->consumer));
+    schedule_retry(watch);
 }
 
 /* Decides whether to resume a finished watch or to list again, and whether to back off first. */
-static void end_watch(struct k8s_watch *w, const struct sd_response *r)
+static void end_watch(struct k8s_watch *watch, const struct sd_response *response)
 {
     struct err err = { 0 };
-    bool rejected = r->status && r->status != 200, expired = w->gone || r->status == 410;
-    bool unproductive = r->status == 200 && w->events == 0 && w->backoff_ms > BACKOFF_MS_MIN &&
-                        w->m->now.ms - w->since.ms < SHORT_WATCH_MS;
+    bool rejected = response->status && response->status != 200;
+    bool expired = watch->gone || response->status == 410;
 
-    if (r->status != 429 && (rejected || expired || w->broken || unproductive))
-        begin_list(w);
-    w->broken = false;
-    w->bypass_cache = expired;
+    /* A watch that keeps ending at once without events cannot be resumed from this version. */
+    bool unproductive = response->status == 200 && watch->stream.events == 0 &&
+                        watch->retries > 1 &&
+                        watch->mechanism->now.ms - watch->stream.started_at.ms < SHORT_WATCH_MS;
+
+    if (response->status != 429 && (rejected || expired || watch->broken || unproductive))
+        begin_list(watch);
+    watch->broken = false;
+    watch->bypass_cache = expired;
 
     if (rejected && !expired) {
-        (void)!sd_response_check(r, &err);
-        fail(w, &err);
-    } else if (w->events || w->m->now.ms - w->since.ms >= SHORT_WATCH_MS) {
+        (void)!sd_response_check(response, &err);
+        report_failure(watch, &err);
+    } else if (watch->stream.events ||
+               watch->mechanism->now.ms - watch->stream.started_at.ms >= SHORT_WATCH_MS) {
         /* The watch ended normally, as it does every few minutes. */
-        w->backoff_ms = 0;
-        send_request(w);
-    } else if (r->status) {
-        retry(w);
+        watch->retries = 0;
+        send_request(watch);
+    } else if (response->status) {
+        schedule_retry(watch);
     } else {
-        fail(w, &r->err);
+        report_failure(watch, &response->err);
     }
 }
 
-void k8s_watch_on_response(struct k8s_watch *w)
+void k8s_watch_on_response(struct k8s_watch *watch)
 {
-    struct sd_request *a = w->request;
-    const struct sd_response *r = &a->response;
+    struct sd_request *request = watch->request;
+    const struct sd_response *response = &request->response;
     struct err err = { 0 };
-    w->request = NULL;
-    count_response(w, r);
-    if (r->status == 401 && w->client->plugin)
-        k8s_plugin_invalidate(w->client->plugin, w->credentials);
+    watch->request = NULL;
+    count_response(watch, response);
+    if (response->status == 401 && watch->client->plugin)
+        k8s_plugin_invalidate(watch->client->plugin, watch->stream.credentials);
 
-    if (w->stage == K8S_WATCH) {
-        end_watch(w, r);
-    } else if (check_list(w, r, &err)) {
-        end_list(w);
+    if (watch->stage == K8S_WATCH) {
+        end_watch(watch, response);
+    } else if (check_list(watch, response, &err)) {
+        end_list(watch);
     } else {
         /* Status 410 means that the continue token has expired. */
-        w->bypass_cache = r->status == 410;
-        begin_list(w);
-        fail(w, &err);
+        watch->bypass_cache = response->status == 410;
+        begin_list(watch);
+        report_failure(watch, &err);
     }
 
-    sd_request_free(a);
+    sd_request_free(request);
 }
 
-void k8s_watch_stop(struct k8s_watch *w)
+void k8s_watch_stop(struct k8s_watch *watch)
 {
-    struct k8s_object *o;
-    if (w->leader == w)
-        resign(w);
+    struct k8s_object *object;
+    if (watch->leader == watch)
+        resign(watch);
     else
-        stop_following(w);
+        stop_following(watch);
 
-    if (w->request)
-        mechanism_cancel_request(w->m, w->request);
-    for (size_t i = 0; (o = map_next(&w->objects, &i)) != NULL;)
-        k8s_object_free(o);
-    map_deinit(&w->objects);
-    json_split_deinit(&w->split);
-    buf_deinit(&w->version);
-    buf_deinit(&w->next_page);
+    if (watch->request)
+        mechanism_cancel_request(watch->mechanism, watch->request);
+    for (size_t i = 0; (object = map_next(&watch->objects, &i)) != NULL;)
+        k8s_object_free(object);
+    map_deinit(&watch->objects);
+    json_split_deinit(&watch->stream.split);
+    buf_deinit(&watch->version);
+    buf_deinit(&watch->next_page);
 }

@@ -48,20 +48,20 @@ static bool aws_check(struct binding *b, void *config, struct err *err)
     return c->role.n || err_set(err, ERR_INVALID, "unknown AWS SD role \"\"");
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct discovery_kind *const kinds[] = { &ec2_kind,         &ecs_kind,
                                                           &elasticache_kind, &lightsail_kind,
                                                           &msk_kind,         &rds_kind };
-    const struct aws_config *c = r->config;
+    const struct aws_config *config = refresh->config;
     size_t i = 0;
-    while (!str_eq(c->role, str_c(roles[i])))
+    while (!str_eq(config->role, str_c(roles[i])))
         i++;
-    return kinds[i]->refresh(r, err);
+    return kinds[i]->refresh(refresh, err);
 }
 
 const struct discovery_kind aws_kind = {
     PROVIDER_BIND("aws.plain", struct aws_config, aws_fields, "aws_sd_configs", aws_check),
     .name = "aws",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

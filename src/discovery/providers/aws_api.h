@@ -4,6 +4,7 @@
 #define TOCSIN_DISCOVERY_PROVIDERS_AWS_API_H
 
 #include "discovery/pagination.h"
+#include "discovery/providers/bearer.h"
 #include "io/auth/aws.h"
 
 struct aws_filter {
@@ -70,22 +71,19 @@ struct aws_refresh {
 /* Determines the region, endpoint and credentials. Call it at the start of every round. Returns
  * REFRESH_PENDING while it has requests outstanding, REFRESH_DONE once authenticated, or
  * REFRESH_FAILED with err set. */
-enum refresh_next aws_authenticate(struct refresh *r, const char *service, struct err *err);
+enum refresh_next aws_authenticate(struct refresh *refresh, const char *service, struct err *err);
 
 /* Authenticates and then runs pagination_run_steps(). */
-enum refresh_next aws_run_steps(struct refresh *r, const char *service,
+enum refresh_next aws_run_steps(struct refresh *refresh, const char *service,
                                 pagination_step *const *steps, struct err *err);
 
-/* Queues a prepared request without signing it. The body must live until the refresh ends. */
-void bearer_send(struct refresh *r, const struct auth_request *q);
-
 /* Signs and queues a form POST to the service. Fails if signing fails. */
-MUST_CHECK bool aws_post_form(struct refresh *r, const char *service, struct str form,
+MUST_CHECK bool aws_post_form(struct refresh *refresh, const char *service, struct str form,
                               struct err *err);
 
 /* Appends the configured filters to a form as "<prefix>.<n>.Name" and "<prefix>.<n>.<values>.<k>".
  * n counts from `first` and k from 1. */
-void aws_form_filters(struct refresh *r, struct buf *form, const char *prefix, size_t first,
+void aws_form_filters(struct refresh *refresh, struct buf *form, const char *prefix, size_t first,
                       const char *values);
 
 struct aws_api { /* Identifies a service in list_format.api. */
@@ -99,36 +97,36 @@ struct aws_api { /* Identifies a service in list_format.api. */
 /* Implementations of list_format.send_request for the three AWS protocols. For JSON and forms, the
  * query's url is the action ("ListTasks") and its body holds the arguments: `"cluster":"c"` in
  * JSON, `ClusterName=c` in a form. For aws_list_get(), url is a path with a query string. */
-MUST_CHECK bool aws_list_json(struct refresh *r, const struct list_query *q, struct str next,
-                              struct err *err);
-MUST_CHECK bool aws_list_form(struct refresh *r, const struct list_query *q, struct str next,
-                              struct err *err);
-MUST_CHECK bool aws_list_get(struct refresh *r, const struct list_query *q, struct str next,
-                             struct err *err);
+MUST_CHECK bool aws_list_json(struct refresh *refresh, const struct list_query *query,
+                              struct str next, struct err *err);
+MUST_CHECK bool aws_list_form(struct refresh *refresh, const struct list_query *query,
+                              struct str next, struct err *err);
+MUST_CHECK bool aws_list_get(struct refresh *refresh, const struct list_query *query,
+                             struct str next, struct err *err);
 
 /* Describes a service whose members are listed separately for each cluster. */
 struct aws_clusters {
     const char *service;
 
     /* Returns the query for one cluster by name or ARN, or for all clusters if name is empty. */
-    struct list_query (*cluster)(struct refresh *r, struct str name);
-    struct list_query (*members)(struct refresh *r, const json_t *cluster);
-    void (*put)(struct refresh *r, const json_t *cluster, const json_t *member);
+    struct list_query (*cluster)(struct refresh *refresh, struct str name);
+    struct list_query (*members)(struct refresh *refresh, const json_t *cluster);
+    void (*put)(struct refresh *refresh, const json_t *cluster, const json_t *member);
 };
 
 /* Runs a complete refresh: authenticates, lists the clusters and their members, and calls put() for
  * each member. */
-enum refresh_next aws_refresh_clusters(struct refresh *r, const struct aws_clusters *of,
+enum refresh_next aws_refresh_clusters(struct refresh *refresh, const struct aws_clusters *service,
                                        struct err *err);
 
 /* Adds labels for the members in the space-separated list `names`. "AllocatedStorage" becomes
  * <prefix>allocated_storage, "ARN=id" becomes <prefix>id, and "Endpoint.Port" becomes
  * <prefix>endpoint_port. Timestamps are truncated to seconds. */
-void aws_put_members(struct target_labels *t, const char *prefix, const char *names,
+void aws_put_members(struct target_labels *target, const char *prefix, const char *names,
                      const json_t *object);
 
 /* Adds a label <prefix><key> for each tag in [{"key": "a", "value": "b"}]. "Key" and "Value" are
  * also accepted. */
-void aws_put_tags(struct target_labels *t, const char *prefix, const json_t *tags);
+void aws_put_tags(struct target_labels *target, const char *prefix, const json_t *tags);
 
 #endif

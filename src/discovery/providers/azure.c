@@ -71,7 +71,7 @@ static const struct cloud government = { "AzureGovernment",
                                          "https://management.core.usgovcloudapi.net/",
                                          "https://management.usgovcloudapi.net" };
 
-static const struct cloud *find_cloud(const struct azure_config *c, struct err *err)
+static const struct cloud *find_cloud(const struct azure_config *config, struct err *err)
 {
     static const struct {
         struct str name;
@@ -86,37 +86,38 @@ static const struct cloud *find_cloud(const struct azure_config *c, struct err *
     };
 
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (str_eq_nocase(names[i].name, c->environment))
+        if (str_eq_nocase(names[i].name, config->environment))
             return names[i].cloud;
     err_set(err, ERR_INVALID,
             "could not create Azure client: there is no cloud configuration matching the name %s",
-            bind_quote(c->environment).text);
+            bind_quote(config->environment).text);
     return NULL;
 }
 
 /* ---- Authentication ---- */
 
 /* Selects the identity for the configured authentication method. */
-static bool select_identity(struct refresh *r, struct credential_source *source,
+static bool select_identity(struct refresh *refresh, struct credential_source *source,
                             struct credential_system *system, struct err *err)
 {
-    const struct azure_config *c = r->config;
-    const struct cloud *cloud = find_cloud(c, err);
+    const struct azure_config *config = refresh->config;
+    const struct cloud *cloud = find_cloud(config, err);
     if (!cloud)
         return false;
 
-    struct azuread_identity identity = { .tenant_id = c->tenant_id,
-                                         .client_id = c->client_id,
-                                         .client_secret = c->client_secret };
-    bool chain = str_eq(c->authentication_method, STR("SDK"));
-    bool workload = str_eq(c->authentication_method, STR("WorkloadIdentity"));
-    struct str secret = chain ? bearer_environment(r, "AZURE_CLIENT_SECRET") : STR_EMPTY;
+    struct azuread_identity identity = { .tenant_id = config->tenant_id,
+                                         .client_id = config->client_id,
+                                         .client_secret = config->client_secret };
+    bool chain = str_eq(config->authentication_method, STR("SDK"));
+    bool workload = str_eq(config->authentication_method, STR("WorkloadIdentity"));
+    struct str secret = chain ? bearer_environment(refresh, "AZURE_CLIENT_SECRET") : STR_EMPTY;
     if (chain || workload)
-        identity = (struct azuread_identity){ .tenant_id = bearer_environment(r, "AZURE_TENANT_ID"),
-                                              .client_id = bearer_environment(r, "AZURE_CLIENT_ID"),
-                                              .client_secret = secret,
-                                              .token_file_path = bearer_environment(
-                                                  r, "AZURE_FEDERATED_TOKEN_FILE") };
+        identity = (struct azuread_identity){
+            .tenant_id = bearer_environment(refresh, "AZURE_TENANT_ID"),
+            .client_id = bearer_environment(refresh, "AZURE_CLIENT_ID"),
+            .client_secret = secret,
+            .token_file_path = bearer_environment(refresh, "AZURE_FEDERATED_TOKEN_FILE")
+        };
 
     bool known = identity.tenant_id.n && identity.client_id.n &&
                  (identity.client_secret.n || identity.token_file_path.n);
@@ -125,12 +126,12 @@ static bool select_identity(struct refresh *r, struct credential_source *source,
                        "could not create Azure client: AZURE_TENANT_ID, AZURE_CLIENT_ID and "
                        "AZURE_FEDERATED_TOKEN_FILE have to be set");
 
-    struct azuread_identity *chosen = ARENA_NEW(r->arena, struct azuread_identity);
-    struct azuread_config *entra = ARENA_NEW(r->arena, struct azuread_config);
+    struct azuread_identity *chosen = ARENA_NEW(refresh->arena, struct azuread_identity);
+    struct azuread_config *entra = ARENA_NEW(refresh->arena, struct azuread_config);
     *chosen = identity;
     entra->cloud = str_c(cloud->name);
-    entra->scope = arena_printf(r->arena, "%s/.default", cloud->audience);
-    if (!known || str_eq(c->authentication_method, STR("ManagedIdentity")))
+    entra->scope = arena_printf(refresh->arena, "%s/.default", cloud->audience);
+    if (!known || str_eq(config->authentication_method, STR("ManagedIdentity")))
         entra->managed_identity = chosen;
     else if (identity.client_secret.n)
         entra->oauth = chosen;
@@ -156,7 +157,7 @@ struct machine {
     struct str group, scale_set; /* scale_set is empty for a standalone machine. */
 
     /* Index and count of the machine's interface lists in the last fetch. */
-    size_t first, interfaces;
+    size_t first_interface, interfaces_count;
 };
 
 struct azure_refresh {
@@ -164,7 +165,7 @@ struct azure_refresh {
     size_t machines_count, machines_capacity, interfaces_count;
 
     /* JSON arrays of the scale sets and the standalone machines. */
-    const json_t *scale_sets, *singles;
+    const json_t *scale_sets, *standalone;
 };
 
 static const struct list_format pages = { .items = "value", .next = "nextLink" };
@@ -185,112 +186,117 @@ static struct str last_part(struct str id)
     return slash == STR_NPOS ? id : str_from(id, slash + 1);
 }
 
-static struct str api(struct refresh *r)
+static struct str subscription_url(struct refresh *refresh)
 {
-    const struct azure_config *c = r->config;
+    const struct azure_config *config = refresh->config;
     struct err err = { 0 };
-    const struct cloud *cloud = find_cloud(c, &err);
-    return arena_printf(r->arena, "%s/subscriptions/%.*s", cloud->api, STR_ARG(c->subscription_id));
+    const struct cloud *cloud = find_cloud(config, &err);
+    return arena_printf(refresh->arena, "%s/subscriptions/%.*s", cloud->api,
+                        STR_ARG(config->subscription_id));
 }
 
-static void add_list(struct refresh *r, struct str base, const char *what)
+static void add_list(struct refresh *refresh, struct str base, const char *what)
 {
     struct str url =
-        arena_printf(r->arena, "%.*s/providers/" COMPUTE "%s?" VERSION, STR_ARG(base), what);
-    pagination_add_query(r, (struct list_query){ .url = url, .form = &pages });
+        arena_printf(refresh->arena, "%.*s/providers/" COMPUTE "%s?" VERSION, STR_ARG(base), what);
+    pagination_add_query(refresh, (struct list_query){ .url = url, .form = &pages });
 }
 
-static struct str in_group(struct refresh *r, struct str group)
+static struct str resource_group_url(struct refresh *refresh, struct str group)
 {
-    return group.n
-               ? arena_printf(r->arena, "%.*s/resourceGroups/%.*s", STR_ARG(api(r)), STR_ARG(group))
-               : api(r);
+    return group.n ? arena_printf(refresh->arena, "%.*s/resourceGroups/%.*s",
+                                  STR_ARG(subscription_url(refresh)), STR_ARG(group))
+                   : subscription_url(refresh);
 }
 
-static void plan_machines(struct refresh *r)
+static void plan_machines(struct refresh *refresh)
 {
-    const struct azure_config *c = r->config;
-    add_list(r, in_group(r, c->resource_group), "virtualMachines");
-    add_list(r, in_group(r, c->resource_group), "virtualMachineScaleSets");
+    const struct azure_config *config = refresh->config;
+    add_list(refresh, resource_group_url(refresh, config->resource_group), "virtualMachines");
+    add_list(refresh, resource_group_url(refresh, config->resource_group),
+             "virtualMachineScaleSets");
 }
 
-static void plan_scale_sets(struct refresh *r)
+static void plan_scale_sets(struct refresh *refresh)
 {
-    struct azure_refresh *l = r->context = ARENA_NEW(r->arena, struct azure_refresh);
+    struct azure_refresh *state = ARENA_NEW(refresh->arena, struct azure_refresh);
+    refresh->context = state;
     struct str group;
-    l->singles = pagination_items(r, 0);
-    l->scale_sets = pagination_items(r, 1);
-    for (size_t i = 0; i < json_array_size(l->scale_sets); i++) {
-        const json_t *set = json_array_get(l->scale_sets, i);
-        if (!find_group(js_str(set, "id"), &group, &r->err))
+    state->standalone = pagination_items(refresh, 0);
+    state->scale_sets = pagination_items(refresh, 1);
+    for (size_t i = 0; i < json_array_size(state->scale_sets); i++) {
+        const json_t *set = json_array_get(state->scale_sets, i);
+        if (!find_group(js_str(set, "id"), &group, &refresh->err))
             return;
         struct str name = js_str(set, "name");
-        struct str what =
-            arena_printf(r->arena, "virtualMachineScaleSets/%.*s/virtualMachines", STR_ARG(name));
-        add_list(r, in_group(r, group), what.p);
+        struct str what = arena_printf(
+            refresh->arena, "virtualMachineScaleSets/%.*s/virtualMachines", STR_ARG(name));
+        add_list(refresh, resource_group_url(refresh, group), what.p);
     }
 }
 
-static bool add_interface(struct refresh *r, const struct machine *m, struct str id)
+static bool add_interface(struct refresh *refresh, const struct machine *machine, struct str id)
 {
     static const struct list_format one = { 0 };
     struct str group, owner = STR("Microsoft.Network");
-    if (!find_group(id, &group, &r->err))
+    if (!find_group(id, &group, &refresh->err))
         return false;
-    if (m->scale_set.n)
-        owner = arena_printf(r->arena,
-                             "microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s",
-                             STR_ARG(m->scale_set), STR_ARG(js_str(m->vm, "instanceId")));
+    if (machine->scale_set.n)
+        owner = arena_printf(
+            refresh->arena, "microsoft.Compute/virtualMachineScaleSets/%.*s/virtualMachines/%.*s",
+            STR_ARG(machine->scale_set), STR_ARG(js_str(machine->vm, "instanceId")));
 
     struct str url =
-        arena_printf(r->arena,
+        arena_printf(refresh->arena,
                      "%.*s/providers/%.*s/networkInterfaces/"
                      "%.*s?%%24expand=IPConfigurations%%2FPublicIPAddress&api-version=%s",
-                     STR_ARG(in_group(r, group)), STR_ARG(owner), STR_ARG(last_part(id)),
-                     m->scale_set.n ? "2018-10-01" : "2023-05-01");
-    pagination_add_query(r, (struct list_query){ url, &one, .may_be_missing = true });
+                     STR_ARG(resource_group_url(refresh, group)), STR_ARG(owner),
+                     STR_ARG(last_part(id)), machine->scale_set.n ? "2018-10-01" : "2023-05-01");
+    pagination_add_query(refresh, (struct list_query){ url, &one, .may_be_missing = true });
     return true;
 }
 
-static bool add_machines(struct refresh *r, const json_t *all, struct str scale_set)
+static bool add_machines(struct refresh *refresh, const json_t *all, struct str scale_set)
 {
-    struct azure_refresh *l = r->context;
+    struct azure_refresh *state = refresh->context;
     bool ok = true;
     for (size_t i = 0; ok && i < json_array_size(all); i++) {
         const json_t *vm = json_array_get(all, i);
         const json_t *interfaces = js_at(vm, "properties.networkProfile.networkInterfaces");
-        ARENA_RESERVE(r->arena, l->machines, l->machines_capacity, l->machines_count + 1);
-        struct machine *m = &l->machines[l->machines_count++];
-        *m = (struct machine){ vm, STR_EMPTY, scale_set, l->interfaces_count,
-                               json_array_size(interfaces) };
-        l->interfaces_count += m->interfaces;
+        ARENA_RESERVE(refresh->arena, state->machines, state->machines_capacity,
+                      state->machines_count + 1);
+        struct machine *machine = &state->machines[state->machines_count++];
+        *machine = (struct machine){ vm, STR_EMPTY, scale_set, state->interfaces_count,
+                                     json_array_size(interfaces) };
+        state->interfaces_count += machine->interfaces_count;
 
-        ok = find_group(js_str(vm, "id"), &m->group, &r->err);
-        for (size_t k = 0; ok && k < m->interfaces; k++)
-            ok = add_interface(r, m, js_str(json_array_get(interfaces, k), "id"));
+        ok = find_group(js_str(vm, "id"), &machine->group, &refresh->err);
+        for (size_t k = 0; ok && k < machine->interfaces_count; k++)
+            ok = add_interface(refresh, machine, js_str(json_array_get(interfaces, k), "id"));
     }
     return ok;
 }
 
 /* Requests each network interface separately, because no list includes the public addresses. */
-static void plan_interfaces(struct refresh *r)
+static void plan_interfaces(struct refresh *refresh)
 {
-    const struct azure_refresh *l = r->context;
-    bool ok = add_machines(r, l->singles, STR_EMPTY);
-    for (size_t i = 0; ok && i < json_array_size(l->scale_sets); i++)
-        ok = add_machines(r, pagination_items(r, i),
-                          js_str(json_array_get(l->scale_sets, i), "name"));
+    const struct azure_refresh *state = refresh->context;
+    bool ok = add_machines(refresh, state->standalone, STR_EMPTY);
+    for (size_t i = 0; ok && i < json_array_size(state->scale_sets); i++)
+        ok = add_machines(refresh, pagination_items(refresh, i),
+                          js_str(json_array_get(state->scale_sets, i), "name"));
 }
 
 /* Sets *ip to the first IP configuration of the primary interface. A deallocated machine has no
  * primary interface; *ip is then NULL and the machine is not a target. */
-static bool find_address(struct refresh *r, const struct machine *m, const json_t **ip,
+static bool find_address(struct refresh *refresh, const struct machine *machine, const json_t **ip,
                          struct err *err)
 {
     *ip = NULL;
-    for (size_t i = 0; i < m->interfaces; i++) {
-        const json_t *found = json_array_get(pagination_items(r, m->first + i), 0),
-                     *properties = json_object_get(found, "properties");
+    for (size_t i = 0; i < machine->interfaces_count; i++) {
+        const json_t *found =
+            json_array_get(pagination_items(refresh, machine->first_interface + i), 0);
+        const json_t *properties = json_object_get(found, "properties");
         const json_t *primary = json_object_get(properties, "primary");
         const json_t *first = json_array_get(json_object_get(properties, "ipConfigurations"), 0);
         if (!found || (properties && !json_is_boolean(primary)))
@@ -302,12 +308,12 @@ static bool find_address(struct refresh *r, const struct machine *m, const json_
                err_set(err, ERR_INVALID,
                        "unable to complete Azure service discovery: unable to find a private IP "
                        "for VM %.*s",
-                       STR_ARG(js_str(m->vm, "name")));
+                       STR_ARG(js_str(machine->vm, "name")));
     }
     return true;
 }
 
-static void put_machine(struct refresh *r, const struct machine *m, const json_t *ip)
+static void put_machine(struct refresh *refresh, const struct machine *machine, const json_t *ip)
 {
     static const struct label_path paths[] = {
         { META "machine_id", "id" },
@@ -318,46 +324,46 @@ static void put_machine(struct refresh *r, const struct machine *m, const json_t
         { META "machine_size", "properties.hardwareProfile.vmSize" },
     };
 
-    const struct azure_config *c = r->config;
-    struct target_labels *t = refresh_target(r);
+    const struct azure_config *config = refresh->config;
+    struct target_labels *target = refresh_target(refresh);
     struct str address = js_text(js_at(ip, "properties.privateIPAddress"));
-    label_put_paths(t, paths, ARRAY_LEN(paths), m->vm);
-    label_put(t, META "subscription_id", c->subscription_id);
-    label_put(t, META "tenant_id", c->tenant_id);
-    label_put(t, META "machine_resource_group", m->group);
-    label_put(t, META "machine_scale_set", m->scale_set);
-    label_put_object(t, META "machine_tag_", json_object_get(m->vm, "tags"));
-    label_put(t, META "machine_public_ip",
-              js_text(js_at(ip, "properties.publicIPAddress.properties.ipAddress")));
-    label_put(t, META "machine_private_ip", address);
-    label_put_address(t, address, c->common.port);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), machine->vm);
+    sd_label_put(target, META "subscription_id", config->subscription_id);
+    sd_label_put(target, META "tenant_id", config->tenant_id);
+    sd_label_put(target, META "machine_resource_group", machine->group);
+    sd_label_put(target, META "machine_scale_set", machine->scale_set);
+    sd_label_put_object(target, META "machine_tag_", json_object_get(machine->vm, "tags"));
+    sd_label_put(target, META "machine_public_ip",
+                 js_text(js_at(ip, "properties.publicIPAddress.properties.ipAddress")));
+    sd_label_put(target, META "machine_private_ip", address);
+    sd_label_put_address(target, address, config->common.port);
 }
 
-static enum refresh_next list_machines(struct refresh *r, struct err *err)
+static enum refresh_next list_machines(struct refresh *refresh, struct err *err)
 {
     static pagination_step *const steps[] = { plan_machines, plan_scale_sets, plan_interfaces,
                                               NULL };
-    enum refresh_next next = pagination_run_steps(r, steps, err);
-    const struct azure_refresh *l = r->context;
-    for (size_t i = 0; next == REFRESH_DONE && i < l->machines_count; i++) {
+    enum refresh_next next = pagination_run_steps(refresh, steps, err);
+    const struct azure_refresh *state = refresh->context;
+    for (size_t i = 0; next == REFRESH_DONE && i < state->machines_count; i++) {
         const json_t *ip;
-        if (!find_address(r, &l->machines[i], &ip, err))
+        if (!find_address(refresh, &state->machines[i], &ip, err))
             return REFRESH_FAILED;
         if (ip)
-            put_machine(r, &l->machines[i], ip);
+            put_machine(refresh, &state->machines[i], ip);
     }
     return next;
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    r->failures = &r->m->env->stats->azure_failures;
-    return bearer_refresh(r, select_identity, list_machines, err);
+    refresh->failures = &refresh->mechanism->env->stats->azure_failures;
+    return bearer_refresh(refresh, select_identity, list_machines, err);
 }
 
 const struct discovery_kind azure_kind = {
     PROVIDER_BIND("azure.plain", struct azure_config, fields, "azure_sd_configs", check),
     .name = "azure",
     .keeps_paths = true,
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -5,14 +5,16 @@
  * changes. Each query is repeated at most once per refresh interval. */
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/stopwatch.h"
 #include "discovery/providers/registry.h"
 #include "discovery/refresh.h"
 
-#define WAIT_MS      120000 /* How long Consul may block a query. */
-#define RETRY_MS     15000
-#define SERVICES_MAX 50000
+#define WAIT_MS       120000 /* How long Consul may block a query. */
+#define WAIT_GRACE_MS 15000  /* How much longer its response may take. */
+#define RETRY_MS      15000
+#define SERVICES_MAX  50000
 
 struct consul_config {
     struct provider_config common;
@@ -96,31 +98,31 @@ struct query {          /* A blocking query that is repeated indefinitely. */
 };
 
 struct consul {
-    struct mechanism m; /* Must be the first member. */
+    struct mechanism mechanism; /* Must be the first member. */
     struct arena arena;
     struct str base, unix_socket, token, datacenter;
     struct query catalog;
     struct map services; /* Maps service names to struct query. */
 };
 
-static const struct consul_config *config_of(const struct consul *s)
+static const struct consul_config *config_of(const struct consul *consul)
 {
-    return (const void *)s->m.config;
+    return (const void *)consul->mechanism.config;
 }
 
 /* Derives the base URL from the address forms that Consul's own client accepts. */
-static void find_server(struct consul *s)
+static void find_server(struct consul *consul)
 {
-    const struct consul_config *c = config_of(s);
-    struct str address = c->server, prefix = c->path_prefix;
-    struct str scheme = c->scheme.n ? c->scheme : STR("http");
+    const struct consul_config *config = config_of(consul);
+    struct str address = config->server, prefix = config->path_prefix;
+    struct str scheme = config->scheme.n ? config->scheme : STR("http");
 
     size_t at = str_find(address, STR("://"));
     if (at != STR_NPOS) {
         struct str given = str_sub(address, 0, at);
-        address = str_from(address, at + 3);
+        address = str_from(address, at + strlen("://"));
         if (str_eq(given, STR("unix"))) {
-            s->unix_socket = address;
+            consul->unix_socket = address;
             address = STR("localhost");
         } else if (str_eq(given, STR("https"))) {
             scheme = given;
@@ -132,10 +134,11 @@ static void find_server(struct consul *s)
         }
     }
 
-    prefix = url_without_slash(prefix);
-    s->base = arena_printf(&s->arena, "%.*s://%.*s%.*s", STR_ARG(scheme), STR_ARG(address),
-                           STR_ARG(prefix));
-    s->token = c->token.n ? c->token : mechanism_getenv(s->m.env, "CONSUL_HTTP_TOKEN");
+    prefix = sd_url_trim_slashes(prefix);
+    consul->base = arena_printf(&consul->arena, "%.*s://%.*s%.*s", STR_ARG(scheme),
+                                STR_ARG(address), STR_ARG(prefix));
+    consul->token = config->token.n ? config->token
+                                    : mechanism_getenv(consul->mechanism.env, "CONSUL_HTTP_TOKEN");
 }
 
 static void add_parameter(struct buf *url, const char *name, struct str value)
@@ -148,95 +151,94 @@ static void add_parameter(struct buf *url, const char *name, struct str value)
 }
 
 /* Sends a query. It is a blocking query unless the datacenter is still unknown. */
-static void send_query(struct consul *s, struct query *q, const char *path)
+static void send_query(struct consul *consul, struct query *query, const char *path)
 {
-    const struct consul_config *c = config_of(s);
-    bool waits = s->datacenter.n != 0;
+    const struct consul_config *config = config_of(consul);
+    bool is_blocking = consul->datacenter.n != 0;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s%s", STR_ARG(s->base), path);
-    if (q->service.n)
-        http_path_escape(&url, q->service);
+    buf_printf(&url, "%.*s%s", STR_ARG(consul->base), path);
+    if (query->service.n)
+        http_path_escape(&url, query->service);
     buf_byte(&url, '?');
-    add_parameter(&url, "ns", c->namespace);
-    add_parameter(&url, "partition", c->partition);
-    add_parameter(&url, "dc", c->datacenter);
+    add_parameter(&url, "ns", config->namespace);
+    add_parameter(&url, "partition", config->partition);
+    add_parameter(&url, "dc", config->datacenter);
 
-    if (waits) {
-        buf_c(&url, c->allow_stale ? "stale=&" : "");
-        if (q->index)
-            buf_printf(&url, "index=%llu&", (unsigned long long)q->index);
-        add_parameter(&url, "filter", q->service.n ? c->health_filter : c->filter);
-        for (size_t i = 0; i < c->node_meta.n; i++) {
+    if (is_blocking) {
+        buf_c(&url, config->allow_stale ? "stale=&" : "");
+        if (query->index)
+            buf_printf(&url, "index=%llu&", (unsigned long long)query->index);
+        add_parameter(&url, "filter", query->service.n ? config->health_filter : config->filter);
+        for (size_t i = 0; i < config->node_meta.n; i++) {
             buf_c(&url, "node-meta=");
-            http_query_escape(&url, c->node_meta.v[i].key);
+            http_query_escape(&url, config->node_meta.v[i].key);
             buf_c(&url, "%3A");
-            http_query_escape(&url, c->node_meta.v[i].value);
+            http_query_escape(&url, config->node_meta.v[i].value);
             buf_byte(&url, '&');
         }
-        for (size_t i = 0; q->service.n && i < c->tags.n; i++)
-            add_parameter(&url, "tag", c->tags.v[i]);
+        for (size_t i = 0; query->service.n && i < config->tags.n; i++)
+            add_parameter(&url, "tag", config->tags.v[i]);
         buf_printf(&url, "wait=%dms", WAIT_MS);
     } else {
-        url.n--;
+        url.n--; /* Remove the final '?' or '&'. */
     }
 
-    q->request = mechanism_request(&s->m, SD_REQUEST_HTTP, buf_view(&url));
+    query->request = mechanism_request(&consul->mechanism, SD_REQUEST_HTTP, buf_view(&url));
     buf_deinit(&url);
-    q->request->user_data = q;
-    q->request->unix_socket = s->unix_socket;
-    q->request->timeout_ms = WAIT_MS + 15000;
-    if (s->token.n)
-        sd_request_add_header(q->request, "X-Consul-Token", s->token);
-    q->next = MONO_NEVER;
-    q->watch = stopwatch_start();
+    query->request->user_data = query;
+    query->request->unix_socket = consul->unix_socket;
+    query->request->timeout_ms = WAIT_MS + WAIT_GRACE_MS;
+    if (consul->token.n)
+        sd_request_add_header(query->request, "X-Consul-Token", consul->token);
+    query->next = MONO_NEVER;
+    query->watch = stopwatch_start();
 }
 
-static void send_next_query(struct consul *s, struct query *q)
+static void send_next_query(struct consul *consul, struct query *query)
 {
-    if (q->service.n)
-        send_query(s, q, "/v1/health/service/");
+    if (query->service.n)
+        send_query(consul, query, "/v1/health/service/");
     else
-        send_query(s, q, s->datacenter.n ? "/v1/catalog/services" : "/v1/agent/self");
+        send_query(consul, query, consul->datacenter.n ? "/v1/catalog/services" : "/v1/agent/self");
 }
 
 /* Schedules the next query for the next refresh interval. After a failure, it waits at least
  * RETRY_MS. */
-static void schedule_query(struct consul *s, struct query *q, bool ok)
+static void schedule_query(struct consul *consul, struct query *query, bool ok)
 {
-    mono_ms now = s->m.now, wait = ok ? now : mono_add(now, RETRY_MS);
-    q->tick = mono_add(q->tick, s->m.config->refresh_ms);
-    if (mono_before(q->tick, wait))
-        q->tick = wait;
-    q->next = q->tick;
+    mono_ms now = consul->mechanism.now, earliest = ok ? now : mono_add(now, RETRY_MS);
+    query->tick = mono_max(mono_add(query->tick, consul->mechanism.config->refresh_ms), earliest);
+    query->next = query->tick;
 }
 
 /* ---- Services ---- */
 
-static struct query *add_service(struct consul *s, struct str name)
+static struct query *add_service(struct consul *consul, struct str name)
 {
-    struct query *q = MEM_NEW(struct query);
-    *q = (struct query){ .service = { mem_dup(name.p, name.n), name.n }, .tick = s->m.now };
-    map_put(&s->services, q->service, q);
-    send_next_query(s, q);
-    return q;
+    struct query *query = MEM_NEW(struct query);
+    *query = (struct query){ .service = { mem_dup(name.p, name.n), name.n },
+                             .tick = consul->mechanism.now };
+    map_put(&consul->services, query->service, query);
+    send_next_query(consul, query);
+    return query;
 }
 
-static void free_service(struct consul *s, struct query *q)
+static void free_service(struct consul *consul, struct query *query)
 {
-    if (q->request)
-        mechanism_cancel_request(&s->m, q->request);
-    mem_free((void *)(uintptr_t)q->service.p);
-    mem_free(q);
+    if (query->request)
+        mechanism_cancel_request(&consul->mechanism, query->request);
+    mem_free((void *)(uintptr_t)query->service.p);
+    mem_free(query);
 }
 
-static bool is_wanted(const struct consul_config *c, struct str name, const json_t *tags)
+static bool is_wanted(const struct consul_config *config, struct str name, const json_t *tags)
 {
-    if (c->services.n && !str_list_has(&c->services, name))
+    if (config->services.n && !str_list_has(&config->services, name))
         return false;
-    for (size_t i = 0; i < c->tags.n; i++) {
+    for (size_t i = 0; i < config->tags.n; i++) {
         bool found = false;
         for (size_t k = 0; !found && k < json_array_size(tags); k++)
-            found = str_eq(js_text(json_array_get(tags, k)), c->tags.v[i]);
+            found = str_eq(js_text(json_array_get(tags, k)), config->tags.v[i]);
         if (!found)
             return false;
     }
@@ -245,42 +247,43 @@ static bool is_wanted(const struct consul_config *c, struct str name, const json
 
 /* Stops watching services that have left the catalog. As in Prometheus, a service that only lost a
  * tag is still watched. */
-static void drop_unlisted(struct consul *s)
+static void drop_unlisted(struct consul *consul)
 {
-    struct query *q;
+    struct query *query;
     size_t n = 0;
-    struct query **gone = mem_alloc_array(s->services.count, sizeof(struct query *));
-    for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
-        if (!q->listed)
-            gone[n++] = q;
+    struct query **gone = mem_alloc_array(consul->services.count, sizeof(struct query *));
+    for (size_t i = 0; (query = map_next(&consul->services, &i)) != NULL;)
+        if (!query->listed)
+            gone[n++] = query;
     for (size_t i = 0; i < n; i++) {
-        map_remove(&s->services, gone[i]->service);
-        mechanism_drop_group(&s->m, gone[i]->service);
-        free_service(s, gone[i]);
+        map_remove(&consul->services, gone[i]->service);
+        mechanism_drop_group(&consul->mechanism, gone[i]->service);
+        free_service(consul, gone[i]);
     }
     mem_free(gone);
 }
 
-static void handle_catalog(struct consul *s, json_t *catalog)
+static void handle_catalog(struct consul *consul, json_t *catalog)
 {
     const char *key;
     size_t key_bytes;
     json_t *tags;
-    struct query *q;
-    for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
-        q->listed = false;
+    struct query *query;
+    for (size_t i = 0; (query = map_next(&consul->services, &i)) != NULL;)
+        query->listed = false;
 
     json_object_keylen_foreach (catalog, key, key_bytes, tags) {
         struct str name = str_of(key, key_bytes);
-        q = map_get(&s->services, name);
-        if (!q && name.n && is_wanted(config_of(s), name, tags) && s->services.count < SERVICES_MAX)
-            q = add_service(s, name);
-        if (q)
-            q->listed = true;
+        query = map_get(&consul->services, name);
+        if (!query && name.n && is_wanted(config_of(consul), name, tags) &&
+            consul->services.count < SERVICES_MAX)
+            query = add_service(consul, name);
+        if (query)
+            query->listed = true;
     }
 
-    drop_unlisted(s);
-    s->m.received = true;
+    drop_unlisted(consul);
+    consul->mechanism.received = true;
 }
 
 /* ---- Targets ---- */
@@ -304,188 +307,197 @@ static struct str health_of(const json_t *checks)
             state++;
         if (state == ARRAY_LEN(states))
             return STR_EMPTY;
-        worst = state > worst ? state : worst;
+        worst = max_size(state, worst);
     }
     return maintenance ? STR("maintenance") : str_c(states[worst]);
 }
 
-static void put_entry(struct consul *s, struct group_builder *g, const json_t *entry)
+static void put_entry(struct consul *consul, struct group_builder *builder, const json_t *entry)
 {
-    const json_t *node = json_object_get(entry, "Node"),
-                 *service = json_object_get(entry, "Service");
-    struct target_labels *t = group_builder_add_target(g);
-    struct str address = js_str(service, "Address"), separator = config_of(s)->tag_separator;
-    struct str tags = js_tags(g->arena, json_object_get(service, "Tags"), separator);
+    const json_t *node = json_object_get(entry, "Node");
+    const json_t *service = json_object_get(entry, "Service");
+    struct target_labels *target = group_builder_add_target(builder);
+    struct str address = js_str(service, "Address"), separator = config_of(consul)->tag_separator;
+    struct str tags = js_tags(builder->arena, json_object_get(service, "Tags"), separator);
 
-    label_put_address(t, address.n ? address : js_str(node, "Address"), js_i64(service, "Port"));
-    label_put(t, "__meta_consul_address", js_str(node, "Address"));
-    label_put(t, "__meta_consul_node", js_str(node, "Node"));
-    label_put(t, "__meta_consul_namespace", js_str(service, "Namespace"));
-    label_put(t, "__meta_consul_partition", js_str(service, "Partition"));
-    label_put(t, "__meta_consul_tags", tags);
+    sd_label_put_address(target, address.n ? address : js_str(node, "Address"),
+                         js_i64(service, "Port"));
+    sd_label_put(target, "__meta_consul_address", js_str(node, "Address"));
+    sd_label_put(target, "__meta_consul_node", js_str(node, "Node"));
+    sd_label_put(target, "__meta_consul_namespace", js_str(service, "Namespace"));
+    sd_label_put(target, "__meta_consul_partition", js_str(service, "Partition"));
+    sd_label_put(target, "__meta_consul_tags", tags);
     if (tags.n == 0) /* Without tags, the value is the separator written twice. */
-        label_putf(t, "__meta_consul_tags", "%.*s%.*s", STR_ARG(separator), STR_ARG(separator));
+        sd_label_putf(target, "__meta_consul_tags", "%.*s%.*s", STR_ARG(separator),
+                      STR_ARG(separator));
 
-    label_put(t, "__meta_consul_service_address", address);
-    label_put_i64(t, "__meta_consul_service_port", js_i64(service, "Port"));
-    label_put(t, "__meta_consul_service_id", js_str(service, "ID"));
-    label_put(t, "__meta_consul_health", health_of(json_object_get(entry, "Checks")));
-    label_put_object(t, "__meta_consul_metadata_", json_object_get(node, "Meta"));
-    label_put_object(t, "__meta_consul_service_metadata_", json_object_get(service, "Meta"));
-    label_put_object(t, "__meta_consul_tagged_address_", json_object_get(node, "TaggedAddresses"));
+    sd_label_put(target, "__meta_consul_service_address", address);
+    sd_label_put_i64(target, "__meta_consul_service_port", js_i64(service, "Port"));
+    sd_label_put(target, "__meta_consul_service_id", js_str(service, "ID"));
+    sd_label_put(target, "__meta_consul_health", health_of(json_object_get(entry, "Checks")));
+    sd_label_put_object(target, "__meta_consul_metadata_", json_object_get(node, "Meta"));
+    sd_label_put_object(target, "__meta_consul_service_metadata_",
+                        json_object_get(service, "Meta"));
+    sd_label_put_object(target, "__meta_consul_tagged_address_",
+                        json_object_get(node, "TaggedAddresses"));
 }
 
-static bool handle_service(struct consul *s, const struct query *q, const json_t *entries,
+static bool handle_service(struct consul *consul, const struct query *query, const json_t *entries,
                            struct err *err)
 {
     struct arena scratch;
-    struct group_builder g;
+    struct group_builder builder;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    group_builder_init(&g, &scratch, q->service);
-    label_put(&g.labels, "__meta_consul_service", q->service);
-    label_put(&g.labels, "__meta_consul_dc", s->datacenter);
+    group_builder_init(&builder, &scratch, query->service);
+    sd_label_put(&builder.labels, "__meta_consul_service", query->service);
+    sd_label_put(&builder.labels, "__meta_consul_dc", consul->datacenter);
     for (size_t i = 0; i < json_array_size(entries); i++)
-        put_entry(s, &g, json_array_get(entries, i));
+        put_entry(consul, &builder, json_array_get(entries, i));
 
-    const struct target_group *made = group_builder_finish(&g, err);
+    const struct target_group *made = group_builder_finish(&builder, err);
     arena_deinit(&scratch);
     if (made)
-        mechanism_put_group(&s->m, made);
-    s->m.received = true;
+        mechanism_put_group(&consul->mechanism, made);
+    consul->mechanism.received = true;
     return made != NULL;
 }
 
 /* ---- Responses ---- */
-static void watch_services(struct consul *s)
+
+/* Starts the queries once the datacenter is known. The catalog is needed unless the
+ * configuration selects services by name alone. */
+static void watch_services(struct consul *consul)
 {
-    const struct consul_config *c = config_of(s);
-    bool uses_catalog = c->services.n == 0 || c->tags.n || c->filter.n;
+    const struct consul_config *config = config_of(consul);
+    bool uses_catalog = config->services.n == 0 || config->tags.n || config->filter.n;
 
     /* No service has an empty name, and a query without a name would act as the catalog query. */
-    for (size_t i = 0; !uses_catalog && i < c->services.n; i++)
-        if (c->services.v[i].n && !map_get(&s->services, c->services.v[i]))
-            add_service(s, c->services.v[i]);
+    for (size_t i = 0; !uses_catalog && i < config->services.n; i++)
+        if (config->services.v[i].n && !map_get(&consul->services, config->services.v[i]))
+            add_service(consul, config->services.v[i]);
     if (uses_catalog)
-        send_next_query(s, &s->catalog);
+        send_next_query(consul, &consul->catalog);
 }
 
-static bool handle_datacenter(struct consul *s, const json_t *json, struct err *err)
+static bool handle_datacenter(struct consul *consul, const json_t *json, struct err *err)
 {
     struct str name = js_text(js_at(json, "Config.Datacenter"));
     if (name.n == 0)
         return err_set(err, ERR_INVALID, "invalid value '' for Config.Datacenter");
-    s->datacenter = arena_str(&s->arena, name);
-    watch_services(s);
+    consul->datacenter = arena_str(&consul->arena, name);
+    watch_services(consul);
     return true;
 }
 
-static bool handle_response(struct consul *s, struct query *q, const struct sd_response *r,
-                            struct err *err)
+static bool handle_response(struct consul *consul, struct query *query,
+                            const struct sd_response *response, struct err *err)
 {
     uint64_t index = 0;
-    if (!sd_response_check(r, err))
+    if (!sd_response_check(response, err))
         return false;
 
-    (void)!num_parse_u64(sd_response_header(r, STR("X-Consul-Index")), 10, &index);
-    if (s->datacenter.n && index == q->index)
+    (void)!num_parse_u64(sd_response_header(response, STR("X-Consul-Index")), 10, &index);
+    if (consul->datacenter.n && index == query->index)
         return true; /* The wait timed out without a change. */
 
-    json_t *json = js_parse(buf_view(&r->body), err);
+    json_t *json = js_parse(buf_view(&response->body), err);
     if (!json)
         return false;
-    bool ok = js_expect(json, q->service.n ? JSON_ARRAY : JSON_OBJECT, err);
-    if (ok && s->datacenter.n == 0) {
-        ok = handle_datacenter(s, json, err);
+    bool ok = js_expect(json, query->service.n ? JSON_ARRAY : JSON_OBJECT, err);
+    if (ok && consul->datacenter.n == 0) {
+        ok = handle_datacenter(consul, json, err);
     } else if (ok) {
-        q->index = index;
-        q->known = true;
-        if (q->service.n)
-            ok = handle_service(s, q, json, err);
+        query->index = index;
+        query->known = true;
+        if (query->service.n)
+            ok = handle_service(consul, query, json, err);
         else
-            handle_catalog(s, json);
+            handle_catalog(consul, json);
     }
     json_decref(json);
     return ok;
 }
 
-static void schedule_wake(struct consul *s)
+static void schedule_wake(struct consul *consul)
 {
-    struct query *q;
-    s->m.wake = s->catalog.next;
-    s->m.partial = false;
-    for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;) {
-        s->m.wake = mono_min(s->m.wake, q->next);
-        s->m.partial = s->m.partial || !q->known;
+    struct query *query;
+    consul->mechanism.wake = consul->catalog.next;
+    consul->mechanism.partial = false;
+    for (size_t i = 0; (query = map_next(&consul->services, &i)) != NULL;) {
+        consul->mechanism.wake = mono_min(consul->mechanism.wake, query->next);
+        consul->mechanism.partial = consul->mechanism.partial || !query->known;
     }
 }
 
-static void on_response(struct mechanism *m, struct sd_request *a)
+static void on_response(struct mechanism *mechanism, struct sd_request *request)
 {
-    struct consul *s = (struct consul *)m;
-    struct query *q = a->user_data;
+    struct consul *consul = (struct consul *)mechanism;
+    struct query *query = request->user_data;
     struct err err = { 0 };
-    bool looked_for_datacenter = s->datacenter.n == 0;
-    q->request = NULL;
+    bool looked_for_datacenter = consul->datacenter.n == 0;
+    query->request = NULL;
 
     if (!looked_for_datacenter) {
-        const struct str labels[] = { q->service.n ? STR("service") : STR("services"),
-                                      q->service.n ? STR("health") : STR("catalog") };
-        histogram_observe(metric_vec_histogram(m->env->stats->consul_rpc_duration, labels),
-                          stopwatch_seconds(q->watch));
+        const struct str labels[] = { query->service.n ? STR("service") : STR("services"),
+                                      query->service.n ? STR("health") : STR("catalog") };
+        histogram_observe(metric_vec_histogram(mechanism->env->stats->consul_rpc_duration, labels),
+                          stopwatch_seconds(query->watch));
     }
 
-    bool ok = handle_response(s, q, &a->response, &err);
+    bool ok = handle_response(consul, query, &request->response, &err);
     if (!ok) {
-        counter_add_shared(&m->env->stats->consul_rpc_failures, 1);
-        log_error(looked_for_datacenter ? "Failed to get the datacenter name from Consul"
-                  : q->service.n        ? "Failed to refresh the targets of a Consul service"
-                                        : "Failed to refresh the list of Consul services",
-                  LOG_STR("service", q->service), LOG_ERR(&err), LOG_CSTR("discovery", "consul"),
-                  LOG_STR("config", m->consumer));
+        counter_add_shared(&mechanism->env->stats->consul_rpc_failures, 1);
+        const char *message = "Failed to refresh the list of Consul services";
+        if (looked_for_datacenter)
+            message = "Failed to get the datacenter name from Consul";
+        else if (query->service.n)
+            message = "Failed to refresh the targets of a Consul service";
+        log_error(message, LOG_STR("service", query->service), LOG_ERR(&err),
+                  LOG_CSTR("discovery", "consul"), LOG_STR("config", mechanism->consumer));
     }
 
     if (!ok || !looked_for_datacenter)
-        schedule_query(s, q, ok);
-    sd_request_free(a);
-    schedule_wake(s);
+        schedule_query(consul, query, ok);
+    sd_request_free(request);
+    schedule_wake(consul);
 }
 
-static void start(struct mechanism *m)
+static void start(struct mechanism *mechanism)
 {
-    struct consul *s = (struct consul *)m;
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    find_server(s);
-    s->datacenter = config_of(s)->datacenter;
-    s->catalog = (struct query){ .next = MONO_NEVER, .tick = m->now };
-    if (s->datacenter.n)
-        watch_services(s);
+    struct consul *consul = (struct consul *)mechanism;
+    arena_init(&consul->arena, ARENA_NO_LIMIT);
+    find_server(consul);
+    consul->datacenter = config_of(consul)->datacenter;
+    consul->catalog = (struct query){ .next = MONO_NEVER, .tick = mechanism->now };
+    if (consul->datacenter.n)
+        watch_services(consul);
     else
-        send_next_query(s, &s->catalog);
-    schedule_wake(s);
+        send_next_query(consul, &consul->catalog);
+    schedule_wake(consul);
 }
 
-static void wake(struct mechanism *m)
+static void wake(struct mechanism *mechanism)
 {
-    struct consul *s = (struct consul *)m;
-    struct query *q;
-    if (!mono_before(m->now, s->catalog.next))
-        send_next_query(s, &s->catalog);
-    for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
-        if (!mono_before(m->now, q->next))
-            send_next_query(s, q);
-    schedule_wake(s);
+    struct consul *consul = (struct consul *)mechanism;
+    struct query *query;
+    if (!mono_before(mechanism->now, consul->catalog.next))
+        send_next_query(consul, &consul->catalog);
+    for (size_t i = 0; (query = map_next(&consul->services, &i)) != NULL;)
+        if (!mono_before(mechanism->now, query->next))
+            send_next_query(consul, query);
+    schedule_wake(consul);
 }
 
-static void stop(struct mechanism *m)
+static void stop(struct mechanism *mechanism)
 {
-    struct consul *s = (struct consul *)m;
-    struct query *q;
-    if (s->catalog.request)
-        mechanism_cancel_request(m, s->catalog.request);
-    for (size_t i = 0; (q = map_next(&s->services, &i)) != NULL;)
-        free_service(s, q);
-    map_deinit(&s->services);
-    arena_deinit(&s->arena);
+    struct consul *consul = (struct consul *)mechanism;
+    struct query *query;
+    if (consul->catalog.request)
+        mechanism_cancel_request(mechanism, consul->catalog.request);
+    for (size_t i = 0; (query = map_next(&consul->services, &i)) != NULL;)
+        free_service(consul, query);
+    map_deinit(&consul->services);
+    arena_deinit(&consul->arena);
 }
 
 static const struct mechanism_type consul_mechanism = {

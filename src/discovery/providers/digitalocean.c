@@ -48,7 +48,7 @@ static struct str address(const json_t *droplet, const char *family, const char 
     return js_str(js_find(js_at(droplet, family), "type", str_c(type)), "ip_address");
 }
 
-static void put_droplet(struct refresh *r, const json_t *d)
+static void put_droplet(struct refresh *refresh, const json_t *droplet)
 {
     static const struct label_path paths[] = {
         { META "droplet_id", "id" },      { META "droplet_name", "name" },
@@ -57,21 +57,23 @@ static void put_droplet(struct refresh *r, const json_t *d)
         { META "status", "status" },      { META "vpc", "vpc_uuid" },
     };
 
-    if (json_array_size(js_at(d, "networks.v4")) == 0)
+    if (json_array_size(js_at(droplet, "networks.v4")) == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    struct str public = address(d, "networks.v4", "public");
-    label_put_paths(t, paths, ARRAY_LEN(paths), d);
-    label_put_address(t, public, r->m->config->port);
-    label_put(t, META "public_ipv4", public);
-    label_put(t, META "private_ipv4", address(d, "networks.v4", "private"));
-    label_put(t, META "public_ipv6", address(d, "networks.v6", "public"));
-    label_put(t, META "features", js_tags(r->arena, json_object_get(d, "features"), STR(",")));
-    label_put(t, META "tags", js_tags(r->arena, json_object_get(d, "tags"), STR(",")));
+    struct target_labels *target = refresh_target(refresh);
+    struct str public = address(droplet, "networks.v4", "public");
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), droplet);
+    sd_label_put_address(target, public, refresh->mechanism->config->port);
+    sd_label_put(target, META "public_ipv4", public);
+    sd_label_put(target, META "private_ipv4", address(droplet, "networks.v4", "private"));
+    sd_label_put(target, META "public_ipv6", address(droplet, "networks.v6", "public"));
+    sd_label_put(target, META "features",
+                 js_tags(refresh->arena, json_object_get(droplet, "features"), STR(",")));
+    sd_label_put(target, META "tags",
+                 js_tags(refresh->arena, json_object_get(droplet, "tags"), STR(",")));
 }
 
-static void put_database(struct refresh *r, const json_t *d)
+static void put_database(struct refresh *refresh, const json_t *database)
 {
     static const struct label_path paths[] = {
         { META "db_id", "id" },
@@ -86,42 +88,43 @@ static void put_database(struct refresh *r, const json_t *d)
         { META "db_private_host", "private_connection.host" },
     };
 
-    struct target_labels *t = refresh_target(r);
-    struct str host = js_text(js_at(d, "private_connection.host"));
-    const json_t *tags = json_object_get(d, "tags");
+    struct target_labels *target = refresh_target(refresh);
+    struct str host = js_text(js_at(database, "private_connection.host"));
+    const json_t *tags = json_object_get(database, "tags");
     if (host.n == 0)
-        host = js_text(js_at(d, "connection.host"));
+        host = js_text(js_at(database, "connection.host"));
 
-    label_put_paths(t, paths, ARRAY_LEN(paths), d);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), database);
     if (host.n)
-        label_put_address(t, host, r->m->config->port);
+        sd_label_put_address(target, host, refresh->mechanism->config->port);
     for (size_t i = 0; i < json_array_size(tags); i++)
-        label_put(
-            t,
-            arena_printf(r->arena, META "db_tag_%.*s", STR_ARG(js_text(json_array_get(tags, i)))).p,
-            STR("true"));
+        sd_label_put(target,
+                     arena_printf(refresh->arena, META "db_tag_%.*s",
+                                  STR_ARG(js_text(json_array_get(tags, i))))
+                         .p,
+                     STR("true"));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format droplets = { .items = "droplets", .next = "links.pages.next" };
     static const struct list_format databases = { .items = "databases",
                                                   .next = "links.pages.next" };
-    const struct digitalocean_config *c = r->config;
-    bool is_droplets = str_eq(c->role, STR("droplets"));
+    const struct digitalocean_config *config = refresh->config;
+    bool is_droplets = str_eq(config->role, STR("droplets"));
     const struct list_query list = {
         .url = is_droplets ? STR("https://api.digitalocean.com/v2/droplets")
                            : STR("https://api.digitalocean.com/v2/databases?page=1&per_page=100"),
         .form = is_droplets ? &droplets : &databases,
     };
 
-    r->targets.source = STR("DigitalOcean");
-    return pagination_for_each(r, &list, 1, is_droplets ? put_droplet : put_database, err);
+    refresh->targets.source = STR("DigitalOcean");
+    return pagination_for_each(refresh, &list, 1, is_droplets ? put_droplet : put_database, err);
 }
 
 const struct discovery_kind digitalocean_kind = {
     PROVIDER_BIND("digitalocean.plain", struct digitalocean_config, fields,
                   "digitalocean_sd_configs", check),
     .name = "digitalocean",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -45,81 +45,83 @@ static bool check(struct binding *b, void *config, struct err *err)
     return err_set(err, ERR_INVALID, "invalid DNS-SD records type %.*s", STR_ARG(c->type));
 }
 
-static enum dns_type type_of(const struct dns_config *c)
+static enum dns_type type_of(const struct dns_config *config)
 {
     size_t i = 0;
-    while (!str_eq_nocase(c->type, str_c(types[i].name)))
+    while (!str_eq_nocase(config->type, str_c(types[i].name)))
         i++;
     return types[i].type;
 }
 
-static bool put_targets(struct refresh *r, struct str name, const struct sd_response *response,
-                        struct err *err)
+static bool put_targets(struct refresh *refresh, struct str name,
+                        const struct sd_response *response, struct err *err)
 {
-    enum dns_type type = type_of(r->config);
-    struct group_builder g;
-    group_builder_init(&g, r->arena, name);
+    enum dns_type type = type_of(refresh->config);
+    struct group_builder builder;
+    group_builder_init(&builder, refresh->arena, name);
 
     for (size_t i = 0; i < response->records_count; i++) {
         const struct dns_record *record = &response->records[i];
-        struct target_labels *t = group_builder_add_target(&g);
+        struct target_labels *target = group_builder_add_target(&builder);
         struct str host = record->name;
-        struct str absolute = arena_printf(r->arena, "%.*s.", STR_ARG(host));
+        struct str absolute = arena_printf(refresh->arena, "%.*s.", STR_ARG(host));
         if (record->ip.n) {
             struct buf ip = { 0 };
             ip_write(&ip, &record->ip);
-            host = arena_str_take(r->arena, &ip);
+            host = arena_str_take(refresh->arena, &ip);
         }
 
-        label_put_address(t, host, type == DNS_SRV ? record->port : r->m->config->port);
-        label_put(t, "__meta_dns_name", name);
+        sd_label_put_address(target, host,
+                             type == DNS_SRV ? record->port : refresh->mechanism->config->port);
+        sd_label_put(target, "__meta_dns_name", name);
         if (type == DNS_SRV) {
-            label_put(t, "__meta_dns_srv_record_target", absolute);
-            label_put_i64(t, "__meta_dns_srv_record_port", record->port);
+            sd_label_put(target, "__meta_dns_srv_record_target", absolute);
+            sd_label_put_i64(target, "__meta_dns_srv_record_port", record->port);
         }
         if (type == DNS_MX)
-            label_put(t, "__meta_dns_mx_record_target", absolute);
+            sd_label_put(target, "__meta_dns_mx_record_target", absolute);
         if (type == DNS_NS)
-            label_put(t, "__meta_dns_ns_record_target", absolute);
+            sd_label_put(target, "__meta_dns_ns_record_target", absolute);
     }
 
-    return refresh_put(r, &g, err);
+    return refresh_put(refresh, &builder, err);
 }
 
-static void handle_response(struct refresh *r, struct str name, const struct sd_response *response)
+static void handle_response(struct refresh *refresh, struct str name,
+                            const struct sd_response *response)
 {
     struct err err = response->err;
-    if (response->arrived ? put_targets(r, name, response, &err) : err.code == ERR_NOT_FOUND)
+    if (response->arrived ? put_targets(refresh, name, response, &err) : err.code == ERR_NOT_FOUND)
         return;
 
-    refresh_put_unchanged(r, name);
-    counter_add_shared(&r->m->env->stats->dns_lookup_failures, 1);
+    refresh_put_unchanged(refresh, name);
+    counter_add_shared(&refresh->mechanism->env->stats->dns_lookup_failures, 1);
     log_error("Error refreshing DNS targets", LOG_ERR(&err), LOG_CSTR("discovery", "dns"),
-              LOG_STR("config", r->m->consumer));
+              LOG_STR("config", refresh->mechanism->consumer));
 }
 
 /* Looks up all names concurrently. */
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     (void)err;
-    const struct dns_config *c = r->config;
-    if (r->round > 0) {
-        for (size_t i = 0; i < c->names.n; i++)
-            handle_response(r, c->names.v[i], &r->completed[i]->response);
+    const struct dns_config *config = refresh->config;
+    if (refresh->round > 0) {
+        for (size_t i = 0; i < config->names.n; i++)
+            handle_response(refresh, config->names.v[i], &refresh->completed[i]->response);
         return REFRESH_DONE;
     }
 
-    for (size_t i = 0; i < c->names.n; i++) {
-        struct sd_request *request = refresh_request(r, SD_REQUEST_DNS, c->names.v[i]);
-        request->dns_type = type_of(c);
+    for (size_t i = 0; i < config->names.n; i++) {
+        struct sd_request *request = refresh_request(refresh, SD_REQUEST_DNS, config->names.v[i]);
+        request->dns_type = type_of(config);
         request->timeout_ms = TIMEOUT_MS;
     }
-    counter_add_shared(&r->m->env->stats->dns_lookups, c->names.n);
+    counter_add_shared(&refresh->mechanism->env->stats->dns_lookups, config->names.n);
     return REFRESH_PENDING;
 }
 
 const struct discovery_kind dns_kind = {
     PROVIDER_BIND("dns.plain", struct dns_config, fields, "dns_sd_configs", check),
     .name = "dns",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -52,37 +52,40 @@ static bool check(struct binding *b, void *config, struct err *err)
 #define VERSION_MINOR_MAX     51 /* Version 1.51 is the newest whose responses are supported. */
 #define VERSION_MINOR_DEFAULT 44 /* Used if the engine reports no version. */
 
-static struct str base_url(struct refresh *r)
+static struct str base_url(struct refresh *refresh)
 {
-    const struct docker_config *c = r->config;
-    if (str_starts(c->host, STR("unix://")))
+    const struct docker_config *config = refresh->config;
+    if (str_starts(config->host, STR("unix://")))
         return STR("http://localhost");
-    bool tcp = str_starts(c->host, STR("tcp://"));
-    return url_without_slash(
-        tcp ? arena_printf(r->arena, "http://%.*s", STR_ARG(str_from(c->host, 6))) : c->host);
+    bool tcp = str_starts(config->host, STR("tcp://"));
+    return sd_url_trim_slashes(tcp ? arena_printf(refresh->arena, "http://%.*s",
+                                                  STR_ARG(str_from(config->host, strlen("tcp://"))))
+                                   : config->host);
 }
 
-static void send_request(struct refresh *r, struct str path)
+static void send_request(struct refresh *refresh, struct str path)
 {
-    const struct docker_config *c = r->config;
-    struct sd_request *a =
-        refresh_get(r, arena_concat(r->arena, (struct str[]){ base_url(r), path }, 2));
-    if (str_starts(c->host, STR("unix://")))
-        a->unix_socket = str_from(c->host, 7);
+    const struct docker_config *config = refresh->config;
+    struct sd_request *request = refresh_get(
+        refresh, arena_concat(refresh->arena, (struct str[]){ base_url(refresh), path }, 2));
+    if (str_starts(config->host, STR("unix://")))
+        request->unix_socket = str_from(config->host, strlen("unix://"));
 }
 
-enum refresh_next docker_request_version(struct refresh *r)
+enum refresh_next docker_request_version(struct refresh *refresh)
 {
-    send_request(r, STR("/_ping"));
+    send_request(refresh, STR("/_ping"));
     return REFRESH_PENDING;
 }
 
-static int64_t version(struct refresh *r)
+/* Returns the minor API version to use. The first call reads it from the response to the ping. */
+static int64_t api_minor_version(struct refresh *refresh)
 {
-    int64_t *minor = r->context;
+    int64_t *minor = refresh->context;
     if (!minor) {
-        struct str text = sd_response_header(&r->completed[0]->response, STR("Api-Version"));
-        minor = r->context = ARENA_NEW(r->arena, int64_t);
+        struct str text = sd_response_header(&refresh->completed[0]->response, STR("Api-Version"));
+        minor = ARENA_NEW(refresh->arena, int64_t);
+        refresh->context = minor;
         if (!str_starts(text, STR("1.")) || !num_parse_i64(str_from(text, 2), 10, minor))
             *minor = VERSION_MINOR_DEFAULT;
         if (*minor > VERSION_MINOR_MAX)
@@ -98,45 +101,47 @@ static int by_name(const void *a, const void *b)
 }
 
 /* Encodes the configured filters as JSON, for example {"label":{"x":true,"y=z":true}}. */
-static struct str filters(struct refresh *r)
+static struct str encode_filters(struct refresh *refresh)
 {
-    const struct docker_config *c = r->config;
+    const struct docker_config *config = refresh->config;
     const struct docker_filter **sorted =
-        arena_alloc_array(r->arena, c->filters_count, sizeof *sorted);
+        arena_alloc_array(refresh->arena, config->filters_count, sizeof *sorted);
     struct buf text = { 0 };
-    struct json_writer w;
-    for (size_t i = 0; i < c->filters_count; i++)
-        sorted[i] = &c->filters[i];
-    qsort(sorted, c->filters_count, sizeof *sorted, by_name);
+    struct json_writer writer;
+    for (size_t i = 0; i < config->filters_count; i++)
+        sorted[i] = &config->filters[i];
+    qsort(sorted, config->filters_count, sizeof *sorted, by_name);
 
-    json_writer_init(&w, &text);
-    jw_object(&w);
-    for (size_t i = 0; i < c->filters_count; i++) {
+    json_writer_init(&writer, &text);
+    jw_object(&writer);
+    for (size_t i = 0; i < config->filters_count; i++) {
         bool first = i == 0 || !str_eq(sorted[i]->name, sorted[i - 1]->name);
         if (first) {
             if (i)
-                jw_object_end(&w);
-            jw_key_object(&w, sorted[i]->name);
+                jw_object_end(&writer);
+            jw_key_object(&writer, sorted[i]->name);
         }
         for (size_t k = 0; k < sorted[i]->values.n; k++) {
-            jw_kv_bool(&w, sorted[i]->values.v[k], true);
+            jw_kv_bool(&writer, sorted[i]->values.v[k], true);
         }
     }
 
-    jw_object_end(&w);
-    jw_object_end(&w);
-    return arena_str_take(r->arena, &text);
+    jw_object_end(&writer);
+    jw_object_end(&writer);
+    return arena_str_take(refresh->arena, &text);
 }
 
-void docker_request(struct refresh *r, const char *path, bool filtered)
+void docker_request(struct refresh *refresh, const char *path, bool filtered)
 {
-    const struct docker_config *c = r->config;
-    struct str url = arena_printf(r->arena, "/v1.%lld%s", (long long)version(r), path);
-    send_request(r, filtered && c->filters_count ? refresh_url_with(r, url, "filters", filters(r))
-                                                 : url);
+    const struct docker_config *config = refresh->config;
+    struct str url =
+        arena_printf(refresh->arena, "/v1.%lld%s", (long long)api_minor_version(refresh), path);
+    send_request(refresh, filtered && config->filters_count
+                              ? refresh_url_with(refresh, url, "filters", encode_filters(refresh))
+                              : url);
 }
 
-void docker_put_network(struct target_labels *t, const char *prefix, const json_t *networks,
+void docker_put_network(struct target_labels *target, const char *prefix, const json_t *networks,
                         struct str id)
 {
     static const struct label_path members[] = { { "id", "Id" },
@@ -144,16 +149,16 @@ void docker_put_network(struct target_labels *t, const char *prefix, const json_
                                                  { "scope", "Scope" },
                                                  { "internal", "Internal" },
                                                  { "ingress", "Ingress" } };
-    struct arena *a = t->group->arena;
+    struct arena *arena = target->group->arena;
     const json_t *network = js_find(networks, "Id", id);
     if (!network)
         return;
 
     for (size_t i = 0; i < ARRAY_LEN(members); i++)
-        label_put(t, arena_printf(a, "%snetwork_%s", prefix, members[i].label).p,
-                  js_scalar(a, json_object_get(network, members[i].path)));
-    label_put_object(t, arena_printf(a, "%snetwork_label_", prefix).p,
-                     json_object_get(network, "Labels"));
+        sd_label_put(target, arena_printf(arena, "%snetwork_%s", prefix, members[i].label).p,
+                     js_scalar(arena, json_object_get(network, members[i].path)));
+    sd_label_put_object(target, arena_printf(arena, "%snetwork_label_", prefix).p,
+                        json_object_get(network, "Labels"));
 }
 
 /* ---- Containers ---- */
@@ -167,7 +172,7 @@ static const json_t *networks_of(const json_t *all, const json_t *container)
         struct str mode = js_text(js_at(container, "HostConfig.NetworkMode"));
         if (!str_starts(mode, STR("container:")))
             break;
-        container = js_find(all, "Id", str_from(mode, 10));
+        container = js_find(all, "Id", str_from(mode, strlen("container:")));
         if (!container)
             break;
         networks = js_at(container, "NetworkSettings.Networks");
@@ -175,25 +180,26 @@ static const json_t *networks_of(const json_t *all, const json_t *container)
     return networks;
 }
 
-static void put_container(struct target_labels *t, const json_t *container)
+static void put_container(struct target_labels *target, const json_t *container)
 {
-    label_put(t, "__meta_docker_container_id", js_str(container, "Id"));
-    label_put(t, "__meta_docker_container_name",
-              js_text(json_array_get(json_object_get(container, "Names"), 0)));
-    label_put(t, "__meta_docker_container_image", js_str(container, "Image"));
-    label_put(t, "__meta_docker_container_image_id", js_str(container, "ImageID"));
-    label_put(t, "__meta_docker_container_network_mode",
-              js_text(js_at(container, "HostConfig.NetworkMode")));
-    label_put_object(t, "__meta_docker_container_label_", json_object_get(container, "Labels"));
+    sd_label_put(target, "__meta_docker_container_id", js_str(container, "Id"));
+    sd_label_put(target, "__meta_docker_container_name",
+                 js_text(json_array_get(json_object_get(container, "Names"), 0)));
+    sd_label_put(target, "__meta_docker_container_image", js_str(container, "Image"));
+    sd_label_put(target, "__meta_docker_container_image_id", js_str(container, "ImageID"));
+    sd_label_put(target, "__meta_docker_container_network_mode",
+                 js_text(js_at(container, "HostConfig.NetworkMode")));
+    sd_label_put_object(target, "__meta_docker_container_label_",
+                        json_object_get(container, "Labels"));
 }
 
-static void put_endpoint(struct refresh *r, const json_t *container, const json_t *endpoint,
+static void put_endpoint(struct refresh *refresh, const json_t *container, const json_t *endpoint,
                          const json_t *networks)
 {
-    const struct docker_config *c = r->config;
+    const struct docker_config *config = refresh->config;
     const json_t *ports = json_object_get(container, "Ports");
     struct str ip = js_str(endpoint, "IPAddress");
-    bool any = false;
+    bool has_target = false;
     if (ip.n == 0)
         ip = js_str(endpoint, "GlobalIPv6Address");
 
@@ -201,63 +207,64 @@ static void put_endpoint(struct refresh *r, const json_t *container, const json_
         /* The extra last iteration has no port. It adds a target with the configured port if no TCP
          * port was found. */
         const json_t *port = json_array_get(ports, i);
-        if (port ? !str_eq(js_str(port, "Type"), STR("tcp")) : any)
+        if (port ? !str_eq(js_str(port, "Type"), STR("tcp")) : has_target)
             continue;
-        any = true;
+        has_target = true;
 
-        struct target_labels *t = refresh_target(r);
-        put_container(t, container);
-        docker_put_network(t, "__meta_docker_", networks, js_str(endpoint, "NetworkID"));
-        label_put(t, "__meta_docker_network_ip", ip);
+        struct target_labels *target = refresh_target(refresh);
+        put_container(target, container);
+        docker_put_network(target, "__meta_docker_", networks, js_str(endpoint, "NetworkID"));
+        sd_label_put(target, "__meta_docker_network_ip", ip);
         if (!port && str_eq(js_text(js_at(container, "HostConfig.NetworkMode")), STR("host")))
-            label_put(t, "__address__", c->host_networking_host);
+            sd_label_put(target, "__address__", config->host_networking_host);
         else
-            label_put_address(t, ip, port ? js_i64(port, "PrivatePort") : c->common.port);
+            sd_label_put_address(target, ip,
+                                 port ? js_i64(port, "PrivatePort") : config->common.port);
         if (port)
-            label_put_i64(t, "__meta_docker_port_private", js_i64(port, "PrivatePort"));
+            sd_label_put_i64(target, "__meta_docker_port_private", js_i64(port, "PrivatePort"));
         if (port && js_i64(port, "PublicPort") > 0) {
-            label_put_i64(t, "__meta_docker_port_public", js_i64(port, "PublicPort"));
-            label_put(t, "__meta_docker_port_public_ip", js_str(port, "IP"));
+            sd_label_put_i64(target, "__meta_docker_port_public", js_i64(port, "PublicPort"));
+            sd_label_put(target, "__meta_docker_port_public_ip", js_str(port, "IP"));
         }
     }
 }
 
-static void put_endpoints(struct refresh *r, const json_t *container, const json_t *endpoints,
+static void put_endpoints(struct refresh *refresh, const json_t *container, const json_t *endpoints,
                           const json_t *networks)
 {
-    const struct docker_config *c = r->config;
+    const struct docker_config *config = refresh->config;
     const char *key, *first = NULL;
     json_t *endpoint;
-    bool only_first = c->match_first_network && json_object_size(endpoints) > 1;
+    bool only_first = config->match_first_network && json_object_size(endpoints) > 1;
     json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
         if (!json_is_null(endpoint) && (!first || strcmp(key, first) < 0))
             first = key;
     json_object_foreach ((json_t *)(uintptr_t)endpoints, key, endpoint)
         if (!json_is_null(endpoint) && (!only_first || key == first))
-            put_endpoint(r, container, endpoint, networks);
+            put_endpoint(refresh, container, endpoint, networks);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    if (r->round == 0)
-        return docker_request_version(r);
+    if (refresh->round == 0)
+        return docker_request_version(refresh);
 
-    if (r->round == 1) {
-        docker_request(r, "/containers/json", true);
-        docker_request(r, "/networks", false);
+    if (refresh->round == 1) {
+        docker_request(refresh, "/containers/json", true);
+        docker_request(refresh, "/networks", false);
         return REFRESH_PENDING;
     }
 
-    const json_t *containers = refresh_array(r, 0, err);
-    const json_t *networks = containers ? refresh_array(r, 1, err) : NULL;
+    const json_t *containers = refresh_array(refresh, 0, err);
+    const json_t *networks = containers ? refresh_array(refresh, 1, err) : NULL;
     if (!networks)
         return REFRESH_FAILED;
 
-    r->targets.source = STR("Docker");
+    refresh->targets.source = STR("Docker");
     for (size_t i = 0; i < json_array_size(containers); i++) {
         const json_t *container = json_array_get(containers, i);
         if (json_array_size(json_object_get(container, "Names")))
-            put_endpoints(r, container, networks_of(containers, container), networks);
+            put_endpoints(refresh, container, networks_of(containers, container), networks);
     }
     return REFRESH_DONE;
 }
@@ -265,5 +272,5 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 const struct discovery_kind docker_kind = {
     PROVIDER_BIND("moby.plain", struct docker_config, fields, "docker_sd_configs", check),
     .name = "docker",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -24,14 +24,14 @@ MUST_CHECK bool docker_check_host(struct binding *b, const struct docker_config 
                                   struct err *err);
 
 /* Queues the request that determines the API version. This must be the first round of a refresh. */
-enum refresh_next docker_request_version(struct refresh *r);
+enum refresh_next docker_request_version(struct refresh *refresh);
 
 /* Queues a GET of a path such as "/containers/json" in a later round. If `filtered` is true, the
  * configured filters are sent. */
-void docker_request(struct refresh *r, const char *path, bool filtered);
+void docker_request(struct refresh *refresh, const char *path, bool filtered);
 
 /* Adds the labels <prefix>network_* for the network with the given id, if it is in `networks`. */
-void docker_put_network(struct target_labels *t, const char *prefix, const json_t *networks,
+void docker_put_network(struct target_labels *target, const char *prefix, const json_t *networks,
                         struct str id);
 
 #endif

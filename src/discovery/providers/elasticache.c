@@ -69,7 +69,7 @@ static const struct list_format tags_form = { .items = "ListTagsForResourceResul
                                               .send_request = aws_list_form,
                                               .api = &api };
 
-static void add_caches(struct refresh *r, bool serverless, struct str name)
+static void add_caches(struct refresh *refresh, bool serverless, struct str name)
 {
     struct buf body = { 0 };
     http_form_add(&body, serverless ? "MaxResults" : "MaxRecords",
@@ -80,19 +80,20 @@ static void add_caches(struct refresh *r, bool serverless, struct str name)
         http_form_add(&body, serverless ? "ServerlessCacheName" : "CacheClusterId", name);
 
     pagination_add_query(
-        r, (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches")
-                                                  : STR("DescribeCacheClusters"),
-                                .form = serverless ? &serverless_form : &clusters_form,
-                                .body = arena_str_take(r->arena, &body) });
+        refresh, (struct list_query){ .url = serverless ? STR("DescribeServerlessCaches")
+                                                        : STR("DescribeCacheClusters"),
+                                      .form = serverless ? &serverless_form : &clusters_form,
+                                      .body = arena_str_take(refresh->arena, &body) });
 }
 
 /* Parses "arn:aws:elasticache:<region>:<account>:<type>:<name>". Returns false unless the type is
  * serverlesscache or replicationgroup. */
 static bool parse_arn(struct str arn, bool *serverless, struct str *name)
 {
-    struct str part, type = STR_EMPTY;
-    for (size_t i = 0; i < 6; i++)
-        if (!str_split(&arn, ':', i == 5 ? &type : &part))
+    const size_t fields_through_type = 6;
+    struct str type = STR_EMPTY;
+    for (size_t i = 0; i < fields_through_type; i++)
+        if (!str_split(&arn, ':', &type))
             return false;
     *serverless = str_eq(type, STR("serverlesscache"));
     return (*serverless || str_eq(type, STR("replicationgroup"))) && str_split(&arn, ':', name) &&
@@ -101,74 +102,79 @@ static bool parse_arn(struct str arn, bool *serverless, struct str *name)
 
 /* Requests the configured caches. If none of a type is configured, requests all caches of that
  * type. */
-static void plan_caches(struct refresh *r)
+static void plan_caches(struct refresh *refresh)
 {
-    const struct aws_config *c = r->config;
-    size_t count_by_type[2] = { 0 };
-    for (size_t i = 0; i < c->clusters.n; i++) {
+    const struct aws_config *config = refresh->config;
+    bool has_serverless = false, has_cluster = false;
+    for (size_t i = 0; i < config->clusters.n; i++) {
         bool serverless;
         struct str name;
-        if (!parse_arn(c->clusters.v[i], &serverless, &name))
+        if (!parse_arn(config->clusters.v[i], &serverless, &name))
             continue;
-        add_caches(r, serverless, name);
-        count_by_type[serverless]++;
+        add_caches(refresh, serverless, name);
+        if (serverless)
+            has_serverless = true;
+        else
+            has_cluster = true;
     }
 
-    for (size_t i = 0; i < 2; i++)
-        if (count_by_type[i] == 0)
-            add_caches(r, i == 1, STR_EMPTY);
+    if (!has_cluster)
+        add_caches(refresh, false, STR_EMPTY);
+    if (!has_serverless)
+        add_caches(refresh, true, STR_EMPTY);
 }
 
-/* Requests the tags of each cache. All caches are kept in one array, whose first r->state elements
- * are serverless. */
-static void plan_tags(struct refresh *r)
+/* Requests the tags of each cache. All caches are kept in one array, whose first refresh->state
+ * elements are serverless. */
+static void plan_tags(struct refresh *refresh)
 {
-    struct aws_refresh *aws = r->context;
-    json_t *caches = aws->provider_state = pagination_all_items(r, &serverless_form);
-    r->state = int_from_size(json_array_size(caches));
-    json_array_extend(caches, pagination_all_items(r, &clusters_form));
+    struct aws_refresh *aws = refresh->context;
+    json_t *caches = pagination_all_items(refresh, &serverless_form);
+    aws->provider_state = caches;
+    refresh->state = int_from_size(json_array_size(caches));
+    json_array_extend(caches, pagination_all_items(refresh, &clusters_form));
     for (size_t i = 0; i < json_array_size(caches); i++) {
         struct buf body = { 0 };
         http_form_add(&body, "ResourceName", js_str(json_array_get(caches, i), "ARN"));
-        struct str form = arena_str_take(r->arena, &body);
+        struct str form = arena_str_take(refresh->arena, &body);
         pagination_add_query(
-            r, (struct list_query){ STR("ListTagsForResource"), &tags_form, .body = form });
+            refresh, (struct list_query){ STR("ListTagsForResource"), &tags_form, .body = form });
     }
 }
 
 /* ---- Labels ---- */
 
-static void put_numbered(struct target_labels *t, const char *prefix, size_t number,
+static void put_numbered(struct target_labels *target, const char *prefix, size_t number,
                          struct str value)
 {
     if (value.n)
-        label_put_key(t, prefix, arena_printf(t->group->arena, "%zu", number), value);
+        sd_label_put_key(target, prefix, arena_printf(target->group->arena, "%zu", number), value);
 }
 
-static void put_endpoint(struct target_labels *t, const json_t *endpoint)
+static void put_endpoint(struct target_labels *target, const json_t *endpoint)
 {
     struct str port = js_str(endpoint, "Port");
     if (js_str(endpoint, "Address").n && port.n)
-        label_putf(t, "__address__", "%.*s:%.*s", STR_ARG(js_str(endpoint, "Address")),
-                   STR_ARG(port));
+        sd_label_putf(target, "__address__", "%.*s:%.*s", STR_ARG(js_str(endpoint, "Address")),
+                      STR_ARG(port));
 }
 
-static void put_serverless(struct refresh *r, const json_t *cache, const json_t *tags)
+static void put_serverless(struct refresh *refresh, const json_t *cache, const json_t *tags)
 {
-    const json_t *security = js_at(cache, "SecurityGroupIds.SecurityGroupId"),
-                 *subnets = js_at(cache, "SubnetIds.SubnetId");
-    struct target_labels *t = refresh_target(r);
-    label_put(t, META "deployment_option", STR("serverless"));
-    aws_put_members(t, SERVERLESS, of_serverless, cache);
+    const json_t *security = js_at(cache, "SecurityGroupIds.SecurityGroupId");
+    const json_t *subnets = js_at(cache, "SubnetIds.SubnetId");
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put(target, META "deployment_option", STR("serverless"));
+    aws_put_members(target, SERVERLESS, of_serverless, cache);
     for (size_t i = 0; i < js_count(security); i++)
-        put_numbered(t, SERVERLESS "security_group_id_", i, js_text(js_item(security, i)));
+        put_numbered(target, SERVERLESS "security_group_id_", i, js_text(js_item(security, i)));
     for (size_t i = 0; i < js_count(subnets); i++)
-        put_numbered(t, SERVERLESS "subnet_id_", i, js_text(js_item(subnets, i)));
-    aws_put_tags(t, SERVERLESS "tag_", tags);
-    put_endpoint(t, json_object_get(cache, "Endpoint"));
+        put_numbered(target, SERVERLESS "subnet_id_", i, js_text(js_item(subnets, i)));
+    aws_put_tags(target, SERVERLESS "tag_", tags);
+    put_endpoint(target, json_object_get(cache, "Endpoint"));
 }
 
-static void put_log_deliveries(struct target_labels *t, const json_t *all)
+static void put_log_deliveries(struct target_labels *target, const json_t *all)
 {
     static const struct {
         const char *prefix, *path;
@@ -186,56 +192,58 @@ static void put_log_deliveries(struct target_labels *t, const json_t *all)
 
     for (size_t i = 0; i < js_count(all); i++)
         for (size_t k = 0; k < ARRAY_LEN(rows); k++)
-            put_numbered(t, rows[k].prefix, i, js_text(js_at(js_item(all, i), rows[k].path)));
+            put_numbered(target, rows[k].prefix, i, js_text(js_at(js_item(all, i), rows[k].path)));
 }
 
-static void put_node(struct refresh *r, const json_t *cluster, const json_t *tags,
+static void put_node(struct refresh *refresh, const json_t *cluster, const json_t *tags,
                      const json_t *node)
 {
-    const json_t *security = js_at(cluster, "SecurityGroups.member"),
-                 *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
-    struct str removed = js_text(gone), list = js_tags(r->arena, gone, STR(","));
-    struct target_labels *t = refresh_target(r);
+    const json_t *security = js_at(cluster, "SecurityGroups.member");
+    const json_t *gone = js_at(cluster, "PendingModifiedValues.CacheNodeIdsToRemove.CacheNodeId");
+    struct str removed = js_text(gone), list = js_tags(refresh->arena, gone, STR(","));
+    struct target_labels *target = refresh_target(refresh);
 
-    label_put(t, META "deployment_option", STR("node"));
-    aws_put_members(t, CLUSTER, of_cluster, cluster);
-    label_put(t, CLUSTER "pending_modified_values_cache_node_ids_to_remove",
-              list.n > 2 ? str_sub(list, 1, list.n - 2) : removed);
-    put_log_deliveries(t, js_at(cluster, "LogDeliveryConfigurations.LogDeliveryConfiguration"));
+    sd_label_put(target, META "deployment_option", STR("node"));
+    aws_put_members(target, CLUSTER, of_cluster, cluster);
+    sd_label_put(target, CLUSTER "pending_modified_values_cache_node_ids_to_remove",
+                 list.n > 2 ? str_sub(list, 1, list.n - 2) : removed);
+    put_log_deliveries(target,
+                       js_at(cluster, "LogDeliveryConfigurations.LogDeliveryConfiguration"));
     for (size_t i = 0; i < js_count(security); i++) {
-        put_numbered(t, CLUSTER "security_group_membership_id_", i,
+        put_numbered(target, CLUSTER "security_group_membership_id_", i,
                      js_str(js_item(security, i), "SecurityGroupId"));
-        put_numbered(t, CLUSTER "security_group_membership_status_", i,
+        put_numbered(target, CLUSTER "security_group_membership_status_", i,
                      js_str(js_item(security, i), "Status"));
     }
 
-    aws_put_tags(t, CLUSTER "tag_", tags);
-    aws_put_members(t, CLUSTER "node_", of_node, node);
-    put_endpoint(t, json_object_get(node, "Endpoint"));
+    aws_put_tags(target, CLUSTER "tag_", tags);
+    aws_put_members(target, CLUSTER "node_", of_node, node);
+    put_endpoint(target, json_object_get(node, "Endpoint"));
 }
 
-static void put_caches(struct refresh *r)
+static void put_caches(struct refresh *refresh)
 {
-    const struct aws_refresh *aws = r->context;
-    for (size_t i = 0; i < (size_t)r->state; i++)
-        put_serverless(r, json_array_get(aws->provider_state, i), pagination_items(r, i));
-    for (size_t i = (size_t)r->state; i < json_array_size(aws->provider_state); i++) {
-        const json_t *cluster = json_array_get(aws->provider_state, i),
-                     *nodes = js_at(cluster, "CacheNodes.CacheNode");
+    const struct aws_refresh *aws = refresh->context;
+    for (size_t i = 0; i < (size_t)refresh->state; i++)
+        put_serverless(refresh, json_array_get(aws->provider_state, i),
+                       pagination_items(refresh, i));
+    for (size_t i = (size_t)refresh->state; i < json_array_size(aws->provider_state); i++) {
+        const json_t *cluster = json_array_get(aws->provider_state, i);
+        const json_t *nodes = js_at(cluster, "CacheNodes.CacheNode");
         for (size_t k = 0; k < js_count(nodes); k++)
-            put_node(r, cluster, pagination_items(r, i), js_item(nodes, k));
+            put_node(refresh, cluster, pagination_items(refresh, i), js_item(nodes, k));
     }
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static pagination_step *const steps[] = { plan_caches, plan_tags, put_caches, NULL };
-    return aws_run_steps(r, "elasticache", steps, err);
+    return aws_run_steps(refresh, "elasticache", steps, err);
 }
 
 const struct discovery_kind elasticache_kind = {
     PROVIDER_BIND("aws.plain", struct aws_config, fields, "elasticache_sd_configs",
                   provider_check_http),
     .name = "elasticache",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -29,25 +29,26 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 #define INSTANCE "__meta_eureka_app_instance_"
 
-static void put_port(struct target_labels *t, const struct xml_node *port, const char *name,
+static void put_port(struct target_labels *target, const struct xml_node *port, const char *name,
                      const char *enabled)
 {
     if (!port)
         return;
-    label_put(t, name, port->text);
-    label_put_bool(t, enabled,
-                   str_eq(port->enabled, STR("true")) || str_eq(port->enabled, STR("1")));
+    sd_label_put(target, name, port->text);
+    sd_label_put_bool(target, enabled,
+                      str_eq(port->enabled, STR("true")) || str_eq(port->enabled, STR("1")));
 }
 
 /* Adds a label for each child element, with its raw content as the value. */
-static void put_metadata(struct target_labels *t, const char *prefix,
+static void put_metadata(struct target_labels *target, const char *prefix,
                          const struct xml_node *metadata)
 {
     for (const struct xml_node *m = metadata ? metadata->first : NULL; m; m = m->next)
-        label_put_key(t, prefix, m->name, m->inner);
+        sd_label_put_key(target, prefix, m->name, m->inner);
 }
 
-static void put_instance(struct target_labels *t, struct str app, const struct xml_node *i)
+static void put_instance(struct target_labels *target, struct str app,
+                         const struct xml_node *instance)
 {
     static const struct {
         const char *label, *element;
@@ -64,45 +65,51 @@ static void put_instance(struct target_labels *t, struct str app, const struct x
         { "instance", "instanceId" },
     };
 
-    const struct xml_node *port = xml_child(i, "port"), *center = xml_child(i, "dataCenterInfo");
-    struct str host = xml_text(i, "hostName"), number = port ? port->text : STR("80"),
-               country = xml_text(i, "countryId");
+    const struct xml_node *port = xml_child(instance, "port");
+    const struct xml_node *center = xml_child(instance, "dataCenterInfo");
+    struct str host = xml_text(instance, "hostName");
+    struct str number = port ? port->text : STR("80");
+    struct str country = xml_text(instance, "countryId");
     bool v6 = str_find_byte(host, ':') != STR_NPOS;
 
-    label_putf(t, "__address__", v6 ? "[%.*s]:%.*s" : "%.*s:%.*s", STR_ARG(host), STR_ARG(number));
-    label_put(t, "__meta_eureka_app_name", app);
+    sd_label_putf(target, "__address__", v6 ? "[%.*s]:%.*s" : "%.*s:%.*s", STR_ARG(host),
+                  STR_ARG(number));
+    sd_label_put(target, "__meta_eureka_app_name", app);
     for (size_t k = 0; k < ARRAY_LEN(texts); k++)
-        label_put(t, texts[k].label, xml_text(i, texts[k].element));
-    label_put(t, INSTANCE "country_id", country.n ? country : STR("0"));
-    put_port(t, port, INSTANCE "port", INSTANCE "port_enabled");
-    put_port(t, xml_child(i, "securePort"), INSTANCE "secure_port", INSTANCE "secure_port_enabled");
-    label_put(t, INSTANCE "datacenterinfo_name", xml_text(center, "name"));
-    put_metadata(t, INSTANCE "datacenterinfo_metadata_", xml_child(center, "metadata"));
-    put_metadata(t, INSTANCE "metadata_", xml_child(i, "metadata"));
+        sd_label_put(target, texts[k].label, xml_text(instance, texts[k].element));
+    sd_label_put(target, INSTANCE "country_id", country.n ? country : STR("0"));
+    put_port(target, port, INSTANCE "port", INSTANCE "port_enabled");
+    put_port(target, xml_child(instance, "securePort"), INSTANCE "secure_port",
+             INSTANCE "secure_port_enabled");
+    sd_label_put(target, INSTANCE "datacenterinfo_name", xml_text(center, "name"));
+    put_metadata(target, INSTANCE "datacenterinfo_metadata_", xml_child(center, "metadata"));
+    put_metadata(target, INSTANCE "metadata_", xml_child(instance, "metadata"));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct eureka_config *c = r->config;
-    if (r->round == 0) {
-        refresh_getf(r, "%.*s/apps", STR_ARG(c->server));
+    const struct eureka_config *config = refresh->config;
+    if (refresh->round == 0) {
+        refresh_getf(refresh, "%.*s/apps", STR_ARG(config->server));
         return REFRESH_PENDING;
     }
 
-    const struct xml_node *apps = refresh_xml(r, 0, err);
+    const struct xml_node *apps = refresh_xml(refresh, 0, err);
     if (!apps)
         return REFRESH_FAILED;
 
-    for (const struct xml_node *app = apps->first; app; app = app->next)
-        for (const struct xml_node *i = str_eq(app->name, STR("application")) ? app->first : NULL;
-             i; i = i->next)
-            if (str_eq(i->name, STR("instance")))
-                put_instance(refresh_target(r), xml_text(app, "name"), i);
+    for (const struct xml_node *app = apps->first; app; app = app->next) {
+        if (!str_eq(app->name, STR("application")))
+            continue;
+        for (const struct xml_node *child = app->first; child; child = child->next)
+            if (str_eq(child->name, STR("instance")))
+                put_instance(refresh_target(refresh), xml_text(app, "name"), child);
+    }
     return REFRESH_DONE;
 }
 
 const struct discovery_kind eureka_kind = {
     PROVIDER_BIND("eureka.plain", struct eureka_config, fields, "eureka_sd_configs", check),
     .name = "eureka",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

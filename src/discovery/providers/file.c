@@ -4,6 +4,7 @@
 #include "base/glob.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 #include "discovery/mechanism.h"
 #include "discovery/providers/registry.h"
@@ -67,7 +68,7 @@ static void resolve(void *config, struct str dir, struct arena *a)
     c->files.v = v;
 }
 
-static struct str_list lists(const void *config)
+static struct str_list target_files(const void *config)
 {
     return ((const struct file_config *)config)->files;
 }
@@ -80,29 +81,29 @@ struct known_file {
 };
 
 struct file_sd {
-    struct mechanism m;  /* Must be the first member. */
-    struct arena memory; /* Holds `known`. */
+    struct mechanism mechanism; /* Must be the first member. */
+    struct arena arena;         /* Holds `known`. */
     struct known_file *known;
     size_t known_count;
 
     /* One watch for each configured pattern, or NULL if the watch failed. */
     struct sd_request **dir_watches;
-    mono_ms refresh;
+    mono_ms next_refresh;
 };
 
-static bool read_list(struct arena *a, struct str path, struct str text, struct target_list *out,
-                      struct err *err)
+static bool read_list(struct arena *arena, struct str path, struct str text,
+                      struct target_list *out, struct err *err)
 {
     bool json = str_ends(path, STR(".json")) || str_ends(path, STR(".JSON"));
-    return json ? target_list_read_json(a, text, out, err)
-                : target_list_read_yaml(a, text, out, err);
+    return json ? target_list_read_json(arena, text, out, err)
+                : target_list_read_yaml(arena, text, out, err);
 }
 
 /* Reads one file, publishes its groups and sets *groups to their count. On failure, logs the error
  * and returns false. */
-static bool read_file(struct mechanism *m, struct str path, size_t *groups)
+static bool read_file(struct mechanism *mechanism, struct str path, size_t *groups)
 {
-    struct fs *fs = m->env->fs;
+    struct fs *fs = mechanism->env->fs;
     struct arena scratch;
     struct buf text = { 0 };
     struct err err = { 0 };
@@ -115,20 +116,21 @@ static bool read_file(struct mechanism *m, struct str path, size_t *groups)
               (st.size_bytes == 0 || fs_read_file(fs, path, FILE_BYTES_MAX, &text, &err)) &&
               read_list(&scratch, path, buf_view(&text), &list, &err);
     for (size_t i = 0; ok && i < list.n; i++) {
-        const struct target_group *g =
+        const struct target_group *group =
             target_list_group(&scratch, &list, i, "__meta_filepath", path, &err);
-        ok = g != NULL;
-        if (g)
-            mechanism_put_group(m, g);
+        ok = group != NULL;
+        if (group)
+            mechanism_put_group(mechanism, group);
     }
 
     if (ok) {
         *groups = list.n;
-        gauge_set(metric_vec_gauge(m->env->stats->file_mtime, &path), (double)(st.mtime_ms / 1000));
+        gauge_set(metric_vec_gauge(mechanism->env->stats->file_mtime, &path),
+                  (double)(st.mtime_ms / 1000));
     } else {
-        counter_add_shared(&m->env->stats->file_read_errors, 1);
+        counter_add_shared(&mechanism->env->stats->file_read_errors, 1);
         log_error("Failed to read file_sd target file", LOG_STR("path", path), LOG_ERR(&err),
-                  LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
+                  LOG_CSTR("discovery", "file"), LOG_STR("config", mechanism->consumer));
     }
 
     buf_deinit(&text);
@@ -145,150 +147,158 @@ static size_t groups_of(const struct known_file *known, size_t n, struct str pat
 }
 
 /* Removes the groups that existed at the last scan but no longer do. */
-static void drop_old(struct file_sd *f, const struct known_file *now, size_t n)
+static void drop_old(struct file_sd *provider, const struct known_file *current, size_t n)
 {
     struct arena scratch;
     arena_init(&scratch, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < f->known_count; i++) {
-        const struct known_file *old = &f->known[i];
-        size_t left = groups_of(now, n, old->path);
+    for (size_t i = 0; i < provider->known_count; i++) {
+        const struct known_file *old = &provider->known[i];
+        size_t left = groups_of(current, n, old->path);
         for (size_t k = left; k < old->groups; k++)
-            mechanism_drop_group(&f->m, target_list_source(&scratch, old->path, k));
+            mechanism_drop_group(&provider->mechanism, target_list_source(&scratch, old->path, k));
     }
     arena_deinit(&scratch);
 }
 
-static void list_files(struct mechanism *m, struct arena *a, struct buf *names)
+static void list_files(struct mechanism *mechanism, struct arena *arena, struct buf *names)
 {
-    const struct file_config *c = (const void *)m->config;
-    for (size_t i = 0; i < c->files.n; i++) {
+    const struct file_config *config = (const void *)mechanism->config;
+    for (size_t i = 0; i < config->files.n; i++) {
         struct err err = { 0 };
 
         /* Paths with a wildcard are cleaned, as with Go's filepath.Glob. */
-        struct str pattern = str_contains(c->files.v[i], STR("*"))
-                                 ? http_path_clean(a, c->files.v[i])
-                                 : c->files.v[i];
-        if (!glob_list(m->env->fs, pattern, names, &err))
-            log_error("Failed to expand file_sd file pattern", LOG_STR("glob", c->files.v[i]),
-                      LOG_ERR(&err), LOG_CSTR("discovery", "file"), LOG_STR("config", m->consumer));
+        struct str pattern = str_contains(config->files.v[i], STR("*"))
+                                 ? http_path_clean(arena, config->files.v[i])
+                                 : config->files.v[i];
+        if (!glob_list(mechanism->env->fs, pattern, names, &err))
+            log_error("Failed to expand file_sd file pattern", LOG_STR("glob", config->files.v[i]),
+                      LOG_ERR(&err), LOG_CSTR("discovery", "file"),
+                      LOG_STR("config", mechanism->consumer));
     }
 }
 
 /* Reads all matching files and updates the groups. */
-static void scan(struct file_sd *f)
+static void scan_files(struct file_sd *provider)
 {
     struct stopwatch watch = stopwatch_start();
-    struct arena memory;
+    struct arena arena;
     struct buf names = { 0 };
-    arena_init(&memory, ARENA_NO_LIMIT);
-    list_files(&f->m, &memory, &names);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    list_files(&provider->mechanism, &arena, &names);
 
     size_t n = 0, capacity = 0;
     for (size_t i = 0; i < names.n; i++)
-        capacity += names.p[i] == '\0';
-    capacity = capacity > FILES_MAX ? FILES_MAX : capacity;
-    struct known_file *now = arena_alloc_array(&memory, capacity, sizeof *now);
+        if (names.p[i] == '\0')
+            capacity++;
+    capacity = min_size(capacity, FILES_MAX);
+    struct known_file *current = arena_alloc_array(&arena, capacity, sizeof *current);
 
     struct str rest = buf_view(&names), path;
     while (n < capacity && str_split(&rest, '\0', &path)) {
         size_t groups = 0;
-        if (!read_file(&f->m, path, &groups))
-            groups = groups_of(f->known, f->known_count, path);
-        now[n++] = (struct known_file){ arena_str(&memory, path), groups };
+        if (!read_file(&provider->mechanism, path, &groups))
+            groups = groups_of(provider->known, provider->known_count, path);
+        current[n++] = (struct known_file){ arena_str(&arena, path), groups };
     }
     buf_deinit(&names);
 
-    drop_old(f, now, n);
-    arena_deinit(&f->memory);
-    f->memory = memory;
-    f->known = now;
-    f->known_count = n;
+    drop_old(provider, current, n);
+    arena_deinit(&provider->arena);
+    provider->arena = arena;
+    provider->known = current;
+    provider->known_count = n;
 
-    f->m.received = true;
-    histogram_observe(&f->m.env->stats->file_scan_duration, stopwatch_seconds(watch));
+    provider->mechanism.received = true;
+    histogram_observe(&provider->mechanism.env->stats->file_scan_duration,
+                      stopwatch_seconds(watch));
 }
 
-static void cancel_dir_watches(struct file_sd *f)
+static void cancel_dir_watches(struct file_sd *provider)
 {
-    const struct file_config *c = (const void *)f->m.config;
-    for (size_t i = 0; i < c->files.n; i++)
-        if (f->dir_watches[i])
-            mechanism_cancel_request(&f->m, f->dir_watches[i]);
-    memset(f->dir_watches, 0, c->files.n * sizeof(struct sd_request *));
+    const struct file_config *config = (const void *)provider->mechanism.config;
+    for (size_t i = 0; i < config->files.n; i++)
+        if (provider->dir_watches[i])
+            mechanism_cancel_request(&provider->mechanism, provider->dir_watches[i]);
+    memset(provider->dir_watches, 0, config->files.n * sizeof(struct sd_request *));
 }
 
-static void start_dir_watches(struct file_sd *f)
+static void start_dir_watches(struct file_sd *provider)
 {
-    const struct file_config *c = (const void *)f->m.config;
-    for (size_t i = 0; i < c->files.n; i++) {
-        size_t slash = str_rfind_byte(c->files.v[i], '/');
-        struct str dir = slash == STR_NPOS ? STR(".") : str_sub(c->files.v[i], 0, slash + 1);
-        f->dir_watches[i] = mechanism_request(&f->m, SD_REQUEST_WATCH_DIR, dir);
+    const struct file_config *config = (const void *)provider->mechanism.config;
+    for (size_t i = 0; i < config->files.n; i++) {
+        size_t slash = str_rfind_byte(config->files.v[i], '/');
+        struct str dir = slash == STR_NPOS ? STR(".") : str_sub(config->files.v[i], 0, slash + 1);
+        provider->dir_watches[i] =
+            mechanism_request(&provider->mechanism, SD_REQUEST_WATCH_DIR, dir);
     }
 }
 
 /* Scans the files. At each refresh interval, it also recreates the watches, because a directory may
  * have been replaced. A second scan follows shortly, to catch changes made before the new watches
  * started. */
-static void wake(struct mechanism *m)
+static void wake(struct mechanism *mechanism)
 {
-    struct file_sd *f = (struct file_sd *)m;
-    bool refresh = !mono_before(m->now, f->refresh);
-    scan(f);
+    struct file_sd *provider = (struct file_sd *)mechanism;
+    bool refresh = !mono_before(mechanism->now, provider->next_refresh);
+    scan_files(provider);
     if (refresh) {
-        cancel_dir_watches(f);
-        start_dir_watches(f);
-        f->refresh = mono_add(m->now, m->config->refresh_ms > 0 ? m->config->refresh_ms
-                                                                : REFRESH_MS_DEFAULT);
+        cancel_dir_watches(provider);
+        start_dir_watches(provider);
+        provider->next_refresh = mono_add(mechanism->now, mechanism->config->refresh_ms > 0
+                                                              ? mechanism->config->refresh_ms
+                                                              : REFRESH_MS_DEFAULT);
     }
-    m->wake = refresh ? mono_min(f->refresh, mono_add(m->now, SETTLE_MS)) : f->refresh;
+    mechanism->wake = refresh
+                          ? mono_min(provider->next_refresh, mono_add(mechanism->now, SETTLE_MS))
+                          : provider->next_refresh;
 }
 
-static void start(struct mechanism *m)
+static void start(struct mechanism *mechanism)
 {
-    struct file_sd *f = (struct file_sd *)m;
-    const struct file_config *c = (const void *)m->config;
-    f->dir_watches = mem_alloc_array(c->files.n, sizeof(struct sd_request *));
-    arena_init(&f->memory, ARENA_NO_LIMIT);
-    wake(m);
+    struct file_sd *provider = (struct file_sd *)mechanism;
+    const struct file_config *config = (const void *)mechanism->config;
+    provider->dir_watches = mem_alloc_array(config->files.n, sizeof(struct sd_request *));
+    arena_init(&provider->arena, ARENA_NO_LIMIT);
+    wake(mechanism);
 }
 
-static bool changed(struct mechanism *m, struct sd_request *a, struct str nothing)
+static bool on_directory_changed(struct mechanism *mechanism, struct sd_request *request,
+                                 struct str nothing)
 {
-    (void)a;
+    (void)request;
     (void)nothing;
-    m->wake = mono_min(m->wake, mono_add(m->now, SETTLE_MS));
+    mechanism->wake = mono_min(mechanism->wake, mono_add(mechanism->now, SETTLE_MS));
     return true;
 }
 
 /* Handles a directory that cannot be watched. The next refresh tries again. */
-static void on_watch_failed(struct mechanism *m, struct sd_request *a)
+static void on_watch_failed(struct mechanism *mechanism, struct sd_request *request)
 {
-    struct file_sd *f = (struct file_sd *)m;
-    const struct file_config *c = (const void *)m->config;
-    counter_add_shared(&m->env->stats->file_watcher_errors, 1);
-    log_error("Failed to watch file_sd directory for changes", LOG_STR("path", a->url),
-              LOG_ERR(&a->response.err), LOG_CSTR("discovery", "file"),
-              LOG_STR("config", m->consumer));
-    for (size_t i = 0; i < c->files.n; i++)
-        if (f->dir_watches[i] == a)
-            f->dir_watches[i] = NULL;
-    sd_request_free(a);
+    struct file_sd *provider = (struct file_sd *)mechanism;
+    const struct file_config *config = (const void *)mechanism->config;
+    counter_add_shared(&mechanism->env->stats->file_watcher_errors, 1);
+    log_error("Failed to watch file_sd directory for changes", LOG_STR("path", request->url),
+              LOG_ERR(&request->response.err), LOG_CSTR("discovery", "file"),
+              LOG_STR("config", mechanism->consumer));
+    for (size_t i = 0; i < config->files.n; i++)
+        if (provider->dir_watches[i] == request)
+            provider->dir_watches[i] = NULL;
+    sd_request_free(request);
 }
 
-static void stop(struct mechanism *m)
+static void stop(struct mechanism *mechanism)
 {
-    struct file_sd *f = (struct file_sd *)m;
-    cancel_dir_watches(f);
-    mem_free(f->dir_watches);
-    arena_deinit(&f->memory);
+    struct file_sd *provider = (struct file_sd *)mechanism;
+    cancel_dir_watches(provider);
+    mem_free(provider->dir_watches);
+    arena_deinit(&provider->arena);
 }
 
 static const struct mechanism_type file_mechanism = {
     .size = sizeof(struct file_sd),
     .start = start,
     .wake = wake,
-    .on_data = changed,
+    .on_data = on_directory_changed,
     .on_response = on_watch_failed,
     .stop = stop,
 };
@@ -297,6 +307,6 @@ const struct discovery_kind file_kind = {
     PROVIDER_BIND("file.plain", struct file_config, fields, "file_sd_configs", check),
     .name = "file",
     .resolve = resolve,
-    .lists = lists,
+    .target_files = target_files,
     .mechanism = &file_mechanism,
 };

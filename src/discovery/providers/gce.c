@@ -29,13 +29,15 @@ static void resolve(void *config, struct str base_dir, struct arena *a)
 
 /* Uses the credentials file from the environment or from gcloud, or else the instance's own
  * credentials. */
-static bool identity(struct refresh *r, struct credential_source *source,
+static bool identity(struct refresh *refresh, struct credential_source *source,
                      struct credential_system *system, struct err *err)
 {
     static const struct google_identity google = {
         .scope = STR_INIT("https://www.googleapis.com/auth/compute.readonly")
     };
-    (void)r, (void)system, (void)err;
+    (void)refresh;
+    (void)system;
+    (void)err;
     source->google = &google;
     return true;
 }
@@ -44,7 +46,8 @@ static bool identity(struct refresh *r, struct credential_source *source,
 
 #define META "__meta_gce_"
 
-static void put_instance(struct refresh *r, const json_t *i)
+/* Adds a target at the address of the first network interface, if there is one. */
+static void put_instance(struct refresh *refresh, const json_t *instance)
 {
     static const struct label_path paths[] = {
         { META "zone", "zone" },
@@ -59,57 +62,60 @@ static void put_instance(struct refresh *r, const json_t *i)
         { META "private_ip", "networkIP" },
     };
 
-    const struct gce_config *c = r->config;
-    const json_t *interfaces = json_object_get(i, "networkInterfaces"),
-                 *first = json_array_get(interfaces, 0);
-    const json_t *access = json_array_get(json_object_get(first, "accessConfigs"), 0),
-                 *metadata = js_at(i, "metadata.items");
+    const struct gce_config *config = refresh->config;
+    const json_t *interfaces = json_object_get(instance, "networkInterfaces");
+    const json_t *first = json_array_get(interfaces, 0);
+    const json_t *access = json_array_get(json_object_get(first, "accessConfigs"), 0);
+    const json_t *metadata = js_at(instance, "metadata.items");
     if (!first)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put(t, META "project", c->project);
-    label_put_paths(t, paths, ARRAY_LEN(paths), i);
-    label_put_paths(t, of_interface, ARRAY_LEN(of_interface), first);
-    label_put_address(t, js_str(first, "networkIP"), c->common.port);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put(target, META "project", config->project);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
+    sd_label_put_paths(target, of_interface, ARRAY_LEN(of_interface), first);
+    sd_label_put_address(target, js_str(first, "networkIP"), config->common.port);
     for (size_t k = 0; k < json_array_size(interfaces); k++)
-        label_put_key(t, META "interface_ipv4_", js_str(json_array_get(interfaces, k), "name"),
-                      js_str(json_array_get(interfaces, k), "networkIP"));
+        sd_label_put_key(target, META "interface_ipv4_",
+                         js_str(json_array_get(interfaces, k), "name"),
+                         js_str(json_array_get(interfaces, k), "networkIP"));
 
-    label_put(t, META "tags", js_tags(r->arena, js_at(i, "tags.items"), c->tag_separator));
+    sd_label_put(target, META "tags",
+                 js_tags(refresh->arena, js_at(instance, "tags.items"), config->tag_separator));
     for (size_t k = 0; k < json_array_size(metadata); k++)
-        label_put_key(t, META "metadata_", js_str(json_array_get(metadata, k), "key"),
-                      js_str(json_array_get(metadata, k), "value"));
-    label_put_object(t, META "label_", json_object_get(i, "labels"));
+        sd_label_put_key(target, META "metadata_", js_str(json_array_get(metadata, k), "key"),
+                         js_str(json_array_get(metadata, k), "value"));
+    sd_label_put_object(target, META "label_", json_object_get(instance, "labels"));
     if (str_eq(js_str(access, "type"), STR("ONE_TO_ONE_NAT")))
-        label_put(t, META "public_ip", js_str(access, "natIP"));
+        sd_label_put(target, META "public_ip", js_str(access, "natIP"));
 }
 
-static enum refresh_next list_instances(struct refresh *r, struct err *err)
+static enum refresh_next list_instances(struct refresh *refresh, struct err *err)
 {
     static const struct list_format instances = { .items = "items",
                                                   .next = "nextPageToken",
                                                   .parameter = "pageToken" };
-    const struct gce_config *c = r->config;
+    const struct gce_config *config = refresh->config;
     struct str url = arena_printf(
-        r->arena, "https://compute.googleapis.com/compute/v1/projects/%s/zones/%s/instances",
-        refresh_segment(r, c->project), refresh_segment(r, c->zone));
-    const struct list_query list = { .url = refresh_url_with(r, url, "filter", c->filter),
+        refresh->arena, "https://compute.googleapis.com/compute/v1/projects/%s/zones/%s/instances",
+        refresh_segment(refresh, config->project), refresh_segment(refresh, config->zone));
+    const struct list_query list = { .url =
+                                         refresh_url_with(refresh, url, "filter", config->filter),
                                      .form = &instances };
 
-    r->targets.source =
-        arena_printf(r->arena, "GCE_%.*s_%.*s", STR_ARG(c->project), STR_ARG(c->zone));
-    return pagination_for_each(r, &list, 1, put_instance, err);
+    refresh->targets.source = arena_printf(refresh->arena, "GCE_%.*s_%.*s",
+                                           STR_ARG(config->project), STR_ARG(config->zone));
+    return pagination_for_each(refresh, &list, 1, put_instance, err);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    return bearer_refresh(r, identity, list_instances, err);
+    return bearer_refresh(refresh, identity, list_instances, err);
 }
 
 const struct discovery_kind gce_kind = {
     PROVIDER_BIND("gce.plain", struct gce_config, fields, "gce_sd_configs", NULL),
     .name = "gce",
     .resolve = resolve,
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -34,24 +34,24 @@ static const struct bind fields[] = {
 #define HCLOUD META "hcloud_"
 
 /* Converts a size to whole gigabytes. The API may return a float such as 4.0. */
-static int64_t whole(const json_t *v)
+static int64_t whole_gigabytes(const json_t *v)
 {
     double d = json_number_value(v);
     return d > 0 && d < 1e15 ? (int64_t)d : 0;
 }
 
-static void put_private(struct target_labels *t, const json_t *nets, const json_t *networks)
+static void put_private(struct target_labels *target, const json_t *nets, const json_t *networks)
 {
     for (size_t i = 0; i < json_array_size(nets); i++)
         for (size_t k = 0; k < json_array_size(networks); k++)
             if (js_i64(json_array_get(nets, i), "network") ==
                 js_i64(json_array_get(networks, k), "id"))
-                label_put_key(t, HCLOUD "private_ipv4_",
-                              js_str(json_array_get(networks, k), "name"),
-                              js_str(json_array_get(nets, i), "ip"));
+                sd_label_put_key(target, HCLOUD "private_ipv4_",
+                                 js_str(json_array_get(networks, k), "name"),
+                                 js_str(json_array_get(nets, i), "ip"));
 }
 
-static void put_cloud(struct refresh *r, const json_t *s)
+static void put_cloud(struct refresh *refresh, const json_t *server)
 {
     static const struct label_path paths[] = {
         { META "server_id", "id" },
@@ -74,19 +74,22 @@ static void put_cloud(struct refresh *r, const json_t *s)
 
     const char *key;
     json_t *value;
-    struct target_labels *t = refresh_target(r);
-    label_put(t, META "role", STR("hcloud"));
-    label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_put_i64(t, HCLOUD "memory_size_gb", whole(js_at(s, "server_type.memory")));
-    label_put_i64(t, HCLOUD "disk_size_gb", whole(js_at(s, "server_type.disk")));
-    label_put_address(t, js_text(js_at(s, "public_net.ipv4.ip")), r->m->config->port);
-    put_private(t, json_object_get(s, "private_net"), pagination_items(r, 1));
-    label_put_object(t, HCLOUD "label_", json_object_get(s, "labels"));
-    json_object_foreach (json_object_get(s, "labels"), key, value)
-        label_put_key(t, HCLOUD "labelpresent_", str_c(key), STR("true"));
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put(target, META "role", STR("hcloud"));
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
+    sd_label_put_i64(target, HCLOUD "memory_size_gb",
+                     whole_gigabytes(js_at(server, "server_type.memory")));
+    sd_label_put_i64(target, HCLOUD "disk_size_gb",
+                     whole_gigabytes(js_at(server, "server_type.disk")));
+    sd_label_put_address(target, js_text(js_at(server, "public_net.ipv4.ip")),
+                         refresh->mechanism->config->port);
+    put_private(target, json_object_get(server, "private_net"), pagination_items(refresh, 1));
+    sd_label_put_object(target, HCLOUD "label_", json_object_get(server, "labels"));
+    json_object_foreach (json_object_get(server, "labels"), key, value)
+        sd_label_put_key(target, HCLOUD "labelpresent_", str_c(key), STR("true"));
 }
 
-static void put_robot(struct refresh *r, const json_t *element)
+static void put_robot(struct refresh *refresh, const json_t *element)
 {
     static const struct label_path paths[] = {
         { META "server_id", "server_number" }, { META "server_name", "server_name" },
@@ -94,27 +97,30 @@ static void put_robot(struct refresh *r, const json_t *element)
         { META "robot_product", "product" },   { META "robot_cancelled", "cancelled" },
     };
 
-    const json_t *s = json_object_get(element, "server"), *subnets = json_object_get(s, "subnet");
-    struct target_labels *t = refresh_target(r);
-    label_put(t, META "role", STR("robot"));
-    label_put_paths(t, paths, ARRAY_LEN(paths), s);
+    const json_t *server = json_object_get(element, "server");
+    const json_t *subnets = json_object_get(server, "subnet");
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put(target, META "role", STR("robot"));
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
 
     /* This is the deprecated name of robot_datacenter. */
-    label_put(t, META "datacenter", arena_lower(r->arena, js_str(s, "dc")));
-    label_put(t, META "robot_datacenter", arena_lower(r->arena, js_str(s, "dc")));
-    label_put_address(t, js_str(s, "server_ip"), r->m->config->port);
+    sd_label_put(target, META "datacenter", arena_lower(refresh->arena, js_str(server, "dc")));
+    sd_label_put(target, META "robot_datacenter",
+                 arena_lower(refresh->arena, js_str(server, "dc")));
+    sd_label_put_address(target, js_str(server, "server_ip"), refresh->mechanism->config->port);
 
     for (size_t i = 0; i < json_array_size(subnets); i++) {
         const json_t *subnet = json_array_get(subnets, i);
         if (str_find_byte(js_str(subnet, "ip"), ':') == STR_NPOS)
             continue;
-        label_putf(t, META "public_ipv6_network", "%.*s/%.*s", STR_ARG(js_str(subnet, "ip")),
-                   STR_ARG(js_scalar(r->arena, json_object_get(subnet, "mask"))));
+        sd_label_putf(target, META "public_ipv6_network", "%.*s/%.*s",
+                      STR_ARG(js_str(subnet, "ip")),
+                      STR_ARG(js_scalar(refresh->arena, json_object_get(subnet, "mask"))));
         break;
     }
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format servers = { .items = "servers",
                                                 .next = "meta.pagination.next_page",
@@ -124,9 +130,9 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
                                                  .parameter = "page" };
     static const struct list_format top_level_array = { 0 };
 
-    const struct hetzner_config *c = r->config;
+    const struct hetzner_config *config = refresh->config;
     struct str url = STR("https://api.hetzner.cloud/v1/servers?per_page=50");
-    url = refresh_url_with(r, url, "label_selector", c->label_selector);
+    url = refresh_url_with(refresh, url, "label_selector", config->label_selector);
     const struct list_query of_cloud[] = {
         { .url = url, .form = &servers },
         { .url = STR("https://api.hetzner.cloud/v1/networks?per_page=50"), .form = &networks }
@@ -134,14 +140,14 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     const struct list_query of_robot[] = { { .url = STR("https://robot-ws.your-server.de/server"),
                                              .form = &top_level_array } };
 
-    if (str_eq(c->role, STR("hcloud")))
-        return pagination_for_each(r, of_cloud, 2, put_cloud, err);
-    return pagination_for_each(r, of_robot, 1, put_robot, err);
+    if (str_eq(config->role, STR("hcloud")))
+        return pagination_for_each(refresh, of_cloud, ARRAY_LEN(of_cloud), put_cloud, err);
+    return pagination_for_each(refresh, of_robot, 1, put_robot, err);
 }
 
 const struct discovery_kind hetzner_kind = {
     PROVIDER_BIND("hetzner.plain", struct hetzner_config, fields, "hetzner_sd_configs",
                   provider_check_http),
     .name = "hetzner",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

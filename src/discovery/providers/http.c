@@ -21,44 +21,45 @@ static bool check(struct binding *b, void *config, struct err *err)
     return provider_check_url(b, c->url, err) && provider_check_http(b, config, err);
 }
 
-static bool handle_response(struct refresh *r, const struct http_config *c, struct err *err)
+static bool handle_response(struct refresh *refresh, const struct http_config *config,
+                            struct err *err)
 {
     struct target_list list;
     struct str body;
-    if (!refresh_body(r, 0, &body, err) ||
-        !sd_response_check_json(&r->completed[0]->response, err) ||
-        !target_list_read_json(r->arena, body, &list, err))
+    if (!refresh_body(refresh, 0, &body, err) ||
+        !sd_response_check_json(&refresh->completed[0]->response, err) ||
+        !target_list_read_json(refresh->arena, body, &list, err))
         return false;
 
     for (size_t i = 0; i < list.n; i++) {
-        const struct target_group *g =
-            target_list_group(r->arena, &list, i, "__meta_url", c->url, err);
-        if (!g)
+        const struct target_group *group =
+            target_list_group(refresh->arena, &list, i, "__meta_url", config->url, err);
+        if (!group)
             return false;
-        refresh_put_group(r, g);
+        refresh_put_group(refresh, group);
     }
     return true;
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct http_config *c = r->config;
-    if (r->round == 0) {
-        struct sd_request *a = refresh_get(r, c->url);
-        sd_request_add_header(a, "Accept", STR("application/json"));
+    const struct http_config *config = refresh->config;
+    if (refresh->round == 0) {
+        struct sd_request *request = refresh_get(refresh, config->url);
+        sd_request_add_header(request, "Accept", STR("application/json"));
         struct buf seconds = { 0 };
-        num_write_f64(&seconds, (double)c->common.refresh_ms / 1e3, 'f', -1);
-        sd_request_add_header(a, "X-Prometheus-Refresh-Interval-Seconds",
-                              arena_str_take(r->arena, &seconds));
+        num_write_f64(&seconds, (double)config->common.refresh_ms / 1e3, 'f', -1);
+        sd_request_add_header(request, "X-Prometheus-Refresh-Interval-Seconds",
+                              arena_str_take(refresh->arena, &seconds));
         return REFRESH_PENDING;
     }
 
-    r->failures = &r->m->env->stats->http_failures;
-    return handle_response(r, c, err) ? REFRESH_DONE : REFRESH_FAILED;
+    refresh->failures = &refresh->mechanism->env->stats->http_failures;
+    return handle_response(refresh, config, err) ? REFRESH_DONE : REFRESH_FAILED;
 }
 
 const struct discovery_kind http_kind = {
     PROVIDER_BIND("http.plain", struct http_config, fields, "http_sd_configs", check),
     .name = "http",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -19,24 +19,25 @@ static const struct bind fields[] = {
 
 /* Returns the addresses of the interfaces called *name, or of all interfaces if name is NULL, in
  * the form ",a,b,". Interfaces are in reverse order. Sets *first to the first address. */
-static struct str addresses(struct arena *a, const json_t *interfaces, const struct str *name,
-                            struct str *first)
+static struct str join_addresses(struct arena *arena, const json_t *interfaces,
+                                 const struct str *name, struct str *first)
 {
     struct buf b = { 0 };
     for (size_t i = json_array_size(interfaces); i-- > 0;) {
-        const json_t *interface = json_array_get(interfaces, i),
-                     *ips = js_at(interface, "properties.ips");
+        const json_t *interface = json_array_get(interfaces, i);
+        const json_t *ips = js_at(interface, "properties.ips");
         if (name && !str_eq(js_text(js_at(interface, "properties.name")), *name))
             continue;
         for (size_t k = 0; k < json_array_size(ips); k++) {
-            *first = b.n ? *first : js_text(json_array_get(ips, k));
+            if (b.n == 0)
+                *first = js_text(json_array_get(ips, k));
             buf_printf(&b, "%s%.*s,", b.n ? "" : ",", STR_ARG(js_text(json_array_get(ips, k))));
         }
     }
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
-static void put_server(struct refresh *r, const json_t *s)
+static void put_server(struct refresh *refresh, const json_t *server)
 {
     static const struct label_path paths[] = {
         { META "availability_zone", "properties.availabilityZone" },
@@ -50,44 +51,46 @@ static void put_server(struct refresh *r, const json_t *s)
         { META "boot_volume_id", "properties.bootVolume.id" },
     };
 
-    const struct ionos_config *c = r->config;
-    const json_t *interfaces = js_at(s, "entities.nics.items"),
-                 *volumes = js_at(s, "entities.volumes.items");
-    struct str first = STR_EMPTY, other, all = addresses(r->arena, interfaces, NULL, &first);
+    const struct ionos_config *config = refresh->config;
+    const json_t *interfaces = js_at(server, "entities.nics.items");
+    const json_t *volumes = js_at(server, "entities.volumes.items");
+    struct str first = STR_EMPTY;
+    struct str ignored;
+    struct str all = join_addresses(refresh->arena, interfaces, NULL, &first);
     if (all.n == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_putf(t, META "servers_id", "%.*s/servers", STR_ARG(c->datacenter_id));
-    label_put(t, META "boot_image_id",
-              js_text(js_at(json_array_get(volumes, 0), "properties.image")));
-    label_put(t, META "ip", all);
-    label_put_address(t, first, c->common.port);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
+    sd_label_putf(target, META "servers_id", "%.*s/servers", STR_ARG(config->datacenter_id));
+    sd_label_put(target, META "boot_image_id",
+                 js_text(js_at(json_array_get(volumes, 0), "properties.image")));
+    sd_label_put(target, META "ip", all);
+    sd_label_put_address(target, first, config->common.port);
 
     for (size_t i = 0; i < json_array_size(interfaces); i++) {
         struct str name = js_text(js_at(json_array_get(interfaces, i), "properties.name"));
-        label_put_key(t, META "nic_ip_", name.n ? name : STR("unnamed"),
-                      addresses(r->arena, interfaces, &name, &other));
+        sd_label_put_key(target, META "nic_ip_", name.n ? name : STR("unnamed"),
+                         join_addresses(refresh->arena, interfaces, &name, &ignored));
     }
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format servers = { .items = "items", .next = "_links.next" };
-    const struct ionos_config *c = r->config;
+    const struct ionos_config *config = refresh->config;
     const struct list_query list = {
-        .url = arena_printf(r->arena,
+        .url = arena_printf(refresh->arena,
                             "https://api.ionos.com/cloudapi/v6/datacenters/%.*s/servers?depth=3",
-                            STR_ARG(c->datacenter_id)),
+                            STR_ARG(config->datacenter_id)),
         .form = &servers,
     };
-    return pagination_for_each(r, &list, 1, put_server, err);
+    return pagination_for_each(refresh, &list, 1, put_server, err);
 }
 
 const struct discovery_kind ionos_kind = {
     PROVIDER_BIND("ionos.plain", struct ionos_config, fields, "ionos_sd_configs",
                   provider_check_http),
     .name = "ionos",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

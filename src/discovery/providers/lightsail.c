@@ -6,7 +6,7 @@ static const struct bind fields[] = { AWS_OF_MACHINES, PROVIDER_HTTP(struct aws_
 
 #define META "__meta_lightsail_"
 
-static void put_instance(struct refresh *r, const json_t *i)
+static void put_instance(struct refresh *refresh, const json_t *instance)
 {
     static const struct label_path paths[] = {
         { META "availability_zone", "location.availabilityZone" },
@@ -19,19 +19,20 @@ static void put_instance(struct refresh *r, const json_t *i)
         { META "public_ip", "publicIpAddress" },
     };
 
-    if (js_str(i, "privateIpAddress").n == 0)
+    if (js_str(instance, "privateIpAddress").n == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put_address(t, js_str(i, "privateIpAddress"), r->m->config->port);
-    label_put_paths(t, paths, ARRAY_LEN(paths), i);
-    label_put(t, META "region", r->targets.source);
-    label_put(t, META "ipv6_addresses",
-              js_tags(r->arena, json_object_get(i, "ipv6Addresses"), STR(",")));
-    aws_put_tags(t, META "tag_", json_object_get(i, "tags"));
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_address(target, js_str(instance, "privateIpAddress"),
+                         refresh->mechanism->config->port);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
+    sd_label_put(target, META "region", refresh->targets.source);
+    sd_label_put(target, META "ipv6_addresses",
+                 js_tags(refresh->arena, json_object_get(instance, "ipv6Addresses"), STR(",")));
+    aws_put_tags(target, META "tag_", json_object_get(instance, "tags"));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct aws_api api = { "lightsail", "Lightsail_20161128" };
     static const struct list_format form = { .items = "instances",
@@ -41,13 +42,13 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
                                              .api = &api };
     static const struct list_query list = { .url = STR_INIT("GetInstances"), .form = &form };
 
-    enum refresh_next next = aws_authenticate(r, "lightsail", err);
-    return next == REFRESH_DONE ? pagination_for_each(r, &list, 1, put_instance, err) : next;
+    enum refresh_next next = aws_authenticate(refresh, "lightsail", err);
+    return next == REFRESH_DONE ? pagination_for_each(refresh, &list, 1, put_instance, err) : next;
 }
 
 const struct discovery_kind lightsail_kind = {
     PROVIDER_BIND("aws.plain", struct aws_config, fields, "lightsail_sd_configs",
                   provider_check_http),
     .name = "lightsail",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -19,12 +19,15 @@ static const struct bind fields[] = {
 
 #define META "__meta_linode_"
 
+/* The positions of the lists that a refresh fetches. */
+enum { INSTANCES_LIST, IPS_LIST, RANGES_LIST };
+
 struct ips { /* The IPv4 addresses of an instance. */
     const json_t *public, *private;
     struct buf extra; /* Additional addresses, with the separator around each. */
 };
 
-static void add(struct buf *b, struct str separator, struct str text)
+static void append_separated(struct buf *b, struct str separator, struct str text)
 {
     if (b->n == 0)
         buf_str(b, separator);
@@ -33,8 +36,8 @@ static void add(struct buf *b, struct str separator, struct str text)
 }
 
 /* Finds the first public and the first private address, and collects the others in `extra`. */
-static void sort_ips(const json_t *instance, const json_t *known, struct str separator,
-                     struct ips *out)
+static void classify_ips(const json_t *instance, const json_t *known, struct str separator,
+                         struct ips *out)
 {
     const json_t *own = json_object_get(instance, "ipv4");
     for (size_t i = 0; i < json_array_size(own); i++) {
@@ -43,20 +46,20 @@ static void sort_ips(const json_t *instance, const json_t *known, struct str sep
         if (!ip)
             continue;
         if (*place)
-            add(&out->extra, separator, js_str(ip, "address"));
+            append_separated(&out->extra, separator, js_str(ip, "address"));
         else
             *place = ip;
     }
 }
 
-static void put_reverse(struct target_labels *t, const char *label, const json_t *ip)
+static void put_reverse(struct target_labels *target, const char *label, const json_t *ip)
 {
     if (!str_eq(js_str(ip, "rdns"), STR("null")))
-        label_put(t, label, js_str(ip, "rdns"));
+        sd_label_put(target, label, js_str(ip, "rdns"));
 }
 
 /* Adds the instance's IPv6 address and the ranges that are routed to it. */
-static void put_ipv6(struct target_labels *t, const json_t *instance, const json_t *ips,
+static void put_ipv6(struct target_labels *target, const json_t *instance, const json_t *ips,
                      const json_t *ranges, struct str separator)
 {
     struct str rest = js_str(instance, "ipv6"), own;
@@ -65,19 +68,21 @@ static void put_ipv6(struct target_labels *t, const json_t *instance, const json
         return;
 
     const json_t *ip = js_find(ips, "address", own);
-    label_put(t, META "public_ipv6", js_str(ip, "address"));
-    put_reverse(t, META "public_ipv6_rdns", ip);
+    sd_label_put(target, META "public_ipv6", js_str(ip, "address"));
+    put_reverse(target, META "public_ipv6_rdns", ip);
     for (size_t i = 0; i < json_array_size(ranges); i++) {
         const json_t *range = json_array_get(ranges, i);
         if (str_eq(js_str(range, "route_target"), own))
-            add(&all, separator,
-                arena_printf(t->group->arena, "%.*s/%lld", STR_ARG(js_str(range, "range")),
-                             (long long)js_i64(range, "prefix")));
+            append_separated(&all, separator,
+                             arena_printf(target->group->arena, "%.*s/%lld",
+                                          STR_ARG(js_str(range, "range")),
+                                          (long long)js_i64(range, "prefix")));
     }
-    label_put(t, META "ipv6_ranges", arena_str_take(t->group->arena, &all));
+    sd_label_put(target, META "ipv6_ranges", arena_str_take(target->group->arena, &all));
 }
 
-static void put_instance(struct refresh *r, const json_t *instance)
+/* Adds a target at the public IPv4 address. An instance without IPv4 addresses is skipped. */
+static void put_instance(struct refresh *refresh, const json_t *instance)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "id" },
@@ -97,36 +102,36 @@ static void put_instance(struct refresh *r, const json_t *instance)
         { META "specs_transfer_bytes", "transfer" },
     };
 
-    const struct linode_config *c = r->config;
-    const json_t *all = pagination_items(r, 1);
+    const struct linode_config *config = refresh->config;
+    const json_t *all = pagination_items(refresh, IPS_LIST);
     struct ips ips = { 0 };
     if (json_array_size(json_object_get(instance, "ipv4")) == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    sort_ips(instance, all, c->tag_separator, &ips);
-    label_put_paths(t, paths, ARRAY_LEN(paths), instance);
+    struct target_labels *target = refresh_target(refresh);
+    classify_ips(instance, all, config->tag_separator, &ips);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
     for (size_t i = 0; i < ARRAY_LEN(mebibytes); i++)
-        label_put_i64(
-            t, mebibytes[i].label,
+        sd_label_put_i64(
+            target, mebibytes[i].label,
             (int64_t)((uint64_t)js_i64(json_object_get(instance, "specs"), mebibytes[i].path)
                       << 20));
-    label_put(t, META "backups",
-              js_bool(json_object_get(instance, "backups"), "enabled") ? STR("enabled")
-                                                                       : STR("disabled"));
+    sd_label_put(target, META "backups",
+                 js_bool(json_object_get(instance, "backups"), "enabled") ? STR("enabled")
+                                                                          : STR("disabled"));
 
-    label_put_address(t, js_str(ips.public, "address"), c->common.port);
-    label_put(t, META "public_ipv4", js_str(ips.public, "address"));
-    label_put(t, META "private_ipv4", js_str(ips.private, "address"));
-    put_reverse(t, META "public_ipv4_rdns", ips.public);
-    put_reverse(t, META "private_ipv4_rdns", ips.private);
-    put_ipv6(t, instance, all, pagination_items(r, 2), c->tag_separator);
-    label_put(t, META "tags",
-              js_tags(r->arena, json_object_get(instance, "tags"), c->tag_separator));
-    label_put(t, META "extra_ips", arena_str_take(r->arena, &ips.extra));
+    sd_label_put_address(target, js_str(ips.public, "address"), config->common.port);
+    sd_label_put(target, META "public_ipv4", js_str(ips.public, "address"));
+    sd_label_put(target, META "private_ipv4", js_str(ips.private, "address"));
+    put_reverse(target, META "public_ipv4_rdns", ips.public);
+    put_reverse(target, META "private_ipv4_rdns", ips.private);
+    put_ipv6(target, instance, all, pagination_items(refresh, RANGES_LIST), config->tag_separator);
+    sd_label_put(target, META "tags",
+                 js_tags(refresh->arena, json_object_get(instance, "tags"), config->tag_separator));
+    sd_label_put(target, META "extra_ips", arena_str_take(refresh->arena, &ips.extra));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format form = { .items = "data",
                                              .pages = "pages",
@@ -140,18 +145,19 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
           .form = &form },
     };
 
-    const struct linode_config *c = r->config;
-    if (r->round == 0 && c->region.n)
-        pagination_add_header(r, "X-Filter",
-                              arena_printf(r->arena, "{\"region\": \"%.*s\"}", STR_ARG(c->region)));
-    r->failures = &r->m->env->stats->linode_failures;
-    r->targets.source = STR("Linode");
-    return pagination_for_each(r, lists, ARRAY_LEN(lists), put_instance, err);
+    const struct linode_config *config = refresh->config;
+    if (refresh->round == 0 && config->region.n)
+        pagination_add_header(
+            refresh, "X-Filter",
+            arena_printf(refresh->arena, "{\"region\": \"%.*s\"}", STR_ARG(config->region)));
+    refresh->failures = &refresh->mechanism->env->stats->linode_failures;
+    refresh->targets.source = STR("Linode");
+    return pagination_for_each(refresh, lists, ARRAY_LEN(lists), put_instance, err);
 }
 
 const struct discovery_kind linode_kind = {
     PROVIDER_BIND("linode.plain", struct linode_config, fields, "linode_sd_configs",
                   provider_check_http),
     .name = "linode",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

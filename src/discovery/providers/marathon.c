@@ -72,17 +72,19 @@ static bool in_container_net(const json_t *app)
 
 /* Reads an application's ports, whose location depends on the Marathon version. A port of 0 must be
  * read from the task. */
-static struct ports ports_of(struct arena *a, const json_t *app)
+static struct ports ports_of(struct arena *arena, const json_t *app)
 {
     const json_t *mappings = js_at(app, "container.portMappings");
     if (json_array_size(mappings) == 0)
         mappings = js_at(app, "container.docker.portMappings");
     bool mapped = json_array_size(mappings) != 0;
     const json_t *all = mapped ? mappings : json_object_get(app, "portDefinitions");
-    const char *member = !mapped ? "port" : in_container_net(app) ? "containerPort" : "hostPort";
+    const char *member = "port";
+    if (mapped)
+        member = in_container_net(app) ? "containerPort" : "hostPort";
 
     size_t n = json_array_size(all);
-    int64_t *v = arena_alloc_array(a, n, sizeof *v);
+    int64_t *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
         v[i] = mapped || js_bool(app, "requirePorts") ? js_i64(json_array_get(all, i), member) : 0;
     return (struct ports){ v, all, n,
@@ -92,87 +94,92 @@ static struct ports ports_of(struct arena *a, const json_t *app)
 
 /* If the application defines no ports, the ports of the first task that has any apply to all tasks.
  */
-static void use_task_ports(struct arena *a, struct ports *p, const json_t *ports)
+static void use_task_ports(struct arena *arena, struct ports *ports, const json_t *task_ports)
 {
-    size_t n = json_array_size(ports);
-    int64_t *v = arena_alloc_array(a, n, sizeof *v);
+    size_t n = json_array_size(task_ports);
+    int64_t *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
-        v[i] = json_integer_value(json_array_get(ports, i));
-    *p = (struct ports){ v, NULL, n, NULL };
+        v[i] = json_integer_value(json_array_get(task_ports, i));
+    *ports = (struct ports){ v, NULL, n, NULL };
 }
 
-static void put_task(struct group_builder *g, const json_t *app, const json_t *task,
-                     struct ports *p)
+static void put_task(struct group_builder *builder, const json_t *app, const json_t *task,
+                     struct ports *ports)
 {
-    const json_t *own = json_object_get(task, "ports");
+    const json_t *task_ports = json_object_get(task, "ports");
     const json_t *address = json_array_get(json_object_get(task, "ipAddresses"), 0);
-    if (p->n == 0)
-        use_task_ports(g->arena, p, own);
+    if (ports->n == 0)
+        use_task_ports(builder->arena, ports, task_ports);
 
-    for (size_t i = 0; i < p->n; i++) {
-        struct target_labels *t = group_builder_add_target(g);
-        int64_t port = p->v[i] || json_array_size(own) != p->n
-                           ? p->v[i]
-                           : json_integer_value(json_array_get(own, i));
-        label_put_address(t,
-                          in_container_net(app) && address ? js_str(address, "ipAddress")
-                                                           : js_str(task, "host"),
-                          port);
-        label_put(t, "__meta_marathon_task", js_str(task, "id"));
-        label_put_i64(t, "__meta_marathon_port_index", (int64_t)i);
-        if (p->definitions)
-            label_put_object(t, p->prefix,
-                             json_object_get(json_array_get(p->definitions, i), "labels"));
+    for (size_t i = 0; i < ports->n; i++) {
+        struct target_labels *target = group_builder_add_target(builder);
+        int64_t port = ports->v[i];
+        if (port == 0 && json_array_size(task_ports) == ports->n)
+            port = json_integer_value(json_array_get(task_ports, i));
+        sd_label_put_address(target,
+                             in_container_net(app) && address ? js_str(address, "ipAddress")
+                                                              : js_str(task, "host"),
+                             port);
+        sd_label_put(target, "__meta_marathon_task", js_str(task, "id"));
+        sd_label_put_i64(target, "__meta_marathon_port_index", (int64_t)i);
+        if (ports->definitions)
+            sd_label_put_object(target, ports->prefix,
+                                json_object_get(json_array_get(ports->definitions, i), "labels"));
     }
 }
 
-static bool put_app(struct refresh *r, const json_t *app, struct err *err)
+static bool put_app(struct refresh *refresh, const json_t *app, struct err *err)
 {
     const json_t *tasks = json_object_get(app, "tasks");
-    struct ports p = ports_of(r->arena, app);
-    struct group_builder g;
-    group_builder_init(&g, r->arena, js_str(app, "id"));
-    label_put(&g.labels, "__meta_marathon_app", js_str(app, "id"));
-    label_put(&g.labels, "__meta_marathon_image", js_text(js_at(app, "container.docker.image")));
-    label_put_object(&g.labels, "__meta_marathon_app_label_", json_object_get(app, "labels"));
+    struct ports ports = ports_of(refresh->arena, app);
+    struct group_builder builder;
+    group_builder_init(&builder, refresh->arena, js_str(app, "id"));
+    sd_label_put(&builder.labels, "__meta_marathon_app", js_str(app, "id"));
+    sd_label_put(&builder.labels, "__meta_marathon_image",
+                 js_text(js_at(app, "container.docker.image")));
+    sd_label_put_object(&builder.labels, "__meta_marathon_app_label_",
+                        json_object_get(app, "labels"));
 
     for (size_t i = 0; i < json_array_size(tasks); i++)
-        put_task(&g, app, json_array_get(tasks, i), &p);
-    return refresh_put(r, &g, err);
+        put_task(&builder, app, json_array_get(tasks, i), &ports);
+    return refresh_put(refresh, &builder, err);
 }
 
 /* Adds the Authorization header in the DC/OS form "token=...". */
-static bool authorize(struct refresh *r, struct sd_request *a, struct err *err)
+static bool authorize(struct refresh *refresh, struct sd_request *request, struct err *err)
 {
-    const struct marathon_config *c = r->config;
-    struct str token = c->auth_token;
-    if (c->auth_token_file.n) {
-        if (!mechanism_read_file(r->m->env, r->arena, c->auth_token_file, TOKEN_BYTES_MAX, &token,
-                                 err))
+    const struct marathon_config *config = refresh->config;
+    struct str token = config->auth_token;
+    if (config->auth_token_file.n) {
+        if (!mechanism_read_file(refresh->mechanism->env, refresh->arena, config->auth_token_file,
+                                 TOKEN_BYTES_MAX, &token, err))
             return err_wrap(err, "unable to read auth token file %.*s",
-                            STR_ARG(c->auth_token_file));
+                            STR_ARG(config->auth_token_file));
         token = str_trim(token);
     }
     if (token.n)
-        sd_request_add_header(a, "Authorization",
-                              arena_printf(r->arena, "token=%.*s", STR_ARG(token)));
+        sd_request_add_header(request, "Authorization",
+                              arena_printf(refresh->arena, "token=%.*s", STR_ARG(token)));
     return true;
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct marathon_config *c = r->config;
-    if (r->round == 0) {
-        struct str server = c->servers.v[rng_below(&r->m->rng, c->servers.n)];
-        struct sd_request *a = refresh_getf(r, "%.*s/v2/apps/?embed=apps.tasks", STR_ARG(server));
-        return authorize(r, a, err) ? REFRESH_PENDING : REFRESH_FAILED;
+    const struct marathon_config *config = refresh->config;
+    if (refresh->round == 0) {
+        struct str server =
+            config->servers.v[rng_below(&refresh->mechanism->rng, config->servers.n)];
+        struct sd_request *request =
+            refresh_getf(refresh, "%.*s/v2/apps/?embed=apps.tasks", STR_ARG(server));
+        return authorize(refresh, request, err) ? REFRESH_PENDING : REFRESH_FAILED;
     }
 
-    const json_t *response = refresh_json(r, 0, err), *apps = json_object_get(response, "apps");
+    const json_t *response = refresh_json(refresh, 0, err);
+    const json_t *apps = json_object_get(response, "apps");
     if (!response)
         return REFRESH_FAILED;
     for (size_t i = 0; i < json_array_size(apps); i++)
-        if (!put_app(r, json_array_get(apps, i), err))
+        if (!put_app(refresh, json_array_get(apps, i), err))
             return REFRESH_FAILED;
     return REFRESH_DONE;
 }
@@ -181,5 +188,5 @@ const struct discovery_kind marathon_kind = {
     PROVIDER_BIND("marathon.plain", struct marathon_config, fields, "marathon_sd_configs", check),
     .name = "marathon",
     .resolve = resolve,
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

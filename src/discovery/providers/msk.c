@@ -9,7 +9,8 @@ static const struct bind fields[] = { AWS_OF_CLUSTERS, AWS_CONCURRENCY("10"),
 
 static const struct aws_api api = { .service = "kafka" };
 
-static void put_node(struct refresh *r, const json_t *cluster, const json_t *node)
+/* Adds a target for each endpoint of a broker or controller. */
+static void put_node(struct refresh *refresh, const json_t *cluster, const json_t *node)
 {
     static const struct label_path of_cluster[] = {
         { META "cluster_name", "clusterName" },
@@ -36,33 +37,35 @@ static void put_node(struct refresh *r, const json_t *cluster, const json_t *nod
         { META "broker_client_vpc_ip", "clientVpcIpAddress" },
     };
 
-    const json_t *broker = json_object_get(node, "brokerNodeInfo"),
-                 *info = broker ? broker : json_object_get(node, "controllerNodeInfo");
+    const json_t *broker = json_object_get(node, "brokerNodeInfo");
+    const json_t *info = broker ? broker : json_object_get(node, "controllerNodeInfo");
     const json_t *endpoints = json_object_get(info, "endpoints");
     for (size_t i = 0; i < json_array_size(endpoints); i++) {
-        struct target_labels *t = refresh_target(r);
-        label_put_paths(t, of_cluster, ARRAY_LEN(of_cluster), cluster);
-        label_put_paths(t, of_node, ARRAY_LEN(of_node), node);
-        label_put_object(t, META "cluster_tag_", json_object_get(cluster, "tags"));
-        label_put(t, META "node_type", broker ? STR("BROKER") : STR("CONTROLLER"));
-        label_put_i64(t, broker ? META "broker_endpoint_index" : META "controller_endpoint_index",
-                      (int64_t)i);
-        label_put_address(t, js_text(json_array_get(endpoints, i)), r->m->config->port);
+        struct target_labels *target = refresh_target(refresh);
+        sd_label_put_paths(target, of_cluster, ARRAY_LEN(of_cluster), cluster);
+        sd_label_put_paths(target, of_node, ARRAY_LEN(of_node), node);
+        sd_label_put_object(target, META "cluster_tag_", json_object_get(cluster, "tags"));
+        sd_label_put(target, META "node_type", broker ? STR("BROKER") : STR("CONTROLLER"));
+        sd_label_put_i64(target,
+                         broker ? META "broker_endpoint_index" : META "controller_endpoint_index",
+                         (int64_t)i);
+        sd_label_put_address(target, js_text(json_array_get(endpoints, i)),
+                             refresh->mechanism->config->port);
         if (!broker)
             continue;
 
-        label_put_paths(t, of_broker, ARRAY_LEN(of_broker), broker);
-        label_putf(t, META "broker_id", "%.0f",
-                   json_number_value(json_object_get(broker, "brokerId")));
-        label_put(
-            t, META "broker_node_exporter_enabled",
-            js_scalar(r->arena,
+        sd_label_put_paths(target, of_broker, ARRAY_LEN(of_broker), broker);
+        sd_label_putf(target, META "broker_id", "%.0f",
+                      json_number_value(json_object_get(broker, "brokerId")));
+        sd_label_put(
+            target, META "broker_node_exporter_enabled",
+            js_scalar(refresh->arena,
                       js_at(cluster,
                             "provisioned.openMonitoring.prometheus.nodeExporter.enabledInBroker")));
     }
 }
 
-static struct list_query query_of_clusters(struct refresh *r, struct str arn)
+static struct list_query query_of_clusters(struct refresh *refresh, struct str arn)
 {
     static const struct list_format one = { .items = "clusterInfo",
                                             .send_request = aws_list_get,
@@ -74,35 +77,36 @@ static struct list_query query_of_clusters(struct refresh *r, struct str arn)
                                             .api = &api };
 
     if (arn.n)
-        return (struct list_query){ .url = arena_printf(r->arena, "api/v2/clusters/%s",
-                                                        refresh_segment(r, arn)),
+        return (struct list_query){ .url = arena_printf(refresh->arena, "api/v2/clusters/%s",
+                                                        refresh_segment(refresh, arn)),
                                     .form = &one };
     return (struct list_query){
         .url = STR("api/v2/clusters?clusterTypeFilter=PROVISIONED&maxResults=100"), .form = &all
     };
 }
 
-static struct list_query query_of_nodes(struct refresh *r, const json_t *of)
+static struct list_query query_of_nodes(struct refresh *refresh, const json_t *cluster)
 {
     static const struct list_format form = { .items = "nodeInfoList",
                                              .next = "nextToken",
                                              .parameter = "nextToken",
                                              .send_request = aws_list_get,
                                              .api = &api };
-    const char *arn = refresh_segment(r, js_str(of, "clusterArn"));
-    return (struct list_query){
-        .url = arena_printf(r->arena, "v1/clusters/%s/nodes?maxResults=100", arn), .form = &form
-    };
+    const char *arn = refresh_segment(refresh, js_str(cluster, "clusterArn"));
+    return (struct list_query){ .url = arena_printf(refresh->arena,
+                                                    "v1/clusters/%s/nodes?maxResults=100", arn),
+                                .form = &form };
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     return aws_refresh_clusters(
-        r, &(struct aws_clusters){ "kafka", query_of_clusters, query_of_nodes, put_node }, err);
+        refresh, &(struct aws_clusters){ "kafka", query_of_clusters, query_of_nodes, put_node },
+        err);
 }
 
 const struct discovery_kind msk_kind = {
     PROVIDER_BIND("aws.plain", struct aws_config, fields, "msk_sd_configs", provider_check_http),
     .name = "msk",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

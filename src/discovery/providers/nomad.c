@@ -33,33 +33,35 @@ static bool check(struct binding *b, void *config, struct err *err)
     return provider_check_http(b, config, err);
 }
 
-static void send_request(struct refresh *r, const char *path, struct str service)
+static void send_request(struct refresh *refresh, const char *path, struct str service)
 {
-    const struct nomad_config *c = r->config;
+    const struct nomad_config *config = refresh->config;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s%s%s?namespace=", STR_ARG(url_without_slash(c->server)), path,
-               refresh_segment(r, service));
-    http_query_escape(&url, c->namespace);
-    http_form_add(&url, "region", c->region);
-    buf_c(&url, c->allow_stale ? "&stale=" : "");
-    refresh_get(r, arena_str_take(r->arena, &url));
+    buf_printf(&url, "%.*s%s%s?namespace=", STR_ARG(sd_url_trim_slashes(config->server)), path,
+               refresh_segment(refresh, service));
+    http_query_escape(&url, config->namespace);
+    http_form_add(&url, "region", config->region);
+    buf_c(&url, config->allow_stale ? "&stale=" : "");
+    refresh_get(refresh, arena_str_take(refresh->arena, &url));
 }
 
 /* Queues one request for each service. Returns false if there are no services. */
-static bool request_services(struct refresh *r, const json_t *namespaces)
+static bool request_services(struct refresh *refresh, const json_t *namespaces)
 {
     bool any = false;
     for (size_t i = 0; i < json_array_size(namespaces); i++) {
         const json_t *services = json_object_get(json_array_get(namespaces, i), "Services");
         for (size_t k = 0; k < json_array_size(services); k++) {
-            send_request(r, "/v1/service/", js_str(json_array_get(services, k), "ServiceName"));
+            send_request(refresh, "/v1/service/",
+                         js_str(json_array_get(services, k), "ServiceName"));
             any = true;
         }
     }
     return any;
 }
 
-static void put_instance(struct refresh *r, struct target_labels *t, const json_t *instance)
+static void put_instance(struct refresh *refresh, struct target_labels *target,
+                         const json_t *instance)
 {
     static const struct label_path paths[] = {
         { "__meta_nomad_address", "Address" },         { "__meta_nomad_dc", "Datacenter" },
@@ -68,30 +70,30 @@ static void put_instance(struct refresh *r, struct target_labels *t, const json_
         { "__meta_nomad_service", "ServiceName" },     { "__meta_nomad_service_port", "Port" },
     };
 
-    const struct nomad_config *c = r->config;
-    label_put_address(t, js_str(instance, "Address"), js_i64(instance, "Port"));
-    label_put_paths(t, paths, ARRAY_LEN(paths), instance);
-    label_put(t, "__meta_nomad_tags",
-              js_tags(r->arena, json_object_get(instance, "Tags"), c->tag_separator));
+    const struct nomad_config *config = refresh->config;
+    sd_label_put_address(target, js_str(instance, "Address"), js_i64(instance, "Port"));
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
+    sd_label_put(target, "__meta_nomad_tags",
+                 js_tags(refresh->arena, json_object_get(instance, "Tags"), config->tag_separator));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    r->failures = &r->m->env->stats->nomad_failures;
-    if (r->round == 0) {
-        send_request(r, "/v1/services", STR_EMPTY);
+    refresh->failures = &refresh->mechanism->env->stats->nomad_failures;
+    if (refresh->round == 0) {
+        send_request(refresh, "/v1/services", STR_EMPTY);
         return REFRESH_PENDING;
     }
 
-    r->targets.source = STR("Nomad");
-    for (size_t i = 0; i < r->completed_count; i++) {
-        const json_t *response = refresh_array(r, i, err);
+    refresh->targets.source = STR("Nomad");
+    for (size_t i = 0; i < refresh->completed_count; i++) {
+        const json_t *response = refresh_array(refresh, i, err);
         if (!response)
             return REFRESH_FAILED;
-        if (r->round == 1 && request_services(r, response))
+        if (refresh->round == 1 && request_services(refresh, response))
             return REFRESH_PENDING;
-        for (size_t k = 0; r->round == 2 && k < json_array_size(response); k++)
-            put_instance(r, refresh_target(r), json_array_get(response, k));
+        for (size_t k = 0; refresh->round == 2 && k < json_array_size(response); k++)
+            put_instance(refresh, refresh_target(refresh), json_array_get(response, k));
     }
     return REFRESH_DONE;
 }
@@ -99,5 +101,5 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
 const struct discovery_kind nomad_kind = {
     PROVIDER_BIND("nomad.plain", struct nomad_config, fields, "nomad_sd_configs", check),
     .name = "nomad",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

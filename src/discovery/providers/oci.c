@@ -86,51 +86,57 @@ static void resolve(void *config, struct str base_dir, struct arena *a)
 }
 
 /* ---- Request signing (draft-cavage-http-signatures) over date, path and host ---- */
+
 #define KEY_BYTES_MAX 65536
 
-static struct str http_date(struct refresh *r)
+static struct str http_date(struct refresh *refresh)
 {
     struct buf b = { 0 };
-    go_time_format(&b, STR("Mon, 02 Jan 2006 15:04:05 GMT"), &(struct go_time){ .t = r->m->wall });
-    return arena_str_take(r->arena, &b);
+    go_time_format(&b, STR("Mon, 02 Jan 2006 15:04:05 GMT"),
+                   &(struct go_time){ .t = refresh->mechanism->wall });
+    return arena_str_take(refresh->arena, &b);
 }
 
-static bool send_signed_request(struct refresh *r, const struct list_query *q, struct str next,
-                                struct err *err)
+static bool send_signed_request(struct refresh *refresh, const struct list_query *query,
+                                struct str next, struct err *err)
 {
-    const struct oci_config *c = r->config;
+    const struct oci_config *config = refresh->config;
     struct buf text = { 0 }, signature = { 0 };
     struct http_url url;
-    struct str whole = refresh_url_with(r, q->url, "page", next), date = http_date(r), key;
-    if (!str_eq(c->auth, STR("api_key")))
+    struct str page_url = refresh_url_with(refresh, query->url, "page", next);
+    struct str date = http_date(refresh);
+    struct str key;
+    if (!str_eq(config->auth, STR("api_key")))
         return err_set(err, ERR_INVALID, "instance_principal is not supported, only api_key");
-    if (!http_url_parse(r->arena, whole, &url, err) ||
-        !mechanism_read_file(r->m->env, r->arena, c->key_file, KEY_BYTES_MAX, &key, err))
+    if (!http_url_parse(refresh->arena, page_url, &url, err) ||
+        !mechanism_read_file(refresh->mechanism->env, refresh->arena, config->key_file,
+                             KEY_BYTES_MAX, &key, err))
         return false;
 
     buf_printf(&text, "date: %.*s\n(request-target): get ", STR_ARG(date));
     http_url_escaped_path(&text, &url);
     buf_printf(&text, "%s%.*s\nhost: %.*s", url.raw_query.n ? "?" : "", STR_ARG(url.raw_query),
                STR_ARG(url.host));
-    if (!rsa_sign(key, RSA_SHA256, arena_str_take(r->arena, &text), &signature, err))
+    if (!rsa_sign(key, RSA_SHA256, arena_str_take(refresh->arena, &text), &signature, err))
         return false;
 
     struct buf value = { 0 };
     buf_printf(
         &value,
         "Signature version=\"1\",headers=\"date (request-target) host\",keyId=\"%.*s/%.*s/%.*s\",",
-        STR_ARG(c->tenancy), STR_ARG(c->user), STR_ARG(c->fingerprint));
+        STR_ARG(config->tenancy), STR_ARG(config->user), STR_ARG(config->fingerprint));
     buf_c(&value, "algorithm=\"rsa-sha256\",signature=\"");
-    base64_encode(arena_str_take(r->arena, &signature), BASE64_STD, &value);
+    base64_encode(arena_str_take(refresh->arena, &signature), BASE64_STD, &value);
     buf_byte(&value, '"');
 
-    struct sd_request *a = refresh_get(r, whole);
-    sd_request_add_header(a, "Date", date);
-    sd_request_add_header(a, "Authorization", arena_str_take(r->arena, &value));
+    struct sd_request *request = refresh_get(refresh, page_url);
+    sd_request_add_header(request, "Date", date);
+    sd_request_add_header(request, "Authorization", arena_str_take(refresh->arena, &value));
     return true;
 }
 
 /* ---- Listing compartments, instances and interfaces ---- */
+
 struct oci_refresh {
     json_t *instances, *attachments; /* Arrays that cover all compartments. */
 };
@@ -142,61 +148,64 @@ static const struct list_format pages = { .header = "opc-next-page",
 static const struct list_format attachment_pages = { .header = "opc-next-page",
                                                      .send_request = send_signed_request };
 
-static void plan_compartments(struct refresh *r)
+static void plan_compartments(struct refresh *refresh)
 {
-    const struct oci_config *c = r->config;
+    const struct oci_config *config = refresh->config;
     struct str url = arena_printf(
-        r->arena,
+        refresh->arena,
         "https://identity.%.*s.oci.oraclecloud.com/20160918/compartments?compartmentId=%.*s"
         "&accessLevel=ACCESSIBLE&compartmentIdInSubtree=true&limit=100",
-        STR_ARG(c->region), STR_ARG(c->tenancy));
-    if (c->compartments.n == 0)
-        pagination_add_query(r, (struct list_query){ .url = url, .form = &pages });
+        STR_ARG(config->region), STR_ARG(config->tenancy));
+    if (config->compartments.n == 0)
+        pagination_add_query(refresh, (struct list_query){ .url = url, .form = &pages });
 }
 
-static void add_contents(struct refresh *r, struct str compartment)
+static void add_contents(struct refresh *refresh, struct str compartment)
 {
-    const struct oci_config *c = r->config;
+    const struct oci_config *config = refresh->config;
     for (size_t i = 0; i < 2; i++) {
         struct str url = arena_printf(
-            r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
-            STR_ARG(c->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
+            refresh->arena,
+            "https://iaas.%.*s.oraclecloud.com/20160918/%s?compartmentId=%.*s&limit=100",
+            STR_ARG(config->region), i ? "vnicAttachments" : "instances", STR_ARG(compartment));
         pagination_add_query(
-            r, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
+            refresh, (struct list_query){ .url = url, .form = i ? &attachment_pages : &pages });
     }
 }
 
 /* Lists the configured compartments. If there are none, lists the tenancy and all its active
  * compartments. */
-static void plan_contents(struct refresh *r)
+static void plan_contents(struct refresh *refresh)
 {
-    const struct oci_config *c = r->config;
-    const json_t *found = pagination_all_items(r, &pages);
-    for (size_t i = 0; i < c->compartments.n; i++)
-        add_contents(r, c->compartments.v[i]);
-    if (c->compartments.n == 0)
-        add_contents(r, c->tenancy);
+    const struct oci_config *config = refresh->config;
+    const json_t *found = pagination_all_items(refresh, &pages);
+    for (size_t i = 0; i < config->compartments.n; i++)
+        add_contents(refresh, config->compartments.v[i]);
+    if (config->compartments.n == 0)
+        add_contents(refresh, config->tenancy);
     for (size_t i = 0; i < json_array_size(found); i++)
         if (str_eq(js_str(json_array_get(found, i), "lifecycleState"), STR("ACTIVE")))
-            add_contents(r, js_str(json_array_get(found, i), "id"));
+            add_contents(refresh, js_str(json_array_get(found, i), "id"));
 }
 
-static void plan_interfaces(struct refresh *r)
+static void plan_interfaces(struct refresh *refresh)
 {
-    const struct oci_config *c = r->config;
-    struct oci_refresh *l = r->context = ARENA_NEW(r->arena, struct oci_refresh);
-    const json_t *all = pagination_all_items(r, &attachment_pages);
-    *l = (struct oci_refresh){ pagination_all_items(r, &pages), refresh_own(r, json_array()) };
+    const struct oci_config *config = refresh->config;
+    struct oci_refresh *state = ARENA_NEW(refresh->arena, struct oci_refresh);
+    refresh->context = state;
+    const json_t *all = pagination_all_items(refresh, &attachment_pages);
+    *state = (struct oci_refresh){ pagination_all_items(refresh, &pages),
+                                   refresh_own(refresh, json_array()) };
 
     for (size_t i = 0; i < json_array_size(all); i++) {
-        json_t *a = json_array_get(all, i);
-        if (!str_eq(js_str(a, "lifecycleState"), STR("ATTACHED")))
+        json_t *attachment = json_array_get(all, i);
+        if (!str_eq(js_str(attachment, "lifecycleState"), STR("ATTACHED")))
             continue;
         struct str url =
-            arena_printf(r->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
-                         STR_ARG(c->region), STR_ARG(js_str(a, "vnicId")));
-        json_array_append(l->attachments, a);
-        pagination_add_query(r, (struct list_query){ url, &pages, .may_be_missing = true });
+            arena_printf(refresh->arena, "https://iaas.%.*s.oraclecloud.com/20160918/vnics/%.*s",
+                         STR_ARG(config->region), STR_ARG(js_str(attachment, "vnicId")));
+        json_array_append(state->attachments, attachment);
+        pagination_add_query(refresh, (struct list_query){ url, &pages, .may_be_missing = true });
     }
 }
 
@@ -206,10 +215,10 @@ static void plan_interfaces(struct refresh *r)
 
 /* Returns the addresses as ",a,b," and sets *first. They are sorted because the API's order is not
  * stable. */
-static struct str v6_addresses(struct arena *a, const json_t *all, struct str *first)
+static struct str v6_addresses(struct arena *arena, const json_t *all, struct str *first)
 {
     size_t n = json_array_size(all);
-    struct str *v = arena_alloc_array(a, n + 1, sizeof *v);
+    struct str *v = arena_alloc_array(arena, n + 1, sizeof *v);
     struct buf b = { 0 };
     for (size_t i = 0; i < n; i++)
         v[i] = js_text(json_array_get(all, i));
@@ -217,21 +226,24 @@ static struct str v6_addresses(struct arena *a, const json_t *all, struct str *f
     for (size_t i = 0; i < n; i++)
         buf_printf(&b, "%s%.*s,", i ? "" : ",", STR_ARG(v[i]));
     *first = n ? v[0] : STR_EMPTY;
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
-static void put_tags(struct refresh *r, struct target_labels *t, const json_t *instance)
+static void put_tags(struct refresh *refresh, struct target_labels *target, const json_t *instance)
 {
     const char *space, *key;
     json_t *tags, *value;
-    label_put_object(t, META "tag_", json_object_get(instance, "freeformTags"));
+    sd_label_put_object(target, META "tag_", json_object_get(instance, "freeformTags"));
     json_object_foreach (json_object_get(instance, "definedTags"), space, tags)
         json_object_foreach (tags, key, value)
-            label_put_key(t, META "defined_tag_", arena_printf(r->arena, "%s_%s", space, key),
-                          js_scalar(r->arena, value));
+            sd_label_put_key(target, META "defined_tag_",
+                             arena_printf(refresh->arena, "%s_%s", space, key),
+                             js_scalar(refresh->arena, value));
 }
 
-static void put_instance(struct refresh *r, const json_t *instance, const json_t *interface)
+/* Adds a target at an address of the primary interface. Does nothing if that is NULL or has
+ * none. */
+static void put_instance(struct refresh *refresh, const json_t *instance, const json_t *interface)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "id" },
@@ -251,42 +263,48 @@ static void put_instance(struct refresh *r, const json_t *instance, const json_t
         { META "hostname_label", "hostnameLabel" },
     };
 
-    const struct oci_config *c = r->config;
-    struct str v6, all = v6_addresses(r->arena, json_object_get(interface, "ipv6Addresses"), &v6);
-    struct str private_ip = js_str(interface, "privateIp"),
-               public_ip = js_str(interface, "publicIp");
+    const struct oci_config *config = refresh->config;
+    struct str v6;
+    struct str all = v6_addresses(refresh->arena, json_object_get(interface, "ipv6Addresses"), &v6);
+    struct str private_ip = js_str(interface, "privateIp");
+    struct str public_ip = js_str(interface, "publicIp");
     if (private_ip.n == 0 && public_ip.n == 0 && v6.n == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), instance);
-    label_put_paths(t, of_interface, ARRAY_LEN(of_interface), interface);
-    label_put(t, META "tenancy_id", c->tenancy);
-    label_put(t, META "ipv6_addresses", all);
-    put_tags(r, t, instance);
-    label_put_address(t, private_ip.n ? private_ip : public_ip.n ? public_ip : v6, c->common.port);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
+    sd_label_put_paths(target, of_interface, ARRAY_LEN(of_interface), interface);
+    sd_label_put(target, META "tenancy_id", config->tenancy);
+    sd_label_put(target, META "ipv6_addresses", all);
+    put_tags(refresh, target, instance);
+
+    struct str address = private_ip;
+    if (address.n == 0)
+        address = public_ip.n ? public_ip : v6;
+    sd_label_put_address(target, address, config->common.port);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static pagination_step *const steps[] = { plan_compartments, plan_contents, plan_interfaces,
                                               NULL };
-    enum refresh_next next = pagination_run_steps(r, steps, err);
+    enum refresh_next next = pagination_run_steps(refresh, steps, err);
     if (next != REFRESH_DONE)
         return next;
 
-    const struct oci_refresh *l = r->context;
+    const struct oci_refresh *state = refresh->context;
     struct map primary = { 0 }; /* Maps instance IDs to their primary interfaces. */
-    for (size_t i = 0; i < json_array_size(l->attachments); i++) {
-        json_t *interface = json_array_get(pagination_items(r, i), 0);
+    for (size_t i = 0; i < json_array_size(state->attachments); i++) {
+        json_t *interface = json_array_get(pagination_items(refresh, i), 0);
         if (js_bool(interface, "isPrimary"))
-            map_put(&primary, js_str(json_array_get(l->attachments, i), "instanceId"), interface);
+            map_put(&primary, js_str(json_array_get(state->attachments, i), "instanceId"),
+                    interface);
     }
 
-    r->targets.source = STR("OCI");
-    for (size_t i = 0; i < json_array_size(l->instances); i++) {
-        const json_t *instance = json_array_get(l->instances, i);
-        put_instance(r, instance, map_get(&primary, js_str(instance, "id")));
+    refresh->targets.source = STR("OCI");
+    for (size_t i = 0; i < json_array_size(state->instances); i++) {
+        const json_t *instance = json_array_get(state->instances, i);
+        put_instance(refresh, instance, map_get(&primary, js_str(instance, "id")));
     }
     map_deinit(&primary);
     return REFRESH_DONE;
@@ -296,5 +314,5 @@ const struct discovery_kind oci_kind = {
     PROVIDER_BIND("oci.plain", struct oci_config, fields, "oci_sd_configs", check),
     .name = "oci",
     .resolve = resolve,
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

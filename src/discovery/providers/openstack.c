@@ -77,6 +77,7 @@ static bool check(struct binding *b, void *config, struct err *err)
 }
 
 /* ---- Authentication with Keystone v3 ---- */
+
 struct account {
     struct str url, username, userid, password, passcode, project_name, project_id, domain_name,
         domain_id;
@@ -84,59 +85,62 @@ struct account {
     bool system; /* Request a system-scoped token. */
 };
 
-static struct account find_account(struct refresh *r)
+static struct account find_account(struct refresh *refresh)
 {
-    const struct openstack_config *c = r->config;
-    const struct mechanism_env *w = r->m->env;
-    if (c->identity_endpoint.n)
-        return (struct account){ .url = c->identity_endpoint,
-                                 .username = c->username,
-                                 .userid = c->userid,
-                                 .password = c->password,
-                                 .project_name = c->project_name,
-                                 .project_id = c->project_id,
-                                 .domain_name = c->domain_name,
-                                 .domain_id = c->domain_id,
-                                 .credential_name = c->application_credential_name,
-                                 .credential_id = c->application_credential_id,
-                                 .credential_secret = c->application_credential_secret };
+    const struct openstack_config *config = refresh->config;
+    const struct mechanism_env *env = refresh->mechanism->env;
+    if (config->identity_endpoint.n)
+        return (struct account){ .url = config->identity_endpoint,
+                                 .username = config->username,
+                                 .userid = config->userid,
+                                 .password = config->password,
+                                 .project_name = config->project_name,
+                                 .project_id = config->project_id,
+                                 .domain_name = config->domain_name,
+                                 .domain_id = config->domain_id,
+                                 .credential_name = config->application_credential_name,
+                                 .credential_id = config->application_credential_id,
+                                 .credential_secret = config->application_credential_secret };
 
-    struct str project = mechanism_getenv(w, "OS_PROJECT_ID"),
-               name = mechanism_getenv(w, "OS_PROJECT_NAME");
+    struct str project = mechanism_getenv(env, "OS_PROJECT_ID");
+    struct str name = mechanism_getenv(env, "OS_PROJECT_NAME");
     return (struct account){
-        .url = mechanism_getenv(w, "OS_AUTH_URL"),
-        .username = mechanism_getenv(w, "OS_USERNAME"),
-        .userid = mechanism_getenv(w, "OS_USERID"),
-        .password = mechanism_getenv(w, "OS_PASSWORD"),
-        .passcode = mechanism_getenv(w, "OS_PASSCODE"),
-        .project_name = name.n ? name : mechanism_getenv(w, "OS_TENANT_NAME"),
-        .project_id = project.n ? project : mechanism_getenv(w, "OS_TENANT_ID"),
-        .domain_name = mechanism_getenv(w, "OS_DOMAIN_NAME"),
-        .domain_id = mechanism_getenv(w, "OS_DOMAIN_ID"),
-        .credential_name = mechanism_getenv(w, "OS_APPLICATION_CREDENTIAL_NAME"),
-        .credential_id = mechanism_getenv(w, "OS_APPLICATION_CREDENTIAL_ID"),
-        .credential_secret = mechanism_getenv(w, "OS_APPLICATION_CREDENTIAL_SECRET"),
-        .system = str_eq(mechanism_getenv(w, "OS_SYSTEM_SCOPE"), STR("all"))
+        .url = mechanism_getenv(env, "OS_AUTH_URL"),
+        .username = mechanism_getenv(env, "OS_USERNAME"),
+        .userid = mechanism_getenv(env, "OS_USERID"),
+        .password = mechanism_getenv(env, "OS_PASSWORD"),
+        .passcode = mechanism_getenv(env, "OS_PASSCODE"),
+        .project_name = name.n ? name : mechanism_getenv(env, "OS_TENANT_NAME"),
+        .project_id = project.n ? project : mechanism_getenv(env, "OS_TENANT_ID"),
+        .domain_name = mechanism_getenv(env, "OS_DOMAIN_NAME"),
+        .domain_id = mechanism_getenv(env, "OS_DOMAIN_ID"),
+        .credential_name = mechanism_getenv(env, "OS_APPLICATION_CREDENTIAL_NAME"),
+        .credential_id = mechanism_getenv(env, "OS_APPLICATION_CREDENTIAL_ID"),
+        .credential_secret = mechanism_getenv(env, "OS_APPLICATION_CREDENTIAL_SECRET"),
+        .system = str_eq(mechanism_getenv(env, "OS_SYSTEM_SCOPE"), STR("all"))
     };
 }
 
-static bool check_account(const struct account *a, struct err *err)
+static bool check_account(const struct account *account, struct err *err)
 {
-    bool by_password = a->password.n || a->passcode.n, domain = a->domain_id.n || a->domain_name.n;
-    if (a->url.n == 0)
+    bool by_password = account->password.n || account->passcode.n;
+    bool domain = account->domain_id.n || account->domain_name.n;
+    if (account->url.n == 0)
         return err_set(err, ERR_INVALID, "missing environment variable [OS_AUTH_URL]");
-    if (!by_password && !a->credential_id.n && !a->credential_name.n)
+    if (!by_password && !account->credential_id.n && !account->credential_name.n)
         return err_set(err, ERR_INVALID, "you must provide a password to authenticate");
-    if (!by_password && !a->credential_secret.n)
+    if (!by_password && !account->credential_secret.n)
         return err_set(err, ERR_INVALID, "you must provide an Application Credential Secret");
 
-    if (!by_password && a->credential_id.n)
+    if (!by_password && account->credential_id.n)
         return true;
-    if (!a->username.n == !a->userid.n && (by_password || !a->userid.n))
+    const bool has_neither = !account->username.n && !account->userid.n;
+    const bool has_both = account->username.n && account->userid.n;
+    if (has_neither || (has_both && by_password))
         return err_set(
             err, ERR_INVALID,
             "exactly one of Username and UserID must be provided for password authentication");
-    if (!a->userid.n && !domain)
+    if (!account->userid.n && !domain)
         return err_set(
             err, ERR_INVALID,
             "you must provide exactly one of DomainID or DomainName to authenticate by Username");
@@ -150,77 +154,79 @@ static const char *id_or_name(struct arena *arena, struct str id, struct str nam
         .p;
 }
 
-static const char *domain_of(struct arena *arena, const struct account *a)
+static const char *domain_of(struct arena *arena, const struct account *account)
 {
-    return arena_printf(arena, "\"domain\":{%s}", id_or_name(arena, a->domain_id, a->domain_name))
+    return arena_printf(arena, "\"domain\":{%s}",
+                        id_or_name(arena, account->domain_id, account->domain_name))
         .p;
 }
 
 /* Returns the JSON members that identify a user or project. A name is unique only within its
  * domain, so the domain is added to it. */
-static const char *in_domain(struct arena *arena, const struct account *a, struct str id,
+static const char *in_domain(struct arena *arena, const struct account *account, struct str id,
                              struct str name)
 {
     const char *members = id_or_name(arena, id, name);
-    return id.n ? members : arena_printf(arena, "%s,%s", members, domain_of(arena, a)).p;
+    return id.n ? members : arena_printf(arena, "%s,%s", members, domain_of(arena, account)).p;
 }
 
-static void write_identity(struct buf *b, struct arena *arena, const struct account *a)
+static void write_identity(struct buf *out, struct arena *arena, const struct account *account)
 {
-    const char *user = in_domain(arena, a, a->userid, a->username);
-    if (a->password.n || a->passcode.n) {
-        buf_printf(b, "\"methods\":[%s]",
-                   !a->passcode.n  ? "\"password\""
-                   : a->password.n ? "\"password\",\"totp\""
-                                   : "\"totp\"");
-        if (a->password.n)
-            buf_printf(b, ",\"password\":{\"user\":{%s,\"password\":%s}}", user,
-                       js_quote(arena, a->password));
-        if (a->passcode.n)
-            buf_printf(b, ",\"totp\":{\"user\":{%s,\"passcode\":%s}}", user,
-                       js_quote(arena, a->passcode));
+    const char *user = in_domain(arena, account, account->userid, account->username);
+    if (account->password.n || account->passcode.n) {
+        const char *methods = "\"password\"";
+        if (account->passcode.n)
+            methods = account->password.n ? "\"password\",\"totp\"" : "\"totp\"";
+        buf_printf(out, "\"methods\":[%s]", methods);
+        if (account->password.n)
+            buf_printf(out, ",\"password\":{\"user\":{%s,\"password\":%s}}", user,
+                       js_quote(arena, account->password));
+        if (account->passcode.n)
+            buf_printf(out, ",\"totp\":{\"user\":{%s,\"passcode\":%s}}", user,
+                       js_quote(arena, account->passcode));
         return;
     }
 
     buf_printf(
-        b, "\"methods\":[\"application_credential\"],\"application_credential\":{%s,\"secret\":%s",
-        id_or_name(arena, a->credential_id, a->credential_name),
-        js_quote(arena, a->credential_secret));
-    if (!a->credential_id.n)
-        buf_printf(b, ",\"user\":{%s}", user);
-    buf_byte(b, '}');
+        out,
+        "\"methods\":[\"application_credential\"],\"application_credential\":{%s,\"secret\":%s",
+        id_or_name(arena, account->credential_id, account->credential_name),
+        js_quote(arena, account->credential_secret));
+    if (!account->credential_id.n)
+        buf_printf(out, ",\"user\":{%s}", user);
+    buf_byte(out, '}');
 }
 
 /* Writes the scope: the system, a project or a domain. Without a scope, Keystone uses the user's
  * default. */
-static void write_scope(struct buf *b, struct arena *arena, const struct account *a)
+static void write_scope(struct buf *out, struct arena *arena, const struct account *account)
 {
-    if (a->system)
-        buf_c(b, ",\"scope\":{\"system\":{\"all\":true}}");
-    else if (a->project_id.n || a->project_name.n)
-        buf_printf(b, ",\"scope\":{\"project\":{%s}}",
-                   in_domain(arena, a, a->project_id, a->project_name));
-    else if (a->domain_id.n || a->domain_name.n)
-        buf_printf(b, ",\"scope\":{%s}", domain_of(arena, a));
+    if (account->system)
+        buf_c(out, ",\"scope\":{\"system\":{\"all\":true}}");
+    else if (account->project_id.n || account->project_name.n)
+        buf_printf(out, ",\"scope\":{\"project\":{%s}}",
+                   in_domain(arena, account, account->project_id, account->project_name));
+    else if (account->domain_id.n || account->domain_name.n)
+        buf_printf(out, ",\"scope\":{%s}", domain_of(arena, account));
 }
 
-static bool request_token(struct refresh *r, struct err *err)
+static bool request_token(struct refresh *refresh, struct err *err)
 {
-    const struct account a = find_account(r);
+    const struct account account = find_account(refresh);
     struct buf body = { 0 };
-    if (!check_account(&a, err))
+    if (!check_account(&account, err))
         return false;
 
     buf_c(&body, "{\"auth\":{\"identity\":{");
-    write_identity(&body, r->arena, &a);
+    write_identity(&body, refresh->arena, &account);
     buf_byte(&body, '}');
-    write_scope(&body, r->arena, &a);
+    write_scope(&body, refresh->arena, &account);
     buf_c(&body, "}}");
 
-    struct str base = url_without_slash(a.url);
-    struct sd_request *q = refresh_getf(r, "%.*s%s/auth/tokens", STR_ARG(base),
-                                        str_ends(base, STR("/v3")) ? "" : "/v3");
-    sd_request_set_post(q, "application/json", arena_str_take(r->arena, &body));
+    struct str base = sd_url_trim_slashes(account.url);
+    struct sd_request *request = refresh_getf(refresh, "%.*s%s/auth/tokens", STR_ARG(base),
+                                              str_ends(base, STR("/v3")) ? "" : "/v3");
+    sd_request_set_post(request, "application/json", arena_str_take(refresh->arena, &body));
     return true;
 }
 
@@ -230,47 +236,49 @@ struct services { /* Service URLs, each ending with a slash. */
     struct str compute, network, balancer;
 };
 
-static struct str find_service(struct refresh *r, const json_t *catalog, const char *type,
+static struct str find_service(struct refresh *refresh, const json_t *catalog, const char *type,
                                const char *alias)
 {
-    const struct openstack_config *c = r->config;
+    const struct openstack_config *config = refresh->config;
     for (size_t i = 0; i < json_array_size(catalog); i++) {
-        const json_t *service = json_array_get(catalog, i),
-                     *endpoints = json_object_get(service, "endpoints");
+        const json_t *service = json_array_get(catalog, i);
+        const json_t *endpoints = json_object_get(service, "endpoints");
         if (!str_eq(js_str(service, "type"), str_c(type)) &&
             !str_eq(js_str(service, "type"), str_c(alias)))
             continue;
         for (size_t k = 0; k < json_array_size(endpoints); k++) {
-            const json_t *e = json_array_get(endpoints, k);
-            if (str_eq(js_str(e, "interface"), c->availability) &&
-                (str_eq(js_str(e, "region"), c->region) ||
-                 str_eq(js_str(e, "region_id"), c->region)))
-                return arena_printf(r->arena, "%.*s/",
-                                    STR_ARG(url_without_slash(js_str(e, "url"))));
+            const json_t *endpoint = json_array_get(endpoints, k);
+            if (str_eq(js_str(endpoint, "interface"), config->availability) &&
+                (str_eq(js_str(endpoint, "region"), config->region) ||
+                 str_eq(js_str(endpoint, "region_id"), config->region)))
+                return arena_printf(refresh->arena, "%.*s/",
+                                    STR_ARG(sd_url_trim_slashes(js_str(endpoint, "url"))));
         }
     }
     return STR_EMPTY;
 }
 
-static bool handle_token(struct refresh *r, struct err *err)
+static bool handle_token(struct refresh *refresh, struct err *err)
 {
-    struct sd_response *a = &r->completed[0]->response;
-    if (a->status == 201)
-        a->status = 200; /* Keystone reports success with status 201. */
-    const json_t *response = refresh_json(r, 0, err);
-    if (!response)
+    struct sd_response *response = &refresh->completed[0]->response;
+    if (response->status == 201)
+        response->status = 200; /* Keystone reports success with status 201. */
+    const json_t *document = refresh_json(refresh, 0, err);
+    if (!document)
         return err_wrap(err, "could not authenticate to OpenStack");
 
-    const json_t *catalog = js_at(response, "token.catalog");
-    struct services *s = r->context = ARENA_NEW(r->arena, struct services);
-    s->compute = find_service(r, catalog, "compute", "compute");
-    s->network = find_service(r, catalog, "network", "networking");
-    s->balancer = find_service(r, catalog, "load-balancer", "load-balancer");
-    if (str_ends(s->balancer, STR("/v2.0/")))
-        s->balancer.n -= 5;
+    const json_t *catalog = js_at(document, "token.catalog");
+    struct services *services = ARENA_NEW(refresh->arena, struct services);
+    refresh->context = services;
+    services->compute = find_service(refresh, catalog, "compute", "compute");
+    services->network = find_service(refresh, catalog, "network", "networking");
+    services->balancer = find_service(refresh, catalog, "load-balancer", "load-balancer");
+    if (str_ends(services->balancer, STR("/v2.0/")))
+        services->balancer.n -= strlen("v2.0/");
 
-    pagination_add_header(r, "X-Auth-Token",
-                          arena_str(r->arena, sd_response_header(a, STR("X-Subject-Token"))));
+    pagination_add_header(
+        refresh, "X-Auth-Token",
+        arena_str(refresh->arena, sd_response_header(response, STR("X-Subject-Token"))));
     return true;
 }
 
@@ -288,7 +296,7 @@ static bool require_endpoint(struct str url, const char *service, struct err *er
 
 #define META "__meta_openstack_"
 
-static void put_hypervisor(struct refresh *r, const json_t *h)
+static void put_hypervisor(struct refresh *refresh, const json_t *hypervisor)
 {
     static const struct label_path paths[] = {
         { META "hypervisor_id", "id" },
@@ -298,23 +306,24 @@ static void put_hypervisor(struct refresh *r, const json_t *h)
         { META "hypervisor_state", "state" },
         { META "hypervisor_type", "hypervisor_type" },
     };
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), h);
-    label_put_address(t, js_str(h, "host_ip"), r->m->config->port);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), hypervisor);
+    sd_label_put_address(target, js_str(hypervisor, "host_ip"), refresh->mechanism->config->port);
 }
 
-static enum refresh_next list_hypervisors(struct refresh *r, struct err *err)
+static enum refresh_next list_hypervisors(struct refresh *refresh, struct err *err)
 {
     static const struct list_format form = { .items = "hypervisors",
                                              .next = "hypervisors_links",
                                              .rel = "next" };
-    const struct services *s = r->context;
-    if (!require_endpoint(s->compute, "compute", err))
+    const struct services *services = refresh->context;
+    if (!require_endpoint(services->compute, "compute", err))
         return REFRESH_FAILED;
-    const struct list_query list = { .url = arena_printf(r->arena, "%.*sos-hypervisors/detail",
-                                                         STR_ARG(s->compute)),
+    const struct list_query list = { .url =
+                                         arena_printf(refresh->arena, "%.*sos-hypervisors/detail",
+                                                      STR_ARG(services->compute)),
                                      .form = &form };
-    return pagination_for_each(r, &list, 1, put_hypervisor, err);
+    return pagination_for_each(refresh, &list, 1, put_hypervisor, err);
 }
 
 static const struct list_format floating_ips = { .items = "floatingips",
@@ -323,23 +332,24 @@ static const struct list_format floating_ips = { .items = "floatingips",
 
 /* Indexes the floating IP objects by "<device ID> <fixed address>" and by their floating address.
  */
-static void index_floating(struct refresh *r, struct map *m, const json_t *ports, const json_t *all)
+static void index_floating(struct refresh *refresh, struct map *index, const json_t *ports,
+                           const json_t *all)
 {
-    const json_t *devices = refresh_index(r, ports, "id");
+    const json_t *devices = refresh_index(refresh, ports, "id");
     for (size_t i = 0; i < json_array_size(all); i++) {
         json_t *ip = json_array_get(all, i);
         const json_t *port = js_get(devices, js_str(ip, "port_id"));
         if (!port || js_str(ip, "fixed_ip_address").n == 0)
             continue;
-        map_put(m,
-                arena_printf(r->arena, "%.*s %.*s", STR_ARG(js_str(port, "device_id")),
+        map_put(index,
+                arena_printf(refresh->arena, "%.*s %.*s", STR_ARG(js_str(port, "device_id")),
                              STR_ARG(js_str(ip, "fixed_ip_address"))),
                 ip);
-        map_put(m, js_str(ip, "floating_ip_address"), ip);
+        map_put(index, js_str(ip, "floating_ip_address"), ip);
     }
 }
 
-static void put_server(struct refresh *r, const struct map *floating, const json_t *s)
+static void put_server(struct refresh *refresh, const struct map *floating, const json_t *server)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "id" },     { META "instance_status", "status" },
@@ -347,33 +357,33 @@ static void put_server(struct refresh *r, const struct map *floating, const json
         { META "user_id", "user_id" },    { META "instance_image", "image.id" },
     };
 
-    struct str id = js_str(s, "id"), flavor = js_text(js_at(s, "flavor.original_name"));
+    struct str id = js_str(server, "id"), flavor = js_text(js_at(server, "flavor.original_name"));
     const char *pool;
     json_t *addresses;
     if (flavor.n == 0)
-        flavor = js_text(js_at(s, "flavor.id"));
+        flavor = js_text(js_at(server, "flavor.id"));
 
-    json_object_foreach (json_object_get(s, "addresses"), pool, addresses)
+    json_object_foreach (json_object_get(server, "addresses"), pool, addresses)
         for (size_t i = 0; i < json_array_size(addresses); i++) {
             struct str address = js_str(json_array_get(addresses, i), "addr");
             if (address.n == 0 || map_get(floating, address))
                 continue;
 
-            struct target_labels *t = refresh_target(r);
-            label_put_paths(t, paths, ARRAY_LEN(paths), s);
-            label_put(t, META "instance_flavor", flavor);
-            label_put_object(t, META "tag_", json_object_get(s, "metadata"));
-            label_put(t, META "address_pool", str_c(pool));
-            label_put(t, META "private_ip", address);
-            label_put(t, META "public_ip",
-                      js_str(map_get(floating, arena_printf(r->arena, "%.*s %.*s", STR_ARG(id),
-                                                            STR_ARG(address))),
-                             "floating_ip_address"));
-            label_put_address(t, address, r->m->config->port);
+            struct target_labels *target = refresh_target(refresh);
+            sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
+            sd_label_put(target, META "instance_flavor", flavor);
+            sd_label_put_object(target, META "tag_", json_object_get(server, "metadata"));
+            sd_label_put(target, META "address_pool", str_c(pool));
+            sd_label_put(target, META "private_ip", address);
+            sd_label_put(target, META "public_ip",
+                         js_str(map_get(floating, arena_printf(refresh->arena, "%.*s %.*s",
+                                                               STR_ARG(id), STR_ARG(address))),
+                                "floating_ip_address"));
+            sd_label_put_address(target, address, refresh->mechanism->config->port);
         }
 }
 
-static enum refresh_next list_instances(struct refresh *r, struct err *err)
+static enum refresh_next list_instances(struct refresh *refresh, struct err *err)
 {
     static const struct list_format servers = { .items = "servers",
                                                 .next = "servers_links",
@@ -382,47 +392,48 @@ static enum refresh_next list_instances(struct refresh *r, struct err *err)
                                               .next = "ports_links",
                                               .rel = "next" };
 
-    const struct openstack_config *c = r->config;
-    const struct services *s = r->context;
-    if (!require_endpoint(s->compute, "compute", err) ||
-        !require_endpoint(s->network, "network", err))
+    const struct openstack_config *config = refresh->config;
+    const struct services *services = refresh->context;
+    if (!require_endpoint(services->compute, "compute", err) ||
+        !require_endpoint(services->network, "network", err))
         return REFRESH_FAILED;
 
     const struct list_query lists[] = {
-        { .url = arena_printf(r->arena, "%.*sservers/detail%s", STR_ARG(s->compute),
-                              c->all_tenants ? "?all_tenants=true" : ""),
+        { .url = arena_printf(refresh->arena, "%.*sservers/detail%s", STR_ARG(services->compute),
+                              config->all_tenants ? "?all_tenants=true" : ""),
           .form = &servers },
-        { .url = arena_printf(r->arena, "%.*sv2.0/ports", STR_ARG(s->network)), .form = &ports },
-        { .url = arena_printf(r->arena, "%.*sv2.0/floatingips", STR_ARG(s->network)),
+        { .url = arena_printf(refresh->arena, "%.*sv2.0/ports", STR_ARG(services->network)),
+          .form = &ports },
+        { .url = arena_printf(refresh->arena, "%.*sv2.0/floatingips", STR_ARG(services->network)),
           .form = &floating_ips },
     };
-    enum refresh_next next = pagination_fetch(r, lists, ARRAY_LEN(lists), err);
+    enum refresh_next next = pagination_fetch(refresh, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
 
     struct map floating = { 0 };
-    index_floating(r, &floating, pagination_items(r, 1), pagination_items(r, 2));
-    for (size_t i = 0; i < json_array_size(pagination_items(r, 0)); i++)
-        put_server(r, &floating, json_array_get(pagination_items(r, 0), i));
+    index_floating(refresh, &floating, pagination_items(refresh, 1), pagination_items(refresh, 2));
+    for (size_t i = 0; i < json_array_size(pagination_items(refresh, 0)); i++)
+        put_server(refresh, &floating, json_array_get(pagination_items(refresh, 0), i));
     map_deinit(&floating);
     return next;
 }
 
 /* Maps each load balancer ID to its first PROMETHEUS listener. */
-static void index_listeners(struct map *m, const json_t *listeners)
+static void index_listeners(struct map *index, const json_t *listeners)
 {
     for (size_t i = json_array_size(listeners); i-- > 0;) {
-        json_t *l = json_array_get(listeners, i);
-        const json_t *balancers = json_object_get(l, "loadbalancers");
-        for (size_t k = 0;
-             str_eq(js_str(l, "protocol"), STR("PROMETHEUS")) && k < json_array_size(balancers);
+        json_t *listener = json_array_get(listeners, i);
+        const json_t *balancers = json_object_get(listener, "loadbalancers");
+        for (size_t k = 0; str_eq(js_str(listener, "protocol"), STR("PROMETHEUS")) &&
+                           k < json_array_size(balancers);
              k++)
-            map_put(m, js_str(json_array_get(balancers, k), "id"), l);
+            map_put(index, js_str(json_array_get(balancers, k), "id"), listener);
     }
 }
 
-static void put_balancer(struct refresh *r, const json_t *listener, const json_t *floating,
-                         const json_t *b)
+static void put_balancer(struct refresh *refresh, const json_t *listener, const json_t *floating,
+                         const json_t *balancer)
 {
     static const struct label_path paths[] = {
         { META "loadbalancer_id", "id" },
@@ -434,16 +445,18 @@ static void put_balancer(struct refresh *r, const json_t *listener, const json_t
         { META "loadbalancer_provider", "provider" },
         { META "project_id", "project_id" },
     };
-    struct target_labels *t = refresh_target(r);
-    struct str tags = js_tags(r->arena, json_object_get(b, "tags"), STR(","));
-    label_put_paths(t, paths, ARRAY_LEN(paths), b);
-    label_put_address(t, js_str(b, "vip_address"), js_i64(listener, "protocol_port"));
-    label_put(t, META "loadbalancer_floating_ip", js_str(floating, "floating_ip_address"));
+    struct target_labels *target = refresh_target(refresh);
+    struct str tags = js_tags(refresh->arena, json_object_get(balancer, "tags"), STR(","));
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), balancer);
+    sd_label_put_address(target, js_str(balancer, "vip_address"),
+                         js_i64(listener, "protocol_port"));
+    sd_label_put(target, META "loadbalancer_floating_ip", js_str(floating, "floating_ip_address"));
     if (tags.n > 2) /* This label has no leading or trailing comma. */
-        label_put(t, META "loadbalancer_tags", str_sub(tags, 1, tags.n - 2));
+        sd_label_put(target, META "loadbalancer_tags", str_sub(tags, 1, tags.n - 2));
 }
 
-static enum refresh_next list_balancers(struct refresh *r, struct err *err)
+/* Adds a target for each load balancer that has a PROMETHEUS listener. */
+static enum refresh_next list_balancers(struct refresh *refresh, struct err *err)
 {
     static const struct list_format balancers = { .items = "loadbalancers",
                                                   .next = "loadbalancers_links",
@@ -452,53 +465,57 @@ static enum refresh_next list_balancers(struct refresh *r, struct err *err)
                                                   .next = "listeners_links",
                                                   .rel = "next" };
 
-    const struct services *s = r->context;
-    if (!require_endpoint(s->balancer, "load balancer", err) ||
-        !require_endpoint(s->network, "network", err))
+    const struct services *services = refresh->context;
+    if (!require_endpoint(services->balancer, "load balancer", err) ||
+        !require_endpoint(services->network, "network", err))
         return REFRESH_FAILED;
 
     const struct list_query lists[] = {
-        { .url = arena_printf(r->arena, "%.*sv2.0/lbaas/loadbalancers", STR_ARG(s->balancer)),
+        { .url = arena_printf(refresh->arena, "%.*sv2.0/lbaas/loadbalancers",
+                              STR_ARG(services->balancer)),
           .form = &balancers },
-        { .url = arena_printf(r->arena, "%.*sv2.0/lbaas/listeners", STR_ARG(s->balancer)),
+        { .url =
+              arena_printf(refresh->arena, "%.*sv2.0/lbaas/listeners", STR_ARG(services->balancer)),
           .form = &listeners },
-        { .url = arena_printf(r->arena, "%.*sv2.0/floatingips", STR_ARG(s->network)),
+        { .url = arena_printf(refresh->arena, "%.*sv2.0/floatingips", STR_ARG(services->network)),
           .form = &floating_ips },
     };
-    enum refresh_next next = pagination_fetch(r, lists, ARRAY_LEN(lists), err);
+    enum refresh_next next = pagination_fetch(refresh, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
 
     struct map by_balancer = { 0 };
-    index_listeners(&by_balancer, pagination_items(r, 1));
-    const json_t *by_port = refresh_index(r, pagination_items(r, 2), "port_id");
-    for (size_t i = 0; i < json_array_size(pagination_items(r, 0)); i++) {
-        const json_t *b = json_array_get(pagination_items(r, 0), i),
-                     *listener = map_get(&by_balancer, js_str(b, "id"));
+    index_listeners(&by_balancer, pagination_items(refresh, 1));
+    const json_t *by_port = refresh_index(refresh, pagination_items(refresh, 2), "port_id");
+    for (size_t i = 0; i < json_array_size(pagination_items(refresh, 0)); i++) {
+        const json_t *balancer = json_array_get(pagination_items(refresh, 0), i);
+        const json_t *listener = map_get(&by_balancer, js_str(balancer, "id"));
         if (listener)
-            put_balancer(r, listener, js_get(by_port, js_str(b, "vip_port_id")), b);
+            put_balancer(refresh, listener, js_get(by_port, js_str(balancer, "vip_port_id")),
+                         balancer);
     }
     map_deinit(&by_balancer);
     return next;
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct openstack_config *c = r->config;
-    if (r->round == 0)
-        return request_token(r, err) ? REFRESH_PENDING : REFRESH_FAILED;
-    if (r->round == 1 && !handle_token(r, err))
+    const struct openstack_config *config = refresh->config;
+    if (refresh->round == 0)
+        return request_token(refresh, err) ? REFRESH_PENDING : REFRESH_FAILED;
+    if (refresh->round == 1 && !handle_token(refresh, err))
         return REFRESH_FAILED;
 
-    r->targets.source = arena_printf(r->arena, "OS_%.*s", STR_ARG(c->region));
-    if (str_eq(c->role, STR("hypervisor")))
-        return list_hypervisors(r, err);
-    return str_eq(c->role, STR("instance")) ? list_instances(r, err) : list_balancers(r, err);
+    refresh->targets.source = arena_printf(refresh->arena, "OS_%.*s", STR_ARG(config->region));
+    if (str_eq(config->role, STR("hypervisor")))
+        return list_hypervisors(refresh, err);
+    return str_eq(config->role, STR("instance")) ? list_instances(refresh, err)
+                                                 : list_balancers(refresh, err);
 }
 
 const struct discovery_kind openstack_kind = {
     PROVIDER_BIND("openstack.plain", struct openstack_config, fields, "openstack_sd_configs",
                   check),
     .name = "openstack",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -50,35 +50,36 @@ static void resolve(void *config, struct str base_dir, struct arena *a)
 #define FILE_BYTES_MAX 65536
 
 /* Requests one page of virtual machines, signed with AWS Signature Version 4. */
-static bool send_signed_request(struct refresh *r, const struct list_query *q, struct str next,
-                                struct err *err)
+static bool send_signed_request(struct refresh *refresh, const struct list_query *query,
+                                struct str next, struct err *err)
 {
-    const struct outscale_config *c = r->config;
-    struct sigv4_credentials credentials = { .access_key = c->access_key,
-                                             .secret_key = c->secret_key };
-    struct auth_request request = { .method = STR("POST"), .url = q->url, .body = STR("{}") };
-    if (c->secret_key_file.n) {
-        if (!mechanism_read_file(r->m->env, r->arena, c->secret_key_file, FILE_BYTES_MAX,
-                                 &credentials.secret_key, err))
+    const struct outscale_config *config = refresh->config;
+    struct sigv4_credentials credentials = { .access_key = config->access_key,
+                                             .secret_key = config->secret_key };
+    struct auth_request request = { .method = STR("POST"), .url = query->url, .body = STR("{}") };
+    if (config->secret_key_file.n) {
+        if (!mechanism_read_file(refresh->mechanism->env, refresh->arena, config->secret_key_file,
+                                 FILE_BYTES_MAX, &credentials.secret_key, err))
             return err_wrap(err, "unable to read outscale secret key file %.*s",
-                            STR_ARG(c->secret_key_file));
+                            STR_ARG(config->secret_key_file));
         credentials.secret_key = str_trim(credentials.secret_key);
     }
 
     if (next.n)
-        request.body = arena_printf(r->arena, "{\"NextPageToken\":%s}", js_quote(r->arena, next));
+        request.body =
+            arena_printf(refresh->arena, "{\"NextPageToken\":%s}", js_quote(refresh->arena, next));
     request.headers[request.headers_count++] =
         (struct http_header){ STR("Content-Type"), STR("application/json") };
-    request.http = &c->common.http;
+    request.http = &config->common.http;
 
-    const struct auth_env env = { .arena = r->arena, .now = r->m->wall };
-    if (!aws_sign(&env, &credentials, c->region, "oapi", &request, err))
+    const struct auth_env env = { .arena = refresh->arena, .now = refresh->mechanism->wall };
+    if (!aws_sign(&env, &credentials, config->region, "oapi", &request, err))
         return false;
-    bearer_send(r, &request);
+    bearer_send(refresh, &request);
     return true;
 }
 
-static void put_machine(struct refresh *r, const json_t *vm)
+static void put_machine(struct refresh *refresh, const json_t *vm)
 {
     static const struct label_path paths[] = {
         { META "instance_id", "VmId" },
@@ -88,38 +89,38 @@ static void put_machine(struct refresh *r, const json_t *vm)
         { META "public_ip", "PublicIp" },
     };
 
-    const struct outscale_config *c = r->config;
+    const struct outscale_config *config = refresh->config;
     const json_t *tags = json_object_get(vm, "Tags");
     struct str private_ip = js_str(vm, "PrivateIp"), public_ip = js_str(vm, "PublicIp");
     if (private_ip.n == 0 && public_ip.n == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), vm);
-    label_put(t, META "region", c->region);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), vm);
+    sd_label_put(target, META "region", config->region);
     for (size_t i = 0; i < json_array_size(tags); i++)
         if (js_str(json_array_get(tags, i), "Key").n)
-            label_put_key(t, META "tag_", js_str(json_array_get(tags, i), "Key"),
-                          js_str(json_array_get(tags, i), "Value"));
-    label_put_address(t, private_ip.n ? private_ip : public_ip, c->common.port);
+            sd_label_put_key(target, META "tag_", js_str(json_array_get(tags, i), "Key"),
+                             js_str(json_array_get(tags, i), "Value"));
+    sd_label_put_address(target, private_ip.n ? private_ip : public_ip, config->common.port);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format form = { .items = "Vms",
                                              .next = "NextPageToken",
                                              .send_request = send_signed_request };
-    const struct outscale_config *c = r->config;
-    const struct list_query list = {
-        .url = arena_printf(r->arena, "%.*s/ReadVms", STR_ARG(c->endpoint)), .form = &form
-    };
-    r->targets.source = c->region;
-    return pagination_for_each(r, &list, 1, put_machine, err);
+    const struct outscale_config *config = refresh->config;
+    const struct list_query list = { .url = arena_printf(refresh->arena, "%.*s/ReadVms",
+                                                         STR_ARG(config->endpoint)),
+                                     .form = &form };
+    refresh->targets.source = config->region;
+    return pagination_for_each(refresh, &list, 1, put_machine, err);
 }
 
 const struct discovery_kind outscale_kind = {
     PROVIDER_BIND("outscale.plain", struct outscale_config, fields, "outscale_sd_configs", check),
     .name = "outscale",
     .resolve = resolve,
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

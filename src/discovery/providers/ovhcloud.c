@@ -50,7 +50,7 @@ struct ovhcloud_refresh {
     size_t servers;
 };
 
-static struct str base_url(const struct ovhcloud_config *c)
+static struct str base_url(const struct ovhcloud_config *config)
 {
     static const struct {
         struct str name, url;
@@ -65,33 +65,35 @@ static struct str base_url(const struct ovhcloud_config *c)
     };
 
     for (size_t i = 0; i < ARRAY_LEN(known); i++)
-        if (str_eq(c->endpoint, known[i].name))
+        if (str_eq(config->endpoint, known[i].name))
             return known[i].url;
-    return c->endpoint;
+    return config->endpoint;
 }
 
-static bool send_signed_request(struct refresh *r, const struct list_query *q, struct str next,
-                                struct err *err)
+static bool send_signed_request(struct refresh *refresh, const struct list_query *query,
+                                struct str next, struct err *err)
 {
-    const struct ovhcloud_config *c = r->config;
-    const struct ovhcloud_refresh *l = r->context;
+    const struct ovhcloud_config *config = refresh->config;
+    const struct ovhcloud_refresh *state = refresh->context;
     uint8_t digest[SHA1_BYTES];
     struct buf signature = { 0 };
-    struct str time = arena_printf(r->arena, "%lld", (long long)(r->m->wall.s + l->ahead_s));
+    struct str time = arena_printf(refresh->arena, "%lld",
+                                   (long long)(refresh->mechanism->wall.s + state->ahead_s));
     (void)next;
     (void)err;
 
-    hash_sha1(arena_printf(r->arena, "%.*s+%.*s+GET+%.*s++%.*s", STR_ARG(c->application_secret),
-                           STR_ARG(c->consumer_key), STR_ARG(q->url), STR_ARG(time)),
+    hash_sha1(arena_printf(refresh->arena, "%.*s+%.*s+GET+%.*s++%.*s",
+                           STR_ARG(config->application_secret), STR_ARG(config->consumer_key),
+                           STR_ARG(query->url), STR_ARG(time)),
               digest);
     buf_c(&signature, "$1$");
     hex_encode(str_of((const char *)digest, sizeof digest), &signature);
 
-    struct sd_request *a = refresh_get(r, q->url);
-    sd_request_add_header(a, "X-Ovh-Application", c->application_key);
-    sd_request_add_header(a, "X-Ovh-Timestamp", time);
-    sd_request_add_header(a, "X-Ovh-Consumer", c->consumer_key);
-    sd_request_add_header(a, "X-Ovh-Signature", arena_str_take(r->arena, &signature));
+    struct sd_request *request = refresh_get(refresh, query->url);
+    sd_request_add_header(request, "X-Ovh-Application", config->application_key);
+    sd_request_add_header(request, "X-Ovh-Timestamp", time);
+    sd_request_add_header(request, "X-Ovh-Consumer", config->consumer_key);
+    sd_request_add_header(request, "X-Ovh-Signature", arena_str_take(refresh->arena, &signature));
     return true;
 }
 
@@ -136,92 +138,103 @@ static const struct label_path of_vps[] = {
 /* Finds the last address of each family. Entries with a prefix length other than 32 are skipped. */
 static void find_addresses(const json_t *ips, struct str *v4, struct str *v6)
 {
-    *v4 = *v6 = STR_EMPTY;
+    *v4 = STR_EMPTY;
+    *v6 = STR_EMPTY;
     for (size_t i = 0; i < json_array_size(ips); i++) {
         struct str length = js_text(json_array_get(ips, i)), ip = STR_EMPTY;
-        if (str_split(&length, '/', &ip) && (length.n == 0 || str_eq(length, STR("32"))))
-            *(str_find_byte(ip, ':') == STR_NPOS ? v4 : v6) = ip;
+        if (!str_split(&length, '/', &ip) || (length.n && !str_eq(length, STR("32"))))
+            continue;
+        if (str_find_byte(ip, ':') == STR_NPOS)
+            *v4 = ip;
+        else
+            *v6 = ip;
     }
 }
 
-static void put_server(struct refresh *r, const json_t *server, const json_t *ips)
+static void put_server(struct refresh *refresh, const json_t *server, const json_t *ips)
 {
-    const struct ovhcloud_config *c = r->config;
-    bool vps = str_eq(c->service, STR("vps"));
+    const struct ovhcloud_config *config = refresh->config;
+    bool vps = str_eq(config->service, STR("vps"));
     struct str v4, v6;
     find_addresses(ips, &v4, &v6);
     if (!server || (v4.n == 0 && v6.n == 0))
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put(t, "__address__", v4.n ? v4 : v6); /* As in Prometheus, the address has no port. */
-    label_put(t, "instance", js_str(server, "name"));
-    label_put(t, vps ? VPS "ipv4" : DEDICATED "ipv4", v4);
-    label_put(t, vps ? VPS "ipv6" : DEDICATED "ipv6", v6);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put(target, "__address__",
+                 v4.n ? v4 : v6); /* As in Prometheus, the address has no port. */
+    sd_label_put(target, "instance", js_str(server, "name"));
+    sd_label_put(target, vps ? VPS "ipv4" : DEDICATED "ipv4", v4);
+    sd_label_put(target, vps ? VPS "ipv6" : DEDICATED "ipv6", v6);
     if (!vps) {
-        label_put_paths(t, of_dedicated, ARRAY_LEN(of_dedicated), server);
+        sd_label_put_paths(target, of_dedicated, ARRAY_LEN(of_dedicated), server);
         return;
     }
 
-    struct str datacenters = js_tags(r->arena, js_at(server, "model.datacenter"), STR(" "));
-    label_put_paths(t, of_vps, ARRAY_LEN(of_vps), server);
-    label_putf(t, VPS "datacenter", "[%.*s]", STR_ARG(str_trim(datacenters)));
+    struct str datacenters = js_tags(refresh->arena, js_at(server, "model.datacenter"), STR(" "));
+    sd_label_put_paths(target, of_vps, ARRAY_LEN(of_vps), server);
+    sd_label_putf(target, VPS "datacenter", "[%.*s]", STR_ARG(str_trim(datacenters)));
 }
 
 /* ---- Steps: fetch the API's time, the server names, then each server and its addresses ---- */
+
 static const struct list_format signed_form = { .send_request = send_signed_request };
 
-static struct str servers_url(struct refresh *r)
+static struct str servers_url(struct refresh *refresh)
 {
-    const struct ovhcloud_config *c = r->config;
-    return arena_printf(r->arena, "%.*s/%s", STR_ARG(base_url(c)),
-                        str_eq(c->service, STR("vps")) ? "vps" : "dedicated/server");
+    const struct ovhcloud_config *config = refresh->config;
+    return arena_printf(refresh->arena, "%.*s/%s", STR_ARG(base_url(config)),
+                        str_eq(config->service, STR("vps")) ? "vps" : "dedicated/server");
 }
 
-static void plan_names(struct refresh *r)
+static void plan_names(struct refresh *refresh)
 {
-    struct ovhcloud_refresh *l = r->context = ARENA_NEW(r->arena, struct ovhcloud_refresh);
+    struct ovhcloud_refresh *state = ARENA_NEW(refresh->arena, struct ovhcloud_refresh);
+    refresh->context = state;
     struct str text;
     int64_t now;
-    if (refresh_body(r, 0, &text, &r->err) && num_parse_i64(str_trim(text), 10, &now))
-        l->ahead_s = now - r->m->wall.s;
-    pagination_add_query(r, (struct list_query){ .url = servers_url(r), .form = &signed_form });
+    if (refresh_body(refresh, 0, &text, &refresh->err) && num_parse_i64(str_trim(text), 10, &now))
+        state->ahead_s = now - refresh->mechanism->wall.s;
+    pagination_add_query(refresh,
+                         (struct list_query){ .url = servers_url(refresh), .form = &signed_form });
 }
 
-static void plan_servers(struct refresh *r)
+/* Adds two lists for each server: its details at index 2i, and its addresses at 2i + 1. */
+static void plan_servers(struct refresh *refresh)
 {
-    struct ovhcloud_refresh *l = r->context;
-    l->servers = json_array_size(pagination_items(r, 0));
-    for (size_t i = 0; i < 2 * l->servers; i++) {
+    struct ovhcloud_refresh *state = refresh->context;
+    state->servers = json_array_size(pagination_items(refresh, 0));
+    for (size_t i = 0; i < 2 * state->servers; i++) {
         struct buf url = { 0 };
-        buf_printf(&url, "%.*s/", STR_ARG(servers_url(r)));
-        http_query_escape(&url, js_text(json_array_get(pagination_items(r, 0), i / 2)));
+        buf_printf(&url, "%.*s/", STR_ARG(servers_url(refresh)));
+        http_query_escape(&url, js_text(json_array_get(pagination_items(refresh, 0), i / 2)));
         buf_c(&url, i % 2 ? "/ips" : "");
-        pagination_add_query(r, (struct list_query){ arena_str_take(r->arena, &url), &signed_form,
-                                                     .may_be_missing = true });
+        pagination_add_query(refresh, (struct list_query){ arena_str_take(refresh->arena, &url),
+                                                           &signed_form, .may_be_missing = true });
     }
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static pagination_step *const steps[] = { plan_names, plan_servers, NULL };
-    const struct ovhcloud_config *c = r->config;
-    if (r->round == 0) {
-        r->targets.source = arena_printf(r->arena, "ovhcloud_%.*s", STR_ARG(c->service));
-        refresh_getf(r, "%.*s/auth/time", STR_ARG(base_url(c)));
+    const struct ovhcloud_config *config = refresh->config;
+    if (refresh->round == 0) {
+        refresh->targets.source =
+            arena_printf(refresh->arena, "ovhcloud_%.*s", STR_ARG(config->service));
+        refresh_getf(refresh, "%.*s/auth/time", STR_ARG(base_url(config)));
         return REFRESH_PENDING;
     }
 
-    enum refresh_next next = pagination_run_steps(r, steps, err);
-    const struct ovhcloud_refresh *l = r->context;
-    for (size_t i = 0; next == REFRESH_DONE && i < l->servers; i++)
-        put_server(r, json_array_get(pagination_items(r, 2 * i), 0),
-                   pagination_items(r, 2 * i + 1));
+    enum refresh_next next = pagination_run_steps(refresh, steps, err);
+    const struct ovhcloud_refresh *state = refresh->context;
+    for (size_t i = 0; next == REFRESH_DONE && i < state->servers; i++)
+        put_server(refresh, json_array_get(pagination_items(refresh, 2 * i), 0),
+                   pagination_items(refresh, 2 * i + 1));
     return next;
 }
 
 const struct discovery_kind ovhcloud_kind = {
     PROVIDER_BIND("ovhcloud.plain", struct ovhcloud_config, fields, "ovhcloud_sd_configs", check),
     .name = "ovhcloud",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -32,34 +32,35 @@ static bool check(struct binding *b, void *config, struct err *err)
 #define PARAMETERS_DEPTH_MAX 16
 
 /* Joins the elements with commas. An element that is not a scalar becomes an empty string. */
-static struct str list_text(struct arena *a, const json_t *list)
+static struct str list_text(struct arena *arena, const json_t *list)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < json_array_size(list); i++)
-        buf_printf(&b, "%s%.*s", i ? "," : "", STR_ARG(js_any(a, json_array_get(list, i))));
-    return arena_str_take(a, &b);
+        buf_printf(&b, "%s%.*s", i ? "," : "", STR_ARG(js_any(arena, json_array_get(list, i))));
+    return arena_str_take(arena, &b);
 }
 
 /* Adds a label for each resource parameter. The keys of nested objects are joined with underscores.
  */
-static void put_parameters(struct target_labels *t, struct str prefix, const json_t *parameters,
-                           unsigned depth)
+static void put_parameters(struct target_labels *target, struct str prefix,
+                           const json_t *parameters, unsigned depth)
 {
-    struct arena *a = t->group->arena;
+    struct arena *arena = target->group->arena;
     const char *key;
     size_t key_bytes;
     json_t *value;
     json_object_keylen_foreach ((json_t *)(uintptr_t)parameters, key, key_bytes, value) {
-        struct str name = arena_printf(a, "%.*s%.*s", STR_ARG(prefix), (int)key_bytes, key);
+        struct str name = arena_printf(arena, "%.*s%.*s", STR_ARG(prefix), (int)key_bytes, key);
         if (json_is_object(value) && depth < PARAMETERS_DEPTH_MAX)
-            put_parameters(t, arena_printf(a, "%.*s_", STR_ARG(name)), value, depth + 1);
+            put_parameters(target, arena_printf(arena, "%.*s_", STR_ARG(name)), value, depth + 1);
         else
-            label_put_key(t, "__meta_puppetdb_parameter_", name,
-                          json_is_array(value) ? list_text(a, value) : js_any(a, value));
+            sd_label_put_key(target, "__meta_puppetdb_parameter_", name,
+                             json_is_array(value) ? list_text(arena, value) : js_any(arena, value));
     }
 }
 
-static void put_resource(struct refresh *r, struct target_labels *t, const json_t *resource)
+static void put_resource(struct refresh *refresh, struct target_labels *target,
+                         const json_t *resource)
 {
     static const struct label_path paths[] = {
         { "__meta_puppetdb_certname", "certname" },
@@ -70,39 +71,40 @@ static void put_resource(struct refresh *r, struct target_labels *t, const json_
         { "__meta_puppetdb_environment", "environment" },
     };
 
-    const struct puppetdb_config *c = r->config;
-    label_put_address(t, js_str(resource, "certname"), c->common.port);
-    label_put(t, "__meta_puppetdb_query", c->query);
-    label_put_paths(t, paths, ARRAY_LEN(paths), resource);
-    label_put_bool(t, "__meta_puppetdb_exported", js_bool(resource, "exported"));
-    label_put(t, "__meta_puppetdb_tags",
-              js_tags(r->arena, json_object_get(resource, "tags"), STR(",")));
-    if (c->include_parameters)
-        put_parameters(t, STR_EMPTY, json_object_get(resource, "parameters"), 0);
+    const struct puppetdb_config *config = refresh->config;
+    sd_label_put_address(target, js_str(resource, "certname"), config->common.port);
+    sd_label_put(target, "__meta_puppetdb_query", config->query);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), resource);
+    sd_label_put_bool(target, "__meta_puppetdb_exported", js_bool(resource, "exported"));
+    sd_label_put(target, "__meta_puppetdb_tags",
+                 js_tags(refresh->arena, json_object_get(resource, "tags"), STR(",")));
+    if (config->include_parameters)
+        put_parameters(target, STR_EMPTY, json_object_get(resource, "parameters"), 0);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct puppetdb_config *c = r->config;
-    if (r->round == 0) {
-        struct sd_request *a =
-            refresh_getf(r, "%.*s/pdb/query/v4", STR_ARG(url_without_slash(c->url)));
-        sd_request_add_header(a, "Accept", STR("application/json"));
-        sd_request_set_post(a, "application/json",
-                            arena_printf(r->arena, "{\"query\":%s}", js_quote(r->arena, c->query)));
+    const struct puppetdb_config *config = refresh->config;
+    if (refresh->round == 0) {
+        struct sd_request *request =
+            refresh_getf(refresh, "%.*s/pdb/query/v4", STR_ARG(sd_url_trim_slashes(config->url)));
+        sd_request_add_header(request, "Accept", STR("application/json"));
+        sd_request_set_post(request, "application/json",
+                            arena_printf(refresh->arena, "{\"query\":%s}",
+                                         js_quote(refresh->arena, config->query)));
         return REFRESH_PENDING;
     }
 
-    const json_t *resources = refresh_array(r, 0, err);
-    if (!resources || !sd_response_check_json(&r->completed[0]->response, err))
+    const json_t *resources = refresh_array(refresh, 0, err);
+    if (!resources || !sd_response_check_json(&refresh->completed[0]->response, err))
         return REFRESH_FAILED;
     for (size_t i = 0; i < json_array_size(resources); i++)
-        put_resource(r, refresh_target(r), json_array_get(resources, i));
+        put_resource(refresh, refresh_target(refresh), json_array_get(resources, i));
     return REFRESH_DONE;
 }
 
 const struct discovery_kind puppetdb_kind = {
     PROVIDER_BIND("puppetdb.plain", struct puppetdb_config, fields, "puppetdb_sd_configs", check),
     .name = "puppetdb",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

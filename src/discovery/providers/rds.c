@@ -84,55 +84,55 @@ static const struct list_format instances_form = {
     .api = &api,
 };
 
-static struct list_query query_of_clusters(struct refresh *r, struct str name)
+static struct list_query query_of_clusters(struct refresh *refresh, struct str name)
 {
     struct buf body = { 0 };
     http_form_add(&body, "MaxRecords", STR("100"));
     if (name.n)
         http_form_add(&body, "DBClusterIdentifier", name);
     return (struct list_query){ STR("DescribeDBClusters"), &clusters_form,
-                                .body = arena_str_take(r->arena, &body) };
+                                .body = arena_str_take(refresh->arena, &body) };
 }
 
-static struct list_query query_of_instances(struct refresh *r, const json_t *of)
+static struct list_query query_of_instances(struct refresh *refresh, const json_t *cluster)
 {
     struct buf body = { 0 };
     http_form_add(&body, "MaxRecords", STR("100"));
     http_form_add(&body, "Filters.Filter.1.Name", STR("db-cluster-id"));
-    http_form_add(&body, "Filters.Filter.1.Values.Value.1", js_str(of, "DBClusterArn"));
-    aws_form_filters(r, &body, "Filters.Filter", 2, "Values.Value");
+    http_form_add(&body, "Filters.Filter.1.Values.Value.1", js_str(cluster, "DBClusterArn"));
+    aws_form_filters(refresh, &body, "Filters.Filter", 2, "Values.Value");
     return (struct list_query){ STR("DescribeDBInstances"), &instances_form,
-                                .body = arena_str_take(r->arena, &body) };
+                                .body = arena_str_take(refresh->arena, &body) };
 }
 
-static void put_instance(struct refresh *r, const json_t *cluster, const json_t *i)
+static void put_instance(struct refresh *refresh, const json_t *cluster, const json_t *instance)
 {
     const json_t *members = js_at(cluster, "DBClusterMembers.DBClusterMember");
-    struct target_labels *t = refresh_target(r);
-    struct str address = js_text(js_at(i, "Endpoint.Address"));
-    aws_put_members(t, META "cluster_", of_cluster, cluster);
-    aws_put_tags(t, META "cluster_tag_", js_at(cluster, "TagList.Tag"));
-    aws_put_members(t, META "instance_", of_instance, i);
-    aws_put_tags(t, META "instance_tag_", js_at(i, "TagList.Tag"));
+    struct target_labels *target = refresh_target(refresh);
+    struct str address = js_text(js_at(instance, "Endpoint.Address"));
+    aws_put_members(target, META "cluster_", of_cluster, cluster);
+    aws_put_tags(target, META "cluster_tag_", js_at(cluster, "TagList.Tag"));
+    aws_put_members(target, META "instance_", of_instance, instance);
+    aws_put_tags(target, META "instance_tag_", js_at(instance, "TagList.Tag"));
 
     for (size_t k = 0; k < js_count(members); k++)
         if (str_eq(js_str(js_item(members, k), "DBInstanceIdentifier"),
-                   js_str(i, "DBInstanceIdentifier")))
-            label_put(t, META "instance_is_cluster_writer",
-                      js_str(js_item(members, k), "IsClusterWriter"));
+                   js_str(instance, "DBInstanceIdentifier")))
+            sd_label_put(target, META "instance_is_cluster_writer",
+                         js_str(js_item(members, k), "IsClusterWriter"));
     if (address.n)
-        label_put_address(t, address, r->m->config->port);
+        sd_label_put_address(target, address, refresh->mechanism->config->port);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct aws_clusters rds = { "rds", query_of_clusters, query_of_instances,
                                              put_instance };
-    return aws_refresh_clusters(r, &rds, err);
+    return aws_refresh_clusters(refresh, &rds, err);
 }
 
 const struct discovery_kind rds_kind = {
     PROVIDER_BIND("aws.plain", struct aws_config, fields, "rds_sd_configs", provider_check_http),
     .name = "rds",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -68,15 +68,17 @@ static void resolve(void *config, struct str base_dir, struct arena *a)
 #define BAREMETAL      "__meta_scaleway_baremetal_"
 #define FILE_BYTES_MAX 65536
 
-static bool add_auth_header(struct refresh *r, struct err *err)
+static bool add_auth_header(struct refresh *refresh, struct err *err)
 {
-    const struct scaleway_config *c = r->config;
+    const struct scaleway_config *config = refresh->config;
     struct str secret;
-    if (c->secret_key_file.n &&
-        !mechanism_read_file(r->m->env, r->arena, c->secret_key_file, FILE_BYTES_MAX, &secret, err))
-        return err_wrap(err, "unable to read secret key file %.*s", STR_ARG(c->secret_key_file));
-    pagination_add_header(r, "X-Auth-Token",
-                          c->secret_key_file.n ? str_trim(secret) : c->secret_key);
+    if (config->secret_key_file.n &&
+        !mechanism_read_file(refresh->mechanism->env, refresh->arena, config->secret_key_file,
+                             FILE_BYTES_MAX, &secret, err))
+        return err_wrap(err, "unable to read secret key file %.*s",
+                        STR_ARG(config->secret_key_file));
+    pagination_add_header(refresh, "X-Auth-Token",
+                          config->secret_key_file.n ? str_trim(secret) : config->secret_key);
     return true;
 }
 
@@ -95,19 +97,20 @@ static void put_parameter(struct buf *url, const char *name, struct str value)
 
 /* Builds the server list URL with its filters. Instances use "tags=a,b" and bare metal uses
  * "tags=a&tags=b". */
-static struct str servers_url(struct refresh *r, bool baremetal)
+static struct str servers_url(struct refresh *refresh, bool baremetal)
 {
-    const struct scaleway_config *c = r->config;
+    const struct scaleway_config *config = refresh->config;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s/%s/v1/zones/%.*s/servers", STR_ARG(c->api_url),
-               baremetal ? "baremetal" : "instance", STR_ARG(c->zone));
-    if (c->name_filter.n)
-        put_parameter(&url, "name", c->name_filter);
-    for (size_t i = 0; baremetal && i < c->tags_filter.n; i++)
-        put_parameter(&url, "tags", c->tags_filter.v[i]);
-    struct str text = arena_str_take(r->arena, &url);
+    buf_printf(&url, "%.*s/%s/v1/zones/%.*s/servers", STR_ARG(config->api_url),
+               baremetal ? "baremetal" : "instance", STR_ARG(config->zone));
+    if (config->name_filter.n)
+        put_parameter(&url, "name", config->name_filter);
+    for (size_t i = 0; baremetal && i < config->tags_filter.n; i++)
+        put_parameter(&url, "tags", config->tags_filter.v[i]);
+    struct str text = arena_str_take(refresh->arena, &url);
     return baremetal ? text
-                     : refresh_url_with(r, text, "tags", refresh_join_commas(r, c->tags_filter));
+                     : refresh_url_with(refresh, text, "tags",
+                                        refresh_join_commas(refresh, config->tags_filter));
 }
 
 static const struct list_format servers_form = { .items = "servers",
@@ -126,33 +129,35 @@ static const struct list_format addresses_form = { .items = "ips",
                                                    .count = "total_count",
                                                    .parameter = "page" };
 
-static void plan_servers(struct refresh *r)
+static void plan_servers(struct refresh *refresh)
 {
     pagination_add_query(
-        r, (struct list_query){ .url = servers_url(r, false), .form = &servers_form });
+        refresh, (struct list_query){ .url = servers_url(refresh, false), .form = &servers_form });
 }
 
 /* Requests the addresses of private interfaces, for servers that have no other address. */
-static void plan_addresses(struct refresh *r)
+static void plan_addresses(struct refresh *refresh)
 {
-    const struct scaleway_config *c = r->config;
-    const json_t *servers = r->context = pagination_all_items(r, &servers_form);
+    const struct scaleway_config *config = refresh->config;
+    refresh->context = pagination_all_items(refresh, &servers_form);
+    const json_t *servers = refresh->context;
     struct buf url = { 0 };
-    buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(c->api_url),
-               STR_ARG(region_of(c->zone)));
+    buf_printf(&url, "%.*s/ipam/v1/regions/%.*s/ips", STR_ARG(config->api_url),
+               STR_ARG(region_of(config->zone)));
     size_t before = url.n;
 
     for (size_t i = 0; i < json_array_size(servers); i++) {
-        const json_t *s = json_array_get(servers, i),
-                     *interfaces = json_object_get(s, "private_nics");
-        for (size_t k = 0; !has_own_address(s) && k < json_array_size(interfaces); k++)
+        const json_t *server = json_array_get(servers, i);
+        const json_t *interfaces = json_object_get(server, "private_nics");
+        for (size_t k = 0; !has_own_address(server) && k < json_array_size(interfaces); k++)
             put_parameter(&url, "resource_ids", js_str(json_array_get(interfaces, k), "id"));
     }
 
     if (url.n > before) {
         put_parameter(&url, "resource_types", STR("instance_private_nic"));
-        pagination_add_query(r, (struct list_query){ .url = arena_str(r->arena, buf_view(&url)),
-                                                     .form = &addresses_form });
+        pagination_add_query(refresh,
+                             (struct list_query){ .url = arena_str(refresh->arena, buf_view(&url)),
+                                                  .form = &addresses_form });
     }
     buf_deinit(&url);
 }
@@ -163,10 +168,10 @@ static struct str private_address(const json_t *server, const json_t *addresses)
     const json_t *interfaces = json_object_get(server, "private_nics");
     for (size_t i = 0; i < json_array_size(interfaces); i++)
         for (size_t k = 0; k < json_array_size(addresses); k++) {
-            const json_t *a = json_array_get(addresses, k);
-            struct str rest = js_str(a, "address"), ip = STR_EMPTY;
-            if (!js_bool(a, "is_ipv6") &&
-                str_eq(js_text(js_at(a, "resource.id")),
+            const json_t *entry = json_array_get(addresses, k);
+            struct str rest = js_str(entry, "address"), ip = STR_EMPTY;
+            if (!js_bool(entry, "is_ipv6") &&
+                str_eq(js_text(js_at(entry, "resource.id")),
                        js_str(json_array_get(interfaces, i), "id")) &&
                 str_split(&rest, '/', &ip))
                 return ip;
@@ -174,7 +179,7 @@ static struct str private_address(const json_t *server, const json_t *addresses)
     return STR_EMPTY;
 }
 
-static void put_addresses(struct target_labels *t, const char *label, const json_t *all,
+static void put_addresses(struct target_labels *target, const char *label, const json_t *all,
                           struct str family)
 {
     struct buf b = { 0 };
@@ -182,10 +187,11 @@ static void put_addresses(struct target_labels *t, const char *label, const json
         if (str_eq(js_str(json_array_get(all, i), "family"), family))
             buf_printf(&b, "%s%.*s,", b.n ? "" : ",",
                        STR_ARG(js_str(json_array_get(all, i), "address")));
-    label_put(t, label, arena_str_take(t->group->arena, &b));
+    sd_label_put(target, label, arena_str_take(target->group->arena, &b));
 }
 
-static void put_instance(struct refresh *r, const json_t *s, const json_t *addresses)
+/* Adds a target at the private, public or IPv6 address, in this order of preference. */
+static void put_instance(struct refresh *refresh, const json_t *server, const json_t *addresses)
 {
     static const struct label_path paths[] = {
         { INSTANCE "boot_type", "boot_type" },
@@ -208,39 +214,44 @@ static void put_instance(struct refresh *r, const json_t *s, const json_t *addre
         { INSTANCE "public_ipv6", "ipv6.address" },
     };
 
-    const json_t *of_public = json_object_get(s, "public_ip"),
-                 *all = json_object_get(s, "public_ips");
-    struct str private_ip = js_str(s, "private_ip"), public_ip = js_str(of_public, "address"),
-               v6 = js_text(js_at(s, "ipv6.address"));
-    if (!has_own_address(s))
-        private_ip = private_address(s, addresses);
-    struct str address = private_ip.n ? private_ip : public_ip.n ? public_ip : v6;
+    const json_t *of_public = json_object_get(server, "public_ip");
+    const json_t *all = json_object_get(server, "public_ips");
+    struct str private_ip = js_str(server, "private_ip");
+    struct str public_ip = js_str(of_public, "address");
+    struct str v6 = js_text(js_at(server, "ipv6.address"));
+    if (!has_own_address(server))
+        private_ip = private_address(server, addresses);
+    struct str address = private_ip;
+    if (address.n == 0)
+        address = public_ip.n ? public_ip : v6;
     if (address.n == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_put(t, INSTANCE "region", region_of(js_str(s, "zone")));
-    label_put(t, INSTANCE "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
-    put_addresses(t, INSTANCE "public_ipv4_addresses", all, STR("inet"));
-    put_addresses(t, INSTANCE "public_ipv6_addresses", all, STR("inet6"));
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
+    sd_label_put(target, INSTANCE "region", region_of(js_str(server, "zone")));
+    sd_label_put(target, INSTANCE "tags",
+                 js_tags(refresh->arena, json_object_get(server, "tags"), STR(",")));
+    put_addresses(target, INSTANCE "public_ipv4_addresses", all, STR("inet"));
+    put_addresses(target, INSTANCE "public_ipv6_addresses", all, STR("inet6"));
     if (!str_eq(js_str(of_public, "family"), STR("inet6")))
-        label_put(t, INSTANCE "public_ipv4", public_ip);
-    label_put(t, INSTANCE "private_ipv4", private_ip);
-    label_put_address(t, address, r->m->config->port);
+        sd_label_put(target, INSTANCE "public_ipv4", public_ip);
+    sd_label_put(target, INSTANCE "private_ipv4", private_ip);
+    sd_label_put_address(target, address, refresh->mechanism->config->port);
 }
 
-static void put_instances(struct refresh *r)
+static void put_instances(struct refresh *refresh)
 {
-    const json_t *servers = r->context, *addresses = pagination_all_items(r, &addresses_form);
+    const json_t *servers = refresh->context;
+    const json_t *addresses = pagination_all_items(refresh, &addresses_form);
     for (size_t i = 0; i < json_array_size(servers); i++)
-        put_instance(r, json_array_get(servers, i), addresses);
+        put_instance(refresh, json_array_get(servers, i), addresses);
 }
 
 /* ---- Bare metal ---- */
 
-static void put_machine(struct refresh *r, const json_t *offers, const json_t *systems,
-                        const json_t *s)
+static void put_machine(struct refresh *refresh, const json_t *offers, const json_t *systems,
+                        const json_t *server)
 {
     static const struct label_path paths[] = {
         { BAREMETAL "id", "id" },
@@ -250,27 +261,32 @@ static void put_machine(struct refresh *r, const json_t *offers, const json_t *s
         { BAREMETAL "project_id", "project_id" },
     };
 
-    const json_t *system = js_get(systems, js_text(js_at(s, "install.os_id"))),
-                 *ips = json_object_get(s, "ips");
+    const json_t *system = js_get(systems, js_text(js_at(server, "install.os_id")));
+    const json_t *ips = json_object_get(server, "ips");
     struct str v4 = STR_EMPTY, v6 = STR_EMPTY;
     for (size_t i = json_array_size(ips); i-- > 0;) {
         const json_t *ip = json_array_get(ips, i);
-        *(str_eq(js_str(ip, "version"), STR("IPv6")) ? &v6 : &v4) = js_str(ip, "address");
+        if (str_eq(js_str(ip, "version"), STR("IPv6")))
+            v6 = js_str(ip, "address");
+        else
+            v4 = js_str(ip, "address");
     }
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_put(t, BAREMETAL "type", js_str(js_get(offers, js_str(s, "offer_id")), "name"));
-    label_put(t, BAREMETAL "os_name", js_str(system, "name"));
-    label_put(t, BAREMETAL "os_version", js_str(system, "version"));
-    label_put(t, BAREMETAL "tags", js_tags(r->arena, json_object_get(s, "tags"), STR(",")));
-    label_put(t, BAREMETAL "public_ipv4", v4);
-    label_put(t, BAREMETAL "public_ipv6", v6);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
+    sd_label_put(target, BAREMETAL "type",
+                 js_str(js_get(offers, js_str(server, "offer_id")), "name"));
+    sd_label_put(target, BAREMETAL "os_name", js_str(system, "name"));
+    sd_label_put(target, BAREMETAL "os_version", js_str(system, "version"));
+    sd_label_put(target, BAREMETAL "tags",
+                 js_tags(refresh->arena, json_object_get(server, "tags"), STR(",")));
+    sd_label_put(target, BAREMETAL "public_ipv4", v4);
+    sd_label_put(target, BAREMETAL "public_ipv6", v6);
     if (v4.n || v6.n)
-        label_put_address(t, v4.n ? v4 : v6, r->m->config->port);
+        sd_label_put_address(target, v4.n ? v4 : v6, refresh->mechanism->config->port);
 }
 
-static enum refresh_next list_baremetal(struct refresh *r, struct err *err)
+static enum refresh_next list_baremetal(struct refresh *refresh, struct err *err)
 {
     static const struct list_format offers = { .items = "offers",
                                                .count = "total_count",
@@ -279,39 +295,40 @@ static enum refresh_next list_baremetal(struct refresh *r, struct err *err)
                                                 .count = "total_count",
                                                 .parameter = "page" };
 
-    const struct scaleway_config *c = r->config;
-    struct str base = arena_printf(r->arena, "%.*s/baremetal/v1/zones/%.*s", STR_ARG(c->api_url),
-                                   STR_ARG(c->zone));
+    const struct scaleway_config *config = refresh->config;
+    struct str base = arena_printf(refresh->arena, "%.*s/baremetal/v1/zones/%.*s",
+                                   STR_ARG(config->api_url), STR_ARG(config->zone));
     const struct list_query lists[] = {
-        { .url = servers_url(r, true), .form = &servers_form },
-        { .url = arena_printf(r->arena, "%.*s/offers", STR_ARG(base)), .form = &offers },
-        { .url = arena_printf(r->arena, "%.*s/os", STR_ARG(base)), .form = &systems },
+        { .url = servers_url(refresh, true), .form = &servers_form },
+        { .url = arena_printf(refresh->arena, "%.*s/offers", STR_ARG(base)), .form = &offers },
+        { .url = arena_printf(refresh->arena, "%.*s/os", STR_ARG(base)), .form = &systems },
     };
-    enum refresh_next next = pagination_fetch(r, lists, ARRAY_LEN(lists), err);
+    enum refresh_next next = pagination_fetch(refresh, lists, ARRAY_LEN(lists), err);
     if (next != REFRESH_DONE)
         return next;
 
-    const json_t *by_offer = refresh_index(r, pagination_items(r, 1), "id");
-    const json_t *by_system = refresh_index(r, pagination_items(r, 2), "id");
-    for (size_t i = 0; i < json_array_size(pagination_items(r, 0)); i++)
-        put_machine(r, by_offer, by_system, json_array_get(pagination_items(r, 0), i));
+    const json_t *by_offer = refresh_index(refresh, pagination_items(refresh, 1), "id");
+    const json_t *by_system = refresh_index(refresh, pagination_items(refresh, 2), "id");
+    for (size_t i = 0; i < json_array_size(pagination_items(refresh, 0)); i++)
+        put_machine(refresh, by_offer, by_system, json_array_get(pagination_items(refresh, 0), i));
     return next;
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct scaleway_config *c = r->config;
+    const struct scaleway_config *config = refresh->config;
     static pagination_step *const for_instances[] = { plan_servers, plan_addresses, put_instances,
                                                       NULL };
-    if (r->round == 0 && !add_auth_header(r, err))
+    if (refresh->round == 0 && !add_auth_header(refresh, err))
         return REFRESH_FAILED;
-    return str_eq(c->role, STR("baremetal")) ? list_baremetal(r, err)
-                                             : pagination_run_steps(r, for_instances, err);
+    return str_eq(config->role, STR("baremetal"))
+               ? list_baremetal(refresh, err)
+               : pagination_run_steps(refresh, for_instances, err);
 }
 
 const struct discovery_kind scaleway_kind = {
     PROVIDER_BIND("scaleway.plain", struct scaleway_config, fields, "scaleway_sd_configs", check),
     .name = "scaleway",
     .resolve = resolve,
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

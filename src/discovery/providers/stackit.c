@@ -46,46 +46,50 @@ static bool check(struct binding *b, void *config, struct err *err)
 }
 
 /* ---- Authentication with a service account key ---- */
-static bool text_or_file(struct refresh *r, struct str text, struct str path, struct str *out,
+
+static bool text_or_file(struct refresh *refresh, struct str text, struct str path, struct str *out,
                          struct err *err)
 {
     *out = text;
-    return text.n || path.n == 0 || bearer_file(r, path, out, err);
+    return text.n || path.n == 0 || bearer_file(refresh, path, out, err);
 }
 
-/* Reads the private key from the configuration, or else through the credentials file. *key is empty if
- * neither has one. */
-static bool read_private_key(struct refresh *r, struct str *key, struct err *err)
+/* Reads the private key from the configuration, or else through the credentials file. *key is
+ * empty if neither has one. */
+static bool read_private_key(struct refresh *refresh, struct str *key, struct err *err)
 {
-    const struct stackit_config *c = r->config;
-    if (c->private_key.n || c->private_key_path.n || c->credentials_file_path.n == 0)
-        return text_or_file(r, c->private_key, c->private_key_path, key, err);
+    const struct stackit_config *config = refresh->config;
+    if (config->private_key.n || config->private_key_path.n || config->credentials_file_path.n == 0)
+        return text_or_file(refresh, config->private_key, config->private_key_path, key, err);
 
     struct str text;
-    if (!bearer_file(r, c->credentials_file_path, &text, err))
+    if (!bearer_file(refresh, config->credentials_file_path, &text, err))
         return err_wrap(err, "credentials_file_path");
-    const json_t *file = refresh_own(r, js_parse(text, &(struct err){ 0 }));
+    const json_t *file = refresh_own(refresh, js_parse(text, &(struct err){ 0 }));
     if (!json_is_object(file))
         return err_set(err, ERR_INVALID, "credentials_file_path: the file is not a JSON object");
-    return text_or_file(r, js_str(file, "STACKIT_PRIVATE_KEY"),
+    return text_or_file(refresh, js_str(file, "STACKIT_PRIVATE_KEY"),
                         js_str(file, "STACKIT_PRIVATE_KEY_PATH"), key, err);
 }
 
-static bool identity(struct refresh *r, struct credential_source *source,
+static bool identity(struct refresh *refresh, struct credential_source *source,
                      struct credential_system *system, struct err *err)
 {
-    const struct stackit_config *c = r->config;
-    struct str text, key = STR_EMPTY, url = mechanism_getenv(r->m->env, "STACKIT_TOKEN_BASEURL");
+    const struct stackit_config *config = refresh->config;
+    struct str text;
+    struct str key = STR_EMPTY;
+    struct str url = mechanism_getenv(refresh->mechanism->env, "STACKIT_TOKEN_BASEURL");
     (void)system;
-    if (!text_or_file(r, c->service_account_key, c->service_account_key_path, &text, err) ||
-        !read_private_key(r, &key, err))
+    if (!text_or_file(refresh, config->service_account_key, config->service_account_key_path, &text,
+                      err) ||
+        !read_private_key(refresh, &key, err))
         return err_wrap(err, "setting up authentication");
-    const json_t *account = refresh_own(r, js_parse(text, err));
+    const json_t *account = refresh_own(refresh, js_parse(text, err));
     if (!account)
         return err_wrap(err, "setting up authentication: service account key");
 
     const json_t *credentials = json_object_get(account, "credentials");
-    struct http_oauth2_config *jwt = ARENA_NEW(r->arena, struct http_oauth2_config);
+    struct http_oauth2_config *jwt = ARENA_NEW(refresh->arena, struct http_oauth2_config);
     *jwt = (struct http_oauth2_config){
         .token_url = url.n ? url : STR("https://service-account.api.stackit.cloud/token"),
         .grant_type = STR(HTTP_OAUTH2_GRANT_JWT),
@@ -105,7 +109,7 @@ static bool identity(struct refresh *r, struct credential_source *source,
 
 #define META "__meta_stackit_"
 
-static void put_server(struct refresh *r, const json_t *s)
+static void put_server(struct refresh *refresh, const json_t *server)
 {
     static const struct label_path paths[] = {
         { META "id", "id" },
@@ -116,56 +120,60 @@ static void put_server(struct refresh *r, const json_t *s)
         { META "type", "machineType" },
     };
 
-    const struct stackit_config *c = r->config;
-    const json_t *interfaces = json_object_get(s, "nics"), *value;
+    const struct stackit_config *config = refresh->config;
+    const json_t *interfaces = json_object_get(server, "nics"), *value;
     struct str public_ip = STR_EMPTY, private_ip = STR_EMPTY;
     const char *key;
     for (size_t i = json_array_size(interfaces); i-- > 0;) {
-        const json_t *n = json_array_get(interfaces, i);
-        public_ip = js_str(n, "publicIp").n ? js_str(n, "publicIp") : public_ip;
-        private_ip = js_str(n, "ipv4").n ? js_str(n, "ipv4") : private_ip;
+        const json_t *nic = json_array_get(interfaces, i);
+        public_ip = js_str(nic, "publicIp").n ? js_str(nic, "publicIp") : public_ip;
+        private_ip = js_str(nic, "ipv4").n ? js_str(nic, "ipv4") : private_ip;
     }
     if (public_ip.n == 0 && private_ip.n == 0)
         return;
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), s);
-    label_put(t, META "project", c->project);
-    label_put(t, META "public_ipv4", public_ip);
-    label_put_address(t, public_ip.n ? public_ip : private_ip, c->common.port);
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), server);
+    sd_label_put(target, META "project", config->project);
+    sd_label_put(target, META "public_ipv4", public_ip);
+    sd_label_put_address(target, public_ip.n ? public_ip : private_ip, config->common.port);
     for (size_t i = 0; i < json_array_size(interfaces); i++)
-        label_put_key(t, META "private_ipv4_", js_str(json_array_get(interfaces, i), "networkName"),
-                      js_str(json_array_get(interfaces, i), "ipv4"));
-    label_put_object(t, META "label_", json_object_get(s, "labels"));
-    json_object_foreach (json_object_get(s, "labels"), key, value)
+        sd_label_put_key(target, META "private_ipv4_",
+                         js_str(json_array_get(interfaces, i), "networkName"),
+                         js_str(json_array_get(interfaces, i), "ipv4"));
+    sd_label_put_object(target, META "label_", json_object_get(server, "labels"));
+    json_object_foreach (json_object_get(server, "labels"), key, value)
         if (json_is_string(value))
-            label_put_key(t, META "labelpresent_", str_c(key), STR("true"));
+            sd_label_put_key(target, META "labelpresent_", str_c(key), STR("true"));
 }
 
-static enum refresh_next list_servers(struct refresh *r, struct err *err)
+static enum refresh_next list_servers(struct refresh *refresh, struct err *err)
 {
     static const struct list_format servers = { .items = "items" };
-    const struct stackit_config *c = r->config;
-    struct str base = c->endpoint.n ? c->endpoint
-                                    : arena_printf(r->arena, "https://iaas.api.%.*s.stackit.cloud",
-                                                   STR_ARG(c->region));
+    const struct stackit_config *config = refresh->config;
+    struct str base = config->endpoint.n
+                          ? config->endpoint
+                          : arena_printf(refresh->arena, "https://iaas.api.%.*s.stackit.cloud",
+                                         STR_ARG(config->region));
     const struct list_query list = {
-        .url = arena_printf(r->arena, "%.*s%sv1/projects/%.*s/servers?details=true", STR_ARG(base),
-                            str_ends(base, STR("/")) ? "" : "/", STR_ARG(c->project)),
+        .url = arena_printf(refresh->arena, "%.*s%sv1/projects/%.*s/servers?details=true",
+                            STR_ARG(base), str_ends(base, STR("/")) ? "" : "/",
+                            STR_ARG(config->project)),
         .form = &servers,
     };
-    return pagination_for_each(r, &list, 1, put_server, err);
+    return pagination_for_each(refresh, &list, 1, put_server, err);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
-    const struct stackit_config *c = r->config;
-    bool by_key = c->service_account_key.n || c->service_account_key_path.n;
-    return by_key ? bearer_refresh(r, identity, list_servers, err) : list_servers(r, err);
+    const struct stackit_config *config = refresh->config;
+    bool by_key = config->service_account_key.n || config->service_account_key_path.n;
+    return by_key ? bearer_refresh(refresh, identity, list_servers, err)
+                  : list_servers(refresh, err);
 }
 
 const struct discovery_kind stackit_kind = {
     PROVIDER_BIND("stackit.plain", struct stackit_config, fields, "stackit_sd_configs", check),
     .name = "stackit",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

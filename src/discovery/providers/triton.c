@@ -48,50 +48,53 @@ static bool check(struct binding *b, void *config, struct err *err)
 
 #define META "__meta_triton_"
 
-static struct target_labels *target_of(struct refresh *r, struct str id)
+static struct target_labels *target_of(struct refresh *refresh, struct str id)
 {
-    const struct triton_config *c = r->config;
-    struct target_labels *t = refresh_target(r);
-    label_putf(t, "__address__", "%.*s.%.*s:%lld", STR_ARG(id), STR_ARG(c->dns_suffix),
-               (long long)c->common.port);
-    return t;
+    const struct triton_config *config = refresh->config;
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_putf(target, "__address__", "%.*s.%.*s:%lld", STR_ARG(id), STR_ARG(config->dns_suffix),
+                  (long long)config->common.port);
+    return target;
 }
 
-static void put_container(struct refresh *r, const json_t *c)
+static void put_container(struct refresh *refresh, const json_t *container)
 {
     static const struct label_path paths[] = {
         { META "machine_id", "vm_uuid" },     { META "machine_alias", "vm_alias" },
         { META "machine_brand", "vm_brand" }, { META "machine_image", "vm_image_uuid" },
         { META "server_id", "server_uuid" },
     };
-    struct target_labels *t = target_of(r, js_str(c, "vm_uuid"));
-    label_put_paths(t, paths, ARRAY_LEN(paths), c);
-    label_put(t, META "groups", js_tags(r->arena, json_object_get(c, "groups"), STR(",")));
+    struct target_labels *target = target_of(refresh, js_str(container, "vm_uuid"));
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), container);
+    sd_label_put(target, META "groups",
+                 js_tags(refresh->arena, json_object_get(container, "groups"), STR(",")));
 }
 
-static void put_node(struct refresh *r, const json_t *c)
+static void put_node(struct refresh *refresh, const json_t *node)
 {
     static const struct label_path paths[] = { { META "machine_id", "server_uuid" },
                                                { META "machine_alias", "server_hostname" } };
-    label_put_paths(target_of(r, js_str(c, "server_uuid")), paths, ARRAY_LEN(paths), c);
+    sd_label_put_paths(target_of(refresh, js_str(node, "server_uuid")), paths, ARRAY_LEN(paths),
+                       node);
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format of_containers = { .items = "containers" },
                                     of_nodes = { .items = "cns" };
-    const struct triton_config *c = r->config;
-    bool nodes = str_eq(c->role, STR("cn"));
-    struct str url =
-        arena_printf(r->arena, "https://%.*s:%lld/v%lld/%sdiscover", STR_ARG(c->endpoint),
-                     (long long)c->common.port, (long long)c->version, nodes ? "gz/" : "");
-    r->targets.source = url = refresh_url_with(r, url, "groups", refresh_join_commas(r, c->groups));
+    const struct triton_config *config = refresh->config;
+    bool nodes = str_eq(config->role, STR("cn"));
+    struct str url = arena_printf(refresh->arena, "https://%.*s:%lld/v%lld/%sdiscover",
+                                  STR_ARG(config->endpoint), (long long)config->common.port,
+                                  (long long)config->version, nodes ? "gz/" : "");
+    url = refresh_url_with(refresh, url, "groups", refresh_join_commas(refresh, config->groups));
+    refresh->targets.source = url;
     const struct list_query list = { .url = url, .form = nodes ? &of_nodes : &of_containers };
-    return pagination_for_each(r, &list, 1, nodes ? put_node : put_container, err);
+    return pagination_for_each(refresh, &list, 1, nodes ? put_node : put_container, err);
 }
 
 const struct discovery_kind triton_kind = {
     PROVIDER_BIND("triton.plain", struct triton_config, fields, "triton_sd_configs", check),
     .name = "triton",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -43,24 +43,26 @@ static bool check(struct binding *b, void *config, struct err *err)
 /* Converts an XML-RPC value to JSON, with all scalars as strings. The caller owns the reference. */
 static json_t *value_to_json(const struct xml_node *value)
 {
-    const struct xml_node *type = value ? value->first : NULL;
+    if (!value)
+        return json_null();
+    const struct xml_node *type = value->first;
     if (!type)
-        return value ? json_stringn(value->text.p ? value->text.p : "", value->text.n)
-                     : json_null();
+        return json_stringn(value->text.p ? value->text.p : "", value->text.n);
 
     if (str_eq(type->name, STR("array"))) {
         json_t *list = json_array();
         const struct xml_node *data = xml_child(type, "data");
-        for (const struct xml_node *v = data ? data->first : NULL; v; v = v->next)
-            json_array_append_new(list, value_to_json(v));
+        for (const struct xml_node *element = data ? data->first : NULL; element;
+             element = element->next)
+            json_array_append_new(list, value_to_json(element));
         return list;
     }
 
     if (str_eq(type->name, STR("struct"))) {
         json_t *object = json_object();
-        for (const struct xml_node *m = type->first; m; m = m->next)
-            json_object_setn_new(object, xml_text(m, "name").p, xml_text(m, "name").n,
-                                 value_to_json(xml_child(m, "value")));
+        for (const struct xml_node *member = type->first; member; member = member->next)
+            json_object_setn_new(object, xml_text(member, "name").p, xml_text(member, "name").n,
+                                 value_to_json(xml_child(member, "value")));
         return object;
     }
 
@@ -70,34 +72,41 @@ static json_t *value_to_json(const struct xml_node *value)
 static void write_string(struct buf *b, struct str s)
 {
     buf_c(b, "<param><value><string>");
-    for (size_t i = 0; i < s.n; i++)
-        s.p[i] == '<' ? buf_c(b, "&lt;") : s.p[i] == '&' ? buf_c(b, "&amp;") : buf_byte(b, s.p[i]);
+    for (size_t i = 0; i < s.n; i++) {
+        if (s.p[i] == '<')
+            buf_c(b, "&lt;");
+        else if (s.p[i] == '&')
+            buf_c(b, "&amp;");
+        else
+            buf_byte(b, s.p[i]);
+    }
     buf_c(b, "</string></value></param>");
 }
 
-static void call(struct refresh *r, const char *method, struct buf *parameters)
+static void rpc_call(struct refresh *refresh, const char *method, struct buf *parameters)
 {
-    const struct uyuni_config *c = r->config;
-    struct str body = arena_printf(r->arena,
+    const struct uyuni_config *config = refresh->config;
+    struct str body = arena_printf(refresh->arena,
                                    "<?xml version=\"1.0\" "
                                    "encoding=\"UTF-8\"?><methodCall><methodName>%s</"
                                    "methodName><params>%.*s</params></methodCall>",
                                    method, STR_ARG(buf_view(parameters)));
-    sd_request_set_post(refresh_getf(r, "%.*s/rpc/api", STR_ARG(url_without_slash(c->server))),
-                        "text/xml", body);
+    sd_request_set_post(
+        refresh_getf(refresh, "%.*s/rpc/api", STR_ARG(sd_url_trim_slashes(config->server))),
+        "text/xml", body);
     buf_deinit(parameters);
 }
 
 /* Returns the value in response i, which the refresh owns. Returns NULL on an error or an XML-RPC
  * fault. */
-static const json_t *result(struct refresh *r, size_t i, struct err *err)
+static const json_t *rpc_result(struct refresh *refresh, size_t i, struct err *err)
 {
-    const struct xml_node *top = refresh_xml(r, i, err);
+    const struct xml_node *top = refresh_xml(refresh, i, err);
     if (!top)
         return NULL;
     const struct xml_node *fault = xml_child(top, "fault");
     const struct xml_node *holder = fault ? fault : xml_child(xml_child(top, "params"), "param");
-    const json_t *value = refresh_own(r, value_to_json(xml_child(holder, "value")));
+    const json_t *value = refresh_own(refresh, value_to_json(xml_child(holder, "value")));
     if (!fault)
         return value;
     err_set(err, ERR_UNAVAILABLE, "%.*s", STR_ARG(js_str(value, "faultString")));
@@ -105,32 +114,33 @@ static const json_t *result(struct refresh *r, size_t i, struct err *err)
 }
 
 /* ---- Refresh ---- */
+
 #define META    "__meta_uyuni_"
 #define TOKEN_S 600 /* Requested token lifetime. The token is renewed after half of it. */
 
-static void request_systems(struct refresh *r, struct str token)
+static void request_systems(struct refresh *refresh, struct str token)
 {
-    const struct uyuni_config *c = r->config;
-    struct buf b = { 0 };
-    write_string(&b, token);
-    write_string(&b, c->entitlement);
-    call(r, "system.listSystemGroupsForSystemsWithEntitlement", &b);
+    const struct uyuni_config *config = refresh->config;
+    struct buf parameters = { 0 };
+    write_string(&parameters, token);
+    write_string(&parameters, config->entitlement);
+    rpc_call(refresh, "system.listSystemGroupsForSystemsWithEntitlement", &parameters);
 }
 
-static void request_system_details(struct refresh *r, const char *method, struct str token,
+static void request_system_details(struct refresh *refresh, const char *method, struct str token,
                                    const json_t *systems)
 {
-    struct buf b = { 0 };
-    write_string(&b, token);
-    buf_c(&b, "<param><value><array><data>");
+    struct buf parameters = { 0 };
+    write_string(&parameters, token);
+    buf_c(&parameters, "<param><value><array><data>");
     for (size_t i = 0; i < json_array_size(systems); i++)
-        buf_printf(&b, "<value><int>%.*s</int></value>",
+        buf_printf(&parameters, "<value><int>%.*s</int></value>",
                    STR_ARG(js_str(json_array_get(systems, i), "id")));
-    buf_c(&b, "</data></array></value></param>");
-    call(r, method, &b);
+    buf_c(&parameters, "</data></array></value></param>");
+    rpc_call(refresh, method, &parameters);
 }
 
-static void put_endpoint(struct refresh *r, const json_t *e, const json_t *system,
+static void put_endpoint(struct refresh *refresh, const json_t *endpoint, const json_t *system,
                          const json_t *network)
 {
     static const struct label_path of_endpoint[] = {
@@ -139,106 +149,109 @@ static void put_endpoint(struct refresh *r, const json_t *e, const json_t *syste
         { META "metrics_path", "path" },
     };
 
-    const struct uyuni_config *c = r->config;
+    const struct uyuni_config *config = refresh->config;
     const json_t *groups = json_object_get(system, "system_groups");
-    struct target_labels *t = refresh_target(r);
+    struct target_labels *target = refresh_target(refresh);
     struct buf names = { 0 };
     for (size_t i = 0; i < json_array_size(groups); i++)
-        buf_printf(&names, "%.*s%.*s", i ? (int)c->separator.n : 0, c->separator.p,
+        buf_printf(&names, "%.*s%.*s", i ? (int)config->separator.n : 0, config->separator.p,
                    STR_ARG(js_str(json_array_get(groups, i), "name")));
 
-    label_put_paths(t, of_endpoint, ARRAY_LEN(of_endpoint), e);
-    label_put(t, META "groups", arena_str_take(r->arena, &names));
-    label_put(t, META "minion_hostname", js_str(network, "hostname"));
-    label_put(t, META "primary_fqdn", js_str(network, "primary_fqdn"));
-    label_put(t, META "scheme",
-              str_eq(js_str(e, "tls_enabled"), STR("1")) ? STR("https") : STR("http"));
-    label_putf(t, "__address__", "%.*s:%.*s", STR_ARG(js_str(network, "hostname")),
-               STR_ARG(js_str(e, "port")));
+    sd_label_put_paths(target, of_endpoint, ARRAY_LEN(of_endpoint), endpoint);
+    sd_label_put(target, META "groups", arena_str_take(refresh->arena, &names));
+    sd_label_put(target, META "minion_hostname", js_str(network, "hostname"));
+    sd_label_put(target, META "primary_fqdn", js_str(network, "primary_fqdn"));
+    sd_label_put(target, META "scheme",
+                 str_eq(js_str(endpoint, "tls_enabled"), STR("1")) ? STR("https") : STR("http"));
+    sd_label_putf(target, "__address__", "%.*s:%.*s", STR_ARG(js_str(network, "hostname")),
+                  STR_ARG(js_str(endpoint, "port")));
 }
 
-static bool put_all(struct refresh *r, struct err *err)
+static bool put_all(struct refresh *refresh, struct err *err)
 {
-    const struct uyuni_config *c = r->config;
-    const json_t *systems = r->context, *endpoints = result(r, 0, err),
-                 *networks = endpoints ? result(r, 1, err) : NULL;
+    const struct uyuni_config *config = refresh->config;
+    const json_t *systems = refresh->context;
+    const json_t *endpoints = rpc_result(refresh, 0, err);
+    const json_t *networks = endpoints ? rpc_result(refresh, 1, err) : NULL;
     if (!networks)
         return false;
 
-    const json_t *by_system = refresh_index(r, systems, "id"),
-                 *by_network = refresh_index(r, networks, "system_id");
-    r->targets.source = c->server;
+    const json_t *by_system = refresh_index(refresh, systems, "id");
+    const json_t *by_network = refresh_index(refresh, networks, "system_id");
+    refresh->targets.source = config->server;
     for (size_t i = 0; i < json_array_size(endpoints); i++) {
-        const json_t *e = json_array_get(endpoints, i);
-        struct str id = js_str(e, "system_id");
-        put_endpoint(r, e, js_get(by_system, id), js_get(by_network, id));
+        const json_t *endpoint = json_array_get(endpoints, i);
+        struct str id = js_str(endpoint, "system_id");
+        put_endpoint(refresh, endpoint, js_get(by_system, id), js_get(by_network, id));
     }
     return true;
 }
 
-static void request_login(struct refresh *r)
+static void request_login(struct refresh *refresh)
 {
-    const struct uyuni_config *c = r->config;
-    struct buf b = { 0 };
-    write_string(&b, c->username);
-    write_string(&b, c->password);
-    buf_printf(&b, "<param><value><int>%d</int></value></param>", TOKEN_S);
-    call(r, "auth.login", &b);
+    const struct uyuni_config *config = refresh->config;
+    struct buf parameters = { 0 };
+    write_string(&parameters, config->username);
+    write_string(&parameters, config->password);
+    buf_printf(&parameters, "<param><value><int>%d</int></value></param>", TOKEN_S);
+    rpc_call(refresh, "auth.login", &parameters);
 }
 
 /* Advances the refresh by one round: logs in if necessary, lists the systems, then fetches their
  * endpoints and network details. */
-static bool run_step(struct refresh *r, enum refresh_next *next, struct err *err)
+static bool run_step(struct refresh *refresh, enum refresh_next *next, struct err *err)
 {
     enum { BEGIN, LOGIN, SYSTEMS, ENDPOINTS };
     *next = REFRESH_PENDING;
-    if (r->state == LOGIN) {
-        const json_t *token = result(r, 0, err);
+    if (refresh->state == LOGIN) {
+        const json_t *token = rpc_result(refresh, 0, err);
         if (!token)
             return err_wrap(err, "unable to login to Uyuni API");
-        refresh_cache_set(r, STR("token"), js_text(token));
-        refresh_cache_set(r, STR("until"),
-                          arena_printf(r->arena, "%lld", (long long)r->m->wall.s + TOKEN_S / 2));
+        refresh_cache_set(refresh, STR("token"), js_text(token));
+        refresh_cache_set(refresh, STR("until"),
+                          arena_printf(refresh->arena, "%lld",
+                                       (long long)refresh->mechanism->wall.s + TOKEN_S / 2));
     }
 
-    struct str token = arena_str(r->arena, refresh_cache_get(r, STR("token")));
+    struct str token = arena_str(refresh->arena, refresh_cache_get(refresh, STR("token")));
     int64_t until = 0;
-    if (r->state == BEGIN &&
-        (!num_parse_i64(refresh_cache_get(r, STR("until")), 10, &until) || r->m->wall.s >= until)) {
-        request_login(r);
-        r->state = LOGIN;
-    } else if (r->state <= LOGIN) {
-        request_systems(r, token);
-        r->state = SYSTEMS;
-    } else if (r->state == SYSTEMS) {
-        const json_t *systems = result(r, 0, err);
+    if (refresh->state == BEGIN &&
+        (!num_parse_i64(refresh_cache_get(refresh, STR("until")), 10, &until) ||
+         refresh->mechanism->wall.s >= until)) {
+        request_login(refresh);
+        refresh->state = LOGIN;
+    } else if (refresh->state <= LOGIN) {
+        request_systems(refresh, token);
+        refresh->state = SYSTEMS;
+    } else if (refresh->state == SYSTEMS) {
+        const json_t *systems = rpc_result(refresh, 0, err);
         if (!systems)
             return err_wrap(
                 err, "unable to get the managed system groups information of monitored clients");
-        r->context = (void *)(uintptr_t)systems;
-        request_system_details(r, "system.monitoring.listEndpoints", token, systems);
-        request_system_details(r, "system.getNetworkForSystems", token, systems);
-        r->state = ENDPOINTS;
+        refresh->context = (void *)(uintptr_t)systems;
+        request_system_details(refresh, "system.monitoring.listEndpoints", token, systems);
+        request_system_details(refresh, "system.getNetworkForSystems", token, systems);
+        refresh->state = ENDPOINTS;
     } else {
         *next = REFRESH_DONE;
-        return put_all(r, err);
+        return put_all(refresh, err);
     }
     return true;
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     enum refresh_next next;
-    if (run_step(r, &next, err))
+    if (run_step(refresh, &next, err))
         return next;
 
     /* The token may have caused the failure, so discard it. */
-    refresh_cache_set(r, STR("until"), STR("0"));
+    refresh_cache_set(refresh, STR("until"), STR("0"));
     return REFRESH_FAILED;
 }
 
 const struct discovery_kind uyuni_kind = {
     PROVIDER_BIND("uyuni.plain", struct uyuni_config, fields, "uyuni_sd_configs", check),
     .name = "uyuni",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -12,7 +12,7 @@ static const struct bind fields[] = {
     PROVIDER_PORT(struct vultr_config, "80"),
 };
 
-static void put_instance(struct refresh *r, const json_t *i)
+static void put_instance(struct refresh *refresh, const json_t *instance)
 {
     static const struct label_path paths[] = {
         { "__meta_vultr_instance_id", "id" },
@@ -32,16 +32,16 @@ static void put_instance(struct refresh *r, const json_t *i)
         { "__meta_vultr_instance_disk_gb", "disk" },
     };
 
-    struct target_labels *t = refresh_target(r);
-    label_put_paths(t, paths, ARRAY_LEN(paths), i);
-    label_put_address(t, js_str(i, "main_ip"), r->m->config->port);
-    label_put(t, "__meta_vultr_instance_features",
-              js_tags(r->arena, json_object_get(i, "features"), STR(",")));
-    label_put(t, "__meta_vultr_instance_tags",
-              js_tags(r->arena, json_object_get(i, "tags"), STR(",")));
+    struct target_labels *target = refresh_target(refresh);
+    sd_label_put_paths(target, paths, ARRAY_LEN(paths), instance);
+    sd_label_put_address(target, js_str(instance, "main_ip"), refresh->mechanism->config->port);
+    sd_label_put(target, "__meta_vultr_instance_features",
+                 js_tags(refresh->arena, json_object_get(instance, "features"), STR(",")));
+    sd_label_put(target, "__meta_vultr_instance_tags",
+                 js_tags(refresh->arena, json_object_get(instance, "tags"), STR(",")));
 }
 
-static enum refresh_next refresh(struct refresh *r, struct err *err)
+static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 {
     static const struct list_format form = { .items = "instances",
                                              .next = "meta.links.next",
@@ -49,13 +49,13 @@ static enum refresh_next refresh(struct refresh *r, struct err *err)
     static const struct list_query lists[] = {
         { .url = STR_INIT("https://api.vultr.com/v2/instances?per_page=100"), .form = &form }
     };
-    r->targets.source = STR("Vultr");
-    return pagination_for_each(r, lists, ARRAY_LEN(lists), put_instance, err);
+    refresh->targets.source = STR("Vultr");
+    return pagination_for_each(refresh, lists, ARRAY_LEN(lists), put_instance, err);
 }
 
 const struct discovery_kind vultr_kind = {
     PROVIDER_BIND("vultr.plain", struct vultr_config, fields, "vultr_sd_configs",
                   provider_check_http),
     .name = "vultr",
-    .refresh = refresh,
+    .refresh = refresh_round,
 };

@@ -4,6 +4,7 @@
  * The provider has one request open, which is a ZooKeeper session. When the session fails, the
  * targets are kept and a new one is started with backoff. Nodes that were deleted in between are
  * dropped once the new session has reported the whole tree. */
+#include "base/backoff.h"
 #include "base/json/tree.h"
 #include "base/log.h"
 #include "discovery/group_builder.h"
@@ -88,62 +89,64 @@ static struct endpoint read_endpoint(json_t *object, bool *valid)
 
 /* This function and the next add the labels for a document. They return false if a member has the
  * wrong type. */
-static bool put_nerve_labels(struct target_labels *t, struct str path, json_t *entry)
+static bool put_nerve_labels(struct target_labels *target, struct str path, json_t *entry)
 {
     bool valid = true;
-    const struct endpoint e = read_endpoint(entry, &valid);
+    const struct endpoint endpoint = read_endpoint(entry, &valid);
 
-    label_put_address(t, e.host, e.port);
-    label_put(t, "__meta_nerve_path", path);
-    label_put(t, "__meta_nerve_endpoint_host", e.host);
-    label_put_i64(t, "__meta_nerve_endpoint_port", e.port);
-    label_put(t, "__meta_nerve_endpoint_name", js_text(member(entry, "name", JSON_STRING, &valid)));
+    sd_label_put_address(target, endpoint.host, endpoint.port);
+    sd_label_put(target, "__meta_nerve_path", path);
+    sd_label_put(target, "__meta_nerve_endpoint_host", endpoint.host);
+    sd_label_put_i64(target, "__meta_nerve_endpoint_port", endpoint.port);
+    sd_label_put(target, "__meta_nerve_endpoint_name",
+                 js_text(member(entry, "name", JSON_STRING, &valid)));
     return valid;
 }
 
-static bool put_serverset_labels(struct target_labels *t, struct str path, json_t *entry)
+static bool put_serverset_labels(struct target_labels *target, struct str path, json_t *entry)
 {
     bool valid = true;
-    struct endpoint e =
+    struct endpoint endpoint =
         read_endpoint(member(entry, "serviceEndpoint", JSON_OBJECT, &valid), &valid);
 
-    label_put_address(t, e.host, e.port);
-    label_put(t, "__meta_serverset_path", path);
-    label_put(t, "__meta_serverset_endpoint_host", e.host);
-    label_put_i64(t, "__meta_serverset_endpoint_port", e.port);
-    label_put(t, "__meta_serverset_status", js_text(member(entry, "status", JSON_STRING, &valid)));
-    label_put_i64(t, "__meta_serverset_shard",
-                  json_integer_value(member(entry, "shard", JSON_INTEGER, &valid)));
+    sd_label_put_address(target, endpoint.host, endpoint.port);
+    sd_label_put(target, "__meta_serverset_path", path);
+    sd_label_put(target, "__meta_serverset_endpoint_host", endpoint.host);
+    sd_label_put_i64(target, "__meta_serverset_endpoint_port", endpoint.port);
+    sd_label_put(target, "__meta_serverset_status",
+                 js_text(member(entry, "status", JSON_STRING, &valid)));
+    sd_label_put_i64(target, "__meta_serverset_shard",
+                     json_integer_value(member(entry, "shard", JSON_INTEGER, &valid)));
 
     const char *name;
     json_t *value, *additional = member(entry, "additionalEndpoints", JSON_OBJECT, &valid);
     json_object_foreach (additional, name, value) {
         valid = valid && (json_is_object(value) || json_is_null(value));
-        e = read_endpoint(value, &valid);
-        label_put_key(t, "__meta_serverset_endpoint_host_", str_c(name), e.host);
-        label_put_key(t, "__meta_serverset_endpoint_port_", str_c(name),
-                      arena_printf(t->group->arena, "%lld", (long long)e.port));
+        endpoint = read_endpoint(value, &valid);
+        sd_label_put_key(target, "__meta_serverset_endpoint_host_", str_c(name), endpoint.host);
+        sd_label_put_key(target, "__meta_serverset_endpoint_port_", str_c(name),
+                         arena_printf(target->group->arena, "%lld", (long long)endpoint.port));
     }
     return valid;
 }
 
 /* Returns the target group for a node, or NULL if its data does not describe a member. That is
  * normal for the inner nodes of a tree, so it is not logged. */
-static const struct target_group *parse_node(const struct mechanism *m, struct str path,
-                                             struct str data)
+static const struct target_group *group_of_node(const struct mechanism *mechanism, struct str path,
+                                                struct str data)
 {
     struct arena arena;
-    struct group_builder g;
+    struct group_builder builder;
     struct err ignored = { 0 };
     arena_init(&arena, ARENA_NO_LIMIT);
-    group_builder_init(&g, &arena, path);
+    group_builder_init(&builder, &arena, path);
 
-    struct target_labels *t = group_builder_add_target(&g);
+    struct target_labels *target = group_builder_add_target(&builder);
     json_t *entry = js_parse(data, &ignored);
-    bool valid =
-        json_is_object(entry) && (m->kind == &nerve_kind ? put_nerve_labels(t, path, entry)
-                                                         : put_serverset_labels(t, path, entry));
-    const struct target_group *group = valid ? group_builder_finish(&g, &ignored) : NULL;
+    bool valid = json_is_object(entry) &&
+                 (mechanism->kind == &nerve_kind ? put_nerve_labels(target, path, entry)
+                                                 : put_serverset_labels(target, path, entry));
+    const struct target_group *group = valid ? group_builder_finish(&builder, &ignored) : NULL;
 
     json_decref(entry);
     arena_deinit(&arena);
@@ -153,95 +156,100 @@ static const struct target_group *parse_node(const struct mechanism *m, struct s
 /* ---- Sessions ---- */
 
 struct zookeeper {
-    struct mechanism m;         /* Must be the first member. */
+    struct mechanism mechanism; /* Must be the first member. */
     struct sd_request *session; /* NULL during the backoff. */
-    int64_t backoff_ms;
+    unsigned retries; /* Number of failed sessions since the tree was last read completely. */
 
     /* The paths of the targets that the session has not reported yet. The arena holds the keys. */
     struct map unconfirmed;
     struct arena arena;
 };
 
-static void forget_unconfirmed(struct zookeeper *z)
+static void forget_unconfirmed(struct zookeeper *provider)
 {
-    map_deinit(&z->unconfirmed);
-    arena_deinit(&z->arena);
+    map_deinit(&provider->unconfirmed);
+    arena_deinit(&provider->arena);
 }
 
-static void open_session(struct mechanism *m)
+static void open_session(struct mechanism *mechanism)
 {
-    struct zookeeper *z = (struct zookeeper *)m;
-    const struct zookeeper_config *c = (const void *)m->config;
+    struct zookeeper *provider = (struct zookeeper *)mechanism;
+    const struct zookeeper_config *config = (const void *)mechanism->config;
 
-    const struct target_group *g;
-    for (size_t i = 0; (g = map_next(&m->groups, &i)) != NULL;)
-        map_put(&z->unconfirmed, arena_str(&z->arena, g->source), z);
+    const struct target_group *group;
+    for (size_t i = 0; (group = map_next(&mechanism->groups, &i)) != NULL;)
+        map_put(&provider->unconfirmed, arena_str(&provider->arena, group->source), provider);
 
-    z->session = mechanism_request(m, SD_REQUEST_ZOOKEEPER, STR_EMPTY);
-    z->session->streamed = true;
-    z->session->timeout_ms = c->timeout_ms;
-    z->session->zookeeper.servers = c->servers;
-    z->session->zookeeper.paths = c->paths;
+    provider->session = mechanism_request(mechanism, SD_REQUEST_ZOOKEEPER, STR_EMPTY);
+    provider->session->streamed = true;
+    provider->session->timeout_ms = config->timeout_ms;
+    provider->session->zookeeper.servers = config->servers;
+    provider->session->zookeeper.paths = config->paths;
 }
 
-static void start(struct mechanism *m)
+static void start(struct mechanism *mechanism)
 {
-    struct zookeeper *z = (struct zookeeper *)m;
-    arena_init(&z->arena, ARENA_NO_LIMIT);
-    m->partial = true;
-    open_session(m);
+    struct zookeeper *provider = (struct zookeeper *)mechanism;
+    arena_init(&provider->arena, ARENA_NO_LIMIT);
+    mechanism->partial = true;
+    open_session(mechanism);
 }
 
-static void on_synced(struct zookeeper *z)
+static void on_synced(struct zookeeper *provider)
 {
-    for (size_t i = 0; map_next(&z->unconfirmed, &i) != NULL;)
-        mechanism_drop_group(&z->m, map_key_at(&z->unconfirmed, i));
-    forget_unconfirmed(z);
+    for (size_t i = 0; map_next(&provider->unconfirmed, &i) != NULL;)
+        mechanism_drop_group(&provider->mechanism, map_key_at(&provider->unconfirmed, i));
+    forget_unconfirmed(provider);
 
-    z->backoff_ms = 0;
-    z->m.partial = false;
+    provider->retries = 0;
+    provider->mechanism.partial = false;
 }
 
-static bool on_data(struct mechanism *m, struct sd_request *a, struct str data)
+static bool on_data(struct mechanism *mechanism, struct sd_request *request, struct str data)
 {
-    struct zookeeper *z = (struct zookeeper *)m;
-    const struct str path = a->response.node_path;
-    m->received = true;
+    struct zookeeper *provider = (struct zookeeper *)mechanism;
+    const struct str path = request->response.node_path;
+    mechanism->received = true;
     if (path.n == 0) {
-        on_synced(z);
+        on_synced(provider);
         return true;
     }
 
-    const struct target_group *g = parse_node(m, path, data);
-    if (g)
-        mechanism_put_group(m, g);
+    const struct target_group *group = group_of_node(mechanism, path, data);
+    if (group)
+        mechanism_put_group(mechanism, group);
     else
-        mechanism_drop_group(m, path);
-    map_remove(&z->unconfirmed, path);
+        mechanism_drop_group(mechanism, path);
+    map_remove(&provider->unconfirmed, path);
     return true;
 }
 
-static void on_session_failed(struct mechanism *m, struct sd_request *a)
+static void on_session_failed(struct mechanism *mechanism, struct sd_request *request)
 {
-    struct zookeeper *z = (struct zookeeper *)m;
-    counter_add_shared(&m->env->stats->zookeeper_failures, 1);
-    log_error("ZooKeeper session failed, keeping the known targets", LOG_ERR(&a->response.err),
-              LOG_CSTR("discovery", m->kind->name), LOG_STR("config", m->consumer));
-    sd_request_free(a);
-    z->session = NULL;
-    forget_unconfirmed(z);
+    struct zookeeper *provider = (struct zookeeper *)mechanism;
+    counter_add_shared(&mechanism->env->stats->zookeeper_failures, 1);
+    log_error("ZooKeeper session failed, keeping the known targets",
+              LOG_ERR(&request->response.err), LOG_CSTR("discovery", mechanism->kind->name),
+              LOG_STR("config", mechanism->consumer));
+    sd_request_free(request);
+    provider->session = NULL;
+    forget_unconfirmed(provider);
 
-    int64_t ms = z->backoff_ms ? 2 * z->backoff_ms : BACKOFF_MS_MIN;
-    z->backoff_ms = ms < BACKOFF_MS_MAX ? ms : BACKOFF_MS_MAX;
-    m->wake = mono_add(m->now, z->backoff_ms + (int64_t)rng_below(&m->rng, BACKOFF_MS_MIN));
+    static const struct backoff backoff = { .first_ms = BACKOFF_MS_MIN,
+                                            .max_ms = BACKOFF_MS_MAX,
+                                            .factor = 2 };
+    const int64_t delay_ms = backoff_delay_ms(&backoff, provider->retries, NULL);
+    provider->retries++;
+    mechanism->wake =
+        mono_add(mechanism->now, delay_ms + (int64_t)rng_below(&mechanism->rng, BACKOFF_MS_MIN));
 }
 
-static void stop(struct mechanism *m)
+static void stop(struct mechanism *mechanism)
 {
-    struct zookeeper *z = (struct zookeeper *)m;
-    if (z->session)
-        mechanism_cancel_request(m, z->session);
-    forget_unconfirmed(z);
+    struct zookeeper *provider = (struct zookeeper *)mechanism;
+    if (provider->session)
+        mechanism_cancel_request(mechanism, provider->session);
+    forget_unconfirmed(provider);
 }
 
 static const struct mechanism_type zookeeper_mechanism = {

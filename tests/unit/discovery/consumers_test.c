@@ -77,8 +77,8 @@ static void follow_providers(void)
     for (struct provider *p = w.m.providers; at > before; p = p->next)
         (w.providers[--at] = p)->started = true;
     for (; at < w.providers_count; at++)
-        scenario_print("%zu begins: %s for %.*s", at, w.providers[at]->m->kind->name,
-                       STR_ARG(w.providers[at]->m->consumer));
+        scenario_print("%zu begins: %s for %.*s", at, w.providers[at]->mechanism->kind->name,
+                       STR_ARG(w.providers[at]->mechanism->consumer));
 }
 
 /* apply '{CONSUMER: {CONFIGURATIONS}, ...}' [--directory=] */
@@ -113,12 +113,12 @@ static void receive(void)
     group_builder_init(&g, scenario_arena(),
                        arena_printf(scenario_arena(), "of%s", scenario_word(1).p));
     if (scenario_word(2).n)
-        label_put(group_builder_add_target(&g), "__address__", scenario_word(2));
-    mechanism_put_group(p->m, group_builder_finish(&g, &(struct err){ 0 }));
-    p->m->received = !scenario_has("no-response");
-    p->m->partial = scenario_has("partial");
+        sd_label_put(group_builder_add_target(&g), "__address__", scenario_word(2));
+    mechanism_put_group(p->mechanism, group_builder_finish(&g, &(struct err){ 0 }));
+    p->mechanism->received = !scenario_has("no-response");
+    p->mechanism->partial = scenario_has("partial");
     manager_provider_updated(&w.m, p, w.now);
-    assert_false(p->m->changed || p->m->received);
+    assert_false(p->mechanism->changed || p->mechanism->received);
     report();
 }
 

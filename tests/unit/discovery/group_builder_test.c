@@ -18,12 +18,12 @@ static void target_group_labels_are_sorted_non_empty_and_last_wins(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     group_builder_init(&g, &a, STR("s"));
     struct target_labels *t = group_builder_add_target(&g);
-    label_put(t, "z", STR("1"));
-    label_put(t, "empty", STR_EMPTY);
-    label_put(t, "b", STR("first"));
-    label_put_key(t, "k_", STR("a.b/\xc3\xa4"), STR("v"));
-    label_put(t, "b", STR("last"));
-    label_put_address(t, STR("fd::1"), 80);
+    sd_label_put(t, "z", STR("1"));
+    sd_label_put(t, "empty", STR_EMPTY);
+    sd_label_put(t, "b", STR("first"));
+    sd_label_put_key(t, "k_", STR("a.b/\xc3\xa4"), STR("v"));
+    sd_label_put(t, "b", STR("last"));
+    sd_label_put_address(t, STR("fd::1"), 80);
     const struct target_group *made = group_builder_finish(&g, &err);
     arena_deinit(&a); /* The group owns its memory. */
     labels_write(&text, made->targets[0]);
@@ -42,7 +42,7 @@ static void target_group_with_too_many_targets_is_rejected(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     group_builder_init(&g, &a, STR("s"));
     for (size_t i = 0; i <= GROUP_BUILDER_TARGETS_MAX; i++)
-        label_put(group_builder_add_target(&g), "a", STR("b"));
+        sd_label_put(group_builder_add_target(&g), "a", STR("b"));
     assert_null(group_builder_finish(&g, &err));
     assert_int_equal(err.code, ERR_LIMIT);
     arena_deinit(&a);
@@ -58,8 +58,8 @@ static void target_group_byte_limit_covers_names_values_and_source(void **state)
     arena_init(&a, ARENA_NO_LIMIT);
     for (size_t more = 0; more < 2; more++) {
         group_builder_init(&g, &a, STR("s"));
-        label_put(&g.labels, "a",
-                  str_of("", GROUP_BUILDER_BYTES_MAX - 2 - sizeof(struct label) + more));
+        sd_label_put(&g.labels, "a",
+                     str_of("", GROUP_BUILDER_BYTES_MAX - 2 - sizeof(struct label) + more));
         assert_true(g.overflow == more && g.labels.n == !more);
     }
     assert_null(group_builder_finish(&g, &err));

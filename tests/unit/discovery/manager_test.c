@@ -56,7 +56,7 @@ static void drop_unwanted(struct fixture *f)
         next = p->next;
         if (p->wanted)
             continue;
-        mechanism_stop(p->m);
+        mechanism_stop(p->mechanism);
         manager_free_provider(&f->m, p);
     }
 }
@@ -85,11 +85,11 @@ static void report_targets(struct fixture *f, size_t n, bool partial)
     arena_init(&a, ARENA_NO_LIMIT);
     group_builder_init(&g, &a, STR("source"));
     for (size_t i = 0; i < n; i++)
-        label_put_i64(group_builder_add_target(&g), "x", (int64_t)i);
-    mechanism_put_group(p->m, group_builder_finish(&g, &err));
+        sd_label_put_i64(group_builder_add_target(&g), "x", (int64_t)i);
+    mechanism_put_group(p->mechanism, group_builder_finish(&g, &err));
     arena_deinit(&a);
-    p->m->received = true;
-    p->m->partial = partial;
+    p->mechanism->received = true;
+    p->mechanism->partial = partial;
     manager_provider_updated(&f->m, p, f->now);
 }
 

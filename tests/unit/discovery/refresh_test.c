@@ -119,7 +119,7 @@ static void full_sd_refresh_cache_replaces_last_entry(void **state)
 static enum refresh_next find_too_much(struct refresh *r, struct err *err)
 {
     (void)err;
-    label_put(refresh_target(r), "a", str_of("", GROUP_BUILDER_BYTES_MAX));
+    sd_label_put(refresh_target(r), "a", str_of("", GROUP_BUILDER_BYTES_MAX));
     return REFRESH_DONE;
 }
 
