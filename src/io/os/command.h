@@ -33,9 +33,9 @@ struct command_options {
 };
 
 /* Starts a command and copies the options. done is not called before this function returns. */
-struct command *command_start(struct loop *l, const struct command_options *options);
+struct command *command_start(struct loop *loop, const struct command_options *options);
 
 /* Kills and frees a command whose callback has not been called yet. Accepts NULL. */
-void command_cancel(struct command *c);
+void command_cancel(struct command *command);
 
 #endif

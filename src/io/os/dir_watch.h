@@ -11,10 +11,10 @@ struct dir_watch;
 
 /* Starts watching dir. changed is never called synchronously. Returns NULL and sets err if the
  * directory is missing or the system's watch limit is reached. */
-struct dir_watch *dir_watch_new(struct loop *l, struct str dir, void (*changed)(void *arg),
+struct dir_watch *dir_watch_new(struct loop *loop, struct str dir, void (*changed)(void *arg),
                                 void *arg, struct err *err);
 
-/* Stops watching; changed is not called again. w may be NULL. */
-void dir_watch_free(struct dir_watch *w);
+/* Stops watching; changed is not called again. watch may be NULL. */
+void dir_watch_free(struct dir_watch *watch);
 
 #endif

@@ -5,7 +5,7 @@
  * Each entry of a set refers to a file, and waits for it until it is read or the set times out.
  *
  * - At most one read of a path is queued or running, and new entries join it.
- * - Workers start on demand and exit when they have been idle for WORKER_IDLE_S.
+ * - Workers start on demand and exit when they have been idle for WORKER_IDLE_MS.
  * - When a set stops waiting for a read that is older than FILE_SET_TIMEOUT_MS, it sends SIGURG to
  *   the worker. This interrupts a blocked open(2) or read(2), so the next set opens the path again
  *   and finds a file that has replaced the hanging one. A call that cannot be interrupted keeps its
@@ -17,7 +17,9 @@
 #include "base/lock.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/refcount.h"
 #include "io/os/clock_io.h"
+#include "io/os/cond.h"
 #include "io/os/thread.h"
 
 #include <errno.h>
@@ -29,11 +31,11 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { WORKER_IDLE_S = 60, READ_BYTES_MIN = 4096 };
+enum { WORKER_IDLE_MS = 60 * 1000, READ_BYTES_MIN = 4096 };
 
 struct file {
     struct file_source source; /* Owns the path, which is NUL-terminated. */
-    size_t refs;               /* One for each entry, and one until the read has ended. */
+    struct refcount refs;      /* One for each entry, and one until the read has ended. */
     TAILQ_ENTRY(file) in_queue;
     LIST_HEAD(, entry) waiters;
     mono_ms overdue_at;
@@ -67,34 +69,33 @@ static struct {
     /* Protects the pool, the files and the entries. A worker posts to a loop only while it holds
      * this lock, so the loop of a set that has been freed is never used. It is a leaf lock. */
     struct mutex lock;
-    pthread_cond_t work;
+    struct cond work;
     TAILQ_HEAD(, file) queue;
     size_t queued, workers, busy;
     struct map pending; /* The queued or running read of each path. */
     struct map latest;  /* The last successful read of each path, while entries refer to it. */
-} pool = { .lock = MUTEX_INIT,
-           .work = PTHREAD_COND_INITIALIZER,
-           .queue = TAILQ_HEAD_INITIALIZER(pool.queue) };
+} pool = { .lock = MUTEX_INIT, .work = COND_INIT, .queue = TAILQ_HEAD_INITIALIZER(pool.queue) };
 
-static void file_release(struct file *f)
+static void file_release(struct file *file)
 {
-    if (--f->refs > 0)
+    if (!refcount_release(&file->refs))
         return;
-    if (map_get(&pool.latest, f->source.path) == f)
-        map_remove(&pool.latest, f->source.path);
+    if (map_get(&pool.latest, file->source.path) == file)
+        map_remove(&pool.latest, file->source.path);
 
-    if (f->text.p)
-        explicit_bzero(f->text.p, f->text.n);
-    buf_deinit(&f->text);
-    mem_free((void *)(uintptr_t)f->source.path.p);
-    mem_free(f);
+    if (file->text.p)
+        explicit_bzero(file->text.p, file->text.n);
+    buf_deinit(&file->text);
+    mem_free((void *)(uintptr_t)file->source.path.p);
+    mem_free(file);
 }
 
-static void stop_waiting(struct entry *e)
+static void stop_waiting(struct entry *entry)
 {
-    LIST_REMOVE(e, link);
-    if (--e->set->waiting == 0)
-        loop_post(e->set->loop, &e->set->completion);
+    LIST_REMOVE(entry, link);
+    entry->set->waiting--;
+    if (entry->set->waiting == 0)
+        loop_post(entry->set->loop, &entry->set->completion);
 }
 
 /* ---- Workers ---- */
@@ -117,59 +118,60 @@ static bool read_file(struct str path, struct buf *out, struct err *err)
     do {
         buf_reserve(out, READ_BYTES_MIN);
         got = read(fd, out->p + out->n, out->capacity - out->n - 1);
-        out->n += got > 0 ? (size_t)got : 0;
+        if (got > 0)
+            out->n += (size_t)got;
     } while (got > 0 && out->n <= FILE_SET_BYTES_MAX);
-    int code = errno;
+    int read_errno = errno;
     out->p[out->n] = 0;
     close(fd);
 
     if (got < 0)
-        return err_errno(err, code == EINTR ? ETIMEDOUT : code, "read %s", path.p);
+        return err_errno(err, read_errno == EINTR ? ETIMEDOUT : read_errno, "read %s", path.p);
     return got == 0 || err_set(err, ERR_LIMIT, "%s: size exceeds the limit of %d bytes", path.p,
                                FILE_SET_BYTES_MAX);
 }
 
 /* Passes the result of a read to its waiters. */
-static void finish_read(struct file *f)
+static void finish_read(struct file *file)
 {
-    struct file *result = f;
-    map_remove(&pool.pending, f->source.path);
+    struct file *result = file;
+    map_remove(&pool.pending, file->source.path);
 
-    if (f->err.code == ERR_NONE) {
-        struct file *previous = map_remove(&pool.latest, f->source.path);
-        if (previous && str_eq(buf_view(&previous->text), buf_view(&f->text)))
+    if (file->err.code == ERR_NONE) {
+        struct file *previous = map_remove(&pool.latest, file->source.path);
+        if (previous && str_eq(buf_view(&previous->text), buf_view(&file->text)))
             result = previous;
         map_put(&pool.latest, result->source.path, result);
     }
 
-    for (struct entry *e; (e = LIST_FIRST(&f->waiters)) != NULL;) {
-        f->refs--;
-        result->refs++;
-        e->file = result;
-        e->state = ENTRY_READ;
-        stop_waiting(e);
+    struct entry *entry;
+    while ((entry = LIST_FIRST(&file->waiters))) {
+        refcount_retain(&result->refs);
+        file_release(file); /* The reference of the read keeps the file allocated. */
+        entry->file = result;
+        entry->state = ENTRY_READ;
+        stop_waiting(entry);
     }
-    file_release(f);
+    file_release(file);
 }
 
-/* Removes the first queued read. Returns NULL if none arrives within WORKER_IDLE_S. */
+/* Removes the first queued read. Returns NULL if none arrives within WORKER_IDLE_MS. */
 static struct file *wait_for_read(void)
 {
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_sec += WORKER_IDLE_S;
-    while (pool.queued == 0 &&
-           pthread_cond_clockwait(&pool.work, &pool.lock.m, CLOCK_MONOTONIC, &until) == 0)
-        continue;
+    const mono_ms deadline = mono_add(clock_mono(), WORKER_IDLE_MS);
+    while (pool.queued == 0)
+        if (!cond_wait_until(&pool.work, &pool.lock, deadline))
+            break;
 
-    struct file *f = TAILQ_FIRST(&pool.queue);
-    if (f) {
-        TAILQ_REMOVE(&pool.queue, f, in_queue);
+    struct file *file = TAILQ_FIRST(&pool.queue);
+    if (file) {
+        TAILQ_REMOVE(&pool.queue, file, in_queue);
         pool.queued--;
     }
-    return f;
+    return file;
 }
 
+/* The signal only has to make a system call fail with EINTR. */
 static void on_interrupt(int signo)
 {
     (void)signo;
@@ -185,21 +187,22 @@ static void worker_main(void *arg)
     pthread_sigmask(SIG_UNBLOCK, &interrupt, NULL);
 
     mutex_lock(&pool.lock);
-    for (struct file *f; (f = wait_for_read()) != NULL;) {
-        f->worker = pthread_self();
-        f->running = true;
+    struct file *file;
+    while ((file = wait_for_read())) {
+        file->worker = pthread_self();
+        file->running = true;
         pool.busy++;
         mutex_unlock(&pool.lock);
 
-        if (f->source.collect)
-            f->source.collect(&f->text);
+        if (file->source.collect)
+            file->source.collect(&file->text);
         else
-            (void)read_file(f->source.path, &f->text, &f->err);
+            (void)read_file(file->source.path, &file->text, &file->err);
 
         mutex_lock(&pool.lock);
         pool.busy--;
-        f->running = false;
-        finish_read(f);
+        file->running = false;
+        finish_read(file);
     }
     pool.workers--;
     mutex_unlock(&pool.lock);
@@ -221,22 +224,22 @@ static void ensure_worker(void)
 /* Returns the pending read of a source, and queues one if there is none. */
 static struct file *request_read(const struct file_source *source)
 {
-    struct file *f = map_get(&pool.pending, source->path);
-    if (!f) {
+    struct file *file = map_get(&pool.pending, source->path);
+    if (!file) {
         char *path = mem_alloc(source->path.n + 1);
         memcpy(path, source->path.p, source->path.n);
-        f = MEM_NEW(struct file);
-        f->source = (struct file_source){ str_of(path, source->path.n), source->collect };
-        f->refs = 1;
-        f->overdue_at = mono_add(clock_mono(), FILE_SET_TIMEOUT_MS);
+        file = MEM_NEW(struct file);
+        file->source = (struct file_source){ str_of(path, source->path.n), source->collect };
+        refcount_init(&file->refs);
+        file->overdue_at = mono_add(clock_mono(), FILE_SET_TIMEOUT_MS);
 
-        map_put(&pool.pending, f->source.path, f);
-        TAILQ_INSERT_TAIL(&pool.queue, f, in_queue);
+        map_put(&pool.pending, file->source.path, file);
+        TAILQ_INSERT_TAIL(&pool.queue, file, in_queue);
         pool.queued++;
-        pthread_cond_signal(&pool.work);
+        cond_signal(&pool.work);
     }
     ensure_worker();
-    return f;
+    return file;
 }
 
 /* ---- Sets ---- */
@@ -252,13 +255,13 @@ static void on_completion(void *arg)
 /* Ends the wait of all entries whose read has not ended, and interrupts overdue reads. */
 static void abandon_reads(struct file_set *set)
 {
-    for (struct entry *e = set->entries; e < set->entries + set->count; e++) {
-        if (e->state != ENTRY_WAITING)
+    for (struct entry *entry = set->entries; entry < set->entries + set->count; entry++) {
+        if (entry->state != ENTRY_WAITING)
             continue;
-        if (e->file->running && !mono_before(clock_mono(), e->file->overdue_at))
-            pthread_kill(e->file->worker, SIGURG);
-        e->state = ENTRY_TIMED_OUT;
-        stop_waiting(e);
+        if (entry->file->running && !mono_before(clock_mono(), entry->file->overdue_at))
+            pthread_kill(entry->file->worker, SIGURG);
+        entry->state = ENTRY_TIMED_OUT;
+        stop_waiting(entry);
     }
 }
 
@@ -270,17 +273,18 @@ static void on_deadline(void *arg)
     mutex_unlock(&pool.lock);
 }
 
-struct file_set *file_set_read(struct loop *l, const struct file_source *sources, size_t n,
+struct file_set *file_set_read(struct loop *loop, const struct file_source *sources, size_t n,
                                void (*done)(void *arg), void *arg)
 {
     size_t count = 0;
     for (size_t i = 0; i < n; i++)
-        count += sources[i].path.n > 0;
+        if (sources[i].path.n > 0)
+            count++;
     if (count == 0)
         return NULL;
 
     struct file_set *set = mem_alloc(sizeof *set + count * sizeof *set->entries);
-    set->loop = l;
+    set->loop = loop;
     set->deadline = (struct loop_timer){ .fire = on_deadline, .arg = set };
     set->completion = (struct loop_call){ .run = on_completion, .arg = set };
     set->done = done;
@@ -291,30 +295,30 @@ struct file_set *file_set_read(struct loop *l, const struct file_source *sources
     for (size_t i = 0; i < n; i++) {
         if (sources[i].path.n == 0)
             continue;
-        struct entry *e = &set->entries[set->count++];
-        *e = (struct entry){ .set = set, .file = request_read(&sources[i]) };
-        e->file->refs++;
-        LIST_INSERT_HEAD(&e->file->waiters, e, link);
+        struct entry *entry = &set->entries[set->count++];
+        *entry = (struct entry){ .set = set, .file = request_read(&sources[i]) };
+        refcount_retain(&entry->file->refs);
+        LIST_INSERT_HEAD(&entry->file->waiters, entry, link);
     }
     mutex_unlock(&pool.lock);
 
-    loop_timer_in(l, &set->deadline, FILE_SET_TIMEOUT_MS);
+    loop_timer_in(loop, &set->deadline, FILE_SET_TIMEOUT_MS);
     return set;
 }
 
 bool file_set_get(const struct file_set *set, struct str path, struct str *text, struct err *err)
 {
     ASSERT(set && set->completed);
-    const struct entry *e = set->entries, *end = e + set->count;
-    while (e < end && !str_eq(e->file->source.path, path))
-        e++;
-    ASSERT(e < end);
+    const struct entry *entry = set->entries, *end = entry + set->count;
+    while (entry < end && !str_eq(entry->file->source.path, path))
+        entry++;
+    ASSERT(entry < end);
 
-    if (e->state == ENTRY_TIMED_OUT || e->file->err.code == ERR_TIMEOUT)
+    if (entry->state == ENTRY_TIMED_OUT || entry->file->err.code == ERR_TIMEOUT)
         return err_set(err, ERR_TIMEOUT, "read %.*s: i/o timeout", STR_ARG(path));
-    if (e->file->err.code != ERR_NONE)
-        return err_copy(err, &e->file->err);
-    *text = buf_view(&e->file->text);
+    if (entry->file->err.code != ERR_NONE)
+        return err_copy(err, &entry->file->err);
+    *text = buf_view(&entry->file->text);
     return true;
 }
 

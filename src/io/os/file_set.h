@@ -30,7 +30,7 @@ struct file_set;
 /* Starts reading the sources, which are copied. Returns NULL if there is nothing to read, and then
  * does not call done. Otherwise calls done once, never synchronously, when all reads have ended or
  * FILE_SET_TIMEOUT_MS has passed. The caller frees the set, and may do so in done. */
-struct file_set *file_set_read(struct loop *l, const struct file_source *sources, size_t n,
+struct file_set *file_set_read(struct loop *loop, const struct file_source *sources, size_t n,
                                void (*done)(void *arg), void *arg);
 
 /* Sets *text to the content of one of the set's sources, which is valid until the set is freed.

@@ -27,27 +27,29 @@ struct fs_file {
     char path[];
 };
 
-struct name {
-    char z[PATH_MAX];
+/* A NUL-terminated path. */
+struct c_path {
+    char text[PATH_MAX];
 };
 
-static bool path_to_cstr(struct name *out, struct str path, const char *operation, struct err *err)
+static bool path_to_cstr(struct c_path *out, struct str path, const char *operation,
+                         struct err *err)
 {
-    if (path.n >= sizeof out->z)
+    if (path.n >= sizeof out->text)
         return err_errno(err, ENAMETOOLONG, "%s %.*s…", operation, 128, path.p);
     if (path.n && memchr(path.p, 0, path.n))
         return err_errno(err, EINVAL, "%s %.*s", operation, STR_ARG(path));
     if (path.n)
-        memcpy(out->z, path.p, path.n);
-    out->z[path.n] = 0;
+        memcpy(out->text, path.p, path.n);
+    out->text[path.n] = 0;
     return true;
 }
 
-static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **f,
+static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs_file **file,
                        struct err *err)
 {
     (void)fs;
-    struct name name;
+    struct c_path name;
     if (!path_to_cstr(&name, path, "open", err))
         return false;
 
@@ -68,151 +70,153 @@ static bool posix_open(struct fs *fs, struct str path, unsigned flags, struct fs
     int fd;
 
     do
-        fd = open(name.z, mode, 0666);
+        fd = open(name.text, mode, 0666);
     while (fd < 0 && errno == EINTR);
 
     /* A log file may be outside the sandbox, in which case the broker can open it. */
     if (fd < 0 && errno == EACCES && flags == (FS_WRITE | FS_CREATE | FS_APPEND))
-        fd = broker_open_file(name.z);
+        fd = broker_open_file(name.text);
     if (fd < 0)
-        return err_errno(err, errno, "open %s", name.z);
+        return err_errno(err, errno, "open %s", name.text);
 
-    *f = mem_alloc(sizeof **f + path.n + 1);
-    (*f)->fd = fd;
-    (*f)->append = (flags & FS_APPEND) != 0;
-    memcpy((*f)->path, name.z, path.n + 1);
+    *file = mem_alloc(sizeof **file + path.n + 1);
+    (*file)->fd = fd;
+    (*file)->append = (flags & FS_APPEND) != 0;
+    memcpy((*file)->path, name.text, path.n + 1);
     return true;
 }
 
-static void posix_close(struct fs *fs, struct fs_file *f)
+static void posix_close(struct fs *fs, struct fs_file *file)
 {
     (void)fs;
-    if (!f)
+    if (!file)
         return;
-    close(f->fd);
-    mem_free(f);
+    close(file->fd);
+    mem_free(file);
 }
 
-static bool posix_read(struct fs *fs, struct fs_file *f, uint64_t at, void *p, size_t n,
-                       size_t *got, struct err *err)
+static bool posix_read(struct fs *fs, struct fs_file *file, uint64_t offset, void *bytes,
+                       size_t size, size_t *got, struct err *err)
 {
     (void)fs;
     size_t done = 0;
-    while (done < n) {
-        ssize_t r = pread(f->fd, (char *)p + done, n - done, (off_t)(at + done));
+    while (done < size) {
+        ssize_t transferred =
+            pread(file->fd, (char *)bytes + done, size - done, (off_t)(offset + done));
 
         /* A pipe, such as --config.file=/dev/stdin, can only be read once and sequentially. */
-        if (r < 0 && errno == ESPIPE)
-            r = read(f->fd, (char *)p + done, n - done);
-        if (r < 0 && errno == EINTR)
+        if (transferred < 0 && errno == ESPIPE)
+            transferred = read(file->fd, (char *)bytes + done, size - done);
+        if (transferred < 0 && errno == EINTR)
             continue;
-        if (r < 0)
-            return err_errno(err, errno, "read %s", f->path);
-        if (r == 0)
+        if (transferred < 0)
+            return err_errno(err, errno, "read %s", file->path);
+        if (transferred == 0)
             break;
-        done += (size_t)r;
+        done += (size_t)transferred;
     }
 
     *got = done;
     return true;
 }
 
-static bool posix_write(struct fs *fs, struct fs_file *f, uint64_t at, const void *p, size_t n,
-                        struct err *err)
+static bool posix_write(struct fs *fs, struct fs_file *file, uint64_t offset, const void *bytes,
+                        size_t size, struct err *err)
 {
     (void)fs;
     size_t done = 0;
-    while (done < n) {
-        const char *from = (const char *)p + done;
-        ssize_t r = f->append ? write(f->fd, from, n - done)
-                              : pwrite(f->fd, from, n - done, (off_t)(at + done));
-        if (r < 0 && errno == EINTR)
+    while (done < size) {
+        const char *from = (const char *)bytes + done;
+        ssize_t transferred = file->append
+                                  ? write(file->fd, from, size - done)
+                                  : pwrite(file->fd, from, size - done, (off_t)(offset + done));
+        if (transferred < 0 && errno == EINTR)
             continue;
-        if (r < 0)
-            return err_errno(err, errno, "write %s", f->path);
-        done += (size_t)r;
+        if (transferred < 0)
+            return err_errno(err, errno, "write %s", file->path);
+        done += (size_t)transferred;
     }
 
     return true;
 }
 
-static bool posix_sync(struct fs *fs, struct fs_file *f, struct err *err)
+static bool posix_sync(struct fs *fs, struct fs_file *file, struct err *err)
 {
     (void)fs;
     int rc;
     do
-        rc = fdatasync(f->fd);
+        rc = fdatasync(file->fd);
     while (rc != 0 && errno == EINTR);
-    return rc == 0 || err_errno(err, errno, "sync %s", f->path);
+    return rc == 0 || err_errno(err, errno, "sync %s", file->path);
 }
 
-static bool posix_truncate(struct fs *fs, struct fs_file *f, uint64_t size, struct err *err)
+static bool posix_truncate(struct fs *fs, struct fs_file *file, uint64_t size, struct err *err)
 {
     (void)fs;
     int rc;
     do
-        rc = ftruncate(f->fd, (off_t)size);
+        rc = ftruncate(file->fd, (off_t)size);
     while (rc != 0 && errno == EINTR);
-    return rc == 0 || err_errno(err, errno, "truncate %s", f->path);
+    return rc == 0 || err_errno(err, errno, "truncate %s", file->path);
 }
 
-static bool posix_size(struct fs *fs, struct fs_file *f, uint64_t *size, struct err *err)
+static bool posix_size(struct fs *fs, struct fs_file *file, uint64_t *size, struct err *err)
 {
     (void)fs;
     struct stat st;
-    if (fstat(f->fd, &st) != 0)
-        return err_errno(err, errno, "stat %s", f->path);
+    if (fstat(file->fd, &st) != 0)
+        return err_errno(err, errno, "stat %s", file->path);
     *size = (uint64_t)st.st_size;
     return true;
 }
 
-static bool posix_map(struct fs *fs, struct fs_file *f, struct fs_map *m, struct err *err)
+static bool posix_map(struct fs *fs, struct fs_file *file, struct fs_map *map, struct err *err)
 {
     uint64_t size;
-    if (!posix_size(fs, f, &size, err))
+    if (!posix_size(fs, file, &size, err))
         return false;
-    *m = (struct fs_map){ (const uint8_t *)"", 0 };
+    *map = (struct fs_map){ (const uint8_t *)"", 0 };
     if (size == 0)
         return true;
-    void *p = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED, f->fd, 0);
-    if (p == MAP_FAILED)
-        return err_errno(err, errno, "mmap %s", f->path);
-    *m = (struct fs_map){ p, (size_t)size };
+    void *start = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED, file->fd, 0);
+    if (start == MAP_FAILED)
+        return err_errno(err, errno, "mmap %s", file->path);
+    *map = (struct fs_map){ start, (size_t)size };
     return true;
 }
 
-static void posix_unmap(struct fs *fs, struct fs_map *m)
+static void posix_unmap(struct fs *fs, struct fs_map *map)
 {
     (void)fs;
-    if (m->n) {
-        const void *p = m->p;
-        void *start;
-        memcpy(&start, &p, sizeof start); /* Drop the const qualifier for munmap. */
-        munmap(start, m->n);
+    if (map->n) {
+
+        munmap((void *)(uintptr_t)map->p, map->n);
     }
-    *m = (struct fs_map){ 0 };
+    *map = (struct fs_map){ 0 };
 }
 
-static void posix_forget(struct fs *fs, const struct fs_map *m, size_t from, size_t n)
+static void posix_forget(struct fs *fs, const struct fs_map *map, size_t from, size_t n)
 {
     (void)fs;
-    size_t page = (size_t)sysconf(_SC_PAGESIZE), first = (from + page - 1) / page * page,
-           end = (from + n) / page * page;
-    ASSERT(from <= m->n && n <= m->n - from);
+    /* Only the pages that lie completely within the range are dropped. */
+    const size_t page = (size_t)sysconf(_SC_PAGESIZE);
+    const size_t first = (from + page - 1) / page * page;
+    const size_t end = (from + n) / page * page;
+    ASSERT(from <= map->n && n <= map->n - from);
     if (first < end)
         /* This is only advice, so errors are ignored. */
-        madvise((void *)(uintptr_t)(m->p + first), end - first, MADV_DONTNEED);
+        madvise((void *)(uintptr_t)(map->p + first), end - first, MADV_DONTNEED);
 }
 
 static bool posix_stat(struct fs *fs, struct str path, struct fs_stat *out, struct err *err)
 {
     (void)fs;
-    struct name name;
+    struct c_path name;
     struct stat st;
     if (!path_to_cstr(&name, path, "stat", err))
         return false;
-    if (stat(name.z, &st) != 0)
-        return err_errno(err, errno, "stat %s", name.z);
+    if (stat(name.text, &st) != 0)
+        return err_errno(err, errno, "stat %s", name.text);
 
     *out = (struct fs_stat){
         .size_bytes = (uint64_t)st.st_size,
@@ -225,57 +229,58 @@ static bool posix_stat(struct fs *fs, struct str path, struct fs_stat *out, stru
 static bool posix_rename(struct fs *fs, struct str from, struct str to, struct err *err)
 {
     (void)fs;
-    struct name a, b;
-    return path_to_cstr(&a, from, "rename", err) && path_to_cstr(&b, to, "rename", err) &&
-           (rename(a.z, b.z) == 0 || err_errno(err, errno, "rename %s %s", a.z, b.z));
+    struct c_path source, target;
+    return path_to_cstr(&source, from, "rename", err) && path_to_cstr(&target, to, "rename", err) &&
+           (rename(source.text, target.text) == 0 ||
+            err_errno(err, errno, "rename %s %s", source.text, target.text));
 }
 
 static bool posix_remove(struct fs *fs, struct str path, struct err *err)
 {
     (void)fs;
-    struct name name;
+    struct c_path name;
     if (!path_to_cstr(&name, path, "remove", err))
         return false;
-    if (unlink(name.z) == 0)
+    if (unlink(name.text) == 0)
         return true;
     int unlink_errno = errno;
-    if (rmdir(name.z) == 0)
+    if (rmdir(name.text) == 0)
         return true;
 
     /* Report the more informative of the two errors, as Go does. */
-    return err_errno(err, errno == ENOTDIR ? unlink_errno : errno, "remove %s", name.z);
+    return err_errno(err, errno == ENOTDIR ? unlink_errno : errno, "remove %s", name.text);
 }
 
 static bool posix_mkdir(struct fs *fs, struct str path, struct err *err)
 {
     (void)fs;
-    struct name name;
+    struct c_path name;
     struct stat st;
     if (!path_to_cstr(&name, path, "mkdir", err))
         return false;
-    if (mkdir(name.z, 0777) == 0)
+    if (mkdir(name.text, 0777) == 0)
         return true;
 
     int mkdir_errno = errno;
-    if (mkdir_errno == EEXIST && stat(name.z, &st) == 0) {
+    if (mkdir_errno == EEXIST && stat(name.text, &st) == 0) {
         if (S_ISDIR(st.st_mode))
             return true;
         mkdir_errno = ENOTDIR;
     }
 
-    return err_errno(err, mkdir_errno, "mkdir %s", name.z);
+    return err_errno(err, mkdir_errno, "mkdir %s", name.text);
 }
 
 static bool posix_sync_dir(struct fs *fs, struct str path, struct err *err)
 {
     (void)fs;
-    struct name name;
+    struct c_path name;
     if (!path_to_cstr(&name, path, "open", err))
         return false;
 
-    int fd = open(name.z, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int fd = open(name.text, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
-        return err_errno(err, errno, "open %s", name.z);
+        return err_errno(err, errno, "open %s", name.text);
 
     int rc;
     do
@@ -286,15 +291,16 @@ static bool posix_sync_dir(struct fs *fs, struct str path, struct err *err)
 
     /* EINVAL means that the file system cannot sync directories, as with SMB and virtual machine
      * shares. Nothing more can be done there. */
-    return rc == 0 || sync_errno == EINVAL || err_errno(err, sync_errno, "sync %s", name.z);
+    return rc == 0 || sync_errno == EINVAL || err_errno(err, sync_errno, "sync %s", name.text);
 }
 
 static bool posix_link(struct fs *fs, struct str from, struct str to, struct err *err)
 {
     (void)fs;
-    struct name a, b;
-    return path_to_cstr(&a, from, "link", err) && path_to_cstr(&b, to, "link", err) &&
-           (link(a.z, b.z) == 0 || err_errno(err, errno, "link %s %s", a.z, b.z));
+    struct c_path source, target;
+    return path_to_cstr(&source, from, "link", err) && path_to_cstr(&target, to, "link", err) &&
+           (link(source.text, target.text) == 0 ||
+            err_errno(err, errno, "link %s %s", source.text, target.text));
 }
 
 static int compare_names(const void *a, const void *b)
@@ -305,28 +311,28 @@ static int compare_names(const void *a, const void *b)
 static bool posix_list(struct fs *fs, struct str path, struct buf *out, struct err *err)
 {
     (void)fs;
-    struct name name;
+    struct c_path name;
     if (!path_to_cstr(&name, path, "open", err))
         return false;
 
-    DIR *d = opendir(name.z);
-    if (!d)
-        return err_errno(err, errno, "open %s", name.z);
+    DIR *dir = opendir(name.text);
+    if (!dir)
+        return err_errno(err, errno, "open %s", name.text);
 
     char **names = NULL;
     size_t count = 0, capacity = 0;
-    struct dirent *e;
+    struct dirent *entry;
     errno = 0;
 
-    while ((e = readdir(d)) != NULL) {
-        if (strcmp(e->d_name, ".") == 0 || strcmp(e->d_name, "..") == 0)
+    while ((entry = readdir(dir)) != NULL) {
+        if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0)
             continue;
         MEM_RESERVE(names, capacity, count + 1);
-        names[count++] = mem_dup(e->d_name, strlen(e->d_name) + 1);
+        names[count++] = mem_dup(entry->d_name, strlen(entry->d_name) + 1);
     }
 
     int read_errno = errno;
-    closedir(d);
+    closedir(dir);
     mem_sort(names, count, sizeof *names, compare_names);
 
     for (size_t i = 0; i < count; i++) {
@@ -336,7 +342,7 @@ static bool posix_list(struct fs *fs, struct str path, struct buf *out, struct e
     }
 
     mem_free(names);
-    return read_errno == 0 || err_errno(err, read_errno, "readdirent %s", name.z);
+    return read_errno == 0 || err_errno(err, read_errno, "readdirent %s", name.text);
 }
 
 /* Returns true on network file systems that emulate flock(2) with a POSIX lock of a separate owner.
@@ -346,7 +352,9 @@ static bool flock_is_emulated(int fd)
     static const unsigned long kinds[] = { NFS_SUPER_MAGIC, SMB_SUPER_MAGIC, CIFS_SUPER_MAGIC,
                                            SMB2_SUPER_MAGIC };
     struct statfs st;
-    for (size_t i = 0; i < ARRAY_LEN(kinds) && fstatfs(fd, &st) == 0; i++)
+    if (fstatfs(fd, &st) != 0)
+        return false;
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
         if ((unsigned long)st.f_type == kinds[i])
             return true;
     return false;
@@ -354,22 +362,23 @@ static bool flock_is_emulated(int fd)
 
 /* Acquires both flock and a POSIX record lock. The record lock excludes Prometheus and other
  * machines on NFS. */
-static bool posix_lock(struct fs *fs, struct fs_file *f, struct err *err)
+static bool posix_lock(struct fs *fs, struct fs_file *file, struct err *err)
 {
     (void)fs;
     struct flock whole = { .l_type = F_WRLCK, .l_whence = SEEK_SET };
-    bool held = fcntl(f->fd, F_SETLK, &whole) != 0 && (errno == EACCES || errno == EAGAIN);
+    bool held_by_other =
+        fcntl(file->fd, F_SETLK, &whole) != 0 && (errno == EACCES || errno == EAGAIN);
     int rc = 0;
-    if (!held && !flock_is_emulated(f->fd))
+    if (!held_by_other && !flock_is_emulated(file->fd))
         do
-            rc = flock(f->fd, LOCK_EX | LOCK_NB);
+            rc = flock(file->fd, LOCK_EX | LOCK_NB);
         while (rc != 0 && errno == EINTR);
-    if (!held && rc == 0)
+    if (!held_by_other && rc == 0)
         return true;
 
-    held = held || errno == EWOULDBLOCK;
-    err_errno(err, held ? EWOULDBLOCK : errno, "lock %s", f->path);
-    if (held)
+    held_by_other = held_by_other || errno == EWOULDBLOCK;
+    err_errno(err, held_by_other ? EWOULDBLOCK : errno, "lock %s", file->path);
+    if (held_by_other)
         err->code = ERR_CONFLICT;
     return false;
 }

@@ -69,9 +69,9 @@ static void wait_until_written(void)
     deadline.tv_sec += LOG_FLUSH_TIMEOUT_MS / 1000;
 
     pthread_mutex_lock(&queue.lock);
-    while ((queue.filling_bytes > 0 || queue.writing) &&
-           pthread_cond_clockwait(&queue.written, &queue.lock, CLOCK_MONOTONIC, &deadline) == 0)
-        continue;
+    while (queue.filling_bytes > 0 || queue.writing)
+        if (pthread_cond_clockwait(&queue.written, &queue.lock, CLOCK_MONOTONIC, &deadline) != 0)
+            break;
     pthread_mutex_unlock(&queue.lock);
 }
 
@@ -79,9 +79,9 @@ static void write_lines(struct str batch)
 {
     while (batch.n > 0) {
         size_t newline = str_find_byte(batch, '\n');
-        size_t n = newline == STR_NPOS ? batch.n : newline + 1;
-        log_output_write(str_sub(batch, 0, n));
-        batch = str_from(batch, n);
+        size_t line_bytes = newline == STR_NPOS ? batch.n : newline + 1;
+        log_output_write(str_sub(batch, 0, line_bytes));
+        batch = str_from(batch, line_bytes);
     }
 }
 

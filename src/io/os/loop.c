@@ -15,6 +15,7 @@
 #include "base/log_output.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
+#include "base/minmax.h"
 #include "io/os/clock_io.h"
 #include "io/os/progress.h"
 
@@ -69,59 +70,65 @@ struct loop_poll {
     void *arg;
 };
 
-mono_ms loop_now(struct loop *l)
+mono_ms loop_now(struct loop *loop)
 {
-    if (!l->now_valid) {
-        l->now = clock_mono();
-        l->now_valid = true;
+    if (!loop->now_valid) {
+        loop->now = clock_mono();
+        loop->now_valid = true;
     }
-    return l->now;
+    return loop->now;
 }
 
-static void calls_add(struct calls *q, struct loop_call *c)
+static void calls_add(struct calls *queue, struct loop_call *call)
 {
-    ASSERT(c->run != NULL);
-    c->next = NULL;
-    *(q->last ? &q->last->next : &q->head) = c;
-    q->last = c;
+    ASSERT(call->run != NULL);
+    call->next = NULL;
+    if (queue->last)
+        queue->last->next = call;
+    else
+        queue->head = call;
+    queue->last = call;
 }
 
-/* Removes c, which must be in the queue. */
-static void calls_remove(struct calls *q, struct loop_call *c)
+/* Removes call, which must be in the queue. */
+static void calls_remove(struct calls *queue, struct loop_call *call)
 {
     struct loop_call *previous = NULL;
-    for (struct loop_call *at = q->head; at != c; at = at->next)
+    for (struct loop_call *at = queue->head; at != call; at = at->next)
         previous = at;
 
-    *(previous ? &previous->next : &q->head) = c->next;
-    if (q->last == c)
-        q->last = previous;
-    c->next = NULL;
+    if (previous)
+        previous->next = call->next;
+    else
+        queue->head = call->next;
+    if (queue->last == call)
+        queue->last = previous;
+    call->next = NULL;
 }
 
-static void run_first(struct loop *l, struct calls *q)
+static void run_first(struct loop *loop, struct calls *queue)
 {
-    struct loop_call *c = q->head;
-    calls_remove(q, c);
-    l->now_valid = false;
-    c->run(c->arg);
+    struct loop_call *call = queue->head;
+    calls_remove(queue, call);
+    loop->now_valid = false;
+    call->run(call->arg);
 }
 
-static void run_calls(struct loop *l, struct calls *q)
+static void run_calls(struct loop *loop, struct calls *queue)
 {
-    while (q->head)
-        run_first(l, q);
+    while (queue->head)
+        run_first(loop, queue);
 }
 
-static void run_deferred(struct loop *l)
+static void run_deferred(struct loop *loop)
 {
-    run_calls(l, &l->deferred);
+    run_calls(loop, &loop->deferred);
 }
 
-static void receive_posted(struct loop *l)
+static void receive_posted(struct loop *loop)
 {
-    struct loop_call *stack = atomic_exchange_explicit(&l->posted, NULL, memory_order_acquire),
-                     *list = NULL;
+    struct loop_call *stack = atomic_exchange_explicit(&loop->posted, NULL, memory_order_acquire);
+    struct loop_call *list = NULL;
     while (stack) { /* Reverse the stack to get posting order. */
         struct loop_call *next = stack->next;
         stack->next = list;
@@ -130,142 +137,144 @@ static void receive_posted(struct loop *l)
     }
 
     while (list) {
-        struct loop_call *c = list;
-        list = c->next;
-        calls_add(&l->received, c);
+        struct loop_call *call = list;
+        list = call->next;
+        calls_add(&loop->received, call);
     }
 }
 
-static void run_posted(struct loop *l)
+static void run_posted(struct loop *loop)
 {
-    receive_posted(l);
-    while (l->received.head) {
-        run_first(l, &l->received);
-        run_deferred(l);
+    receive_posted(loop);
+    while (loop->received.head) {
+        run_first(loop, &loop->received);
+        run_deferred(loop);
     }
 }
 
 /* Fires the timers that were due on entry. A timer armed during this call waits for the next
  * iteration. */
-static void run_timers(struct loop *l)
+static void run_timers(struct loop *loop)
 {
     mono_ms now = clock_mono();
-    uint64_t order_end = l->timers.next_order;
-    struct timer_entry *e;
+    uint64_t order_end = loop->timers.next_order;
+    struct timer_entry *due;
 
-    while ((e = timer_pop(&l->timers, now)) != NULL) {
-        struct loop_timer *t = container_of(e, struct loop_timer, entry);
-        if (e->order >= order_end) {
-            timer_arm(&l->timers, e, e->deadline);
+    while ((due = timer_pop(&loop->timers, now)) != NULL) {
+        struct loop_timer *timer = container_of(due, struct loop_timer, entry);
+        if (due->order >= order_end) {
+            timer_arm(&loop->timers, due, due->deadline);
             break;
         }
-        l->now_valid = false;
-        if (t->period_ms > 0) {
-            mono_ms next = mono_add(e->deadline, t->period_ms);
-            timer_arm(&l->timers, e, mono_before(next, now) ? mono_add(now, t->period_ms) : next);
+        loop->now_valid = false;
+        if (timer->period_ms > 0) {
+            mono_ms next = mono_add(due->deadline, timer->period_ms);
+            timer_arm(&loop->timers, due,
+                      mono_before(next, now) ? mono_add(now, timer->period_ms) : next);
         }
-        t->fire(t->arg);
-        run_deferred(l);
+        timer->fire(timer->arg);
+        run_deferred(loop);
     }
 }
 
-void loop_iteration_begin(struct loop *l)
+void loop_iteration_begin(struct loop *loop)
 {
-    l->now_valid = false;
-    if (l->iteration_start_ns == 0)
-        l->iteration_start_ns = clock_mono_ns();
+    loop->now_valid = false;
+    if (loop->iteration_start_ns == 0)
+        loop->iteration_start_ns = clock_mono_ns();
 }
 
-static void on_wake(uv_async_t *h)
+static void on_wake(uv_async_t *handle)
 {
-    struct loop *l = h->data;
-    loop_iteration_begin(l);
-    run_posted(l);
-    if (atomic_load_explicit(&l->stop, memory_order_acquire))
-        uv_stop(&l->uv);
+    struct loop *loop = handle->data;
+    loop_iteration_begin(loop);
+    run_posted(loop);
+    if (atomic_load_explicit(&loop->stop, memory_order_acquire))
+        uv_stop(&loop->uv);
 }
 
-static void on_timer(uv_poll_t *h, int status, int events)
+static void on_timer(uv_poll_t *handle, int status, int events)
 {
     /* Only the wake-up is needed here. The check phase fires the timers. */
-    struct loop *l = h->data;
-    uint64_t times;
+    struct loop *loop = handle->data;
+    uint64_t expirations;
     (void)status;
     (void)events;
-    ssize_t n = read(l->timer_fd, &times, sizeof times);
-    ASSERT(n == sizeof times || errno == EAGAIN);
-    l->armed = MONO_NEVER;
+    ssize_t n = read(loop->timer_fd, &expirations, sizeof expirations);
+    ASSERT(n == sizeof expirations || errno == EAGAIN);
+    loop->armed = MONO_NEVER;
 }
 
-static void arm_timer_fd(struct loop *l, mono_ms deadline)
+static void arm_timer_fd(struct loop *loop, mono_ms deadline)
 {
-    if (deadline.ms == l->armed.ms)
+    if (deadline.ms == loop->armed.ms)
         return;
-    struct itimerspec at = { 0 }; /* disarmed */
+    struct itimerspec setting = { 0 }; /* disarmed */
     if (deadline.ms != MONO_NEVER.ms) {
-        const int64_t ms = deadline.ms > 0 ? deadline.ms : 0;
-        at.it_value.tv_sec = ms / 1000;
+        const int64_t ms = max_i64(deadline.ms, 0);
+        setting.it_value.tv_sec = ms / 1000;
 
         /* Add a nanosecond, because a zero value would disarm the timer. */
-        at.it_value.tv_nsec = ms % 1000 * 1000000 + 1;
+        setting.it_value.tv_nsec = ms % 1000 * 1000000 + 1;
     }
 
-    int rc = timerfd_settime(l->timer_fd, TFD_TIMER_ABSTIME, &at, NULL);
+    int rc = timerfd_settime(loop->timer_fd, TFD_TIMER_ABSTIME, &setting, NULL);
     ASSERT(rc == 0);
-    l->armed = deadline;
+    loop->armed = deadline;
 }
 
-static void iteration_end(struct loop *l)
+static void iteration_end(struct loop *loop)
 {
-    if (l->iteration_start_ns == 0)
+    if (loop->iteration_start_ns == 0)
         return;
-    if (l->lag)
-        histogram_observe(l->lag, (double)(clock_mono_ns() - l->iteration_start_ns) / 1e9);
-    l->iteration_start_ns = 0;
+    if (loop->lag)
+        histogram_observe(loop->lag, (double)(clock_mono_ns() - loop->iteration_start_ns) / 1e9);
+    loop->iteration_start_ns = 0;
 }
 
 /* Runs after libuv's I/O callbacks in each iteration. */
-static void on_check(uv_check_t *h)
+static void on_check(uv_check_t *handle)
 {
-    struct loop *l = h->data;
-    loop_iteration_begin(l);
-    run_deferred(l);
-    run_timers(l);
+    struct loop *loop = handle->data;
+    loop_iteration_begin(loop);
+    run_deferred(loop);
+    run_timers(loop);
 }
 
-static void stay_awake(uv_idle_t *h)
+/* libuv does not sleep while an idle handle is active. */
+static void stay_awake(uv_idle_t *handle)
 {
-    (void)h;
+    (void)handle;
 }
 
 /* Runs the remaining queued calls and arms the timer before libuv sleeps. */
-static void on_prepare(uv_prepare_t *h)
+static void on_prepare(uv_prepare_t *handle)
 {
-    struct loop *l = h->data;
-    run_deferred(l);
-    while (l->at_end.head) {
-        run_calls(l, &l->at_end);
-        run_deferred(l);
+    struct loop *loop = handle->data;
+    run_deferred(loop);
+    while (loop->at_end.head) {
+        run_calls(loop, &loop->at_end);
+        run_deferred(loop);
     }
 
-    mono_ms next = timer_next(&l->timers);
+    mono_ms next = timer_next(&loop->timers);
     if (next.ms != MONO_NEVER.ms && next.ms <= clock_mono().ms) {
-        uv_idle_start(&l->awake, stay_awake);
+        uv_idle_start(&loop->awake, stay_awake);
     } else {
-        uv_idle_stop(&l->awake);
-        arm_timer_fd(l, next);
+        uv_idle_stop(&loop->awake);
+        arm_timer_fd(loop, next);
     }
 
-    iteration_end(l);
-    l->now_valid = false;
+    iteration_end(loop);
+    loop->now_valid = false;
 }
 
 struct loop *loop_new(const char *name)
 {
-    struct loop *l = MEM_NEW(struct loop);
-    l->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
-    l->armed = MONO_NEVER;
-    int rc = l->timer_fd < 0 ? -errno : uv_loop_init(&l->uv);
+    struct loop *loop = MEM_NEW(struct loop);
+    loop->timer_fd = timerfd_create(CLOCK_MONOTONIC, TFD_CLOEXEC | TFD_NONBLOCK);
+    loop->armed = MONO_NEVER;
+    int rc = loop->timer_fd < 0 ? -errno : uv_loop_init(&loop->uv);
 
     /* A lack of resources is an operational error, so it is logged and not asserted. */
     if (rc != 0) {
@@ -276,23 +285,27 @@ struct loop *loop_new(const char *name)
         _exit(1);
     }
 
-    rc = uv_poll_init(&l->uv, &l->timer, l->timer_fd) | uv_async_init(&l->uv, &l->wake, on_wake) |
-         uv_prepare_init(&l->uv, &l->prepare) | uv_check_init(&l->uv, &l->check) |
-         uv_idle_init(&l->uv, &l->awake);
+    rc = uv_poll_init(&loop->uv, &loop->timer, loop->timer_fd) |
+         uv_async_init(&loop->uv, &loop->wake, on_wake) |
+         uv_prepare_init(&loop->uv, &loop->prepare) | uv_check_init(&loop->uv, &loop->check) |
+         uv_idle_init(&loop->uv, &loop->awake);
     ASSERT(rc == 0);
-    l->timer.data = l->wake.data = l->prepare.data = l->check.data = l;
-    rc = uv_poll_start(&l->timer, UV_READABLE, on_timer) |
-         uv_prepare_start(&l->prepare, on_prepare) | uv_check_start(&l->check, on_check);
+    loop->timer.data = loop;
+    loop->wake.data = loop;
+    loop->prepare.data = loop;
+    loop->check.data = loop;
+    rc = uv_poll_start(&loop->timer, UV_READABLE, on_timer) |
+         uv_prepare_start(&loop->prepare, on_prepare) | uv_check_start(&loop->check, on_check);
     ASSERT(rc == 0);
-    l->owner = pthread_self();
-    return l;
+    loop->owner = pthread_self();
+    return loop;
 }
 
 struct loop *loop_new_timed(const char *name)
 {
-    struct loop *l = loop_new(name);
-    l->lag = metric_vec_histogram(lag, &(struct str){ name, strlen(name) });
-    return l;
+    struct loop *loop = loop_new(name);
+    loop->lag = metric_vec_histogram(lag, &(struct str){ name, strlen(name) });
+    return loop;
 }
 
 static void on_heartbeat(void *arg)
@@ -302,202 +315,205 @@ static void on_heartbeat(void *arg)
 
 struct loop *loop_new_monitored(const char *name)
 {
-    struct loop *l = loop_new_timed(name);
-    l->monitored_as = name;
-    l->heartbeat = (struct loop_timer){ .fire = on_heartbeat, .arg = &l->progress };
-    return l;
+    struct loop *loop = loop_new_timed(name);
+    loop->monitored_as = name;
+    loop->heartbeat = (struct loop_timer){ .fire = on_heartbeat, .arg = &loop->progress };
+    return loop;
 }
 
-static void assert_closing(uv_handle_t *h, void *arg)
+static void assert_closing(uv_handle_t *handle, void *arg)
 {
     (void)arg;
-    ASSERT(uv_is_closing(h)); /* This fails if a poll or a mailbox is still open. */
+    ASSERT(uv_is_closing(handle)); /* This fails if a poll or a mailbox is still open. */
 }
 
-void loop_free(struct loop *l)
+void loop_free(struct loop *loop)
 {
-    if (!l)
+    if (!loop)
         return;
-    uv_close((uv_handle_t *)&l->timer, NULL);
-    uv_close((uv_handle_t *)&l->wake, NULL);
-    uv_close((uv_handle_t *)&l->prepare, NULL);
-    uv_close((uv_handle_t *)&l->check, NULL);
-    uv_close((uv_handle_t *)&l->awake, NULL);
-    uv_walk(&l->uv, assert_closing, NULL);
+    uv_close((uv_handle_t *)&loop->timer, NULL);
+    uv_close((uv_handle_t *)&loop->wake, NULL);
+    uv_close((uv_handle_t *)&loop->prepare, NULL);
+    uv_close((uv_handle_t *)&loop->check, NULL);
+    uv_close((uv_handle_t *)&loop->awake, NULL);
+    uv_walk(&loop->uv, assert_closing, NULL);
 
     /* Run the callbacks of the closed handles. */
-    while (uv_run(&l->uv, UV_RUN_NOWAIT) != 0)
+    while (uv_run(&loop->uv, UV_RUN_NOWAIT) != 0)
         continue;
-    timer_heap_deinit(&l->timers);
-    close(l->timer_fd);
-    int rc = uv_loop_close(&l->uv);
+    timer_heap_deinit(&loop->timers);
+    close(loop->timer_fd);
+    int rc = uv_loop_close(&loop->uv);
     ASSERT(rc == 0);
-    mem_free(l);
+    mem_free(loop);
 }
 
-void loop_run(struct loop *l)
+void loop_run(struct loop *loop)
 {
-    l->owner = pthread_self();
-    if (l->monitored_as) {
-        progress_start(&l->progress, l->monitored_as);
-        loop_timer_every(l, &l->heartbeat, PROGRESS_INTERVAL_MS);
+    loop->owner = pthread_self();
+    if (loop->monitored_as) {
+        progress_start(&loop->progress, loop->monitored_as);
+        loop_timer_every(loop, &loop->heartbeat, PROGRESS_INTERVAL_MS);
     }
 
-    while (!atomic_load_explicit(&l->stop, memory_order_acquire))
-        uv_run(&l->uv, UV_RUN_DEFAULT);
-    iteration_end(l);
-    atomic_store_explicit(&l->stop, false, memory_order_relaxed);
+    while (!atomic_load_explicit(&loop->stop, memory_order_acquire))
+        uv_run(&loop->uv, UV_RUN_DEFAULT);
+    iteration_end(loop);
+    atomic_store_explicit(&loop->stop, false, memory_order_relaxed);
 
-    if (l->monitored_as) {
-        loop_timer_stop(l, &l->heartbeat);
-        progress_stop(&l->progress);
+    if (loop->monitored_as) {
+        loop_timer_stop(loop, &loop->heartbeat);
+        progress_stop(&loop->progress);
     }
 }
 
-void loop_stop(struct loop *l)
+void loop_stop(struct loop *loop)
 {
-    atomic_store_explicit(&l->stop, true, memory_order_release);
-    uv_async_send(&l->wake);
+    atomic_store_explicit(&loop->stop, true, memory_order_release);
+    uv_async_send(&loop->wake);
 }
 
+/* The timer only has to end the wait in loop_run_once(). */
 static void on_wait_timeout(void *arg)
 {
     (void)arg;
 }
 
-void loop_run_once(struct loop *l, int64_t timeout_ms)
+void loop_run_once(struct loop *loop, int64_t timeout_ms)
 {
-    l->owner = pthread_self();
+    loop->owner = pthread_self();
     if (timeout_ms == 0) {
-        uv_run(&l->uv, UV_RUN_NOWAIT);
+        uv_run(&loop->uv, UV_RUN_NOWAIT);
         return;
     }
     struct loop_timer limit = { .fire = on_wait_timeout };
     if (timeout_ms > 0)
-        loop_timer_in(l, &limit, timeout_ms);
-    uv_run(&l->uv, UV_RUN_ONCE);
-    loop_timer_stop(l, &limit);
+        loop_timer_in(loop, &limit, timeout_ms);
+    uv_run(&loop->uv, UV_RUN_ONCE);
+    loop_timer_stop(loop, &limit);
 }
 
-struct uv_loop_s *loop_uv(struct loop *l)
+struct uv_loop_s *loop_uv(struct loop *loop)
 {
-    return &l->uv;
+    return &loop->uv;
 }
 
-void loop_timer_at(struct loop *l, struct loop_timer *t, mono_ms deadline)
+void loop_timer_at(struct loop *loop, struct loop_timer *timer, mono_ms deadline)
 {
-    ASSERT(t->fire != NULL);
-    t->period_ms = 0;
-    timer_arm(&l->timers, &t->entry, deadline);
+    ASSERT(timer->fire != NULL);
+    timer->period_ms = 0;
+    timer_arm(&loop->timers, &timer->entry, deadline);
 }
 
-void loop_timer_in(struct loop *l, struct loop_timer *t, int64_t delay_ms)
+void loop_timer_in(struct loop *loop, struct loop_timer *timer, int64_t delay_ms)
 {
-    loop_timer_at(l, t, mono_add(clock_mono(), delay_ms > 0 ? delay_ms : 0));
+    loop_timer_at(loop, timer, mono_add(clock_mono(), max_i64(delay_ms, 0)));
 }
 
-void loop_timer_every(struct loop *l, struct loop_timer *t, int64_t period_ms)
+void loop_timer_every(struct loop *loop, struct loop_timer *timer, int64_t period_ms)
 {
     ASSERT(period_ms > 0);
-    loop_timer_in(l, t, period_ms);
-    t->period_ms = period_ms;
+    loop_timer_in(loop, timer, period_ms);
+    timer->period_ms = period_ms;
 }
 
-void loop_timer_stop(struct loop *l, struct loop_timer *t)
+void loop_timer_stop(struct loop *loop, struct loop_timer *timer)
 {
-    timer_disarm(&l->timers, &t->entry);
+    timer_disarm(&loop->timers, &timer->entry);
 }
 
-void loop_defer(struct loop *l, struct loop_call *c)
+void loop_defer(struct loop *loop, struct loop_call *call)
 {
-    calls_add(&l->deferred, c);
+    calls_add(&loop->deferred, call);
 }
 
-void loop_at_iteration_end(struct loop *l, struct loop_call *c)
+void loop_at_iteration_end(struct loop *loop, struct loop_call *call)
 {
-    calls_add(&l->at_end, c);
+    calls_add(&loop->at_end, call);
 }
 
-void loop_post(struct loop *l, struct loop_call *c)
+void loop_post(struct loop *loop, struct loop_call *call)
 {
-    ASSERT(c->run != NULL);
-    struct loop_call *head = atomic_load_explicit(&l->posted, memory_order_relaxed);
+    ASSERT(call->run != NULL);
+    struct loop_call *head = atomic_load_explicit(&loop->posted, memory_order_relaxed);
     do {
-        c->next = head;
-    } while (!atomic_compare_exchange_weak_explicit(&l->posted, &head, c, memory_order_release,
-                                                    memory_order_relaxed));
+        call->next = head;
+    } while (!atomic_compare_exchange_weak_explicit(&loop->posted, &head, call,
+                                                    memory_order_release, memory_order_relaxed));
+
+    /* If the stack was not empty, a wake-up is already pending. */
     if (!head)
-        uv_async_send(&l->wake);
+        uv_async_send(&loop->wake);
 }
 
-void loop_post_cancel(struct loop *l, struct loop_call *c)
+void loop_post_cancel(struct loop *loop, struct loop_call *call)
 {
     /* The wake-up that loop_post() has sent still runs the other calls. */
-    receive_posted(l);
-    calls_remove(&l->received, c);
+    receive_posted(loop);
+    calls_remove(&loop->received, call);
 }
 
-static void on_poll(uv_poll_t *h, int status, int events)
+static void on_poll(uv_poll_t *handle, int status, int events)
 {
-    struct loop_poll *p = (struct loop_poll *)h;
-    struct loop *l = h->data;
-    loop_iteration_begin(l);
-    unsigned e = 0;
+    struct loop_poll *poll = (struct loop_poll *)handle;
+    struct loop *loop = handle->data;
+    loop_iteration_begin(loop);
+    unsigned ready_events = 0;
 
     /* libuv stops watching a socket that has an error. Resume, because the owner has yet to read
      * the error. */
-    if (status < 0 && p->events)
-        uv_poll_start(h, p->events, on_poll);
+    if (status < 0 && poll->events)
+        uv_poll_start(handle, poll->events, on_poll);
     if (status < 0 || (events & UV_DISCONNECT))
-        e |= LOOP_HANGUP;
+        ready_events |= LOOP_HANGUP;
     if (events & UV_READABLE)
-        e |= LOOP_READ;
+        ready_events |= LOOP_READ;
     if (events & UV_WRITABLE)
-        e |= LOOP_WRITE;
-    p->ready(p->arg, e);
-    run_deferred(l);
+        ready_events |= LOOP_WRITE;
+    poll->ready(poll->arg, ready_events);
+    run_deferred(loop);
 }
 
-struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events),
-                                void *arg)
+struct loop_poll *loop_poll_new(struct loop *loop, int fd,
+                                void (*ready)(void *arg, unsigned events), void *arg)
 {
-    struct loop_poll *p = MEM_NEW(struct loop_poll);
-    int rc = uv_poll_init(&l->uv, &p->uv, fd);
+    struct loop_poll *poll = MEM_NEW(struct loop_poll);
+    int rc = uv_poll_init(&loop->uv, &poll->uv, fd);
     ASSERT(rc == 0);
-    p->uv.data = l;
-    p->ready = ready;
-    p->arg = arg;
-    return p;
+    poll->uv.data = loop;
+    poll->ready = ready;
+    poll->arg = arg;
+    return poll;
 }
 
-void loop_poll_set(struct loop_poll *p, unsigned events)
+void loop_poll_set(struct loop_poll *poll, unsigned events)
 {
-    int e = 0;
+    int uv_events = 0;
     if (events & LOOP_READ)
-        e |= UV_READABLE;
+        uv_events |= UV_READABLE;
     if (events & LOOP_WRITE)
-        e |= UV_WRITABLE;
+        uv_events |= UV_WRITABLE;
     if (events & LOOP_HANGUP)
-        e |= UV_DISCONNECT;
+        uv_events |= UV_DISCONNECT;
 
     /* Avoid removing the descriptor from epoll and adding it again. */
-    if (e == p->events)
+    if (uv_events == poll->events)
         return;
 
-    p->events = e;
-    int rc = e ? uv_poll_start(&p->uv, e, on_poll) : uv_poll_stop(&p->uv);
+    poll->events = uv_events;
+    int rc = uv_events ? uv_poll_start(&poll->uv, uv_events, on_poll) : uv_poll_stop(&poll->uv);
     ASSERT(rc == 0);
 }
 
-static void poll_closed(uv_handle_t *h)
+static void poll_closed(uv_handle_t *handle)
 {
-    mem_free((struct loop_poll *)h);
+    mem_free((struct loop_poll *)handle);
 }
 
-void loop_poll_free(struct loop_poll *p)
+void loop_poll_free(struct loop_poll *poll)
 {
-    if (!p)
+    if (!poll)
         return;
-    uv_poll_stop(&p->uv);
-    uv_close((uv_handle_t *)&p->uv, poll_closed);
+    uv_poll_stop(&poll->uv);
+    uv_close((uv_handle_t *)&poll->uv, poll_closed);
 }

@@ -34,29 +34,29 @@ struct loop *loop_new_timed(const char *name);
  * checks fail if it stalls (see progress.h). name must have static storage. */
 struct loop *loop_new_monitored(const char *name);
 
-/* Frees a loop that is not running. Its polls and mailboxes must already be freed. l may be NULL.
+/* Frees a loop that is not running. Its polls and mailboxes must already be freed. loop may be NULL.
  */
-void loop_free(struct loop *l);
+void loop_free(struct loop *loop);
 
 /* Runs the loop until loop_stop() is called. The loop may be run again afterwards. */
-void loop_run(struct loop *l);
+void loop_run(struct loop *loop);
 
 /* Stops the loop after the current iteration. May be called on any thread. */
-void loop_stop(struct loop *l);
+void loop_stop(struct loop *loop);
 
 /* Runs one iteration, for tests and startup. Waits up to timeout_ms for an event, or indefinitely
  * if it is -1. */
-void loop_run_once(struct loop *l, int64_t timeout_ms);
+void loop_run_once(struct loop *loop, int64_t timeout_ms);
 
 /* Returns the monotonic time, which is cached for the duration of a callback. */
-mono_ms loop_now(struct loop *l);
+mono_ms loop_now(struct loop *loop);
 
 /* Returns the libuv loop. Only code in io/ may use it. */
-struct uv_loop_s *loop_uv(struct loop *l);
+struct uv_loop_s *loop_uv(struct loop *loop);
 
 /* Marks the start of an iteration for the lag metric. Every libuv callback in io/ calls this first.
  */
-void loop_iteration_begin(struct loop *l);
+void loop_iteration_begin(struct loop *loop);
 
 /* A caller-owned timer. Initialize it to zero and set fire before arming it. A periodic timer is
  * rearmed before it fires, and missed periods are skipped. */
@@ -66,12 +66,14 @@ struct loop_timer {
     void *arg;
     int64_t period_ms; /* This is 0 for a one-shot timer. */
 };
-void loop_timer_at(struct loop *l, struct loop_timer *t, mono_ms deadline);
-void loop_timer_in(struct loop *l, struct loop_timer *t, int64_t delay_ms);
-void loop_timer_every(struct loop *l, struct loop_timer *t, int64_t period_ms);
+
+/* These arm the timer, and replace its previous deadline and period. */
+void loop_timer_at(struct loop *loop, struct loop_timer *timer, mono_ms deadline);
+void loop_timer_in(struct loop *loop, struct loop_timer *timer, int64_t delay_ms);
+void loop_timer_every(struct loop *loop, struct loop_timer *timer, int64_t period_ms);
 
 /* Disarms the timer if it is armed. */
-void loop_timer_stop(struct loop *l, struct loop_timer *t);
+void loop_timer_stop(struct loop *loop, struct loop_timer *timer);
 
 /* A caller-owned queued call. It must stay valid, and must not be queued again, until it has run.
  */
@@ -81,29 +83,31 @@ struct loop_call {
     void *arg;
 };
 
-/* Runs c in this iteration, after the current callback. */
-void loop_defer(struct loop *l, struct loop_call *c);
+/* Runs the call in this iteration, after the current callback. */
+void loop_defer(struct loop *loop, struct loop_call *call);
 
-/* Runs c after all other work of this iteration, before the loop sleeps. */
-void loop_at_iteration_end(struct loop *l, struct loop_call *c);
+/* Runs the call after all other work of this iteration, before the loop sleeps. */
+void loop_at_iteration_end(struct loop *loop, struct loop_call *call);
 
-/* Runs c on the loop's thread. May be called on any thread. */
-void loop_post(struct loop *l, struct loop_call *c);
+/* Runs the call on the loop's thread. May be called on any thread. */
+void loop_post(struct loop *loop, struct loop_call *call);
 
 /* Withdraws a posted call that has not run yet. loop_post() must have returned. */
-void loop_post_cancel(struct loop *l, struct loop_call *c);
+void loop_post_cancel(struct loop *loop, struct loop_call *call);
 
 /* Events for polling a file descriptor. The caller owns the descriptor and must free the poll
  * before closing it. */
 enum { LOOP_READ = 1, LOOP_WRITE = 2, LOOP_HANGUP = 4 };
 struct loop_poll;
-struct loop_poll *loop_poll_new(struct loop *l, int fd, void (*ready)(void *arg, unsigned events),
-                                void *arg);
+
+/* Creates a poll that watches no events yet. */
+struct loop_poll *loop_poll_new(struct loop *loop, int fd,
+                                void (*ready)(void *arg, unsigned events), void *arg);
 
 /* Sets the events to watch. 0 pauses polling. */
-void loop_poll_set(struct loop_poll *p, unsigned events);
+void loop_poll_set(struct loop_poll *poll, unsigned events);
 
-/* Frees the poll; ready is not called again. p may be NULL. */
-void loop_poll_free(struct loop_poll *p);
+/* Frees the poll; ready is not called again. poll may be NULL. */
+void loop_poll_free(struct loop_poll *poll);
 
 #endif

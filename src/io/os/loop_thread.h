@@ -17,18 +17,18 @@ struct loop_thread {
 };
 
 /* Runs loop on a new thread. Returns false and sets err if the thread cannot be created. */
-MUST_CHECK bool loop_thread_start(struct loop_thread *t, const char *name, struct loop *loop,
+MUST_CHECK bool loop_thread_start(struct loop_thread *thread, const char *name, struct loop *loop,
                                   struct err *err);
 
 /* Stops the loop. */
-void loop_thread_stop(struct loop_thread *t);
+void loop_thread_stop(struct loop_thread *thread);
 
 /* Calls end on the loop's thread. end must arrange for the loop to stop. */
-void loop_thread_stop_by(struct loop_thread *t, void (*end)(void *arg), void *arg);
+void loop_thread_stop_by(struct loop_thread *thread, void (*end)(void *arg), void *arg);
 
 /* Polls is_drained on the loop's thread, and stops the loop when it returns true or timeout_ms has
  * passed. */
-void loop_thread_drain(struct loop_thread *t, int64_t timeout_ms, bool (*is_drained)(void *arg),
-                       void *arg);
+void loop_thread_drain(struct loop_thread *thread, int64_t timeout_ms,
+                       bool (*is_drained)(void *arg), void *arg);
 
 #endif

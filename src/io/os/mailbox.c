@@ -44,147 +44,147 @@ struct mailbox {
 };
 
 /* Refills an empty list from the stack. Returns false if there are no messages. */
-static bool refill_list(struct mailbox *mb)
+static bool refill_list(struct mailbox *mailbox)
 {
-    if (mb->list)
+    if (mailbox->list)
         return true;
     struct mailbox_message *stack =
-        atomic_exchange_explicit(&mb->stack, NULL, memory_order_acquire);
+        atomic_exchange_explicit(&mailbox->stack, NULL, memory_order_acquire);
     while (stack) {
         struct mailbox_message *next = stack->next;
-        stack->next = mb->list;
-        mb->list = stack;
+        stack->next = mailbox->list;
+        mailbox->list = stack;
         stack = next;
     }
-    return mb->list != NULL;
+    return mailbox->list != NULL;
 }
 
-static void deliver_one(struct mailbox *mb)
+static void deliver_one(struct mailbox *mailbox)
 {
-    struct mailbox_message *m = mb->list;
-    mb->list = m->next;
-    m->next = NULL;
-    size_t before = atomic_fetch_sub_explicit(&mb->count, 1, memory_order_relaxed);
+    struct mailbox_message *message = mailbox->list;
+    mailbox->list = message->next;
+    message->next = NULL;
+    size_t before = atomic_fetch_sub_explicit(&mailbox->count, 1, memory_order_relaxed);
     ASSERT(before > 0);
-    counter_add_shared(mb->delivered, 1);
-    mb->deliver(mb->arg, m);
+    counter_add_shared(mailbox->delivered, 1);
+    mailbox->deliver(mailbox->arg, message);
 }
 
-static void on_wake(uv_async_t *h)
+static void on_wake(uv_async_t *handle)
 {
-    struct mailbox *mb = h->data;
-    loop_iteration_begin(mb->loop);
-    int64_t end = clock_mono_ns() + (int64_t)MAILBOX_SLICE_MS * 1000000;
-    gauge_set(mb->queued, (double)mailbox_count(mb));
+    struct mailbox *mailbox = handle->data;
+    loop_iteration_begin(mailbox->loop);
+    int64_t slice_end_ns = clock_mono_ns() + (int64_t)MAILBOX_SLICE_MS * 1000000;
+    gauge_set(mailbox->queued, (double)mailbox_count(mailbox));
 
-    while (refill_list(mb)) {
-        deliver_one(mb);
-        if (atomic_load_explicit(&mb->closed, memory_order_relaxed))
+    while (refill_list(mailbox)) {
+        deliver_one(mailbox);
+        if (atomic_load_explicit(&mailbox->closed, memory_order_relaxed))
             return; /* mailbox_close() has delivered the remaining messages. */
 
         /* Check after every message, because one message can carry thousands of alerts. */
-        if (clock_mono_ns() >= end) {
-            uv_async_send(&mb->wake);
+        if (clock_mono_ns() >= slice_end_ns) {
+            uv_async_send(&mailbox->wake);
             return;
         }
     }
 }
 
-struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
-                            void (*deliver)(void *arg, struct mailbox_message *m), void *arg)
+struct mailbox *mailbox_new(struct loop *loop, const char *name, size_t capacity,
+                            void (*deliver)(void *arg, struct mailbox_message *message), void *arg)
 {
     ASSERT(capacity > 0);
-    struct mailbox *mb = MEM_NEW(struct mailbox);
-    int rc = uv_async_init(loop_uv(l), &mb->wake, on_wake);
+    struct mailbox *mailbox = MEM_NEW(struct mailbox);
+    int rc = uv_async_init(loop_uv(loop), &mailbox->wake, on_wake);
     ASSERT(rc == 0);
-    mb->wake.data = mb;
-    mb->capacity = capacity;
-    mb->deliver = deliver;
-    mb->arg = arg;
-    mb->loop = l;
+    mailbox->wake.data = mailbox;
+    mailbox->capacity = capacity;
+    mailbox->deliver = deliver;
+    mailbox->arg = arg;
+    mailbox->loop = loop;
     struct str label = str_c(name);
-    mb->delivered = metric_vec_counter(delivered, &label);
-    mb->rejected = metric_vec_counter(rejected, &label);
-    mb->queued = metric_vec_gauge(queued, &label);
-    return mb;
+    mailbox->delivered = metric_vec_counter(delivered, &label);
+    mailbox->rejected = metric_vec_counter(rejected, &label);
+    mailbox->queued = metric_vec_gauge(queued, &label);
+    return mailbox;
 }
 
-static bool reject_post(struct mailbox *mb, size_t n)
+static bool reject_post(struct mailbox *mailbox, size_t n)
 {
-    atomic_fetch_sub_explicit(&mb->count, n, memory_order_seq_cst);
-    counter_add_shared(mb->rejected, n);
+    atomic_fetch_sub_explicit(&mailbox->count, n, memory_order_seq_cst);
+    counter_add_shared(mailbox->rejected, n);
     return false;
 }
 
-static bool post(struct mailbox *mb, const struct mailbox_batch *b, size_t capacity)
+static bool post(struct mailbox *mailbox, const struct mailbox_batch *batch, size_t capacity)
 {
-    size_t before = atomic_fetch_add_explicit(&mb->count, b->n, memory_order_seq_cst);
-    if (before >= capacity || atomic_load_explicit(&mb->closed, memory_order_seq_cst))
-        return reject_post(mb, b->n);
-    struct mailbox_message *head = atomic_load_explicit(&mb->stack, memory_order_relaxed);
+    size_t before = atomic_fetch_add_explicit(&mailbox->count, batch->n, memory_order_seq_cst);
+    if (before >= capacity || atomic_load_explicit(&mailbox->closed, memory_order_seq_cst))
+        return reject_post(mailbox, batch->n);
+    struct mailbox_message *head = atomic_load_explicit(&mailbox->stack, memory_order_relaxed);
     do {
-        b->oldest->next = head;
-    } while (!atomic_compare_exchange_weak_explicit(&mb->stack, &head, b->newest,
+        batch->oldest->next = head;
+    } while (!atomic_compare_exchange_weak_explicit(&mailbox->stack, &head, batch->newest,
                                                     memory_order_release, memory_order_relaxed));
     if (!head)
-        uv_async_send(&mb->wake);
+        uv_async_send(&mailbox->wake);
     return true;
 }
 
-bool mailbox_post(struct mailbox *mb, struct mailbox_message *m)
+bool mailbox_post(struct mailbox *mailbox, struct mailbox_message *message)
 {
-    return post(mb, &(struct mailbox_batch){ m, m, 1 }, mb->capacity);
+    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, mailbox->capacity);
 }
 
-bool mailbox_post_response(struct mailbox *mb, struct mailbox_message *m)
+bool mailbox_post_response(struct mailbox *mailbox, struct mailbox_message *message)
 {
-    return post(mb, &(struct mailbox_batch){ m, m, 1 }, SIZE_MAX);
+    return post(mailbox, &(struct mailbox_batch){ message, message, 1 }, SIZE_MAX);
 }
 
-void mailbox_batch_add(struct mailbox_batch *b, struct mailbox_message *m)
+void mailbox_batch_add(struct mailbox_batch *batch, struct mailbox_message *message)
 {
-    m->next = b->newest;
-    b->newest = m;
-    if (!b->oldest)
-        b->oldest = m;
-    b->n++;
+    message->next = batch->newest;
+    batch->newest = message;
+    if (!batch->oldest)
+        batch->oldest = message;
+    batch->n++;
 }
 
-bool mailbox_post_batch(struct mailbox *mb, struct mailbox_batch *b)
+bool mailbox_post_batch(struct mailbox *mailbox, struct mailbox_batch *batch)
 {
-    if (b->n > 0 && !post(mb, b, SIZE_MAX))
+    if (batch->n > 0 && !post(mailbox, batch, SIZE_MAX))
         return false;
-    *b = (struct mailbox_batch){ 0 };
+    *batch = (struct mailbox_batch){ 0 };
     return true;
 }
 
-size_t mailbox_count(const struct mailbox *mb)
+size_t mailbox_count(const struct mailbox *mailbox)
 {
-    return atomic_load_explicit(&mb->count, memory_order_relaxed);
+    return atomic_load_explicit(&mailbox->count, memory_order_relaxed);
 }
 
-void mailbox_close(struct mailbox *mb)
+void mailbox_close(struct mailbox *mailbox)
 {
-    if (atomic_exchange_explicit(&mb->closed, true, memory_order_seq_cst))
+    if (atomic_exchange_explicit(&mailbox->closed, true, memory_order_seq_cst))
         return;
-    while (atomic_load_explicit(&mb->count, memory_order_seq_cst) > 0) {
-        if (refill_list(mb))
-            deliver_one(mb);
+    while (atomic_load_explicit(&mailbox->count, memory_order_seq_cst) > 0) {
+        if (refill_list(mailbox))
+            deliver_one(mailbox);
         else
             sched_yield(); /* A sender has incremented the count but has not pushed yet. */
     }
 }
 
-static void wake_closed(uv_handle_t *h)
+static void wake_closed(uv_handle_t *handle)
 {
-    mem_free(h->data);
+    mem_free(handle->data);
 }
 
-void mailbox_free(struct mailbox *mb)
+void mailbox_free(struct mailbox *mailbox)
 {
-    if (!mb)
+    if (!mailbox)
         return;
-    mailbox_close(mb);
-    ASSERT(mb->list == NULL);
-    uv_close((uv_handle_t *)&mb->wake, wake_closed);
+    mailbox_close(mailbox);
+    ASSERT(mailbox->list == NULL);
+    uv_close((uv_handle_t *)&mailbox->wake, wake_closed);
 }

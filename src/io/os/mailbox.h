@@ -28,31 +28,31 @@ struct mailbox_batch {
     struct mailbox_message *newest, *oldest;
     size_t n;
 };
-void mailbox_batch_add(struct mailbox_batch *b, struct mailbox_message *m);
+void mailbox_batch_add(struct mailbox_batch *batch, struct mailbox_message *message);
 
 /* Creates a mailbox for up to capacity messages. deliver receives ownership of each message. name
  * is copied and labels the tocsin_mailbox_* metrics. */
-struct mailbox *mailbox_new(struct loop *l, const char *name, size_t capacity,
-                            void (*deliver)(void *arg, struct mailbox_message *m), void *arg);
+struct mailbox *mailbox_new(struct loop *loop, const char *name, size_t capacity,
+                            void (*deliver)(void *arg, struct mailbox_message *message), void *arg);
 
 /* Rejects all further posts and delivers the queued messages before returning. */
-void mailbox_close(struct mailbox *mb);
+void mailbox_close(struct mailbox *mailbox);
 
-/* Closes and frees the mailbox. No thread may post any more. mb may be NULL. */
-void mailbox_free(struct mailbox *mb);
+/* Closes and frees the mailbox. No thread may post any more. mailbox may be NULL. */
+void mailbox_free(struct mailbox *mailbox);
 
-/* Queues m. Returns false if the mailbox is full or closed; the caller then still owns m. */
-MUST_CHECK bool mailbox_post(struct mailbox *mb, struct mailbox_message *m);
+/* Queues the message. Returns false if the mailbox is full or closed; the caller then still owns it. */
+MUST_CHECK bool mailbox_post(struct mailbox *mailbox, struct mailbox_message *message);
 
 /* Queues a response regardless of the capacity, because the number of accepted requests bounds the
  * responses. Returns false only if the mailbox is closed. */
-MUST_CHECK bool mailbox_post_response(struct mailbox *mb, struct mailbox_message *m);
+MUST_CHECK bool mailbox_post_response(struct mailbox *mailbox, struct mailbox_message *message);
 
-/* Queues a batch of responses and empties b. Returns false only if the mailbox is closed; the
+/* Queues a batch of responses and empties it. Returns false only if the mailbox is closed; the
  * caller then still owns the messages, linked newest first. */
-MUST_CHECK bool mailbox_post_batch(struct mailbox *mb, struct mailbox_batch *b);
+MUST_CHECK bool mailbox_post_batch(struct mailbox *mailbox, struct mailbox_batch *batch);
 
 /* Returns the number of queued messages. Other threads can change it at any time. */
-size_t mailbox_count(const struct mailbox *mb);
+size_t mailbox_count(const struct mailbox *mailbox);
 
 #endif

@@ -2,6 +2,7 @@
  * atomic counter. */
 #include "io/os/parallel.h"
 
+#include "base/minmax.h"
 #include "io/os/thread.h"
 
 #include <stdatomic.h>
@@ -9,30 +10,34 @@
 struct jobs {
     size_t n;
     _Atomic size_t next;
-    void (*one)(void *job, size_t i);
+    void (*task)(void *job, size_t i);
     void *job;
 };
 
 static void run_tasks(void *arg)
 {
-    struct jobs *j = arg;
-    for (size_t i; (i = atomic_fetch_add(&j->next, 1)) < j->n;)
-        j->one(j->job, i);
+    struct jobs *jobs = arg;
+    for (;;) {
+        const size_t index = atomic_fetch_add(&jobs->next, 1);
+        if (index >= jobs->n)
+            return;
+        jobs->task(jobs->job, index);
+    }
 }
 
-void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
+void parallel_run(const char *name, size_t threads, size_t n, void (*task)(void *job, size_t i),
                   void *job)
 {
     struct thread workers[PARALLEL_THREADS_MAX] = { 0 };
-    struct jobs j = { .n = n, .one = one, .job = job };
+    struct jobs jobs = { .n = n, .task = task, .job = job };
     struct err ignored;
-    size_t count = threads < PARALLEL_THREADS_MAX ? threads : PARALLEL_THREADS_MAX;
-    if (count >= n)
-        count = n ? n - 1 : 0;
-    for (size_t i = 0; i < count; i++)
-        if (!thread_start(&workers[i], name, run_tasks, &j, &ignored))
+    size_t worker_count = min_size(threads, PARALLEL_THREADS_MAX);
+    if (worker_count >= n)
+        worker_count = n ? n - 1 : 0; /* The calling thread takes a task too. */
+    for (size_t i = 0; i < worker_count; i++)
+        if (!thread_start(&workers[i], name, run_tasks, &jobs, &ignored))
             break; /* The threads that did start complete all tasks. */
-    run_tasks(&j);
-    for (size_t i = 0; i < count; i++)
+    run_tasks(&jobs);
+    for (size_t i = 0; i < worker_count; i++)
         thread_join(&workers[i]);
 }

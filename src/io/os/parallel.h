@@ -7,9 +7,9 @@
 
 #define PARALLEL_THREADS_MAX 64
 
-/* Calls one(job, i) for each i < n, on the calling thread and up to `threads` additional threads.
+/* Calls task(job, i) for each i < n, on the calling thread and up to `threads` additional threads.
  * Returns when all calls have finished. */
-void parallel_run(const char *name, size_t threads, size_t n, void (*one)(void *job, size_t i),
+void parallel_run(const char *name, size_t threads, size_t n, void (*task)(void *job, size_t i),
                   void *job);
 
 #endif

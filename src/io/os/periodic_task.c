@@ -7,95 +7,72 @@
 
 #include "io/os/clock_io.h"
 
-#include <time.h>
-
 /* Moves the next run to delay_ms from now unless it is due earlier. The caller holds the lock. */
-static void advance_due_time(struct periodic_task *p, int64_t delay_ms)
+static void advance_due_time(struct periodic_task *periodic, int64_t delay_ms)
 {
     const int64_t now_ms = clock_mono().ms;
-    if (delay_ms >= p->due_ms - now_ms)
+    if (delay_ms >= periodic->due_ms - now_ms)
         return;
-    p->due_ms = now_ms + delay_ms;
-    pthread_cond_signal(&p->changed);
-}
-
-/* Sleeps until the due time or a change of the state. The caller holds the lock. */
-static void wait_for_change(struct periodic_task *p, int64_t remaining_ms)
-{
-    if (p->due_ms == PERIODIC_SUSPEND) {
-        pthread_cond_wait(&p->changed, &p->lock.m);
-        return;
-    }
-
-    struct timespec until;
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += remaining_ms % 1000 * 1000000;
-    until.tv_sec += remaining_ms / 1000 + until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
-    pthread_cond_timedwait(&p->changed, &p->lock.m, &until);
+    periodic->due_ms = now_ms + delay_ms;
+    cond_signal(&periodic->changed);
 }
 
 static void repeat_task(void *arg)
 {
-    struct periodic_task *p = arg;
-    mutex_lock(&p->lock);
-    while (!p->stopping) {
-        const int64_t remaining_ms = p->due_ms - clock_mono().ms;
-        if (remaining_ms > 0) {
-            wait_for_change(p, remaining_ms);
+    struct periodic_task *periodic = arg;
+    mutex_lock(&periodic->lock);
+    while (!periodic->stopping) {
+        if (clock_mono().ms < periodic->due_ms) {
+            cond_wait_until(&periodic->changed, &periodic->lock, (mono_ms){ periodic->due_ms });
             continue;
         }
 
-        p->due_ms = PERIODIC_SUSPEND;
-        mutex_unlock(&p->lock);
-        const int64_t delay_ms = p->task(p->arg);
-        mutex_lock(&p->lock);
-        advance_due_time(p, delay_ms);
+        periodic->due_ms = PERIODIC_SUSPEND;
+        mutex_unlock(&periodic->lock);
+        const int64_t delay_ms = periodic->task(periodic->arg);
+        mutex_lock(&periodic->lock);
+        advance_due_time(periodic, delay_ms);
     }
-    mutex_unlock(&p->lock);
+    mutex_unlock(&periodic->lock);
 }
 
-static void deinit(struct periodic_task *p)
+static void deinit(struct periodic_task *periodic)
 {
-    pthread_cond_destroy(&p->changed);
-    mutex_deinit(&p->lock);
-    *p = (struct periodic_task){ 0 };
+    cond_deinit(&periodic->changed);
+    mutex_deinit(&periodic->lock);
+    *periodic = (struct periodic_task){ 0 };
 }
 
-bool periodic_task_start(struct periodic_task *p, const char *name, periodic_function *task,
+bool periodic_task_start(struct periodic_task *periodic, const char *name, periodic_function *task,
                          void *arg, struct err *err)
 {
-    *p = (struct periodic_task){ .task = task, .arg = arg, .due_ms = clock_mono().ms };
-    mutex_init(&p->lock);
+    *periodic = (struct periodic_task){ .task = task, .arg = arg, .due_ms = clock_mono().ms };
+    mutex_init(&periodic->lock);
 
-    pthread_condattr_t attr;
-    pthread_condattr_init(&attr);
-    pthread_condattr_setclock(&attr, CLOCK_MONOTONIC);
-    pthread_cond_init(&p->changed, &attr);
-    pthread_condattr_destroy(&attr);
+    cond_init(&periodic->changed);
 
-    if (thread_start(&p->thread, name, repeat_task, p, err))
+    if (thread_start(&periodic->thread, name, repeat_task, periodic, err))
         return true;
-    deinit(p);
+    deinit(periodic);
     return false;
 }
 
-void periodic_task_run_within(struct periodic_task *p, int64_t delay_ms)
+void periodic_task_run_within(struct periodic_task *periodic, int64_t delay_ms)
 {
-    mutex_lock(&p->lock);
-    advance_due_time(p, delay_ms);
-    mutex_unlock(&p->lock);
+    mutex_lock(&periodic->lock);
+    advance_due_time(periodic, delay_ms);
+    mutex_unlock(&periodic->lock);
 }
 
-void periodic_task_stop(struct periodic_task *p)
+void periodic_task_stop(struct periodic_task *periodic)
 {
-    if (!p->task)
+    if (!periodic->task)
         return;
-    mutex_lock(&p->lock);
-    p->stopping = true;
-    pthread_cond_signal(&p->changed);
-    mutex_unlock(&p->lock);
+    mutex_lock(&periodic->lock);
+    periodic->stopping = true;
+    cond_signal(&periodic->changed);
+    mutex_unlock(&periodic->lock);
 
-    thread_join(&p->thread);
-    deinit(p);
+    thread_join(&periodic->thread);
+    deinit(periodic);
 }

@@ -7,6 +7,7 @@
 #define TOCSIN_IO_OS_PERIODIC_TASK_H
 
 #include "base/lock.h"
+#include "io/os/cond.h"
 #include "io/os/thread.h"
 
 #include <stdint.h>
@@ -24,22 +25,22 @@ struct periodic_task {
     struct thread thread;
 
     struct mutex lock; /* Protects the following fields. Rank: leaf. */
-    pthread_cond_t changed;
+    struct cond changed;
     int64_t due_ms; /* The monotonic time of the next run, or PERIODIC_SUSPEND. */
     bool stopping;
 };
 
 /* Starts a thread with the given name, which runs task(arg) immediately. Returns false and sets err
  * if the thread cannot be created. */
-MUST_CHECK bool periodic_task_start(struct periodic_task *p, const char *name,
+MUST_CHECK bool periodic_task_start(struct periodic_task *periodic, const char *name,
                                     periodic_function *task, void *arg, struct err *err);
 
 /* Makes the next run begin no later than delay_ms from now, or as soon as a run that lasts longer
  * has ended. May be called on any thread between periodic_task_start() and periodic_task_stop(). */
-void periodic_task_run_within(struct periodic_task *p, int64_t delay_ms);
+void periodic_task_run_within(struct periodic_task *periodic, int64_t delay_ms);
 
 /* Waits for a run in progress and ends the thread. The owner of a long task must interrupt it
  * first. Does nothing if the thread is not running. */
-void periodic_task_stop(struct periodic_task *p);
+void periodic_task_stop(struct periodic_task *periodic);
 
 #endif

@@ -49,9 +49,12 @@ static struct str read_text(const char *path, char buffer[TEXT_MAX])
     if (fd < 0)
         return STR_EMPTY;
     size_t n = 0;
-    ssize_t got;
-    while (n < TEXT_MAX && (got = read(fd, buffer + n, TEXT_MAX - n)) > 0)
+    while (n < TEXT_MAX) {
+        const ssize_t got = read(fd, buffer + n, TEXT_MAX - n);
+        if (got <= 0)
+            break;
         n += (size_t)got;
+    }
     close(fd);
     return str_of(buffer, n);
 }
@@ -61,22 +64,23 @@ static struct str read_text(const char *path, char buffer[TEXT_MAX])
 static double parse_field(struct str text, size_t nth)
 {
     struct str word;
-    double v = 0;
+    double value = 0;
     size_t at = 0;
     while (str_split(&text, ' ', &word)) {
         if (word.n == 0)
             continue;
-        if (at++ == nth)
-            return num_parse_f64(str_trim(word), &v, NULL) ? v : 0;
+        if (at == nth)
+            return num_parse_f64(str_trim(word), &value, NULL) ? value : 0;
+        at++;
     }
     return 0;
 }
 
-static void set_total(struct fcounter *c, double v)
+static void set_total(struct fcounter *c, double value)
 {
     double before = fcounter_get(c);
-    if (v > before)
-        fcounter_add(c, v - before);
+    if (value > before)
+        fcounter_add(c, value - before);
 }
 
 /* Returns the Unix time of the boot in seconds, or 0. It follows the counters of every processor and interrupt in /proc/stat, which can exceed TEXT_MAX. */
@@ -99,56 +103,68 @@ static double boot_time(void)
 
 uint64_t process_memory_bytes(int statm_fd)
 {
+    enum { RESIDENT_PAGES = 1, FILE_PAGES = 2 };
     char buffer[256];
     const ssize_t n = pread(statm_fd, buffer, sizeof buffer, 0);
     const struct str text = str_of(buffer, n > 0 ? (size_t)n : 0);
-    const double pages = parse_field(text, 1) - parse_field(text, 2);
+    const double pages = parse_field(text, RESIDENT_PAGES) - parse_field(text, FILE_PAGES);
     return pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
 }
 
 /* Parses /proc/self/stat. Fields are counted from after the command name, so each index is the
  * proc(5) number minus three. */
-static void read_stat(struct process_stats *s)
+static void read_stat(struct process_stats *stats)
 {
+    enum {
+        USER_TICKS = 11,
+        SYSTEM_TICKS = 12,
+        START_TICKS = 19,
+        VIRTUAL_BYTES = 20,
+        RESIDENT_PAGES = 21
+    };
     char buffer[TEXT_MAX];
     struct str text = read_text("/proc/self/stat", buffer);
     size_t end = str_rfind_byte(text, ')');
     if (end == STR_NPOS)
         return;
     text = str_from(text, end + 2);
-    double ticks = (double)sysconf(_SC_CLK_TCK);
-    set_total(&s->cpu_seconds, (parse_field(text, 11) + parse_field(text, 12)) / ticks);
-    gauge_set(&s->start_time_seconds, boot_time() + parse_field(text, 19) / ticks);
-    gauge_set(&s->virtual_memory_bytes, parse_field(text, 20));
-    gauge_set(&s->resident_memory_bytes, parse_field(text, 21) * (double)sysconf(_SC_PAGESIZE));
+    double ticks_per_second = (double)sysconf(_SC_CLK_TCK);
+    set_total(&stats->cpu_seconds,
+              (parse_field(text, USER_TICKS) + parse_field(text, SYSTEM_TICKS)) / ticks_per_second);
+    gauge_set(&stats->start_time_seconds,
+              boot_time() + parse_field(text, START_TICKS) / ticks_per_second);
+    gauge_set(&stats->virtual_memory_bytes, parse_field(text, VIRTUAL_BYTES));
+    gauge_set(&stats->resident_memory_bytes,
+              parse_field(text, RESIDENT_PAGES) * (double)sysconf(_SC_PAGESIZE));
 }
 
-static void count_fds(struct process_stats *s)
+static void count_fds(struct process_stats *stats)
 {
-    DIR *d = opendir("/proc/self/fd");
-    if (!d)
+    DIR *dir = opendir("/proc/self/fd");
+    if (!dir)
         return;
-    double n = 0;
-    struct dirent *e;
-    while ((e = readdir(d)) != NULL)
-        n += e->d_name[0] != '.';
-    closedir(d);
+    double count = 0;
+    struct dirent *entry;
+    while ((entry = readdir(dir)) != NULL)
+        if (entry->d_name[0] != '.')
+            count++;
+    closedir(dir);
 
     /* Exclude the descriptor that was used to read the directory. */
-    gauge_set(&s->open_fds, n - 1);
+    gauge_set(&stats->open_fds, count - 1);
 }
 
 static double soft_limit(int resource)
 {
-    struct rlimit r;
-    if (getrlimit((__rlimit_resource_t)resource, &r) != 0)
+    struct rlimit limit;
+    if (getrlimit((__rlimit_resource_t)resource, &limit) != 0)
         return 0;
-    return r.rlim_cur == RLIM_INFINITY ? 18446744073709551615.0 : (double)r.rlim_cur;
+    return limit.rlim_cur == RLIM_INFINITY ? (double)UINT64_MAX : (double)limit.rlim_cur;
 }
 
 /* Parses the two IpExt lines of /proc/self/net/netstat: the first has the names and the second the
  * values. */
-static void read_network(struct process_stats *s)
+static void read_network(struct process_stats *stats)
 {
     char buffer[TEXT_MAX];
     struct str text = read_text("/proc/self/net/netstat", buffer), line, names = STR_EMPTY, word;
@@ -161,9 +177,9 @@ static void read_network(struct process_stats *s)
         }
         for (size_t at = 0; str_split(&names, ' ', &word); at++) {
             if (str_eq(word, STR("InOctets")))
-                set_total(&s->network_receive_bytes, parse_field(line, at));
+                set_total(&stats->network_receive_bytes, parse_field(line, at));
             else if (str_eq(word, STR("OutOctets")))
-                set_total(&s->network_transmit_bytes, parse_field(line, at));
+                set_total(&stats->network_transmit_bytes, parse_field(line, at));
         }
     }
 }
@@ -179,9 +195,9 @@ static void collect(void *stats, void *arg)
     gauge_set(&s->virtual_memory_max_bytes, soft_limit(RLIMIT_AS));
 }
 
-void process_metrics_register(struct metric_registry *r)
+void process_metrics_register(struct metric_registry *registry)
 {
     static struct process_stats stats;
-    metric_registry_add(r, descs, ARRAY_LEN(descs), &stats, collect, NULL);
-    metric_registry_add_globals(r);
+    metric_registry_add(registry, descs, ARRAY_LEN(descs), &stats, collect, NULL);
+    metric_registry_add_globals(registry);
 }

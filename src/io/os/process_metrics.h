@@ -9,7 +9,7 @@
 
 /* Registers the process metrics and the global metrics of base/metric_global.h. Call it once per
  * process. */
-void process_metrics_register(struct metric_registry *r);
+void process_metrics_register(struct metric_registry *registry);
 
 /* Returns the resident memory of the process whose /proc/PID/statm is open as statm_fd, excluding
  * file-backed pages, which the kernel can reclaim. Returns 0 if the process has exited or the

@@ -26,12 +26,12 @@ struct progress {
     struct progress *next;
 };
 
-/* Starts monitoring. name must have static storage, and p must stay valid until progress_stop(). */
-void progress_start(struct progress *p, const char *name);
-void progress_stop(struct progress *p);
+/* Starts monitoring. name must have static storage, and progress must stay valid until progress_stop(). */
+void progress_start(struct progress *progress, const char *name);
+void progress_stop(struct progress *progress);
 
 /* Records that the thread is working. Does not take a lock. */
-void progress_record(struct progress *p);
+void progress_record(struct progress *progress);
 
 /* Updates the state of all monitored threads. Logs each thread that has stalled or recovered. */
 void progress_check(mono_ms now);

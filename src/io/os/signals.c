@@ -35,14 +35,14 @@ void signals_block(void)
 
 static void on_ready(void *arg, unsigned events)
 {
-    struct signals *s = arg;
+    struct signals *signals = arg;
     struct signalfd_siginfo info;
     (void)events;
-    if (read(s->fd, &info, sizeof info) == sizeof info)
-        s->caught(s->arg, (int)info.ssi_signo);
+    if (read(signals->fd, &info, sizeof info) == sizeof info)
+        signals->caught(signals->arg, (int)info.ssi_signo);
 }
 
-struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg,
+struct signals *signals_new(struct loop *loop, void (*caught)(void *arg, int signo), void *arg,
                             struct err *err)
 {
     sigset_t set;
@@ -53,20 +53,20 @@ struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo)
         return NULL;
     }
 
-    struct signals *s = MEM_NEW(struct signals);
-    s->fd = fd;
-    s->caught = caught;
-    s->arg = arg;
-    s->poll = loop_poll_new(l, fd, on_ready, s);
-    loop_poll_set(s->poll, LOOP_READ);
-    return s;
+    struct signals *signals = MEM_NEW(struct signals);
+    signals->fd = fd;
+    signals->caught = caught;
+    signals->arg = arg;
+    signals->poll = loop_poll_new(loop, fd, on_ready, signals);
+    loop_poll_set(signals->poll, LOOP_READ);
+    return signals;
 }
 
-void signals_free(struct signals *s)
+void signals_free(struct signals *signals)
 {
-    if (!s)
+    if (!signals)
         return;
-    loop_poll_free(s->poll);
-    close(s->fd);
-    mem_free(s);
+    loop_poll_free(signals->poll);
+    close(signals->fd);
+    mem_free(signals);
 }

@@ -14,8 +14,8 @@ void signals_block(void);
 struct signals;
 
 /* Calls caught for each signal until signals_free(). Returns NULL and sets err on failure. */
-struct signals *signals_new(struct loop *l, void (*caught)(void *arg, int signo), void *arg,
+struct signals *signals_new(struct loop *loop, void (*caught)(void *arg, int signo), void *arg,
                             struct err *err);
-void signals_free(struct signals *s);
+void signals_free(struct signals *signals);
 
 #endif

@@ -1,11 +1,9 @@
-/* Integration with systemd (readiness, watchdog and socket activation) and checks of the file
- * descriptor limit.
+/* Integration with systemd (readiness, watchdog and socket activation).
  *
- * Call these functions on the main thread unless stated otherwise. */
+ * Call these functions on the main thread. */
 #ifndef TOCSIN_IO_OS_SYSTEMD_H
 #define TOCSIN_IO_OS_SYSTEMD_H
 
-#include "base/err.h"
 #include "base/str.h"
 
 #include <stdbool.h>
@@ -28,17 +26,5 @@ int64_t systemd_watchdog_ms(void);
 /* Returns the number of sockets passed through LISTEN_FDS and LISTEN_PID, and sets *fd to the
  * first. The descriptors are consecutive and are marked close-on-exec. */
 size_t systemd_listen_fds(int *fd);
-
-/* Returns the soft limit on open files. */
-uint64_t fd_limit_get(void);
-
-/* Returns true if n descriptors are free below share/256 of the limit. The kernel assigns the
- * lowest free descriptor, so callers that check first stay within that share. May be called on any
- * thread. */
-bool fd_limit_has_room(unsigned n, unsigned share);
-
-/* Returns false and sets err if too few descriptors remain to serve a request. Call it at the end
- * of startup. */
-MUST_CHECK bool fd_limit_check_spare(struct err *err);
 
 #endif

@@ -29,13 +29,13 @@ static void *thread_main(void *p)
     return NULL;
 }
 
-bool thread_start(struct thread *t, const char *name, void (*main)(void *arg), void *arg,
+bool thread_start(struct thread *thread, const char *name, void (*main)(void *arg), void *arg,
                   struct err *err)
 {
-    return thread_start_deep(t, name, THREAD_STACK_BYTES, main, arg, err);
+    return thread_start_deep(thread, name, THREAD_STACK_BYTES, main, arg, err);
 }
 
-bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
+bool thread_start_deep(struct thread *thread, const char *name, size_t stack_bytes,
                        void (*main)(void *arg), void *arg, struct err *err)
 {
     struct start *start = MEM_NEW(struct start);
@@ -54,7 +54,7 @@ bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
     sigfillset(&all);
     crash_unblock_signals(&all);
     pthread_sigmask(SIG_SETMASK, &all, &before);
-    rc = pthread_create(&t->id, &attr, thread_main, start);
+    rc = pthread_create(&thread->id, &attr, thread_main, start);
     pthread_sigmask(SIG_SETMASK, &before, NULL);
     pthread_attr_destroy(&attr);
 
@@ -63,15 +63,15 @@ bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
         return err_errno(err, rc, "start thread %s", name);
     }
 
-    t->started = true;
+    thread->started = true;
     return true;
 }
 
-void thread_join(struct thread *t)
+void thread_join(struct thread *thread)
 {
-    if (!t->started)
+    if (!thread->started)
         return;
-    int rc = pthread_join(t->id, NULL);
+    int rc = pthread_join(thread->id, NULL);
     ASSERT(rc == 0);
-    t->started = false;
+    thread->started = false;
 }

@@ -22,15 +22,15 @@ struct thread {
 
 /* Runs main(arg) on a new thread. The first 15 bytes of name are copied. Returns false and sets err
  * if the thread cannot be created. */
-MUST_CHECK bool thread_start(struct thread *t, const char *name, void (*main)(void *arg), void *arg,
-                             struct err *err);
+MUST_CHECK bool thread_start(struct thread *thread, const char *name, void (*main)(void *arg),
+                             void *arg, struct err *err);
 
 /* Works like thread_start() with a stack of stack_bytes. Use it for code that recurses over its
  * input. */
-MUST_CHECK bool thread_start_deep(struct thread *t, const char *name, size_t stack_bytes,
+MUST_CHECK bool thread_start_deep(struct thread *thread, const char *name, size_t stack_bytes,
                                   void (*main)(void *arg), void *arg, struct err *err);
 
 /* Waits for the thread to exit. Does nothing if it was never started. */
-void thread_join(struct thread *t);
+void thread_join(struct thread *thread);
 
 #endif

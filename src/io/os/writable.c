@@ -3,6 +3,7 @@
 #include "io/os/writable.h"
 
 #include "base/buf.h"
+#include "base/minmax.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -21,25 +22,25 @@ static bool can_create_files(const char *dir)
 
 bool writable_dir(struct str path, struct err *err)
 {
-    struct buf b = { 0 };
+    struct buf ancestor = { 0 };
     struct stat st;
     if (path.n == 0)
         return err_set(err, ERR_INVALID, "the path of a data directory is empty");
 
-    buf_str(&b, path);
-    while (b.n > 1 && b.p[b.n - 1] == '/')
-        buf_truncate(&b, b.n - 1);
+    buf_str(&ancestor, path);
+    while (ancestor.n > 1 && ancestor.p[ancestor.n - 1] == '/')
+        buf_truncate(&ancestor, ancestor.n - 1);
 
     /* Find the nearest existing ancestor. A dangling symbolic link counts as existing, because it
      * would block mkdir. */
-    while (lstat(b.p, &st) != 0 && errno == ENOENT) {
-        size_t slash = str_rfind_byte(buf_view(&b), '/');
-        buf_truncate(&b, slash == STR_NPOS ? 0 : slash ? slash : 1);
-        if (b.n == 0)
-            buf_c(&b, ".");
+    while (lstat(ancestor.p, &st) != 0 && errno == ENOENT) {
+        size_t slash = str_rfind_byte(buf_view(&ancestor), '/');
+        buf_truncate(&ancestor, slash == STR_NPOS ? 0 : max_size(slash, 1));
+        if (ancestor.n == 0)
+            buf_c(&ancestor, ".");
     }
 
-    bool ok = can_create_files(b.p) || err_errno(err, errno, "%s", b.p);
-    buf_deinit(&b);
+    bool ok = can_create_files(ancestor.p) || err_errno(err, errno, "%s", ancestor.p);
+    buf_deinit(&ancestor);
     return ok || err_wrap(err, "\"%.*s\" cannot be written", STR_ARG(path));
 }

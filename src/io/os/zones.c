@@ -25,11 +25,14 @@ static struct zone *load_zone(struct str name)
 struct zone *zones_get(struct str name)
 {
     mutex_lock(&zones_lock);
-    struct zone *z = map_get(&zones, name);
-    if (!z && zones.count < ZONES_MAX && (z = load_zone(name)) != NULL)
-        map_put(&zones, str_of(mem_dup(name.p, name.n), name.n), z);
+    struct zone *zone = map_get(&zones, name);
+    if (!zone && zones.count < ZONES_MAX) {
+        zone = load_zone(name);
+        if (zone)
+            map_put(&zones, str_of(mem_dup(name.p, name.n), name.n), zone);
+    }
     mutex_unlock(&zones_lock);
-    return z;
+    return zone;
 }
 
 struct zone *zones_hook(void *arg, struct str name)

@@ -8,6 +8,7 @@
 #include "io/net/addr.h"
 #include "io/net/netif.h"
 #include "io/os/clock_io.h"
+#include "io/os/fd_limit.h"
 #include "io/os/process_metrics.h"
 #include "io/os/signals.h"
 #include "io/os/systemd.h"
