@@ -13,9 +13,9 @@
  * - W4: A node that has no peers yet trusts the node list of the member that it joins.
  * - W5: Any host can also report that a member has left and then claim its name at another address.
  *   The old address is therefore pinged first. If it responds, the change is ignored.
- * - W6: A node that crashes and restarts at another address announces itself while its old record is
- *   still a member. That announcement is kept until the record fails, and is then verified as in W5.
- *   A successful probe of the old address discards it. This applies to every cluster. */
+ * - W6: A node that crashes and restarts at another address announces itself while its old record
+ *   is still a member. That announcement is kept until the record fails, and is then verified as in
+ *   W5. A successful probe of the old address discards it. This applies to every cluster. */
 #include "gossip/gossip_int.h"
 
 #define UNVERIFIED_INTERVAL_MS 10000

@@ -82,7 +82,7 @@ static bool accept_key(const struct gossip *gossip, struct str *key)
     return gossip->self->sharing_group != 0 && str_eq(received, wire_key(gossip, *key, text));
 }
 
-/* ---- receiving ---------------------------------------------------------------------------------------------------------- */
+/* ---- receiving ---- */
 
 static void deliver(struct gossip *gossip, struct gossip_addr from, struct str key, struct str data,
                     bool full)
@@ -209,7 +209,7 @@ bool broadcast_allow_unknown_addr(struct gossip *gossip)
                                 GOSSIP_UNKNOWN_ADDR_PACKETS_PER_S);
 }
 
-/* ---- sending -------------------------------------------------------------------------------------------------------------- */
+/* ---- sending ---- */
 
 /* Returns the number of bytes that are available for messages in one packet. */
 static size_t packet_budget(const struct gossip *gossip)
@@ -253,7 +253,8 @@ static uint32_t user_transmit_limit(const struct gossip *gossip)
     return broadcast_transmit_limit(mult, gossip->members_count);
 }
 
-/* Adds as many queued messages to gossip->parts as fit into `room` bytes, membership messages first. */
+/* Adds as many queued messages to gossip->parts as fit into `room` bytes, membership messages
+ * first. */
 static void add_queued_messages(struct gossip *gossip, size_t room)
 {
     struct queue_item *items[GOSSIP_PARTS_MAX];
@@ -696,7 +697,7 @@ void broadcast_send_direct(struct gossip *gossip, const struct gossip_event *eve
     broadcast_send_parts(gossip, node->addr, true);
 }
 
-/* ---- ticks -------------------------------------------------------------------------------------------------------------------- */
+/* ---- ticks ---- */
 
 static void gossip_tick(struct gossip *gossip, struct gossip_timer *timer)
 {

@@ -6,8 +6,8 @@
  *
  * - G1: Time never goes backwards. A step runs all due timers before it returns, so a deadline is
  *   in the past only until the next step.
- * - G2: Before GOSSIP_START, all events except GOSSIP_KEYRING and GOSSIP_SET_META are ignored, and there are no
- *   effects.
+ * - G2: Before GOSSIP_START, all events except GOSSIP_KEYRING and GOSSIP_SET_META are ignored, and
+ *   there are no effects.
  * - G3: gossip->out is NULL between steps, so effects can be added only during a step. */
 #include "gossip/gossip_int.h"
 
@@ -234,7 +234,7 @@ mono_ms gossip_deadline(const struct gossip *gossip)
     return timer_next(&gossip->timers);
 }
 
-/* ---- queries ------------------------------------------------------------------------------------------------------------ */
+/* ---- queries ---- */
 
 size_t gossip_nodes_count(const struct gossip *gossip)
 {

@@ -43,7 +43,7 @@
  * than this. The sender has already sent longer updates to every member over TCP. */
 #define GOSSIP_RELAY_BYTES_MAX 700
 
-/* ---- addresses ------------------------------------------------------------------------------------------------- */
+/* ---- addresses ---- */
 
 struct gossip_addr {
     /* Only the first ip_bytes are used. The form is kept as received, so an IPv4 address differs
@@ -71,7 +71,7 @@ MUST_CHECK bool gossip_addr_parse(struct str text, struct gossip_addr *addr);
 /* Formats an address as Go does. The result points into `text` and is NUL-terminated. */
 struct str gossip_addr_text(struct gossip_addr addr, char text[GOSSIP_ADDR_TEXT_MAX]);
 
-/* ---- keys for encryption ---------------------------------------------------------------------------------------- */
+/* ---- keys for encryption ---- */
 
 /* An immutable list of keys of 16, 24 or 32 bytes. The first key encrypts, and all keys decrypt. To
  * rotate keys, the owner passes a new keyring with GOSSIP_KEYRING. */
@@ -89,7 +89,7 @@ MUST_CHECK struct gossip_keyring *gossip_keyring_of(const struct str *keys, size
 /* Wipes the keys and frees the keyring. keyring may be NULL. */
 void gossip_keyring_free(struct gossip_keyring *keyring);
 
-/* ---- configuration ---------------------------------------------------------------------------------------------- */
+/* ---- configuration ---- */
 
 struct gossip_config {
     struct str name; /* The local node's name: 1 to 255 bytes of UTF-8. */
@@ -128,7 +128,7 @@ struct gossip_config {
 /* Returns the defaults of the flags. The caller sets the name, address, label and seed. */
 struct gossip_config gossip_config_default(void);
 
-/* ---- statistics ------------------------------------------------------------------------------------------------- */
+/* ---- statistics ---- */
 
 struct gossip_stats {
     struct gauge enabled, members, health_score, messages_queued;
@@ -150,7 +150,7 @@ extern const size_t gossip_metrics_count;
 void gossip_stats_init(struct gossip_stats *stats);
 void gossip_stats_deinit(struct gossip_stats *stats);
 
-/* ---- events ------------------------------------------------------------------------------------------------------ */
+/* ---- events ---- */
 
 enum gossip_event_kind {
     GOSSIP_START,         /* Must be the first event, and is sent once. */
@@ -193,7 +193,7 @@ struct gossip_event {
     struct gossip_keyring *keyring;
 };
 
-/* ---- effects ----------------------------------------------------------------------------------------------------- */
+/* ---- effects ---- */
 
 enum gossip_effect_kind {
     GOSSIP_SEND_PACKET, /* Send `bytes` to addr from the bound socket. */
@@ -241,7 +241,7 @@ struct gossip_out {
 void gossip_out_reset(struct gossip_out *out);
 void gossip_out_deinit(struct gossip_out *out);
 
-/* ---- life cycle --------------------------------------------------------------------------------------------------- */
+/* ---- life cycle ---- */
 
 struct gossip;
 
@@ -261,7 +261,7 @@ void gossip_step(struct gossip *gossip, mono_ms now, const struct gossip_event *
 /* Returns the time at which the owner must send GOSSIP_TIMER. It may be in the past. */
 mono_ms gossip_deadline(const struct gossip *gossip);
 
-/* ---- queries ------------------------------------------------------------------------------------------------------- */
+/* ---- queries ---- */
 
 /* The state of a node. GOSSIP_GONE means that it left gracefully. */
 enum gossip_state { GOSSIP_ALIVE, GOSSIP_SUSPECT, GOSSIP_DEAD, GOSSIP_GONE };
@@ -302,7 +302,7 @@ struct str gossip_problem(const struct gossip *gossip, enum gossip_problem kind)
 /* Returns a number that grows whenever a problem or a node's tcp_fallback changes. */
 uint64_t gossip_status_version(const struct gossip *gossip);
 
-/* ---- user state framing ---------------------------------------------------------------------------------------------- */
+/* ---- user state framing ---- */
 
 /* Appends the protobuf message Part {1 key, 2 data}. */
 void gossip_part_encode(struct buf *out, struct str key, struct str data);

@@ -7,7 +7,8 @@
  *   admission.c  verification of new nodes     effects.c    the list of effects
  *   problems.c   misconfigured peers
  *
- * Only one step runs at a time, on the gossip thread. gossip->now and gossip->out belong to that step. */
+ * Only one step runs at a time, on the gossip thread. gossip->now and gossip->out belong to that
+ * step. */
 #ifndef TOCSIN_GOSSIP_GOSSIP_INT_H
 #define TOCSIN_GOSSIP_GOSSIP_INT_H
 
@@ -63,7 +64,7 @@ static inline bool token_bucket_consume(mono_ms *full_at, mono_ms now, int64_t e
     return true;
 }
 
-/* ---- nodes ------------------------------------------------------------------------------------------------------- */
+/* ---- nodes ---- */
 
 /* A suspicion is as short as it can be once this many further nodes have reported it. */
 #define SUSPICION_CONFIRMATIONS 2
@@ -132,14 +133,17 @@ static inline struct str node_name(const struct node *node)
 {
     return str_of(node->name, node->name_bytes);
 }
+
 static inline struct str node_meta(const struct node *node)
 {
     return str_of(node->meta ? node->meta : "", node->meta_bytes);
 }
+
 static inline struct str node_ip(const struct node *node)
 {
     return str_of((const char *)node->addr.ip, node->addr.ip_bytes);
 }
+
 static inline bool node_is_member(const struct node *node)
 {
     return node->state == GOSSIP_ALIVE || node->state == GOSSIP_SUSPECT;
@@ -157,7 +161,7 @@ static inline bool node_supports(const struct node *node, enum protocol_feature 
     return node->vsn[VSN_NEWEST] >= feature;
 }
 
-/* ---- probe ------------------------------------------------------------------------------------------------------- */
+/* ---- probe ---- */
 
 /* probe.c has the state diagram. */
 enum probe_phase { PROBE_IDLE, PROBE_DIRECT, PROBE_INDIRECT, PROBE_TCP_ONLY, PROBE_PHASES };
@@ -187,6 +191,7 @@ struct unverified_node {
     uint32_t seq;     /* The sequence number of the ping, or 0 before it is sent. */
     mono_ms pinged_at;
 };
+
 struct gossip_admission {
     struct unverified_node *waiting; /* A ring of GOSSIP_WAITING_MAX slots. */
     struct map64 by_name;            /* Indexes `waiting` by the hash of the name. */
@@ -198,7 +203,7 @@ struct gossip_admission {
     mono_ms unverified_bucket; /* The token bucket for admission without a ping. */
 };
 
-/* ---- streams ------------------------------------------------------------------------------------------------------ */
+/* ---- streams ---- */
 
 enum stream_role { STREAM_ACCEPTED, STREAM_PUSH_PULL, STREAM_PING, STREAM_USER };
 enum stream_phase {
@@ -242,6 +247,7 @@ struct pending_message {
     bool bulk;            /* The message goes over TCP. The flush decides this. */
     bool in_packet;       /* The flush has sent the message by UDP. */
 };
+
 struct pending_message_list {
     struct pending_message **items;
     size_t count, capacity, bytes;
@@ -374,7 +380,8 @@ struct node *node_find(const struct gossip *gossip, struct str name);
 struct node *node_by_addr(const struct gossip *gossip, struct gossip_addr addr);
 /* Returns node->extra, which is allocated on first use. */
 struct node_extra *node_extra(struct node *node);
-/* Adds a record for a new name at a random position. It is GOSSIP_GONE until its first transition. */
+/* Adds a record for a new name at a random position. It is GOSSIP_GONE until its first
+ * transition. */
 struct node *node_add(struct gossip *gossip, struct str name);
 /* Stores a copy of the node's metadata and derives node->tocsin and node->sharing_group from it. */
 void node_set_meta(struct gossip *gossip, struct node *node, struct str meta);
@@ -385,7 +392,8 @@ size_t nodes_pick(struct gossip *gossip, size_t wanted, node_filter *accept, con
                   struct node **picked);
 /* Puts gossip->nodes into a new random order. */
 void nodes_shuffle(struct gossip *gossip);
-/* Frees the records of nodes that failed or left over GOSSIP_TO_DEAD_MS ago. No probe may be running. */
+/* Frees the records of nodes that failed or left over GOSSIP_TO_DEAD_MS ago. No probe may be
+ * running. */
 void nodes_expire(struct gossip *gossip);
 void nodes_deinit(struct gossip *gossip);
 
@@ -402,18 +410,20 @@ void members_dead(struct gossip *gossip, const struct msg_failure *message);
 void members_connection_refused(struct gossip *gossip, struct gossip_addr addr);
 /* Appends the node list of a push/pull, which has gossip->nodes_count entries. */
 void members_encode(const struct gossip *gossip, struct buf *out);
-/* Returns whether every live node, known or in the list, understands the protocol versions that all nodes use. If not, *why is a
- * static text and the list must not be merged. */
+/* Returns whether every live node, known or in the list, understands the protocol versions that all
+ * nodes use. If not, *why is a static text and the list must not be merged. */
 bool members_compatible(const struct gossip *gossip, struct str nodes, const char **why);
 /* Applies each entry of a peer's node list. */
 void members_merge(struct gossip *gossip, struct str nodes);
 /* Announces that the local node leaves. Further calls have no effect. */
 void members_leave(struct gossip *gossip);
-/* Adds GOSSIP_LEFT once that announcement is fully transmitted or no member remains. Called after each step. */
+/* Adds GOSSIP_LEFT once that announcement is fully transmitted or no member remains. Called after
+ * each step. */
 void members_poll_leave(struct gossip *gossip);
 /* Returns the duration of a fully confirmed suspicion in a table of `nodes` records. */
 int64_t members_suspicion_timeout_ms(size_t nodes, int64_t probe_interval_ms);
-/* Returns the duration of a suspicion, from its beginning, that has some of the wanted confirmations. */
+/* Returns the duration of a suspicion, from its beginning, that has some of the wanted
+ * confirmations. */
 int64_t members_suspicion_duration_ms(int64_t shortest_ms, unsigned confirmations, unsigned wanted);
 
 /* probe.c */
@@ -430,7 +440,8 @@ void probe_add_health(struct gossip *gossip, int delta);
 /* ping.c */
 /* Returns the sequence number for a new ping. It is never 0. */
 uint32_t ping_next_seq(struct gossip *gossip);
-/* Encodes a ping from the local node to the node `name` into gossip->message, and returns a view of it. */
+/* Encodes a ping from the local node to the node `name` into gossip->message, and returns a view of
+ * it. */
 struct str ping_encode(struct gossip *gossip, struct str name, uint32_t seq);
 
 /* Pings an unverified address and returns the sequence number, which is random so that only a host
@@ -449,8 +460,8 @@ void admission_start(struct gossip *gossip);
  * responds to a ping. */
 bool admission_allow_node(struct gossip *gossip, const struct msg_alive *message);
 
-/* Returns whether a node that has failed or left may change its address now. Otherwise the change is applied
- * later, if the old address does not respond to pings. */
+/* Returns whether a node that has failed or left may change its address now. Otherwise the change
+ * is applied later, if the old address does not respond to pings. */
 bool admission_allow_move(struct gossip *gossip, struct node *node,
                           const struct msg_alive *message);
 
@@ -470,7 +481,8 @@ void admission_deinit(struct gossip *gossip);
 
 /* broadcast.c */
 void broadcast_start(struct gossip *gossip);
-/* Returns how often a message is transmitted in a cluster of `nodes`: mult * ceil(log10(nodes + 1)). */
+/* Returns how often a message is transmitted in a cluster of `nodes`: mult * ceil(log10(nodes +
+ * 1)). */
 uint32_t broadcast_transmit_limit(unsigned mult, size_t nodes);
 
 /* Decodes a received datagram and handles each message in it. */
@@ -480,8 +492,8 @@ void broadcast_receive_packet(struct gossip *gossip, struct gossip_addr from, st
 void broadcast_send_packet(struct gossip *gossip, struct gossip_addr to, struct str message,
                            bool piggyback);
 
-/* Sends the MessagePack message in gossip->message in a packet of the largest size. Decoders ignore the
- * padding that follows it, which is derived from seed. */
+/* Sends the MessagePack message in gossip->message in a packet of the largest size. Decoders ignore
+ * the padding that follows it, which is derived from seed. */
 void broadcast_send_padded(struct gossip *gossip, struct gossip_addr to, uint64_t seed);
 
 /* Sends gossip->parts as one packet, without queued messages. */
@@ -531,7 +543,8 @@ uint64_t stream_open_ping(struct gossip *gossip, const struct node *node, uint32
 /* Ends a TCP ping without reporting a result. */
 void stream_abort_ping(struct gossip *gossip, uint64_t id);
 
-/* Opens a stream that sends blob to node, and retains blob. Returns false if too many are open. */
+/* Opens a stream that sends the blob to the node, and retains the blob. Returns false if too many
+ * are open. */
 bool stream_open_user(struct gossip *gossip, struct node *node, struct blob *blob);
 
 /* Clears all references from streams to a node whose record is about to be freed. */
@@ -545,7 +558,7 @@ void streams_deinit(struct gossip *gossip);
 struct blob *outbox_blob_new(struct gossip *gossip, struct str key, struct str data);
 void outbox_blob_release(struct gossip *gossip, struct blob *blob);
 
-/* Retains blob and queues it for a member. The message is dropped if the outbox is full. */
+/* Retains the blob and queues it for a member. The message is dropped if the outbox is full. */
 void outbox_put(struct gossip *gossip, struct node *node, struct blob *blob);
 
 /* Records the end of a transfer that took elapsed_ms, and starts the next one. */

@@ -1,5 +1,5 @@
-/* The I/O driver that connects a gossip node (node.h) to sockets, DNS and one timer. For each input,
- * it runs a step and rearms the timer.
+/* The I/O driver that connects a gossip node (node.h) to sockets, DNS and one timer. For each
+ * input, it runs a step and rearms the timer.
  *
  * - I1: Commands from other threads arrive through a mailbox, in the order of each sender. The
  *   response to need_state and new metadata are exempt from the mailbox limit.
@@ -113,7 +113,7 @@ struct gossip_io_options gossip_io_options_default(void)
     };
 }
 
-/* ---- steps ---------------------------------------------------------------------------------------------------------------- */
+/* ---- steps ---- */
 
 static void arm_timer(struct gossip_io *io)
 {
@@ -186,7 +186,7 @@ static void start_lookup(void *arg, uint64_t tag, struct str host, uint16_t port
                     on_resolved, lookup);
 }
 
-/* ---- from the transport ------------------------------------------------------------------------------------------------------ */
+/* ---- from the transport ---- */
 
 static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream,
                          struct gossip_addr addr, struct str bytes)
@@ -195,7 +195,7 @@ static void on_transport(void *arg, enum gossip_event_kind kind, uint64_t stream
     run_step(arg, &event);
 }
 
-/* ---- commands --------------------------------------------------------------------------------------------------------------------- */
+/* ---- commands ---- */
 
 static void command_free(struct io_command *command)
 {
@@ -311,7 +311,7 @@ bool gossip_io_set_tls(struct gossip_io *io, struct tls_client *client, struct t
     return post_command(io, command);
 }
 
-/* ---- addresses ------------------------------------------------------------------------------------------------------------------------ */
+/* ---- addresses ---- */
 
 /* Parses the listen address. An empty or unspecified host yields ip_bytes 0, which means all IPv4
  * and IPv6 addresses. A host name has the same effect, as in Alertmanager, and causes a warning. */
@@ -412,7 +412,7 @@ static void warn_of_loopback(struct gossip_io *io, const struct gossip_io_option
     }
 }
 
-/* ---- life cycle --------------------------------------------------------------------------------------------------------------------------- */
+/* ---- life cycle ---- */
 
 static void random_nonce(void *arg, uint8_t nonce[12])
 {
@@ -551,7 +551,8 @@ void gossip_io_free(struct gossip_io *io)
     }
 
     struct lookup *lookup;
-    for (size_t at = 0; (lookup = map64_next(&io->lookups, &at)) != NULL;) {
+    size_t cursor = 0;
+    while ((lookup = map64_next(&io->lookups, &cursor)) != NULL) {
         dns_cancel(lookup->handle);
         mem_free(lookup);
     }

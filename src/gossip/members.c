@@ -228,7 +228,8 @@ static void admit(struct gossip *gossip, struct node *none, const struct report 
         transition(gossip, node_add(gossip, report->name), report);
 }
 
-/* Gives the name of a node that has failed or left to a new address, unless that must be verified first. */
+/* Gives the name of a node that has failed or left to a new address, unless that must be verified
+ * first. */
 static void relocate(struct gossip *gossip, struct node *node, const struct report *report)
 {
     const struct msg_alive message = alive_message(report);
@@ -263,8 +264,8 @@ static void contest(struct gossip *gossip, struct node *node, const struct repor
     admission_defer_move(gossip, node, &message);
 }
 
-/* Announces the local node with an incarnation above `previous`. The number saturates, because peers
- * ignore a node that announces incarnation 0. */
+/* Announces the local node with an incarnation above `previous`. The number saturates, because
+ * peers ignore a node that announces incarnation 0. */
 static void announce_self(struct gossip *gossip, uint32_t previous, struct str meta)
 {
     transition(gossip, gossip->self,

@@ -12,7 +12,7 @@
 
 const uint8_t msg_local_vsn[VSN_BYTES] = { 1, 5, 2, 0, 0, 0 };
 
-/* ---- writing --------------------------------------------------------------------------------------------------- */
+/* ---- writing ---- */
 
 /* Appends the type byte and the header of a map with this many fields. */
 static void begin_message(struct buf *out, enum message_type type, uint32_t fields_count)
@@ -20,11 +20,13 @@ static void begin_message(struct buf *out, enum message_type type, uint32_t fiel
     buf_byte(out, (char)(uint8_t)type);
     msgpack_write_map(out, fields_count);
 }
+
 static void write_str_field(struct buf *out, struct str key, struct str value)
 {
     msgpack_write_str(out, key);
     msgpack_write_str(out, value);
 }
+
 static void write_bin_field(struct buf *out, struct str key, struct str value, bool nil)
 {
     msgpack_write_str(out, key);
@@ -33,11 +35,13 @@ static void write_bin_field(struct buf *out, struct str key, struct str value, b
     else
         msgpack_write_str(out, value);
 }
+
 static void write_u64_field(struct buf *out, struct str key, uint64_t value)
 {
     msgpack_write_str(out, key);
     msgpack_write_u64(out, value);
 }
+
 static void write_bool_field(struct buf *out, struct str key, bool value)
 {
     msgpack_write_str(out, key);
@@ -167,7 +171,7 @@ void msg_compress_encode(struct buf *out, struct str packed)
     write_str_field(out, STR("Buf"), packed);
 }
 
-/* ---- reading --------------------------------------------------------------------------------------------------- */
+/* ---- reading ---- */
 
 enum field_kind { FIELD_STR, FIELD_U16, FIELD_U32, FIELD_U64, FIELD_I64, FIELD_BOOL };
 
@@ -296,7 +300,8 @@ static bool layout_of(uint8_t format, struct value_layout *layout)
     return true;
 }
 
-/* Sets *used to the length of the MessagePack value at the start of `input`, without decoding it. */
+/* Sets *used to the length of the MessagePack value at the start of `input`, without decoding
+ * it. */
 static enum msg_result measure_value(struct str input, size_t *used)
 {
     uint64_t values_left = 1;

@@ -40,30 +40,36 @@ struct msg_ping {
     uint32_t seq;
     uint16_t source_port;
 };
+
 struct msg_indirect_ping {
     struct str node, target, source_addr, source_node;
     uint32_t seq;
     uint16_t port, source_port;
     bool nack;
 };
+
 struct msg_ack {
     struct str payload;
     bool payload_nil; /* nil and empty are encoded differently but mean the same. */
     uint32_t seq;
 };
+
 struct msg_nack {
     uint32_t seq;
 };
+
 struct msg_failure { /* A suspect or dead message. */
     struct str node, from;
     uint32_t incarnation;
 };
+
 struct msg_alive {
     struct str node, addr, meta, vsn;
     bool meta_nil;
     uint32_t incarnation;
     uint16_t port;
 };
+
 struct msg_node { /* An entry in the node list of a push/pull. */
     struct str name, addr, meta, vsn;
     bool meta_nil;
@@ -71,6 +77,7 @@ struct msg_node { /* An entry in the node list of a push/pull. */
     uint16_t port;
     int64_t state;
 };
+
 struct msg_push_pull {
     bool join;
     int64_t nodes, user_state_bytes;

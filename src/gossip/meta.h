@@ -23,7 +23,8 @@
 
 /* The bits of gossip_meta.capabilities. A bit is never reused for another meaning. */
 enum gossip_capability {
-    /* The node replicates alerts in format version 3 (docs/formats/alerts.md). Bit 0 was version 2. */
+    /* The node replicates alerts in format version 3 (docs/formats/alerts.md). Bit 0 was version
+     * 2. */
     GOSSIP_CAPABILITY_ALERT_RECORDS = 1 << 1,
 
     /* The node broadcasts its sender status (docs/formats/sender-order.md). */
@@ -34,7 +35,8 @@ enum gossip_capability {
 #define GOSSIP_CAPABILITIES                                                                        \
     ((uint64_t)(GOSSIP_CAPABILITY_ALERT_RECORDS | GOSSIP_CAPABILITY_SENDER_STATUS))
 
-/* Returns the name of a single capability bit in the API, or NULL if this build does not know it. */
+/* Returns the name of a single capability bit in the API, or NULL if this build does not know
+ * it. */
 const char *gossip_capability_name(uint64_t bit);
 
 /* Decoded metadata. A zeroed value describes an Alertmanager node. */
@@ -49,8 +51,8 @@ struct gossip_meta {
     bool sharing_disabled; /* The operator has turned alert sharing off on this node. */
 };
 
-/* Appends the encoding of meta, which is empty unless meta->tocsin is set. The host name is cut at a
- * newline and after GOSSIP_META_HOSTNAME_BYTES_MAX bytes. */
+/* Appends the encoding of meta, which is empty unless meta->tocsin is set. The host name is cut at
+ * a newline and after GOSSIP_META_HOSTNAME_BYTES_MAX bytes. */
 void gossip_meta_encode(struct buf *out, const struct gossip_meta *meta);
 
 /* Decodes any bytes. The host name points into them. If the fields after the host name are

@@ -341,7 +341,8 @@ void gossip_node_free(struct gossip_node *node)
     if (!node)
         return;
     struct name_join *join;
-    for (size_t at = 0; (join = map64_next(&node->name_joins, &at)) != NULL;) {
+    size_t cursor = 0;
+    while ((join = map64_next(&node->name_joins, &cursor)) != NULL) {
         /* The joins of one name share a record. */
         join->waiting--;
         if (join->waiting == 0)

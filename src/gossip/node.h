@@ -1,6 +1,6 @@
-/* A gossip node combines the protocol (gossip.h) and the peer layer (peer.h) into one state machine.
- * It passes the effects of each layer to the other, and reports the remaining effects through two
- * sets of callbacks: one for the network and one for the owner of the replicated state.
+/* A gossip node combines the protocol (gossip.h) and the peer layer (peer.h) into one state
+ * machine. It passes the effects of each layer to the other, and reports the remaining effects
+ * through two sets of callbacks: one for the network and one for the owner of the replicated state.
  *
  * The node does no I/O and reads no clock. gossip_io.c connects it to sockets and DNS, and the
  * cluster simulator connects it to a simulated network. It must be used on one thread. Callbacks

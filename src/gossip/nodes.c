@@ -1,9 +1,9 @@
 /* The node table: storage, lookup and random selection of the records of known nodes.
  *
- * gossip->nodes holds every record, including that of the local node and those of nodes that recently
- * failed or left. gossip->by_name indexes the same records. The array is kept in random order, and the
- * failure detector probes it from front to back. This is the round-robin target selection of SWIM
- * (section 4.3), which bounds the time until a failed node is probed.
+ * gossip->nodes holds every record, including that of the local node and those of nodes that
+ * recently failed or left. gossip->by_name indexes the same records. The array is kept in random
+ * order, and the failure detector probes it from front to back. This is the round-robin target
+ * selection of SWIM (section 4.3), which bounds the time until a failed node is probed.
  *
  * Only members.c changes the state of a record. */
 #include "gossip/gossip_int.h"
@@ -58,9 +58,9 @@ static size_t gcd(size_t a, size_t b)
 }
 
 /* The walk begins at a random record and advances by a random stride that is coprime to the size of
- * the table, so it visits every record once. It therefore finds `wanted` nodes if enough are eligible,
- * in about that many steps if most are. Any bias from the positions of the records ends with the
- * next shuffle. */
+ * the table, so it visits every record once. It therefore finds `wanted` nodes if enough are
+ * eligible, in about that many steps if most are. Any bias from the positions of the records ends
+ * with the next shuffle. */
 size_t nodes_pick(struct gossip *gossip, size_t wanted, node_filter *accept, const void *arg,
                   struct node **picked)
 {

@@ -9,11 +9,12 @@
  * - O1: Each outbox entry and each stream holds one reference to its blob. The last release frees
  *   it.
  * - O2: An outbox holds at most GOSSIP_OUTBOX_MAX blobs, and all blobs together at most
- *   GOSSIP_OUTBOX_BYTES_MAX bytes. Further messages are dropped and counted. tocsin's own messages can
- *   have a lower limit per member, because a flood of alerts would fill the outbox of a stalled one.
+ *   GOSSIP_OUTBOX_BYTES_MAX bytes. Further messages are dropped and counted. tocsin's own messages
+ *   can have a lower limit per member, because a flood of alerts would fill the outbox of a stalled
+ *   one.
  *
  * As in Alertmanager, there are no retries. A later push/pull repairs a dropped or failed message.
- */
+ *
 #include "gossip/gossip_int.h"
 
 static void count_dropped(struct gossip *gossip, struct str key)

@@ -31,7 +31,7 @@ size_t packet_seal_overhead(const struct seal *seal)
     return label_bytes + (seal->keyring ? CRYPT_OVERHEAD : 0);
 }
 
-/* ---- encryption -------------------------------------------------------------------------------------------------- */
+/* ---- encryption ---- */
 
 #define CRYPT_BLOCK 16 /* Encryption version 0 pads to this size with PKCS#7. */
 
@@ -73,7 +73,7 @@ bool packet_decrypt(struct buf *out, struct gossip_keyring *keyring, struct str 
     return false;
 }
 
-/* ---- receiving ---------------------------------------------------------------------------------------------------- */
+/* ---- receiving ---- */
 
 enum unseal packet_open(const struct seal *seal, struct packet_scratch *scratch,
                         struct str datagram, struct str *plain)
@@ -179,7 +179,7 @@ void packet_walk(struct packet_walk *walk, struct str plain)
     walk_message(walk, plain, 0);
 }
 
-/* ---- sending ------------------------------------------------------------------------------------------------------ */
+/* ---- sending ---- */
 
 static void write_label(const struct seal *seal, struct buf *out)
 {
@@ -269,7 +269,7 @@ struct str packet_parts_join(const struct packet_parts *parts, struct buf *out)
     return buf_view(out);
 }
 
-/* ---- streams ------------------------------------------------------------------------------------------------------ */
+/* ---- streams ---- */
 
 void packet_seal_stream(const struct seal *seal, struct packet_scratch *scratch, struct buf *out,
                         struct str plain, bool opening)

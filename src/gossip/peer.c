@@ -13,8 +13,8 @@
  *   the next round of their task.
  * - L4: At most FAILED_MAX failed peers are kept, and the oldest is evicted first. This prevents a
  *   large DNS answer from causing six hours of connection attempts.
- * - L5: Every failed address is in the last answer for a target. Any other address may have passed to
- *   another cluster, which a reconnection would merge with this one. */
+ * - L5: Every failed address is in the last answer for a target. Any other address may have passed
+ *   to another cluster, which a reconnection would merge with this one. */
 #include "gossip/peer.h"
 
 #include "base/crypto/ids.h"
@@ -123,7 +123,7 @@ struct peer_config peer_config_default(void)
     };
 }
 
-/* ---- effects ------------------------------------------------------------------------------------------------------- */
+/* ---- effects ---- */
 
 void peer_out_reset(struct peer_out *out)
 {
@@ -161,7 +161,7 @@ static void PRINTF_LIKE(4, 5) add_message(struct peer *peer, enum peer_effect_ki
     va_end(ap);
 }
 
-/* ---- life cycle ------------------------------------------------------------------------------------------------------ */
+/* ---- life cycle ---- */
 
 static bool target_init(struct target *target, struct str text, struct err *err)
 {
@@ -220,7 +220,7 @@ void peer_free(struct peer *peer)
     mem_free(peer);
 }
 
-/* ---- members and failed peers ------------------------------------------------------------------------------------------ */
+/* ---- members and failed peers ---- */
 
 /* Returns the index at which `name` is, or would be inserted, in the sorted members. */
 static size_t member_search(const struct peer *peer, struct str name, bool *found)
@@ -380,7 +380,7 @@ static void member_left(struct peer *peer, struct str name, bool dead)
     view_changed(peer);
 }
 
-/* ---- joins -------------------------------------------------------------------------------------------------------------- */
+/* ---- joins ---- */
 
 static bool is_joining(const struct peer *peer, struct gossip_addr addr)
 {
@@ -509,7 +509,7 @@ static void handle_join_result(struct peer *peer, uint64_t tag, bool ok, struct 
     }
 }
 
-/* ---- resolution ------------------------------------------------------------------------------------------------------------ */
+/* ---- resolution ---- */
 
 static void resolve(struct peer *peer, struct target *target)
 {
@@ -649,7 +649,7 @@ static void handle_lookup_result(struct peer *peer, const struct peer_event *eve
             join_addr(peer, JOIN_REFRESH, target->addrs[i]);
 }
 
-/* ---- tasks --------------------------------------------------------------------------------------------------------------------- */
+/* ---- tasks ---- */
 
 /* Returns whether a task is due, and if so reschedules it. An interval of 0 disables it. */
 static bool claim_due_task(struct peer *peer, mono_ms *next, int64_t interval_ms)
@@ -691,8 +691,8 @@ static void become_ready(struct peer *peer, const char *message)
     add_effect(peer, PEER_READY);
 }
 
-/* Declares the cluster settled after SETTLE_POLLS consecutive polls with the same number of members,
- * or at the settle timeout. */
+/* Declares the cluster settled after SETTLE_POLLS consecutive polls with the same number of
+ * members, or at the settle timeout. */
 static void settle(struct peer *peer)
 {
     bool joined = peer->phase == PEER_RUNNING;

@@ -9,8 +9,8 @@
  *
  * Unlike Alertmanager, this layer identifies a failed peer by its address, and forgets it as soon
  * as any member has that address. A peer that restarts under a new name therefore does not cause
- * six hours of reconnection attempts. The layer also reconnects only to addresses that the configured
- * peers currently resolve to. */
+ * six hours of reconnection attempts. The layer also reconnects only to addresses that the
+ * configured peers currently resolve to. */
 #ifndef TOCSIN_GOSSIP_PEER_H
 #define TOCSIN_GOSSIP_PEER_H
 
@@ -50,6 +50,7 @@ enum peer_event_kind {
     PEER_MEMBER_UPDATED,
     PEER_STOP, /* The node is leaving. Reconnecting, refreshing and settling stop. */
 };
+
 struct peer_event {
     enum peer_event_kind kind;
     bool ok;
@@ -76,6 +77,7 @@ enum peer_effect_kind {
     PEER_FATAL,   /* Startup must fail with the error in `bytes`. */
     PEER_LOG,
 };
+
 struct peer_effect {
     enum peer_effect_kind kind;
     enum log_level level;
@@ -84,6 +86,7 @@ struct peer_effect {
     uint16_t port;
     struct gossip_addr addr;
 };
+
 struct peer_out {
     struct peer_effect *effects;
     size_t count, capacity;
@@ -117,6 +120,7 @@ struct peer_member {
     struct gossip_meta meta;
     bool tcp_fallback;
 };
+
 struct peer_view {
     struct str name; /* The local node's name. */
     bool ready;

@@ -162,7 +162,8 @@ void ping_ack_received(struct gossip *gossip, uint32_t seq)
 void ping_deinit(struct gossip *gossip)
 {
     struct relay *relay;
-    for (size_t at = 0; (relay = map64_next(&gossip->relays, &at)) != NULL;)
+    size_t cursor = 0;
+    while ((relay = map64_next(&gossip->relays, &cursor)) != NULL)
         mem_free(relay);
     map64_deinit(&gossip->relays);
 }

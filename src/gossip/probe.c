@@ -13,13 +13,13 @@
  * and has opened a TCP connection for a ping. TCP_ONLY knows that the target is running, and waits
  * until the deadline to find out whether UDP works as well.
  *
- * A probe is a round trip, so it notices the loss of UDP in either direction. If the target is running
- * but its own ack is missing, messages to it are also sent over TCP (broadcast.c), until
+ * A probe is a round trip, so it notices the loss of UDP in either direction. If the target is
+ * running but its own ack is missing, messages to it are also sent over TCP (broadcast.c), until
  * UDP_RECOVERY_PROBES probes in a row get that ack.
  *
- * A path with a small MTU can pass pings and lose the larger packets that carry state. Some pings to
- * tocsin members are therefore padded to the largest packet size. During the fallback all of them
- * are, so that small pings cannot end it.
+ * A path with a small MTU can pass pings and lose the larger packets that carry state. Some pings
+ * to tocsin members are therefore padded to the largest packet size. During the fallback all of
+ * them are, so that small pings cannot end it.
  *
  * The health score (0 is best) estimates whether the local node is the cause of failed probes. It
  * rises when helpers do not respond either, and it extends the deadline of later probes, so that an

@@ -96,7 +96,8 @@ static void stream_free(struct gossip *gossip, struct stream *stream)
 void streams_deinit(struct gossip *gossip)
 {
     struct stream *stream;
-    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;) {
+    size_t cursor = 0;
+    while ((stream = map64_next(&gossip->tcp.streams, &cursor)) != NULL) {
         if (stream->blob)
             outbox_blob_release(gossip, stream->blob);
         stream_reader_deinit(&stream->reader);
@@ -111,7 +112,8 @@ static void report_if_compared(struct gossip *gossip, uint64_t tag)
     const struct stream *stream;
     if (!tag)
         return;
-    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;)
+    size_t cursor = 0;
+    while ((stream = map64_next(&gossip->tcp.streams, &cursor)) != NULL)
         if (stream->role == STREAM_PUSH_PULL && !stream->join && stream->tag == tag)
             return;
     effect_add(gossip, GOSSIP_COMPARED)->tag = tag;
@@ -193,7 +195,8 @@ void stream_abort_ping(struct gossip *gossip, uint64_t id)
 void streams_forget_node(struct gossip *gossip, const struct node *node)
 {
     struct stream *stream;
-    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;)
+    size_t cursor = 0;
+    while ((stream = map64_next(&gossip->tcp.streams, &cursor)) != NULL)
         if (stream->node == node)
             stream->node = NULL;
 }
@@ -209,7 +212,7 @@ static void write_message(struct gossip *gossip, struct stream *stream, struct s
     effect->bytes = effect_sealed(gossip);
 }
 
-/* ---- push/pull ---------------------------------------------------------------------------------------------------------- */
+/* ---- push/pull ---- */
 
 static bool state_has_own_keys(struct str state)
 {
@@ -355,7 +358,8 @@ static bool is_alive_of_kind(const struct gossip *gossip, const struct node *nod
 static bool comparing_with(const struct gossip *gossip, struct gossip_addr to)
 {
     const struct stream *stream;
-    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;)
+    size_t cursor = 0;
+    while ((stream = map64_next(&gossip->tcp.streams, &cursor)) != NULL)
         if (stream->role == STREAM_PUSH_PULL && gossip_addr_eq(stream->addr, to) &&
             gossip->now.ms - stream->started_at.ms < GOSSIP_COMPARE_MS)
 
@@ -402,7 +406,7 @@ void streams_start(struct gossip *gossip)
                          interval + (int64_t)rng_below(&gossip->rng, (uint64_t)interval));
 }
 
-/* ---- pings and user messages -------------------------------------------------------------------------------------------- */
+/* ---- pings and user messages ---- */
 
 uint64_t stream_open_ping(struct gossip *gossip, const struct node *node, uint32_t seq,
                           mono_ms deadline)
@@ -453,7 +457,7 @@ void stream_handle_opened(struct gossip *gossip, uint64_t id)
     }
 }
 
-/* ---- reading ------------------------------------------------------------------------------------------------------------ */
+/* ---- reading ---- */
 
 /* Selects an accepted stream to evict, so that idle connections cannot lock out other peers. Among
  * the streams without a complete request, it returns the oldest one of the host that has the most
@@ -462,14 +466,16 @@ static struct stream *pick_stream_to_evict(struct gossip *gossip)
 {
     struct stream *stream, *best = NULL;
     size_t best_host_streams = 0;
-    for (size_t at = 0; (stream = map64_next(&gossip->tcp.streams, &at)) != NULL;) {
+    size_t cursor = 0;
+    while ((stream = map64_next(&gossip->tcp.streams, &cursor)) != NULL) {
         const struct stream *other;
         size_t host_streams = 0;
         if (stream->role != STREAM_ACCEPTED || stream->phase != STREAM_READING ||
             stream->reader.inflating)
             continue;
 
-        for (size_t k = 0; (other = map64_next(&gossip->tcp.streams, &k)) != NULL;)
+        size_t other_cursor = 0;
+        while ((other = map64_next(&gossip->tcp.streams, &other_cursor)) != NULL)
             if (other->role == STREAM_ACCEPTED && gossip_addr_same_host(other->addr, stream->addr))
                 host_streams++;
 

@@ -24,12 +24,13 @@ enum tls_frame_result {
     TLS_FRAME_STREAM, /* The bytes after the frame are a stream. */
     TLS_FRAME_BAD,    /* The frame is invalid, and the connection must be closed. */
 };
+
 struct tls_frame {
     struct str from, msg;
 };
 
-/* Decodes the frame at the start of `bytes` and sets *used to its length. The strings in *frame point
- * into `bytes`. For TLS_FRAME_BAD, *why is a static error text. */
+/* Decodes the frame at the start of `bytes` and sets *used to its length. The strings in *frame
+ * point into `bytes`. For TLS_FRAME_BAD, *why is a static error text. */
 enum tls_frame_result tls_frame_read(struct str bytes, struct tls_frame *frame, size_t *used,
                                      const char **why);
 

@@ -9,9 +9,9 @@
  * - T3: A packet never waits for a connection to another peer. Each address has its own connection,
  *   which buffers at most POOL_WRITE_BYTES. Further packets are lost, as datagrams would be.
  * - T4: The pool holds at most POOL_MAX connections and evicts the least recently used one.
- * - T5: An outgoing connection fails when its data stays unacknowledged for the TCP timeout. Nothing
- *   is ever read from a pooled connection, so one that a firewall has forgotten would otherwise
- *   swallow packets for many minutes. The next packet opens a new one. */
+ * - T5: An outgoing connection fails when its data stays unacknowledged for the TCP timeout.
+ *   Nothing is ever read from a pooled connection, so one that a firewall has forgotten would
+ *   otherwise swallow packets for many minutes. The next packet opens a new one. */
 #include "gossip/transport_int.h"
 
 #include "base/map.h"
@@ -88,7 +88,7 @@ static bool uses_tls(const struct transport *transport)
     return transport->options.tls_client != NULL;
 }
 
-/* ---- connections ------------------------------------------------------------------------------------------------------- */
+/* ---- connections ---- */
 
 static void conn_opened(void *arg);
 static void conn_data(void *arg, struct str bytes);
@@ -282,7 +282,7 @@ static void conn_closed(void *arg, const struct err *why)
     conn_free(conn);
 }
 
-/* ---- listening ------------------------------------------------------------------------------------------------------------ */
+/* ---- listening ---- */
 
 static void on_accepted(void *arg, struct tcp *tcp)
 {
@@ -412,14 +412,15 @@ void transport_set_tls(struct transport *transport, struct tls_client *client,
     transport->options.tls_server = tls_server_retain(server);
 }
 
-/* ---- packets ---------------------------------------------------------------------------------------------------------------- */
+/* ---- packets ---- */
 
 static void pool_make_room(struct transport *transport)
 {
     if (transport->pool.count < POOL_MAX)
         return;
     struct conn *conn, *oldest = NULL;
-    for (size_t at = 0; (conn = map_next(&transport->pool, &at)) != NULL;)
+    size_t cursor = 0;
+    while ((conn = map_next(&transport->pool, &cursor)) != NULL)
         if (!oldest || conn->last_used < oldest->last_used)
             oldest = conn;
     conn_free(oldest); /* T4 */
@@ -467,7 +468,7 @@ void transport_send(struct transport *transport, struct gossip_addr to, struct s
         counter_add(&transport->options.stats->tls_write_errors_packet, 1);
 }
 
-/* ---- streams ------------------------------------------------------------------------------------------------------------------ */
+/* ---- streams ---- */
 
 void transport_dial(struct transport *transport, uint64_t stream, struct gossip_addr to)
 {

@@ -32,6 +32,7 @@ static const struct str month_names[] = {
     STR_INIT("May"),       STR_INIT("June"),     STR_INIT("July"),     STR_INIT("August"),
     STR_INIT("September"), STR_INIT("October"),  STR_INIT("November"), STR_INIT("December"),
 };
+
 static const struct str weekday_names[] = {
     STR_INIT("Sunday"),   STR_INIT("Monday"), STR_INIT("Tuesday"),  STR_INIT("Wednesday"),
     STR_INIT("Thursday"), STR_INIT("Friday"), STR_INIT("Saturday"),

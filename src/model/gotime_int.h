@@ -29,6 +29,7 @@ enum layout_element {
     LAYOUT_FRACTION_0,
     LAYOUT_FRACTION_9,
 };
+
 struct layout_chunk {
     struct str literal; /* The text before the element. */
 

@@ -1,8 +1,8 @@
 /* Parses a time according to a Go layout such as "2006-01-02 15:04".
  *
- * Parsing has two phases. The first walks the layout with go_time_layout_next() and stores the value of
- * each element in an array that is indexed by the element. It checks syntax and the fixed range of
- * each number. The second phase combines the values into a date, a time of day and a zone.
+ * Parsing has two phases. The first walks the layout with go_time_layout_next() and stores the
+ * value of each element in an array that is indexed by the element. It checks syntax and the fixed
+ * range of each number. The second phase combines the values into a date, a time of day and a zone.
  *
  * The accepted syntax follows the documentation of Go's time.Parse. The error messages are part of
  * the interface, because they appear in API responses and in the output of tocsinctl. */
@@ -147,7 +147,8 @@ static size_t fraction_digits(struct str s)
     return s.n > 0 && (s.p[0] == '.' || s.p[0] == ',') ? count_digits(str_from(s, 1)) : 0;
 }
 
-/* Reads the separator and the given number of digits, if that is not 0. Truncates to nanoseconds. */
+/* Reads the separator and the given number of digits, if that is not 0. Truncates to
+ * nanoseconds. */
 static bool read_fraction(struct parser *parser, size_t digits)
 {
     if (digits == 0)

@@ -35,12 +35,14 @@ struct histogram_span {
     int32_t offset;
     uint32_t length;
 };
+
 struct float_side {
     const struct histogram_span *spans;
     size_t spans_count;
     double *buckets;
     size_t buckets_count;
 };
+
 struct float_histogram {
     enum counter_reset_hint hint;
     int32_t schema;
@@ -56,6 +58,7 @@ struct int_side {
     int64_t *deltas;
     size_t deltas_count;
 };
+
 struct int_histogram {
     enum counter_reset_hint hint;
     int32_t schema;
@@ -109,8 +112,9 @@ MUST_CHECK bool float_histogram_sub(struct arena *arena, struct float_histogram 
                                     const struct float_histogram *other,
                                     struct histogram_notes *notes);
 
-/* Addition with Kahan-Neumaier compensation. *compensation has the layout of h and accumulates the rounding
- * errors. Initialize it with float_histogram_kahan_init(). The result is the sum of both. */
+/* Addition with Kahan-Neumaier compensation. *compensation has the layout of h and accumulates the
+ * rounding errors. Initialize it with float_histogram_kahan_init(). The result is the sum of
+ * both. */
 void float_histogram_kahan_init(struct arena *arena, const struct float_histogram *h,
                                 struct float_histogram *compensation);
 MUST_CHECK bool float_histogram_kahan_add(struct arena *arena, struct float_histogram *h,

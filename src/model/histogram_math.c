@@ -25,6 +25,7 @@ struct entry {
     int32_t index;
     double count, lost;
 };
+
 struct sparse {
     struct entry *v;
     size_t n;

@@ -50,16 +50,19 @@ static const struct bind_scalar weekdays_scalar = {
     .parse = weekdays_read,
     .emit = weekdays_emit,
 };
+
 static const struct bind_scalar days_scalar = {
     .size = sizeof(struct interval_range),
     .parse = days_read,
     .emit = numbers_emit,
 };
+
 static const struct bind_scalar months_scalar = {
     .size = sizeof(struct interval_range),
     .parse = months_read,
     .emit = numbers_emit,
 };
+
 static const struct bind_scalar years_scalar = {
     .size = sizeof(struct interval_range),
     .parse = years_read,
@@ -149,6 +152,7 @@ static const struct bind interval_fields[] = {
     BIND_SCALAR(struct interval_config, location, "location",
                 "Time zone: an IANA name, Local or UTC (default).", &location_scalar),
 };
+
 static const struct bind_type interval_bind = BIND_TYPE(
     "timeinterval.TimeInterval", struct interval_config, interval_fields, .title = "time_interval");
 

@@ -11,6 +11,7 @@ struct interval_time_config { /* One entry of the `times` list. */
     struct str start_time, end_time;
     struct interval_range range;
 };
+
 struct interval_config {
     /* A list is NULL if its key is absent. An empty list is not NULL. */
     struct interval_time_config *times;
@@ -20,6 +21,7 @@ struct interval_config {
     struct str location; /* The zone name as written. */
     struct zone *zone;   /* NULL means UTC. */
 };
+
 struct named_interval_config {
     struct str name;
     uint32_t line;

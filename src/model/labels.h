@@ -18,14 +18,15 @@
 struct label {
     struct str name, value;
 };
+
 struct labels {
     const struct label *v;
     size_t n;
 };
 typedef uint64_t fingerprint;
 
-/* Sorts items in place, keeps the last of several equal names and drops empty values. The result points
- * into items. */
+/* Sorts items in place, keeps the last of several equal names and drops empty values. The result
+ * points into items. */
 struct labels labels_normalize(struct label *items, size_t count);
 
 /* Copies the set and its strings into the arena. */
@@ -57,7 +58,7 @@ uint64_t labels_nflog_hash(struct labels labels);
 /* Appends the fingerprint as 16 lower-case hexadecimal digits. */
 void fingerprint_write(struct buf *out, fingerprint f);
 
-/* Appends {a="x", out="y"}, with Go-quoted values and unquoted names, as used in group keys and API
+/* Appends {a="x", b="y"}, with Go-quoted values and unquoted names, as used in group keys and API
  * logs. */
 void labels_write(struct buf *out, struct labels labels);
 

@@ -26,6 +26,7 @@ struct matcher {
     struct str name, value;
     struct regex *re; /* Set for MATCH_RE and MATCH_NRE, compiled as ^(?:value)$. */
 };
+
 struct matchers {
     struct matcher *v;
     size_t n;

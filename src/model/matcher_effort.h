@@ -21,8 +21,8 @@
  * least 1. The result depends only on the arguments, so all replicas agree. */
 bool matchers_match_bounded(const struct matchers *matchers, struct labels labels, size_t shares);
 
-/* Like matchers_match_bounded(), and adds the estimated cost to *steps. If shares is 0, the matchers
- * are trusted and have no limit. */
+/* Like matchers_match_bounded(), and adds the estimated cost to *steps. If shares is 0, the
+ * matchers are trusted and have no limit. */
 bool matchers_match_counted(const struct matchers *matchers, struct labels labels, size_t shares,
                             uint64_t *steps);
 
@@ -42,8 +42,8 @@ struct matcher_keys {
     struct str prefix; /* Otherwise it starts with this. An empty prefix is no condition. */
 };
 
-/* Returns the index keys of matcher, which they borrow from. A matcher that accepts a missing label has
- * none. */
+/* Returns the index keys of matcher, which they borrow from. A matcher that accepts a missing label
+ * has none. */
 struct matcher_keys matcher_keys_of(const struct matcher *matcher);
 
 #endif

@@ -52,15 +52,18 @@ const struct bind_scalar name_validation_scalar = {
     .size = sizeof(struct str),
     .parse = read_name_validation,
 };
+
 static const struct bind_scalar regex_scalar = {
     .size = sizeof(struct str),
     .parse = read_text,
     .is_zero = regex_is_default,
 };
+
 static const struct bind_scalar action_scalar = {
     .size = sizeof(struct str),
     .parse = read_action,
 };
+
 static const struct bind_scalar label_name_scalar = {
     .size = sizeof(struct str),
     .parse = read_label_name,

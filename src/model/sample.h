@@ -24,10 +24,12 @@ static inline double stale_nan(void)
 {
     return f64_from_bits(STALE_NAN_BITS);
 }
+
 static inline bool is_stale_nan(double v)
 {
     return f64_bits(v) == STALE_NAN_BITS;
 }
+
 static inline double normal_nan(void)
 {
     return f64_from_bits(NORMAL_NAN_BITS);

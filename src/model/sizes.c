@@ -1,7 +1,7 @@
 /* Parses and formats byte sizes. A size is a sum of terms that each have a number and a unit; only
  * 0 needs no unit. All units of one text must have the same spelling: GiB, GB, or that of a
- * Kubernetes quantity. A quantity such as 4Gi counts in powers of 1024, and 4G in powers of 1000, so
- * that a value copied from a pod specification keeps its meaning. */
+ * Kubernetes quantity. A quantity such as 4Gi counts in powers of 1024, and 4G in powers of 1000,
+ * so that a value copied from a pod specification keeps its meaning. */
 #include "model/sizes.h"
 
 #include "base/num.h"
@@ -11,6 +11,7 @@ struct unit {
     struct str name;
     int64_t bytes;
 };
+
 static const struct unit units[] = {
     { STR_INIT("EiB"), INT64_C(1) << 60 },
     { STR_INIT("PiB"), INT64_C(1) << 50 },

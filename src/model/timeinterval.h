@@ -22,11 +22,13 @@
 struct interval_range {
     int64_t begin, end;
 };
+
 struct interval_ranges {
     const struct interval_range *v;
     size_t n;
     bool present;
 };
+
 struct time_interval {
     struct interval_ranges times, weekdays, days_of_month, months, years;
     struct zone *zone; /* NULL means UTC. */

@@ -303,7 +303,8 @@ static bool tables_valid(const struct tables *tables)
     return true;
 }
 
-/* Fills in the tables and the rule. A missing or malformed footer leaves the zone without a rule. */
+/* Fills in the tables and the rule. A missing or malformed footer leaves the zone without a
+ * rule. */
 static bool parse_file(struct str file, struct zone *zone)
 {
     struct str rest = file;

@@ -56,9 +56,9 @@ void zone_at(const struct zone *zone, int64_t unix_s, struct zone_offset *out);
 /* Converts an instant to the date and time of day in the zone. */
 void zone_civil(const struct zone *zone, struct wire_time t, struct civil *out);
 
-/* Converts a date and time of day in the zone to an instant. Ignores civil->offset_s and carries fields
- * that are out of range. A time that a transition skips or repeats is interpreted with one of the
- * two adjacent offsets. */
+/* Converts a date and time of day in the zone to an instant. Ignores civil->offset_s and carries
+ * fields that are out of range. A time that a transition skips or repeats is interpreted with one
+ * of the two adjacent offsets. */
 struct wire_time zone_from_civil(const struct zone *zone, const struct civil *civil);
 
 #endif

@@ -6,8 +6,8 @@
  *   skipped. Other errors fail the whole scrape.
  * - I2: The sample and bucket limits also fail the scrape, but only after the whole response was
  *   read, so that the counts are complete.
- * - I3: A job without limits of its own gets default_sample_limit(). Series remain in storage even if
- *   their scrape fails, so a text response with more lines than that is rejected before parsing.
+ * - I3: A job without limits of its own gets default_sample_limit(). Series remain in storage even
+ *   if their scrape fails, so a text response with more lines than that is rejected before parsing.
  * - I4: A series for which storage has no room is counted and skipped, and the next scrape tries it
  *   again. The other samples are stored, because alerts may depend on them. The caller reports the
  *   target as down. */
@@ -393,7 +393,8 @@ static bool process_sample(struct scrape_appender *scrape, struct scrape_cache_e
     return true;
 }
 
-/* Appends the plain sample of an expected series. Returns false if process_sample() must handle it. */
+/* Appends the plain sample of an expected series. Returns false if process_sample() must handle
+ * it. */
 static inline bool append_plain_sample(struct scrape_appender *scrape,
                                        struct scrape_cache_entry *cached,
                                        const struct expfmt_plain_sample *sample)

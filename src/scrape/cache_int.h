@@ -4,11 +4,12 @@
  * unknown line is decoded, relabeled and looked up in storage. The cache stores the length and a
  * 64-bit hash of each line instead of its text, and needs 32 bytes per series.
  *
- * - C1: order lists the lines of the response as indexes into entries. NULL stands for 0, 1, 2, ...,
- *   which is the case unless lines are repeated.
+ * - C1: order lists the lines of the response as indexes into entries. NULL stands for 0, 1, 2,
+ *   ..., which is the case unless lines are repeated.
  * - C2: A round is one scrape, successful or not. seen_round is the last round in which a line
  *   appeared. tracked_round is the last round in which its series had a sample that is subject to
- *   staleness tracking. A series that was tracked in the previous round but not in this one is stale.
+ *   staleness tracking. A series that was tracked in the previous round but not in this one is
+ *   stale.
  * - C3: The lines of a failed response stay cached until a response is read completely or until
  *   there are too many of them.
  *
@@ -142,8 +143,8 @@ static inline void scrape_cache_advance(struct cache_walk *walk,
 struct scrape_cache_entry *scrape_cache_find(struct cache_walk *walk, struct expfmt_mark mark,
                                              bool comment);
 
-/* Adds the next line of the response after scrape_cache_find() has not found it. The result is valid until
- * another line is added. */
+/* Adds the next line of the response after scrape_cache_find() has not found it. The result is
+ * valid until another line is added. */
 struct scrape_cache_entry *scrape_cache_add(struct cache_walk *walk, struct expfmt_mark mark,
                                             enum scrape_cache_entry_kind kind);
 

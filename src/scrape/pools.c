@@ -27,6 +27,7 @@ struct pool {
     size_t dropped_count, dropped_total;
     bool removed; /* During scrape_pools_apply(): the new configuration lacks this job. */
 };
+
 struct scrape_pools {
     struct scrape_pools_options options;
 
@@ -195,8 +196,8 @@ static void count_sync(struct scrape_pools *pools, const struct pool *pool, size
     histogram_observe(metric_vec_histogram(stats->sync_length, &name), stopwatch_seconds(watch));
 }
 
-/* Makes set the pool's target set, and starts, changes and stops targets accordingly. old_config is the
- * job's previous configuration if it has changed, otherwise NULL. */
+/* Makes set the pool's target set, and starts, changes and stops targets accordingly. old_config is
+ * the job's previous configuration if it has changed, otherwise NULL. */
 static void sync_pool(struct scrape_pools *pools, struct pool *pool, const struct target_set *set,
                       const struct scrape_config *old_config)
 {

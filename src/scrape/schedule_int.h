@@ -28,6 +28,7 @@ struct time_slots { /* The load on one thread's time slots. A zeroed struct is e
      * slot. */
     int64_t clock_offset_ms;
 };
+
 struct schedule {
     int64_t interval_ms;
     mono_ms due;        /* When the next scrape is due. */
@@ -39,16 +40,18 @@ struct schedule {
  * target's hash mixed with a per-replica seed, so that replicas scrape at different times. */
 size_t schedule_time_slot(int64_t interval_ms, uint64_t hash);
 
-/* Initializes *schedule, joins a time slot if possible, and sets schedule->due to the first scrape. */
+/* Initializes *schedule, joins a time slot if possible, and sets schedule->due to the first
+ * scrape. */
 void schedule_begin(struct schedule *schedule, struct time_slots *slots, mono_ms now, wall_ms wall,
                     int64_t interval_ms, uint64_t hash);
 
 /* Leaves the time slot. */
 void schedule_end(struct schedule *schedule);
 
-/* Advances schedule->due and returns the timestamp for the scrape that starts now. This is the ideal time
- * if the delay is within tolerance_ms and within 1% of the interval, because evenly spaced
- * timestamps compress better. Otherwise it is wall. A negative tolerance disables alignment. */
+/* Advances schedule->due and returns the timestamp for the scrape that starts now. This is the
+ * ideal time if the delay is within tolerance_ms and within 1% of the interval, because evenly
+ * spaced timestamps compress better. Otherwise it is wall. A negative tolerance disables
+ * alignment. */
 wall_ms schedule_start_scrape(struct schedule *schedule, mono_ms now, wall_ms wall,
                               int64_t tolerance_ms);
 

@@ -72,10 +72,12 @@ void scrape_pools_update(struct scrape_pools *pools, struct str job, const struc
 struct target_position {
     uint32_t group, at;
 };
+
 struct pool_target {
     struct target *target;
     struct target_position position;
 };
+
 struct scrape_pool_view {
     struct str name;
     const struct scrape_config *config;

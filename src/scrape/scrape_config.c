@@ -15,6 +15,7 @@ static const struct str protocol_texts[] = {
     [SCRAPE_TEXT_1_0_0] = STR_INIT("PrometheusText1.0.0"),
     [SCRAPE_TEXT_0_0_4] = STR_INIT("PrometheusText0.0.4"),
 };
+
 static const struct str escaping_texts[] = {
     [ESCAPE_ALLOW_UTF8] = STR_INIT("allow-utf-8"),
     [ESCAPE_UNDERSCORES] = STR_INIT("underscores"),

@@ -18,6 +18,7 @@ enum scrape_protocol {
     SCRAPE_TEXT_0_0_4,
     SCRAPE_PROTOCOLS,
 };
+
 enum name_escaping { ESCAPE_ALLOW_UTF8, ESCAPE_UNDERSCORES, ESCAPE_DOTS, ESCAPE_VALUES };
 
 /* In every field, 0 means that no limit is configured. */

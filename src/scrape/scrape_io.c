@@ -82,6 +82,7 @@ enum report {
     BODY_BYTES,
     REPORTS
 };
+
 static const struct str report_names[REPORTS] = {
     [UP] = STR_INIT("up"),
     [DURATION] = STR_INIT("scrape_duration_seconds"),
@@ -174,6 +175,7 @@ struct shard {
     struct buf scratch;  /* A scratch buffer, valid within one callback. */
     struct loop_call stop_call;
 };
+
 struct scraper {
     struct scraper_options options;
     struct scrape_pools *pools;
@@ -489,6 +491,7 @@ static void finish_scrape(struct scrape *scrape, const struct scrape_append_coun
         histogram_observe(&shard->scraper->options.stats->duration,
                           stopwatch_seconds(scrape->run.watch));
 
+    /* The next scrape allocates its buffers for a response of about this size. */
     const bool is_up = scrape->run.response && scrape->run.err.code == ERR_NONE;
     scrape->previous_received_bytes = is_up ? scrape->run.response->body.n : 0;
     scrape->previous_plain_bytes = is_up ? scrape->run.response->plain.n : 0;
@@ -646,7 +649,8 @@ static void begin_reading(struct scrape *scrape, struct str body, struct str con
     parse_next_slice(scrape);
 }
 
-/* Decompresses the next DECOMPRESS_SLICE_BYTES, and then starts parsing or yields to the event loop. */
+/* Decompresses the next DECOMPRESS_SLICE_BYTES, and then starts parsing or yields to the event
+ * loop. */
 static void decompress_next_slice(void *arg)
 {
     struct scrape *scrape = arg;

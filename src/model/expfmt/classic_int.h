@@ -8,6 +8,7 @@
 struct classic_bucket {
     double le, count;
 };
+
 struct classic { /* A histogram under construction. A zeroed or reset struct is empty. */
     struct classic_bucket *buckets; /* Cumulative counts, sorted by le. */
     size_t buckets_count, capacity;

@@ -107,7 +107,8 @@ static void push_span(struct expfmt_parser *parser, size_t from, size_t length, 
                                                                  .escaped = escaped };
 }
 
-/* Appends text with \\ and \n decoded, and also \" if `quote` is set. Other backslashes are kept. */
+/* Appends text with \\ and \n decoded, and also \" if `quote` is set. Other backslashes are
+ * kept. */
 static void unescape(struct buf *out, struct str text, bool quote)
 {
     for (size_t i = 0; i < text.n; i++) {
@@ -124,9 +125,9 @@ static void unescape(struct buf *out, struct str text, bool quote)
     }
 }
 
-/* Advances *at past the quoted string at text[*at]. `allow_newline` allows raw newlines in it. Returns
- * false if the string is unterminated, or if it is not valid UTF-8; in the second case *at is still
- * advanced. */
+/* Advances *at past the quoted string at text[*at]. `allow_newline` allows raw newlines in it.
+ * Returns false if the string is unterminated, or if it is not valid UTF-8; in the second case *at
+ * is still advanced. */
 static bool skip_quoted(struct str text, size_t *at, bool allow_newline, bool *escaped)
 {
     size_t i = *at + 1, from = i;
@@ -646,9 +647,9 @@ bool expfmt_skip_known(struct expfmt_parser *parser, struct expfmt_mark known)
     return true;
 }
 
-/* Appends up to eight decimal digits at text to *number and returns their number. Eight bytes must be
- * readable. The method is from Lemire, "Number Parsing at a Gigabyte per Second", and does not loop
- * over the digits. */
+/* Appends up to eight decimal digits at text to *number and returns their number. Eight bytes must
+ * be readable. The method is from Lemire, "Number Parsing at a Gigabyte per Second", and does not
+ * loop over the digits. */
 static inline unsigned parse_digits(const char *text, uint64_t *number)
 {
     static const uint32_t scale[] = {

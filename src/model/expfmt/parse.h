@@ -43,6 +43,7 @@ enum expfmt_entry {
     EXPFMT_UNIT,
     EXPFMT_COMMENT,
 };
+
 enum expfmt_type { /* Metric types, with the numeric values of the TSDB's metadata records. */
                    EXPFMT_UNKNOWN,
                    EXPFMT_COUNTER,
@@ -129,8 +130,8 @@ struct expfmt_parser {
     struct expfmt_nhcb *nhcb; /* NULL if conversion is disabled. */
 };
 
-/* Starts parsing `text`, which the parser borrows. *parser must be zeroed or previously initialized; its
- * buffers are reused. */
+/* Starts parsing `text`, which the parser borrows. *parser must be zeroed or previously
+ * initialized; its buffers are reused. */
 void expfmt_parser_init(struct expfmt_parser *parser, enum expfmt_syntax syntax, struct str text);
 void expfmt_parser_deinit(struct expfmt_parser *parser);
 
@@ -158,10 +159,10 @@ struct expfmt_plain_sample {
     int64_t t; /* In milliseconds. */
 };
 
-/* A faster variant for a known series that is followed by only a plain number, and in the Prometheus
- * text format optionally by a timestamp. On a match, it stores the sample, skips the line and
- * returns true, without making the line the current entry. Restoring parser->at undoes the skip. Use it
- * only with text formats and without expfmt_parser_nhcb(). */
+/* A faster variant for a known series that is followed by only a plain number, and in the
+ * Prometheus text format optionally by a timestamp. On a match, it stores the sample, skips the
+ * line and returns true, without making the line the current entry. Restoring parser->at undoes the
+ * skip. Use it only with text formats and without expfmt_parser_nhcb(). */
 bool expfmt_skip_plain(struct expfmt_parser *parser, struct expfmt_mark known,
                        struct expfmt_plain_sample *out);
 

@@ -44,17 +44,17 @@ MUST_CHECK bool expfmt_openmetrics_rest(struct expfmt_parser *parser, struct err
 enum { CLASS_NAME_START = 1, CLASS_NAME = 2, CLASS_LABEL_START = 4, CLASS_LABEL = 8 };
 extern const uint8_t expfmt_class[256];
 
-/* Parses the plain or quoted metric name of a metadata line into parser->family. `allow_newline` allows raw
- * newlines inside quotes. */
+/* Parses the plain or quoted metric name of a metadata line into parser->family. `allow_newline`
+ * allows raw newlines inside quotes. */
 MUST_CHECK bool expfmt_parse_family(struct expfmt_parser *parser, size_t line_start,
                                     bool allow_newline, struct err *err);
 
 /* Parses a float like Go's ParseFloat, but rejects hexadecimal forms and underscores. */
 MUST_CHECK bool expfmt_parse_float(struct str text, double *value, struct err *err);
 
-/* A fast path for values such as "123.45\n" or "1.2345e+06\n" at text[at]. It sets parser->value and
- * advances to the next line. For any other form, or near the end of the text, it returns false and
- * changes nothing. */
+/* A fast path for values such as "123.45\n" or "1.2345e+06\n" at text[at]. It sets parser->value
+ * and advances to the next line. For any other form, or near the end of the text, it returns false
+ * and changes nothing. */
 bool expfmt_plain_value(struct expfmt_parser *parser, size_t at);
 
 /* Sets the error `<before> "<s>"<behind>`, quoting s so that a carriage return is visible. Returns

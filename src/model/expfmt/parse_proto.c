@@ -28,6 +28,7 @@ struct item { /* One series or native histogram of a metric. */
     const struct str *exemplars; /* Encoded Exemplar messages. */
     size_t exemplars_count;
 };
+
 enum proto_stage { STAGE_HELP, STAGE_TYPE, STAGE_UNIT, STAGE_METRICS };
 
 struct expfmt_proto {
@@ -268,8 +269,8 @@ struct raw_histogram {
     struct raw_side positive, negative;
 };
 
-/* Allocates the arrays for read_raw_histogram(). A field is either one element or a packed array, in which a
- * delta takes at least one byte and a count takes eight. */
+/* Allocates the arrays for read_raw_histogram(). A field is either one element or a packed array,
+ * in which a delta takes at least one byte and a count takes eight. */
 static void raw_histogram_init(struct raw_histogram *raw, struct arena *arena, struct str message)
 {
     struct pb_reader reader;
@@ -508,8 +509,8 @@ static bool push_classic(struct expfmt_proto *proto, const struct raw_histogram 
     return true;
 }
 
-/* Adds the item for proto->ih or proto->fh. A histogram without exemplars of its own uses those of its
- * classic buckets. */
+/* Adds the item for proto->ih or proto->fh. A histogram without exemplars of its own uses those of
+ * its classic buckets. */
 static bool push_native(struct expfmt_proto *proto, const struct raw_histogram *raw,
                         struct err *err)
 {

@@ -78,8 +78,8 @@ bool expfmt_text_rest(struct expfmt_parser *parser, struct err *err)
     return true;
 }
 
-/* Parses the name and labels of the line that starts at `line_start`. As in Prometheus, leading blanks
- * are part of an unquoted name. */
+/* Parses the name and labels of the line that starts at `line_start`. As in Prometheus, leading
+ * blanks are part of an unquoted name. */
 static bool parse_series(struct expfmt_parser *parser, size_t line_start, struct err *err)
 {
     size_t end;

@@ -21,6 +21,7 @@ struct expfmt_sample {
     double v;
     const struct float_histogram *h; /* If set, it replaces v. */
 };
+
 struct expfmt_samples {
     struct buf *out;
     struct expfmt_choice choice;

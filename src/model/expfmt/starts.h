@@ -16,12 +16,12 @@ struct expfmt_starts {
 void expfmt_starts_init(struct expfmt_starts *starts);
 void expfmt_starts_deinit(struct expfmt_starts *starts);
 
-/* Collects the start times from the body that parser is about to parse. Syntax errors are left for parser to
- * report. */
+/* Collects the start times from the body that the parser is about to parse. Syntax errors are left
+ * for it to report. */
 void expfmt_starts_begin(struct expfmt_starts *starts, const struct expfmt_parser *parser);
 
-/* Stores the start time of parser's current series or histogram in Unix milliseconds, or 0 if it has
- * none. Returns false if the entry is itself a `_created` line and is not a sample. */
+/* Stores the start time of the parser's current series or histogram in Unix milliseconds, or 0 if
+ * it has none. Returns false if the entry is itself a `_created` line and is not a sample. */
 bool expfmt_start_of(struct expfmt_starts *starts, struct expfmt_parser *parser, int64_t *start);
 
 #endif

@@ -39,9 +39,9 @@ const struct func *func_find(unsigned flavours, struct str name);
 /* Sets an ERR_INVALID error and returns false. */
 bool tval_call_fail(struct err *err, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
-/* These functions finish a buffer from tval_call_buf(). tval_call_buf_end() returns its memory for reuse;
- * buf_deinit() is also allowed. tval_call_result() first makes a string of the contents, or fails with
- * ERR_LIMIT if the buffer overflowed. */
+/* These functions finish a buffer from tval_call_buf(). tval_call_buf_end() returns its memory for
+ * reuse; buf_deinit() is also allowed. tval_call_result() first makes a string of the contents, or
+ * fails with ERR_LIMIT if the buffer overflowed. */
 void tval_call_buf_end(struct tval_call *call, struct buf *result);
 MUST_CHECK bool tval_call_result(struct tval_call *call, struct buf *result, struct tval *out,
                                  struct err *err);
@@ -73,7 +73,7 @@ static inline bool tval_is_nil(const struct tval *value)
     return value->kind == TVAL_NONE || value->kind == TVAL_NIL;
 }
 
-/* Returns the time t in zone zone, or in UTC if zone is NULL. */
+/* Returns the time t in the zone, or in UTC if zone is NULL. */
 struct tval tval_in_zone(struct wire_time t, const struct zone *zone);
 
 /* Appends formatted output like Go's fmt.Sprintf, including its %!v(...) diagnostics. */
@@ -83,8 +83,8 @@ void tval_format_printf(struct buf *out, struct str format, const struct tval *a
 void tval_format_print(struct buf *out, const struct tval *args, size_t count);
 void tval_format_println(struct buf *out, const struct tval *args, size_t count);
 
-/* Like tval_format_print(), but dereferences pointers. A nil argument is printed as *missing, or omitted
- * if `missing` is NULL. */
+/* Like tval_format_print(), but dereferences pointers. A nil argument is printed as *missing, or
+ * omitted if `missing` is NULL. */
 void tval_format_plain(struct buf *out, const struct tval *args, size_t count,
                        const struct tval *missing);
 

@@ -70,8 +70,8 @@ static const struct prefix_system binary_prefixes = {
     .none = 0,
 };
 
-/* Writes value with the prefix that brings its magnitude into [1, factor), or with the outermost prefix
- * if none does. NaN and the infinities get neither a prefix nor the unit.
+/* Writes value with the prefix that brings its magnitude into [1, factor), or with the outermost
+ * prefix if none does. NaN and the infinities get neither a prefix nor the unit.
  *
  * The value is scaled one prefix at a time. A single multiplication by a power of the factor would
  * round differently, and the fourth digit would sometimes differ from Prometheus's. */

@@ -74,8 +74,8 @@ static enum word_part word_part(rune r)
     }
 }
 
-/* Appends the first character of text in title case or lower case. Lower case depends on the context,
- * because of the Greek final sigma. */
+/* Appends the first character of text in title case or lower case. Lower case depends on the
+ * context, because of the Greek final sigma. */
 static void append_cased(struct buf *out, struct str text, size_t size, bool title,
                          casing_prefix_context_t before)
 {

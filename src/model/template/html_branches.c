@@ -169,7 +169,8 @@ bool html_check_branches(struct tval_call *call, const struct definition *defini
     }
 
     struct path *path;
-    for (size_t i = 0; (path = map64_next(&walk.waiting, &i)) != NULL;)
+    size_t cursor = 0;
+    while ((path = map64_next(&walk.waiting, &cursor)) != NULL)
         mem_free(path);
     map64_deinit(&walk.waiting);
     buf_deinit(&walk.ignored);

@@ -76,8 +76,8 @@ static const uint8_t url_punctuation[256] = {
     [';'] = URL_RESERVED,   ['='] = URL_RESERVED,   [','] = URL_COMMA,
 };
 
-/* Returns the length of the token at the start of text if it needs no encoding, and 0 otherwise. The
- * tokens are single characters and the "pct-encoded" triplets of RFC 3986, section 2.1. */
+/* Returns the length of the token at the start of text if it needs no encoding, and 0 otherwise.
+ * The tokens are single characters and the "pct-encoded" triplets of RFC 3986, section 2.1. */
 static size_t url_token_length(struct str text, unsigned allowed)
 {
     if (text.p[0] != '%')

@@ -145,7 +145,8 @@ void html_encode_css_string(struct buf *out, struct str text);
 /* Writes text if it is only keywords, numbers and colors, and HTML_REJECTED otherwise. */
 void html_encode_css_value(struct buf *out, struct str text);
 
-/* Writes text in lower case if it is the name of a harmless attribute, and HTML_REJECTED otherwise. */
+/* Writes text in lower case if it is the name of a harmless attribute, and HTML_REJECTED
+ * otherwise. */
 void html_encode_name(struct buf *out, struct str text);
 
 /* ---- The check of branches ---- */
@@ -200,8 +201,8 @@ MUST_CHECK bool html_writer_enter(struct html_writer *writer, const struct defin
 /* Writes literal text of a template. */
 MUST_CHECK bool html_write_text(struct html_writer *writer, struct str text, struct err *err);
 
-/* Writes a value, encoded for the current context. With a request, value must be a string that has not
- * been escaped yet. Fails with ERR_LIMIT if the value does not fit in a scratch buffer. */
+/* Writes a value, encoded for the current context. With a request, value must be a string that has
+ * not been escaped yet. Fails with ERR_LIMIT if the value does not fit in a scratch buffer. */
 MUST_CHECK bool html_write_value(struct html_writer *writer, const struct tval *value,
                                  enum html_request request, struct err *err);
 

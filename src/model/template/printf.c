@@ -471,6 +471,7 @@ static const struct tval_field time_fields[] = {
     { .name = STR_INIT("ext"), .get = time_seconds_since_year_1 },
     { .name = STR_INIT("loc"), .get = time_location },
 };
+
 static const struct tval_class time_fields_class = {
     .name = STR_INIT("time.Time"),
     .kind = TVAL_STRUCT,
@@ -640,7 +641,8 @@ static struct index parse_index(struct str *rest)
     if (!skip_byte(rest, '['))
         return (struct index){ INDEX_ABSENT, 0 };
 
-    /* An index is a few digits. The bound keeps a format of many "%[" from taking quadratic time. */
+    /* An index is a few digits. The bound keeps a format of many "%[" from taking quadratic
+     * time. */
     size_t close = rest->n < 2 ? STR_NPOS : str_find_byte(str_sub(*rest, 0, INDEX_BYTES_MAX), ']');
     if (close == STR_NPOS)
         return (struct index){ INDEX_MALFORMED, 0 };

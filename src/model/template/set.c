@@ -98,7 +98,8 @@ bool template_set_parse(struct template_set *set, struct str name, struct str te
                               arena_str(&set->arena, text), &definitions, err);
 
     struct definition *definition;
-    for (size_t i = 0; ok && (definition = map_next(&definitions, &i)) != NULL;)
+    size_t cursor = 0;
+    while (ok && (definition = map_next(&definitions, &cursor)) != NULL)
         if (overrides(definition, set))
             map_put(&set->definitions, definition->name, definition);
     map_deinit(&definitions);
@@ -144,7 +145,8 @@ static struct compiled *compile(struct template_set *set, struct str name, struc
     compiled->text =
         (struct linked_text){ .main = map_get(&definitions, name), .shared = &set->definitions };
     struct definition *definition;
-    for (size_t i = 0; ok && (definition = map_next(&definitions, &i)) != NULL;)
+    size_t cursor = 0;
+    while (ok && (definition = map_next(&definitions, &cursor)) != NULL)
         if (definition != compiled->text.main && overrides(definition, set))
             map_put(&compiled->text.own, definition->name, definition);
     map_deinit(&definitions);
@@ -159,7 +161,8 @@ static struct compiled *compile(struct template_set *set, struct str name, struc
 static void drop_regexes(struct template_renderer *renderer)
 {
     struct regex *re;
-    for (size_t i = 0; (re = map_next(&renderer->regexes, &i)) != NULL;)
+    size_t cursor = 0;
+    while ((re = map_next(&renderer->regexes, &cursor)) != NULL)
         regex_release(re);
     map_deinit(&renderer->regexes);
 }
@@ -171,7 +174,8 @@ static void drop_cache(struct template_renderer *renderer)
     renderer->html = NULL;
 
     struct compiled *compiled;
-    for (size_t i = 0; (compiled = map_next(&renderer->texts, &i)) != NULL;)
+    size_t cursor = 0;
+    while ((compiled = map_next(&renderer->texts, &cursor)) != NULL)
         compiled_free(compiled);
     map_deinit(&renderer->texts);
     renderer->cached_bytes = 0;

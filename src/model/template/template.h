@@ -1,14 +1,19 @@
-/* Go's template language, for plain text and for HTML, with the functions that Alertmanager and Prometheus add.
+/* Go's template language, for plain text and for HTML, with the functions that Alertmanager and
+ * Prometheus add.
  *
- * Users write templates, so every rendering is bounded in output, steps, depth and memory, and its caller can cancel it.
+ * Users write templates, so every rendering is bounded in output, steps, depth and memory, and its
+ * caller can cancel it.
  *
- * A set holds the templates that one configuration defines: the built-in ones, then those of its files. One thread fills
- * it. After that it is immutable, reference-counted and may be shared. A renderer belongs to one thread. It caches the
- * compiled form of the texts that it renders, so each text of a configuration is compiled once.
+ * A set holds the templates that one configuration defines: the built-in ones, then those of its
+ * files. One thread fills it. After that it is immutable, reference-counted and may be shared. A
+ * renderer belongs to one thread. It caches the compiled form of the texts that it renders, so each
+ * text of a configuration is compiled once.
  *
- * Errors have Go's format: `template: :1:3: executing "" at <.X>: can't evaluate field X in type ...`.
+ * Errors have Go's format: `template: :1:3: executing "" at <.X>: can't evaluate field X in type
+ * ...`.
  *
- * value.h describes the data of a template, program_int.h the compiled form, and html_int.h the escaping of HTML. */
+ * value.h describes the data of a template, program_int.h the compiled form, and html_int.h the
+ * escaping of HTML. */
 #ifndef TOCSIN_MODEL_TEMPLATE_TEMPLATE_H
 #define TOCSIN_MODEL_TEMPLATE_TEMPLATE_H
 
@@ -95,11 +100,13 @@ struct template_run {
     uint64_t steps_max;
 };
 
-/* Renders text, which may call the templates of the renderer's set, and appends the result to `out`. The HTML variant
- * escapes each value for its position in the document. The renderer copies the text.
+/* Renders text, which may call the templates of the renderer's set, and appends the result to
+ * `out`. The HTML variant escapes each value for its position in the document. The renderer copies
+ * the text.
  *
- * Fails with ERR_INVALID if the template or the data is wrong, with ERR_LIMIT, or with the error of a hook. A syntax error
- * or malformed HTML leaves `out` unchanged. After any other error, `out` keeps what was written before it. */
+ * Fails with ERR_INVALID if the template or the data is wrong, with ERR_LIMIT, or with the error of
+ * a hook. A syntax error or malformed HTML leaves `out` unchanged. After any other error, `out`
+ * keeps what was written before it. */
 MUST_CHECK bool template_render_text(struct template_renderer *renderer,
                                      const struct template_run *run, struct str text,
                                      struct buf *out, struct err *err);

@@ -349,8 +349,9 @@ METHOD(time_add_date)
     return true;
 }
 
-/* Returns the nanoseconds since Go's zero time, modulo unit_ns. Go rounds times relative to that instant.
- */
+/* Returns the nanoseconds since Go's zero time, modulo unit_ns. Go rounds times relative to that
+ * instant.
+ *
 static uint64_t remainder_since_zero(struct wire_time t, uint64_t unit_ns)
 {
     struct wire_time zero = WIRE_TIME_ZERO;

@@ -75,6 +75,7 @@ static bool strs_join(struct tval_call *call, const struct tval *self, const str
     (void)args_count;
     return func_join(call, joined, 2, out, err);
 }
+
 static const struct tval_method strs_methods[] = { { STR_INIT("Join"), "s", strs_join } };
 
 const struct tval_class tval_strs_class = {

@@ -48,6 +48,7 @@ enum tval_location {
     TVAL_LOCATION_ZONE,   /* `zone` is a struct zone */
     TVAL_LOCATION_NAMED,  /* An offset whose name is the C string `zone`. */
 };
+
 struct tval_time {
     struct wire_time t;
     int32_t offset_s;
@@ -83,9 +84,9 @@ struct tval_call {
     void *exec;          /* Private to the executor. */
 };
 
-/* tval_call_buf() initializes a scratch buffer that is limited to a quarter of the rendering's memory.
- * tval_call_list_result() finishes the buffer and makes a list of the appended elements. It fails with
- * ERR_LIMIT if the buffer overflowed. */
+/* tval_call_buf() initializes a scratch buffer that is limited to a quarter of the rendering's
+ * memory. tval_call_list_result() finishes the buffer and makes a list of the appended elements. It
+ * fails with ERR_LIMIT if the buffer overflowed. */
 void tval_call_buf(struct tval_call *call, struct buf *result);
 MUST_CHECK bool tval_call_list_result(struct tval_call *call, struct buf *result,
                                       const struct tval_class *class, struct tval *out,
@@ -102,9 +103,9 @@ struct tval_field {
 };
 #define TVAL_TEXT(type, member) (offsetof(type, member) + 1)
 
-/* Parameters are described by letters: b bool, i int, f float64, s string, S []string, L []interface{}, t time.Time,
- * d time.Duration, p *time.Location, v and m Prometheus's vector and sample (template.h), a anything; a trailing '*'
- * repeats the last one any number of times. */
+/* Parameters are described by letters: b bool, i int, f float64, s string, S []string, L
+ * []interface{}, t time.Time, d time.Duration, p *time.Location, v and m Prometheus's vector and
+ * sample (template.h), a anything; a trailing '*' repeats the last one any number of times. */
 struct tval_method {
     struct str name;
     const char *params;
@@ -166,38 +167,47 @@ static inline struct tval tval_nil(void)
 {
     return (struct tval){ .kind = TVAL_NIL };
 }
+
 static inline struct tval tval_bool(bool b)
 {
     return (struct tval){ .kind = TVAL_BOOL, .v.b = b };
 }
+
 static inline struct tval tval_int(int64_t i)
 {
     return (struct tval){ .kind = TVAL_INT, .v.i = i };
 }
+
 static inline struct tval tval_int64(int64_t i)
 {
     return (struct tval){ .kind = TVAL_INT, .class = &tval_int64_class, .v.i = i };
 }
+
 static inline struct tval tval_float(double f)
 {
     return (struct tval){ .kind = TVAL_FLOAT, .v.f = f };
 }
+
 static inline struct tval tval_str(struct str s)
 {
     return (struct tval){ .kind = TVAL_STR, .v.s = s };
 }
+
 static inline struct tval tval_ref(const struct tval_class *class, const void *p, size_t n)
 {
     return (struct tval){ .kind = class->kind, .class = class, .v.ref = { p, n } };
 }
+
 static inline struct tval tval_labels(struct labels ls)
 {
     return tval_ref(&tval_labels_class, ls.n ? (const void *)ls.v : (const void *)"", ls.n);
 }
+
 static inline struct tval tval_duration(int64_t ns)
 {
     return (struct tval){ .kind = TVAL_INT, .class = &tval_duration_class, .v.i = ns };
 }
+
 static inline struct tval tval_at_time(struct wire_time t, int32_t offset_s)
 {
     return (struct tval){ .kind = TVAL_TIME,

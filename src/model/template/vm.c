@@ -159,7 +159,8 @@ static bool call_method(struct machine *machine, const struct tval_method *metho
     return check_memory(machine, 0);
 }
 
-/* Sets *out to v.name. A method hides a map key of the same name. out may be value. */
+/* Sets *out to the member `name` of the value. A method hides a map key of the same name. out may
+ * point to the value. */
 static inline bool select_member(struct machine *machine, const struct tval *value, struct str name,
                                  struct tval *out)
 {
@@ -380,8 +381,8 @@ static const struct definition *find_template(const struct linked_text *text, st
     return own ? own : map_get(text->shared, name);
 }
 
-/* Suspends the running template at the instruction and enters the one that the instruction names. The argument is the
- * only operand of the caller, so the new frame starts there. */
+/* Suspends the running template at the instruction and enters the one that the instruction names.
+ * The argument is the only operand of the caller, so the new frame starts there. */
 static bool call_template(struct machine *machine, const struct instruction *instruction,
                           const struct tval *argument)
 {

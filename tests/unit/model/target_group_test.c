@@ -61,9 +61,9 @@ static void target_group_equality_checks_every_field(void **state)
     const struct label a = { STR("a"), STR("1") }, b = { STR("a"), STR("2") };
     const struct labels ab[] = { { &a, 1 }, { &b, 1 } }, bb[] = { ab[1], ab[1] };
     const struct target_group groups[] = {
-        { STR("s"), ab[0], ab, 2, 0 }, { STR("t"), ab[0], ab, 2, 0 },
-        { STR("s"), ab[1], ab, 2, 0 }, { STR("s"), ab[0], bb, 2, 0 },
-        { STR("s"), ab[0], ab, 1, 0 }, { STR("s"), { 0 }, NULL, 0, 0 },
+        { STR("s"), ab[0], ab, 2, { 0 } }, { STR("t"), ab[0], ab, 2, { 0 } },
+        { STR("s"), ab[1], ab, 2, { 0 } }, { STR("s"), ab[0], bb, 2, { 0 } },
+        { STR("s"), ab[0], ab, 1, { 0 } }, { STR("s"), { 0 }, NULL, 0, { 0 } },
     };
     (void)state;
     for (size_t i = 0; i < ARRAY_LEN(groups); i++) {

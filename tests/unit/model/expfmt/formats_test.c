@@ -69,9 +69,9 @@ static bool show_exemplars(struct buf *b, struct expfmt_parser *p, struct err *e
         if (!expfmt_exemplar(p, scenario_arena(), &ls, err))
             return false;
         buf_printf(b, " # %s", scenario_show(ls));
-        show_number(b, " ", p->exemplar_value);
-        if (p->exemplar_has_t)
-            buf_printf(b, " @%lld", (long long)p->exemplar_t);
+        show_number(b, " ", p->exemplar.value);
+        if (p->exemplar.has_t)
+            buf_printf(b, " @%lld", (long long)p->exemplar.t);
     }
     if (!p->has_exemplar && !p->nhcb)
         assert_false(expfmt_exemplar(p, scenario_arena(), &ls, &(struct err){ 0 }));

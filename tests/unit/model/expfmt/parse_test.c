@@ -28,7 +28,7 @@ static void describe_entry(struct expfmt_parser *p, enum expfmt_entry e, struct 
         if (p->has_t)
             buf_printf(out, " %lld", (long long)p->t);
         if (p->has_exemplar)
-            buf_printf(out, " # %.*s %g", STR_ARG(p->exemplar_labels), p->exemplar_value);
+            buf_printf(out, " # %.*s %g", STR_ARG(p->exemplar.labels), p->exemplar.value);
         break;
     case EXPFMT_TYPE:
         buf_printf(out, "T %.*s %.*s", STR_ARG(p->family), STR_ARG(expfmt_type_text(p->type)));
