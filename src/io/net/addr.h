@@ -20,16 +20,16 @@ struct addr {
 
 struct sockaddr;
 
-/* Writes a to storage, which must be a struct sockaddr_storage, and returns the length. */
-unsigned addr_to_sockaddr(const struct addr *a, void *storage);
+/* Writes the address to storage, which must be a struct sockaddr_storage, and returns the length. */
+unsigned addr_to_sockaddr(const struct addr *address, void *storage);
 
 /* Converts sa. Returns false if it is neither IPv4 nor IPv6. */
-bool addr_from_sockaddr(struct addr *a, const struct sockaddr *sa);
+bool addr_from_sockaddr(struct addr *address, const struct sockaddr *sa);
 bool addr_eq(const struct addr *a, const struct addr *b);
-void addr_write(struct buf *b, const struct addr *a); /* "1.2.3.4:80", "[::1]:80" */
+void addr_write(struct buf *out, const struct addr *address); /* "1.2.3.4:80", "[::1]:80" */
 
 /* Parses an IP literal with a port, such as "1.2.3.4:80" or "[::1]:80". Returns false for any other
  * input. */
-MUST_CHECK bool addr_parse(struct addr *a, struct str s);
+MUST_CHECK bool addr_parse(struct addr *address, struct str text);
 
 #endif

@@ -69,16 +69,17 @@ static struct mutex failures_lock = MUTEX_INIT; /* Protects both tables. It is a
 static struct failure failures[FAILURE_SLOTS];
 static uint64_t substitutes[FAILURE_SLOTS]; /* The hashes of the addresses. */
 
-static uint64_t hash_address(const struct addr *a)
+static uint64_t hash_address(const struct addr *address)
 {
-    return str_hash(str_of((const char *)a->ip.b, a->ip.n), a->port);
+    return str_hash(str_of((const char *)address->ip.b, address->ip.n), address->port);
 }
 
 void dial_report_failure(const struct addr *remote)
 {
-    const struct failure f = { hash_address(remote), mono_add(clock_mono(), FAILURE_KEEP_MS) };
+    const struct failure failure = { hash_address(remote),
+                                     mono_add(clock_mono(), FAILURE_KEEP_MS) };
     mutex_lock(&failures_lock);
-    failures[f.hash % FAILURE_SLOTS] = f;
+    failures[failure.hash % FAILURE_SLOTS] = failure;
     mutex_unlock(&failures_lock);
 }
 
@@ -97,12 +98,12 @@ bool dial_report_rejection(const struct addr *remote)
 /* Records whether the successful attempt was sorted ahead of an address with a better rank. */
 static void record_winner(const struct attempt *winner)
 {
-    const struct dial *d = winner->dial;
-    if (d->count == 1)
+    const struct dial *dial = winner->dial;
+    if (dial->count == 1)
         return; /* A client may connect again to the address that an earlier dial has chosen. */
 
     bool is_substitute = false;
-    for (const struct attempt *later = winner + 1; later < d->attempts + d->count; later++)
+    for (const struct attempt *later = winner + 1; later < dial->attempts + dial->count; later++)
         if (later->rank < winner->rank)
             is_substitute = true;
 
@@ -116,132 +117,139 @@ static void record_winner(const struct attempt *winner)
     mutex_unlock(&failures_lock);
 }
 
-static int64_t avoid_until_ms(const struct addr *a)
+static int64_t avoid_until_ms(const struct addr *address)
 {
-    const uint64_t hash = hash_address(a);
+    const uint64_t hash = hash_address(address);
     mutex_lock(&failures_lock);
-    const struct failure f = failures[hash % FAILURE_SLOTS];
+    const struct failure failure = failures[hash % FAILURE_SLOTS];
     mutex_unlock(&failures_lock);
-    return f.hash == hash && mono_before(clock_mono(), f.expires) ? f.expires.ms : 0;
+    return failure.hash == hash && mono_before(clock_mono(), failure.expires) ? failure.expires.ms
+                                                                              : 0;
 }
 
 static int compare_attempts(const void *left, const void *right)
 {
-    const struct attempt *a = left, *b = right;
-    if (a->avoid_until_ms != b->avoid_until_ms)
-        return a->avoid_until_ms < b->avoid_until_ms ? -1 : 1;
-    return (a->rank > b->rank) - (a->rank < b->rank);
+    const struct attempt *first = left, *second = right;
+    if (first->avoid_until_ms != second->avoid_until_ms)
+        return first->avoid_until_ms < second->avoid_until_ms ? -1 : 1;
+    if (first->rank != second->rank)
+        return first->rank < second->rank ? -1 : 1;
+    return 0;
 }
 
 /* Alternates between the address families, and puts the most recent failure last. */
-static void plan_attempts(struct dial *d, const struct addr *addrs, size_t count)
+static void plan_attempts(struct dial *dial, const struct addr *addrs, size_t count)
 {
     uint32_t first = 0;
-    if (d->any_address)
+    if (dial->any_address)
         (void)!getrandom(&first, sizeof first, GRND_NONBLOCK);
 
-    size_t next_rank[2] = { 0, 1 };
-    d->attempts = mem_alloc_array(count, sizeof *d->attempts);
-    d->count = count;
+    /* The family of the first address gets the even ranks. */
+    size_t next_even = 0, next_odd = 1;
+    dial->attempts = mem_alloc_array(count, sizeof *dial->attempts);
+    dial->count = count;
     for (size_t i = 0; i < count; i++) {
-        const struct addr *a = &addrs[(first + i) % count];
-        const bool is_other_family = a->ip.n != addrs[first % count].ip.n;
-        d->attempts[i] = (struct attempt){ .dial = d,
-                                           .address = *a,
-                                           .avoid_until_ms = avoid_until_ms(a),
-                                           .rank = next_rank[is_other_family] };
-        next_rank[is_other_family] += 2;
+        const struct addr *address = &addrs[(first + i) % count];
+        const bool is_other_family = address->ip.n != addrs[first % count].ip.n;
+        size_t *next_rank = is_other_family ? &next_odd : &next_even;
+        dial->attempts[i] = (struct attempt){ .dial = dial,
+                                              .address = *address,
+                                              .avoid_until_ms = avoid_until_ms(address),
+                                              .rank = *next_rank };
+        *next_rank += 2;
     }
-    qsort(d->attempts, count, sizeof *d->attempts, compare_attempts);
+    qsort(dial->attempts, count, sizeof *dial->attempts, compare_attempts);
 }
 
 /* ---- Attempts ---- */
 
 /* Stops a running attempt and returns its socket. */
-static int detach_socket(struct attempt *a)
+static int detach_socket(struct attempt *attempt)
 {
-    loop_poll_free(a->poll);
-    a->poll = NULL;
-    a->dial->running--;
-    return a->fd;
+    loop_poll_free(attempt->poll);
+    attempt->poll = NULL;
+    attempt->dial->running--;
+    return attempt->fd;
 }
 
-static int64_t age_ms(const struct attempt *a)
+static int64_t age_ms(const struct attempt *attempt)
 {
-    return clock_mono().ms - a->started_at.ms;
+    return clock_mono().ms - attempt->started_at.ms;
 }
 
-static void abandon_attempt(struct attempt *a)
+/* Closes a running attempt. It counts as a failure only if it has had its head start. */
+static void abandon_attempt(struct attempt *attempt)
 {
-    if (age_ms(a) >= STAGGER_MS)
-        dial_report_failure(&a->address);
-    close(detach_socket(a));
+    if (age_ms(attempt) >= STAGGER_MS)
+        dial_report_failure(&attempt->address);
+    close(detach_socket(attempt));
 }
 
-static struct attempt *oldest_running(const struct dial *d)
+static struct attempt *oldest_running(const struct dial *dial)
 {
-    for (size_t i = 0; i < d->started; i++)
-        if (d->attempts[i].poll)
-            return &d->attempts[i];
+    for (size_t i = 0; i < dial->started; i++)
+        if (dial->attempts[i].poll)
+            return &dial->attempts[i];
     return NULL;
 }
 
-void dial_cancel(struct dial *d)
+void dial_cancel(struct dial *dial)
 {
-    if (!d)
+    if (!dial)
         return;
-    if (d->lookup)
-        dns_cancel(d->lookup);
-    for (struct attempt *a; (a = oldest_running(d)) != NULL;)
-        abandon_attempt(a);
+    if (dial->lookup)
+        dns_cancel(dial->lookup);
+    struct attempt *attempt;
+    while ((attempt = oldest_running(dial)))
+        abandon_attempt(attempt);
 
-    loop_timer_stop(d->loop, &d->stagger);
-    loop_timer_stop(d->loop, &d->give_up);
-    buf_deinit(&d->host);
-    mem_free(d->attempts);
-    mem_free(d);
+    loop_timer_stop(dial->loop, &dial->stagger);
+    loop_timer_stop(dial->loop, &dial->give_up);
+    buf_deinit(&dial->host);
+    mem_free(dial->attempts);
+    mem_free(dial);
 }
 
-static void finish(struct dial *d, int fd, struct addr remote)
+static void finish(struct dial *dial, int fd, struct addr remote)
 {
-    dial_done_fn *done = d->done;
-    void *arg = d->arg;
-    const struct err err = fd < 0 ? d->err : (struct err){ 0 };
-    dial_cancel(d);
+    dial_done_fn *done = dial->done;
+    void *arg = dial->arg;
+    const struct err err = fd < 0 ? dial->err : (struct err){ 0 };
+    dial_cancel(dial);
     done(arg, fd, &remote, &err);
 }
 
-void dial_explain_timeout(const struct dial *d, struct err *err)
+void dial_explain_timeout(const struct dial *dial, struct err *err)
 {
-    if (d->lookup) {
+    if (dial->lookup) {
         err_set(err, ERR_TIMEOUT, "dial tcp: lookup %.*s: i/o timeout",
-                STR_ARG(buf_view(&d->host)));
+                STR_ARG(buf_view(&dial->host)));
         return;
     }
 
-    const struct attempt *waiting = oldest_running(d);
+    const struct attempt *waiting = oldest_running(dial);
     struct buf text = { 0 };
-    addr_write(&text, waiting ? &waiting->address : &d->attempts[0].address);
+    addr_write(&text, waiting ? &waiting->address : &dial->attempts[0].address);
     err_set(err, ERR_TIMEOUT, "dial tcp %s: i/o timeout", text.p);
     buf_deinit(&text);
 }
 
 static void on_give_up(void *arg)
 {
-    struct dial *d = arg;
-    if (d->running > 0)
-        dial_explain_timeout(d, &d->err);
-    finish(d, -1, (struct addr){ 0 });
+    struct dial *dial = arg;
+    if (dial->running > 0)
+        dial_explain_timeout(dial, &dial->err);
+    finish(dial, -1, (struct addr){ 0 });
 }
 
-static void record_error(struct attempt *a, int errnum)
+static void record_error(struct attempt *attempt, int errnum)
 {
-    struct err *err = &a->dial->err;
+    struct err *err = &attempt->dial->err;
     if (err->code != ERR_NONE)
         return;
 
     struct buf text = { 0 };
-    addr_write(&text, &a->address);
+    addr_write(&text, &attempt->address);
     err_errno(err, errnum, "dial tcp %s: connect", text.p);
     err->code = errnum == ECONNREFUSED ? ERR_UNAVAILABLE : ERR_IO;
     buf_deinit(&text);
@@ -251,121 +259,123 @@ static void start_next_attempt(void *arg);
 
 static void on_socket_ready(void *arg, unsigned events)
 {
-    struct attempt *a = arg;
-    const int fd = detach_socket(a), on = 1;
+    struct attempt *attempt = arg;
+    const int fd = detach_socket(attempt), on = 1;
     int errnum = 0;
     (void)events;
     getsockopt(fd, SOL_SOCKET, SO_ERROR, &errnum, &(socklen_t){ sizeof errnum });
     if (errnum == 0) {
         setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-        record_winner(a);
-        finish(a->dial, fd, a->address);
+        record_winner(attempt);
+        finish(attempt->dial, fd, attempt->address);
         return;
     }
 
     close(fd);
-    record_error(a, errnum);
-    start_next_attempt(a->dial);
+    record_error(attempt, errnum);
+    start_next_attempt(attempt->dial);
 }
 
-static bool check_files_share(struct dial *d)
+static bool check_files_share(struct dial *dial)
 {
     static atomic_bool logged;
-    if (d->files_share == 0 || fd_limit_has_room(1, d->files_share))
+    if (dial->files_share == 0 || fd_limit_has_room(1, dial->files_share))
         return true;
 
-    err_set(&d->err, ERR_LIMIT,
+    err_set(&dial->err, ERR_LIMIT,
             "too many open files: the rest of the limit (ulimit -n) is kept for alerts and "
             "notifications");
     if (!atomic_exchange(&logged, true))
         log_warn("File descriptors are running out, limiting scrapes, discovery and remote write",
-                 LOG_ERR(&d->err));
+                 LOG_ERR(&dial->err));
     return false;
 }
 
 /* Returns false if the attempt has already failed. */
-static bool start_attempt(struct attempt *a)
+static bool start_attempt(struct attempt *attempt)
 {
-    if (!check_files_share(a->dial))
+    if (!check_files_share(attempt->dial))
         return false;
 
-    struct sockaddr_storage sa;
-    const socklen_t size = addr_to_sockaddr(&a->address, &sa);
-    a->fd = socket(sa.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (a->fd < 0 || (connect(a->fd, (struct sockaddr *)&sa, size) != 0 && errno != EINPROGRESS)) {
-        record_error(a, errno);
-        if (a->fd >= 0)
-            close(a->fd);
+    struct sockaddr_storage storage;
+    const socklen_t size = addr_to_sockaddr(&attempt->address, &storage);
+    attempt->fd = socket(storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (attempt->fd < 0 ||
+        (connect(attempt->fd, (struct sockaddr *)&storage, size) != 0 && errno != EINPROGRESS)) {
+        record_error(attempt, errno);
+        if (attempt->fd >= 0)
+            close(attempt->fd);
         return false;
     }
 
-    a->started_at = clock_mono();
-    a->poll = loop_poll_new(a->dial->loop, a->fd, on_socket_ready, a);
-    loop_poll_set(a->poll, LOOP_WRITE);
-    a->dial->running++;
+    attempt->started_at = clock_mono();
+    attempt->poll = loop_poll_new(attempt->dial->loop, attempt->fd, on_socket_ready, attempt);
+    loop_poll_set(attempt->poll, LOOP_WRITE);
+    attempt->dial->running++;
     return true;
 }
 
+/* Connects to the next address if there is room for another attempt. When all have failed, a timer reports that, because the callback must not run within dial_start(). */
 static void start_next_attempt(void *arg)
 {
-    struct dial *d = arg;
-    struct attempt *oldest = oldest_running(d);
+    struct dial *dial = arg;
+    struct attempt *oldest = oldest_running(dial);
     const bool must_replace =
-        oldest && (d->running == ATTEMPTS_MAX || !fd_limit_has_room(1, PARALLEL_FILES_SHARE));
+        oldest && (dial->running == ATTEMPTS_MAX || !fd_limit_has_room(1, PARALLEL_FILES_SHARE));
 
     if (!must_replace || age_ms(oldest) >= ATTEMPT_MS_MIN) {
         bool has_started = false;
-        while (!has_started && d->started < d->count)
-            has_started = start_attempt(&d->attempts[d->started++]);
+        while (!has_started && dial->started < dial->count)
+            has_started = start_attempt(&dial->attempts[dial->started++]);
         if (has_started && must_replace)
             abandon_attempt(oldest);
     }
 
-    if (d->started < d->count)
-        loop_timer_in(d->loop, &d->stagger, STAGGER_MS);
-    else if (d->running == 0)
-        loop_timer_in(d->loop, &d->give_up, 0);
+    if (dial->started < dial->count)
+        loop_timer_in(dial->loop, &dial->stagger, STAGGER_MS);
+    else if (dial->running == 0)
+        loop_timer_in(dial->loop, &dial->give_up, 0);
 }
 
-static void start_race(struct dial *d, const struct addr *addrs, size_t count)
+static void start_race(struct dial *dial, const struct addr *addrs, size_t count)
 {
-    plan_attempts(d, addrs, count);
-    loop_timer_at(d->loop, &d->give_up, mono_add(clock_mono(), DIAL_TIMEOUT_MS));
-    start_next_attempt(d);
+    plan_attempts(dial, addrs, count);
+    loop_timer_at(dial->loop, &dial->give_up, mono_add(clock_mono(), DIAL_TIMEOUT_MS));
+    start_next_attempt(dial);
 }
 
 static void on_resolved(void *arg, const struct addr *addrs, size_t count, const struct err *err)
 {
-    struct dial *d = arg;
-    d->lookup = NULL;
+    struct dial *dial = arg;
+    dial->lookup = NULL;
     if (count > 0) {
-        start_race(d, addrs, count);
+        start_race(dial, addrs, count);
         return;
     }
-    err_set(&d->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, "dial tcp: %s", err->text);
-    finish(d, -1, (struct addr){ 0 });
+    err_set(&dial->err, err->code == ERR_TIMEOUT ? ERR_TIMEOUT : ERR_IO, "dial tcp: %s", err->text);
+    finish(dial, -1, (struct addr){ 0 });
 }
 
-struct dial *dial_start(struct loop *l, const struct dial_target *target, dial_done_fn *done,
+struct dial *dial_start(struct loop *loop, const struct dial_target *target, dial_done_fn *done,
                         void *arg)
 {
-    struct dial *d = MEM_NEW(struct dial);
-    d->loop = l;
-    d->done = done;
-    d->arg = arg;
-    d->any_address = target->any_address;
-    d->files_share = target->files_share;
-    d->stagger = (struct loop_timer){ .fire = start_next_attempt, .arg = d };
-    d->give_up = (struct loop_timer){ .fire = on_give_up, .arg = d };
+    struct dial *dial = MEM_NEW(struct dial);
+    dial->loop = loop;
+    dial->done = done;
+    dial->arg = arg;
+    dial->any_address = target->any_address;
+    dial->files_share = target->files_share;
+    dial->stagger = (struct loop_timer){ .fire = start_next_attempt, .arg = dial };
+    dial->give_up = (struct loop_timer){ .fire = on_give_up, .arg = dial };
 
     struct addr address = target->address;
     if (!target->dns || ip_parse(target->host, &address.ip)) {
         address.ip = ip_unmap(&address.ip);
-        start_race(d, &address, 1);
+        start_race(dial, &address, 1);
     } else {
-        buf_str(&d->host, target->host);
-        d->lookup = dns_resolve(target->dns, target->host, address.port,
-                                mono_add(clock_mono(), DIAL_TIMEOUT_MS), on_resolved, d);
+        buf_str(&dial->host, target->host);
+        dial->lookup = dns_resolve(target->dns, target->host, address.port,
+                                   mono_add(clock_mono(), DIAL_TIMEOUT_MS), on_resolved, dial);
     }
-    return d;
+    return dial;
 }

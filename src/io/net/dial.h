@@ -30,14 +30,14 @@ struct dial;
 
 /* Starts connecting. The target is copied. done is called once, never synchronously, and the dial
  * has been freed by then. */
-struct dial *dial_start(struct loop *l, const struct dial_target *target, dial_done_fn *done,
+struct dial *dial_start(struct loop *loop, const struct dial_target *target, dial_done_fn *done,
                         void *arg);
 
-/* Frees a dial whose callback has not been called. d may be NULL. */
-void dial_cancel(struct dial *d);
+/* Frees a dial whose callback has not been called. dial may be NULL. */
+void dial_cancel(struct dial *dial);
 
 /* Sets err to ERR_TIMEOUT with the name or address that the dial is waiting for. */
-void dial_explain_timeout(const struct dial *d, struct err *err);
+void dial_explain_timeout(const struct dial *dial, struct err *err);
 
 /* Records that a connection to this address has failed, so that later dials of the process prefer
  * the other addresses of its host. May be called on any thread. */

@@ -17,9 +17,11 @@
 #include "base/lock.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
+#include "base/refcount.h"
 #include "io/net/dns_search_int.h"
 #include "io/os/clock_io.h"
-#include "io/os/systemd.h"
+#include "io/os/fd_limit.h"
 #include "io/os/thread.h"
 
 #include <idn2.h>
@@ -38,7 +40,7 @@ enum { TYPE_HOST = 0, TYPE_SERVICE = -1 };
 
 /* An immutable answer that a question and its lookups share. */
 struct result {
-    size_t refs;
+    struct refcount refs;
     struct dns_answer answer;
 };
 
@@ -93,7 +95,7 @@ struct dns {
 };
 
 static struct {
-    /* Protects the pools, their questions, the references of results and the result of each lookup.
+    /* Protects the pools, their questions and the result of each lookup.
      * A completion is posted only under this lock, so the loop of a cancelled lookup is never used. */
     struct mutex lock;
     struct pool pools[DNS_POOLS];
@@ -102,237 +104,241 @@ static struct {
 
 static struct result *result_new(enum err_code error)
 {
-    struct result *r = MEM_NEW(struct result);
-    r->refs = 1;
-    r->answer.error = error;
-    arena_init(&r->answer.arena, ARENA_NO_LIMIT);
-    return r;
+    struct result *result = MEM_NEW(struct result);
+    refcount_init(&result->refs);
+    result->answer.error = error;
+    arena_init(&result->answer.arena, ARENA_NO_LIMIT);
+    return result;
 }
 
 /* ---- Questions. Except for the functions of a worker thread, the caller holds the lock. ---- */
 
-static struct result *result_retain(struct result *r)
+static struct result *result_retain(struct result *result)
 {
-    r->refs++;
-    return r;
+    refcount_retain(&result->refs);
+    return result;
 }
 
-static void result_release(struct result *r)
+static void result_release(struct result *result)
 {
-    if (!r || --r->refs > 0)
+    if (!result || !refcount_release(&result->refs))
         return;
-    arena_deinit(&r->answer.arena);
-    mem_free(r->answer.addrs);
-    mem_free(r);
+    arena_deinit(&result->answer.arena);
+    mem_free(result->answer.addrs);
+    mem_free(result);
 }
 
 /* Passes a reference to the result to the lookup. */
-static void post_completion(struct dns_lookup *l, struct result *r)
+static void post_completion(struct dns_lookup *lookup, struct result *result)
 {
-    l->result = r;
-    loop_post(l->dns->loop, &l->completion);
+    lookup->result = result;
+    loop_post(lookup->dns->loop, &lookup->completion);
 }
 
 /* Completes the lookups of a question, makes it idle and releases the result. */
-static void end_search(struct question *q, struct result *r)
+static void end_search(struct question *question, struct result *result)
 {
-    result_release(q->addresses);
-    q->addresses = q->type == TYPE_HOST && r->answer.count > 0 ? result_retain(r) : NULL;
-    q->is_unclaimed = q->addresses && LIST_EMPTY(&q->waiters);
-    q->ended_at = clock_mono();
-    q->is_idle = true;
-    TAILQ_INSERT_TAIL(&q->pool->idle, q, link);
+    result_release(question->addresses);
+    question->addresses =
+        question->type == TYPE_HOST && result->answer.count > 0 ? result_retain(result) : NULL;
+    question->is_unclaimed = question->addresses && LIST_EMPTY(&question->waiters);
+    question->ended_at = clock_mono();
+    question->is_idle = true;
+    TAILQ_INSERT_TAIL(&question->pool->idle, question, link);
 
-    for (struct dns_lookup *l; (l = LIST_FIRST(&q->waiters)) != NULL;) {
-        LIST_REMOVE(l, in_question);
-        post_completion(l, result_retain(r));
+    struct dns_lookup *lookup;
+    while ((lookup = LIST_FIRST(&question->waiters))) {
+        LIST_REMOVE(lookup, in_question);
+        post_completion(lookup, result_retain(result));
     }
-    result_release(r);
+    result_release(result);
 }
 
-static bool has_worker_for(const struct pool *p, const struct question *q)
+/* Returns whether a search may start. A slow question leaves a quarter of the workers to others. */
+static bool has_worker_for(const struct pool *pool, const struct question *question)
 {
-    const size_t reserved = q->was_slow ? p->workers_max / 4 : 0;
-    return p->workers + reserved < p->workers_max;
+    const size_t reserved = question->was_slow ? pool->workers_max / 4 : 0;
+    return pool->workers + reserved < pool->workers_max;
 }
 
 static void worker_main(void *arg);
 
 /* Starts a worker of the pool for the question, or queues the question there. */
-static void submit(struct pool *p, struct question *q)
+static void submit(struct pool *pool, struct question *question)
 {
-    struct question_list *queue = q->was_slow ? &p->slow_queue : &p->queue;
+    struct question_list *queue = question->was_slow ? &pool->slow_queue : &pool->queue;
     struct thread worker;
     struct err ignored;
-    q->searcher = p;
-    if (has_worker_for(p, q) && thread_start(&worker, "dns", worker_main, q, &ignored)) {
+    question->searcher = pool;
+    if (has_worker_for(pool, question) &&
+        thread_start(&worker, "dns", worker_main, question, &ignored)) {
         pthread_detach(worker.id);
-        p->workers++;
-    } else if (p->workers > 0) {
-        TAILQ_INSERT_TAIL(queue, q, link);
+        pool->workers++;
+    } else if (pool->workers > 0) {
+        TAILQ_INSERT_TAIL(queue, question, link);
     } else {
-        end_search(q, result_new(ERR_LIMIT));
+        end_search(question, result_new(ERR_LIMIT));
     }
 }
 
 /* Returns the next question for a worker that has finished one, or NULL if the worker must exit. */
-static struct question *next_question(struct pool *p)
+static struct question *next_question(struct pool *pool)
 {
-    struct question_list *queue = TAILQ_EMPTY(&p->queue) ? &p->slow_queue : &p->queue;
-    struct question *q = TAILQ_FIRST(queue);
-    p->workers--;
-    if (!q || !has_worker_for(p, q))
+    struct question_list *queue = TAILQ_EMPTY(&pool->queue) ? &pool->slow_queue : &pool->queue;
+    struct question *question = TAILQ_FIRST(queue);
+    pool->workers--;
+    if (!question || !has_worker_for(pool, question))
         return NULL;
 
-    p->workers++;
-    TAILQ_REMOVE(queue, q, link);
-    return q;
+    pool->workers++;
+    TAILQ_REMOVE(queue, question, link);
+    return question;
 }
 
 /* Lets a failing search give up its worker to questions that are more likely to succeed. */
-static bool has_empty_queue(void *pool)
+static bool has_empty_queue(void *arg)
 {
-    const struct pool *p = pool;
+    const struct pool *pool = arg;
     mutex_lock(&service.lock);
-    const bool is_empty = TAILQ_EMPTY(&p->queue);
+    const bool is_empty = TAILQ_EMPTY(&pool->queue);
     mutex_unlock(&service.lock);
     return is_empty;
 }
 
+/* Searches for the given question, and then for the queued ones of the same pool. A question is not freed while it is being searched, and its name and type never change, so the search needs no lock. */
 static void worker_main(void *arg)
 {
-    struct question *q = arg;
-    struct pool *p = q->searcher;
-    while (q) {
+    struct question *question = arg;
+    struct pool *pool = question->searcher;
+    while (question) {
         const mono_ms start = clock_mono();
-        struct result *r = result_new(ERR_NONE);
-        if (p == &service.local)
-            dns_search_local(q->name, &r->answer);
-        else if (q->type == TYPE_HOST)
-            dns_search_host(q->name, has_empty_queue, p, &r->answer);
-        else if (q->type == TYPE_SERVICE)
-            dns_search_service(q->name, &r->answer);
+        struct result *result = result_new(ERR_NONE);
+        if (pool == &service.local)
+            dns_search_local(question->name, &result->answer);
+        else if (question->type == TYPE_HOST)
+            dns_search_host(question->name, has_empty_queue, pool, &result->answer);
+        else if (question->type == TYPE_SERVICE)
+            dns_search_service(question->name, &result->answer);
         else
-            dns_search_records(q->name, (enum dns_type)q->type, &r->answer);
+            dns_search_records(question->name, (enum dns_type)question->type, &result->answer);
 
         mutex_lock(&service.lock);
-        if (p == &service.local && r->answer.count == 0) {
-            result_release(r);
-            submit(q->pool, q);
+        if (pool == &service.local && result->answer.count == 0) {
+            result_release(result);
+            submit(question->pool, question);
         } else {
-            q->was_slow = clock_mono().ms - start.ms >= DNS_SLOW_MS;
-            end_search(q, r);
+            question->was_slow = clock_mono().ms - start.ms >= DNS_SLOW_MS;
+            end_search(question, result);
         }
-        q = next_question(p);
+        question = next_question(pool);
         mutex_unlock(&service.lock);
     }
 }
 
-static bool is_recent(const struct question *q)
+static bool is_recent(const struct question *question)
 {
-    return clock_mono().ms - q->ended_at.ms < KEEP_MS;
+    return clock_mono().ms - question->ended_at.ms < KEEP_MS;
 }
 
 /* Frees the idle questions that are too old, and makes room for a new one if possible. */
-static void prune_questions(struct pool *p)
+static void prune_questions(struct pool *pool)
 {
-    for (struct question *q; (q = TAILQ_FIRST(&p->idle)) != NULL;) {
-        if (is_recent(q) && p->questions.count < DNS_NAMES_MAX)
+    struct question *question;
+    while ((question = TAILQ_FIRST(&pool->idle))) {
+        if (is_recent(question) && pool->questions.count < DNS_NAMES_MAX)
             return;
-        TAILQ_REMOVE(&p->idle, q, link);
-        map_remove(&p->questions, buf_view(&q->key));
-        result_release(q->addresses);
-        buf_deinit(&q->key);
-        mem_free(q);
+        TAILQ_REMOVE(&pool->idle, question, link);
+        map_remove(&pool->questions, buf_view(&question->key));
+        result_release(question->addresses);
+        buf_deinit(&question->key);
+        mem_free(question);
     }
 }
 
 /* Finds or creates the question of a lookup. Returns NULL if the pool is full. */
-static struct question *question_get(struct pool *p, const struct dns_lookup *l)
+static struct question *question_get(struct pool *pool, const struct dns_lookup *lookup)
 {
     struct buf key = { 0 };
-    buf_printf(&key, "%d %s", l->type, l->name);
-    prune_questions(p);
-    struct question *q = map_get(&p->questions, buf_view(&key));
-    if (q || p->questions.count >= DNS_NAMES_MAX) {
+    buf_printf(&key, "%d %s", lookup->type, lookup->name);
+    prune_questions(pool);
+    struct question *question = map_get(&pool->questions, buf_view(&key));
+    if (question || pool->questions.count >= DNS_NAMES_MAX) {
         buf_deinit(&key);
-        return q;
+        return question;
     }
 
-    q = MEM_NEW(struct question);
-    q->pool = p;
-    q->key = key;
-    q->name = key.p + key.n - strlen(l->name);
-    q->type = l->type;
-    q->is_idle = true;
-    TAILQ_INSERT_TAIL(&p->idle, q, link);
-    map_put(&p->questions, buf_view(&key), q);
-    return q;
+    question = MEM_NEW(struct question);
+    question->pool = pool;
+    question->key = key;
+    question->name = key.p + key.n - strlen(lookup->name);
+    question->type = lookup->type;
+    question->is_idle = true;
+    TAILQ_INSERT_TAIL(&pool->idle, question, link);
+    map_put(&pool->questions, buf_view(&key), question);
+    return question;
 }
 
 /* Completes the lookup from an earlier search, or makes it wait for the next result. */
-static void join_question(struct pool *p, struct dns_lookup *l)
+static void join_question(struct pool *pool, struct dns_lookup *lookup)
 {
-    struct question *q = question_get(p, l);
-    if (!q) {
-        post_completion(l, result_new(ERR_LIMIT));
+    struct question *question = question_get(pool, lookup);
+    if (!question) {
+        post_completion(lookup, result_new(ERR_LIMIT));
         return;
     }
-    if (q->is_unclaimed) {
-        q->is_unclaimed = false;
-        post_completion(l, result_retain(q->addresses));
+    if (question->is_unclaimed) {
+        question->is_unclaimed = false;
+        post_completion(lookup, result_retain(question->addresses));
         return;
     }
 
-    const bool is_busy = !has_worker_for(p, q);
-    if (is_busy && q->addresses && is_recent(q))
-        post_completion(l, result_retain(q->addresses));
+    const bool is_busy = !has_worker_for(pool, question);
+    if (is_busy && question->addresses && is_recent(question))
+        post_completion(lookup, result_retain(question->addresses));
     else
-        LIST_INSERT_HEAD(&q->waiters, l, in_question);
+        LIST_INSERT_HEAD(&question->waiters, lookup, in_question);
 
-    if (q->is_idle) {
-        q->is_idle = false;
-        TAILQ_REMOVE(&p->idle, q, link);
-        submit(is_busy && q->type == TYPE_HOST ? &service.local : p, q);
+    if (question->is_idle) {
+        question->is_idle = false;
+        TAILQ_REMOVE(&pool->idle, question, link);
+        submit(is_busy && question->type == TYPE_HOST ? &service.local : pool, question);
     }
 }
 
-static void pool_init_once(struct pool *p, size_t workers_max)
+static void pool_init_once(struct pool *pool, size_t workers_max)
 {
-    if (p->workers_max > 0)
+    if (pool->workers_max > 0)
         return;
-    p->workers_max = workers_max;
-    TAILQ_INIT(&p->queue);
-    TAILQ_INIT(&p->slow_queue);
-    TAILQ_INIT(&p->idle);
+    pool->workers_max = workers_max;
+    TAILQ_INIT(&pool->queue);
+    TAILQ_INIT(&pool->slow_queue);
+    TAILQ_INIT(&pool->idle);
 }
 
 /* ---- Lookups ---- */
 
 /* Detaches a lookup from its loop and from the waiters of its question. */
-static void detach_lookup(struct dns_lookup *l)
+static void detach_lookup(struct dns_lookup *lookup)
 {
     mutex_lock(&service.lock);
-    if (!l->result)
-        LIST_REMOVE(l, in_question);
+    if (!lookup->result)
+        LIST_REMOVE(lookup, in_question);
     mutex_unlock(&service.lock);
 
-    if (l->result && !l->is_completing)
-        loop_post_cancel(l->dns->loop, &l->completion);
-    loop_timer_stop(l->dns->loop, &l->deadline);
-    LIST_REMOVE(l, in_resolver);
+    if (lookup->result && !lookup->is_completing)
+        loop_post_cancel(lookup->dns->loop, &lookup->completion);
+    loop_timer_stop(lookup->dns->loop, &lookup->deadline);
+    LIST_REMOVE(lookup, in_resolver);
 }
 
-static void free_lookup(struct dns_lookup *l)
+static void free_lookup(struct dns_lookup *lookup)
 {
-    mutex_lock(&service.lock);
-    result_release(l->result);
-    mutex_unlock(&service.lock);
-    mem_free(l);
+    result_release(lookup->result);
+    mem_free(lookup);
 }
 
 /* Calls the callback and frees the lookup. The callback may free the resolver. */
-static void complete_lookup(struct dns_lookup *l, const struct dns_answer *answer)
+static void complete_lookup(struct dns_lookup *lookup, const struct dns_answer *answer)
 {
     static const char *const reasons[] = { [ERR_INVALID] = "invalid domain name",
                                            [ERR_NOT_FOUND] = "no such host",
@@ -340,31 +346,31 @@ static void complete_lookup(struct dns_lookup *l, const struct dns_answer *answe
                                            [ERR_IO] = "server misbehaving",
                                            [ERR_TIMEOUT] = "i/o timeout" };
     struct err err = { 0 };
-    if (l->type == TYPE_SERVICE && answer->error == ERR_NOT_FOUND)
-        err_set(&err, ERR_NOT_FOUND, "lookup tcp/%s: unknown port", l->name);
+    if (lookup->type == TYPE_SERVICE && answer->error == ERR_NOT_FOUND)
+        err_set(&err, ERR_NOT_FOUND, "lookup tcp/%s: unknown port", lookup->name);
     else if (answer->error != ERR_NONE)
-        err_set(&err, answer->error, "lookup %s: %s", l->name, reasons[answer->error]);
+        err_set(&err, answer->error, "lookup %s: %s", lookup->name, reasons[answer->error]);
 
-    detach_lookup(l);
-    if (l->queried) {
-        l->queried(l->arg, answer->records, answer->count, &err);
+    detach_lookup(lookup);
+    if (lookup->queried) {
+        lookup->queried(lookup->arg, answer->records, answer->count, &err);
     } else {
         struct addr addrs[DNS_ADDRESSES_MAX];
         for (size_t i = 0; i < answer->count; i++) {
             addrs[i] = answer->addrs[i];
-            if (l->type == TYPE_HOST)
-                addrs[i].port = l->port;
+            if (lookup->type == TYPE_HOST)
+                addrs[i].port = lookup->port;
         }
-        l->resolved(l->arg, addrs, answer->count, &err);
+        lookup->resolved(lookup->arg, addrs, answer->count, &err);
     }
-    free_lookup(l);
+    free_lookup(lookup);
 }
 
 static void on_completion(void *arg)
 {
-    struct dns_lookup *l = arg;
-    l->is_completing = true;
-    complete_lookup(l, &l->result->answer);
+    struct dns_lookup *lookup = arg;
+    lookup->is_completing = true;
+    complete_lookup(lookup, &lookup->result->answer);
 }
 
 static void on_deadline(void *arg)
@@ -372,101 +378,100 @@ static void on_deadline(void *arg)
     complete_lookup(arg, &(const struct dns_answer){ .error = ERR_TIMEOUT });
 }
 
-static struct dns_lookup *start_lookup(struct dns *d, struct str name, int type, mono_ms deadline,
+/* Creates a lookup. Its completion runs later on this thread, so the caller can still set the callback. */
+static struct dns_lookup *start_lookup(struct dns *dns, struct str name, int type, mono_ms deadline,
                                        void *arg)
 {
-    struct dns_lookup *l = MEM_NEW(struct dns_lookup);
-    l->dns = d;
-    l->type = type;
-    l->arg = arg;
-    l->completion = (struct loop_call){ .run = on_completion, .arg = l };
-    l->deadline = (struct loop_timer){ .fire = on_deadline, .arg = l };
+    struct dns_lookup *lookup = MEM_NEW(struct dns_lookup);
+    lookup->dns = dns;
+    lookup->type = type;
+    lookup->arg = arg;
+    lookup->completion = (struct loop_call){ .run = on_completion, .arg = lookup };
+    lookup->deadline = (struct loop_timer){ .fire = on_deadline, .arg = lookup };
     if (name.n > 0)
-        memcpy(l->name, name.p, name.n < NAME_BYTES_MAX ? name.n : NAME_BYTES_MAX);
-    LIST_INSERT_HEAD(&d->lookups, l, in_resolver);
+        memcpy(lookup->name, name.p, min_size(name.n, NAME_BYTES_MAX));
+    LIST_INSERT_HEAD(&dns->lookups, lookup, in_resolver);
 
     struct ip literal;
     mutex_lock(&service.lock);
     if (type == TYPE_HOST && ip_parse(name, &literal)) {
-        struct result *r = result_new(ERR_NONE);
-        dns_answer_add(&r->answer, (struct addr){ .ip = ip_unmap(&literal) });
-        post_completion(l, r);
-    } else if (name.n == 0 || name.n != strlen(l->name)) {
-        post_completion(l, result_new(ERR_NOT_FOUND));
+        struct result *result = result_new(ERR_NONE);
+        dns_answer_add(&result->answer, (struct addr){ .ip = ip_unmap(&literal) });
+        post_completion(lookup, result);
+    } else if (name.n == 0 || name.n != strlen(lookup->name)) {
+        /* The name is empty, too long or contains NUL. */
+        post_completion(lookup, result_new(ERR_NOT_FOUND));
     } else {
-        join_question(d->pool, l);
+        join_question(dns->pool, lookup);
     }
-    const bool waits = l->result == NULL;
+    const bool waits = lookup->result == NULL;
     mutex_unlock(&service.lock);
 
     if (waits && deadline.ms != MONO_NEVER.ms)
-        loop_timer_at(d->loop, &l->deadline, deadline);
-    return l;
+        loop_timer_at(dns->loop, &lookup->deadline, deadline);
+    return lookup;
 }
 
-struct dns_lookup *dns_resolve(struct dns *d, struct str host, uint16_t port, mono_ms deadline,
+struct dns_lookup *dns_resolve(struct dns *dns, struct str host, uint16_t port, mono_ms deadline,
                                void (*done)(void *arg, const struct addr *addrs, size_t count,
                                             const struct err *err),
                                void *arg)
 {
-    struct dns_lookup *l = start_lookup(d, host, TYPE_HOST, deadline, arg);
-    l->port = port;
-    l->resolved = done;
-    return l;
+    struct dns_lookup *lookup = start_lookup(dns, host, TYPE_HOST, deadline, arg);
+    lookup->port = port;
+    lookup->resolved = done;
+    return lookup;
 }
 
-struct dns_lookup *dns_resolve_service(struct dns *d, struct str name,
+struct dns_lookup *dns_resolve_service(struct dns *dns, struct str name,
                                        void (*done)(void *arg, const struct addr *addrs,
                                                     size_t count, const struct err *err),
                                        void *arg)
 {
-    struct dns_lookup *l = start_lookup(d, name, TYPE_SERVICE, MONO_NEVER, arg);
-    l->resolved = done;
-    return l;
+    struct dns_lookup *lookup = start_lookup(dns, name, TYPE_SERVICE, MONO_NEVER, arg);
+    lookup->resolved = done;
+    return lookup;
 }
 
-struct dns_lookup *dns_query(struct dns *d, struct str name, enum dns_type type, mono_ms deadline,
+struct dns_lookup *dns_query(struct dns *dns, struct str name, enum dns_type type, mono_ms deadline,
                              void (*done)(void *arg, const struct dns_record *records, size_t count,
                                           const struct err *err),
                              void *arg)
 {
-    struct dns_lookup *l = start_lookup(d, name, (int)type, deadline, arg);
-    l->queried = done;
-    return l;
+    struct dns_lookup *lookup = start_lookup(dns, name, (int)type, deadline, arg);
+    lookup->queried = done;
+    return lookup;
 }
 
-void dns_cancel(struct dns_lookup *l)
+void dns_cancel(struct dns_lookup *lookup)
 {
-    detach_lookup(l);
-    free_lookup(l);
+    detach_lookup(lookup);
+    free_lookup(lookup);
 }
 
-struct dns *dns_new(struct loop *l, enum dns_pool pool)
+struct dns *dns_new(struct loop *loop, enum dns_pool pool)
 {
-    struct dns *d = MEM_NEW(struct dns);
-    d->loop = l;
-    d->pool = &service.pools[pool];
+    struct dns *dns = MEM_NEW(struct dns);
+    dns->loop = loop;
+    dns->pool = &service.pools[pool];
 
     uint64_t workers = fd_limit_get() / DESCRIPTORS_PER_WORKER;
-    if (workers < WORKERS_MIN)
-        workers = WORKERS_MIN;
-    if (workers > DNS_WORKERS_MAX)
-        workers = DNS_WORKERS_MAX;
+    workers = min_u64(max_u64(workers, WORKERS_MIN), DNS_WORKERS_MAX);
 
     mutex_lock(&service.lock);
-    pool_init_once(d->pool, workers);
+    pool_init_once(dns->pool, workers);
     pool_init_once(&service.local, 1);
     mutex_unlock(&service.lock);
-    return d;
+    return dns;
 }
 
-void dns_free(struct dns *d)
+void dns_free(struct dns *dns)
 {
-    if (!d)
+    if (!dns)
         return;
-    while (!LIST_EMPTY(&d->lookups))
-        dns_cancel(LIST_FIRST(&d->lookups));
-    mem_free(d);
+    while (!LIST_EMPTY(&dns->lookups))
+        dns_cancel(LIST_FIRST(&dns->lookups));
+    mem_free(dns);
 }
 
 struct str dns_ascii_name(struct arena *arena, struct str host)

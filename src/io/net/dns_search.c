@@ -8,6 +8,7 @@
  * The library would repeat a query from the same source port, which a stale connection tracking
  * entry can keep dead. It is therefore limited to one attempt, and this file repeats the queries. */
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/net/dns_search_int.h"
 #include "io/net/dns_watchdog.h"
 #include "io/net/resolv_conf.h"
@@ -48,17 +49,17 @@ void dns_answer_add(struct dns_answer *answer, struct addr address)
 }
 
 /* Loads the current resolv.conf into this thread's state, and starts the watch, which the caller must stop. On failure, sets the answer's error. */
-static bool begin_search(struct search *s)
+static bool begin_search(struct search *search)
 {
     if (!resolv_conf_load()) {
-        s->answer->error = ERR_IO;
+        search->answer->error = ERR_IO;
         return false;
     }
-    s->attempts = _res.retry > 0 ? _res.retry : 1;
+    search->attempts = max_int(_res.retry, 1);
     _res.retry = 1;
     _res.options |= RES_USE_EDNS0; /* Larger answers then need no TCP, which may be blocked. */
-    const int64_t timeout_seconds = _res.retrans > 0 ? _res.retrans : 1;
-    dns_watch_start(&s->watch, timeout_seconds * 1000);
+    const int64_t timeout_seconds = max_int(_res.retrans, 1);
+    dns_watch_start(&search->watch, timeout_seconds * 1000);
     return true;
 }
 
@@ -85,27 +86,28 @@ static bool decode_record(struct arena *arena, const ns_msg *message, const ns_r
     /* The target follows the preference in MX, and the priority, weight and port in SRV. */
     size_t offset = 0;
     if (rr->type == DNS_SRV)
-        offset = 6;
+        offset = 3 * NS_INT16SZ;
     else if (rr->type == DNS_MX)
-        offset = 2;
+        offset = NS_INT16SZ;
 
     char name[NS_MAXDNAME];
     if (rr->rdlength <= offset || dn_expand(ns_msg_base(*message), ns_msg_end(*message),
                                             rr->rdata + offset, name, sizeof name) < 0)
         return false;
     record->name = arena_str(arena, str_c(name));
-    record->port = rr->type == DNS_SRV ? (uint16_t)ns_get16(rr->rdata + 4) : 0;
+    record->port = rr->type == DNS_SRV ? (uint16_t)ns_get16(rr->rdata + 2 * NS_INT16SZ) : 0;
     return true;
 }
 
 /* Adds the records of one type, whichever alias they belong to, as Prometheus does. Adds nothing and
  * returns false if the response is malformed. */
-static bool add_records(struct search *s, enum dns_type type, const unsigned char *bytes, int n)
+static bool add_records(struct search *search, enum dns_type type, const unsigned char *bytes,
+                        int size)
 {
-    struct dns_answer *a = s->answer;
-    const size_t count_before = a->count;
+    struct dns_answer *answer = search->answer;
+    const size_t count_before = answer->count;
     ns_msg message;
-    bool ok = ns_initparse(bytes, n, &message) == 0;
+    bool ok = ns_initparse(bytes, size, &message) == 0;
     for (int i = 0; ok && i < ns_msg_count(message, ns_s_an); i++) {
         struct dns_record record = { 0 };
         ns_rr rr;
@@ -113,27 +115,27 @@ static bool add_records(struct search *s, enum dns_type type, const unsigned cha
         if (!ok || rr.type != type)
             continue;
 
-        ok = decode_record(&a->arena, &message, &rr, &record);
-        if (s->wants_host) {
-            dns_answer_add(a, (struct addr){ .ip = ip_unmap(&record.ip) });
+        ok = decode_record(&answer->arena, &message, &rr, &record);
+        if (search->wants_host) {
+            dns_answer_add(answer, (struct addr){ .ip = ip_unmap(&record.ip) });
         } else {
-            ARENA_RESERVE(&a->arena, a->records, a->capacity, a->count + 1);
-            a->records[a->count++] = record;
+            ARENA_RESERVE(&answer->arena, answer->records, answer->capacity, answer->count + 1);
+            answer->records[answer->count++] = record;
         }
     }
 
     if (!ok)
-        a->count = count_before;
+        answer->count = count_before;
     return ok;
 }
 
 /* Queries a name, which the library completes from the search list unless it has a final dot.
  * Returns ERR_NONE if the name exists, even without records of the type. */
-static enum err_code query(struct search *s, const char *name, enum dns_type type)
+static enum err_code query(struct search *search, const char *name, enum dns_type type)
 {
     unsigned char response[NS_MAXMSG];
     if (ns_name_pton(name, response, NS_MAXCDNAME) < 0)
-        return s->wants_host ? ERR_NOT_FOUND : ERR_INVALID;
+        return search->wants_host ? ERR_NOT_FOUND : ERR_INVALID;
 
     const mono_ms start = clock_mono();
     int size = res_search(name, ns_c_in, (int)type, response, sizeof response);
@@ -147,7 +149,7 @@ static enum err_code query(struct search *s, const char *name, enum dns_type typ
     _res.options = options;
 
     if (size > 0)
-        return add_records(s, type, response, size) ? ERR_NONE : ERR_IO;
+        return add_records(search, type, response, size) ? ERR_NONE : ERR_IO;
     if (h_errno == NO_DATA)
         return ERR_NONE;
     return h_errno == HOST_NOT_FOUND ? ERR_NOT_FOUND : failure_since(start);
@@ -158,24 +160,24 @@ static bool is_temporary(enum err_code error)
     return error == ERR_IO || error == ERR_TIMEOUT;
 }
 
-static enum err_code query_records(struct search *s, const char *name)
+static enum err_code query_records(struct search *search, const char *name)
 {
     enum err_code error = ERR_IO;
-    for (int attempt = 0; attempt < s->attempts && is_temporary(error); attempt++)
-        error = query(s, name, s->type);
+    for (int attempt = 0; attempt < search->attempts && is_temporary(error); attempt++)
+        error = query(search, name, search->type);
     return error;
 }
 
 /* Queries both address families. Returns ERR_NONE if either has an address. */
-static enum err_code query_addresses(struct search *s, const char *name)
+static enum err_code query_addresses(struct search *search, const char *name)
 {
     enum err_code ipv4 = ERR_IO, ipv6 = ERR_IO;
-    for (int attempt = 0; attempt < s->attempts; attempt++) {
+    for (int attempt = 0; attempt < search->attempts; attempt++) {
         if (is_temporary(ipv4))
-            ipv4 = query(s, name, DNS_A);
+            ipv4 = query(search, name, DNS_A);
         if (is_temporary(ipv6) && ipv4 != ERR_NOT_FOUND)
-            ipv6 = query(s, name, DNS_AAAA);
-        if (s->answer->count > 0)
+            ipv6 = query(search, name, DNS_AAAA);
+        if (search->answer->count > 0)
             return ERR_NONE;
 
         /* Two timeouts use two attempts, so a silent domain takes as long as with parallel queries. */
@@ -187,63 +189,65 @@ static enum err_code query_addresses(struct search *s, const char *name)
 
 /* Queries one name of a search, and returns true if that ends the search. Otherwise the answer keeps
  * the first error that is not a denial. */
-static bool try_name(struct search *s, const char *name)
+static bool try_name(struct search *search, const char *name)
 {
-    struct dns_answer *a = s->answer;
-    if (s->may_continue && !s->may_continue(s->arg))
+    struct dns_answer *answer = search->answer;
+    if (search->may_continue && !search->may_continue(search->arg))
         return true;
 
-    const enum err_code error = s->wants_host ? query_addresses(s, name) : query_records(s, name);
-    if (error == ERR_NONE || a->error == ERR_NOT_FOUND)
-        a->error = error;
+    const enum err_code error =
+        search->wants_host ? query_addresses(search, name) : query_records(search, name);
+    if (error == ERR_NONE || answer->error == ERR_NOT_FOUND)
+        answer->error = error;
     return error == ERR_NONE;
 }
 
-static bool try_domain(struct search *s, const char *domain)
+static bool try_domain(struct search *search, const char *domain)
 {
     const struct str suffix = str_trim_set(str_c(domain), STR("."));
     struct buf name = { 0 };
-    buf_printf(&name, "%s.%.*s%s", s->name, STR_ARG(suffix), suffix.n > 0 ? "." : "");
-    const bool ended = try_name(s, name.p);
+    buf_printf(&name, "%s.%.*s%s", search->name, STR_ARG(suffix), suffix.n > 0 ? "." : "");
+    const bool ended = try_name(search, name.p);
     buf_deinit(&name);
     return ended;
 }
 
 /* Tries the names of the search list in the order of resolv.conf(5). */
-static void walk_search_list(struct search *s)
+static void walk_search_list(struct search *search)
 {
-    if (str_ends(str_c(s->name), STR("."))) {
-        (void)try_name(s, s->name);
+    if (str_ends(str_c(search->name), STR("."))) {
+        (void)try_name(search, search->name);
         return;
     }
 
     unsigned dots = 0;
-    for (const char *c = s->name; *c; c++)
-        dots += *c == '.';
+    for (const char *c = search->name; *c; c++)
+        if (*c == '.')
+            dots++;
     const bool plain_first = dots >= _res.ndots;
-    if (plain_first && try_domain(s, ""))
+    if (plain_first && try_domain(search, ""))
         return;
 
     size_t domains = 0;
     for (; domains < MAXDNSRCH && _res.dnsrch[domains]; domains++)
-        if (try_domain(s, _res.dnsrch[domains]))
+        if (try_domain(search, _res.dnsrch[domains]))
             return;
 
     /* The state shows only the first domains. The library's own search knows the others. */
-    if (domains == MAXDNSRCH && try_name(s, s->name))
+    if (domains == MAXDNSRCH && try_name(search, search->name))
         return;
     if (!plain_first)
-        (void)try_domain(s, "");
+        (void)try_domain(search, "");
 }
 
 void dns_search_records(const char *name, enum dns_type type, struct dns_answer *answer)
 {
-    struct search s = { .name = name, .type = type, .answer = answer };
+    struct search search = { .name = name, .type = type, .answer = answer };
     answer->error = ERR_NOT_FOUND;
-    if (!begin_search(&s))
+    if (!begin_search(&search))
         return;
-    walk_search_list(&s);
-    dns_watch_stop(&s.watch);
+    walk_search_list(&search);
+    dns_watch_stop(&search.watch);
 }
 
 /* ---- Hosts and services ---- */
@@ -316,27 +320,27 @@ void dns_search_local(const char *name, struct dns_answer *answer)
     answer->error = answer->count > 0 ? ERR_NONE : ERR_NOT_FOUND;
 }
 
-static void search_host(struct search *s)
+static void search_host(struct search *search)
 {
-    struct dns_answer *answer = s->answer;
+    struct dns_answer *answer = search->answer;
     const mono_ms start = clock_mono();
-    const int status = ask_system(s->name, NULL, 0, answer);
+    const int status = ask_system(search->name, NULL, 0, answer);
     if (answer->count == 0)
-        dns_search_local(s->name, answer);
+        dns_search_local(search->name, answer);
     else if (answer->count == 1)
-        complete_from_hosts(s->name, answer);
+        complete_from_hosts(search->name, answer);
     if (answer->count > 0)
         return;
 
     if (status != EAI_NONAME && status != EAI_NODATA)
         answer->error = failure_since(start);
-    walk_search_list(s);
-    if (!is_temporary(answer->error) || !s->may_continue(s->arg))
+    walk_search_list(search);
+    if (!is_temporary(answer->error) || !search->may_continue(search->arg))
         return;
 
     /* Some servers reject or drop queries with EDNS0. */
     _res.options &= ~(unsigned long)RES_USE_EDNS0;
-    (void)ask_system(s->name, NULL, 0, answer);
+    (void)ask_system(search->name, NULL, 0, answer);
     if (answer->count > 0)
         answer->error = ERR_NONE;
 }
@@ -344,14 +348,14 @@ static void search_host(struct search *s)
 void dns_search_host(const char *name, bool (*may_continue)(void *arg), void *arg,
                      struct dns_answer *answer)
 {
-    struct search s = {
+    struct search search = {
         .name = name, .may_continue = may_continue, .arg = arg, .answer = answer, .wants_host = true
     };
-    if (!begin_search(&s))
+    if (!begin_search(&search))
         return;
 
-    search_host(&s);
-    dns_watch_stop(&s.watch);
+    search_host(&search);
+    dns_watch_stop(&search.watch);
 }
 
 void dns_search_service(const char *name, struct dns_answer *answer)

@@ -1,6 +1,8 @@
 /* Keeps the debts of TLS handshakes, in total and by client address. */
 #include "io/net/handshake_meter.h"
 
+#include "base/minmax.h"
+
 #define MILLISECOND_NS INT64_C(1000000)
 
 /* Paying off a debt takes this many times as long as the handshake did. */
@@ -27,13 +29,12 @@ void handshake_meter_trust(struct handshake_meter *meter, const struct ip *clien
     meter->known_hashes[hash % ARRAY_LEN(meter->known_hashes)] = hash;
 }
 
+/* Moves the end of a debt by by_ns, but not beyond latest_ns. A debt that has been paid off starts again from now. */
 static void postpone(_Atomic int64_t *paid_off_ns, int64_t by_ns, int64_t now_ns, int64_t latest_ns)
 {
     int64_t before = atomic_load(paid_off_ns), after;
     do {
-        after = (before > now_ns ? before : now_ns) + by_ns;
-        if (after > latest_ns)
-            after = latest_ns;
+        after = min_i64(max_i64(before, now_ns) + by_ns, latest_ns);
     } while (!atomic_compare_exchange_weak(paid_off_ns, &before, after));
 }
 

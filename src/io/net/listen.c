@@ -12,21 +12,21 @@
 
 /* Returns a listening socket. On failure, returns -1 and sets errno and *step, the name of the
  * failed call. */
-static int try_listen(const struct addr *a, bool both, const char **step)
+static int try_listen(const struct addr *address, bool dual_stack, const char **step)
 {
-    struct sockaddr_storage sa;
-    socklen_t n = addr_to_sockaddr(a, &sa);
-    int on = 1, v6only = !both;
+    struct sockaddr_storage storage;
+    socklen_t size = addr_to_sockaddr(address, &storage);
+    int on = 1, v6only = !dual_stack;
     *step = "socket";
-    int fd = socket(sa.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    int fd = socket(storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
         return -1;
 
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (sa.ss_family == AF_INET6)
+    if (storage.ss_family == AF_INET6)
         setsockopt(fd, IPPROTO_IPV6, IPV6_V6ONLY, &v6only, sizeof v6only);
     *step = "bind";
-    int rc = bind(fd, (struct sockaddr *)&sa, n);
+    int rc = bind(fd, (struct sockaddr *)&storage, size);
 
     if (rc == 0) {
         *step = "listen";
@@ -35,65 +35,66 @@ static int try_listen(const struct addr *a, bool both, const char **step)
 
     if (rc == 0)
         return fd;
-    int saved = errno;
+    int errnum = errno;
     close(fd);
-    errno = saved;
+    errno = errnum;
     return -1;
 }
 
 /* As in Go, a wildcard address of either family listens on both families, or only on IPv4 if IPv6
  * is unavailable. */
-static int listen_at(const struct addr *a, const char **step)
+static int listen_at(const struct addr *address, const char **step)
 {
-    if (!ip_is_unspecified(&a->ip))
-        return try_listen(a, false, step);
-    struct addr all = { .ip.n = 16, .port = a->port };
-    int fd = try_listen(&all, true, step);
+    if (!ip_is_unspecified(&address->ip))
+        return try_listen(address, false, step);
+    struct addr wildcard = { .ip.n = 16, .port = address->port };
+    int fd = try_listen(&wildcard, true, step);
     if (fd < 0 && (errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL)) {
-        all.ip.n = 4;
-        fd = try_listen(&all, false, step);
+        wildcard.ip.n = 4;
+        fd = try_listen(&wildcard, false, step);
     }
     return fd;
 }
 
-int listen_tcp_addr(const struct addr *a, struct err *err)
+int listen_tcp_addr(const struct addr *address, struct err *err)
 {
     const char *step;
-    int fd = listen_at(a, &step);
+    int fd = listen_at(address, &step);
     if (fd < 0) {
-        int saved = errno;
-        struct buf b = { 0 };
-        addr_write(&b, a);
-        err_errno(err, saved, "listen tcp %.*s: %s", STR_ARG(buf_view(&b)), step);
-        buf_deinit(&b);
+        int errnum = errno;
+        struct buf text = { 0 };
+        addr_write(&text, address);
+        err_errno(err, errnum, "listen tcp %.*s: %s", STR_ARG(buf_view(&text)), step);
+        buf_deinit(&text);
     }
     return fd;
 }
 
+/* Parses a number or a service name. An empty text gives port 0. */
 static bool parse_port(struct str text, uint16_t *port)
 {
-    uint64_t n;
+    uint64_t number;
     if (text.n == 0) {
         *port = 0;
         return true;
     }
 
-    if (num_parse_u64(text, 10, &n) && n <= 65535) {
-        *port = (uint16_t)n;
+    if (num_parse_u64(text, 10, &number) && number <= UINT16_MAX) {
+        *port = (uint16_t)number;
         return true;
     }
 
-    char name[64], room[1024];
+    char name[64], storage[1024];
     struct servent entry, *service = NULL;
     snprintf(name, sizeof name, "%.*s", STR_ARG(text));
-    getservbyname_r(name, "tcp", &entry, room, sizeof room, &service);
+    getservbyname_r(name, "tcp", &entry, storage, sizeof storage, &service);
     if (service)
         *port = ntohs((uint16_t)service->s_port);
     return service != NULL;
 }
 
 /* Resolves host to its first IPv4 address or, if it has none, to its first address. */
-static bool resolve(struct str host, struct addr *a)
+static bool resolve(struct str host, struct addr *address)
 {
     char name[256];
     if (host.n >= sizeof name)
@@ -106,13 +107,13 @@ static bool resolve(struct str host, struct addr *a)
         return false;
 
     bool found = false;
-    uint16_t port = a->port;
-    for (struct addrinfo *i = list; i; i = i->ai_next) {
+    uint16_t port = address->port;
+    for (struct addrinfo *info = list; info; info = info->ai_next) {
         struct addr candidate;
-        if (addr_from_sockaddr(&candidate, i->ai_addr) &&
-            (!found || (a->ip.n == 16 && candidate.ip.n == 4))) {
-            *a = candidate;
-            a->port = port;
+        if (addr_from_sockaddr(&candidate, info->ai_addr) &&
+            (!found || (address->ip.n == 16 && candidate.ip.n == 4))) {
+            *address = candidate;
+            address->port = port;
             found = true;
         }
     }
@@ -125,7 +126,7 @@ int listen_tcp(struct str address, struct err *err)
 {
     struct str host, port;
     const char *why, *step;
-    struct addr a = { 0 };
+    struct addr local = { 0 };
     if (str_starts(address, STR("vsock://"))) {
         err_set(err, ERR_INVALID, "listen vsock: address %.*s: not available", STR_ARG(address));
         return -1;
@@ -136,20 +137,20 @@ int listen_tcp(struct str address, struct err *err)
         return -1;
     }
 
-    if (!parse_port(port, &a.port)) {
+    if (!parse_port(port, &local.port)) {
         err_set(err, ERR_INVALID, "listen tcp: lookup tcp/%.*s: unknown port", STR_ARG(port));
         return -1;
     }
 
     if (host.n == 0) {
-        a.ip.n = 16;
-    } else if (!ip_parse(host, &a.ip) && !resolve(host, &a)) {
+        local.ip.n = 16;
+    } else if (!ip_parse(host, &local.ip) && !resolve(host, &local)) {
         err_set(err, ERR_NOT_FOUND, "listen tcp: lookup %.*s: no such host", STR_ARG(host));
         return -1;
     }
 
-    a.ip = ip_unmap(&a.ip);
-    int fd = listen_at(&a, &step);
+    local.ip = ip_unmap(&local.ip);
+    int fd = listen_at(&local, &step);
     if (fd < 0)
         err_errno(err, errno, "listen tcp %.*s: %s", STR_ARG(address), step);
     return fd;

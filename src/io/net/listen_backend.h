@@ -12,6 +12,6 @@
 int listen_tcp(struct str address, struct err *err);
 
 /* Works like listen_tcp() for a resolved address. */
-int listen_tcp_addr(const struct addr *a, struct err *err);
+int listen_tcp_addr(const struct addr *address, struct err *err);
 
 #endif

@@ -24,9 +24,9 @@ struct liveness {
 };
 
 /* Enables TCP keepalive on a connected socket and starts monitoring it. */
-void liveness_start(struct liveness *l, struct loop *loop, int fd);
+void liveness_start(struct liveness *liveness, struct loop *loop, int fd);
 
 /* Ends the monitoring, if it has started. Call it before the socket is closed. */
-void liveness_stop(struct liveness *l);
+void liveness_stop(struct liveness *liveness);
 
 #endif

@@ -16,13 +16,13 @@
 /* Finds the interface of the IPv4 default route, whose destination and mask are zero. */
 static bool default_interface_v4(char name[IF_NAMESIZE])
 {
-    FILE *f = fopen("/proc/net/route", "re");
+    FILE *routes = fopen("/proc/net/route", "re");
     char line[256];
     bool found = false;
-    if (!f)
+    if (!routes)
         return false;
 
-    while (!found && fgets(line, sizeof line, f)) {
+    while (!found && fgets(line, sizeof line, routes)) {
         char device[IF_NAMESIZE + 1], destination[16], gateway[16], flags[8], refs[16], use[16],
             metric[16], mask[16];
         found = sscanf(line, "%16s %15s %15s %7s %15s %15s %15s %15s", device, destination, gateway,
@@ -32,20 +32,20 @@ static bool default_interface_v4(char name[IF_NAMESIZE])
             snprintf(name, IF_NAMESIZE, "%.15s", device);
     }
 
-    fclose(f);
+    fclose(routes);
     return found;
 }
 
 /* Finds a non-loopback interface with a route for ::/0. */
 static bool default_interface_v6(char name[IF_NAMESIZE])
 {
-    FILE *f = fopen("/proc/net/ipv6_route", "re");
+    FILE *routes = fopen("/proc/net/ipv6_route", "re");
     char line[256];
     bool found = false;
-    if (!f)
+    if (!routes)
         return false;
 
-    while (!found && fgets(line, sizeof line, f)) {
+    while (!found && fgets(line, sizeof line, routes)) {
         char destination[33], length[3], device[IF_NAMESIZE + 1];
         found = sscanf(line, "%32s %2s %*s %*s %*s %*s %*s %*s %*s %16s", destination, length,
                        device) == 3 &&
@@ -55,14 +55,15 @@ static bool default_interface_v6(char name[IF_NAMESIZE])
             snprintf(name, IF_NAMESIZE, "%.15s", device);
     }
 
-    fclose(f);
+    fclose(routes);
     return found;
 }
 
 static bool forwardable(const struct ip *ip)
 {
+    const bool is_multicast_or_reserved = ip->n == 4 ? ip->b[0] >= 224 : ip->b[0] == 0xff;
     return !ip_is_loopback(ip) && !ip_is_unspecified(ip) && !ip_is_link_local(ip) &&
-           !(ip->n == 4 ? ip->b[0] >= 224 : ip->b[0] == 0xff);
+           !is_multicast_or_reserved;
 }
 
 /* Returns true for the private ranges of RFC 1918 and RFC 4193, and for 100.64.0.0/10. */
@@ -73,14 +74,23 @@ static bool is_private(const struct ip *ip)
 
 /* Ranks an address; lower is better. The default route's interface is preferred, then IPv4, then
  * the larger network. */
-static unsigned rank(const struct ifaddrs *i, const struct ip *ip, const char *default_interface)
+static unsigned rank(const struct ifaddrs *interface, const struct ip *ip,
+                     const char *default_interface)
 {
     struct addr mask;
-    unsigned prefix = 0;
-    if (i->ifa_netmask && addr_from_sockaddr(&mask, i->ifa_netmask))
+    unsigned prefix_bits = 0;
+    if (interface->ifa_netmask && addr_from_sockaddr(&mask, interface->ifa_netmask))
         for (size_t k = 0; k < mask.ip.n; k++)
-            prefix += (unsigned)__builtin_popcount(mask.ip.b[k]);
-    return (strcmp(i->ifa_name, default_interface) ? 512U : 0U) + (ip->n == 4 ? 0U : 256U) + prefix;
+            prefix_bits += (unsigned)__builtin_popcount(mask.ip.b[k]);
+
+    /* Each penalty exceeds the sum of the less important terms. */
+    enum { IPV6_PENALTY = 256, OTHER_INTERFACE_PENALTY = 512 };
+    unsigned penalty = 0;
+    if (strcmp(interface->ifa_name, default_interface) != 0)
+        penalty += OTHER_INTERFACE_PENALTY;
+    if (ip->n != 4)
+        penalty += IPV6_PENALTY;
+    return penalty + prefix_bits;
 }
 
 static bool select_address(bool want_private, struct ip *out)
@@ -93,14 +103,14 @@ static bool select_address(bool want_private, struct ip *out)
     if (getifaddrs(&list) != 0)
         return false;
 
-    for (const struct ifaddrs *i = list; i; i = i->ifa_next) {
-        struct addr a;
-        if (!i->ifa_addr || !(i->ifa_flags & IFF_UP) || !addr_from_sockaddr(&a, i->ifa_addr) ||
-            !forwardable(&a.ip) || is_private(&a.ip) != want_private ||
-            rank(i, &a.ip, name) >= best)
+    for (const struct ifaddrs *interface = list; interface; interface = interface->ifa_next) {
+        struct addr address;
+        if (!interface->ifa_addr || !(interface->ifa_flags & IFF_UP) ||
+            !addr_from_sockaddr(&address, interface->ifa_addr) || !forwardable(&address.ip) ||
+            is_private(&address.ip) != want_private || rank(interface, &address.ip, name) >= best)
             continue;
-        best = rank(i, &a.ip, name);
-        *out = a.ip;
+        best = rank(interface, &address.ip, name);
+        *out = address.ip;
     }
 
     freeifaddrs(list);
@@ -124,9 +134,11 @@ bool netif_has_ip(const struct ip *ip)
         return false;
 
     bool found = false;
-    for (const struct ifaddrs *i = list; i && !found; i = i->ifa_next) {
-        struct addr a;
-        found = i->ifa_addr && addr_from_sockaddr(&a, i->ifa_addr) && ip_eq(&a.ip, ip);
+    for (const struct ifaddrs *interface = list; interface && !found;
+         interface = interface->ifa_next) {
+        struct addr address;
+        found = interface->ifa_addr && addr_from_sockaddr(&address, interface->ifa_addr) &&
+                ip_eq(&address.ip, ip);
     }
     freeifaddrs(list);
     return found;

@@ -5,6 +5,7 @@
  * A file like that is therefore kept from the library, and only its basic settings apply. */
 #include "io/net/resolv_conf.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/url/ip.h"
 
@@ -78,7 +79,7 @@ static void set_ndots(struct str options, struct __res_state *state)
     uint64_t ndots;
     for (struct str option; next_word(&options, &option);)
         if (str_starts(option, prefix) && num_parse_u64(str_from(option, prefix.n), 10, &ndots))
-            state->ndots = (ndots < RES_MAXNDOTS ? ndots : RES_MAXNDOTS) & RES_MAXNDOTS;
+            state->ndots = min_u64(ndots, RES_MAXNDOTS) & RES_MAXNDOTS;
 }
 
 void resolv_conf_read_basics(struct str text, struct __res_state *state)

@@ -5,7 +5,7 @@
  * - The write queue is a list of chunks. Over TLS, each chunk is written as one record. A plain
  *   connection writes as much as the socket accepts.
  * - `closed` is called once, as the last callback. If the owner frees the connection in a callback,
- *   the memory is kept until that callback returns (`depth`, `freed`).
+ *   the memory is kept until that callback returns (`callback_depth`, `freed`).
  * - Data that TLS has already decrypted is delivered without waiting for the socket.
  * - A failure detected in a call by the owner is reported in the next loop iteration (`later`). */
 #include "io/net/tcp.h"
@@ -34,7 +34,7 @@ enum tcp_state { TCP_CONNECTING, TCP_HANDSHAKE, TCP_OPEN, TCP_CLOSED };
 
 struct chunk {
     struct chunk *next;
-    size_t n, done;
+    size_t size, written;
     char bytes[];
 };
 
@@ -50,7 +50,7 @@ struct tcp {
     bool is_dialed;    /* The connection is outgoing and has been established. */
     struct liveness liveness;
     unsigned unacknowledged_ms_max;
-    struct loop_timer timer; /* the deadline */
+    struct loop_timer deadline;
 
     /* Fires in the next iteration to report a failure or to read buffered TLS data. */
     struct loop_timer later;
@@ -61,14 +61,14 @@ struct tcp {
      */
     bool ending, ended;
     bool tls_wants_write, freed;
-    bool failed;     /* The `later` timer must close the connection with `why`. */
+    bool failed;     /* The `later` timer must close the connection with `failure`. */
     bool peer_ended; /* The peer has finished sending. Queued data is still written. */
-    int depth;
+    int callback_depth;
     struct tls_client *tls_client;
     struct str server_name; /* owned */
     bool http2;
     struct tls_session *tls;
-    struct err why;
+    struct err failure;
     struct tcp_listener *listener; /* The listener that counts this connection, or NULL. */
 };
 
@@ -78,133 +78,135 @@ struct tcp_listener {
     struct loop_poll *poll;
     struct addr local;
     struct tcp_listener_options options;
-    size_t open; /* its connections */
-    bool freed;  /* The struct is freed when its last connection closes. */
+    size_t connections;
+    bool freed; /* The struct is freed when its last connection closes. */
 };
 
-static void listener_release(struct tcp_listener *t);
+static void listener_release(struct tcp_listener *listener);
 
 /* ---- Closing ---- */
 
-static void release(struct tcp *c)
+static void free_memory(struct tcp *conn)
 {
-    while (c->head) {
-        struct chunk *next = c->head->next;
-        mem_free(c->head);
-        c->head = next;
+    while (conn->head) {
+        struct chunk *next = conn->head->next;
+        mem_free(conn->head);
+        conn->head = next;
     }
-    tls_client_release(c->tls_client);
-    mem_free((void *)(uintptr_t)c->server_name.p);
-    mem_free(c);
+    tls_client_release(conn->tls_client);
+    mem_free((void *)(uintptr_t)conn->server_name.p);
+    mem_free(conn);
 }
 
-static void close_socket(struct tcp *c)
+static void close_socket(struct tcp *conn)
 {
-    dial_cancel(c->dial);
-    c->dial = NULL;
-    liveness_stop(&c->liveness);
-    loop_poll_free(c->poll);
-    c->poll = NULL;
-    tls_session_free(c->tls);
-    c->tls = NULL;
-    if (c->fd >= 0)
-        close(c->fd);
-    c->fd = -1;
-    loop_timer_stop(c->loop, &c->timer);
-    loop_timer_stop(c->loop, &c->later);
-    c->state = TCP_CLOSED;
+    dial_cancel(conn->dial);
+    conn->dial = NULL;
+    liveness_stop(&conn->liveness);
+    loop_poll_free(conn->poll);
+    conn->poll = NULL;
+    tls_session_free(conn->tls);
+    conn->tls = NULL;
+    if (conn->fd >= 0)
+        close(conn->fd);
+    conn->fd = -1;
+    loop_timer_stop(conn->loop, &conn->deadline);
+    loop_timer_stop(conn->loop, &conn->later);
+    conn->state = TCP_CLOSED;
 
-    if (c->listener) {
-        struct tcp_listener *t = c->listener;
-        c->listener = NULL;
-        listener_release(t);
+    if (conn->listener) {
+        struct tcp_listener *listener = conn->listener;
+        conn->listener = NULL;
+        listener_release(listener);
     }
 }
 
 /* Closes the connection and calls the owner, which may free it. */
-static void close_with(struct tcp *c, const struct err *why)
+static void close_with(struct tcp *conn, const struct err *why)
 {
-    if (c->state == TCP_CLOSED)
+    if (conn->state == TCP_CLOSED)
         return;
     struct err reason = *why;
-    if (c->is_dialed && why->code != ERR_NONE)
-        dial_report_failure(&c->remote);
-    close_socket(c);
-    if (c->events.closed)
-        c->events.closed(c->arg, &reason);
+    if (conn->is_dialed && why->code != ERR_NONE)
+        dial_report_failure(&conn->remote);
+    close_socket(conn);
+    if (conn->events.closed)
+        conn->events.closed(conn->arg, &reason);
 }
 
-static void enter(struct tcp *c)
+/* Keeps the struct allocated until end_callbacks(), even if a callback calls tcp_free(). */
+static void begin_callbacks(struct tcp *conn)
 {
-    c->depth++;
+    conn->callback_depth++;
 }
 
-static void leave(struct tcp *c)
+static void end_callbacks(struct tcp *conn)
 {
-    if (--c->depth == 0 && c->freed)
-        release(c);
+    conn->callback_depth--;
+    if (conn->callback_depth == 0 && conn->freed)
+        free_memory(conn);
 }
 
-static void schedule_later(struct tcp *c)
+static void schedule_later(struct tcp *conn)
 {
-    if (!timer_is_armed(&c->later.entry))
-        loop_timer_in(c->loop, &c->later, 0);
+    if (!timer_is_armed(&conn->later.entry))
+        loop_timer_in(conn->loop, &conn->later, 0);
 }
 
-/* Schedules the report of a failure that was detected in a call by the owner. c->why must be set.
+/* Schedules the report of a failure that was detected in a call by the owner. conn->failure must be set.
  */
-static void fail_later(struct tcp *c)
+static void fail_later(struct tcp *conn)
 {
-    c->failed = true;
-    schedule_later(c);
+    conn->failed = true;
+    schedule_later(conn);
 }
 
-static void write_endpoints(struct tcp *c, struct buf *b)
+static void write_endpoints(struct tcp *conn, struct buf *out)
 {
-    addr_write(b, &c->local);
-    buf_c(b, "->");
-    addr_write(b, &c->remote);
+    addr_write(out, &conn->local);
+    buf_c(out, "->");
+    addr_write(out, &conn->remote);
 }
 
-static void stream_error(struct tcp *c, const char *operation, int errnum, struct err *err)
+static void stream_error(struct tcp *conn, const char *operation, int errnum, struct err *err)
 {
-    struct buf b = { 0 };
-    write_endpoints(c, &b);
-    err_errno(err, errnum, "%s tcp %.*s: %s", operation, STR_ARG(buf_view(&b)), operation);
-    buf_deinit(&b);
+    struct buf text = { 0 };
+    write_endpoints(conn, &text);
+    err_errno(err, errnum, "%s tcp %.*s: %s", operation, STR_ARG(buf_view(&text)), operation);
+    buf_deinit(&text);
 }
 
 static void on_deadline(void *arg)
 {
-    struct tcp *c = arg;
+    struct tcp *conn = arg;
     struct err why;
-    struct buf b = { 0 };
-    if (c->state == TCP_CONNECTING) {
-        dial_explain_timeout(c->dial, &why);
+    struct buf text = { 0 };
+    if (conn->state == TCP_CONNECTING) {
+        dial_explain_timeout(conn->dial, &why);
     } else {
-        write_endpoints(c, &b);
-        err_set(&why, ERR_TIMEOUT, "read tcp %.*s: i/o timeout", STR_ARG(buf_view(&b)));
+        write_endpoints(conn, &text);
+        err_set(&why, ERR_TIMEOUT, "read tcp %.*s: i/o timeout", STR_ARG(buf_view(&text)));
     }
 
-    buf_deinit(&b);
-    enter(c);
-    close_with(c, &why);
-    leave(c);
+    buf_deinit(&text);
+    begin_callbacks(conn);
+    close_with(conn, &why);
+    end_callbacks(conn);
 }
 
 /* ---- Polling ---- */
 
-static void update_poll(struct tcp *c)
+static void update_poll(struct tcp *conn)
 {
     unsigned events = 0;
-    switch (c->state) {
+    switch (conn->state) {
     case TCP_HANDSHAKE:
-        events = c->tls_wants_write ? LOOP_WRITE : LOOP_READ;
+        events = conn->tls_wants_write ? LOOP_WRITE : LOOP_READ;
         break;
     case TCP_OPEN:
-        if (!c->peer_ended)
+        if (!conn->peer_ended)
             events |= LOOP_READ;
-        if (c->head || c->tls_wants_write)
+        if (conn->head || conn->tls_wants_write)
             events |= LOOP_WRITE;
         break;
     case TCP_CONNECTING:
@@ -212,57 +214,59 @@ static void update_poll(struct tcp *c)
         return;
     }
 
-    loop_poll_set(c->poll, events);
+    loop_poll_set(conn->poll, events);
 }
 
 /* ---- Writing ---- */
 
-static enum tls_result write_chunk(struct tcp *c, struct chunk *k, struct err *err)
+/* Writes the rest of a chunk. Plain connections use the results of TLS too. */
+static enum tls_result write_chunk(struct tcp *conn, struct chunk *chunk, struct err *err)
 {
-    if (c->tls) {
-        enum tls_result r = tls_session_write(c->tls, k->bytes, k->n, err);
-        if (r == TLS_DONE)
-            k->done = k->n;
-        return r;
+    if (conn->tls) {
+        enum tls_result result = tls_session_write(conn->tls, chunk->bytes, chunk->size, err);
+        if (result == TLS_DONE)
+            chunk->written = chunk->size;
+        return result;
     }
 
-    while (k->done < k->n) {
-        ssize_t n = send(c->fd, k->bytes + k->done, k->n - k->done, MSG_NOSIGNAL);
-        if (n < 0 && errno == EINTR)
+    while (chunk->written < chunk->size) {
+        ssize_t sent = send(conn->fd, chunk->bytes + chunk->written, chunk->size - chunk->written,
+                            MSG_NOSIGNAL);
+        if (sent < 0 && errno == EINTR)
             continue;
-        if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
+        if (sent < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
             return TLS_WANT_WRITE;
-        if (n < 0) {
-            stream_error(c, "write", errno, err);
+        if (sent < 0) {
+            stream_error(conn, "write", errno, err);
             return TLS_FAILED;
         }
-        k->done += (size_t)n;
+        chunk->written += (size_t)sent;
     }
 
     return TLS_DONE;
 }
 
 /* Shuts down the sending side, after close_notify if TLS is used. */
-static void end_now(struct tcp *c)
+static void shut_down_sending(struct tcp *conn)
 {
-    if (c->ended)
+    if (conn->ended)
         return;
-    if (c->tls && tls_session_end(c->tls) == TLS_WANT_WRITE) {
-        c->tls_wants_write = true;
+    if (conn->tls && tls_session_end(conn->tls) == TLS_WANT_WRITE) {
+        conn->tls_wants_write = true;
         return;
     }
-    c->tls_wants_write = false;
-    c->ended = true;
-    shutdown(c->fd, SHUT_WR);
+    conn->tls_wants_write = false;
+    conn->ended = true;
+    shutdown(conn->fd, SHUT_WR);
 }
 
 /* Writes queued chunks until the socket is full. Returns false and sets err if the connection
  * failed. */
-static bool flush(struct tcp *c, struct err *err)
+static bool flush_queue(struct tcp *conn, struct err *err)
 {
-    while (c->head) {
-        struct chunk *k = c->head;
-        switch (write_chunk(c, k, err)) {
+    while (conn->head) {
+        struct chunk *chunk = conn->head;
+        switch (write_chunk(conn, chunk, err)) {
         case TLS_WANT_READ:
         case TLS_WANT_WRITE:
             return true;
@@ -272,231 +276,235 @@ static bool flush(struct tcp *c, struct err *err)
         case TLS_DONE:
             break;
         }
-        c->queued -= k->n;
-        c->head = k->next;
-        if (!c->head)
-            c->tail = &c->head;
-        mem_free(k);
+        conn->queued -= chunk->size;
+        conn->head = chunk->next;
+        if (!conn->head)
+            conn->tail = &conn->head;
+        mem_free(chunk);
     }
 
-    if (c->ending)
-        end_now(c);
+    if (conn->ending)
+        shut_down_sending(conn);
     return true;
 }
 
-static void append(struct tcp *c, struct str bytes)
+static void queue_chunk(struct tcp *conn, struct str bytes)
 {
-    struct chunk *k = mem_alloc(sizeof *k + bytes.n);
-    k->n = bytes.n;
-    memcpy(k->bytes, bytes.p, bytes.n);
-    *c->tail = k;
-    c->tail = &k->next;
-    c->queued += bytes.n;
+    struct chunk *chunk = mem_alloc(sizeof *chunk + bytes.n);
+    chunk->size = bytes.n;
+    memcpy(chunk->bytes, bytes.p, bytes.n);
+    *conn->tail = chunk;
+    conn->tail = &chunk->next;
+    conn->queued += bytes.n;
 }
 
-bool tcp_write(struct tcp *c, struct str bytes)
+bool tcp_write(struct tcp *conn, struct str bytes)
 {
-    if (c->state == TCP_CLOSED || c->ending || bytes.n > c->queued_max - c->queued)
+    if (conn->state == TCP_CLOSED || conn->ending || bytes.n > conn->queued_max - conn->queued)
         return false;
-    bool was_empty = c->head == NULL;
+    bool was_empty = conn->head == NULL;
 
     /* Try to send directly, to avoid copying into the queue. */
-    if (was_empty && c->state == TCP_OPEN && !c->tls && bytes.n > 0) {
-        ssize_t n = send(c->fd, bytes.p, bytes.n, MSG_NOSIGNAL);
-        if (n < 0 && errno != EAGAIN && errno != EINTR) {
-            stream_error(c, "write", errno, &c->why);
-            fail_later(c);
+    if (was_empty && conn->state == TCP_OPEN && !conn->tls && bytes.n > 0) {
+        ssize_t sent = send(conn->fd, bytes.p, bytes.n, MSG_NOSIGNAL);
+        if (sent < 0 && errno != EAGAIN && errno != EINTR) {
+            stream_error(conn, "write", errno, &conn->failure);
+            fail_later(conn);
             return true;
         }
-        bytes = str_from(bytes, n > 0 ? (size_t)n : 0);
+        bytes = str_from(bytes, sent > 0 ? (size_t)sent : 0);
     }
 
     /* Split the data at the record size, so that every chunk is also valid for TLS. */
     while (bytes.n > 0) {
         struct str chunk_bytes = str_sub(bytes, 0, TLS_RECORD_BYTES_MAX);
-        append(c, chunk_bytes);
+        queue_chunk(conn, chunk_bytes);
         bytes = str_from(bytes, chunk_bytes.n);
     }
 
-    if (c->state != TCP_OPEN || !was_empty)
+    if (conn->state != TCP_OPEN || !was_empty)
         return true;
-    if (!flush(c, &c->why))
-        fail_later(c);
+    if (!flush_queue(conn, &conn->failure))
+        fail_later(conn);
     else
-        update_poll(c);
+        update_poll(conn);
     return true;
 }
 
-size_t tcp_write_queued(const struct tcp *c)
+size_t tcp_write_queued(const struct tcp *conn)
 {
-    return c->queued;
+    return conn->queued;
 }
 
-void tcp_end(struct tcp *c)
+void tcp_end(struct tcp *conn)
 {
-    if (c->state == TCP_CLOSED || c->ending)
+    if (conn->state == TCP_CLOSED || conn->ending)
         return;
-    c->ending = true;
-    if (c->state != TCP_OPEN || c->head)
+    conn->ending = true;
+    if (conn->state != TCP_OPEN || conn->head)
         return;
-    end_now(c);
-    update_poll(c);
+    shut_down_sending(conn);
+    update_poll(conn);
 }
 
 /* ---- Reading ---- */
 
-static enum tls_result read_some(struct tcp *c, char *p, size_t n, size_t *got, struct err *err)
+static enum tls_result read_some(struct tcp *conn, char *bytes, size_t size, size_t *got,
+                                 struct err *err)
 {
-    if (c->tls)
-        return tls_session_read(c->tls, p, n, got, err);
-    ssize_t r;
+    if (conn->tls)
+        return tls_session_read(conn->tls, bytes, size, got, err);
+    ssize_t received;
 
     do
-        r = recv(c->fd, p, n, 0);
-    while (r < 0 && errno == EINTR);
-    if (r < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
+        received = recv(conn->fd, bytes, size, 0);
+    while (received < 0 && errno == EINTR);
+    if (received < 0 && (errno == EAGAIN || errno == EWOULDBLOCK))
         return TLS_WANT_READ;
 
-    if (r < 0) {
-        stream_error(c, "read", errno, err);
+    if (received < 0) {
+        stream_error(conn, "read", errno, err);
         return TLS_FAILED;
     }
 
-    *got = (size_t)r;
-    return r == 0 ? TLS_CLOSED : TLS_DONE;
+    *got = (size_t)received;
+    return received == 0 ? TLS_CLOSED : TLS_DONE;
 }
 
-static void read_all(struct tcp *c)
+/* Delivers the available data. The number of reads is limited, so that one connection cannot occupy the loop. */
+static void read_all(struct tcp *conn)
 {
     static _Thread_local char buffer[READ_BYTES];
-    for (int i = 0; i < READS_PER_ITERATION && c->state == TCP_OPEN && !c->peer_ended && !c->freed;
+    for (int i = 0;
+         i < READS_PER_ITERATION && conn->state == TCP_OPEN && !conn->peer_ended && !conn->freed;
          i++) {
         struct err why = { 0 };
         size_t got = 0;
-        switch (read_some(c, buffer, sizeof buffer, &got, &why)) {
+        switch (read_some(conn, buffer, sizeof buffer, &got, &why)) {
         case TLS_DONE:
-            c->events.data(c->arg, str_of(buffer, got));
+            conn->events.data(conn->arg, str_of(buffer, got));
 
             /* A short read has emptied the socket, so skip the read that would return EAGAIN. */
-            if (got < sizeof buffer && !c->tls)
+            if (got < sizeof buffer && !conn->tls)
                 return;
             break;
         case TLS_WANT_READ:
             return;
         case TLS_WANT_WRITE:
-            c->tls_wants_write = true;
+            conn->tls_wants_write = true;
             return;
         case TLS_CLOSED:
-            c->peer_ended = true;
-            if (!c->head)
-                close_with(c, &why);
+            conn->peer_ended = true;
+            if (!conn->head)
+                close_with(conn, &why);
             return;
         case TLS_FAILED:
-            close_with(c, &why);
+            close_with(conn, &why);
             return;
         }
     }
 
-    if (c->tls && c->state == TCP_OPEN && !c->freed && tls_session_pending(c->tls))
-        schedule_later(c);
+    if (conn->tls && conn->state == TCP_OPEN && !conn->freed && tls_session_pending(conn->tls))
+        schedule_later(conn);
 }
 
 static void on_later(void *arg)
 {
-    struct tcp *c = arg;
-    enter(c);
-    if (c->failed)
-        close_with(c, &c->why);
+    struct tcp *conn = arg;
+    begin_callbacks(conn);
+    if (conn->failed)
+        close_with(conn, &conn->failure);
     else
-        read_all(c);
-    if (c->state != TCP_CLOSED && !c->freed)
-        update_poll(c);
-    leave(c);
+        read_all(conn);
+    if (conn->state != TCP_CLOSED && !conn->freed)
+        update_poll(conn);
+    end_callbacks(conn);
 }
 
 /* ---- Opening ---- */
 
-static void opened(struct tcp *c)
+static void handle_open(struct tcp *conn)
 {
     struct err why = { 0 };
-    c->state = TCP_OPEN;
-    c->tls_wants_write = false;
-    if (c->events.opened)
-        c->events.opened(c->arg);
-    if (c->state == TCP_OPEN && !c->freed && !flush(c, &why))
-        close_with(c, &why);
+    conn->state = TCP_OPEN;
+    conn->tls_wants_write = false;
+    if (conn->events.opened)
+        conn->events.opened(conn->arg);
+    if (conn->state == TCP_OPEN && !conn->freed && !flush_queue(conn, &why))
+        close_with(conn, &why);
 }
 
-static void continue_handshake(struct tcp *c)
+static void continue_handshake(struct tcp *conn)
 {
     struct err why = { 0 };
-    switch (tls_session_handshake(c->tls, &why)) {
+    switch (tls_session_handshake(conn->tls, &why)) {
     case TLS_DONE:
-        opened(c);
+        handle_open(conn);
         return;
     case TLS_WANT_READ:
-        c->tls_wants_write = false;
+        conn->tls_wants_write = false;
         return;
     case TLS_WANT_WRITE:
-        c->tls_wants_write = true;
+        conn->tls_wants_write = true;
         return;
     case TLS_CLOSED:
     case TLS_FAILED:
-        close_with(c, &why);
+        close_with(conn, &why);
         return;
     }
 }
 
-static void read_local_address(struct tcp *c)
+static void read_local_address(struct tcp *conn)
 {
-    struct sockaddr_storage sa;
-    socklen_t n = sizeof sa;
-    if (getsockname(c->fd, (struct sockaddr *)&sa, &n) == 0)
-        addr_from_sockaddr(&c->local, (struct sockaddr *)&sa);
+    struct sockaddr_storage storage;
+    socklen_t size = sizeof storage;
+    if (getsockname(conn->fd, (struct sockaddr *)&storage, &size) == 0)
+        addr_from_sockaddr(&conn->local, (struct sockaddr *)&storage);
 }
 
 /* The handshake begins when the loop reports that the socket is writable. */
-static void begin_handshake(struct tcp *c)
+static void begin_handshake(struct tcp *conn)
 {
-    c->tls = tls_session_client(c->tls_client, c->fd, c->server_name);
-    if (c->http2)
-        tls_session_http2(c->tls);
-    c->state = TCP_HANDSHAKE;
-    c->tls_wants_write = true;
+    conn->tls = tls_session_client(conn->tls_client, conn->fd, conn->server_name);
+    if (conn->http2)
+        tls_session_http2(conn->tls);
+    conn->state = TCP_HANDSHAKE;
+    conn->tls_wants_write = true;
 }
 
-void tcp_start_tls(struct tcp *c, struct tls_client *tls)
+void tcp_start_tls(struct tcp *conn, struct tls_client *tls)
 {
-    ASSERT(c->state == TCP_OPEN && !c->tls);
-    c->tls_client = tls_client_retain(tls);
-    begin_handshake(c);
-    update_poll(c);
+    ASSERT(conn->state == TCP_OPEN && !conn->tls);
+    conn->tls_client = tls_client_retain(tls);
+    begin_handshake(conn);
+    update_poll(conn);
 }
 
+/* Continues the handshake or the writing, and then reads. Each step can close the connection or let the owner free it, so the state is checked again after it. */
 static void on_ready(void *arg, unsigned events)
 {
-    struct tcp *c = arg;
+    struct tcp *conn = arg;
     struct err why = { 0 };
-    enter(c);
+    begin_callbacks(conn);
 
-    switch (c->state) {
+    switch (conn->state) {
     case TCP_HANDSHAKE:
-        continue_handshake(c);
+        continue_handshake(conn);
         break;
     case TCP_OPEN:
         if (events & LOOP_WRITE) {
-            bool had = c->head != NULL;
-            c->tls_wants_write = false;
-            if (!flush(c, &why) || (c->peer_ended && !c->head))
-                close_with(c, &why);
-            else if (had && !c->head && c->events.drained)
-                c->events.drained(c->arg);
+            bool had_queued = conn->head != NULL;
+            conn->tls_wants_write = false;
+            if (!flush_queue(conn, &why) || (conn->peer_ended && !conn->head))
+                close_with(conn, &why);
+            else if (had_queued && !conn->head && conn->events.drained)
+                conn->events.drained(conn->arg);
         }
 
         /* The socket is no longer being read, so the error must be reported here. */
-        if ((events & LOOP_HANGUP) && c->state == TCP_OPEN && c->peer_ended) {
-            stream_error(c, "read", ECONNRESET, &why);
-            close_with(c, &why);
+        if ((events & LOOP_HANGUP) && conn->state == TCP_OPEN && conn->peer_ended) {
+            stream_error(conn, "read", ECONNRESET, &why);
+            close_with(conn, &why);
         }
         break;
     case TCP_CONNECTING:
@@ -504,23 +512,23 @@ static void on_ready(void *arg, unsigned events)
         break;
     }
 
-    if (c->state == TCP_OPEN && !c->freed)
-        read_all(c);
-    if (c->state != TCP_CLOSED && !c->freed)
-        update_poll(c);
-    leave(c);
+    if (conn->state == TCP_OPEN && !conn->freed)
+        read_all(conn);
+    if (conn->state != TCP_CLOSED && !conn->freed)
+        update_poll(conn);
+    end_callbacks(conn);
 }
 
-static struct tcp *tcp_new(struct loop *l, int fd)
+static struct tcp *tcp_new(struct loop *loop, int fd)
 {
-    struct tcp *c = MEM_NEW(struct tcp);
-    c->loop = l;
-    c->fd = fd;
-    c->tail = &c->head;
-    c->queued_max = WRITE_BYTES_MAX;
-    c->timer = (struct loop_timer){ .fire = on_deadline, .arg = c };
-    c->later = (struct loop_timer){ .fire = on_later, .arg = c };
-    return c;
+    struct tcp *conn = MEM_NEW(struct tcp);
+    conn->loop = loop;
+    conn->fd = fd;
+    conn->tail = &conn->head;
+    conn->queued_max = WRITE_BYTES_MAX;
+    conn->deadline = (struct loop_timer){ .fire = on_deadline, .arg = conn };
+    conn->later = (struct loop_timer){ .fire = on_later, .arg = conn };
+    return conn;
 }
 
 static void set_socket_options(int fd)
@@ -530,191 +538,196 @@ static void set_socket_options(int fd)
     setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
 }
 
-static struct str copy_str(struct str s)
+static struct str copy_str(struct str text)
 {
-    return str_of(s.n ? mem_dup(s.p, s.n) : NULL, s.n);
+    return str_of(text.n ? mem_dup(text.p, text.n) : NULL, text.n);
 }
 
 static void on_lost(void *arg)
 {
-    struct tcp *c = arg;
+    struct tcp *conn = arg;
     struct err why;
-    stream_error(c, "read", ETIMEDOUT, &why);
+    stream_error(conn, "read", ETIMEDOUT, &why);
     why.code = ERR_IO; /* ERR_TIMEOUT would mean that the owner's deadline has passed. */
-    enter(c);
-    close_with(c, &why);
-    leave(c);
+    begin_callbacks(conn);
+    close_with(conn, &why);
+    end_callbacks(conn);
 }
 
-static void adopt_socket(struct tcp *c, int fd, const struct addr *remote)
+static void adopt_socket(struct tcp *conn, int fd, const struct addr *remote)
 {
-    c->fd = fd;
-    c->remote = *remote;
-    c->is_dialed = true;
-    read_local_address(c);
-    c->poll = loop_poll_new(c->loop, fd, on_ready, c);
+    conn->fd = fd;
+    conn->remote = *remote;
+    conn->is_dialed = true;
+    read_local_address(conn);
+    conn->poll = loop_poll_new(conn->loop, fd, on_ready, conn);
 
-    c->liveness = (struct liveness){ .lost = on_lost, .arg = c };
-    liveness_start(&c->liveness, c->loop, fd);
-    if (c->unacknowledged_ms_max)
-        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &c->unacknowledged_ms_max,
-                   sizeof c->unacknowledged_ms_max);
+    conn->liveness = (struct liveness){ .lost = on_lost, .arg = conn };
+    liveness_start(&conn->liveness, conn->loop, fd);
+    if (conn->unacknowledged_ms_max)
+        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &conn->unacknowledged_ms_max,
+                   sizeof conn->unacknowledged_ms_max);
 
-    if (c->tls_client)
-        begin_handshake(c);
+    if (conn->tls_client)
+        begin_handshake(conn);
     else
-        opened(c);
-    update_poll(c);
+        handle_open(conn);
+    update_poll(conn);
 }
 
 static void on_dialed(void *arg, int fd, const struct addr *remote, const struct err *err)
 {
-    struct tcp *c = arg;
-    c->dial = NULL;
-    enter(c);
+    struct tcp *conn = arg;
+    conn->dial = NULL;
+    begin_callbacks(conn);
     if (fd < 0)
-        close_with(c, err);
+        close_with(conn, err);
     else
-        adopt_socket(c, fd, remote);
-    leave(c);
+        adopt_socket(conn, fd, remote);
+    end_callbacks(conn);
 }
 
-struct tcp *tcp_dial(struct loop *l, const struct dial_target *to, const struct tcp_options *o)
+struct tcp *tcp_dial(struct loop *loop, const struct dial_target *to,
+                     const struct tcp_options *options)
 {
-    struct tcp *c = tcp_new(l, -1);
-    c->events = o->events;
-    c->arg = o->arg;
-    c->remote = to->address;
-    c->server_name = copy_str(o->server_name);
-    c->http2 = o->http2;
-    c->unacknowledged_ms_max = o->unacknowledged_ms_max;
-    if (o->write_bytes_max)
-        c->queued_max = o->write_bytes_max;
-    if (o->tls)
-        c->tls_client = tls_client_retain(o->tls);
+    struct tcp *conn = tcp_new(loop, -1);
+    conn->events = options->events;
+    conn->arg = options->arg;
+    conn->remote = to->address;
+    conn->server_name = copy_str(options->server_name);
+    conn->http2 = options->http2;
+    conn->unacknowledged_ms_max = options->unacknowledged_ms_max;
+    if (options->write_bytes_max)
+        conn->queued_max = options->write_bytes_max;
+    if (options->tls)
+        conn->tls_client = tls_client_retain(options->tls);
 
-    c->dial = dial_start(l, to, on_dialed, c);
-    tcp_set_deadline(c, o->deadline);
-    return c;
+    conn->dial = dial_start(loop, to, on_dialed, conn);
+    tcp_set_deadline(conn, options->deadline);
+    return conn;
 }
 
-struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_options *o)
+struct tcp *tcp_connect(struct loop *loop, const struct addr *to, const struct tcp_options *options)
 {
-    return tcp_dial(l, &(const struct dial_target){ .address = *to }, o);
+    return tcp_dial(loop, &(const struct dial_target){ .address = *to }, options);
 }
 
-void tcp_set_deadline(struct tcp *c, mono_ms deadline)
+void tcp_set_deadline(struct tcp *conn, mono_ms deadline)
 {
-    if (deadline.ms == INT64_MAX || c->state == TCP_CLOSED)
-        loop_timer_stop(c->loop, &c->timer);
+    if (deadline.ms == MONO_NEVER.ms || conn->state == TCP_CLOSED)
+        loop_timer_stop(conn->loop, &conn->deadline);
     else
-        loop_timer_at(c->loop, &c->timer, deadline);
+        loop_timer_at(conn->loop, &conn->deadline, deadline);
 }
 
-void tcp_set_events(struct tcp *c, const struct tcp_events *events, void *arg)
+void tcp_set_events(struct tcp *conn, const struct tcp_events *events, void *arg)
 {
-    c->events = *events;
-    c->arg = arg;
+    conn->events = *events;
+    conn->arg = arg;
 }
 
-void tcp_free(struct tcp *c)
+void tcp_free(struct tcp *conn)
 {
-    if (!c || c->freed)
+    if (!conn || conn->freed)
         return;
-    close_socket(c);
-    c->freed = true;
-    if (c->depth == 0)
-        release(c);
+    close_socket(conn);
+    conn->freed = true;
+    if (conn->callback_depth == 0)
+        free_memory(conn);
 }
 
-struct str_list tcp_client_names(const struct tcp *c)
+struct str_list tcp_client_names(const struct tcp *conn)
 {
-    return c->tls ? tls_session_client_names(c->tls) : (struct str_list){ 0 };
+    return conn->tls ? tls_session_client_names(conn->tls) : (struct str_list){ 0 };
 }
 
-const struct addr *tcp_remote(const struct tcp *c)
+const struct addr *tcp_remote(const struct tcp *conn)
 {
-    return &c->remote;
+    return &conn->remote;
 }
 
 /* ---- Listening ---- */
 
-static void watch_listener(struct tcp_listener *t)
+static void watch_listener(struct tcp_listener *listener)
 {
-    if (!t->freed)
-        loop_poll_set(t->poll, t->open < t->options.connections_max ? LOOP_READ : 0);
+    if (!listener->freed)
+        loop_poll_set(listener->poll,
+                      listener->connections < listener->options.connections_max ? LOOP_READ : 0);
 }
 
-static void listener_release(struct tcp_listener *t)
+static void listener_release(struct tcp_listener *listener)
 {
-    ASSERT(t->open > 0);
-    t->open--;
-    if (!t->freed)
-        watch_listener(t);
-    else if (t->open == 0)
-        mem_free(t);
+    ASSERT(listener->connections > 0);
+    listener->connections--;
+    if (!listener->freed)
+        watch_listener(listener);
+    else if (listener->connections == 0)
+        mem_free(listener);
 }
 
-static void accept_connection(struct tcp_listener *t, int fd, const struct sockaddr *sa)
+/* Passes an accepted socket to the owner, or closes it if the owner has no TLS context for it. */
+static void accept_connection(struct tcp_listener *listener, int fd, const struct sockaddr *sa)
 {
     struct tls_server *tls = NULL;
-    if (t->options.tls) {
-        tls = t->options.tls(t->options.arg);
+    if (listener->options.tls) {
+        tls = listener->options.tls(listener->options.arg);
         if (!tls) {
             close(fd);
             return;
         }
     }
 
-    struct tcp *c = tcp_new(t->loop, fd);
+    struct tcp *conn = tcp_new(listener->loop, fd);
     set_socket_options(fd);
-    addr_from_sockaddr(&c->remote, sa);
-    read_local_address(c);
-    c->listener = t;
-    t->open++;
+    addr_from_sockaddr(&conn->remote, sa);
+    read_local_address(conn);
+    conn->listener = listener;
+    listener->connections++;
 
     if (tls) {
-        c->tls = tls_session_server(tls, fd);
-        if (t->options.http2)
-            tls_session_http2(c->tls);
+        conn->tls = tls_session_server(tls, fd);
+        if (listener->options.http2)
+            tls_session_http2(conn->tls);
         tls_server_release(tls); /* The session holds its own reference. */
-        c->state = TCP_HANDSHAKE;
+        conn->state = TCP_HANDSHAKE;
     } else {
-        c->state = TCP_OPEN;
+        conn->state = TCP_OPEN;
     }
 
-    if (t->options.deadline_ms > 0)
-        tcp_set_deadline(c, mono_add(clock_mono(), t->options.deadline_ms));
-    c->poll = loop_poll_new(t->loop, fd, on_ready, c);
-    enter(c);
-    t->options.accepted(t->options.arg, c);
-    ASSERT(c->freed || c->events.data != NULL);
-    if (!c->freed)
-        update_poll(c);
-    leave(c);
+    if (listener->options.deadline_ms > 0)
+        tcp_set_deadline(conn, mono_add(clock_mono(), listener->options.deadline_ms));
+    conn->poll = loop_poll_new(listener->loop, fd, on_ready, conn);
+    begin_callbacks(conn);
+    listener->options.accepted(listener->options.arg, conn);
+    ASSERT(conn->freed || conn->events.data != NULL);
+    if (!conn->freed)
+        update_poll(conn);
+    end_callbacks(conn);
 }
 
 static void on_accept(void *arg, unsigned events)
 {
-    struct tcp_listener *t = arg;
+    struct tcp_listener *listener = arg;
     (void)events;
-    t->open++; /* Hold a reference, because a callback may free the listener. */
-    for (int i = 0; i < ACCEPTS_PER_ITERATION && !t->freed && t->open <= t->options.connections_max;
+    listener->connections++; /* Count one more, because a callback may free the listener. */
+    for (int i = 0; i < ACCEPTS_PER_ITERATION && !listener->freed &&
+                    listener->connections <= listener->options.connections_max;
          i++) {
-        struct sockaddr_storage sa;
-        socklen_t n = sizeof sa;
-        int fd = accept4(t->fd, (struct sockaddr *)&sa, &n, SOCK_CLOEXEC | SOCK_NONBLOCK);
+        struct sockaddr_storage storage;
+        socklen_t size = sizeof storage;
+        int fd =
+            accept4(listener->fd, (struct sockaddr *)&storage, &size, SOCK_CLOEXEC | SOCK_NONBLOCK);
         if (fd < 0 && (errno == EINTR || errno == ECONNABORTED))
             continue;
         if (fd < 0)
             break;
-        accept_connection(t, fd, (struct sockaddr *)&sa);
+        accept_connection(listener, fd, (struct sockaddr *)&storage);
     }
 
-    listener_release(t);
+    listener_release(listener);
 }
 
-struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind_to,
+struct tcp_listener *tcp_listen(struct loop *loop, const struct addr *bind_to,
                                 const struct tcp_listener_options *options, struct err *err)
 {
     int fd = options->address.n || !bind_to ? listen_tcp(options->address, err)
@@ -722,33 +735,33 @@ struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind_to,
     if (fd < 0)
         return NULL;
 
-    struct tcp_listener *t = MEM_NEW(struct tcp_listener);
-    struct sockaddr_storage sa;
-    socklen_t n = sizeof sa;
-    t->loop = l;
-    t->fd = fd;
-    t->options = *options;
-    if (t->options.connections_max == 0)
-        t->options.connections_max = CONNECTIONS_MAX;
-    if (getsockname(fd, (struct sockaddr *)&sa, &n) == 0)
-        addr_from_sockaddr(&t->local, (struct sockaddr *)&sa);
-    t->poll = loop_poll_new(l, fd, on_accept, t);
-    watch_listener(t);
-    return t;
+    struct tcp_listener *listener = MEM_NEW(struct tcp_listener);
+    struct sockaddr_storage storage;
+    socklen_t size = sizeof storage;
+    listener->loop = loop;
+    listener->fd = fd;
+    listener->options = *options;
+    if (listener->options.connections_max == 0)
+        listener->options.connections_max = CONNECTIONS_MAX;
+    if (getsockname(fd, (struct sockaddr *)&storage, &size) == 0)
+        addr_from_sockaddr(&listener->local, (struct sockaddr *)&storage);
+    listener->poll = loop_poll_new(loop, fd, on_accept, listener);
+    watch_listener(listener);
+    return listener;
 }
 
-const struct addr *tcp_listener_address(const struct tcp_listener *t)
+const struct addr *tcp_listener_address(const struct tcp_listener *listener)
 {
-    return &t->local;
+    return &listener->local;
 }
 
-void tcp_listener_free(struct tcp_listener *t)
+void tcp_listener_free(struct tcp_listener *listener)
 {
-    if (!t)
+    if (!listener)
         return;
-    loop_poll_free(t->poll);
-    close(t->fd);
-    t->freed = true;
-    if (t->open == 0)
-        mem_free(t);
+    loop_poll_free(listener->poll);
+    close(listener->fd);
+    listener->freed = true;
+    if (listener->connections == 0)
+        mem_free(listener);
 }

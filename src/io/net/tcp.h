@@ -52,38 +52,39 @@ struct tcp_options {
 };
 
 /* Starts connecting. opened or closed is called later, never synchronously. */
-struct tcp *tcp_dial(struct loop *l, const struct dial_target *to,
+struct tcp *tcp_dial(struct loop *loop, const struct dial_target *to,
                      const struct tcp_options *options);
 
 /* Works like tcp_dial() for a single address. */
-struct tcp *tcp_connect(struct loop *l, const struct addr *to, const struct tcp_options *options);
+struct tcp *tcp_connect(struct loop *loop, const struct addr *to,
+                        const struct tcp_options *options);
 
 /* Copies bytes to the write queue. Returns false if write_bytes_max would be exceeded or the
  * connection is closed. */
-MUST_CHECK bool tcp_write(struct tcp *c, struct str bytes);
-size_t tcp_write_queued(const struct tcp *c);
-void tcp_set_deadline(struct tcp *c, mono_ms deadline);
+MUST_CHECK bool tcp_write(struct tcp *conn, struct str bytes);
+size_t tcp_write_queued(const struct tcp *conn);
+void tcp_set_deadline(struct tcp *conn, mono_ms deadline);
 
 /* Replaces the callbacks, to pass the connection to another owner. */
-void tcp_set_events(struct tcp *c, const struct tcp_events *events, void *arg);
+void tcp_set_events(struct tcp *conn, const struct tcp_events *events, void *arg);
 
 /* Shuts down the sending side (with close_notify for TLS) after the queue has been written. Data
  * can still arrive until closed is called. */
-void tcp_end(struct tcp *c);
+void tcp_end(struct tcp *conn);
 
-/* Closes the connection immediately and discards queued data. c may be NULL. */
-void tcp_free(struct tcp *c);
+/* Closes the connection immediately and discards queued data. conn may be NULL. */
+void tcp_free(struct tcp *conn);
 
 /* Starts a TLS handshake on an open, plain, outgoing connection, for the server_name of its options.
  * The connection retains tls. opened is called again after the handshake, never synchronously. */
-void tcp_start_tls(struct tcp *c, struct tls_client *tls);
+void tcp_start_tls(struct tcp *conn, struct tls_client *tls);
 
 /* Returns the address of the peer, which is zero while a host name is being dialed. */
-const struct addr *tcp_remote(const struct tcp *c);
+const struct addr *tcp_remote(const struct tcp *conn);
 
 /* Returns the subject alternative names of the verified client certificate of an accepted connection
  * that has delivered data. The connection owns the list, which is empty without a certificate. */
-struct str_list tcp_client_names(const struct tcp *c);
+struct str_list tcp_client_names(const struct tcp *conn);
 
 struct tcp_listener;
 struct tcp_listener_options {
@@ -107,11 +108,11 @@ struct tcp_listener_options {
 
 /* Binds and listens; port 0 selects a free port. Returns NULL on failure, with an error such as
  * "listen tcp 127.0.0.1:9094: bind: address already in use". */
-struct tcp_listener *tcp_listen(struct loop *l, const struct addr *bind,
+struct tcp_listener *tcp_listen(struct loop *loop, const struct addr *bind,
                                 const struct tcp_listener_options *options, struct err *err);
-const struct addr *tcp_listener_address(const struct tcp_listener *t);
+const struct addr *tcp_listener_address(const struct tcp_listener *listener);
 
-/* Stops listening. Accepted connections stay open. t may be NULL. */
-void tcp_listener_free(struct tcp_listener *t);
+/* Stops listening. Accepted connections stay open. listener may be NULL. */
+void tcp_listener_free(struct tcp_listener *listener);
 
 #endif

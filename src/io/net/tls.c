@@ -17,8 +17,8 @@
 
 static const int64_t READ_EVERY_MS = 1000;
 
-/* Appends the file's content to out and records its state in w. */
-static bool watched_file_read(struct watched_file *w, struct fs *fs, struct str path,
+/* Appends the file's content to out and records its state in file. */
+static bool watched_file_read(struct watched_file *file, struct fs *fs, struct str path,
                               struct buf *out, struct err *err)
 {
     struct fs_stat st;
@@ -26,58 +26,59 @@ static bool watched_file_read(struct watched_file *w, struct fs *fs, struct str 
     int64_t now = clock_mono().ms;
     if (!fs_read_file(fs, path, WATCHED_FILE_BYTES_MAX, out, err) || !fs->stat(fs, path, &st, err))
         return false;
-    w->fs = fs;
-    w->path = str_of(mem_dup(path.p, path.n), path.n);
-    w->size_bytes = st.size_bytes;
-    w->mtime_ms = st.mtime_ms;
-    w->read_at_ms = now;
-    hash_sha256(str_from(buf_view(out), start), w->digest);
+    file->fs = fs;
+    file->path = str_of(mem_dup(path.p, path.n), path.n);
+    file->size_bytes = st.size_bytes;
+    file->mtime_ms = st.mtime_ms;
+    file->read_at_ms = now;
+    hash_sha256(str_from(buf_view(out), start), file->digest);
     return true;
 }
 
-static bool watched_file_changed(struct watched_file *w)
+/* Returns whether the content differs from that at the time of loading, or cannot be read. */
+static bool watched_file_changed(struct watched_file *file)
 {
     struct fs_stat st;
     struct err ignored;
-    if (w->path.n == 0)
+    if (file->path.n == 0)
         return false;
-    if (!w->fs->stat(w->fs, w->path, &st, &ignored))
+    if (!file->fs->stat(file->fs, file->path, &st, &ignored))
         return true;
 
     int64_t now = clock_mono().ms;
-    if (st.size_bytes == w->size_bytes && st.mtime_ms == w->mtime_ms &&
-        now - atomic_load(&w->read_at_ms) < READ_EVERY_MS)
+    if (st.size_bytes == file->size_bytes && st.mtime_ms == file->mtime_ms &&
+        now - atomic_load(&file->read_at_ms) < READ_EVERY_MS)
         return false;
 
-    atomic_store(&w->read_at_ms, now);
-    struct buf b = { 0 };
+    atomic_store(&file->read_at_ms, now);
+    struct buf content = { 0 };
     uint8_t digest[SHA256_BYTES];
-    bool same = fs_read_file(w->fs, w->path, WATCHED_FILE_BYTES_MAX, &b, &ignored);
+    bool same = fs_read_file(file->fs, file->path, WATCHED_FILE_BYTES_MAX, &content, &ignored);
     if (same) {
-        hash_sha256(buf_view(&b), digest);
-        same = memcmp(digest, w->digest, sizeof digest) == 0;
+        hash_sha256(buf_view(&content), digest);
+        same = memcmp(digest, file->digest, sizeof digest) == 0;
     }
 
-    tls_wipe(&b);
+    tls_wipe(&content);
     return !same;
 }
 
-static void watched_file_deinit(struct watched_file *w)
+static void watched_file_deinit(struct watched_file *file)
 {
-    mem_free((void *)(uintptr_t)w->path.p);
-    *w = (struct watched_file){ 0 };
+    mem_free((void *)(uintptr_t)file->path.p);
+    *file = (struct watched_file){ 0 };
 }
 
 /* Appends inline_text to out if it is set, and otherwise the content of the file, if there is one.
  */
-static bool load_pem(struct str inline_text, struct str path, struct fs *fs, struct watched_file *w,
-                     struct buf *out, struct err *err)
+static bool load_pem(struct str inline_text, struct str path, struct fs *fs,
+                     struct watched_file *file, struct buf *out, struct err *err)
 {
     if (inline_text.n) {
         buf_str(out, inline_text);
         return true;
     }
-    return path.n == 0 || watched_file_read(w, fs, path, out, err);
+    return path.n == 0 || watched_file_read(file, fs, path, out, err);
 }
 
 /* ---- Versions, ciphers, curves ---- */
@@ -89,11 +90,11 @@ static const char *const version_names[] = {
     [HTTP_TLS_13] = "VERS-TLS1.3",
 };
 
-struct name {
+struct translation {
     const char *go, *gnutls;
 };
 
-static const struct name suites[] = {
+static const struct translation suites[] = {
     { "TLS_RSA_WITH_3DES_EDE_CBC_SHA", "+RSA:+3DES-CBC:+SHA1" },
     { "TLS_RSA_WITH_AES_128_CBC_SHA", "+RSA:+AES-128-CBC:+SHA1" },
     { "TLS_RSA_WITH_AES_256_CBC_SHA", "+RSA:+AES-256-CBC:+SHA1" },
@@ -124,15 +125,16 @@ static const struct name suites[] = {
     { "TLS_CHACHA20_POLY1305_SHA256", "+CHACHA20-POLY1305:+AEAD" },
 };
 
-static const struct name curves[] = {
+static const struct translation curves[] = {
     { "CurveP256", "+GROUP-SECP256R1" },
     { "CurveP384", "+GROUP-SECP384R1" },
     { "CurveP521", "+GROUP-SECP521R1" },
     { "X25519", "+GROUP-X25519" },
 };
 
-static bool add_names(struct buf *b, struct str_list wanted, const struct name *known,
-                      size_t known_count, const char *what, struct err *err)
+static bool add_names(struct buf *priorities, struct str_list wanted,
+                      const struct translation *known, size_t known_count, const char *what,
+                      struct err *err)
 {
     for (size_t i = 0; i < wanted.n; i++) {
         size_t k = 0;
@@ -140,66 +142,69 @@ static bool add_names(struct buf *b, struct str_list wanted, const struct name *
             k++;
         if (k == known_count)
             return err_set(err, ERR_INVALID, "unknown %s: %.*s", what, STR_ARG(wanted.v[i]));
-        buf_printf(b, ":%s", known[k].gnutls);
+        buf_printf(priorities, ":%s", known[k].gnutls);
     }
     return true;
 }
 
-static bool add_choices(struct buf *b, const struct tls_server_spec *spec, bool with_13,
+/* Restricts the priority string to the configured cipher suites and curves, if there are any. */
+static bool add_choices(struct buf *priorities, const struct tls_server_spec *spec, bool with_13,
                         struct err *err)
 {
     struct str_list ciphers = { spec->cipher_suites, spec->cipher_suites_count },
                     groups = { spec->curves, spec->curves_count };
-    buf_c(b, ciphers.n ? ":-CIPHER-ALL:-KX-ALL:-MAC-ALL" : "");
-    if (!add_names(b, ciphers, suites, ARRAY_LEN(suites), "cipher", err))
+    buf_c(priorities, ciphers.n ? ":-CIPHER-ALL:-KX-ALL:-MAC-ALL" : "");
+    if (!add_names(priorities, ciphers, suites, ARRAY_LEN(suites), "cipher", err))
         return false;
-    buf_c(b, ciphers.n && with_13 ? ":+AES-128-GCM:+AES-256-GCM:+CHACHA20-POLY1305:+AEAD" : "");
-    buf_c(b, groups.n ? ":-GROUP-ALL" : "");
-    return add_names(b, groups, curves, ARRAY_LEN(curves), "curve", err);
+    buf_c(priorities,
+          ciphers.n && with_13 ? ":+AES-128-GCM:+AES-256-GCM:+CHACHA20-POLY1305:+AEAD" : "");
+    buf_c(priorities, groups.n ? ":-GROUP-ALL" : "");
+    return add_names(priorities, groups, curves, ARRAY_LEN(curves), "curve", err);
 }
 
 /* Builds the GnuTLS priorities from the versions, cipher suites and curves. */
 static bool make_priority(gnutls_priority_t *out, const struct tls_server_spec *spec,
                           struct err *err)
 {
-    struct buf b = { 0 };
+    struct buf priorities = { 0 };
     int min = spec->min_version == HTTP_TLS_DEFAULT ? HTTP_TLS_12 : spec->min_version;
     int max = spec->max_version == HTTP_TLS_DEFAULT ? HTTP_TLS_13 : spec->max_version;
 
     /* Go ignores the key usage of its own certificate, and many deployed certificates lack the
      * signing usage that modern TLS needs. */
-    buf_c(&b, "NORMAL:%DEBUG_ALLOW_KEY_USAGE_VIOLATIONS:-VERS-ALL");
+    buf_c(&priorities, "NORMAL:%DEBUG_ALLOW_KEY_USAGE_VIOLATIONS:-VERS-ALL");
 
     /* A client could otherwise choose a finite field whose key exchange takes a hundred times as
      * long as that of a curve. Go offers none either. */
-    buf_c(&b, ":-GROUP-DH-ALL:-DHE-RSA");
+    buf_c(&priorities, ":-GROUP-DH-ALL:-DHE-RSA");
 
-    for (int v = HTTP_TLS_13; v >= HTTP_TLS_10; v--)
-        if (v >= min && v <= max)
-            buf_printf(&b, ":+%s", version_names[v]);
+    for (int version = HTTP_TLS_13; version >= HTTP_TLS_10; version--)
+        if (version >= min && version <= max)
+            buf_printf(&priorities, ":+%s", version_names[version]);
 
-    bool ok = add_choices(&b, spec, max == HTTP_TLS_13, err);
+    bool ok = add_choices(&priorities, spec, max == HTTP_TLS_13, err);
     if (ok && min > max)
         ok = err_set(err, ERR_INVALID,
                      "tls_config.max_version must be greater than or equal to "
                      "tls_config.min_version if both are specified");
 
     if (ok) {
-        const char *at;
-        int rc = gnutls_priority_init(out, b.p, &at);
+        const char *error_position;
+        int rc = gnutls_priority_init(out, priorities.p, &error_position);
         if (rc != 0)
             ok = err_set(err, ERR_INVALID, "TLS versions or ciphers: %s", gnutls_strerror(rc));
     }
 
-    buf_deinit(&b);
+    buf_deinit(&priorities);
     return ok;
 }
 
 /* ---- Credentials ---- */
 
-static gnutls_datum_t datum(struct str s)
+static gnutls_datum_t datum(struct str text)
 {
-    return (gnutls_datum_t){ .data = (unsigned char *)(uintptr_t)s.p, .size = u32_from_size(s.n) };
+    return (gnutls_datum_t){ .data = (unsigned char *)(uintptr_t)text.p,
+                             .size = u32_from_size(text.n) };
 }
 
 /* Gives GnuTLS the certificates in the order of the file. Its own loader would drop those that do
@@ -247,33 +252,34 @@ static bool set_pair(gnutls_certificate_credentials_t cred, const struct buf *ce
 
 /* Loads the CAs for client certificates. GnuTLS gets a copy only so that it names them in its
  * certificate requests. */
-static bool set_client_authorities(struct tls_server *s, struct str pem, struct err *err)
+static bool set_client_authorities(struct tls_server *server, struct str pem, struct err *err)
 {
-    if (!(s->client_authorities = tls_trust_load(pem, err)))
+    server->client_authorities = tls_trust_load(pem, err);
+    if (!server->client_authorities)
         return false;
 
     struct str der;
-    for (size_t i = 0; tls_trust_get(s->client_authorities, i, &der); i++) {
-        const gnutls_datum_t one = datum(der);
-        (void)gnutls_certificate_set_x509_trust_mem(s->cred, &one, GNUTLS_X509_FMT_DER);
+    for (size_t i = 0; tls_trust_get(server->client_authorities, i, &der); i++) {
+        const gnutls_datum_t authority = datum(der);
+        (void)gnutls_certificate_set_x509_trust_mem(server->cred, &authority, GNUTLS_X509_FMT_DER);
     }
     return true;
 }
 
-static void digest_clients(struct tls_server *s, struct str ca)
+static void digest_clients(struct tls_server *server, struct str ca)
 {
-    struct buf b = { 0 };
-    buf_printf(&b, "%d %zu ", (int)s->client_auth, ca.n);
-    buf_str(&b, ca);
-    for (size_t i = 0; i < s->allowed_sans_count; i++)
-        buf_printf(&b, "%zu %.*s", s->allowed_sans[i].n, STR_ARG(s->allowed_sans[i]));
-    hash_sha256(buf_view(&b), s->clients);
-    buf_deinit(&b);
+    struct buf text = { 0 };
+    buf_printf(&text, "%d %zu ", (int)server->client_auth, ca.n);
+    buf_str(&text, ca);
+    for (size_t i = 0; i < server->allowed_sans_count; i++)
+        buf_printf(&text, "%zu %.*s", server->allowed_sans[i].n, STR_ARG(server->allowed_sans[i]));
+    hash_sha256(buf_view(&text), server->clients_digest);
+    buf_deinit(&text);
 }
 
 bool tls_server_same_clients(const struct tls_server *a, const struct tls_server *b)
 {
-    return memcmp(a->clients, b->clients, sizeof a->clients) == 0;
+    return memcmp(a->clients_digest, b->clients_digest, sizeof a->clients_digest) == 0;
 }
 
 void tls_wipe(struct buf *b)
@@ -286,64 +292,67 @@ void tls_wipe(struct buf *b)
 struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs *fs,
                                    struct err *err)
 {
-    struct tls_server *s = MEM_NEW(struct tls_server);
+    struct tls_server *server = MEM_NEW(struct tls_server);
     struct buf ca = { 0 }, cert = { 0 }, key = { 0 };
-    atomic_init(&s->refs, 1);
-    arena_init(&s->arena, ARENA_NO_LIMIT);
-    s->client_auth = spec->client_auth;
-    int rc = gnutls_certificate_allocate_credentials(&s->cred);
+    refcount_init(&server->refs);
+    arena_init(&server->arena, ARENA_NO_LIMIT);
+    server->client_auth = spec->client_auth;
+    int rc = gnutls_certificate_allocate_credentials(&server->cred);
     ASSERT(rc == 0);
 
-    bool ok = load_pem(spec->client_ca, spec->client_ca_file, fs, &s->files[0], &ca, err) &&
-              load_pem(spec->cert, spec->cert_file, fs, &s->files[1], &cert, err) &&
-              load_pem(spec->key, spec->key_file, fs, &s->files[2], &key, err) &&
-              set_pair(s->cred, &cert, &key, err) &&
-              (ca.n == 0 || set_client_authorities(s, buf_view(&ca), err)) &&
-              make_priority(&s->priority, spec, err);
+    bool ok =
+        load_pem(spec->client_ca, spec->client_ca_file, fs, &server->files[TLS_FILE_CA], &ca,
+                 err) &&
+        load_pem(spec->cert, spec->cert_file, fs, &server->files[TLS_FILE_CERT], &cert, err) &&
+        load_pem(spec->key, spec->key_file, fs, &server->files[TLS_FILE_KEY], &key, err) &&
+        set_pair(server->cred, &cert, &key, err) &&
+        (ca.n == 0 || set_client_authorities(server, buf_view(&ca), err)) &&
+        make_priority(&server->priority, spec, err);
 
     if (ok && spec->allowed_sans_count) {
-        struct str *sans = arena_alloc_array(&s->arena, spec->allowed_sans_count, sizeof *sans);
+        struct str *sans =
+            arena_alloc_array(&server->arena, spec->allowed_sans_count, sizeof *sans);
         for (size_t i = 0; i < spec->allowed_sans_count; i++)
-            sans[i] = arena_str(&s->arena, spec->allowed_sans[i]);
-        s->allowed_sans = sans;
-        s->allowed_sans_count = spec->allowed_sans_count;
+            sans[i] = arena_str(&server->arena, spec->allowed_sans[i]);
+        server->allowed_sans = sans;
+        server->allowed_sans_count = spec->allowed_sans_count;
     }
 
-    digest_clients(s, buf_view(&ca));
+    digest_clients(server, buf_view(&ca));
     tls_wipe(&key);
     buf_deinit(&cert);
     buf_deinit(&ca);
     if (ok)
-        return s;
+        return server;
 
-    tls_server_release(s);
+    tls_server_release(server);
     return NULL;
 }
 
-struct tls_server *tls_server_retain(struct tls_server *s)
+struct tls_server *tls_server_retain(struct tls_server *server)
 {
-    atomic_fetch_add_explicit(&s->refs, 1, memory_order_relaxed);
-    return s;
+    refcount_retain(&server->refs);
+    return server;
 }
 
-void tls_server_release(struct tls_server *s)
+void tls_server_release(struct tls_server *server)
 {
-    if (!s || atomic_fetch_sub_explicit(&s->refs, 1, memory_order_acq_rel) != 1)
+    if (!server || !refcount_release(&server->refs))
         return;
-    gnutls_certificate_free_credentials(s->cred);
-    tls_trust_release(s->client_authorities);
-    if (s->priority)
-        gnutls_priority_deinit(s->priority);
+    gnutls_certificate_free_credentials(server->cred);
+    tls_trust_release(server->client_authorities);
+    if (server->priority)
+        gnutls_priority_deinit(server->priority);
     for (size_t i = 0; i < TLS_FILES; i++)
-        watched_file_deinit(&s->files[i]);
-    arena_deinit(&s->arena);
-    mem_free(s);
+        watched_file_deinit(&server->files[i]);
+    arena_deinit(&server->arena);
+    mem_free(server);
 }
 
-bool tls_server_changed(struct tls_server *s)
+bool tls_server_changed(struct tls_server *server)
 {
     for (size_t i = 0; i < TLS_FILES; i++)
-        if (watched_file_changed(&s->files[i]))
+        if (watched_file_changed(&server->files[i]))
             return true;
     return false;
 }

@@ -57,12 +57,12 @@ struct tls_server_spec {
  * ERR_INVALID or a file error such as ERR_NOT_FOUND. */
 struct tls_server *tls_server_load(const struct tls_server_spec *spec, struct fs *fs,
                                    struct err *err);
-struct tls_server *tls_server_retain(struct tls_server *s);
-void tls_server_release(struct tls_server *s);
+struct tls_server *tls_server_retain(struct tls_server *server);
+void tls_server_release(struct tls_server *server);
 
 /* Returns true if a source file has changed or disappeared. Costs one stat per file, and normally
  * one read per second. */
-bool tls_server_changed(struct tls_server *s);
+bool tls_server_changed(struct tls_server *server);
 
 /* Returns true if both contexts have the same client CAs, allowed SANs and client authentication
  * type. */
@@ -72,8 +72,8 @@ bool tls_server_same_clients(const struct tls_server *a, const struct tls_server
  * version is TLS 1.2. This function blocks; tls_client.h has the equivalent for event loops. */
 struct tls_client *tls_client_load(const struct http_tls_config *config, struct fs *fs,
                                    struct err *err);
-struct tls_client *tls_client_retain(struct tls_client *c);
-void tls_client_release(struct tls_client *c);
+struct tls_client *tls_client_retain(struct tls_client *client);
+void tls_client_release(struct tls_client *client);
 
 /* The system's CA certificates as PEM text, from the locations that Go uses: the bundle (or
  * SSL_CERT_FILE) and all files in the certificate directories (or SSL_CERT_DIR). The text is never
@@ -95,30 +95,33 @@ struct tls_session;
 
 /* Creates a session on fd, which the caller still owns. Client and server sessions both retain
  * their context. */
-struct tls_session *tls_session_client(struct tls_client *c, int fd, struct str server_name);
-struct tls_session *tls_session_server(struct tls_server *s, int fd);
+struct tls_session *tls_session_client(struct tls_client *client, int fd, struct str server_name);
+struct tls_session *tls_session_server(struct tls_server *server, int fd);
 
-/* Frees the session. s may be NULL. */
-void tls_session_free(struct tls_session *s);
+/* Frees the session. session may be NULL. */
+void tls_session_free(struct tls_session *session);
 
 /* Offers or accepts "h2" through ALPN. Call it before the handshake. */
-void tls_session_http2(struct tls_session *s);
+void tls_session_http2(struct tls_session *session);
 enum tls_result { TLS_DONE, TLS_WANT_READ, TLS_WANT_WRITE, TLS_CLOSED, TLS_FAILED };
-enum tls_result tls_session_handshake(struct tls_session *s, struct err *err);
-enum tls_result tls_session_read(struct tls_session *s, void *p, size_t n, size_t *got,
+/* Continues the handshake. After TLS_WANT_READ or TLS_WANT_WRITE, call it again when the socket is ready. Here and below, TLS_FAILED sets err. */
+enum tls_result tls_session_handshake(struct tls_session *session, struct err *err);
+/* Reads up to size bytes. With TLS_DONE, *got is their number. */
+enum tls_result tls_session_read(struct tls_session *session, void *bytes, size_t size, size_t *got,
                                  struct err *err);
 
 /* Writes one record of at most TLS_RECORD_BYTES_MAX. After TLS_WANT_WRITE, repeat the call with the
  * same bytes. */
-enum tls_result tls_session_write(struct tls_session *s, const void *p, size_t n, struct err *err);
+enum tls_result tls_session_write(struct tls_session *session, const void *bytes, size_t size,
+                                  struct err *err);
 
 /* Sends close_notify. */
-enum tls_result tls_session_end(struct tls_session *s);
+enum tls_result tls_session_end(struct tls_session *session);
 
 /* Returns true if decrypted data is buffered. */
-bool tls_session_pending(const struct tls_session *s);
+bool tls_session_pending(const struct tls_session *session);
 
 /* Like tls_accept_client_names(), for a session from tls_session_server(). */
-struct str_list tls_session_client_names(const struct tls_session *s);
+struct str_list tls_session_client_names(const struct tls_session *session);
 
 #endif

@@ -55,13 +55,13 @@ struct tls_accept {
 /* Takes a vector that is preceded by its length in length_bytes bytes. */
 static bool take_vector(struct str *rest, size_t length_bytes, struct str *vector)
 {
-    size_t n = 0;
+    size_t length = 0;
     for (size_t i = 0; i < length_bytes && i < rest->n; i++)
-        n = n << 8 | (uint8_t)rest->p[i];
-    if (rest->n < length_bytes + n)
+        length = length << 8 | (uint8_t)rest->p[i];
+    if (rest->n < length_bytes + length)
         return false;
-    *vector = str_sub(*rest, length_bytes, n);
-    *rest = str_from(*rest, length_bytes + n);
+    *vector = str_sub(*rest, length_bytes, length);
+    *rest = str_from(*rest, length_bytes + length);
     return true;
 }
 
@@ -69,15 +69,17 @@ bool tls_certificate_message_split(struct str message, enum tls_certificate_form
                                    struct str certificates[TLS_PEER_CERTIFICATES_MAX],
                                    size_t *count)
 {
+    enum { CONTEXT_LENGTH_BYTES = 1, EXTENSIONS_LENGTH_BYTES = 2, LENGTH_BYTES = 3 };
     const bool is_13 = format == TLS_CERTIFICATES_13;
     struct str context, list, extensions;
     *count = 0;
-    if ((is_13 && !take_vector(&message, 1, &context)) || !take_vector(&message, 3, &list))
+    if ((is_13 && !take_vector(&message, CONTEXT_LENGTH_BYTES, &context)) ||
+        !take_vector(&message, LENGTH_BYTES, &list))
         return false;
 
     for (; list.n && *count < TLS_PEER_CERTIFICATES_MAX; ++*count)
-        if (!take_vector(&list, 3, &certificates[*count]) ||
-            (is_13 && !take_vector(&list, 2, &extensions)))
+        if (!take_vector(&list, LENGTH_BYTES, &certificates[*count]) ||
+            (is_13 && !take_vector(&list, EXTENSIONS_LENGTH_BYTES, &extensions)))
             return false;
     return message.n == 0;
 }
@@ -126,20 +128,21 @@ static struct str_list alternative_names(struct arena *arena, const X509 *leaf)
     return (struct str_list){ texts, count };
 }
 
-static bool verifies_clients(const struct tls_server *s)
+static bool verifies_clients(const struct tls_server *server)
 {
-    return s->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
-           s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    return server->client_auth == TLS_CLIENT_AUTH_VERIFY_IF_GIVEN ||
+           server->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
 }
 
-static bool requires_certificate(const struct tls_server *s)
+static bool requires_certificate(const struct tls_server *server)
 {
-    return s->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
-           s->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
+    return server->client_auth == TLS_CLIENT_AUTH_REQUIRE_ANY ||
+           server->client_auth == TLS_CLIENT_AUTH_REQUIRE_AND_VERIFY;
 }
 
 /* Checks the client's Certificate message, which may be empty, and records its leaf and names. */
-static bool accept_certificates(struct tls_accept *a, gnutls_session_t session, struct str message)
+static bool accept_certificates(struct tls_accept *accept, gnutls_session_t session,
+                                struct str message)
 {
     struct str der[TLS_PEER_CERTIFICATES_MAX];
     size_t count;
@@ -153,12 +156,12 @@ static bool accept_certificates(struct tls_accept *a, gnutls_session_t session, 
     ERR_set_mark();
     STACK_OF(X509) *chain = tls_chain_parse(der, count);
     bool ok = chain && tls_key_is_supported(X509_get0_pubkey(sk_X509_value(chain, 0)));
-    if (ok && verifies_clients(a->server))
-        ok = tls_verify(a->server->client_authorities,
+    if (ok && verifies_clients(accept->server))
+        ok = tls_verify(accept->server->client_authorities,
                         &(struct tls_peer){ .role = TLS_PEER_CLIENT }, chain, &(struct err){ 0 });
     if (ok) {
-        a->leaf = arena_str(&a->arena, der[0]);
-        a->names = alternative_names(&a->arena, sk_X509_value(chain, 0));
+        accept->leaf = arena_str(&accept->arena, der[0]);
+        accept->names = alternative_names(&accept->arena, sk_X509_value(chain, 0));
     }
     sk_X509_pop_free(chain, X509_free);
     ERR_pop_to_mark();
@@ -168,155 +171,157 @@ static bool accept_certificates(struct tls_accept *a, gnutls_session_t session, 
 /* GnuTLS calls this after it has read the certificates. Returns 0 to accept the client. */
 static int verify_client(gnutls_session_t session)
 {
-    const struct tls_accept *a = gnutls_db_get_ptr(session);
-    const struct tls_server *s = a->server;
+    const struct tls_accept *accept = gnutls_db_get_ptr(session);
+    const struct tls_server *server = accept->server;
 
     /* The client must prove the key of the very certificate that the hook has accepted. */
     unsigned count = 0;
     const gnutls_datum_t *chain = gnutls_certificate_get_peers(session, &count);
     const struct str leaf =
         chain && count ? str_of((const char *)chain->data, chain->size) : STR_EMPTY;
-    if (!str_eq(leaf, a->leaf) || (leaf.n == 0 && requires_certificate(s)))
+    if (!str_eq(leaf, accept->leaf) || (leaf.n == 0 && requires_certificate(server)))
         return 1;
 
-    bool allowed = s->allowed_sans_count == 0;
-    for (size_t i = 0; !allowed && i < a->names.n; i++)
-        allowed = str_among(s->allowed_sans, s->allowed_sans_count, a->names.v[i]);
-    return !allowed;
+    bool allowed = server->allowed_sans_count == 0;
+    for (size_t i = 0; !allowed && i < accept->names.n; i++)
+        allowed = str_among(server->allowed_sans, server->allowed_sans_count, accept->names.v[i]);
+    return allowed ? 0 : 1;
 }
 
-struct str_list tls_accept_client_names(const struct tls_accept *a)
+struct str_list tls_accept_client_names(const struct tls_accept *accept)
 {
-    return verifies_clients(a->server) ? a->names : (struct str_list){ 0 };
+    return verifies_clients(accept->server) ? accept->names : (struct str_list){ 0 };
 }
 
 /* ---- Cost ---- */
 
 /* Returns the time since the last call. CPU time would understate the delay of other connections on a
  * busy or throttled machine. */
-static int64_t measure(struct tls_accept *a)
+static int64_t measure_elapsed_ns(struct tls_accept *accept)
 {
-    const int64_t before_ns = a->measured_ns;
-    a->measured_ns = clock_mono_ns();
-    return a->measured_ns - before_ns;
+    const int64_t before_ns = accept->measured_ns;
+    accept->measured_ns = clock_mono_ns();
+    return accept->measured_ns - before_ns;
 }
 
-static void charge(struct tls_accept *a, int64_t spent_ns)
+static void charge(struct tls_accept *accept, int64_t spent_ns)
 {
-    if (a->uses_spare_time)
+    if (accept->uses_spare_time)
         return;
-    a->charged_ns += spent_ns;
-    handshake_meter_charge(&a->server->handshakes, &a->client, spent_ns, clock_mono_ns());
+    accept->charged_ns += spent_ns;
+    handshake_meter_charge(&accept->server->handshakes, &accept->client, spent_ns, clock_mono_ns());
 }
 
-void tls_accept_refund(struct tls_accept *a)
+void tls_accept_refund(struct tls_accept *accept)
 {
-    a->uses_spare_time = false;
-    if (a->charged_ns)
-        charge(a, -a->charged_ns);
-    handshake_meter_trust(&a->server->handshakes, &a->client);
+    accept->uses_spare_time = false;
+    if (accept->charged_ns)
+        charge(accept, -accept->charged_ns);
+    handshake_meter_trust(&accept->server->handshakes, &accept->client);
 }
 
 /* Decides whether the next flight of the handshake is processed. Beyond the meter's limit, it still is
  * while the thread keeps up. That delays other connections by at most PROMPT_NS per loop iteration.
  * Such time is not charged, so that the meter keeps its room for other addresses. */
-static bool may_proceed(struct tls_accept *a)
+static bool may_proceed(struct tls_accept *accept)
 {
     const int64_t now_ns = clock_mono_ns();
-    a->uses_spare_time = !handshake_meter_allows(&a->server->handshakes, &a->client, now_ns);
-    return !a->uses_spare_time || now_ns - a->accepted_ns < PROMPT_NS;
+    accept->uses_spare_time =
+        !handshake_meter_allows(&accept->server->handshakes, &accept->client, now_ns);
+    return !accept->uses_spare_time || now_ns - accept->accepted_ns < PROMPT_NS;
 }
 
 /* Returns 0 to process a message of the client, or the error that ends the handshake. */
-static int before_received_message(struct tls_accept *a, gnutls_session_t session, unsigned type,
-                                   struct str message)
+static int before_received_message(struct tls_accept *accept, gnutls_session_t session,
+                                   unsigned type, struct str message)
 {
     if (type == GNUTLS_HANDSHAKE_FINISHED) {
-        a->finished = true;
-        if (a->leaf.n && verifies_clients(a->server))
-            tls_accept_refund(a);
+        accept->finished = true;
+        if (accept->leaf.n && verifies_clients(accept->server))
+            tls_accept_refund(accept);
         return 0;
     }
 
     /* A handshake is shed only at the start of a flight, where that saves the most. */
     const bool is_certificate = type == GNUTLS_HANDSHAKE_CERTIFICATE_PKT;
     const bool starts_flight = is_certificate || type == GNUTLS_HANDSHAKE_CLIENT_HELLO;
-    const bool is_unverified = is_certificate && !verifies_clients(a->server);
+    const bool is_unverified = is_certificate && !verifies_clients(accept->server);
     const bool is_too_large =
         message.n > (is_unverified ? UNVERIFIED_CHAIN_BYTES_MAX : MESSAGE_BYTES_MAX);
-    if (is_too_large || (starts_flight && !may_proceed(a))) {
+    if (is_too_large || (starts_flight && !may_proceed(accept))) {
         counter_add_shared(&shed, 1);
         return is_too_large ? GNUTLS_E_HANDSHAKE_TOO_LARGE : GNUTLS_E_USER_ERROR;
     }
 
     /* The thread has served other connections since the previous message. */
-    (void)measure(a);
+    (void)measure_elapsed_ns(accept);
     if (is_certificate) {
         /* GnuTLS ignores the peer's key usage only in compatibility mode, which also disables the
          * extended master secret and encrypt-then-MAC. Those have been negotiated by now. */
         gnutls_session_enable_compatibility_mode(session);
-        const bool accepted = accept_certificates(a, session, message);
-        charge(a, measure(a));
+        const bool accepted = accept_certificates(accept, session, message);
+        charge(accept, measure_elapsed_ns(accept));
         if (!accepted)
             return GNUTLS_E_CERTIFICATE_ERROR;
     }
 
     /* The time for a hello is measured when the server responds to it. */
     if (type != GNUTLS_HANDSHAKE_CLIENT_HELLO)
-        charge(a, MESSAGE_NS + (int64_t)message.n * MESSAGE_BYTE_NS);
+        charge(accept, MESSAGE_NS + (int64_t)message.n * MESSAGE_BYTE_NS);
     return 0;
 }
 
 static int before_message(gnutls_session_t session, unsigned type, unsigned when, unsigned incoming,
                           const gnutls_datum_t *message)
 {
-    struct tls_accept *a = gnutls_db_get_ptr(session);
+    struct tls_accept *accept = gnutls_db_get_ptr(session);
     (void)when;
-    if (a->finished)
+    if (accept->finished)
         return 0;
     if (incoming)
-        return before_received_message(a, session, type,
+        return before_received_message(accept, session, type,
                                        str_of((const char *)message->data, message->size));
-    charge(a, measure(a));
+    charge(accept, measure_elapsed_ns(accept));
     return 0;
 }
 
 /* ---- Life cycle ---- */
 
-struct tls_accept *tls_accept_new(struct tls_server *s, struct gnutls_session_int *session, int fd)
+struct tls_accept *tls_accept_new(struct tls_server *server, struct gnutls_session_int *session,
+                                  int fd)
 {
-    if (gnutls_priority_set(session, s->priority) != 0 ||
-        gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, s->cred) != 0)
+    if (gnutls_priority_set(session, server->priority) != 0 ||
+        gnutls_credentials_set(session, GNUTLS_CRD_CERTIFICATE, server->cred) != 0)
         return NULL;
 
-    struct tls_accept *a = MEM_NEW(struct tls_accept);
-    a->server = tls_server_retain(s);
-    a->leaf = STR_EMPTY;
-    a->accepted_ns = clock_mono_ns();
-    arena_init(&a->arena, ARENA_NO_LIMIT);
+    struct tls_accept *accept = MEM_NEW(struct tls_accept);
+    accept->server = tls_server_retain(server);
+    accept->leaf = STR_EMPTY;
+    accept->accepted_ns = clock_mono_ns();
+    arena_init(&accept->arena, ARENA_NO_LIMIT);
 
     struct sockaddr_storage from;
     struct addr address;
     if (getpeername(fd, (struct sockaddr *)&from, &(socklen_t){ sizeof from }) == 0 &&
         addr_from_sockaddr(&address, (struct sockaddr *)&from))
-        a->client = address.ip;
+        accept->client = address.ip;
 
-    gnutls_db_set_ptr(session, a);
+    gnutls_db_set_ptr(session, accept);
     gnutls_handshake_set_hook_function(session, GNUTLS_HANDSHAKE_ANY, GNUTLS_HOOK_PRE,
                                        before_message);
-    if (s->client_auth != TLS_CLIENT_AUTH_NONE) {
+    if (server->client_auth != TLS_CLIENT_AUTH_NONE) {
         gnutls_certificate_server_set_request(
-            session, requires_certificate(s) ? GNUTLS_CERT_REQUIRE : GNUTLS_CERT_REQUEST);
+            session, requires_certificate(server) ? GNUTLS_CERT_REQUIRE : GNUTLS_CERT_REQUEST);
         gnutls_session_set_verify_function(session, verify_client);
     }
-    return a;
+    return accept;
 }
 
-void tls_accept_free(struct tls_accept *a)
+void tls_accept_free(struct tls_accept *accept)
 {
-    if (!a)
+    if (!accept)
         return;
-    tls_server_release(a->server);
-    arena_deinit(&a->arena);
-    mem_free(a);
+    tls_server_release(accept->server);
+    arena_deinit(&accept->arena);
+    mem_free(accept);
 }

@@ -5,6 +5,7 @@
 #include "base/arena.h"
 #include "base/crypto/hash.h"
 #include "base/fs.h"
+#include "base/refcount.h"
 #include "io/net/handshake_meter.h"
 #include "io/net/tls.h"
 #include "io/net/tls_verify.h"
@@ -27,10 +28,10 @@ struct watched_file {
 };
 #define WATCHED_FILE_BYTES_MAX (1024 * 1024)
 
-enum { TLS_FILES = 3 }; /* ca, cert, key */
+enum { TLS_FILE_CA, TLS_FILE_CERT, TLS_FILE_KEY, TLS_FILES };
 
 struct tls_server {
-    atomic_uint refs;
+    struct refcount refs;
     gnutls_certificate_credentials_t cred;
     gnutls_priority_t priority;
     enum tls_client_auth client_auth;
@@ -40,7 +41,7 @@ struct tls_server {
     size_t allowed_sans_count;
 
     /* A digest of all settings that determine which clients are accepted. */
-    uint8_t clients[SHA256_BYTES];
+    uint8_t clients_digest[SHA256_BYTES];
     struct watched_file files[TLS_FILES];
     struct handshake_meter handshakes;
 };

@@ -7,6 +7,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/refcount.h"
 #include "io/net/tls_pem.h"
 #include "io/os/clock_io.h"
 #include "io/os/env.h"
@@ -29,9 +30,9 @@ static struct str next_certificate(struct str *pem)
     if (at == STR_NPOS)
         return STR_EMPTY;
 
-    struct str one = str_sub(*pem, 0, at + end.n);
-    *pem = str_from(*pem, one.n);
-    return str_trim(one);
+    struct str certificate = str_sub(*pem, 0, at + end.n);
+    *pem = str_from(*pem, certificate.n);
+    return str_trim(certificate);
 }
 
 /* Bundle paths of Debian, Fedora, SUSE, OpenELEC, CentOS and Alpine. The first readable one is
@@ -49,9 +50,10 @@ static bool add_file(struct buf *out, struct str path, struct map64 *seen)
     struct buf text = { 0 };
     struct err ignored = { 0 };
     bool read = fs_read_file(fs_posix(), path, BUNDLE_BYTES_MAX, &text, &ignored);
-    for (struct str rest = buf_view(&text), one; (one = next_certificate(&rest)).n > 0;)
-        if (!map64_put(seen, str_hash(one, 0), seen))
-            buf_printf(out, "%.*s\n", STR_ARG(one));
+    struct str rest = buf_view(&text), certificate;
+    while ((certificate = next_certificate(&rest)).n > 0)
+        if (!map64_put(seen, str_hash(certificate, 0), seen))
+            buf_printf(out, "%.*s\n", STR_ARG(certificate));
     buf_deinit(&text);
     return read;
 }
@@ -61,7 +63,8 @@ static void add_dir(struct buf *out, struct str dir, struct map64 *seen)
     struct fs *fs = fs_posix();
     struct buf names = { 0 }, path = { 0 };
     struct err ignored = { 0 };
-    struct str rest = fs->list(fs, dir, &names, &ignored) ? buf_view(&names) : STR_EMPTY, name;
+    const bool is_listed = fs->list(fs, dir, &names, &ignored);
+    struct str rest = is_listed ? buf_view(&names) : STR_EMPTY, name;
     while (rest.n && str_split(&rest, 0, &name)) {
         buf_reset(&path);
         buf_printf(&path, "%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
@@ -73,15 +76,15 @@ static void add_dir(struct buf *out, struct str dir, struct map64 *seen)
 
 static void read_system_authorities(struct buf *out)
 {
-    struct str file = env_get("SSL_CERT_FILE"), dirs = env_get("SSL_CERT_DIR"), one;
+    struct str file = env_get("SSL_CERT_FILE"), dirs = env_get("SSL_CERT_DIR"), path;
     struct map64 seen = { 0 };
     if (file.n)
         add_file(out, file, &seen);
-    for (struct str rest = STR(SYSTEM_BUNDLES); file.n == 0 && str_split(&rest, ':', &one);)
-        if (add_file(out, one, &seen))
+    for (struct str rest = STR(SYSTEM_BUNDLES); file.n == 0 && str_split(&rest, ':', &path);)
+        if (add_file(out, path, &seen))
             break;
-    for (struct str rest = dirs.n ? dirs : STR(SYSTEM_CERT_DIRS); str_split(&rest, ':', &one);)
-        add_dir(out, one, &seen);
+    for (struct str rest = dirs.n ? dirs : STR(SYSTEM_CERT_DIRS); str_split(&rest, ':', &path);)
+        add_dir(out, path, &seen);
     map64_deinit(&seen);
 
     /* Empty text would mean that no CAs are configured. */
@@ -93,10 +96,12 @@ const struct file_source tls_system_authorities = { STR_INIT("the system's CA ce
 
 /* ---- Contexts ---- */
 
+enum { SOURCE_CA, SOURCE_CERT, SOURCE_KEY };
+
 struct tls_client {
-    atomic_uint refs;
+    struct refcount refs;
     struct tls_trust *trust; /* NULL trusts nothing. */
-    struct tls_key_pair own;
+    struct tls_key_pair key_pair;
     struct buf server_name; /* If not empty, it overrides the name of each connection. */
     bool insecure;
     int min_version, max_version; /* OpenSSL's constants */
@@ -115,9 +120,11 @@ bool tls_client_needs_system_authorities(const struct http_tls_config *config)
 void tls_client_sources(const struct http_tls_config *config,
                         struct file_source sources[TLS_CLIENT_SOURCES])
 {
-    sources[0] = (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
-    sources[1] = (struct file_source){ .path = config->cert.n ? STR_EMPTY : config->cert_file };
-    sources[2] = (struct file_source){ .path = config->key.n ? STR_EMPTY : config->key_file };
+    sources[SOURCE_CA] = (struct file_source){ .path = config->ca.n ? STR_EMPTY : config->ca_file };
+    sources[SOURCE_CERT] =
+        (struct file_source){ .path = config->cert.n ? STR_EMPTY : config->cert_file };
+    sources[SOURCE_KEY] =
+        (struct file_source){ .path = config->key.n ? STR_EMPTY : config->key_file };
 }
 
 static bool text_or_file(const struct file_set *files, struct str text, struct str path,
@@ -127,15 +134,16 @@ static bool text_or_file(const struct file_set *files, struct str text, struct s
     return text.n > 0 || path.n == 0 || file_set_get(files, path, out, err);
 }
 
-bool tls_client_texts_get(const struct http_tls_config *c, const struct file_set *files,
+bool tls_client_texts_get(const struct http_tls_config *config, const struct file_set *files,
                           struct tls_client_texts *out, struct err *err)
 {
-    if (!text_or_file(files, c->ca, c->ca_file, &out->ca, err))
+    if (!text_or_file(files, config->ca, config->ca_file, &out->ca, err))
         return err_wrap(err, "unable to read CA cert");
-    if (!text_or_file(files, c->cert, c->cert_file, &out->cert, err))
-        return err_wrap(err, "unable to read specified client cert (%.*s)", STR_ARG(c->cert_file));
-    return text_or_file(files, c->key, c->key_file, &out->key, err) ||
-           err_wrap(err, "unable to read specified client key (%.*s)", STR_ARG(c->key_file));
+    if (!text_or_file(files, config->cert, config->cert_file, &out->cert, err))
+        return err_wrap(err, "unable to read specified client cert (%.*s)",
+                        STR_ARG(config->cert_file));
+    return text_or_file(files, config->key, config->key_file, &out->key, err) ||
+           err_wrap(err, "unable to read specified client key (%.*s)", STR_ARG(config->key_file));
 }
 
 static int openssl_version(int version, int fallback)
@@ -154,27 +162,29 @@ struct tls_client *tls_client_new(const struct http_tls_config *config,
                                   const struct tls_client_texts *texts, struct tls_trust *system,
                                   struct err *err)
 {
-    struct tls_client *c = MEM_NEW(struct tls_client);
-    atomic_init(&c->refs, 1);
-    c->insecure = config->insecure_skip_verify;
-    c->min_version = openssl_version(config->min_version, TLS1_2_VERSION);
-    c->max_version = openssl_version(config->max_version, TLS1_3_VERSION);
-    buf_str(&c->server_name, config->server_name);
+    struct tls_client *client = MEM_NEW(struct tls_client);
+    refcount_init(&client->refs);
+    client->insecure = config->insecure_skip_verify;
+    client->min_version = openssl_version(config->min_version, TLS1_2_VERSION);
+    client->max_version = openssl_version(config->max_version, TLS1_3_VERSION);
+    buf_str(&client->server_name, config->server_name);
 
-    bool ok = c->min_version <= c->max_version ||
+    bool ok = client->min_version <= client->max_version ||
               err_set(err, ERR_INVALID,
                       "tls_config.max_version must be greater than or equal to "
                       "tls_config.min_version if both are specified");
-    ok = ok && tls_key_pair_init(&c->own, texts->cert, texts->key, err);
+    ok = ok && tls_key_pair_init(&client->key_pair, texts->cert, texts->key, err);
 
-    if (ok && has_authorities(config))
-        ok = (c->trust = tls_trust_load(texts->ca, err)) != NULL;
-    else if (system)
-        c->trust = tls_trust_retain(system);
+    if (ok && has_authorities(config)) {
+        client->trust = tls_trust_load(texts->ca, err);
+        ok = client->trust != NULL;
+    } else if (system) {
+        client->trust = tls_trust_retain(system);
+    }
 
     if (ok)
-        return c;
-    tls_client_release(c);
+        return client;
+    tls_client_release(client);
     return NULL;
 }
 
@@ -195,68 +205,70 @@ struct tls_client *tls_client_load(const struct http_tls_config *config, struct 
 
     struct tls_trust *system = NULL;
     if (ok && tls_client_needs_system_authorities(config)) {
-        read_system_authorities(&pem[0]);
-        system = tls_trust_new(buf_view(&pem[0]));
+        read_system_authorities(&pem[SOURCE_CA]);
+        system = tls_trust_new(buf_view(&pem[SOURCE_CA]));
     }
 
-    const struct tls_client_texts texts = { buf_view(&pem[0]), buf_view(&pem[1]),
-                                            buf_view(&pem[2]) };
-    struct tls_client *c = ok ? tls_client_new(config, &texts, system, err) : NULL;
+    const struct tls_client_texts texts = { buf_view(&pem[SOURCE_CA]), buf_view(&pem[SOURCE_CERT]),
+                                            buf_view(&pem[SOURCE_KEY]) };
+    struct tls_client *client = ok ? tls_client_new(config, &texts, system, err) : NULL;
     tls_trust_release(system);
     for (size_t i = 0; i < TLS_CLIENT_SOURCES; i++)
         tls_wipe(&pem[i]);
-    return c;
+    return client;
 }
 
 bool tls_check_client_config(const struct http_client_config *config, struct fs *fs,
                              struct err *err)
 {
-    struct http_tls_config own = config->tls_config;
+    struct http_tls_config settings = config->tls_config;
     if (!http_client_config_check_build(config, err))
         return false;
-    if (own.ca.n + own.ca_file.n + own.cert.n + own.cert_file.n + own.key.n + own.key_file.n == 0)
+    if (settings.ca.n + settings.ca_file.n + settings.cert.n + settings.cert_file.n +
+            settings.key.n + settings.key_file.n ==
+        0)
         return true;
 
     /* Skip loading the system CAs, which is slow and cannot reveal a configuration error. */
-    own.insecure_skip_verify = true;
-    struct tls_client *c = tls_client_load(&own, fs, err);
-    tls_client_release(c);
-    return c != NULL;
+    settings.insecure_skip_verify = true;
+    struct tls_client *client = tls_client_load(&settings, fs, err);
+    tls_client_release(client);
+    return client != NULL;
 }
 
-struct tls_client *tls_client_retain(struct tls_client *c)
+struct tls_client *tls_client_retain(struct tls_client *client)
 {
-    atomic_fetch_add_explicit(&c->refs, 1, memory_order_relaxed);
-    return c;
+    refcount_retain(&client->refs);
+    return client;
 }
 
-void tls_client_release(struct tls_client *c)
+void tls_client_release(struct tls_client *client)
 {
-    if (!c || atomic_fetch_sub_explicit(&c->refs, 1, memory_order_acq_rel) != 1)
+    if (!client || !refcount_release(&client->refs))
         return;
-    tls_trust_release(c->trust);
-    tls_key_pair_deinit(&c->own);
-    buf_deinit(&c->server_name);
-    mem_free(c);
+    tls_trust_release(client->trust);
+    tls_key_pair_deinit(&client->key_pair);
+    buf_deinit(&client->server_name);
+    mem_free(client);
 }
 
-struct str tls_client_server_name(const struct tls_client *c, struct str host)
+struct str tls_client_server_name(const struct tls_client *client, struct str host)
 {
-    return c->server_name.n ? buf_view(&c->server_name) : host;
+    return client->server_name.n ? buf_view(&client->server_name) : host;
 }
 
-bool tls_client_write_key_pair(const struct tls_client *c, struct buf *cert, struct buf *key)
+bool tls_client_write_key_pair(const struct tls_client *client, struct buf *cert, struct buf *key)
 {
-    if (c->own.leaf)
-        tls_key_pair_write(&c->own, cert, key);
-    return c->own.leaf != NULL;
+    if (client->key_pair.leaf)
+        tls_key_pair_write(&client->key_pair, cert, key);
+    return client->key_pair.leaf != NULL;
 }
 
-bool tls_client_verify_der(const struct tls_client *c, struct str host,
+bool tls_client_verify_der(const struct tls_client *client, struct str host,
                            const struct str *certificates, size_t n, struct err *err)
 {
-    const struct tls_peer server = { TLS_PEER_SERVER, tls_client_server_name(c, host) };
-    return c->insecure || tls_verify_der(c->trust, &server, certificates, n, err);
+    const struct tls_peer server = { TLS_PEER_SERVER, tls_client_server_name(client, host) };
+    return client->insecure || tls_verify_der(client->trust, &server, certificates, n, err);
 }
 
 /* ---- Session cache ---- */
@@ -321,7 +333,7 @@ static struct session_slot *slot_of(struct tls_session_cache *cache, struct str 
     "rsa_pss_rsae_sha512:RSA+SHA256:RSA+SHA384:RSA+SHA512"
 
 struct tls_handshake {
-    unsigned refs; /* The creator and the SSL_CTX each have one. */
+    struct refcount refs; /* The creator and the SSL_CTX each have one. */
     struct tls_client *client;
     struct buf name;
     mono_ms started_at;
@@ -339,7 +351,11 @@ static int handshake_index;
 static void on_context_freed(void *context, void *handshake, CRYPTO_EX_DATA *data, int index,
                              long number, void *arg)
 {
-    (void)context, (void)data, (void)index, (void)number, (void)arg;
+    (void)context;
+    (void)data;
+    (void)index;
+    (void)number;
+    (void)arg;
     tls_handshake_release(handshake);
 }
 
@@ -358,14 +374,15 @@ static struct tls_handshake *handshake_of(const SSL *ssl)
  * every protocol version is before the client sends its own. */
 static int verify_server(X509_STORE_CTX *store, void *arg)
 {
-    struct tls_handshake *h = arg;
-    const struct tls_peer server = { TLS_PEER_SERVER, buf_view(&h->name) };
+    struct tls_handshake *handshake = arg;
+    const struct tls_peer server = { TLS_PEER_SERVER, buf_view(&handshake->name) };
 
     /* The untrusted certificates are the peer's whole list, which starts with the leaf. */
     const STACK_OF(X509) *presented = X509_STORE_CTX_get0_untrusted(store);
     ASSERT(sk_X509_value(presented, 0) == X509_STORE_CTX_get0_cert(store));
 
-    bool ok = h->client->insecure || tls_verify(h->client->trust, &server, presented, &h->failure);
+    bool ok = handshake->client->insecure ||
+              tls_verify(handshake->client->trust, &server, presented, &handshake->failure);
     X509_STORE_CTX_set_error(store, ok ? X509_V_OK : X509_V_ERR_CERT_REJECTED);
     return ok;
 }
@@ -374,26 +391,26 @@ static int verify_server(X509_STORE_CTX *store, void *arg)
  * verified again when the session expires. */
 static int on_new_session(SSL *ssl, SSL_SESSION *session)
 {
-    struct tls_handshake *h = handshake_of(ssl);
-    struct session_slot *slot = slot_of(h->sessions, buf_view(&h->server));
+    struct tls_handshake *handshake = handshake_of(ssl);
+    struct session_slot *slot = slot_of(handshake->sessions, buf_view(&handshake->server));
     if (slot->refuses_resumption || SSL_session_reused(ssl))
         return 0;
 
     SSL_SESSION_free(slot->session);
     slot->session = SSL_SESSION_dup(session);
-    slot->expires_at = mono_add(h->started_at, SESSION_LIFETIME_MS);
+    slot->expires_at = mono_add(handshake->started_at, SESSION_LIFETIME_MS);
     return 0;
 }
 
-static void offer_session(struct tls_handshake *h, SSL *ssl)
+static void offer_session(struct tls_handshake *handshake, SSL *ssl)
 {
-    const struct session_slot *slot = slot_of(h->sessions, buf_view(&h->server));
-    if (!slot->session || mono_before(slot->expires_at, h->started_at))
+    const struct session_slot *slot = slot_of(handshake->sessions, buf_view(&handshake->server));
+    if (!slot->session || mono_before(slot->expires_at, handshake->started_at))
         return;
 
     /* OpenSSL marks a TLS 1.3 session as used, so each connection gets a copy. */
     SSL_SESSION *copy = SSL_SESSION_dup(slot->session);
-    h->offered_session = copy && SSL_set_session(ssl, copy) == 1;
+    handshake->offered_session = copy && SSL_set_session(ssl, copy) == 1;
     SSL_SESSION_free(copy);
 }
 
@@ -401,50 +418,53 @@ static void offer_session(struct tls_handshake *h, SSL *ssl)
 static void on_message(int is_sent, int version, int type, const void *bytes, size_t n, SSL *ssl,
                        void *arg)
 {
-    struct tls_handshake *h = handshake_of(ssl);
-    (void)version, (void)arg;
-    if (is_sent || type != SSL3_RT_HEADER || h->server_responded)
+    struct tls_handshake *handshake = handshake_of(ssl);
+    (void)version;
+    (void)arg;
+    if (is_sent || type != SSL3_RT_HEADER || handshake->server_responded)
         return;
 
-    h->server_responded = true;
+    handshake->server_responded = true;
     if (str_starts(str_of(bytes, n), STR("HTTP/")))
-        err_set(&h->failure, ERR_IO, "http: server gave HTTP response to HTTPS client");
+        err_set(&handshake->failure, ERR_IO, "http: server gave HTTP response to HTTPS client");
 }
 
+/* OpenSSL's info callback. For an alert, value holds the level and the description in two bytes. */
 static void on_state_change(const SSL *ssl, int where, int value)
 {
-    struct tls_handshake *h = handshake_of(ssl);
+    struct tls_handshake *handshake = handshake_of(ssl);
     int level = value >> 8, description = value & 0xff;
 
     /* libcurl gives no earlier access to the connection than this callback. */
-    if ((where & SSL_CB_HANDSHAKE_START) && h->sessions && SSL_in_before(ssl))
-        offer_session(h, (SSL *)(uintptr_t)ssl);
+    if ((where & SSL_CB_HANDSHAKE_START) && handshake->sessions && SSL_in_before(ssl))
+        offer_session(handshake, (SSL *)(uintptr_t)ssl);
     if (where & SSL_CB_HANDSHAKE_DONE)
-        h->finished = true;
+        handshake->finished = true;
 
     bool received_alert = (where & SSL_CB_READ_ALERT) == SSL_CB_READ_ALERT;
-    if (received_alert && level == SSL3_AL_FATAL && h->failure.code == ERR_NONE)
-        tls_alert_error(description, &h->failure);
+    if (received_alert && level == SSL3_AL_FATAL && handshake->failure.code == ERR_NONE)
+        tls_alert_error(description, &handshake->failure);
 }
 
-struct tls_handshake *tls_handshake_new(struct tls_client *c, SSL_CTX *context,
+struct tls_handshake *tls_handshake_new(struct tls_client *client, SSL_CTX *context,
                                         const struct tls_destination *to)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, register_handshake_index);
 
-    struct tls_handshake *h = MEM_NEW(struct tls_handshake);
-    *h = (struct tls_handshake){ .refs = 2,
-                                 .client = tls_client_retain(c),
-                                 .started_at = clock_mono(),
-                                 .sessions = to->sessions };
-    buf_str(&h->name, tls_client_server_name(c, to->host));
-    buf_printf(&h->server, "%.*s %.*s", STR_ARG(to->host), STR_ARG(to->port));
-    int stored = SSL_CTX_set_ex_data(context, handshake_index, h);
+    struct tls_handshake *handshake = MEM_NEW(struct tls_handshake);
+    *handshake = (struct tls_handshake){ .client = tls_client_retain(client),
+                                         .started_at = clock_mono(),
+                                         .sessions = to->sessions };
+    refcount_init(&handshake->refs);
+    refcount_retain(&handshake->refs); /* on_context_freed() releases this one. */
+    buf_str(&handshake->name, tls_client_server_name(client, to->host));
+    buf_printf(&handshake->server, "%.*s %.*s", STR_ARG(to->host), STR_ARG(to->port));
+    int stored = SSL_CTX_set_ex_data(context, handshake_index, handshake);
     ASSERT(stored == 1);
 
     SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
-    SSL_CTX_set_cert_verify_callback(context, verify_server, h);
+    SSL_CTX_set_cert_verify_callback(context, verify_server, handshake);
     SSL_CTX_set_info_callback(context, on_state_change);
     SSL_CTX_set_msg_callback(context, on_message);
 
@@ -456,7 +476,7 @@ struct tls_handshake *tls_handshake_new(struct tls_client *c, SSL_CTX *context,
     SSL_CTX_set_post_handshake_auth(context, 0);
     SSL_CTX_set_mode(context, SSL_MODE_NO_AUTO_CHAIN);
 
-    if (h->sessions) {
+    if (handshake->sessions) {
         SSL_CTX_clear_options(context, SSL_OP_NO_TICKET);
         SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_CLIENT | SSL_SESS_CACHE_NO_INTERNAL);
         SSL_CTX_sess_set_new_cb(context, on_new_session);
@@ -465,44 +485,45 @@ struct tls_handshake *tls_handshake_new(struct tls_client *c, SSL_CTX *context,
     /* The lists above and tls_verify() take the place of OpenSSL's security levels, which would
      * override min_version and reject client certificates that the server might accept. */
     SSL_CTX_set_security_level(context, 0);
-    bool ok = SSL_CTX_set_min_proto_version(context, c->min_version) &&
-              SSL_CTX_set_max_proto_version(context, c->max_version) &&
+    bool ok = SSL_CTX_set_min_proto_version(context, client->min_version) &&
+              SSL_CTX_set_max_proto_version(context, client->max_version) &&
               SSL_CTX_set_cipher_list(context, CIPHER_SUITES) &&
               SSL_CTX_set1_groups_list(context, KEY_EXCHANGE_GROUPS) &&
               SSL_CTX_set1_sigalgs_list(context, SIGNATURE_ALGORITHMS) &&
-              (!c->own.leaf ||
-               SSL_CTX_use_cert_and_key(context, c->own.leaf, c->own.key, c->own.intermediates, 1));
+              (!client->key_pair.leaf ||
+               SSL_CTX_use_cert_and_key(context, client->key_pair.leaf, client->key_pair.key,
+                                        client->key_pair.intermediates, 1));
     if (!ok)
-        tls_openssl_error(&h->failure);
-    return h;
+        tls_openssl_error(&handshake->failure);
+    return handshake;
 }
 
-void tls_handshake_release(struct tls_handshake *h)
+void tls_handshake_release(struct tls_handshake *handshake)
 {
-    if (!h || --h->refs > 0)
+    if (!handshake || !refcount_release(&handshake->refs))
         return;
-    tls_client_release(h->client);
-    buf_deinit(&h->name);
-    buf_deinit(&h->server);
-    mem_free(h);
+    tls_client_release(handshake->client);
+    buf_deinit(&handshake->name);
+    buf_deinit(&handshake->server);
+    mem_free(handshake);
 }
 
-const struct err *tls_handshake_failure(const struct tls_handshake *h)
+const struct err *tls_handshake_failure(const struct tls_handshake *handshake)
 {
-    return h && h->failure.code != ERR_NONE ? &h->failure : NULL;
+    return handshake && handshake->failure.code != ERR_NONE ? &handshake->failure : NULL;
 }
 
-bool tls_handshake_server_responded(const struct tls_handshake *h)
+bool tls_handshake_server_responded(const struct tls_handshake *handshake)
 {
-    return h && h->server_responded;
+    return handshake && handshake->server_responded;
 }
 
-bool tls_handshake_abandon_resumption(struct tls_handshake *h)
+bool tls_handshake_abandon_resumption(struct tls_handshake *handshake)
 {
-    if (!h || !h->offered_session || h->finished)
+    if (!handshake || !handshake->offered_session || handshake->finished)
         return false;
 
-    struct session_slot *slot = slot_of(h->sessions, buf_view(&h->server));
+    struct session_slot *slot = slot_of(handshake->sessions, buf_view(&handshake->server));
     SSL_SESSION_free(slot->session);
     slot->session = NULL;
     slot->refuses_resumption = true;

@@ -37,13 +37,13 @@ struct tls_client *tls_client_new(const struct http_tls_config *config,
                                   struct err *err);
 
 /* Returns the name that a server must have: the configured server_name, or else host. */
-struct str tls_client_server_name(const struct tls_client *c, struct str host);
+struct str tls_client_server_name(const struct tls_client *client, struct str host);
 
 /* These two serve a library that does not expose its SSL_CTX. The first calls tls_key_pair_write(),
  * or returns false if there is no client certificate. The second calls tls_verify_der(), unless
  * verification is disabled. */
-bool tls_client_write_key_pair(const struct tls_client *c, struct buf *cert, struct buf *key);
-MUST_CHECK bool tls_client_verify_der(const struct tls_client *c, struct str host,
+bool tls_client_write_key_pair(const struct tls_client *client, struct buf *cert, struct buf *key);
+MUST_CHECK bool tls_client_verify_der(const struct tls_client *client, struct str host,
                                       const struct str *certificates, size_t n, struct err *err);
 
 /* ---- Handshakes ---- */
@@ -70,23 +70,23 @@ struct tls_handshake;
  *
  * The caller releases the result, which may be before or after context is freed. If OpenSSL rejects
  * a setting, tls_handshake_failure() reports that at once, and the caller must not connect. */
-struct tls_handshake *tls_handshake_new(struct tls_client *c, SSL_CTX *context,
+struct tls_handshake *tls_handshake_new(struct tls_client *client, SSL_CTX *context,
                                         const struct tls_destination *to);
 
-/* Drops the caller's reference. h may be NULL. */
-void tls_handshake_release(struct tls_handshake *h);
+/* Drops the caller's reference. handshake may be NULL. */
+void tls_handshake_release(struct tls_handshake *handshake);
 
 /* Returns why the certificate was rejected, or the alert that the server sent. Returns NULL if
- * neither has happened, or if h is NULL. */
-const struct err *tls_handshake_failure(const struct tls_handshake *h);
+ * neither has happened, or if handshake is NULL. */
+const struct err *tls_handshake_failure(const struct tls_handshake *handshake);
 
-/* Returns whether the server has sent the header of a record. h may be NULL. */
-bool tls_handshake_server_responded(const struct tls_handshake *h);
+/* Returns whether the server has sent the header of a record. handshake may be NULL. */
+bool tls_handshake_server_responded(const struct tls_handshake *handshake);
 
 /* Call this after the connection has failed. If the handshake offered a session and did not finish,
  * disables resumption for the server and returns true; the caller should then connect again. Some
- * servers issue tickets and abort when they get one back. h may be NULL. */
-bool tls_handshake_abandon_resumption(struct tls_handshake *h);
+ * servers issue tickets and abort when they get one back. handshake may be NULL. */
+bool tls_handshake_abandon_resumption(struct tls_handshake *handshake);
 
 /* These set err to ERR_IO and return false. The first describes an alert from the peer. The second
  * describes the oldest entry in this thread's OpenSSL error queue, and clears the queue. */

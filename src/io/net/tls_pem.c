@@ -25,39 +25,39 @@ static bool parse_boundary(struct str line, struct str prefix, struct str *label
         line.n--;
     if (!str_starts(line, prefix) || !str_ends(str_from(line, prefix.n), STR("-----")))
         return false;
-    *label = str_sub(line, prefix.n, line.n - prefix.n - 5);
+    *label = str_sub(line, prefix.n, line.n - prefix.n - STR("-----").n);
     return true;
 }
 
 bool tls_pem_next(struct str *text, struct tls_pem_block *block, struct buf *der)
 {
-    struct buf digits = { 0 };
+    struct buf base64 = { 0 };
     struct str line, label;
     bool inside = false, found = false;
 
     while (!found && text->n > 0 && str_split(text, '\n', &line)) {
         if (parse_boundary(line, STR("-----BEGIN "), &label)) {
             *block = (struct tls_pem_block){ .label = label };
-            tls_wipe(&digits);
+            tls_wipe(&base64);
             inside = true;
         } else if (!inside) {
             continue;
         } else if (parse_boundary(line, STR("-----END "), &label)) {
             buf_reset(der);
             found =
-                str_eq(label, block->label) && base64_decode(buf_view(&digits), BASE64_STD, der);
+                str_eq(label, block->label) && base64_decode(buf_view(&base64), BASE64_STD, der);
             inside = false;
-        } else if (digits.n == 0 && str_find_byte(line, ':') != STR_NPOS) {
+        } else if (base64.n == 0 && str_find_byte(line, ':') != STR_NPOS) {
             block->has_headers = true;
         } else {
-            buf_reserve(&digits, line.n);
+            buf_reserve(&base64, line.n);
             for (size_t i = 0; i < line.n; i++)
                 if (!ascii_is_space(line.p[i]))
-                    buf_byte(&digits, line.p[i]);
+                    buf_byte(&base64, line.p[i]);
         }
     }
 
-    tls_wipe(&digits);
+    tls_wipe(&base64);
     return found;
 }
 
@@ -95,10 +95,10 @@ static bool extension_value_is_well_formed(X509_EXTENSION *extension, int nid)
 {
     bool ok = true;
     if (nid == NID_name_constraints) {
-        NAME_CONSTRAINTS *c = X509V3_EXT_d2i(extension);
-        ok = c && (sk_GENERAL_SUBTREE_num(c->permittedSubtrees) > 0 ||
-                   sk_GENERAL_SUBTREE_num(c->excludedSubtrees) > 0);
-        NAME_CONSTRAINTS_free(c);
+        NAME_CONSTRAINTS *constraints = X509V3_EXT_d2i(extension);
+        ok = constraints && (sk_GENERAL_SUBTREE_num(constraints->permittedSubtrees) > 0 ||
+                             sk_GENERAL_SUBTREE_num(constraints->excludedSubtrees) > 0);
+        NAME_CONSTRAINTS_free(constraints);
     } else if (nid == NID_info_access) {
         AUTHORITY_INFO_ACCESS *access = X509V3_EXT_d2i(extension);
         ok = access != NULL;
@@ -159,9 +159,9 @@ bool tls_certificate_is_well_formed(X509 *cert)
 /* Decodes a certificate without judging its content. */
 static X509 *decode_certificate(struct str der)
 {
-    const unsigned char *start = (const unsigned char *)der.p, *p = start;
-    X509 *cert = der.n > 0 && der.n <= INT_MAX ? d2i_X509(NULL, &p, (long)der.n) : NULL;
-    if (cert && p == start + der.n)
+    const unsigned char *start = (const unsigned char *)der.p, *cursor = start;
+    X509 *cert = der.n > 0 && der.n <= INT_MAX ? d2i_X509(NULL, &cursor, (long)der.n) : NULL;
+    if (cert && cursor == start + der.n)
         return cert;
     X509_free(cert);
     return NULL;
@@ -181,6 +181,7 @@ X509 *tls_certificate_parse(struct str der)
 
 /* ---- Key pairs ---- */
 
+/* Sets the leaf to the first certificate of the text, and the intermediates to the others. */
 static bool read_chain(struct tls_key_pair *pair, struct str text, struct err *err)
 {
     struct tls_pem_block block;
@@ -193,11 +194,15 @@ static bool read_chain(struct tls_key_pair *pair, struct str text, struct err *e
         if (!str_eq(block.label, STR("CERTIFICATE")))
             continue;
 
+        if (!pair->leaf) {
+            pair->leaf = tls_certificate_parse(buf_view(&der));
+            ok = pair->leaf != NULL;
+            continue;
+        }
+
         /* The peer judges the intermediates. One that cannot be decoded is of no use to it. */
-        X509 *intermediate;
-        if (!pair->leaf)
-            ok = (pair->leaf = tls_certificate_parse(buf_view(&der))) != NULL;
-        else if ((intermediate = decode_certificate(buf_view(&der))) != NULL)
+        X509 *intermediate = decode_certificate(buf_view(&der));
+        if (intermediate)
             sk_X509_push(pair->intermediates, intermediate);
     }
     tls_wipe(&der); /* The file may also contain the key. */
@@ -211,6 +216,7 @@ static bool read_chain(struct tls_key_pair *pair, struct str text, struct err *e
                                  "input");
 }
 
+/* Sets the key from the first block that is labelled as a private key. */
 static bool read_key(struct tls_key_pair *pair, struct str text, struct err *err)
 {
     struct tls_pem_block block;
@@ -222,9 +228,9 @@ static bool read_key(struct tls_key_pair *pair, struct str text, struct err *err
             str_eq(block.label, STR("PRIVATE KEY")) || str_ends(block.label, STR(" PRIVATE KEY"));
     }
 
-    const unsigned char *p = (const unsigned char *)der.p;
+    const unsigned char *cursor = (const unsigned char *)der.p;
     if (found && der.n > 0)
-        pair->key = d2i_AutoPrivateKey(NULL, &p, (long)der.n);
+        pair->key = d2i_AutoPrivateKey(NULL, &cursor, (long)der.n);
     tls_wipe(&der);
 
     if (!any_block)
@@ -267,9 +273,9 @@ void tls_key_pair_deinit(struct tls_key_pair *pair)
 /* Appends the content of a memory BIO to out, and frees the BIO, which overwrites the content. */
 static void take_text(BIO *bio, struct buf *out)
 {
-    char *p = NULL;
-    long n = BIO_get_mem_data(bio, &p);
-    buf_append(out, p, (size_t)n);
+    char *bytes = NULL;
+    long size = BIO_get_mem_data(bio, &bytes);
+    buf_append(out, bytes, (size_t)size);
     BIO_free(bio);
 }
 

@@ -29,10 +29,10 @@ struct tls_session {
 
 /* ---- Server sessions ---- */
 
-static enum tls_result server_failure(struct tls_session *s, int code, struct err *err)
+static enum tls_result server_failure(struct tls_session *session, int code, struct err *err)
 {
     if (code == GNUTLS_E_FATAL_ALERT_RECEIVED || code == GNUTLS_E_WARNING_ALERT_RECEIVED)
-        tls_alert_error((int)gnutls_alert_get(s->gnutls), err);
+        tls_alert_error((int)gnutls_alert_get(session->gnutls), err);
     else if (code == GNUTLS_E_PREMATURE_TERMINATION)
         err_set(err, ERR_IO, "EOF");
     else if (code == GNUTLS_E_PULL_ERROR || code == GNUTLS_E_PUSH_ERROR)
@@ -48,49 +48,49 @@ static enum tls_result server_failure(struct tls_session *s, int code, struct er
 
 struct tls_session *tls_session_server(struct tls_server *server, int fd)
 {
-    struct tls_session *s = MEM_NEW(struct tls_session);
-    int rc = gnutls_init(&s->gnutls, GNUTLS_SERVER | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL);
+    struct tls_session *session = MEM_NEW(struct tls_session);
+    int rc = gnutls_init(&session->gnutls, GNUTLS_SERVER | GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL);
     ASSERT(rc == 0);
-    gnutls_transport_set_int(s->gnutls, fd);
+    gnutls_transport_set_int(session->gnutls, fd);
 
     /* The owner of the session enforces deadlines. */
-    gnutls_handshake_set_timeout(s->gnutls, GNUTLS_INDEFINITE_TIMEOUT);
-    s->accept = tls_accept_new(server, s->gnutls, fd);
-    ASSERT(s->accept != NULL);
-    return s;
+    gnutls_handshake_set_timeout(session->gnutls, GNUTLS_INDEFINITE_TIMEOUT);
+    session->accept = tls_accept_new(server, session->gnutls, fd);
+    ASSERT(session->accept != NULL);
+    return session;
 }
 
-struct str_list tls_session_client_names(const struct tls_session *s)
+struct str_list tls_session_client_names(const struct tls_session *session)
 {
-    return tls_accept_client_names(s->accept);
+    return tls_accept_client_names(session->accept);
 }
 
-static enum tls_result blocked_direction(struct tls_session *s)
+static enum tls_result blocked_direction(struct tls_session *session)
 {
-    return gnutls_record_get_direction(s->gnutls) ? TLS_WANT_WRITE : TLS_WANT_READ;
+    return gnutls_record_get_direction(session->gnutls) ? TLS_WANT_WRITE : TLS_WANT_READ;
 }
 
-static enum tls_result server_handshake(struct tls_session *s, struct err *err)
+static enum tls_result server_handshake(struct tls_session *session, struct err *err)
 {
     for (;;) {
-        int rc = gnutls_handshake(s->gnutls);
+        int rc = gnutls_handshake(session->gnutls);
         if (rc == GNUTLS_E_SUCCESS)
             return TLS_DONE;
         if (rc == GNUTLS_E_AGAIN)
-            return blocked_direction(s);
+            return blocked_direction(session);
         if (!gnutls_error_is_fatal(rc))
             continue;
-        server_failure(s, rc, err);
-        gnutls_alert_send_appropriate(s->gnutls, rc);
+        server_failure(session, rc, err);
+        gnutls_alert_send_appropriate(session->gnutls, rc);
         return TLS_FAILED;
     }
 }
 
-static enum tls_result server_read(struct tls_session *s, void *p, size_t n, size_t *got,
-                                   struct err *err)
+static enum tls_result server_read(struct tls_session *session, void *bytes, size_t size,
+                                   size_t *got, struct err *err)
 {
     for (;;) {
-        ssize_t rc = gnutls_record_recv(s->gnutls, p, n);
+        ssize_t rc = gnutls_record_recv(session->gnutls, bytes, size);
         if (rc > 0) {
             *got = (size_t)rc;
             return TLS_DONE;
@@ -100,24 +100,25 @@ static enum tls_result server_read(struct tls_session *s, void *p, size_t n, siz
         if (rc == 0 || rc == GNUTLS_E_PREMATURE_TERMINATION)
             return TLS_CLOSED;
         if (rc == GNUTLS_E_AGAIN)
-            return blocked_direction(s);
+            return blocked_direction(session);
         if (gnutls_error_is_fatal((int)rc))
-            return server_failure(s, (int)rc, err);
+            return server_failure(session, (int)rc, err);
     }
 }
 
-static enum tls_result server_write(struct tls_session *s, const void *p, size_t n, struct err *err)
+static enum tls_result server_write(struct tls_session *session, const void *bytes, size_t size,
+                                    struct err *err)
 {
     ssize_t rc;
     do
-        rc = gnutls_record_send(s->gnutls, p, n);
+        rc = gnutls_record_send(session->gnutls, bytes, size);
     while (rc == GNUTLS_E_INTERRUPTED);
 
     if (rc >= 0) {
-        ASSERT((size_t)rc == n); /* A record is always written completely. */
+        ASSERT((size_t)rc == size); /* A record is always written completely. */
         return TLS_DONE;
     }
-    return rc == GNUTLS_E_AGAIN ? TLS_WANT_WRITE : server_failure(s, (int)rc, err);
+    return rc == GNUTLS_E_AGAIN ? TLS_WANT_WRITE : server_failure(session, (int)rc, err);
 }
 
 /* ---- Client sessions ---- */
@@ -125,10 +126,10 @@ static enum tls_result server_write(struct tls_session *s, const void *p, size_t
 /* OpenSSL's socket BIO would raise SIGPIPE, so sessions write through a BIO of this type. */
 static BIO_METHOD *socket_writer;
 
-static int writer_write(BIO *bio, const char *p, int n)
+static int writer_write(BIO *bio, const char *bytes, int size)
 {
-    const struct tls_session *s = BIO_get_data(bio);
-    ssize_t sent = send(s->fd, p, (size_t)n, MSG_NOSIGNAL);
+    const struct tls_session *session = BIO_get_data(bio);
+    ssize_t sent = send(session->fd, bytes, (size_t)size, MSG_NOSIGNAL);
     BIO_clear_retry_flags(bio);
     if (sent < 0 && (errno == EAGAIN || errno == EINTR))
         BIO_set_retry_write(bio);
@@ -137,7 +138,9 @@ static int writer_write(BIO *bio, const char *p, int n)
 
 static long writer_control(BIO *bio, int command, long number, void *arg)
 {
-    (void)bio, (void)number, (void)arg;
+    (void)bio;
+    (void)number;
+    (void)arg;
     return command == BIO_CTRL_FLUSH;
 }
 
@@ -149,41 +152,42 @@ static void register_socket_writer(void)
     BIO_meth_set_ctrl(socket_writer, writer_control);
 }
 
-struct tls_session *tls_session_client(struct tls_client *c, int fd, struct str server_name)
+struct tls_session *tls_session_client(struct tls_client *client, int fd, struct str server_name)
 {
     static pthread_once_t once = PTHREAD_ONCE_INIT;
     pthread_once(&once, register_socket_writer);
 
-    struct tls_session *s = MEM_NEW(struct tls_session);
+    struct tls_session *session = MEM_NEW(struct tls_session);
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
     ASSERT(context != NULL);
-    s->fd = fd;
-    s->handshake = tls_handshake_new(c, context, &(struct tls_destination){ .host = server_name });
-    s->ssl = SSL_new(context);
+    session->fd = fd;
+    session->handshake =
+        tls_handshake_new(client, context, &(struct tls_destination){ .host = server_name });
+    session->ssl = SSL_new(context);
     SSL_CTX_free(context); /* The connection has its own reference. */
 
     BIO *reader = BIO_new_socket(fd, BIO_NOCLOSE), *writer = BIO_new(socket_writer);
-    ASSERT(s->ssl && reader && writer);
-    BIO_set_data(writer, s);
+    ASSERT(session->ssl && reader && writer);
+    BIO_set_data(writer, session);
     BIO_set_init(writer, 1);
-    SSL_set_bio(s->ssl, reader, writer);
-    SSL_set_mode(s->ssl, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
+    SSL_set_bio(session->ssl, reader, writer);
+    SSL_set_mode(session->ssl, SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
 
     /* RFC 6066, section 3, allows neither addresses nor a trailing dot in SNI. */
     struct buf name = { 0 };
     struct ip ip;
-    buf_str(&name, str_trim_set(tls_client_server_name(c, server_name), STR(".")));
+    buf_str(&name, str_trim_set(tls_client_server_name(client, server_name), STR(".")));
     if (name.n > 0 && !ip_parse(buf_view(&name), &ip))
-        SSL_set_tlsext_host_name(s->ssl, name.p);
+        SSL_set_tlsext_host_name(session->ssl, name.p);
     buf_deinit(&name);
-    return s;
+    return session;
 }
 
 /* Translates the return value rc of an OpenSSL call. operation is "read" or "write". */
-static enum tls_result client_result(struct tls_session *s, int rc, const char *operation,
+static enum tls_result client_result(struct tls_session *session, int rc, const char *operation,
                                      struct err *err)
 {
-    int os_error = errno, code = SSL_get_error(s->ssl, rc);
+    int os_error = errno, code = SSL_get_error(session->ssl, rc);
     if (code == SSL_ERROR_NONE)
         return TLS_DONE;
     if (code == SSL_ERROR_WANT_READ)
@@ -192,8 +196,8 @@ static enum tls_result client_result(struct tls_session *s, int rc, const char *
         return TLS_WANT_WRITE;
 
     enum tls_result result = TLS_FAILED;
-    if (tls_handshake_failure(s->handshake))
-        *err = *tls_handshake_failure(s->handshake);
+    if (tls_handshake_failure(session->handshake))
+        *err = *tls_handshake_failure(session->handshake);
     else if (code == SSL_ERROR_ZERO_RETURN)
         result = TLS_CLOSED;
     else if (code == SSL_ERROR_SYSCALL)
@@ -206,91 +210,96 @@ static enum tls_result client_result(struct tls_session *s, int rc, const char *
 }
 
 /* Like client_result(), for a call that cannot end with the close of the connection. */
-static enum tls_result client_progress(struct tls_session *s, int rc, const char *operation,
+static enum tls_result client_progress(struct tls_session *session, int rc, const char *operation,
                                        struct err *err)
 {
-    enum tls_result result = client_result(s, rc, operation, err);
+    enum tls_result result = client_result(session, rc, operation, err);
     if (result != TLS_CLOSED)
         return result;
     err_set(err, ERR_IO, "EOF");
     return TLS_FAILED;
 }
 
-static enum tls_result client_handshake(struct tls_session *s, struct err *err)
+static enum tls_result client_handshake(struct tls_session *session, struct err *err)
 {
-    if (tls_handshake_failure(s->handshake)) {
-        *err = *tls_handshake_failure(s->handshake);
+    if (tls_handshake_failure(session->handshake)) {
+        *err = *tls_handshake_failure(session->handshake);
         return TLS_FAILED;
     }
     ERR_clear_error();
-    return client_progress(s, SSL_connect(s->ssl), "read", err);
+    return client_progress(session, SSL_connect(session->ssl), "read", err);
 }
 
 /* ---- Both roles ---- */
 
-void tls_session_http2(struct tls_session *s)
+void tls_session_http2(struct tls_session *session)
 {
     unsigned char list[] = { 2, 'h', '2' };
-    if (s->ssl)
-        SSL_set_alpn_protos(s->ssl, list, sizeof list);
+    if (session->ssl)
+        SSL_set_alpn_protos(session->ssl, list, sizeof list);
     else
-        gnutls_alpn_set_protocols(s->gnutls, &(gnutls_datum_t){ list + 1, list[0] }, 1, 0);
+        gnutls_alpn_set_protocols(session->gnutls, &(gnutls_datum_t){ list + 1, list[0] }, 1, 0);
 }
 
-void tls_session_free(struct tls_session *s)
+void tls_session_free(struct tls_session *session)
 {
-    if (!s)
+    if (!session)
         return;
-    SSL_free(s->ssl);
-    tls_handshake_release(s->handshake);
-    if (s->gnutls)
-        gnutls_deinit(s->gnutls);
-    tls_accept_free(s->accept);
-    mem_free(s);
+    SSL_free(session->ssl);
+    tls_handshake_release(session->handshake);
+    if (session->gnutls)
+        gnutls_deinit(session->gnutls);
+    tls_accept_free(session->accept);
+    mem_free(session);
 }
 
-enum tls_result tls_session_handshake(struct tls_session *s, struct err *err)
+enum tls_result tls_session_handshake(struct tls_session *session, struct err *err)
 {
-    enum tls_result result = s->ssl ? client_handshake(s, err) : server_handshake(s, err);
-    s->handshake_done = result == TLS_DONE;
+    enum tls_result result =
+        session->ssl ? client_handshake(session, err) : server_handshake(session, err);
+    session->handshake_done = result == TLS_DONE;
     return result;
 }
 
-enum tls_result tls_session_read(struct tls_session *s, void *p, size_t n, size_t *got,
+enum tls_result tls_session_read(struct tls_session *session, void *bytes, size_t size, size_t *got,
                                  struct err *err)
 {
-    ASSERT(s->handshake_done);
-    if (!s->ssl)
-        return server_read(s, p, n, got, err);
+    ASSERT(session->handshake_done);
+    if (!session->ssl)
+        return server_read(session, bytes, size, got, err);
     ERR_clear_error();
-    return client_result(s, SSL_read_ex(s->ssl, p, n, got), "read", err);
+    return client_result(session, SSL_read_ex(session->ssl, bytes, size, got), "read", err);
 }
 
-enum tls_result tls_session_write(struct tls_session *s, const void *p, size_t n, struct err *err)
+enum tls_result tls_session_write(struct tls_session *session, const void *bytes, size_t size,
+                                  struct err *err)
 {
     size_t written;
-    ASSERT(s->handshake_done);
-    if (!s->ssl)
-        return server_write(s, p, n, err);
+    ASSERT(session->handshake_done);
+    if (!session->ssl)
+        return server_write(session, bytes, size, err);
     ERR_clear_error();
-    return client_progress(s, SSL_write_ex(s->ssl, p, n, &written), "write", err);
+    return client_progress(session, SSL_write_ex(session->ssl, bytes, size, &written), "write",
+                           err);
 }
 
-enum tls_result tls_session_end(struct tls_session *s)
+enum tls_result tls_session_end(struct tls_session *session)
 {
-    if (!s->handshake_done)
+    if (!session->handshake_done)
         return TLS_DONE;
-    if (!s->ssl)
-        return gnutls_bye(s->gnutls, GNUTLS_SHUT_WR) == GNUTLS_E_AGAIN ? TLS_WANT_WRITE : TLS_DONE;
+    if (!session->ssl)
+        return gnutls_bye(session->gnutls, GNUTLS_SHUT_WR) == GNUTLS_E_AGAIN ? TLS_WANT_WRITE
+                                                                             : TLS_DONE;
 
     ERR_clear_error();
-    int rc = SSL_shutdown(s->ssl);
-    bool blocked = rc < 0 && SSL_get_error(s->ssl, rc) == SSL_ERROR_WANT_WRITE;
+    int rc = SSL_shutdown(session->ssl);
+    bool blocked = rc < 0 && SSL_get_error(session->ssl, rc) == SSL_ERROR_WANT_WRITE;
     ERR_clear_error();
     return blocked ? TLS_WANT_WRITE : TLS_DONE;
 }
 
-bool tls_session_pending(const struct tls_session *s)
+bool tls_session_pending(const struct tls_session *session)
 {
-    return s->ssl ? SSL_pending(s->ssl) > 0 : gnutls_record_check_pending(s->gnutls) > 0;
+    return session->ssl ? SSL_pending(session->ssl) > 0
+                        : gnutls_record_check_pending(session->gnutls) > 0;
 }

@@ -18,6 +18,7 @@
 #include "io/net/tls_verify.h"
 
 #include "base/mem.h"
+#include "base/refcount.h"
 #include "base/url/ip.h"
 #include "io/net/tls.h"
 #include "io/net/tls_pem.h"
@@ -28,7 +29,7 @@
 #include <stdatomic.h>
 #include <string.h>
 
-enum { SIGNATURE_CHECKS_MAX = 100 };
+enum { SIGNATURE_CHECKS_MAX = 100, COMMON_NAME_BYTES_MAX = 64 };
 
 #define NOT_VERIFIED "tls: failed to verify certificate: x509: "
 
@@ -42,20 +43,20 @@ struct anchor {
 };
 
 struct tls_trust {
-    atomic_uint refs;
+    struct refcount refs;
     struct anchor *anchors;
     size_t count;
 };
 
 /* Returns the borrowed certificate, or NULL if it is malformed. */
-static X509 *anchor_certificate(struct anchor *a)
+static X509 *anchor_certificate(struct anchor *anchor)
 {
-    X509 *known = atomic_load(&a->decoded);
+    X509 *known = atomic_load(&anchor->decoded);
     if (known)
         return known;
 
-    X509 *fresh = tls_certificate_parse(a->der);
-    if (atomic_compare_exchange_strong(&a->decoded, &known, fresh))
+    X509 *fresh = tls_certificate_parse(anchor->der);
+    if (atomic_compare_exchange_strong(&anchor->decoded, &known, fresh))
         return fresh;
     X509_free(fresh);
     return known;
@@ -63,60 +64,60 @@ static X509 *anchor_certificate(struct anchor *a)
 
 struct tls_trust *tls_trust_new(struct str pem)
 {
-    struct tls_trust *t = MEM_NEW(struct tls_trust);
+    struct tls_trust *trust = MEM_NEW(struct tls_trust);
     struct tls_pem_block block;
     struct buf der = { 0 };
     size_t capacity = 0;
-    atomic_init(&t->refs, 1);
+    refcount_init(&trust->refs);
 
     while (tls_pem_next(&pem, &block, &der)) {
         if (!str_eq(block.label, STR("CERTIFICATE")) || block.has_headers || der.n == 0)
             continue;
-        MEM_RESERVE(t->anchors, capacity, t->count + 1);
-        struct anchor *a = &t->anchors[t->count++];
-        a->der = str_of(mem_dup(der.p, der.n), der.n);
-        atomic_init(&a->decoded, NULL);
+        MEM_RESERVE(trust->anchors, capacity, trust->count + 1);
+        struct anchor *anchor = &trust->anchors[trust->count++];
+        anchor->der = str_of(mem_dup(der.p, der.n), der.n);
+        atomic_init(&anchor->decoded, NULL);
     }
 
     tls_wipe(&der); /* The file may also contain a key. */
-    return t;
+    return trust;
 }
 
 struct tls_trust *tls_trust_load(struct str pem, struct err *err)
 {
-    struct tls_trust *t = tls_trust_new(pem);
-    for (size_t i = 0; i < t->count; i++)
-        if (anchor_certificate(&t->anchors[i]))
-            return t;
+    struct tls_trust *trust = tls_trust_new(pem);
+    for (size_t i = 0; i < trust->count; i++)
+        if (anchor_certificate(&trust->anchors[i]))
+            return trust;
 
-    tls_trust_release(t);
+    tls_trust_release(trust);
     err_set(err, ERR_INVALID, "unable to use specified CA cert");
     return NULL;
 }
 
-struct tls_trust *tls_trust_retain(struct tls_trust *t)
+struct tls_trust *tls_trust_retain(struct tls_trust *trust)
 {
-    atomic_fetch_add_explicit(&t->refs, 1, memory_order_relaxed);
-    return t;
+    refcount_retain(&trust->refs);
+    return trust;
 }
 
-void tls_trust_release(struct tls_trust *t)
+void tls_trust_release(struct tls_trust *trust)
 {
-    if (!t || atomic_fetch_sub_explicit(&t->refs, 1, memory_order_acq_rel) != 1)
+    if (!trust || !refcount_release(&trust->refs))
         return;
-    for (size_t i = 0; i < t->count; i++) {
-        X509_free(atomic_load(&t->anchors[i].decoded));
-        mem_free((void *)(uintptr_t)t->anchors[i].der.p);
+    for (size_t i = 0; i < trust->count; i++) {
+        X509_free(atomic_load(&trust->anchors[i].decoded));
+        mem_free((void *)(uintptr_t)trust->anchors[i].der.p);
     }
-    mem_free(t->anchors);
-    mem_free(t);
+    mem_free(trust->anchors);
+    mem_free(trust);
 }
 
-bool tls_trust_get(const struct tls_trust *t, size_t i, struct str *der)
+bool tls_trust_get(const struct tls_trust *trust, size_t i, struct str *der)
 {
-    if (i >= t->count)
+    if (i >= trust->count)
         return false;
-    *der = t->anchors[i].der;
+    *der = trust->anchors[i].der;
     return true;
 }
 
@@ -130,9 +131,9 @@ static struct str bytes_of(const ASN1_STRING *s)
 /* Returns the encoding of a distinguished name. Names are equal only if their encodings are. */
 static struct str encoding_of(const X509_NAME *name)
 {
-    const unsigned char *p = NULL;
-    size_t n = 0;
-    return X509_NAME_get0_der(name, &p, &n) ? str_of((const char *)p, n) : STR_EMPTY;
+    const unsigned char *der = NULL;
+    size_t size = 0;
+    return X509_NAME_get0_der(name, &der, &size) ? str_of((const char *)der, size) : STR_EMPTY;
 }
 
 static struct str common_name(const X509 *cert)
@@ -277,10 +278,10 @@ static bool is_handled_extension(const X509 *cert, int nid)
         return handled;
     }
     case NID_name_constraints: {
-        NAME_CONSTRAINTS *c = X509_get_ext_d2i(cert, nid, NULL, NULL);
-        handled = c && has_supported_subtrees_only(c->permittedSubtrees) &&
-                  has_supported_subtrees_only(c->excludedSubtrees);
-        NAME_CONSTRAINTS_free(c);
+        NAME_CONSTRAINTS *constraints = X509_get_ext_d2i(cert, nid, NULL, NULL);
+        handled = constraints && has_supported_subtrees_only(constraints->permittedSubtrees) &&
+                  has_supported_subtrees_only(constraints->excludedSubtrees);
+        NAME_CONSTRAINTS_free(constraints);
         return handled;
     }
     default:
@@ -290,21 +291,22 @@ static bool is_handled_extension(const X509 *cert, int nid)
 
 /* Applies the rules for every member of a chain, including the trusted one. Returns the reason for
  * a rejection, or NULL. */
-static const char *certificate_fault(struct search *s, X509 *cert)
+static const char *certificate_fault(struct search *search, X509 *cert)
 {
-    for (int at = -1; (at = X509_get_ext_by_critical(cert, 1, at)) >= 0;)
+    int at = -1;
+    while ((at = X509_get_ext_by_critical(cert, 1, at)) >= 0)
         if (!is_handled_extension(cert,
                                   OBJ_obj2nid(X509_EXTENSION_get_object(X509_get_ext(cert, at)))))
             return "unhandled critical extension";
 
     /* X509_cmp_time() returns 0 for a malformed time, and -1 for an equal one. The validity period
      * includes its last second (RFC 5280, section 4.1.2.5). */
-    if (X509_cmp_time(X509_get0_notBefore(cert), &s->now) >= 0 ||
-        X509_cmp_time(X509_get0_notAfter(cert), &(time_t){ s->now - 1 }) <= 0)
+    if (X509_cmp_time(X509_get0_notBefore(cert), &search->now) >= 0 ||
+        X509_cmp_time(X509_get0_notAfter(cert), &(time_t){ search->now - 1 }) <= 0)
         return "certificate has expired or is not yet valid";
 
     /* All bits are set if the extension is absent. */
-    uint32_t usage = s->role == TLS_PEER_SERVER ? XKU_SSL_SERVER : XKU_SSL_CLIENT;
+    uint32_t usage = search->role == TLS_PEER_SERVER ? XKU_SSL_SERVER : XKU_SSL_CLIENT;
     if (!(X509_get_extended_key_usage(cert) & (usage | XKU_ANYEKU)))
         return "certificate specifies an incompatible key usage";
     return NULL;
@@ -313,7 +315,7 @@ static const char *certificate_fault(struct search *s, X509 *cert)
 enum issuer_kind { ISSUER_TRUSTED, ISSUER_PRESENTED };
 
 /* Returns why issuer may not extend the current chain, or NULL. */
-static const char *issuer_fault(struct search *s, X509 *issuer, enum issuer_kind kind)
+static const char *issuer_fault(struct search *search, X509 *issuer, enum issuer_kind kind)
 {
     /* Version 1 has no extensions, so such a certificate is a CA only if the user trusts it. */
     bool is_ca = (X509_get_extension_flags(issuer) & EXFLAG_CA) ||
@@ -322,9 +324,9 @@ static const char *issuer_fault(struct search *s, X509 *issuer, enum issuer_kind
         return "certificate is not authorized to sign other certificates";
 
     long intermediates_max = X509_get_pathlen(issuer);
-    if (intermediates_max >= 0 && sk_X509_num(s->chain) - 1 > intermediates_max)
+    if (intermediates_max >= 0 && sk_X509_num(search->chain) - 1 > intermediates_max)
         return "too many intermediates for path length constraint";
-    return certificate_fault(s, issuer);
+    return certificate_fault(search, issuer);
 }
 
 /* Accepts Ed25519, and RSA or ECDSA with SHA-256, SHA-384 or SHA-512. */
@@ -348,18 +350,20 @@ static bool has_secure_signature(X509 *cert)
  * wildcard as if it were an ordinary label, and would miss this. */
 static bool wildcard_covers_excluded_host(const X509 *leaf, const X509 *ca)
 {
-    NAME_CONSTRAINTS *c = X509_get_ext_d2i(ca, NID_name_constraints, NULL, NULL);
+    NAME_CONSTRAINTS *constraints = X509_get_ext_d2i(ca, NID_name_constraints, NULL, NULL);
     struct buf seen = { 0 };
     bool covered = false;
-    for (int i = 0; c && !covered && i < sk_GENERAL_SUBTREE_num(c->excludedSubtrees); i++) {
+    for (int i = 0;
+         constraints && !covered && i < sk_GENERAL_SUBTREE_num(constraints->excludedSubtrees);
+         i++) {
         int type;
-        const ASN1_STRING *host =
-            GENERAL_NAME_get0_value(sk_GENERAL_SUBTREE_value(c->excludedSubtrees, i)->base, &type);
+        const ASN1_STRING *host = GENERAL_NAME_get0_value(
+            sk_GENERAL_SUBTREE_value(constraints->excludedSubtrees, i)->base, &type);
         buf_reset(&seen);
         covered = type == GEN_DNS && find_name(leaf, bytes_of(host), NULL, &seen);
     }
     buf_deinit(&seen);
-    NAME_CONSTRAINTS_free(c);
+    NAME_CONSTRAINTS_free(constraints);
     return covered;
 }
 
@@ -424,12 +428,12 @@ static int verify_with_openssl(STACK_OF(X509) * chain)
 }
 
 /* Returns why a complete chain violates its name or policy constraints, or NULL. */
-static const char *constraints_fault(struct search *s)
+static const char *constraints_fault(struct search *search)
 {
-    const X509 *leaf = sk_X509_value(s->chain, 0);
+    const X509 *leaf = sk_X509_value(search->chain, 0);
     bool constrained = false;
-    for (int i = 0; i < sk_X509_num(s->chain); i++) {
-        const X509 *cert = sk_X509_value(s->chain, i);
+    for (int i = 0; i < sk_X509_num(search->chain); i++) {
+        const X509 *cert = sk_X509_value(search->chain, i);
         if (i > 0 && wildcard_covers_excluded_host(leaf, cert))
             return X509_verify_cert_error_string(X509_V_ERR_EXCLUDED_VIOLATION);
         if (i > 0 && extension_value(cert, NID_name_constraints).n && !has_valid_names(leaf))
@@ -439,7 +443,7 @@ static const char *constraints_fault(struct search *s)
                        extension_value(cert, NID_policy_mappings).n > 0;
     }
 
-    int code = constrained ? verify_with_openssl(s->chain) : X509_V_OK;
+    int code = constrained ? verify_with_openssl(search->chain) : X509_V_OK;
     return code == X509_V_OK ? NULL : X509_verify_cert_error_string(code);
 }
 
@@ -449,25 +453,28 @@ static const char *constraints_fault(struct search *s)
  */
 enum { RANK_SAME_NAME = 1, RANK_SIGNER };
 
-static bool reject_candidate(struct search *s, const X509 *issuer, int rank, const char *reason)
+/* Records the reason unless one of the same or a higher rank is known. Returns false. */
+static bool reject_candidate(struct search *search, const X509 *issuer, int rank,
+                             const char *reason)
 {
-    if (rank <= s->rejection_rank)
+    if (rank <= search->rejection_rank)
         return false;
 
     struct buf name = { 0 };
-    write_printable(&name, str_sub(common_name(issuer), 0, 64));
-    s->rejection_rank = rank;
-    err_set(&s->rejection, ERR_IO, " (candidate \"%.*s\": %s)", STR_ARG(buf_view(&name)), reason);
+    write_printable(&name, str_sub(common_name(issuer), 0, COMMON_NAME_BYTES_MAX));
+    search->rejection_rank = rank;
+    err_set(&search->rejection, ERR_IO, " (candidate \"%.*s\": %s)", STR_ARG(buf_view(&name)),
+            reason);
     buf_deinit(&name);
     return false;
 }
 
 /* Returns whether the chain already has a certificate with the same names and key (RFC 4158,
  * section 5.2). */
-static bool would_loop(const struct search *s, const X509 *issuer)
+static bool would_loop(const struct search *search, const X509 *issuer)
 {
-    for (int i = 0; i < sk_X509_num(s->chain); i++) {
-        const X509 *cert = sk_X509_value(s->chain, i);
+    for (int i = 0; i < sk_X509_num(search->chain); i++) {
+        const X509 *cert = sk_X509_value(search->chain, i);
         if (str_eq(encoding_of(X509_get_subject_name(cert)),
                    encoding_of(X509_get_subject_name(issuer))) &&
             str_eq(bytes_of(X509_get0_pubkey_bitstr(cert)),
@@ -479,55 +486,61 @@ static bool would_loop(const struct search *s, const X509 *issuer)
     return false;
 }
 
-static bool extend_chain(struct search *s);
+static bool extend_chain(struct search *search);
 
 /* Returns whether the chain can be completed with issuer as its next certificate. */
-static bool try_issuer(struct search *s, X509 *issuer, enum issuer_kind kind)
+static bool try_issuer(struct search *search, X509 *issuer, enum issuer_kind kind)
 {
-    X509 *top = sk_X509_value(s->chain, sk_X509_num(s->chain) - 1);
+    X509 *top = sk_X509_value(search->chain, sk_X509_num(search->chain) - 1);
     if (!str_eq(encoding_of(X509_get_subject_name(issuer)),
                 encoding_of(X509_get_issuer_name(top))) ||
-        would_loop(s, issuer))
+        would_loop(search, issuer))
         return false;
 
     EVP_PKEY *key = X509_get0_pubkey(issuer);
-    if (++s->signature_checks > SIGNATURE_CHECKS_MAX)
-        return reject_candidate(s, issuer, RANK_SIGNER, "too many signatures to check");
+    search->signature_checks++;
+    if (search->signature_checks > SIGNATURE_CHECKS_MAX)
+        return reject_candidate(search, issuer, RANK_SIGNER, "too many signatures to check");
     if (!tls_key_is_supported(key))
-        return reject_candidate(s, issuer, RANK_SAME_NAME, "unsupported type or size of key");
+        return reject_candidate(search, issuer, RANK_SAME_NAME, "unsupported type or size of key");
     if (!has_secure_signature(top))
-        return reject_candidate(s, issuer, RANK_SAME_NAME, "insecure signature algorithm");
+        return reject_candidate(search, issuer, RANK_SAME_NAME, "insecure signature algorithm");
     if (X509_verify(top, key) != 1)
-        return reject_candidate(s, issuer, RANK_SAME_NAME, "its key did not make the signature");
+        return reject_candidate(search, issuer, RANK_SAME_NAME,
+                                "its key did not make the signature");
 
-    const char *fault = issuer_fault(s, issuer, kind);
+    const char *fault = issuer_fault(search, issuer, kind);
     if (fault)
-        return reject_candidate(s, issuer, RANK_SIGNER, fault);
+        return reject_candidate(search, issuer, RANK_SIGNER, fault);
 
-    int length = sk_X509_push(s->chain, issuer);
+    int length = sk_X509_push(search->chain, issuer);
     ASSERT(length > 0);
-    bool complete = kind == ISSUER_TRUSTED ? !(fault = constraints_fault(s)) : extend_chain(s);
-    (void)sk_X509_pop(s->chain);
+    bool complete = true;
+    if (kind == ISSUER_TRUSTED)
+        fault = constraints_fault(search);
+    else
+        complete = extend_chain(search);
+    (void)sk_X509_pop(search->chain);
 
-    return fault ? reject_candidate(s, issuer, RANK_SIGNER, fault) : complete;
+    return fault ? reject_candidate(search, issuer, RANK_SIGNER, fault) : complete;
 }
 
 /* Returns whether any issuer of the chain's last certificate leads to a valid chain. */
-static bool extend_chain(struct search *s)
+static bool extend_chain(struct search *search)
 {
-    const X509 *top = sk_X509_value(s->chain, sk_X509_num(s->chain) - 1);
+    const X509 *top = sk_X509_value(search->chain, sk_X509_num(search->chain) - 1);
     struct str issuer_name = encoding_of(X509_get_issuer_name(top));
 
     /* Only a certificate that contains the issuer's name is worth decoding. */
-    for (size_t i = 0; s->trust && i < s->trust->count; i++) {
-        struct anchor *a = &s->trust->anchors[i];
-        X509 *cert = str_contains(a->der, issuer_name) ? anchor_certificate(a) : NULL;
-        if (cert && try_issuer(s, cert, ISSUER_TRUSTED))
+    for (size_t i = 0; search->trust && i < search->trust->count; i++) {
+        struct anchor *anchor = &search->trust->anchors[i];
+        X509 *cert = str_contains(anchor->der, issuer_name) ? anchor_certificate(anchor) : NULL;
+        if (cert && try_issuer(search, cert, ISSUER_TRUSTED))
             return true;
     }
 
-    for (int i = 1; i < sk_X509_num(s->presented) && i < TLS_PEER_CERTIFICATES_MAX; i++)
-        if (try_issuer(s, sk_X509_value(s->presented, i), ISSUER_PRESENTED))
+    for (int i = 1; i < sk_X509_num(search->presented) && i < TLS_PEER_CERTIFICATES_MAX; i++)
+        if (try_issuer(search, sk_X509_value(search->presented, i), ISSUER_PRESENTED))
             return true;
     return false;
 }
@@ -536,53 +549,53 @@ static bool extend_chain(struct search *s)
 static bool is_pinned(const struct tls_trust *trust, const X509 *leaf)
 {
     unsigned char *der = NULL;
-    int n = i2d_X509(leaf, &der);
+    int size = i2d_X509(leaf, &der);
     bool found = false;
-    for (size_t i = 0; trust && n > 0 && !found && i < trust->count; i++)
-        found = str_eq(trust->anchors[i].der, str_of((const char *)der, (size_t)n));
+    for (size_t i = 0; trust && size > 0 && !found && i < trust->count; i++)
+        found = str_eq(trust->anchors[i].der, str_of((const char *)der, (size_t)size));
     OPENSSL_free(der);
     return found;
 }
 
-static bool verify_presented(struct search *s, struct str name, struct err *err)
+static bool verify_presented(struct search *search, struct str name, struct err *err)
 {
-    if (sk_X509_num(s->presented) <= 0)
+    if (sk_X509_num(search->presented) <= 0)
         return err_set(err, ERR_IO, NOT_VERIFIED "the peer sent no certificate");
-    for (int i = 0; i < sk_X509_num(s->presented) && i < TLS_PEER_CERTIFICATES_MAX; i++)
-        if (!tls_certificate_is_well_formed(sk_X509_value(s->presented, i)))
+    for (int i = 0; i < sk_X509_num(search->presented) && i < TLS_PEER_CERTIFICATES_MAX; i++)
+        if (!tls_certificate_is_well_formed(sk_X509_value(search->presented, i)))
             return err_set(err, ERR_IO, NOT_VERIFIED "malformed certificate");
 
-    X509 *leaf = sk_X509_value(s->presented, 0);
+    X509 *leaf = sk_X509_value(search->presented, 0);
     const char *fault = tls_key_is_supported(X509_get0_pubkey(leaf))
-                            ? certificate_fault(s, leaf)
+                            ? certificate_fault(search, leaf)
                             : "unsupported type or size of key";
     if (fault)
         return err_set(err, ERR_IO, NOT_VERIFIED "%s", fault);
-    if (s->role == TLS_PEER_SERVER && !check_name(leaf, name, err))
+    if (search->role == TLS_PEER_SERVER && !check_name(leaf, name, err))
         return false;
 
-    int length = sk_X509_push(s->chain, leaf);
+    int length = sk_X509_push(search->chain, leaf);
     ASSERT(length > 0);
-    return is_pinned(s->trust, leaf) || extend_chain(s) ||
+    return is_pinned(search->trust, leaf) || extend_chain(search) ||
            err_set(err, ERR_IO, NOT_VERIFIED "certificate signed by unknown authority%s",
-                   s->rejection.text);
+                   search->rejection.text);
 }
 
 bool tls_verify(struct tls_trust *trust, const struct tls_peer *peer,
                 const STACK_OF(X509) * certificates, struct err *err)
 {
-    struct search s = { .trust = trust,
-                        .presented = certificates,
-                        .role = peer->role,
-                        .now = (time_t)clock_wall().s,
-                        .chain = sk_X509_new_null() };
+    struct search search = { .trust = trust,
+                             .presented = certificates,
+                             .role = peer->role,
+                             .now = (time_t)clock_wall().s,
+                             .chain = sk_X509_new_null() };
 
     /* The errors of rejected candidates must not be mistaken for errors of the connection. */
     ERR_set_mark();
-    bool ok = verify_presented(&s, peer->name, err);
+    bool ok = verify_presented(&search, peer->name, err);
     ERR_pop_to_mark();
 
-    sk_X509_free(s.chain);
+    sk_X509_free(search.chain);
     return ok;
 }
 

@@ -24,14 +24,14 @@ struct tls_trust *tls_trust_new(struct str pem);
 /* Like tls_trust_new(), for CAs that the user has configured. Returns NULL and sets ERR_INVALID if
  * the text contains no usable certificate. */
 struct tls_trust *tls_trust_load(struct str pem, struct err *err);
-struct tls_trust *tls_trust_retain(struct tls_trust *t);
+struct tls_trust *tls_trust_retain(struct tls_trust *trust);
 
-/* Drops a reference. t may be NULL. */
-void tls_trust_release(struct tls_trust *t);
+/* Drops a reference. trust may be NULL. */
+void tls_trust_release(struct tls_trust *trust);
 
 /* Sets *der to certificate number i, which lives as long as the set. Returns false if the set has
  * fewer certificates. */
-bool tls_trust_get(const struct tls_trust *t, size_t i, struct str *der);
+bool tls_trust_get(const struct tls_trust *trust, size_t i, struct str *der);
 
 enum tls_peer_role { TLS_PEER_SERVER, TLS_PEER_CLIENT };
 

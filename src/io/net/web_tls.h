@@ -8,8 +8,8 @@
 #include "io/http/web_config.h"
 #include "io/net/tls.h"
 
-/* Converts c and calls tls_server_load(), with the same ownership and errors. */
-MUST_CHECK struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *c,
+/* Converts config and calls tls_server_load(), with the same ownership and errors. */
+MUST_CHECK struct tls_server *web_tls_load(struct fs *fs, const struct web_tls_config *config,
                                            struct err *err);
 
 #endif

@@ -20,6 +20,15 @@ enum {
     CODE_BYTES = 3,
 };
 
+/* Reply codes (RFC 5321, section 4.2.3; RFC 4954, section 4). Each code from 250 to 259 accepts a command. */
+enum {
+    REPLY_READY = 220,
+    REPLY_AUTHENTICATED = 235,
+    REPLY_OK = 250,
+    REPLY_CHALLENGE = 334,
+    REPLY_SEND_MESSAGE = 354
+};
+
 static const char *const mechanism_names[] = {
     [SMTP_AUTH_CRAM_MD5] = "CRAM-MD5", [SMTP_AUTH_PLAIN] = "PLAIN", [SMTP_AUTH_LOGIN] = "LOGIN"
 };
@@ -27,7 +36,7 @@ static const char *const mechanism_names[] = {
 /* ---- Ending ---- */
 
 /* Sets the error. Its prefix names the step as Alertmanager does, because users search for it. */
-static void set_failure(struct smtp_session *s, struct str reason)
+static void set_failure(struct smtp_session *session, struct str reason)
 {
     static const char *const steps[] = {
         [SMTP_GREETING] = "create SMTP client",     [SMTP_EHLO] = "send EHLO command",
@@ -36,41 +45,42 @@ static void set_failure(struct smtp_session *s, struct str reason)
         [SMTP_RCPT] = "send RCPT command",          [SMTP_DATA] = "send DATA command",
         [SMTP_MESSAGE] = "delivery failure",
     };
-    if (s->state == SMTP_AUTH)
-        err_set(&s->result.err, ERR_IO, "%s auth: %.*s", mechanism_names[s->auth], STR_ARG(reason));
+    if (session->state == SMTP_AUTH)
+        err_set(&session->result.err, ERR_IO, "%s auth: %.*s", mechanism_names[session->auth],
+                STR_ARG(reason));
     else
-        err_set(&s->result.err, ERR_IO, "%s: %.*s", steps[s->state], STR_ARG(reason));
+        err_set(&session->result.err, ERR_IO, "%s: %.*s", steps[session->state], STR_ARG(reason));
 }
 
-static void send_quit(struct smtp_session *s, struct buf *out)
+static void send_quit(struct smtp_session *session, struct buf *out)
 {
-    s->result.retry = !s->result.delivered;
-    s->state = SMTP_QUIT;
+    session->result.retry = !session->result.delivered;
+    session->state = SMTP_QUIT;
     buf_c(out, "QUIT\r\n");
 }
 
-void smtp_session_abort(struct smtp_session *s, struct str reason)
+void smtp_session_abort(struct smtp_session *session, struct str reason)
 {
-    if (s->state < SMTP_QUIT) {
-        set_failure(s, reason);
-        s->result.retry = true;
+    if (session->state < SMTP_QUIT) {
+        set_failure(session, reason);
+        session->result.retry = true;
     }
-    s->state = SMTP_DONE;
+    session->state = SMTP_DONE;
 }
 
-void smtp_session_deinit(struct smtp_session *s)
+void smtp_session_deinit(struct smtp_session *session)
 {
-    buf_deinit(&s->line);
-    buf_deinit(&s->reply);
+    buf_deinit(&session->line);
+    buf_deinit(&session->reply);
 }
 
 /* ---- Commands ---- */
 
 /* Sends the command of the state, which is SMTP_EHLO or SMTP_HELO. */
-static void send_hello(struct smtp_session *s, enum smtp_state state, struct buf *out)
+static void send_hello(struct smtp_session *session, enum smtp_state state, struct buf *out)
 {
-    const struct str name = s->job->hello.n > 0 ? s->job->hello : STR("localhost");
-    s->state = state;
+    const struct str name = session->job->hello.n > 0 ? session->job->hello : STR("localhost");
+    session->state = state;
     buf_printf(out, "%s %.*s\r\n", state == SMTP_EHLO ? "EHLO" : "HELO", STR_ARG(name));
 }
 
@@ -82,48 +92,49 @@ static bool is_ascii(struct str text)
     return true;
 }
 
-static void send_mail(struct smtp_session *s, struct buf *out)
+static void send_mail(struct smtp_session *session, struct buf *out)
 {
     /* A relay may bounce mail with SMTPUTF8 if the next server lacks the extension. */
-    const struct smtp_job *job = s->job;
+    const struct smtp_job *job = session->job;
     bool needs_utf8 = !is_ascii(job->from) || !is_ascii(job->message);
     for (size_t i = 0; i < job->to_count; i++)
         needs_utf8 |= !is_ascii(job->to[i]);
 
-    s->state = SMTP_MAIL;
+    session->state = SMTP_MAIL;
     buf_printf(out, "MAIL FROM:<%.*s>%s%s\r\n", STR_ARG(job->from),
-               s->offers_8bitmime ? " BODY=8BITMIME" : "",
-               s->offers_smtputf8 && needs_utf8 ? " SMTPUTF8" : "");
+               session->offers_8bitmime ? " BODY=8BITMIME" : "",
+               session->offers_smtputf8 && needs_utf8 ? " SMTPUTF8" : "");
 }
 
-static void send_recipient_or_data(struct smtp_session *s, struct buf *out)
+static void send_recipient_or_data(struct smtp_session *session, struct buf *out)
 {
-    if (s->recipients == s->job->to_count) {
-        s->state = SMTP_DATA;
+    if (session->recipients == session->job->to_count) {
+        session->state = SMTP_DATA;
         buf_c(out, "DATA\r\n");
         return;
     }
-    const struct str recipient = s->job->to[s->recipients++];
-    s->state = SMTP_RCPT;
+    const struct str recipient = session->job->to[session->recipients++];
+    session->state = SMTP_RCPT;
     buf_printf(out, "RCPT TO:<%.*s>\r\n", STR_ARG(recipient));
 }
 
 /* Appends the encoded response to a decoded challenge, and ends the line. */
-static void send_credentials(const struct smtp_session *s, struct str challenge, struct buf *out)
+static void send_credentials(const struct smtp_session *session, struct str challenge,
+                             struct buf *out)
 {
-    const struct smtp_job *job = s->job;
+    const struct smtp_job *job = session->job;
     struct buf response = { 0 };
-    if (s->auth == SMTP_AUTH_PLAIN) {
+    if (session->auth == SMTP_AUTH_PLAIN) {
         buf_str(&response, job->auth_identity);
         buf_byte(&response, '\0');
         buf_str(&response, job->auth_username);
         buf_byte(&response, '\0');
         buf_str(&response, job->auth_password);
-    } else if (s->auth == SMTP_AUTH_LOGIN) {
+    } else if (session->auth == SMTP_AUTH_LOGIN) {
         /* The prompts are not standardized. Unknown ones are answered in the usual order. */
         const struct str prompt = str_sub(challenge, 0, 4);
         const bool wants_user = str_eq_nocase(prompt, STR("user")) ||
-                                (s->challenges == 0 && !str_eq_nocase(prompt, STR("pass")));
+                                (session->challenges == 0 && !str_eq_nocase(prompt, STR("pass")));
         buf_str(&response, wants_user ? job->auth_username : job->auth_password);
     } else {
         uint8_t digest[MD5_BYTES];
@@ -139,13 +150,13 @@ static void send_credentials(const struct smtp_session *s, struct str challenge,
     buf_deinit(&response);
 }
 
-static void send_auth(struct smtp_session *s, struct buf *out)
+static void send_auth(struct smtp_session *session, struct buf *out)
 {
-    s->state = SMTP_AUTH;
-    buf_printf(out, "AUTH %s", mechanism_names[s->auth]);
-    if (s->auth == SMTP_AUTH_PLAIN) {
+    session->state = SMTP_AUTH;
+    buf_printf(out, "AUTH %s", mechanism_names[session->auth]);
+    if (session->auth == SMTP_AUTH_PLAIN) {
         buf_byte(out, ' ');
-        send_credentials(s, STR_EMPTY, out);
+        send_credentials(session, STR_EMPTY, out);
     } else {
         buf_c(out, "\r\n");
     }
@@ -153,101 +164,103 @@ static void send_auth(struct smtp_session *s, struct buf *out)
 
 /* ---- Replies ---- */
 
-static void answer_challenge(struct smtp_session *s, struct buf *out)
+static void answer_challenge(struct smtp_session *session, struct buf *out)
 {
     struct buf challenge = { 0 };
-    if (!base64_decode(buf_view(&s->reply), BASE64_STD, &challenge))
+    if (!base64_decode(buf_view(&session->reply), BASE64_STD, &challenge))
         buf_reset(&challenge);
-    send_credentials(s, buf_view(&challenge), out);
-    s->challenges++;
+    send_credentials(session, buf_view(&challenge), out);
+    session->challenges++;
     buf_deinit(&challenge);
 }
 
 /* Reads the extensions from the reply to EHLO or HELO, and sends the next command. */
-static void continue_after_hello(struct smtp_session *s, struct buf *out)
+static void continue_after_hello(struct smtp_session *session, struct buf *out)
 {
-    const struct smtp_job *job = s->job;
-    struct str rest = s->state == SMTP_EHLO ? buf_view(&s->reply) : STR_EMPTY, line;
+    const struct smtp_job *job = session->job;
+    struct str rest = session->state == SMTP_EHLO ? buf_view(&session->reply) : STR_EMPTY, line;
     struct err auth_error = { 0 };
     bool offers_starttls = false;
-    s->offers_8bitmime = s->offers_smtputf8 = false;
-    s->auth = SMTP_AUTH_NONE;
+    session->offers_8bitmime = false;
+    session->offers_smtputf8 = false;
+    session->auth = SMTP_AUTH_NONE;
 
     (void)str_split(&rest, '\n', &line); /* The first line names the server. */
     while (str_split(&rest, '\n', &line)) {
         const struct str keyword = str_sub(line, 0, str_find_byte(line, ' '));
         offers_starttls |= str_eq_nocase(keyword, STR("STARTTLS"));
-        s->offers_8bitmime |= str_eq_nocase(keyword, STR("8BITMIME"));
-        s->offers_smtputf8 |= str_eq_nocase(keyword, STR("SMTPUTF8"));
+        session->offers_8bitmime |= str_eq_nocase(keyword, STR("8BITMIME"));
+        session->offers_smtputf8 |= str_eq_nocase(keyword, STR("SMTPUTF8"));
 
         /* Of several AUTH lines, the last usable one counts. */
         if (str_eq(keyword, STR("AUTH")) && job->auth_username.n > 0) {
             const struct str mechanisms = str_trim(str_from(line, keyword.n));
             const enum smtp_auth auth = smtp_choose_auth(job, mechanisms, &auth_error);
             if (auth != SMTP_AUTH_NONE)
-                s->auth = auth;
+                session->auth = auth;
         }
     }
 
-    const bool needs_starttls = job->require_tls && !job->implicit_tls && !s->has_started_tls;
+    const bool needs_starttls = job->require_tls && !job->implicit_tls && !session->has_started_tls;
     if (needs_starttls && offers_starttls) {
-        s->state = SMTP_STARTTLS;
+        session->state = SMTP_STARTTLS;
         buf_c(out, "STARTTLS\r\n");
     } else if (needs_starttls) {
-        err_set(&s->result.err, ERR_IO,
+        err_set(&session->result.err, ERR_IO,
                 "'require_tls' is true (default) but \"%.*s:%.*s\" does not advertise the STARTTLS "
                 "extension",
                 STR_ARG(job->host), STR_ARG(job->port));
-        send_quit(s, out);
-    } else if (s->auth != SMTP_AUTH_NONE) {
-        send_auth(s, out);
+        send_quit(session, out);
+    } else if (session->auth != SMTP_AUTH_NONE) {
+        send_auth(session, out);
     } else if (auth_error.code != ERR_NONE) {
-        s->result.err = auth_error;
-        send_quit(s, out);
+        session->result.err = auth_error;
+        send_quit(session, out);
     } else {
-        send_mail(s, out);
+        send_mail(session, out);
     }
 }
 
-static void fail_with_reply(struct smtp_session *s, struct buf *out)
+static void fail_with_reply(struct smtp_session *session, struct buf *out)
 {
     struct buf reason = { 0 };
-    buf_printf(&reason, "%d %.*s", s->code, STR_ARG(buf_view(&s->reply)));
-    set_failure(s, buf_view(&reason));
+    buf_printf(&reason, "%d %.*s", session->code, STR_ARG(buf_view(&session->reply)));
+    set_failure(session, buf_view(&reason));
     buf_deinit(&reason);
-    send_quit(s, out);
+    send_quit(session, out);
 }
 
 /* Makes the transition for a complete reply. */
-static void handle_reply(struct smtp_session *s, struct buf *out)
+static void handle_reply(struct smtp_session *session, struct buf *out)
 {
-    const enum smtp_state state = s->state;
-    const bool is_accepted = s->code / 10 == 25;
-    if (state == SMTP_GREETING && s->code == 220) {
-        send_hello(s, SMTP_EHLO, out);
+    const enum smtp_state state = session->state;
+    const bool is_accepted = session->code / 10 == REPLY_OK / 10;
+    if (state == SMTP_GREETING && session->code == REPLY_READY) {
+        send_hello(session, SMTP_EHLO, out);
     } else if ((state == SMTP_EHLO || state == SMTP_HELO) && is_accepted) {
-        continue_after_hello(s, out);
+        continue_after_hello(session, out);
     } else if (state == SMTP_EHLO) {
-        send_hello(s, SMTP_HELO, out);
-    } else if (state == SMTP_STARTTLS && s->code == 220) {
-        s->state = SMTP_HANDSHAKE;
-    } else if (state == SMTP_AUTH && s->code == 334 && s->challenges < CHALLENGES_MAX) {
-        answer_challenge(s, out);
-    } else if (state == SMTP_AUTH && s->code == 235) {
-        send_mail(s, out);
+        send_hello(session, SMTP_HELO, out);
+    } else if (state == SMTP_STARTTLS && session->code == REPLY_READY) {
+        session->state = SMTP_HANDSHAKE;
+    } else if (state == SMTP_AUTH && session->code == REPLY_CHALLENGE &&
+               session->challenges < CHALLENGES_MAX) {
+        answer_challenge(session, out);
+    } else if (state == SMTP_AUTH && session->code == REPLY_AUTHENTICATED) {
+        send_mail(session, out);
     } else if ((state == SMTP_MAIL || state == SMTP_RCPT) && is_accepted) {
-        send_recipient_or_data(s, out);
-    } else if (state == SMTP_DATA && s->code == 354) {
-        s->state = SMTP_MESSAGE;
-        smtp_write_message(out, s->job->message);
+        send_recipient_or_data(session, out);
+    } else if (state == SMTP_DATA && session->code == REPLY_SEND_MESSAGE) {
+        session->state = SMTP_MESSAGE;
+        smtp_write_message(out, session->job->message);
         buf_c(out, ".\r\n");
     } else if (state == SMTP_MESSAGE && is_accepted) {
-        s->result.delivered = true;
-        send_quit(s, out);
+        session->result.delivered = true;
+        send_quit(session, out);
     } else if (state == SMTP_QUIT) {
-        s->state = SMTP_DONE;
+        session->state = SMTP_DONE;
     } else {
-        fail_with_reply(s, out);
+        fail_with_reply(session, out);
     }
 }
 
@@ -265,71 +278,72 @@ static int code_of(struct str line)
     return is_delimited ? code : 0;
 }
 
-static void handle_line(struct smtp_session *s, struct str line, struct buf *out)
+/* Adds a line to the current reply. A hyphen after the code means that more lines follow. */
+static void handle_line(struct smtp_session *session, struct str line, struct buf *out)
 {
     const int code = code_of(line);
-    if (s->code == 0 && code == 0) {
+    if (session->code == 0 && code == 0) {
         /* A server that does not know EHLO may reject it in any form. */
-        if (s->state == SMTP_EHLO)
-            send_hello(s, SMTP_HELO, out);
+        if (session->state == SMTP_EHLO)
+            send_hello(session, SMTP_HELO, out);
         else
-            smtp_session_abort(s,
+            smtp_session_abort(session,
                                STR("the server's reply does not start with an SMTP status code"));
         return;
     }
-    if (s->code == 0)
-        s->code = code;
+    if (session->code == 0)
+        session->code = code;
     else
-        buf_byte(&s->reply, '\n');
+        buf_byte(&session->reply, '\n');
 
     /* Some servers omit the code on the inner lines of a reply. */
-    if (code != s->code) {
-        buf_str(&s->reply, line);
+    if (code != session->code) {
+        buf_str(&session->reply, line);
         return;
     }
     const struct str after_code = str_from(line, CODE_BYTES);
-    buf_str(&s->reply, str_from(after_code, 1));
+    buf_str(&session->reply, str_from(after_code, 1));
     if (str_starts(after_code, STR("-")))
         return;
 
-    handle_reply(s, out);
-    buf_reset(&s->reply);
-    s->code = 0;
+    handle_reply(session, out);
+    buf_reset(&session->reply);
+    session->code = 0;
 }
 
-void smtp_session_receive(struct smtp_session *s, struct str bytes, struct buf *out)
+void smtp_session_receive(struct smtp_session *session, struct str bytes, struct buf *out)
 {
-    s->received_bytes += bytes.n;
-    if (s->received_bytes > SMTP_RECEIVED_BYTES_MAX)
-        smtp_session_abort(s, STR("the server's replies exceed the limit of 1 MiB"));
+    session->received_bytes += bytes.n;
+    if (session->received_bytes > SMTP_RECEIVED_BYTES_MAX)
+        smtp_session_abort(session, STR("the server's replies exceed the limit of 1 MiB"));
 
     /* Bytes after the reply to STARTTLS are discarded, because an attacker could have added them. */
-    while (bytes.n > 0 && s->state != SMTP_HANDSHAKE && s->state != SMTP_DONE) {
+    while (bytes.n > 0 && session->state != SMTP_HANDSHAKE && session->state != SMTP_DONE) {
         const size_t end = str_find_byte(bytes, '\n');
-        buf_str(&s->line, str_sub(bytes, 0, end));
+        buf_str(&session->line, str_sub(bytes, 0, end));
         if (end == STR_NPOS)
             return;
 
-        handle_line(s, str_trim_set(buf_view(&s->line), STR("\r")), out);
-        buf_reset(&s->line);
+        handle_line(session, str_trim_set(buf_view(&session->line), STR("\r")), out);
+        buf_reset(&session->line);
         bytes = str_from(bytes, end + 1);
     }
 }
 
-void smtp_session_closed(struct smtp_session *s, struct str reason)
+void smtp_session_closed(struct smtp_session *session, struct str reason)
 {
     /* A confirmation without a line ending still counts, because a retry would be a duplicate. */
-    if (s->state == SMTP_MESSAGE && s->line.n > 0) {
+    if (session->state == SMTP_MESSAGE && session->line.n > 0) {
         struct buf unsent = { 0 };
-        smtp_session_receive(s, STR("\n"), &unsent);
+        smtp_session_receive(session, STR("\n"), &unsent);
         buf_deinit(&unsent);
     }
-    smtp_session_abort(s, reason);
+    smtp_session_abort(session, reason);
 }
 
-void smtp_session_secured(struct smtp_session *s, struct buf *out)
+void smtp_session_secured(struct smtp_session *session, struct buf *out)
 {
-    ASSERT(s->state == SMTP_HANDSHAKE);
-    s->has_started_tls = true;
-    send_hello(s, SMTP_EHLO, out);
+    ASSERT(session->state == SMTP_HANDSHAKE);
+    session->has_started_tls = true;
+    send_hello(session, SMTP_EHLO, out);
 }

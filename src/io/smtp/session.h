@@ -43,19 +43,19 @@ struct smtp_session {
 };
 
 /* Processes bytes from the server, and appends the bytes to send to out. They may contain secrets. */
-void smtp_session_receive(struct smtp_session *s, struct str bytes, struct buf *out);
+void smtp_session_receive(struct smtp_session *session, struct str bytes, struct buf *out);
 
 /* Continues from SMTP_HANDSHAKE, and appends the bytes to send to out. */
-void smtp_session_secured(struct smtp_session *s, struct buf *out);
+void smtp_session_secured(struct smtp_session *session, struct buf *out);
 
 /* Ends the session. Unless the result is already final, it becomes
  * a retryable failure with this reason. */
-void smtp_session_abort(struct smtp_session *s, struct str reason);
+void smtp_session_abort(struct smtp_session *session, struct str reason);
 
 /* Works like smtp_session_abort() after the last bytes from the server have been received. */
-void smtp_session_closed(struct smtp_session *s, struct str reason);
+void smtp_session_closed(struct smtp_session *session, struct str reason);
 
 /* Frees the buffers of the session. */
-void smtp_session_deinit(struct smtp_session *s);
+void smtp_session_deinit(struct smtp_session *session);
 
 #endif

@@ -48,10 +48,10 @@ enum smtp_auth smtp_choose_auth(const struct smtp_job *job, struct str mechanism
     return chosen;
 }
 
-static bool is_single_line(struct str s)
+static bool is_single_line(struct str text)
 {
-    for (size_t i = 0; i < s.n; i++)
-        if (s.p[i] == '\r' || s.p[i] == '\n' || s.p[i] == '\0')
+    for (size_t i = 0; i < text.n; i++)
+        if (text.p[i] == '\r' || text.p[i] == '\n' || text.p[i] == '\0')
             return false;
     return true;
 }

@@ -17,10 +17,10 @@
 enum { SMTP_SESSIONS_PER_HOST_MAX = 64, SMTP_SESSIONS_MAX = 512 };
 
 struct smtp_client;
-struct smtp_client *smtp_client_new(struct loop *l, struct dns *dns);
+struct smtp_client *smtp_client_new(struct loop *loop, struct dns *dns);
 
 /* Frees the client and drops pending deliveries without calling their callbacks. */
-void smtp_client_free(struct smtp_client *c);
+void smtp_client_free(struct smtp_client *client);
 
 /* One delivery. The caller owns the struct and keeps it valid until done is called or the delivery
  * is cancelled. */
@@ -33,9 +33,9 @@ struct smtp_call {
 };
 
 /* Starts a delivery. done is never called synchronously. */
-void smtp_client_send(struct smtp_client *c, struct smtp_call *call);
+void smtp_client_send(struct smtp_client *client, struct smtp_call *call);
 
 /* Ends a delivery without calling done. Does nothing if the delivery is not in progress. */
-void smtp_client_cancel(struct smtp_client *c, struct smtp_call *call);
+void smtp_client_cancel(struct smtp_client *client, struct smtp_call *call);
 
 #endif
