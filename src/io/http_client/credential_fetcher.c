@@ -30,132 +30,139 @@ struct credential_system credential_system_now(struct fs *fs)
     return system;
 }
 
-struct http_call credential_http_call(const struct auth_request *q, int64_t timeout_ms)
+struct http_call credential_http_call(const struct auth_request *request, int64_t timeout_ms)
 {
     static const struct http_client_config direct = { 0 }; /* No proxy and no redirects. */
-    return (struct http_call){ .method = q->method,
-                               .url = q->url,
-                               .headers = q->headers,
-                               .headers_count = q->headers_count,
-                               .body = q->body,
-                               .secrets = { q->secret },
-                               .config = q->http ? q->http : &direct,
-                               .timeout_ms = q->timeout_ms ? q->timeout_ms : timeout_ms,
+    return (struct http_call){ .method = request->method,
+                               .url = request->url,
+                               .headers = request->headers,
+                               .headers_count = request->headers_count,
+                               .body = request->body,
+                               .secrets = { request->secret },
+                               .config = request->http ? request->http : &direct,
+                               .timeout_ms = request->timeout_ms ? request->timeout_ms : timeout_ms,
                                .response_bytes_max = AUTH_DOCUMENT_BYTES_MAX };
 }
 
 /* A callback may start another exchange and wait again. Such a waiter stays in the list. */
-static void call_waiters(struct credential_fetcher *f, const struct err *err)
+static void call_waiters(struct credential_fetcher *fetcher, const struct err *err)
 {
-    const uint64_t ended = f->exchange;
-    f->calling_waiters = true;
-    for (struct credential_waiter *w; (w = TAILQ_FIRST(&f->waiters)) && w->exchange == ended;) {
-        credential_waiter_cancel(w);
-        w->ready(w->arg, err);
+    const uint64_t ended = fetcher->exchange;
+    fetcher->calling_waiters = true;
+    struct credential_waiter *waiter;
+    while ((waiter = TAILQ_FIRST(&fetcher->waiters))) {
+        if (waiter->exchange != ended)
+            break;
+        credential_waiter_cancel(waiter);
+        waiter->ready(waiter->arg, err);
     }
-    f->calling_waiters = false;
+    fetcher->calling_waiters = false;
 }
 
-static void on_response(void *arg, const struct http_result *r);
+static void on_response(void *arg, const struct http_result *result);
 
-static void send_request(struct credential_fetcher *f)
+static void send_request(struct credential_fetcher *fetcher)
 {
-    f->call = credential_http_call(&f->request, TIMEOUT_MS);
-    f->call.owner = f->owner;
-    f->call.done = on_response;
-    f->call.arg = f;
-    f->in_flight = true;
-    http_client_send(f->client, &f->call);
+    fetcher->call = credential_http_call(&fetcher->request, TIMEOUT_MS);
+    fetcher->call.owner = fetcher->owner;
+    fetcher->call.done = on_response;
+    fetcher->call.arg = fetcher;
+    fetcher->in_flight = true;
+    http_client_send(fetcher->client, &fetcher->call);
 }
 
-static void on_response(void *arg, const struct http_result *r)
+static void on_response(void *arg, const struct http_result *result)
 {
-    struct credential_fetcher *f = arg;
-    const struct credential_system system = credential_system_now(f->fs);
+    struct credential_fetcher *fetcher = arg;
+    const struct credential_system system = credential_system_now(fetcher->fs);
     const struct auth_response response = {
-        .arrived = r->arrived && r->err.code == ERR_NONE,
-        .status = r->status,
-        .body = r->body,
-        .err = r->err,
-        .content_type = http_header_get(r->headers, r->headers_count, STR("Content-Type")),
+        .arrived = result->arrived && result->err.code == ERR_NONE,
+        .status = result->status,
+        .body = result->body,
+        .err = result->err,
+        .content_type =
+            http_header_get(result->headers, result->headers_count, STR("Content-Type")),
     };
-    struct err err = r->err;
-    f->in_flight = false;
+    struct err err = result->err;
+    fetcher->in_flight = false;
 
     /* A call is cancelled when the client is being freed, so no further one may be sent. */
     const enum auth_step step =
-        r->err.code == ERR_CANCELLED
+        result->err.code == ERR_CANCELLED
             ? AUTH_FAILED
-            : credential_provider_resume(f->provider, &system, &response, &f->request, &err);
+            : credential_provider_resume(fetcher->provider, &system, &response, &fetcher->request,
+                                         &err);
     if (step == AUTH_SEND_REQUEST)
-        send_request(f);
+        send_request(fetcher);
     else
-        call_waiters(f, step == AUTH_DONE ? NULL : &err);
+        call_waiters(fetcher, step == AUTH_DONE ? NULL : &err);
 }
 
-bool credential_fetcher_ready(struct credential_fetcher *f, const struct credential_source *source,
-                              struct credential_waiter *w)
+bool credential_fetcher_ready(struct credential_fetcher *fetcher,
+                              const struct credential_source *source,
+                              struct credential_waiter *waiter)
 {
-    const enum credential_state state = credential_provider_state(f->provider, clock_mono());
+    const enum credential_state state = credential_provider_state(fetcher->provider, clock_mono());
 
-    if (state != CREDENTIALS_FRESH && !f->in_flight) {
-        const struct credential_system system = credential_system_now(f->fs);
+    if (state != CREDENTIALS_FRESH && !fetcher->in_flight) {
+        const struct credential_system system = credential_system_now(fetcher->fs);
         struct err err = { 0 };
-        f->exchange++;
-        f->owner = w->owner;
+        fetcher->exchange++;
+        fetcher->owner = waiter->owner;
 
         const enum auth_step step =
-            credential_provider_start(f->provider, source, &system, &f->request, &err);
+            credential_provider_start(fetcher->provider, source, &system, &fetcher->request, &err);
         if (step == AUTH_FAILED)
-            w->ready(w->arg, &err);
+            waiter->ready(waiter->arg, &err);
         if (step != AUTH_SEND_REQUEST)
             return step == AUTH_DONE;
-        send_request(f);
+        send_request(fetcher);
     }
     if (state != CREDENTIALS_MISSING)
         return true;
 
-    ASSERT(!w->fetcher);
-    w->fetcher = f;
-    w->exchange = f->exchange;
-    TAILQ_INSERT_TAIL(&f->waiters, w, link);
+    ASSERT(!waiter->fetcher);
+    waiter->fetcher = fetcher;
+    waiter->exchange = fetcher->exchange;
+    TAILQ_INSERT_TAIL(&fetcher->waiters, waiter, link);
     return false;
 }
 
-void credential_waiter_cancel(struct credential_waiter *w)
+void credential_waiter_cancel(struct credential_waiter *waiter)
 {
-    if (w->fetcher)
-        TAILQ_REMOVE(&w->fetcher->waiters, w, link);
-    w->fetcher = NULL;
+    if (waiter->fetcher)
+        TAILQ_REMOVE(&waiter->fetcher->waiters, waiter, link);
+    waiter->fetcher = NULL;
 }
 
-const struct credential_provider *credential_fetcher_provider(const struct credential_fetcher *f)
+const struct credential_provider *credential_fetcher_provider(
+    const struct credential_fetcher *fetcher)
 {
-    return f->provider;
+    return fetcher->provider;
 }
 
-bool credential_fetcher_is_busy(const struct credential_fetcher *f)
+bool credential_fetcher_is_busy(const struct credential_fetcher *fetcher)
 {
-    return f->in_flight || f->calling_waiters;
+    return fetcher->in_flight || fetcher->calling_waiters;
 }
 
 struct credential_fetcher *credential_fetcher_new(struct http_client *client, struct fs *fs)
 {
-    struct credential_fetcher *f = MEM_NEW(struct credential_fetcher);
-    f->client = client;
-    f->fs = fs;
-    f->provider = credential_provider_new();
-    TAILQ_INIT(&f->waiters);
-    return f;
+    struct credential_fetcher *fetcher = MEM_NEW(struct credential_fetcher);
+    fetcher->client = client;
+    fetcher->fs = fs;
+    fetcher->provider = credential_provider_new();
+    TAILQ_INIT(&fetcher->waiters);
+    return fetcher;
 }
 
-void credential_fetcher_free(struct credential_fetcher *f)
+void credential_fetcher_free(struct credential_fetcher *fetcher)
 {
-    if (!f)
+    if (!fetcher)
         return;
-    while (!TAILQ_EMPTY(&f->waiters))
-        credential_waiter_cancel(TAILQ_FIRST(&f->waiters));
-    http_client_cancel(f->client, &f->call);
-    credential_provider_free(f->provider);
-    mem_free(f);
+    while (!TAILQ_EMPTY(&fetcher->waiters))
+        credential_waiter_cancel(TAILQ_FIRST(&fetcher->waiters));
+    http_client_cancel(fetcher->client, &fetcher->call);
+    credential_provider_free(fetcher->provider);
+    mem_free(fetcher);
 }

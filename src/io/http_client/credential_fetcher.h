@@ -32,29 +32,31 @@ struct credential_waiter {
 struct credential_fetcher *credential_fetcher_new(struct http_client *client, struct fs *fs);
 
 /* Cancels an exchange and frees the fetcher. Waiters are removed without a callback. Accepts NULL. */
-void credential_fetcher_free(struct credential_fetcher *f);
+void credential_fetcher_free(struct credential_fetcher *fetcher);
 
-/* Returns true if valid credentials are available. Otherwise calls w->ready when the exchange ends,
+/* Returns true if valid credentials are available. Otherwise calls waiter->ready when the exchange ends,
  * which may be before this function returns. credential_provider_start() gives the lifetime of
  * source. */
-bool credential_fetcher_ready(struct credential_fetcher *f, const struct credential_source *source,
-                              struct credential_waiter *w);
+bool credential_fetcher_ready(struct credential_fetcher *fetcher,
+                              const struct credential_source *source,
+                              struct credential_waiter *waiter);
 
-/* Stops waiting. Does nothing if w is not waiting. */
-void credential_waiter_cancel(struct credential_waiter *w);
+/* Stops waiting. Does nothing if waiter is not waiting. */
+void credential_waiter_cancel(struct credential_waiter *waiter);
 
 /* Returns the fetcher's provider, which holds the credentials. */
-const struct credential_provider *credential_fetcher_provider(const struct credential_fetcher *f);
+const struct credential_provider *credential_fetcher_provider(
+    const struct credential_fetcher *fetcher);
 
 /* Returns whether an exchange is in flight or waiters are being called. */
-bool credential_fetcher_is_busy(const struct credential_fetcher *f);
+bool credential_fetcher_is_busy(const struct credential_fetcher *fetcher);
 
 /* Returns the current time, the environment of the process and new random bytes, together with fs.
  * May be called on any thread. */
 struct credential_system credential_system_now(struct fs *fs);
 
-/* Returns a call without a callback that sends q, which it borrows. timeout_ms applies unless q has
+/* Returns a call without a callback that sends request, which it borrows. timeout_ms applies unless request has
  * a timeout of its own. May be called on any thread. */
-struct http_call credential_http_call(const struct auth_request *q, int64_t timeout_ms);
+struct http_call credential_http_call(const struct auth_request *request, int64_t timeout_ms);
 
 #endif

@@ -20,14 +20,14 @@ static inline uint64_t host_set_hash(struct str host)
     return str_hash(host, HOST_SET_SLOTS) | 1;
 }
 
-static inline bool host_set_contains(const struct host_set *m, uint64_t hash)
+static inline bool host_set_contains(const struct host_set *set, uint64_t hash)
 {
-    return m->slots[hash / 2 % HOST_SET_SLOTS] == hash;
+    return set->slots[hash / 2 % HOST_SET_SLOTS] == hash;
 }
 
-static inline void host_set_put(struct host_set *m, uint64_t hash, bool is_member)
+static inline void host_set_put(struct host_set *set, uint64_t hash, bool is_member)
 {
-    uint64_t *slot = &m->slots[hash / 2 % HOST_SET_SLOTS];
+    uint64_t *slot = &set->slots[hash / 2 % HOST_SET_SLOTS];
     if (is_member)
         *slot = hash;
     else if (*slot == hash)

@@ -28,57 +28,60 @@ struct run {
 /* Saves the caller's callbacks, which are replaced while the call runs. */
 struct wrapped_call {
     struct run *run;
-    struct http_call own;
+    struct http_call original;
     bool ended;
 };
 
-static struct pooled_client *acquire_client(struct http_blocking *b)
+static struct pooled_client *acquire_client(struct http_blocking *pool)
 {
-    mutex_lock(&b->lock);
-    struct pooled_client *l = b->free;
-    if (l)
-        b->free = l->next;
-    mutex_unlock(&b->lock);
+    mutex_lock(&pool->lock);
+    struct pooled_client *pooled = pool->free;
+    if (pooled)
+        pool->free = pooled->next;
+    mutex_unlock(&pool->lock);
 
-    if (!l) {
-        l = MEM_NEW(struct pooled_client);
-        l->loop = loop_new(b->name.p);
-        l->client = http_client_new(
-            l->loop, &(struct http_client_options){ .user_agent = buf_view(&b->user_agent) });
+    if (!pooled) {
+        pooled = MEM_NEW(struct pooled_client);
+        pooled->loop = loop_new(pool->name.p);
+        pooled->client = http_client_new(
+            pooled->loop,
+            &(struct http_client_options){ .user_agent = buf_view(&pool->user_agent) });
     }
-    loop_run_once(l->loop, 0); /* Running one iteration makes this thread the loop's owner. */
-    return l;
+    loop_run_once(pooled->loop, 0); /* Running one iteration makes this thread the loop's owner. */
+    return pooled;
 }
 
-static void release_client(struct http_blocking *b, struct pooled_client *l)
+static void release_client(struct http_blocking *pool, struct pooled_client *pooled)
 {
-    mutex_lock(&b->lock);
-    l->next = b->free;
-    b->free = l;
-    mutex_unlock(&b->lock);
+    mutex_lock(&pool->lock);
+    pooled->next = pool->free;
+    pool->free = pooled;
+    mutex_unlock(&pool->lock);
 }
 
-static void on_call_done(void *arg, const struct http_result *r)
+static void on_call_done(void *arg, const struct http_result *result)
 {
-    struct wrapped_call *w = arg;
-    struct http_result whole = *r;
-    whole.arrived &= r->err.code == ERR_NONE;
-    w->ended = true;
-    if (--w->run->remaining == 0)
-        loop_stop(w->run->pooled->loop);
-    w->own.done(w->own.arg, &whole);
+    struct wrapped_call *wrapped = arg;
+    struct http_result reported = *result;
+    if (result->err.code != ERR_NONE)
+        reported.arrived = false;
+    wrapped->ended = true;
+    wrapped->run->remaining--;
+    if (wrapped->run->remaining == 0)
+        loop_stop(wrapped->run->pooled->loop);
+    wrapped->original.done(wrapped->original.arg, &reported);
 }
 
 static bool forward_body_chunk(void *arg, struct str bytes)
 {
-    const struct wrapped_call *w = arg;
-    return w->own.on_body_chunk(w->own.arg, bytes);
+    const struct wrapped_call *wrapped = arg;
+    return wrapped->original.on_body_chunk(wrapped->original.arg, bytes);
 }
 
 static void forward_progress(void *arg, size_t n)
 {
-    const struct wrapped_call *w = arg;
-    w->own.sent(w->own.arg, n);
+    const struct wrapped_call *wrapped = arg;
+    wrapped->original.sent(wrapped->original.arg, n);
 }
 
 static void poll_stop_flag(void *arg)
@@ -88,19 +91,19 @@ static void poll_stop_flag(void *arg)
         loop_stop(run->pooled->loop);
 }
 
-bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, size_t n,
+bool http_blocking_run(struct http_blocking *pool, struct http_call *const *calls, size_t n,
                        const _Atomic bool *stop)
 {
-    struct run run = { .pooled = acquire_client(b), .stop = stop, .remaining = n };
+    struct run run = { .pooled = acquire_client(pool), .stop = stop, .remaining = n };
     struct loop_timer timer = { .fire = poll_stop_flag, .arg = &run };
-    struct wrapped_call *v = mem_alloc_array(n, sizeof *v);
+    struct wrapped_call *wrapped = mem_alloc_array(n, sizeof *wrapped);
 
     for (size_t i = 0; i < n; i++) {
-        v[i] = (struct wrapped_call){ .run = &run, .own = *calls[i] };
+        wrapped[i] = (struct wrapped_call){ .run = &run, .original = *calls[i] };
         calls[i]->on_body_chunk = calls[i]->on_body_chunk ? forward_body_chunk : NULL;
         calls[i]->sent = calls[i]->sent ? forward_progress : NULL;
         calls[i]->done = on_call_done;
-        calls[i]->arg = &v[i];
+        calls[i]->arg = &wrapped[i];
         http_client_send(run.pooled->client, calls[i]);
     }
 
@@ -111,27 +114,27 @@ bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, 
     loop_timer_stop(run.pooled->loop, &timer);
 
     for (size_t i = 0; i < n; i++)
-        if (!v[i].ended)
+        if (!wrapped[i].ended)
             http_client_cancel(run.pooled->client, calls[i]);
-    mem_free(v);
-    release_client(b, run.pooled);
+    mem_free(wrapped);
+    release_client(pool, run.pooled);
     return run.remaining == 0;
 }
 
-static void store_result(void *arg, const struct http_result *r)
+static void store_result(void *arg, const struct http_result *result)
 {
     *(struct http_blocking_result *)arg =
-        (struct http_blocking_result){ r->arrived, r->status, r->err };
+        (struct http_blocking_result){ result->arrived, result->status, result->err };
 }
 
-bool http_blocking_request(struct http_blocking *b, struct http_call *call,
+bool http_blocking_request(struct http_blocking *pool, struct http_call *call,
                            const _Atomic bool *stop, struct http_blocking_result *out)
 {
     struct http_call *const calls[] = { call };
     *out = (struct http_blocking_result){ 0 };
     call->done = store_result;
     call->arg = out;
-    return http_blocking_run(b, calls, 1, stop);
+    return http_blocking_run(pool, calls, 1, stop);
 }
 
 static void stop_loop(void *arg)
@@ -139,43 +142,43 @@ static void stop_loop(void *arg)
     loop_stop(arg);
 }
 
-bool http_blocking_pause(struct http_blocking *b, int64_t ms, const _Atomic bool *stop)
+bool http_blocking_pause(struct http_blocking *pool, int64_t ms, const _Atomic bool *stop)
 {
-    struct pooled_client *l = acquire_client(b);
-    struct run run = { .pooled = l, .stop = stop };
-    struct loop_timer end = { .fire = stop_loop, .arg = l->loop },
+    struct pooled_client *pooled = acquire_client(pool);
+    struct run run = { .pooled = pooled, .stop = stop };
+    struct loop_timer end = { .fire = stop_loop, .arg = pooled->loop },
                       poll = { .fire = poll_stop_flag, .arg = &run };
-    loop_timer_in(l->loop, &end, ms);
-    loop_timer_every(l->loop, &poll, STOP_POLL_MS);
-    loop_run(l->loop);
-    loop_timer_stop(l->loop, &end);
-    loop_timer_stop(l->loop, &poll);
-    release_client(b, l);
+    loop_timer_in(pooled->loop, &end, ms);
+    loop_timer_every(pooled->loop, &poll, STOP_POLL_MS);
+    loop_run(pooled->loop);
+    loop_timer_stop(pooled->loop, &end);
+    loop_timer_stop(pooled->loop, &poll);
+    release_client(pool, pooled);
     return !atomic_load(stop);
 }
 
 struct http_blocking *http_blocking_new(const char *name, struct str user_agent)
 {
-    struct http_blocking *b = MEM_NEW(struct http_blocking);
-    mutex_init(&b->lock);
-    buf_c(&b->name, name);
-    buf_str(&b->user_agent, user_agent);
-    return b;
+    struct http_blocking *pool = MEM_NEW(struct http_blocking);
+    mutex_init(&pool->lock);
+    buf_c(&pool->name, name);
+    buf_str(&pool->user_agent, user_agent);
+    return pool;
 }
 
-void http_blocking_free(struct http_blocking *b)
+void http_blocking_free(struct http_blocking *pool)
 {
-    if (!b)
+    if (!pool)
         return;
-    while (b->free) {
-        struct pooled_client *l = b->free;
-        b->free = l->next;
-        http_client_free(l->client);
-        loop_free(l->loop);
-        mem_free(l);
+    while (pool->free) {
+        struct pooled_client *pooled = pool->free;
+        pool->free = pooled->next;
+        http_client_free(pooled->client);
+        loop_free(pooled->loop);
+        mem_free(pooled);
     }
-    mutex_deinit(&b->lock);
-    buf_deinit(&b->name);
-    buf_deinit(&b->user_agent);
-    mem_free(b);
+    mutex_deinit(&pool->lock);
+    buf_deinit(&pool->name);
+    buf_deinit(&pool->user_agent);
+    mem_free(pool);
 }

@@ -14,14 +14,14 @@ struct http_blocking;
 struct http_blocking *http_blocking_new(const char *name, struct str user_agent);
 
 /* Frees the pool. No call may be in progress. Accepts NULL. */
-void http_blocking_free(struct http_blocking *b);
+void http_blocking_free(struct http_blocking *pool);
 
 /* Sends all calls and returns when each has ended. Their done callbacks run on this thread, and a
  * truncated response is reported as not arrived.
  *
  * stop may be NULL and is polled every 50 ms. If it becomes true, the remaining calls are cancelled
  * without a callback and the function returns false. */
-bool http_blocking_run(struct http_blocking *b, struct http_call *const *calls, size_t n,
+bool http_blocking_run(struct http_blocking *pool, struct http_call *const *calls, size_t n,
                        const _Atomic bool *stop);
 
 /* The outcome of http_blocking_request(). */
@@ -33,11 +33,11 @@ struct http_blocking_result {
 
 /* Runs one call whose body is either discarded or collected through body_into. It replaces the
  * call's done callback and arg. Returns false if *stop became true first. */
-bool http_blocking_request(struct http_blocking *b, struct http_call *call,
+bool http_blocking_request(struct http_blocking *pool, struct http_call *call,
                            const _Atomic bool *stop, struct http_blocking_result *out);
 
 /* Sleeps for ms milliseconds, or until *stop becomes true, in which case it returns false. stop
  * must not be NULL. */
-bool http_blocking_pause(struct http_blocking *b, int64_t ms, const _Atomic bool *stop);
+bool http_blocking_pause(struct http_blocking *pool, int64_t ms, const _Atomic bool *stop);
 
 #endif

@@ -57,11 +57,11 @@ struct http_client_options {
 };
 
 /* Creates a client on the loop, which must outlive it. */
-struct http_client *http_client_new(struct loop *l, const struct http_client_options *options);
+struct http_client *http_client_new(struct loop *loop, const struct http_client_options *options);
 
 /* Frees the client. Unfinished calls get their done callback with ERR_CANCELLED. Accepts NULL. */
-void http_client_free(struct http_client *c);
-struct http_client_stats *http_client_stats(struct http_client *c);
+void http_client_free(struct http_client *client);
+struct http_client_stats *http_client_stats(struct http_client *client);
 
 struct http_result {
     bool arrived; /* A response was received, and status is set. */
@@ -164,17 +164,17 @@ struct http_call {
 };
 
 /* Starts a call. done is never called before this function returns. */
-void http_client_send(struct http_client *c, struct http_call *call);
+void http_client_send(struct http_client *client, struct http_call *call);
 
 /* Reports how many requests the owner is holding back behind its queued ones. They affect only the
  * gauge of waiting calls. */
-void http_client_held_back(struct http_client *c, size_t n);
+void http_client_held_back(struct http_client *client, size_t n);
 
 /* Returns whether sending has begun, so that the request may reach the server even if it is
  * cancelled. */
 bool http_call_was_sent(const struct http_call *call);
 
 /* Cancels a call without calling done. Does nothing if the call is not in progress. */
-void http_client_cancel(struct http_client *c, struct http_call *call);
+void http_client_cancel(struct http_client *client, struct http_call *call);
 
 #endif

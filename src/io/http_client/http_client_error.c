@@ -7,95 +7,98 @@
 #include <errno.h>
 #include <string.h>
 
-static struct str dialed(struct http_call_state *s)
+static struct str remote_text(struct http_call_state *state)
 {
-    struct buf b = { 0 };
-    if (s->remote.port != 0)
-        addr_write(&b, &s->remote);
-    return arena_str_take(&s->arena, &b);
+    struct buf text = { 0 };
+    if (state->connection.remote.port != 0)
+        addr_write(&text, &state->connection.remote);
+    return arena_str_take(&state->arena, &text);
 }
 
-static int os_errno(struct http_call_state *s)
+static int os_errno(struct http_call_state *state)
 {
-    long e = 0;
-    curl_easy_getinfo(s->easy, CURLINFO_OS_ERRNO, &e);
-    return (int)e;
+    long errnum = 0;
+    curl_easy_getinfo(state->transfer.easy, CURLINFO_OS_ERRNO, &errnum);
+    return (int)errnum;
 }
 
-static bool error_contains(struct http_call_state *s, const char *text)
+static bool error_contains(struct http_call_state *state, const char *text)
 {
-    return strstr(s->error_text, text) != NULL;
+    return strstr(state->transfer.error_text, text) != NULL;
 }
 
-static void explain_connect(struct http_call_state *s, struct err *err)
+static void explain_connect(struct http_call_state *state, struct err *err)
 {
-    int e = os_errno(s);
-    if (e != 0)
-        err_errno(err, e, "dial tcp %.*s: connect", STR_ARG(dialed(s)));
+    int errnum = os_errno(state);
+    if (errnum != 0)
+        err_errno(err, errnum, "dial tcp %.*s: connect", STR_ARG(remote_text(state)));
     else
-        err_set(err, ERR_IO, "dial tcp %.*s: connect: connection refused", STR_ARG(dialed(s)));
+        err_set(err, ERR_IO, "dial tcp %.*s: connect: connection refused",
+                STR_ARG(remote_text(state)));
     err->code = ERR_IO;
 }
 
-bool call_has_oversized_headers(struct http_call_state *s, CURLcode code)
+bool http_call_has_oversized_headers(struct http_call_state *state, CURLcode code)
 {
     /* libcurl reports a header that does not fit into its buffer as a lack of memory. */
-    return (code == CURLE_OUT_OF_MEMORY && s->response_headers_bytes > 0) ||
-           (code == CURLE_RECV_ERROR && error_contains(s, "Too large response headers")) ||
-           s->response_headers_bytes > HTTP_HEADERS_BYTES_MAX;
+    return (code == CURLE_OUT_OF_MEMORY && state->response.headers_bytes > 0) ||
+           (code == CURLE_RECV_ERROR && error_contains(state, "Too large response headers")) ||
+           state->response.headers_bytes > HTTP_HEADERS_BYTES_MAX;
 }
 
 /* With HTTP/2, libcurl reports oversized response headers like a closed connection. */
-static bool ended_before_http2_headers(struct http_call_state *s, CURLcode code)
+static bool ended_before_http2_headers(struct http_call_state *state, CURLcode code)
 {
-    const bool ended = code == CURLE_GOT_NOTHING || (code == CURLE_RECV_ERROR && os_errno(s) == 0);
-    return ended && s->uses_http2 && s->head_status == 0;
+    const bool ended =
+        code == CURLE_GOT_NOTHING || (code == CURLE_RECV_ERROR && os_errno(state) == 0);
+    return ended && state->connection.uses_http2 && state->response.head_status == 0;
 }
 
 /* Explains a failed handshake in which no certificate was rejected and no alert arrived. */
-static void explain_handshake(struct http_call_state *s, struct err *err)
+static void explain_handshake(struct http_call_state *state, struct err *err)
 {
-    if (!tls_handshake_server_responded(s->handshake))
+    if (!tls_handshake_server_responded(state->transfer.handshake))
         err_set(err, ERR_IO, "EOF");
     else
-        err_set(err, ERR_IO, "tls: %s", s->error_text[0] ? s->error_text : "handshake failure");
+        err_set(err, ERR_IO, "tls: %s",
+                state->transfer.error_text[0] ? state->transfer.error_text : "handshake failure");
 }
 
-static void write_endpoint(struct http_call_state *s, CURLINFO ip_info, CURLINFO port_info,
+static void write_endpoint(struct http_call_state *state, CURLINFO ip_info, CURLINFO port_info,
                            struct buf *out)
 {
     char *ip = NULL;
     long port = 0;
-    struct addr a = { 0 };
-    curl_easy_getinfo(s->easy, ip_info, &ip);
-    curl_easy_getinfo(s->easy, port_info, &port);
-    if (!ip || !ip_parse(str_c(ip), &a.ip))
+    struct addr address = { 0 };
+    curl_easy_getinfo(state->transfer.easy, ip_info, &ip);
+    curl_easy_getinfo(state->transfer.easy, port_info, &port);
+    if (!ip || !ip_parse(str_c(ip), &address.ip))
         return;
-    a.port = (uint16_t)port;
-    addr_write(out, &a);
+    address.port = (uint16_t)port;
+    addr_write(out, &address);
 }
 
 /* Produces an error such as "read tcp 127.0.0.1:50312->127.0.0.1:80: read: connection reset by
  * peer". The addresses come from libcurl, because the connection may have been reused. */
-static void explain_stream(struct http_call_state *s, const char *operation, int fallback,
+static void explain_stream(struct http_call_state *state, const char *operation, int fallback,
                            struct err *err)
 {
-    struct buf b = { 0 };
-    write_endpoint(s, CURLINFO_LOCAL_IP, CURLINFO_LOCAL_PORT, &b);
-    buf_c(&b, "->");
-    write_endpoint(s, CURLINFO_PRIMARY_IP, CURLINFO_PRIMARY_PORT, &b);
-    int e = os_errno(s);
-    err_errno(err, e ? e : fallback, "%s tcp %.*s: %s", operation, STR_ARG(buf_view(&b)),
-              operation);
+    struct buf text = { 0 };
+    write_endpoint(state, CURLINFO_LOCAL_IP, CURLINFO_LOCAL_PORT, &text);
+    buf_c(&text, "->");
+    write_endpoint(state, CURLINFO_PRIMARY_IP, CURLINFO_PRIMARY_PORT, &text);
+    int errnum = os_errno(state);
+    err_errno(err, errnum ? errnum : fallback, "%s tcp %.*s: %s", operation,
+              STR_ARG(buf_view(&text)), operation);
     err->code = ERR_IO;
-    buf_deinit(&b);
+    buf_deinit(&text);
 }
 
 /* If a proxy rejected CONNECT, sets err to the status text, as Go does, and returns true. */
-static bool explain_proxy_rejection(struct http_call_state *s, struct err *err)
+static bool explain_proxy_rejection(struct http_call_state *state, struct err *err)
 {
     long code = 0;
-    curl_easy_getinfo(s->easy, CURLINFO_HTTP_CONNECTCODE, &code);
+    curl_easy_getinfo(state->transfer.easy, CURLINFO_HTTP_CONNECTCODE, &code);
     if (code < 300)
         return false;
     struct str text = http_status_text((int)code);
@@ -103,55 +106,57 @@ static bool explain_proxy_rejection(struct http_call_state *s, struct err *err)
     return true;
 }
 
-void call_explain(struct http_call_state *s, CURLcode code, struct err *err)
+void http_call_explain(struct http_call_state *state, CURLcode code, struct err *err)
 {
-    bool connect = false;
-    if (s->proxied && explain_proxy_rejection(s, err))
+    bool failed_to_connect = false;
+    if (state->transfer.proxied && explain_proxy_rejection(state, err))
         return;
 
-    if (s->connection_lost) {
+    if (state->connection.is_lost) {
         err_set(err, ERR_IO,
                 "read tcp %.*s: connection lost: the server did not respond to keepalive probes",
-                STR_ARG(dialed(s)));
-    } else if (tls_handshake_failure(s->handshake)) {
-        *err = *tls_handshake_failure(s->handshake);
+                STR_ARG(remote_text(state)));
+    } else if (tls_handshake_failure(state->transfer.handshake)) {
+        *err = *tls_handshake_failure(state->transfer.handshake);
     } else if (code == CURLE_COULDNT_RESOLVE_HOST || code == CURLE_COULDNT_RESOLVE_PROXY) {
-        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(s->dial_host));
-        connect = true;
+        err_set(err, ERR_IO, "dial tcp: lookup %.*s: no such host", STR_ARG(state->dial.host));
+        failed_to_connect = true;
     } else if (code == CURLE_COULDNT_CONNECT) {
-        explain_connect(s, err);
-        connect = true;
+        explain_connect(state, err);
+        failed_to_connect = true;
     } else if (code == CURLE_OPERATION_TIMEDOUT) {
         err_set(err, ERR_TIMEOUT, "net/http: TLS handshake timeout");
     } else if (code == CURLE_SSL_CONNECT_ERROR) {
-        explain_handshake(s, err);
-    } else if (ended_before_http2_headers(s, code)) {
+        explain_handshake(state, err);
+    } else if (ended_before_http2_headers(state, code)) {
         err_set(err, ERR_IO,
                 "http2: the server closed the connection, or its response headers exceeded the "
                 "limit of 64 KiB for one header or 128 KiB in total");
     } else if (code == CURLE_GOT_NOTHING) {
         err_set(err, ERR_IO, "EOF");
-    } else if (call_has_oversized_headers(s, code)) {
+    } else if (http_call_has_oversized_headers(state, code)) {
         err_set(err, ERR_LIMIT,
                 "net/http: server response headers exceeded the limit of 100 KiB for one header or "
                 "300 KiB in total; aborted");
     } else if (code == CURLE_OUT_OF_MEMORY) {
         err_set(err, ERR_LIMIT, "the URL and headers of the request exceed the limit of 1 MiB");
     } else if (code == CURLE_RECV_ERROR) {
-        explain_stream(s, "read", ECONNRESET, err);
+        explain_stream(state, "read", ECONNRESET, err);
     } else if (code == CURLE_SEND_ERROR) {
-        explain_stream(s, "write", EPIPE, err);
+        explain_stream(state, "write", EPIPE, err);
     } else if (code == CURLE_PARTIAL_FILE) {
         err_set(err, ERR_IO, "unexpected EOF");
     } else if (code == CURLE_UNSUPPORTED_PROTOCOL || code == CURLE_WEIRD_SERVER_REPLY) {
         err_set(err, ERR_IO,
                 "net/http: HTTP/1.x transport connection broken: malformed HTTP response");
-    } else if (code == CURLE_WRITE_ERROR && s->stopped) {
+    } else if (code == CURLE_WRITE_ERROR && state->response.stopped_by_caller) {
         err_set(err, ERR_CANCELLED, "context canceled");
     } else {
-        err_set(err, ERR_IO, "%s", s->error_text[0] ? s->error_text : curl_easy_strerror(code));
+        err_set(err, ERR_IO, "%s",
+                state->transfer.error_text[0] ? state->transfer.error_text
+                                              : curl_easy_strerror(code));
     }
 
-    if (connect && s->proxied)
+    if (failed_to_connect && state->transfer.proxied)
         err_wrap(err, "proxyconnect tcp");
 }

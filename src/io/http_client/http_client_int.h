@@ -43,18 +43,18 @@ struct connection_pool {
 
 /* Returns the retained pool for the settings, and creates it if necessary. Returns NULL and sets err
  * if the TLS settings are invalid. Other pools may be closed, so libcurl must not be running. */
-struct connection_pool *pool_get(struct http_client *c, const struct pool_settings *settings,
-                                 struct err *err);
-void pool_retain(struct connection_pool *p);
+struct connection_pool *http_pool_get(struct http_client *client,
+                                      const struct pool_settings *settings, struct err *err);
+void http_pool_retain(struct connection_pool *pool);
 
 /* Adds change, which is 1 or -1, to the dials of a retained pool. libcurl must not be running. */
-void pool_count_dial(struct connection_pool *p, int change);
+void http_pool_count_dial(struct connection_pool *pool, int change);
 
 /* Drops a user. The pool is never freed by this call. */
-void pool_release(struct connection_pool *p);
+void http_pool_release(struct connection_pool *pool);
 
 /* Frees all pools, which must have no users. */
-void pools_free(struct http_client *c);
+void http_pools_free(struct http_client *client);
 
 /* ---- Calls ---- */
 
@@ -70,26 +70,12 @@ struct host_queue { /* The calls of one owner to one host. It exists only while 
 
     /* Calls completed since the last window check, and in the period before the window last grew.
      */
-    size_t finished, best;
-    struct host_queue *prev, *next; /* Links the ring of hosts that have queued calls. */
+    size_t finished, finished_before_growth;
+    TAILQ_ENTRY(host_queue) in_ring; /* Linked while waiting is not 0. */
 };
 
-struct http_call_state {
-    struct http_client *client;
-    struct http_call *call; /* NULL after the call was cancelled from inside a libcurl callback. */
-    enum call_stage stage;
-    LIST_ENTRY(http_call_state) link; /* Links the client's calls or its zombies. */
-
-    /* Links the queue of a host. */
-    TAILQ_ENTRY(http_call_state) in_queue;
-    struct token *token; /* The token that the call is waiting for in CALL_TOKEN. */
-    struct credential_waiter token_waiter;
-    struct host_queue *host;
-    struct loop_timer deadline, later;
-    struct arena arena;
-    struct file_set *files; /* The files that the configuration names, or NULL if there are none. */
-
-    /* The current request, which changes with each redirect. */
+/* The current request of a call, which changes with each redirect. */
+struct call_request {
     struct str method, body;
     struct http_url url, first_url;
     struct str url_text, referer;
@@ -97,52 +83,80 @@ struct http_call_state {
     bool has_url;
     bool cross_host; /* A redirect has left the host that the credentials belong to. */
     unsigned redirects;
-    bool request_sent; /* Sending of a request has begun. */
-    bool retried;      /* The request was repeated because a reused connection had been closed. */
+    bool was_sent; /* Sending of this or an earlier request has begun. */
+    bool retried;  /* A request was repeated because a reused connection had been closed. */
+};
+
+struct call_credentials {
+    struct file_set *files; /* The files that the configuration names, or NULL. */
+    struct token *token;    /* The token that the call is waiting for in CALL_TOKEN. */
+    struct credential_waiter token_waiter;
     struct str authorization;   /* The Authorization header from OAuth. */
     struct curl_slist *secrets; /* Secrets that were sent in headers. The list is in the arena. */
+};
 
-    /* The transfer. */
-    CURL *easy;
+/* What libcurl needs for one request, from http_call_setup() to http_call_teardown(). */
+struct call_transfer {
+    CURL *easy; /* Set while the call holds a slot. */
     struct curl_slist *headers, *proxy_headers, *connect_to;
-    struct connection_pool *pool;    /* Set by call_setup(). */
-    struct tls_handshake *handshake; /* The transfer's latest TLS handshake, or NULL. */
-    bool proxied;
-    bool proxy_uses_tls;
+    struct connection_pool *pool;
+    struct tls_handshake *handshake;     /* The latest TLS handshake, or NULL. */
+    struct file_set *system_authorities; /* Set while the call waits for the system's CAs. */
+    bool proxied, proxy_uses_tls;
+    char error_text[CURL_ERROR_SIZE];
+};
 
-    /* The system's CAs, while the transfer waits for them. */
-    struct file_set *system_authorities;
-
-    /* The proxy or server that a new connection goes to. */
-    struct str dial_host;
-    uint16_t dial_port;
-
-    bool needs_dial;   /* libcurl has found no connection to reuse. */
-    unsigned dials;    /* The number of dials for the current request. */
-    struct dial *dial; /* The dial in progress, or NULL. */
+/* The opening of a new connection, which is then handed over to libcurl. */
+struct call_dial {
+    struct str host; /* The proxy or the server. */
+    uint16_t port;
+    bool is_needed;       /* libcurl has found no connection to reuse. */
+    unsigned count;       /* The number of dials for the current request. */
+    struct dial *pending; /* The dial in progress, or NULL. */
 
     /* The state of the socket from the last dial. The call owns it only in SOCKET_DIALED. */
     enum { SOCKET_NONE, SOCKET_DIALED, SOCKET_HANDED_OVER } socket_state;
     int socket;
 
-    /* A private DNS cache with the dialed address, which lets libcurl proceed to ask for the socket. */
-    CURLSH *share;
+    /* A private cache with the dialed address, which lets libcurl proceed to ask for the socket. */
+    CURLSH *dns_cache;
+};
 
-    /* The connection of the transfer. The ports are 0 until they are known. */
+/* The new or reused connection of a transfer. The ports are 0 until they are known. */
+struct call_connection {
     struct addr remote;
     int local_port;
     bool uses_http2;
-    bool connection_lost; /* The connection was reset because it had fallen silent. */
-    char error_text[CURL_ERROR_SIZE];
+    bool is_lost; /* It was reset because it had fallen silent. */
+};
 
-    /* The response. */
+struct call_response {
+    long head_status; /* The status once all headers have arrived, otherwise 0. */
     struct str status_text;
-    struct http_header *response_headers;
-    size_t response_headers_count, response_headers_capacity, response_headers_bytes;
-    struct buf body_own;
+    struct http_header *headers;
+    size_t headers_count, headers_capacity, headers_bytes;
+    struct buf body; /* Unused if the caller collects the body itself. */
     size_t body_bytes;
-    long head_status;        /* The status once all response headers have arrived, otherwise 0. */
-    bool truncated, stopped; /* stopped means that the body callback returned false. */
+    bool truncated, stopped_by_caller;
+};
+
+struct http_call_state {
+    struct http_client *client;
+    struct http_call *call; /* NULL after the call was cancelled from inside a libcurl callback. */
+    enum call_stage stage;
+    LIST_ENTRY(http_call_state) link; /* Links the client's calls or its zombies. */
+    struct host_queue *host;          /* Set while the call is queued or holds a slot. */
+    TAILQ_ENTRY(http_call_state) in_queue;
+    struct loop_timer deadline, failure_timer;
+    struct arena arena;
+
+    struct call_request request;
+    struct call_credentials credentials;
+    struct call_transfer transfer;
+    struct call_dial dial;
+    struct call_connection connection;
+    struct call_response response;
+
     struct err err;
     bool timed_out;
 };
@@ -182,8 +196,9 @@ struct http_client {
     struct map64 owners; /* The number of slots that each owner holds, stored as a pointer. */
     struct host_set healthy_hosts; /* The hosts that responded to their last request. */
     struct host_set broken_hosts;  /* The hosts whose last connection gave no response. */
-    struct host_queue *ring;       /* The host that is served next. */
-    size_t active, waiting, open, open_peak;
+    TAILQ_HEAD(, host_queue) ring; /* The hosts with queued calls. The first is served next. */
+    size_t active, waiting;        /* The calls that hold a slot, and those that are queued. */
+    size_t calls_count, calls_count_peak;
     struct spares spare; /* Objects from finished calls, kept for reuse. */
 
     struct map pools;                         /* key -> struct connection_pool */
@@ -196,70 +211,72 @@ struct http_client {
 };
 
 /* Reports socket events or CURL_SOCKET_TIMEOUT to libcurl, and completes the finished calls. */
-void http_client_socket_action(struct connection_pool *p, curl_socket_t fd, int events);
+void http_client_socket_action(struct connection_pool *pool, curl_socket_t fd, int events);
 
 /* libcurl's CURLMOPT_SOCKETFUNCTION (http_client_watch.c). */
 int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *pool, void *socket_arg);
 
 /* Registers a socket that was just opened for a connection. */
-void http_watch_open(struct connection_pool *p, curl_socket_t fd);
+void http_watch_open(struct connection_pool *pool, curl_socket_t fd);
 
 /* Returns the TLS connection of a running transfer if it carries HTTP/2 and is not nested in that of
  * a proxy. Otherwise returns NULL. libcurl owns the result. */
-SSL *call_http2_connection(const struct http_call_state *s);
+SSL *http_call_http2_connection(const struct http_call_state *state);
 
 /* Starts monitoring the new connection of a call, once it is ready for its first request. */
-void http_watch_monitor(const struct http_call_state *s);
+void http_watch_monitor(const struct http_call_state *state);
 
 /* libcurl's CURLOPT_CLOSESOCKETFUNCTION. It closes fd. */
 int http_watch_close(void *client, curl_socket_t fd);
 
 /* Frees the remaining watches of a pool after libcurl has closed its sockets. */
-void http_watches_remove(struct connection_pool *p);
+void http_watches_remove(struct connection_pool *pool);
 
-/* Configures s->easy for the current request. Errors lack the method and URL prefix. */
-MUST_CHECK bool call_setup(struct http_call_state *s, struct err *err);
+/* Configures state->transfer.easy for the current request. Errors lack the method and URL prefix. */
+MUST_CHECK bool http_call_setup(struct http_call_state *state, struct err *err);
 
 /* Starts reading the files that the call's configuration names. The result is that of
  * file_set_read(). */
-struct file_set *call_read_files(struct http_call_state *s, void (*done)(void *arg));
+struct file_set *http_call_read_files(struct http_call_state *state, void (*done)(void *arg));
 
-/* Returns whether call_setup() may need the system's CAs for the current request. */
-bool call_needs_system_authorities(const struct http_call_state *s);
+/* Returns whether http_call_setup() may need the system's CAs for the current request. */
+bool http_call_needs_system_authorities(const struct http_call_state *state);
 
 /* Passes a connected socket to the call, for its next transfer. The handle must not be in the multi
  * handle. */
-void call_set_socket(struct http_call_state *s, int fd, const struct addr *remote);
+void http_call_set_socket(struct http_call_state *state, int fd, const struct addr *remote);
 
 /* Returns whether the transfer used a reused connection and has not been retried yet. */
-bool call_may_be_stale(struct http_call_state *s);
+bool http_call_may_be_stale(struct http_call_state *state);
 
 /* Ends one transfer: removes and resets the handle, and releases its lists and its pool. */
-void call_teardown(struct http_call_state *s);
+void http_call_teardown(struct http_call_state *state);
 
 /* Sets *out to inline_text, or if that is empty to the trimmed contents of file, which must be
  * one of the call's files. */
-MUST_CHECK bool read_credential(const struct http_call_state *s, struct str inline_text,
-                                struct str file, struct str *out, struct err *err);
+MUST_CHECK bool http_call_read_credential(const struct http_call_state *state,
+                                          struct str inline_text, struct str file, struct str *out,
+                                          struct err *err);
 
 /* Returns the first response header with this name. p is NULL if there is none. */
-struct str call_response_header(const struct http_call_state *s, struct str name);
+struct str http_call_response_header(const struct http_call_state *state, struct str name);
 
 /* Returns whether libcurl ended the transfer because of the size of the response headers. */
-bool call_has_oversized_headers(struct http_call_state *s, CURLcode code);
+bool http_call_has_oversized_headers(struct http_call_state *state, CURLcode code);
 
 /* Sets err to Go's error text for a failed transfer. */
-void call_explain(struct http_call_state *s, CURLcode code, struct err *err);
+void http_call_explain(struct http_call_state *state, CURLcode code, struct err *err);
 
-/* http_client_token.c */
+/* ---- OAuth tokens (http_client_token.c) ---- */
+
 enum token_result { TOKEN_READY, TOKEN_WAIT, TOKEN_FAIL };
 
-/* Sets s->authorization, or returns TOKEN_WAIT and calls call_token_done() when the result is known. */
-enum token_result token_get(struct http_call_state *s, struct err *err);
-void token_remove_waiter(struct http_call_state *s);
-void tokens_free(struct http_client *c);
+/* Sets state->credentials.authorization, or returns TOKEN_WAIT and calls http_call_token_done() when the result is known. */
+enum token_result http_token_get(struct http_call_state *state, struct err *err);
+void http_token_remove_waiter(struct http_call_state *state);
+void http_tokens_free(struct http_client *client);
 
 /* Continues a call that was waiting for a token. err is NULL on success. */
-void call_token_done(struct http_call_state *s, const struct err *err);
+void http_call_token_done(struct http_call_state *state, const struct err *err);
 
 #endif

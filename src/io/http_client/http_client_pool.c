@@ -9,6 +9,7 @@
  * All pools share the client's limit on descriptors. A pool without transfers is closed when that
  * limit is reached, or when libcurl would no longer reuse its connections. */
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/http_client/http_client_int.h"
 
 #include <string.h>
@@ -25,93 +26,92 @@ static void on_curl_timer(void *arg)
 
 static int on_timer_change(CURLM *multi, long timeout_ms, void *arg)
 {
-    struct connection_pool *p = arg;
+    struct connection_pool *pool = arg;
     (void)multi;
     if (timeout_ms < 0)
-        loop_timer_stop(p->client->loop, &p->curl_timer);
+        loop_timer_stop(pool->client->loop, &pool->curl_timer);
     else
-        loop_timer_in(p->client->loop, &p->curl_timer, timeout_ms);
+        loop_timer_in(pool->client->loop, &pool->curl_timer, timeout_ms);
     return 0;
 }
 
 /* Frees a pool that has no users, and closes its connections. */
-static void pool_free(void *arg)
+static void close_pool(void *arg)
 {
-    struct connection_pool *p = arg;
-    struct http_client *c = p->client;
-    ASSERT(p->users == 0);
-    TAILQ_REMOVE(&c->idle_pools, p, idle_link);
-    map_remove(&c->pools, buf_view(&p->key));
+    struct connection_pool *pool = arg;
+    struct http_client *client = pool->client;
+    ASSERT(pool->users == 0);
+    TAILQ_REMOVE(&client->idle_pools, pool, idle_link);
+    map_remove(&client->pools, buf_view(&pool->key));
 
-    curl_multi_cleanup(p->multi);
-    http_watches_remove(p);
-    loop_timer_stop(c->loop, &p->curl_timer);
-    loop_timer_stop(c->loop, &p->idle_timer);
+    curl_multi_cleanup(pool->multi);
+    http_watches_remove(pool);
+    loop_timer_stop(client->loop, &pool->curl_timer);
+    loop_timer_stop(client->loop, &pool->idle_timer);
 
-    tls_session_cache_free(p->sessions);
-    tls_client_release(p->tls);
-    tls_wipe(&p->key);
-    mem_free(p);
+    tls_session_cache_free(pool->sessions);
+    tls_client_release(pool->tls);
+    tls_wipe(&pool->key);
+    mem_free(pool);
 }
 
 /* Creates an idle pool, which takes over the reference to tls. */
-static struct connection_pool *pool_new(struct http_client *c, struct str key,
-                                        struct tls_client *tls)
+static struct connection_pool *open_pool(struct http_client *client, struct str key,
+                                         struct tls_client *tls)
 {
-    struct connection_pool *p = MEM_NEW(struct connection_pool);
-    p->client = c;
-    p->tls = tls;
-    p->sessions = tls ? tls_session_cache_new() : NULL;
-    p->curl_timer = (struct loop_timer){ .fire = on_curl_timer, .arg = p };
-    p->idle_timer = (struct loop_timer){ .fire = pool_free, .arg = p };
-    buf_str(&p->key, key);
-    map_put(&c->pools, buf_view(&p->key), p);
-    TAILQ_INSERT_TAIL(&c->idle_pools, p, idle_link);
+    struct connection_pool *pool = MEM_NEW(struct connection_pool);
+    pool->client = client;
+    pool->tls = tls;
+    pool->sessions = tls ? tls_session_cache_new() : NULL;
+    pool->curl_timer = (struct loop_timer){ .fire = on_curl_timer, .arg = pool };
+    pool->idle_timer = (struct loop_timer){ .fire = close_pool, .arg = pool };
+    buf_str(&pool->key, key);
+    map_put(&client->pools, buf_view(&pool->key), pool);
+    TAILQ_INSERT_TAIL(&client->idle_pools, pool, idle_link);
 
-    p->multi = curl_multi_init();
-    ASSERT(p->multi != NULL);
-    curl_multi_setopt(p->multi, CURLMOPT_SOCKETFUNCTION, http_watch_change);
-    curl_multi_setopt(p->multi, CURLMOPT_SOCKETDATA, p);
-    curl_multi_setopt(p->multi, CURLMOPT_TIMERFUNCTION, on_timer_change);
-    curl_multi_setopt(p->multi, CURLMOPT_TIMERDATA, p);
-    return p;
+    pool->multi = curl_multi_init();
+    ASSERT(pool->multi != NULL);
+    curl_multi_setopt(pool->multi, CURLMOPT_SOCKETFUNCTION, http_watch_change);
+    curl_multi_setopt(pool->multi, CURLMOPT_SOCKETDATA, pool);
+    curl_multi_setopt(pool->multi, CURLMOPT_TIMERFUNCTION, on_timer_change);
+    curl_multi_setopt(pool->multi, CURLMOPT_TIMERDATA, pool);
+    return pool;
 }
 
-/* Returns the number of descriptors that all dials, and all pools except p, hold. */
-static size_t descriptors_of_others(const struct connection_pool *p)
+/* Returns the number of descriptors that all dials, and all other pools, hold. */
+static size_t descriptors_of_others(const struct connection_pool *pool)
 {
-    const struct http_client *c = p->client;
-    return c->sockets - p->sockets + (c->pools.count - 1) * MULTI_DESCRIPTORS;
+    const struct http_client *client = pool->client;
+    return client->sockets - pool->sockets + (client->pools.count - 1) * MULTI_DESCRIPTORS;
 }
 
-/* Limits libcurl's connections in p to the descriptors that dials and other pools leave. Every
+/* Limits libcurl's connections in the pool to the descriptors that dials and other pools leave. Every
  * transfer that has a slot may connect, even if busy pools hold idle connections. */
-static void limit_connections(struct connection_pool *p)
+static void limit_connections(struct connection_pool *pool)
 {
-    const struct http_client *c = p->client;
-    size_t others = descriptors_of_others(p), transfers = p->users - p->dials;
-    size_t left = others < c->connections_max ? c->connections_max - others : 1;
-    curl_multi_setopt(p->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS,
-                      (long)(left > transfers ? left : transfers));
-    curl_multi_setopt(p->multi, CURLMOPT_MAXCONNECTS,
-                      (long)(left < c->idle_connections_max ? left : c->idle_connections_max));
+    const struct http_client *client = pool->client;
+    size_t others = descriptors_of_others(pool), transfers = pool->users - pool->dials;
+    size_t left = others < client->connections_max ? client->connections_max - others : 1;
+    curl_multi_setopt(pool->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)max_size(left, transfers));
+    curl_multi_setopt(pool->multi, CURLMOPT_MAXCONNECTS,
+                      (long)min_size(left, client->idle_connections_max));
 }
 
-/* Makes room for one more connection in p. */
-static void share_descriptors(struct connection_pool *p)
+/* Makes room for one more connection in the pool. */
+static void share_descriptors(struct connection_pool *pool)
 {
-    struct http_client *c = p->client;
-    while (descriptors_of_others(p) + p->sockets >= c->connections_max &&
-           !TAILQ_EMPTY(&c->idle_pools))
-        pool_free(TAILQ_FIRST(&c->idle_pools));
-    limit_connections(p);
+    struct http_client *client = pool->client;
+    while (descriptors_of_others(pool) + pool->sockets >= client->connections_max &&
+           !TAILQ_EMPTY(&client->idle_pools))
+        close_pool(TAILQ_FIRST(&client->idle_pools));
+    limit_connections(pool);
 }
 
-void pool_count_dial(struct connection_pool *p, int change)
+void http_pool_count_dial(struct connection_pool *pool, int change)
 {
-    p->dials += (size_t)change;
-    p->client->sockets += (size_t)change;
-    limit_connections(p);
+    pool->dials += (size_t)change;
+    pool->client->sockets += (size_t)change;
+    limit_connections(pool);
 }
 
 static void write_key_field(struct buf *key, struct str field)
@@ -120,11 +120,11 @@ static void write_key_field(struct buf *key, struct str field)
     buf_str(key, field);
 }
 
-struct connection_pool *pool_get(struct http_client *c, const struct pool_settings *settings,
-                                 struct err *err)
+struct connection_pool *http_pool_get(struct http_client *client,
+                                      const struct pool_settings *settings, struct err *err)
 {
     const struct http_tls_config *config = settings->tls;
-    struct buf *key = &c->key;
+    struct buf *key = &client->key;
     buf_reset(key);
     write_key_field(key, settings->tunnel);
     if (config) {
@@ -136,41 +136,46 @@ struct connection_pool *pool_get(struct http_client *c, const struct pool_settin
         write_key_field(key, settings->texts.key);
     }
 
-    struct connection_pool *p = map_get(&c->pools, buf_view(key));
-    struct tls_client *tls = NULL;
-    if (!p &&
-        (!config || (tls = tls_client_new(config, &settings->texts, c->system_authorities, err))))
-        p = pool_new(c, buf_view(key), tls);
-    explicit_bzero(key->p, key->n);
-    if (!p)
+    struct connection_pool *pool = map_get(&client->pools, buf_view(key));
+    if (!pool) {
+        struct tls_client *tls = NULL;
+        if (config)
+            tls = tls_client_new(config, &settings->texts, client->system_authorities, err);
+        if (tls || !config)
+            pool = open_pool(client, buf_view(key), tls);
+    }
+    explicit_bzero(key->p, key->n); /* It may contain a private key. */
+    if (!pool)
         return NULL;
 
-    pool_retain(p);
-    share_descriptors(p);
-    return p;
+    http_pool_retain(pool);
+    share_descriptors(pool);
+    return pool;
 }
 
-void pool_retain(struct connection_pool *p)
+void http_pool_retain(struct connection_pool *pool)
 {
-    if (p->users++ > 0)
+    pool->users++;
+    if (pool->users > 1)
         return;
-    TAILQ_REMOVE(&p->client->idle_pools, p, idle_link);
-    loop_timer_stop(p->client->loop, &p->idle_timer);
+    TAILQ_REMOVE(&pool->client->idle_pools, pool, idle_link);
+    loop_timer_stop(pool->client->loop, &pool->idle_timer);
 }
 
-void pool_release(struct connection_pool *p)
+void http_pool_release(struct connection_pool *pool)
 {
-    ASSERT(p->users > 0);
-    if (--p->users > 0)
+    ASSERT(pool->users > 0);
+    pool->users--;
+    if (pool->users > 0)
         return;
-    TAILQ_INSERT_TAIL(&p->client->idle_pools, p, idle_link);
-    loop_timer_in(p->client->loop, &p->idle_timer, POOL_IDLE_MS);
+    TAILQ_INSERT_TAIL(&pool->client->idle_pools, pool, idle_link);
+    loop_timer_in(pool->client->loop, &pool->idle_timer, POOL_IDLE_MS);
 }
 
-void pools_free(struct http_client *c)
+void http_pools_free(struct http_client *client)
 {
-    while (!TAILQ_EMPTY(&c->idle_pools))
-        pool_free(TAILQ_FIRST(&c->idle_pools));
-    ASSERT(c->pools.count == 0);
-    map_deinit(&c->pools);
+    while (!TAILQ_EMPTY(&client->idle_pools))
+        close_pool(TAILQ_FIRST(&client->idle_pools));
+    ASSERT(client->pools.count == 0);
+    map_deinit(&client->pools);
 }

@@ -5,6 +5,7 @@
  * header, reads no proxy variables, follows no redirects and uses no signals. It also resolves
  * no names, opens no files, and gets its TCP connections from io/net/dial.h. */
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "io/auth/auth.h"
 #include "io/http/header.h"
@@ -22,6 +23,7 @@ enum {
     DISCARD_BYTES_MAX = 64 * 1024, /* The limit for the discarded body of a redirect. */
     HANDSHAKE_TIMEOUT_MS = 10000,
     DIALS_MAX = 5, /* libcurl asks for another connection if the server refuses an HTTP/2 stream. */
+    RESPONSE_BYTES_DEFAULT = 64 * 1024,
     SMALL_BYTES_MAX = 64 * 1024,
     /* Short responses do not need libcurl's default of 16 KiB per call. */
     SMALL_BUFFER_BYTES = 4096,
@@ -44,51 +46,53 @@ static void add_source(struct sources *sources, struct str inline_text, struct s
     sources->v[sources->n++] = (struct file_source){ .path = file };
 }
 
-struct file_set *call_read_files(struct http_call_state *s, void (*done)(void *arg))
+struct file_set *http_call_read_files(struct http_call_state *state, void (*done)(void *arg))
 {
-    const struct http_client_config *c = s->call->config;
+    const struct http_client_config *config = state->call->config;
     struct sources sources = { 0 };
-    if (!c)
+    if (!config)
         return NULL;
 
-    const struct http_oauth2_config *oauth = c->oauth2;
+    const struct http_oauth2_config *oauth = config->oauth2;
     if (oauth) {
         add_source(&sources, oauth->client_secret, oauth->client_secret_file);
         add_source(&sources, oauth->client_certificate_key, oauth->client_certificate_key_file);
     }
-    if (c->authorization)
-        add_source(&sources, c->authorization->credentials, c->authorization->credentials_file);
-    if (c->basic_auth) {
-        add_source(&sources, c->basic_auth->username, c->basic_auth->username_file);
-        add_source(&sources, c->basic_auth->password, c->basic_auth->password_file);
+    if (config->authorization)
+        add_source(&sources, config->authorization->credentials,
+                   config->authorization->credentials_file);
+    if (config->basic_auth) {
+        add_source(&sources, config->basic_auth->username, config->basic_auth->username_file);
+        add_source(&sources, config->basic_auth->password, config->basic_auth->password_file);
     }
-    for (size_t i = 0; i < c->http_headers_count; i++)
-        for (size_t j = 0; j < c->http_headers[i].files.n; j++)
-            add_source(&sources, STR_EMPTY, c->http_headers[i].files.v[j]);
+    for (size_t i = 0; i < config->http_headers_count; i++)
+        for (size_t j = 0; j < config->http_headers[i].files.n; j++)
+            add_source(&sources, STR_EMPTY, config->http_headers[i].files.v[j]);
 
     /* A call to an http:// URL also needs these, for a redirect or a proxy. */
-    const struct http_tls_config *tls = &c->tls_config;
+    const struct http_tls_config *tls = &config->tls_config;
     add_source(&sources, tls->ca, tls->ca_file);
     add_source(&sources, tls->cert, tls->cert_file);
     add_source(&sources, tls->key, tls->key_file);
 
-    struct file_set *files = file_set_read(s->client->loop, sources.v, sources.n, done, s);
+    struct file_set *files = file_set_read(state->client->loop, sources.v, sources.n, done, state);
     mem_free(sources.v);
     return files;
 }
 
 /* Sets *out to inline_text, or if that is empty to the contents of file, if there is one. */
-static bool text_or_file(const struct http_call_state *s, struct str inline_text, struct str file,
-                         struct str *out, struct err *err)
+static bool text_or_file(const struct http_call_state *state, struct str inline_text,
+                         struct str file, struct str *out, struct err *err)
 {
     *out = inline_text;
-    return inline_text.n > 0 || file.n == 0 || file_set_get(s->files, file, out, err);
+    return inline_text.n > 0 || file.n == 0 ||
+           file_set_get(state->credentials.files, file, out, err);
 }
 
-bool read_credential(const struct http_call_state *s, struct str inline_text, struct str file,
-                     struct str *out, struct err *err)
+bool http_call_read_credential(const struct http_call_state *state, struct str inline_text,
+                               struct str file, struct str *out, struct err *err)
 {
-    if (!text_or_file(s, inline_text, file, out, err))
+    if (!text_or_file(state, inline_text, file, out, err))
         return err_wrap(err, "unable to read file %.*s", STR_ARG(file));
     if (inline_text.n > 0)
         return true;
@@ -103,23 +107,23 @@ bool read_credential(const struct http_call_state *s, struct str inline_text, st
 
 /* Like curl_slist_append(), but allocates in the call's arena and does not copy line. libcurl only
  * reads the list. */
-static void list_append(struct http_call_state *s, struct curl_slist **list, const char *line)
+static void list_append(struct http_call_state *state, struct curl_slist **list, const char *line)
 {
-    struct curl_slist *more = ARENA_NEW(&s->arena, struct curl_slist);
-    more->data = (char *)(uintptr_t)line;
+    struct curl_slist *item = ARENA_NEW(&state->arena, struct curl_slist);
+    item->data = (char *)(uintptr_t)line;
     while (*list)
         list = &(*list)->next;
-    *list = more;
+    *list = item;
 }
 
 /* Records text for masking in error responses, and returns it. */
-static struct str register_secret(struct http_call_state *s, struct str text)
+static struct str register_secret(struct http_call_state *state, struct str text)
 {
-    list_append(s, &s->secrets, arena_str(&s->arena, text).p);
+    list_append(state, &state->credentials.secrets, arena_str(&state->arena, text).p);
     return text;
 }
 
-static bool add_header(struct http_call_state *s, struct curl_slist **list, struct str name,
+static bool add_header(struct http_call_state *state, struct curl_slist **list, struct str name,
                        struct str value, struct err *err)
 {
     if (!http_header_name_valid(name))
@@ -131,9 +135,12 @@ static bool add_header(struct http_call_state *s, struct curl_slist **list, stru
 
     /* The secret follows the scheme. Without a scheme it is the whole value. */
     if (str_eq_nocase(name, STR("Authorization")))
-        register_secret(s, str_from(value, str_find_byte(value, ' ') + 1));
+        register_secret(state, str_from(value, str_find_byte(value, ' ') + 1));
+
+    /* libcurl sends "Name;" as an empty header, whereas "Name:" would remove the header. */
     struct str separator = value.n ? STR(": ") : STR(";");
-    list_append(s, list, arena_concat(&s->arena, (struct str[]){ name, separator, value }, 3).p);
+    list_append(state, list,
+                arena_concat(&state->arena, (struct str[]){ name, separator, value }, 3).p);
     return true;
 }
 
@@ -153,190 +160,203 @@ static bool is_secret_header(struct str name)
 
 static bool is_body_header(struct str name)
 {
-    return name.n > 8 && str_eq_nocase(str_sub(name, 0, 8), STR("Content-"));
+    const struct str prefix = STR("Content-");
+    return name.n > prefix.n && str_eq_nocase(str_sub(name, 0, prefix.n), prefix);
 }
 
 /* Adds the caller's headers, except those that a redirect removes. */
-static bool add_own_headers(struct http_call_state *s, struct err *err)
+static bool add_caller_headers(struct http_call_state *state, struct err *err)
 {
-    const struct http_call *call = s->call;
-    bool body_dropped = s->redirects > 0 && s->body.n == 0 && call->body.n > 0;
+    const struct http_call *call = state->call;
+    bool body_dropped =
+        state->request.redirects > 0 && state->request.body.n == 0 && call->body.n > 0;
     for (size_t i = 0; i < call->headers_count; i++) {
-        const struct http_header *h = &call->headers[i];
-        if ((s->cross_host && is_secret_header(h->name)) ||
-            (body_dropped && is_body_header(h->name)) ||
-            str_eq_nocase(h->name, STR("Content-Length")))
+        const struct http_header *header = &call->headers[i];
+        if ((state->request.cross_host && is_secret_header(header->name)) ||
+            (body_dropped && is_body_header(header->name)) ||
+            str_eq_nocase(header->name, STR("Content-Length")))
             continue;
-        if (!add_header(s, &s->headers, h->name, h->value, err))
+        if (!add_header(state, &state->transfer.headers, header->name, header->value, err))
             return false;
     }
     return true;
 }
 
-static bool add_configured_headers(struct http_call_state *s, const struct http_client_config *c,
-                                   struct err *err)
+/* Adds the entries of http_headers. Secrets and files are withheld after a redirect to another host. */
+static bool add_configured_headers(struct http_call_state *state,
+                                   const struct http_client_config *config, struct err *err)
 {
-    for (size_t i = 0; i < c->http_headers_count; i++) {
-        const struct http_header_config *h = &c->http_headers[i];
-        if (s->cross_host && is_secret_header(h->name))
+    for (size_t i = 0; i < config->http_headers_count; i++) {
+        const struct http_header_config *header = &config->http_headers[i];
+        if (state->request.cross_host && is_secret_header(header->name))
             continue;
 
         struct buf canonical = { 0 };
-        http_header_canonical(&canonical, h->name);
-        struct str name = arena_str_take(&s->arena, &canonical);
-        for (size_t j = 0; j < h->values.n; j++)
-            if (!add_header(s, &s->headers, name, h->values.v[j], err))
+        http_header_canonical(&canonical, header->name);
+        struct str name = arena_str_take(&state->arena, &canonical);
+        for (size_t j = 0; j < header->values.n; j++)
+            if (!add_header(state, &state->transfer.headers, name, header->values.v[j], err))
                 return false;
-        for (size_t j = 0; j < h->secrets.n && !s->cross_host; j++)
-            if (!add_header(s, &s->headers, name, register_secret(s, h->secrets.v[j]), err))
+        for (size_t j = 0; j < header->secrets.n && !state->request.cross_host; j++)
+            if (!add_header(state, &state->transfer.headers, name,
+                            register_secret(state, header->secrets.v[j]), err))
                 return false;
-        for (size_t j = 0; j < h->files.n && !s->cross_host; j++) {
+        for (size_t j = 0; j < header->files.n && !state->request.cross_host; j++) {
             struct str value;
-            if (!read_credential(s, STR_EMPTY, h->files.v[j], &value, err))
+            if (!http_call_read_credential(state, STR_EMPTY, header->files.v[j], &value, err))
                 return err_wrap(err, "unable to read headers file");
-            if (!add_header(s, &s->headers, name, register_secret(s, value), err))
+            if (!add_header(state, &state->transfer.headers, name, register_secret(state, value),
+                            err))
                 return false;
         }
     }
     return true;
 }
 
-static bool add_basic(struct http_call_state *s, struct str user, struct str password,
+static bool add_basic(struct http_call_state *state, struct str user, struct str password,
                       struct err *err)
 {
-    struct buf b = { 0 };
-    http_basic_write(&b, user, register_secret(s, password));
-    bool ok = add_header(s, &s->headers, STR("Authorization"), buf_view(&b), err);
-    explicit_bzero(b.p, b.n);
-    buf_deinit(&b);
+    struct buf text = { 0 };
+    http_basic_write(&text, user, register_secret(state, password));
+    bool ok =
+        add_header(state, &state->transfer.headers, STR("Authorization"), buf_view(&text), err);
+    explicit_bzero(text.p, text.n);
+    buf_deinit(&text);
     return ok;
 }
 
-static bool add_authorization(struct http_call_state *s, const struct http_client_config *c,
-                              struct err *err)
+/* Adds the Authorization header from the first source that has one: OAuth, the caller, the URL or the configuration. Configured credentials do not follow a redirect to another host. */
+static bool add_authorization(struct http_call_state *state,
+                              const struct http_client_config *config, struct err *err)
 {
     struct str user, secret;
-    if (s->authorization.n && !s->cross_host)
-        return add_header(s, &s->headers, STR("Authorization"), s->authorization, err);
-    if (call_has_header(s->call, STR("Authorization")))
+    if (state->credentials.authorization.n && !state->request.cross_host)
+        return add_header(state, &state->transfer.headers, STR("Authorization"),
+                          state->credentials.authorization, err);
+    if (call_has_header(state->call, STR("Authorization")))
         return true;
 
     /* Credentials in the URL take precedence, because the configured ones may be global defaults
      * meant for other hosts. */
-    if (s->url.has_user)
-        return add_basic(s, s->url.user, s->url.password, err);
-    if (c && c->authorization && !s->cross_host) {
-        if (!read_credential(s, c->authorization->credentials, c->authorization->credentials_file,
-                             &secret, err))
+    if (state->request.url.has_user)
+        return add_basic(state, state->request.url.user, state->request.url.password, err);
+    if (config && config->authorization && !state->request.cross_host) {
+        if (!http_call_read_credential(state, config->authorization->credentials,
+                                       config->authorization->credentials_file, &secret, err))
             return err_wrap(err, "unable to read authorization credentials");
-        struct str type = c->authorization->type.n ? c->authorization->type : STR("Bearer");
-        return add_header(s, &s->headers, STR("Authorization"),
-                          arena_printf(&s->arena, "%.*s %.*s", STR_ARG(type), STR_ARG(secret)),
+        struct str type =
+            config->authorization->type.n ? config->authorization->type : STR("Bearer");
+        return add_header(state, &state->transfer.headers, STR("Authorization"),
+                          arena_printf(&state->arena, "%.*s %.*s", STR_ARG(type), STR_ARG(secret)),
                           err);
     }
 
-    if (c && c->basic_auth && !s->cross_host) {
-        const struct http_basic_auth *b = c->basic_auth;
-        if (!read_credential(s, b->username, b->username_file, &user, err))
+    if (config && config->basic_auth && !state->request.cross_host) {
+        const struct http_basic_auth *basic = config->basic_auth;
+        if (!http_call_read_credential(state, basic->username, basic->username_file, &user, err))
             return err_wrap(err, "unable to read basic auth username");
-        if (!read_credential(s, b->password, b->password_file, &secret, err))
+        if (!http_call_read_credential(state, basic->password, basic->password_file, &secret, err))
             return err_wrap(err, "unable to read basic auth password");
-        return add_basic(s, user, secret, err);
+        return add_basic(state, user, secret, err);
     }
     return true;
 }
 
-static bool add_headers(struct http_call_state *s, const struct http_client_config *c,
+static bool add_headers(struct http_call_state *state, const struct http_client_config *config,
                         struct err *err)
 {
-    const struct http_call *call = s->call;
-    if (!add_own_headers(s, err) || !add_authorization(s, c, err) ||
-        (c && !add_configured_headers(s, c, err)))
+    const struct http_call *call = state->call;
+    if (!add_caller_headers(state, err) || !add_authorization(state, config, err) ||
+        (config && !add_configured_headers(state, config, err)))
         return false;
 
-    if (!call_has_header(call, STR("User-Agent")) && s->client->user_agent.n &&
-        !add_header(s, &s->headers, STR("User-Agent"), s->client->user_agent, err))
+    if (!call_has_header(call, STR("User-Agent")) && state->client->user_agent.n &&
+        !add_header(state, &state->transfer.headers, STR("User-Agent"), state->client->user_agent,
+                    err))
         return false;
-    if (s->referer.n && !call_has_header(call, STR("Referer")) &&
-        !add_header(s, &s->headers, STR("Referer"), s->referer, err))
+    if (state->request.referer.n && !call_has_header(call, STR("Referer")) &&
+        !add_header(state, &state->transfer.headers, STR("Referer"), state->request.referer, err))
         return false;
 
+    /* A name without a value suppresses the header that libcurl would add. */
     if (!call_has_header(call, STR("Accept")))
-        list_append(s, &s->headers, "Accept:");
-    if (!call_has_header(call, STR("Content-Type")) || s->body.n == 0)
-        list_append(s, &s->headers, "Content-Type:");
-    list_append(s, &s->headers, "Expect:");
+        list_append(state, &state->transfer.headers, "Accept:");
+    if (!call_has_header(call, STR("Content-Type")) || state->request.body.n == 0)
+        list_append(state, &state->transfer.headers, "Content-Type:");
+    list_append(state, &state->transfer.headers, "Expect:");
     return true;
 }
 
 /* ---- TLS ---- */
 
 /* Returns the host to connect to, in ASCII. A bare port such as ":9100" means localhost. */
-static struct str host_to_dial(struct http_call_state *s)
+static struct str host_to_dial(struct http_call_state *state)
 {
-    struct str host = http_url_hostname(&s->url);
-    return host.n ? dns_ascii_name(&s->arena, host) : STR("localhost");
+    struct str host = http_url_hostname(&state->request.url);
+    return host.n ? dns_ascii_name(&state->arena, host) : STR("localhost");
 }
 
 /* Applies tls_config.server_name. libcurl takes the SNI name from the URL, so the URL gets the
  * configured name, CONNECT_TO the real host, and the Host header the original text. */
-static bool rename_host(struct http_call_state *s, struct str name, struct http_url *u,
+static bool rename_host(struct http_call_state *state, struct str name, struct http_url *url,
                         struct err *err)
 {
-    struct str port = http_url_port(&s->url), host = host_to_dial(s);
+    struct str port = http_url_port(&state->request.url), host = host_to_dial(state);
     if (port.n == 0)
         port = STR("443");
-    bool v6 = str_find_byte(host, ':') != STR_NPOS;
-    struct str where =
-        arena_printf(&s->arena, "%.*s:%.*s:%s%.*s%s:%.*s", STR_ARG(name), STR_ARG(port),
-                     v6 ? "[" : "", STR_ARG(host), v6 ? "]" : "", STR_ARG(port));
-    list_append(s, &s->connect_to, where.p);
-    const struct str original = u->host;
-    u->host = arena_printf(&s->arena, "%.*s:%.*s", STR_ARG(name), STR_ARG(port));
-    return call_has_header(s->call, STR("Host")) ||
-           add_header(s, &s->headers, STR("Host"), original, err);
+    bool is_ipv6 = str_find_byte(host, ':') != STR_NPOS;
+    struct str mapping =
+        arena_printf(&state->arena, "%.*s:%.*s:%s%.*s%s:%.*s", STR_ARG(name), STR_ARG(port),
+                     is_ipv6 ? "[" : "", STR_ARG(host), is_ipv6 ? "]" : "", STR_ARG(port));
+    list_append(state, &state->transfer.connect_to, mapping.p);
+    const struct str original = url->host;
+    url->host = arena_printf(&state->arena, "%.*s:%.*s", STR_ARG(name), STR_ARG(port));
+    return call_has_header(state->call, STR("Host")) ||
+           add_header(state, &state->transfer.headers, STR("Host"), original, err);
 }
 
 /* Called after connecting and before sending. Records the connection, and extends the deadline to
  * the response grace period if necessary. */
 static int before_request(void *arg, char *remote, char *local, int remote_port, int local_port)
 {
-    struct http_call_state *s = arg;
-    (void)local, (void)remote_port;
-    if (!s->call)
+    struct http_call_state *state = arg;
+    (void)local;
+    (void)remote_port;
+    if (!state->call)
         return CURL_PREREQFUNC_ABORT;
 
-    s->local_port = local_port;
-    s->uses_http2 = call_http2_connection(s) != NULL;
-    if (s->socket_state == SOCKET_HANDED_OVER) {
-        s->socket_state = SOCKET_NONE;
-        http_watch_monitor(s);
-    } else if (ip_parse(str_c(remote), &s->remote.ip)) {
-        s->remote.port = s->dial_port;
+    state->connection.local_port = local_port;
+    state->connection.uses_http2 = http_call_http2_connection(state) != NULL;
+    if (state->dial.socket_state == SOCKET_HANDED_OVER) {
+        state->dial.socket_state = SOCKET_NONE;
+        http_watch_monitor(state);
+    } else if (ip_parse(str_c(remote), &state->connection.remote.ip)) {
+        state->connection.remote.port = state->dial.port;
     }
 
-    s->request_sent = true;
-    mono_ms response_deadline = mono_add(loop_now(s->client->loop), s->call->response_grace_ms);
-    if (s->call->response_grace_ms && timer_is_armed(&s->deadline.entry) &&
-        mono_before(s->deadline.entry.deadline, response_deadline))
-        loop_timer_at(s->client->loop, &s->deadline, response_deadline);
+    state->request.was_sent = true;
+    mono_ms response_deadline =
+        mono_add(loop_now(state->client->loop), state->call->response_grace_ms);
+    if (state->call->response_grace_ms && timer_is_armed(&state->deadline.entry) &&
+        mono_before(state->deadline.entry.deadline, response_deadline))
+        loop_timer_at(state->client->loop, &state->deadline, response_deadline);
     return CURL_PREREQFUNC_OK;
 }
 
-bool call_needs_system_authorities(const struct http_call_state *s)
+bool http_call_needs_system_authorities(const struct http_call_state *state)
 {
-    const struct http_client_config *c = s->call->config;
-    if (c && !tls_client_needs_system_authorities(&c->tls_config))
+    const struct http_client_config *config = state->call->config;
+    if (config && !tls_client_needs_system_authorities(&config->tls_config))
         return false;
-    if (str_eq(s->url.scheme, STR("https")))
+    if (str_eq(state->request.url.scheme, STR("https")))
         return true;
 
     /* An http:// URL needs them only for an HTTPS proxy. */
-    if (!c)
+    if (!config)
         return false;
-    struct str proxy =
-        c->proxy.proxy_from_environment ? s->client->env_proxy.http_proxy : c->proxy.proxy_url;
-    return str_eq_nocase(str_sub(proxy, 0, 6), STR("https:"));
+    struct str proxy = config->proxy.proxy_from_environment ? state->client->env_proxy.http_proxy
+                                                            : config->proxy.proxy_url;
+    return str_eq_nocase(str_sub(proxy, 0, strlen("https:")), STR("https:"));
 }
 
 /* ---- Addresses ---- */
@@ -345,152 +365,166 @@ bool call_needs_system_authorities(const struct http_call_state *s)
  * as in Go. Its handshake is the one before the response to CONNECT. */
 static CURLcode configure_handshake(CURL *easy, void *context, void *arg)
 {
-    struct http_call_state *s = arg;
+    struct http_call_state *state = arg;
     long connect_status = 0;
-    if (!s->call)
+    if (!state->call)
         return CURLE_ABORTED_BY_CALLBACK;
     curl_easy_getinfo(easy, CURLINFO_HTTP_CONNECTCODE, &connect_status);
 
-    struct tls_destination to = { .sessions = s->pool->sessions };
-    if (s->proxy_uses_tls && connect_status / 100 != 2) {
-        to.host = s->dial_host;
-        to.port = arena_printf(&s->arena, "%u", (unsigned)s->dial_port);
+    struct tls_destination to = { .sessions = state->transfer.pool->sessions };
+    if (state->transfer.proxy_uses_tls && connect_status / 100 != 2) {
+        to.host = state->dial.host;
+        to.port = arena_printf(&state->arena, "%u", (unsigned)state->dial.port);
     } else {
-        to.host = host_to_dial(s);
-        to.port = http_url_port(&s->url);
+        to.host = host_to_dial(state);
+        to.port = http_url_port(&state->request.url);
     }
 
-    tls_handshake_release(s->handshake);
-    s->handshake = tls_handshake_new(s->pool->tls, context, &to);
-    return tls_handshake_failure(s->handshake) ? CURLE_SSL_CONNECT_ERROR : CURLE_OK;
+    tls_handshake_release(state->transfer.handshake);
+    state->transfer.handshake = tls_handshake_new(state->transfer.pool->tls, context, &to);
+    return tls_handshake_failure(state->transfer.handshake) ? CURLE_SSL_CONNECT_ERROR : CURLE_OK;
 }
 
-/* Records the host and port of u as the destination of a new connection. */
-static bool set_dial_address(struct http_call_state *s, const struct http_url *u, struct err *err)
+static uint16_t default_port(struct str scheme)
 {
-    struct str host = http_url_hostname(u), port = http_url_port(u);
-    uint64_t number = str_eq(u->scheme, STR("http"))    ? 80
-                      : str_eq(u->scheme, STR("https")) ? 443
-                                                        : 1080; /* SOCKS */
+    if (str_eq(scheme, STR("http")))
+        return 80;
+    if (str_eq(scheme, STR("https")))
+        return 443;
+    return 1080; /* SOCKS */
+}
+
+/* Records the host and port of url as the destination of a new connection. */
+static bool set_dial_address(struct http_call_state *state, const struct http_url *url,
+                             struct err *err)
+{
+    struct str host = http_url_hostname(url), port = http_url_port(url);
+    uint64_t number = default_port(url->scheme);
     if (port.n > 0 && (!num_parse_u64(port, 10, &number) || number > UINT16_MAX))
         return err_set(err, ERR_INVALID, "dial tcp: address %.*s: invalid port", STR_ARG(port));
-    s->dial_host = host.n ? dns_ascii_name(&s->arena, host) : STR("localhost");
-    s->dial_port = (uint16_t)number;
+    state->dial.host = host.n ? dns_ascii_name(&state->arena, host) : STR("localhost");
+    state->dial.port = (uint16_t)number;
     return true;
 }
 
-void call_set_socket(struct http_call_state *s, int fd, const struct addr *remote)
+void http_call_set_socket(struct http_call_state *state, int fd, const struct addr *remote)
 {
-    s->socket = fd;
-    s->socket_state = SOCKET_DIALED;
-    s->remote = *remote;
+    state->dial.socket = fd;
+    state->dial.socket_state = SOCKET_DIALED;
+    state->connection.remote = *remote;
 
     /* A proxy needs additional time to connect to the server. */
-    const long timeout_ms = s->proxied ? DIAL_TIMEOUT_MS : HANDSHAKE_TIMEOUT_MS;
-    curl_easy_setopt(s->easy, CURLOPT_CONNECTTIMEOUT_MS, timeout_ms);
-    curl_easy_setopt(s->easy, CURLOPT_FRESH_CONNECT, 1L);
-    if (s->call->files_share && !fd_limit_has_room(1, FILES_SHARE_KEPT))
-        curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
+    const long timeout_ms = state->transfer.proxied ? DIAL_TIMEOUT_MS : HANDSHAKE_TIMEOUT_MS;
+    curl_easy_setopt(state->transfer.easy, CURLOPT_CONNECTTIMEOUT_MS, timeout_ms);
+    curl_easy_setopt(state->transfer.easy, CURLOPT_FRESH_CONNECT, 1L);
+    if (state->call->files_share && !fd_limit_has_room(1, FILES_SHARE_KEPT))
+        curl_easy_setopt(state->transfer.easy, CURLOPT_FORBID_REUSE, 1L);
 
     /* The wildcard matches whichever name libcurl has for the host. */
     struct buf entry = { 0 };
     struct curl_slist *resolve = NULL;
-    buf_printf(&entry, "*:%u:%s", (unsigned)s->dial_port, remote->ip.n == 16 ? "[" : "");
+    buf_printf(&entry, "*:%u:%s", (unsigned)state->dial.port, remote->ip.n == 16 ? "[" : "");
     ip_write(&entry, &remote->ip);
     buf_c(&entry, remote->ip.n == 16 ? "]" : "");
-    list_append(s, &resolve, arena_cstr(&s->arena, buf_view(&entry)));
+    list_append(state, &resolve, arena_cstr(&state->arena, buf_view(&entry)));
     buf_deinit(&entry);
 
-    if (!s->share) {
-        s->share = curl_share_init();
-        ASSERT(s->share != NULL);
-        curl_share_setopt(s->share, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
-        curl_easy_setopt(s->easy, CURLOPT_SHARE, s->share);
+    if (!state->dial.dns_cache) {
+        state->dial.dns_cache = curl_share_init();
+        ASSERT(state->dial.dns_cache != NULL);
+        curl_share_setopt(state->dial.dns_cache, CURLSHOPT_SHARE, CURL_LOCK_DATA_DNS);
+        curl_easy_setopt(state->transfer.easy, CURLOPT_SHARE, state->dial.dns_cache);
     }
-    curl_easy_setopt(s->easy, CURLOPT_RESOLVE, resolve);
+    curl_easy_setopt(state->transfer.easy, CURLOPT_RESOLVE, resolve);
 }
 
 /* ---- Proxy ---- */
 
 /* Makes the proxy the host to connect to, and rewrites its URL for libcurl. */
-static bool dial_proxy(struct http_call_state *s, struct str server_name, struct str *proxy,
-                       struct err *err)
+static bool set_proxy_address(struct http_call_state *state, struct str server_name,
+                              struct str *proxy, struct err *err)
 {
-    struct http_url u;
-    if (!http_url_parse(&s->arena, *proxy, &u, &(struct err){ 0 }) || u.host.n == 0)
+    struct http_url url;
+    if (!http_url_parse(&state->arena, *proxy, &url, &(struct err){ 0 }) || url.host.n == 0)
         return err_set(err, ERR_INVALID, "proxyconnect tcp: invalid proxy address");
-    if (!set_dial_address(s, &u, err))
+    if (!set_dial_address(state, &url, err))
         return err_wrap(err, "proxyconnect tcp");
 
     /* libcurl derives the Proxy-Authorization header from the URL. */
-    if (u.has_user) {
+    if (url.has_user) {
         struct buf basic = { 0 };
-        http_basic_write(&basic, u.user, register_secret(s, u.password));
-        register_secret(s, str_from(arena_str_take(&s->arena, &basic), STR("Basic ").n));
+        http_basic_write(&basic, url.user, register_secret(state, url.password));
+        register_secret(state, str_from(arena_str_take(&state->arena, &basic), STR("Basic ").n));
     }
 
     /* tls_config.server_name also applies to an HTTPS proxy, for SNI and verification, as in Go.
      * libcurl takes that name from the URL. */
-    struct str name = s->dial_host;
-    if (str_eq(u.scheme, STR("https")) && server_name.n)
+    struct str name = state->dial.host;
+    if (str_eq(url.scheme, STR("https")) && server_name.n)
         name = server_name;
-    if (str_eq(u.scheme, STR("socks5"))) /* The proxy resolves host names, as in Go. */
-        u.scheme = STR("socks5h");
+    if (str_eq(url.scheme, STR("socks5"))) /* The proxy resolves host names, as in Go. */
+        url.scheme = STR("socks5h");
 
     /* The port is always given, because libcurl's default for an HTTP proxy is 1080. */
-    struct buf b = { 0 };
-    host_port_join(&b, name, arena_printf(&s->arena, "%u", (unsigned)s->dial_port));
-    u.host = arena_str_take(&s->arena, &b);
-    *proxy = http_url_text(&s->arena, &u);
+    struct buf text = { 0 };
+    host_port_join(&text, name, arena_printf(&state->arena, "%u", (unsigned)state->dial.port));
+    url.host = arena_str_take(&state->arena, &text);
+    *proxy = http_url_text(&state->arena, &url);
     return true;
 }
 
 /* Returns the text that distinguishes tunnels with different credentials or CONNECT headers. */
-static struct str describe_tunnel(struct http_call_state *s, struct str proxy)
+static struct str describe_tunnel(struct http_call_state *state, struct str proxy)
 {
-    struct buf b = { 0 };
-    buf_str(&b, proxy);
-    for (const struct curl_slist *h = s->proxy_headers; h; h = h->next)
-        buf_printf(&b, "\n%s", h->data);
-    return arena_str_take(&s->arena, &b);
+    struct buf text = { 0 };
+    buf_str(&text, proxy);
+    for (const struct curl_slist *header = state->transfer.proxy_headers; header;
+         header = header->next)
+        buf_printf(&text, "\n%s", header->data);
+    return arena_str_take(&state->arena, &text);
 }
 
 /* Selects the proxy, and sets *tunnel as struct pool_settings requires. */
-static bool set_proxy(struct http_call_state *s, const struct http_proxy_config *p,
+static bool set_proxy(struct http_call_state *state, const struct http_proxy_config *config,
                       const struct http_tls_config *tls, struct str *tunnel, struct err *err)
 {
     struct str proxy = STR_EMPTY;
-    if (p && p->proxy_from_environment) {
-        if (!http_proxy_for(&s->arena, &s->client->env_proxy, &s->url, &proxy, err))
+    if (config && config->proxy_from_environment) {
+        if (!http_proxy_for(&state->arena, &state->client->env_proxy, &state->request.url, &proxy,
+                            err))
             return false;
-    } else if (p && p->proxy_url.n) {
-        const struct http_proxy_rules rules = { .http_proxy = p->proxy_url,
-                                                .https_proxy = p->proxy_url,
-                                                .no_proxy = p->no_proxy };
-        if (p->no_proxy.n == 0)
-            proxy = p->proxy_url; /* Without no_proxy, even requests to localhost use the proxy. */
-        else if (!http_proxy_for(&s->arena, &rules, &s->url, &proxy, err))
+    } else if (config && config->proxy_url.n) {
+        const struct http_proxy_rules rules = { .http_proxy = config->proxy_url,
+                                                .https_proxy = config->proxy_url,
+                                                .no_proxy = config->no_proxy };
+        if (config->no_proxy.n == 0)
+            proxy =
+                config->proxy_url; /* Without no_proxy, even requests to localhost use the proxy. */
+        else if (!http_proxy_for(&state->arena, &rules, &state->request.url, &proxy, err))
             return false;
     }
 
     const struct str configured_proxy = proxy;
-    s->proxied = proxy.n > 0;
-    if (s->proxied && !dial_proxy(s, tls->server_name, &proxy, err))
+    state->transfer.proxied = proxy.n > 0;
+    if (state->transfer.proxied && !set_proxy_address(state, tls->server_name, &proxy, err))
         return false;
 
-    curl_easy_setopt(s->easy, CURLOPT_PROXY, s->proxied ? arena_cstr(&s->arena, proxy) : "");
-    curl_easy_setopt(s->easy, CURLOPT_NOPROXY, "");
-    s->proxy_uses_tls = str_starts(proxy, STR("https://")) && s->call->unix_socket.n == 0;
+    curl_easy_setopt(state->transfer.easy, CURLOPT_PROXY,
+                     state->transfer.proxied ? arena_cstr(&state->arena, proxy) : "");
+    curl_easy_setopt(state->transfer.easy, CURLOPT_NOPROXY, "");
+    state->transfer.proxy_uses_tls =
+        str_starts(proxy, STR("https://")) && state->call->unix_socket.n == 0;
 
-    if (!s->proxied || !p || !str_eq(s->url.scheme, STR("https")))
+    if (!state->transfer.proxied || !config || !str_eq(state->request.url.scheme, STR("https")))
         return true;
-    for (size_t i = 0; i < p->proxy_connect_header.n; i++)
-        for (size_t j = 0; j < p->proxy_connect_header.v[i].values.n; j++)
-            if (!add_header(s, &s->proxy_headers, p->proxy_connect_header.v[i].key,
-                            p->proxy_connect_header.v[i].values.v[j], err))
+    for (size_t i = 0; i < config->proxy_connect_header.n; i++)
+        for (size_t j = 0; j < config->proxy_connect_header.v[i].values.n; j++)
+            if (!add_header(state, &state->transfer.proxy_headers,
+                            config->proxy_connect_header.v[i].key,
+                            config->proxy_connect_header.v[i].values.v[j], err))
                 return false;
-    curl_easy_setopt(s->easy, CURLOPT_PROXYHEADER, s->proxy_headers);
-    *tunnel = describe_tunnel(s, configured_proxy);
+    curl_easy_setopt(state->transfer.easy, CURLOPT_PROXYHEADER, state->transfer.proxy_headers);
+    *tunnel = describe_tunnel(state, configured_proxy);
     return true;
 }
 
@@ -501,343 +535,376 @@ static bool set_proxy(struct http_call_state *s, const struct http_proxy_config 
  * depend on DNS. */
 static int before_lookup(void *resolver, void *reserved, void *arg)
 {
-    struct http_call_state *s = arg;
-    (void)resolver, (void)reserved;
-    s->needs_dial = s->dials == 0;
+    struct http_call_state *state = arg;
+    (void)resolver;
+    (void)reserved;
+    state->dial.is_needed = state->dial.count == 0;
     return 1;
 }
 
-static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *a)
+/* Gives libcurl the dialed socket. Without one, it fails the transfer and requests a dial, as before_lookup() does. */
+static int open_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *address)
 {
-    struct http_call_state *s = arg;
+    struct http_call_state *state = arg;
     int fd = CURL_SOCKET_BAD;
     (void)purpose;
-    if (a->family == AF_UNIX) {
-        fd = socket(a->family, a->socktype | SOCK_CLOEXEC, a->protocol);
-    } else if (s->socket_state == SOCKET_DIALED) {
-        fd = s->socket;
-        s->socket_state = SOCKET_HANDED_OVER;
+    if (address->family == AF_UNIX) {
+        fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
+    } else if (state->dial.socket_state == SOCKET_DIALED) {
+        fd = state->dial.socket;
+        state->dial.socket_state = SOCKET_HANDED_OVER;
     } else {
-        s->needs_dial = s->dials < DIALS_MAX;
+        state->dial.is_needed = state->dial.count < DIALS_MAX;
     }
 
     if (fd >= 0)
-        http_watch_open(s->pool, fd);
+        http_watch_open(state->transfer.pool, fd);
     return fd;
 }
 
 static int prepare_socket(void *arg, curl_socket_t fd, curlsocktype purpose)
 {
-    const struct http_call_state *s = arg;
-    (void)fd, (void)purpose;
-    return s->socket_state == SOCKET_HANDED_OVER ? CURL_SOCKOPT_ALREADY_CONNECTED : CURL_SOCKOPT_OK;
+    const struct http_call_state *state = arg;
+    (void)fd;
+    (void)purpose;
+    return state->dial.socket_state == SOCKET_HANDED_OVER ? CURL_SOCKOPT_ALREADY_CONNECTED
+                                                          : CURL_SOCKOPT_OK;
 }
 
 /* Returns the status text of a status line. HTTP/2 has no reason phrase, so it gets the standard
  * one, as in Go. */
-static struct str status_text_of(struct http_call_state *s, struct str line)
+static struct str status_text_of(struct http_call_state *state, struct str line)
 {
     struct str text = http_parser_status_text(line);
     int64_t status;
     if (str_starts(line, STR("HTTP/1")) || !num_parse_i64(str_trim(text), 10, &status) ||
         status < 100 || status > 999)
-        return arena_str(&s->arena, text);
-    return arena_printf(&s->arena, "%d %.*s", (int)status, STR_ARG(http_status_text((int)status)));
+        return arena_str(&state->arena, text);
+    return arena_printf(&state->arena, "%d %.*s", (int)status,
+                        STR_ARG(http_status_text((int)status)));
 }
 
-static size_t on_header(char *p, size_t size, size_t count, void *arg)
+/* Receives one line of the response headers. Returning 0 aborts the transfer. */
+static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 {
-    struct http_call_state *s = arg;
-    struct str line = str_of(p, size * count);
-    size_t all = line.n;
-    s->response_headers_bytes += all;
-    if (s->response_headers_bytes > HTTP_HEADERS_BYTES_MAX)
+    struct http_call_state *state = arg;
+    struct str line = str_of(bytes, size * count);
+    size_t line_bytes = line.n;
+    state->response.headers_bytes += line_bytes;
+    if (state->response.headers_bytes > HTTP_HEADERS_BYTES_MAX)
         return 0;
 
     /* A status line starts either the final response or a 1xx response. */
     if (str_starts(line, STR("HTTP/"))) {
-        s->status_text = status_text_of(s, line);
-        s->response_headers_count = 0;
-        s->head_status = 0;
-        return all;
+        state->response.status_text = status_text_of(state, line);
+        state->response.headers_count = 0;
+        state->response.head_status = 0;
+        return line_bytes;
     }
 
     if (str_trim(line).n == 0) {
-        curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &s->head_status);
-        if (s->head_status >= 400 && dial_report_rejection(&s->remote))
-            curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
-        if (s->head_status != 408 || !call_may_be_stale(s))
-            return all;
+        curl_easy_getinfo(state->transfer.easy, CURLINFO_RESPONSE_CODE,
+                          &state->response.head_status);
+        if (state->response.head_status >= 400 && dial_report_rejection(&state->connection.remote))
+            curl_easy_setopt(state->transfer.easy, CURLOPT_FORBID_REUSE, 1L);
+        if (state->response.head_status != 408 || !http_call_may_be_stale(state))
+            return line_bytes;
 
         /* Some servers send 408 before closing an idle connection, and libcurl leaves it for the
          * next call to read. */
-        s->head_status = 0;
+        state->response.head_status = 0;
         return 0;
     }
 
     if (ascii_is_space(line.p[0]) &&
-        s->response_headers_count) { /* This line continues the previous header. */
-        struct str *value = &s->response_headers[s->response_headers_count - 1].value;
-        s->response_headers_bytes += value->n;
+        state->response.headers_count) { /* This line continues the previous header. */
+        struct str *value = &state->response.headers[state->response.headers_count - 1].value;
+        state->response.headers_bytes += value->n;
         *value = str_trim(
-            arena_concat(&s->arena, (struct str[]){ *value, STR(" "), str_trim(line) }, 3));
-        return all;
+            arena_concat(&state->arena, (struct str[]){ *value, STR(" "), str_trim(line) }, 3));
+        return line_bytes;
     }
 
     size_t colon = str_find_byte(line, ':');
     if (colon == STR_NPOS || colon == 0)
-        return all;
-    MEM_RESERVE(s->response_headers, s->response_headers_capacity, s->response_headers_count + 1);
-    s->response_headers[s->response_headers_count++] =
-        (struct http_header){ arena_str(&s->arena, str_sub(line, 0, colon)),
-                              arena_str(&s->arena, str_trim(str_from(line, colon + 1))) };
-    return all;
+        return line_bytes;
+    MEM_RESERVE(state->response.headers, state->response.headers_capacity,
+                state->response.headers_count + 1);
+    state->response.headers[state->response.headers_count++] =
+        (struct http_header){ arena_str(&state->arena, str_sub(line, 0, colon)),
+                              arena_str(&state->arena, str_trim(str_from(line, colon + 1))) };
+    return line_bytes;
 }
 
-struct str call_response_header(const struct http_call_state *s, struct str name)
+struct str http_call_response_header(const struct http_call_state *state, struct str name)
 {
-    for (size_t i = 0; i < s->response_headers_count; i++)
-        if (str_eq_nocase(s->response_headers[i].name, name))
-            return s->response_headers[i].value;
+    for (size_t i = 0; i < state->response.headers_count; i++)
+        if (str_eq_nocase(state->response.headers[i].name, name))
+            return state->response.headers[i].value;
     return (struct str){ 0 };
 }
 
-static bool is_redirect(struct http_call_state *s)
+static bool is_redirect(struct http_call_state *state)
 {
     long status = 0;
-    curl_easy_getinfo(s->easy, CURLINFO_RESPONSE_CODE, &status);
+    curl_easy_getinfo(state->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
     if (status != 301 && status != 302 && status != 303 && status != 307 && status != 308)
         return false;
-    const struct http_client_config *c = s->call->config;
-    return (!c || c->follow_redirects) && call_response_header(s, STR("Location")).p;
+    const struct http_client_config *config = state->call->config;
+    return (!config || config->follow_redirects) &&
+           http_call_response_header(state, STR("Location")).p;
 }
 
-static size_t on_body(char *p, size_t size, size_t count, void *arg)
+/* Stores or forwards a part of the body, or discards it for a redirect. Returning 0 aborts the transfer. */
+static size_t on_body(char *bytes, size_t size, size_t count, void *arg)
 {
-    struct http_call_state *s = arg;
-    size_t n = size * count;
-    if (!s->call)
+    struct http_call_state *state = arg;
+    size_t length = size * count;
+    if (!state->call)
         return 0;
-    if (is_redirect(s)) {
-        s->body_bytes += n;
-        s->truncated = s->body_bytes > DISCARD_BYTES_MAX;
-        return s->truncated ? 0 : n;
+    if (is_redirect(state)) {
+        state->response.body_bytes += length;
+        state->response.truncated = state->response.body_bytes > DISCARD_BYTES_MAX;
+        return state->response.truncated ? 0 : length;
     }
 
-    if (s->call->on_body_chunk) {
-        s->stopped = !s->call->on_body_chunk(s->call->arg, str_of(p, n));
-        return s->stopped ? 0 : n;
+    if (state->call->on_body_chunk) {
+        state->response.stopped_by_caller =
+            !state->call->on_body_chunk(state->call->arg, str_of(bytes, length));
+        return state->response.stopped_by_caller ? 0 : length;
     }
 
-    size_t limit = s->call->response_bytes_max ? s->call->response_bytes_max : 64 * 1024;
-    size_t room = limit - s->body_bytes, accepted = n < room ? n : room;
-    buf_append(s->call->body_into ? s->call->body_into : &s->body_own, p, accepted);
-    s->body_bytes += accepted;
-    s->truncated = accepted < n;
-    return s->truncated ? 0 : n;
+    size_t limit =
+        state->call->response_bytes_max ? state->call->response_bytes_max : RESPONSE_BYTES_DEFAULT;
+    size_t accepted = min_size(length, limit - state->response.body_bytes);
+    buf_append(state->call->body_into ? state->call->body_into : &state->response.body, bytes,
+               accepted);
+    state->response.body_bytes += accepted;
+    state->response.truncated = accepted < length;
+    return state->response.truncated ? 0 : length;
 }
 
 static int on_progress(void *arg, curl_off_t down_all, curl_off_t down, curl_off_t up_all,
                        curl_off_t up)
 {
-    const struct http_call_state *s = arg;
-    (void)down_all, (void)down, (void)up_all;
-    if (s->call)
-        s->call->sent(s->call->arg, (size_t)up);
+    const struct http_call_state *state = arg;
+    (void)down_all;
+    (void)down;
+    (void)up_all;
+    if (state->call)
+        state->call->sent(state->call->arg, (size_t)up);
     return 0;
 }
 
 /* ---- Request setup ---- */
 
-static void set_method(struct http_call_state *s)
+static void set_method(struct http_call_state *state)
 {
-    CURL *e = s->easy;
-    const char *method = arena_cstr(&s->arena, s->method);
-    if (str_eq(s->method, STR("GET")) && s->body.n == 0) {
-        curl_easy_setopt(e, CURLOPT_HTTPGET, 1L);
+    CURL *easy = state->transfer.easy;
+    const char *method = arena_cstr(&state->arena, state->request.method);
+    if (str_eq(state->request.method, STR("GET")) && state->request.body.n == 0) {
+        curl_easy_setopt(easy, CURLOPT_HTTPGET, 1L);
         return;
     }
-    if (str_eq(s->method, STR("HEAD"))) {
-        curl_easy_setopt(e, CURLOPT_NOBODY, 1L);
+    if (str_eq(state->request.method, STR("HEAD"))) {
+        curl_easy_setopt(easy, CURLOPT_NOBODY, 1L);
         return;
     }
 
-    if (s->body.n || str_eq(s->method, STR("POST")) || str_eq(s->method, STR("PUT")) ||
-        str_eq(s->method, STR("PATCH"))) {
-        curl_easy_setopt(e, CURLOPT_POST, 1L);
-        curl_easy_setopt(e, CURLOPT_POSTFIELDS, s->body.n ? s->body.p : "");
-        curl_easy_setopt(e, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)s->body.n);
+    if (state->request.body.n || str_eq(state->request.method, STR("POST")) ||
+        str_eq(state->request.method, STR("PUT")) || str_eq(state->request.method, STR("PATCH"))) {
+        curl_easy_setopt(easy, CURLOPT_POST, 1L);
+        curl_easy_setopt(easy, CURLOPT_POSTFIELDS,
+                         state->request.body.n ? state->request.body.p : "");
+        curl_easy_setopt(easy, CURLOPT_POSTFIELDSIZE_LARGE, (curl_off_t)state->request.body.n);
     }
-    if (s->call->sent) {
-        curl_easy_setopt(e, CURLOPT_XFERINFOFUNCTION, on_progress);
-        curl_easy_setopt(e, CURLOPT_XFERINFODATA, s);
-        curl_easy_setopt(e, CURLOPT_NOPROGRESS, 0L);
+    if (state->call->sent) {
+        curl_easy_setopt(easy, CURLOPT_XFERINFOFUNCTION, on_progress);
+        curl_easy_setopt(easy, CURLOPT_XFERINFODATA, state);
+        curl_easy_setopt(easy, CURLOPT_NOPROGRESS, 0L);
     }
-    curl_easy_setopt(e, CURLOPT_CUSTOMREQUEST, method);
+    curl_easy_setopt(easy, CURLOPT_CUSTOMREQUEST, method);
 }
 
 /* Offers HTTP/2 unless it is disabled, or the headers are too large for libcurl to send with it. */
-static void set_http_version(struct http_call_state *s, size_t url_bytes)
+static void set_http_version(struct http_call_state *state, size_t url_bytes)
 {
     enum { HTTP2_HEADERS_BYTES_MAX = 62 * 1024, FIELD_OVERHEAD_BYTES = 12 };
     size_t bytes = url_bytes;
-    for (const struct curl_slist *h = s->headers; h; h = h->next)
-        bytes += strlen(h->data) + FIELD_OVERHEAD_BYTES;
+    for (const struct curl_slist *header = state->transfer.headers; header; header = header->next)
+        bytes += strlen(header->data) + FIELD_OVERHEAD_BYTES;
 
-    const struct http_client_config *c = s->call->config;
-    const bool offers_http2 = (!c || c->enable_http2) && bytes <= HTTP2_HEADERS_BYTES_MAX;
-    curl_easy_setopt(s->easy, CURLOPT_HTTP_VERSION,
+    const struct http_client_config *config = state->call->config;
+    const bool offers_http2 = (!config || config->enable_http2) && bytes <= HTTP2_HEADERS_BYTES_MAX;
+    curl_easy_setopt(state->transfer.easy, CURLOPT_HTTP_VERSION,
                      (long)(offers_http2 ? CURL_HTTP_VERSION_2TLS : CURL_HTTP_VERSION_1_1));
 }
 
-bool call_setup(struct http_call_state *s, struct err *err)
+/* Sets the callbacks, and the options that are the same for each request of a call. */
+static void set_transfer_options(struct http_call_state *state)
 {
-    const struct http_client_config *c = s->call->config;
-    static const struct http_tls_config no_tls;
-    CURL *e = s->easy;
-    struct http_url u = s->url;
+    CURL *easy = state->transfer.easy;
+    curl_easy_setopt(easy, CURLOPT_PRIVATE, state);
+    if (state->call->on_body_chunk)
+        curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)LARGE_BUFFER_BYTES);
+    else if (state->call->response_bytes_max <= SMALL_BYTES_MAX)
+        curl_easy_setopt(easy, CURLOPT_BUFFERSIZE, (long)SMALL_BUFFER_BYTES);
 
-    s->needs_dial = s->connection_lost = s->uses_http2 = false;
-    s->dials = 0;
-    s->error_text[0] = 0;
-    s->response_headers_count = s->response_headers_bytes = 0;
-    s->body_bytes = 0;
-    s->truncated = s->stopped = false;
+    const bool gzip = state->call->accept_gzip &&
+                      (curl_version_info(CURLVERSION_NOW)->features & CURL_VERSION_LIBZ);
+    curl_easy_setopt(easy, CURLOPT_ACCEPT_ENCODING, gzip ? "gzip" : NULL);
 
-    curl_easy_setopt(e, CURLOPT_PRIVATE, s);
-    if (s->call->on_body_chunk)
-        curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)LARGE_BUFFER_BYTES);
-    else if (s->call->response_bytes_max <= SMALL_BYTES_MAX)
-        curl_easy_setopt(e, CURLOPT_BUFFERSIZE, (long)SMALL_BUFFER_BYTES);
+    curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, state->transfer.error_text);
+    curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https");
+    curl_easy_setopt(easy, CURLOPT_PATH_AS_IS, 1L);
+    curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 0L);
+    curl_easy_setopt(easy, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
+    curl_easy_setopt(easy, CURLOPT_HEADEROPT, (long)CURLHEADER_SEPARATE);
 
-    const bool gzip =
-        s->call->accept_gzip && (curl_version_info(CURLVERSION_NOW)->features & CURL_VERSION_LIBZ);
-    curl_easy_setopt(e, CURLOPT_ACCEPT_ENCODING, gzip ? "gzip" : NULL);
-
-    curl_easy_setopt(e, CURLOPT_ERRORBUFFER, s->error_text);
-    curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https");
-    curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L);
-    curl_easy_setopt(e, CURLOPT_FOLLOWLOCATION, 0L);
-    curl_easy_setopt(e, CURLOPT_SUPPRESS_CONNECT_HEADERS, 1L);
-    curl_easy_setopt(e, CURLOPT_HEADEROPT, (long)CURLHEADER_SEPARATE);
-
-    curl_easy_setopt(e, CURLOPT_RESOLVER_START_FUNCTION, before_lookup);
-    curl_easy_setopt(e, CURLOPT_RESOLVER_START_DATA, s);
-    curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket);
-    curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, s);
-    curl_easy_setopt(e, CURLOPT_SOCKOPTFUNCTION, prepare_socket);
-    curl_easy_setopt(e, CURLOPT_SOCKOPTDATA, s);
-    curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, http_watch_close);
+    curl_easy_setopt(easy, CURLOPT_RESOLVER_START_FUNCTION, before_lookup);
+    curl_easy_setopt(easy, CURLOPT_RESOLVER_START_DATA, state);
+    curl_easy_setopt(easy, CURLOPT_OPENSOCKETFUNCTION, open_socket);
+    curl_easy_setopt(easy, CURLOPT_OPENSOCKETDATA, state);
+    curl_easy_setopt(easy, CURLOPT_SOCKOPTFUNCTION, prepare_socket);
+    curl_easy_setopt(easy, CURLOPT_SOCKOPTDATA, state);
+    curl_easy_setopt(easy, CURLOPT_CLOSESOCKETFUNCTION, http_watch_close);
 
     /* The connection can outlive the call. */
-    curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, s->client);
-    curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header);
-    curl_easy_setopt(e, CURLOPT_HEADERDATA, s);
-    curl_easy_setopt(e, CURLOPT_WRITEFUNCTION, on_body);
-    curl_easy_setopt(e, CURLOPT_WRITEDATA, s);
+    curl_easy_setopt(easy, CURLOPT_CLOSESOCKETDATA, state->client);
+    curl_easy_setopt(easy, CURLOPT_HEADERFUNCTION, on_header);
+    curl_easy_setopt(easy, CURLOPT_HEADERDATA, state);
+    curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_body);
+    curl_easy_setopt(easy, CURLOPT_WRITEDATA, state);
+}
 
-    if (s->retried || s->call->new_connection ||
-        host_set_contains(&s->client->broken_hosts, s->host->hash))
-        curl_easy_setopt(e, CURLOPT_FRESH_CONNECT, 1L);
-    curl_easy_setopt(e, CURLOPT_FORBID_REUSE, (long)s->call->last_on_connection);
+bool http_call_setup(struct http_call_state *state, struct err *err)
+{
+    const struct http_client_config *config = state->call->config;
+    static const struct http_tls_config no_tls;
+    CURL *easy = state->transfer.easy;
+    struct http_url url = state->request.url;
 
-    set_method(s);
-    const struct str written_host = http_url_hostname(&u), host = host_to_dial(s);
+    state->dial.is_needed = false;
+    state->connection.is_lost = false;
+    state->connection.uses_http2 = false;
+    state->dial.count = 0;
+    state->transfer.error_text[0] = 0;
+    state->response.headers_count = 0;
+    state->response.headers_bytes = 0;
+    state->response.body_bytes = 0;
+    state->response.truncated = false;
+    state->response.stopped_by_caller = false;
+
+    set_transfer_options(state);
+    if (state->request.retried || state->call->new_connection ||
+        host_set_contains(&state->client->broken_hosts, state->host->hash))
+        curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L);
+    curl_easy_setopt(easy, CURLOPT_FORBID_REUSE, (long)state->call->last_on_connection);
+
+    set_method(state);
+    const struct str written_host = http_url_hostname(&url), host = host_to_dial(state);
     if (!str_eq(host, written_host))
-        u.host =
-            arena_concat(&s->arena, (struct str[]){ host, str_from(u.host, written_host.n) }, 2);
-    const struct http_tls_config *tls = c ? &c->tls_config : &no_tls;
+        url.host = arena_concat(&state->arena,
+                                (struct str[]){ host, str_from(url.host, written_host.n) }, 2);
+    const struct http_tls_config *tls = config ? &config->tls_config : &no_tls;
     struct pool_settings settings = { 0 };
-    if (!add_headers(s, c, err) || !set_dial_address(s, &s->url, err) ||
-        !set_proxy(s, c ? &c->proxy : NULL, tls, &settings.tunnel, err))
+    if (!add_headers(state, config, err) || !set_dial_address(state, &state->request.url, err) ||
+        !set_proxy(state, config ? &config->proxy : NULL, tls, &settings.tunnel, err))
         return false;
 
-    if (str_eq(u.scheme, STR("https")) || s->proxy_uses_tls) {
+    if (str_eq(url.scheme, STR("https")) || state->transfer.proxy_uses_tls) {
         settings.tls = tls;
-        if (!tls_client_texts_get(tls, s->files, &settings.texts, err) ||
-            !libcurl_set_tls(e, configure_handshake, s, err))
+        if (!tls_client_texts_get(tls, state->credentials.files, &settings.texts, err) ||
+            !libcurl_set_tls(easy, configure_handshake, state, err))
             return false;
     }
-    if (!(s->pool = pool_get(s->client, &settings, err)))
+    state->transfer.pool = http_pool_get(state->client, &settings, err);
+    if (!state->transfer.pool)
         return false;
 
-    curl_easy_setopt(e, CURLOPT_PREREQDATA, s);
-    curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request);
-    if (str_eq(u.scheme, STR("https")) && libcurl_is_url_host(tls->server_name) &&
-        !rename_host(s, tls->server_name, &u, err))
+    curl_easy_setopt(easy, CURLOPT_PREREQDATA, state);
+    curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_request);
+    if (str_eq(url.scheme, STR("https")) && libcurl_is_url_host(tls->server_name) &&
+        !rename_host(state, tls->server_name, &url, err))
         return false;
 
-    curl_easy_setopt(e, CURLOPT_HTTPHEADER, s->headers);
-    if (s->connect_to)
-        curl_easy_setopt(e, CURLOPT_CONNECT_TO, s->connect_to);
-    if (s->call->unix_socket.n) {
-        curl_easy_setopt(e, CURLOPT_UNIX_SOCKET_PATH, arena_cstr(&s->arena, s->call->unix_socket));
-        curl_easy_setopt(e, CURLOPT_PROXY, "");
+    curl_easy_setopt(easy, CURLOPT_HTTPHEADER, state->transfer.headers);
+    if (state->transfer.connect_to)
+        curl_easy_setopt(easy, CURLOPT_CONNECT_TO, state->transfer.connect_to);
+    if (state->call->unix_socket.n) {
+        curl_easy_setopt(easy, CURLOPT_UNIX_SOCKET_PATH,
+                         arena_cstr(&state->arena, state->call->unix_socket));
+        curl_easy_setopt(easy, CURLOPT_PROXY, "");
     }
 
     struct buf text = { 0 };
 
     /* The credentials are already in the Authorization header. */
-    u.has_user = u.has_password = false;
-    u.fragment = u.raw_fragment = STR_EMPTY;
-    http_url_write(&text, &u);
-    set_http_version(s, text.n);
-    CURLcode rc = curl_easy_setopt(e, CURLOPT_URL, text.p);
+    url.has_user = false;
+    url.has_password = false;
+    url.fragment = STR_EMPTY;
+    url.raw_fragment = STR_EMPTY;
+    http_url_write(&text, &url);
+    set_http_version(state, text.n);
+    CURLcode rc = curl_easy_setopt(easy, CURLOPT_URL, text.p);
     buf_deinit(&text);
     return rc == CURLE_OK || err_set(err, ERR_IO, "%s", curl_easy_strerror(rc));
 }
 
-bool call_may_be_stale(struct http_call_state *s)
+bool http_call_may_be_stale(struct http_call_state *state)
 {
     long connects = 1;
-    curl_easy_getinfo(s->easy, CURLINFO_NUM_CONNECTS, &connects);
-    return connects == 0 && s->dials == 0 && !s->retried;
+    curl_easy_getinfo(state->transfer.easy, CURLINFO_NUM_CONNECTS, &connects);
+    return connects == 0 && state->dial.count == 0 && !state->request.retried;
 }
 
 /* If the connection of an ending transfer gave no response, makes the next request to the host avoid
  * it and its address. libcurl closes it unless other HTTP/2 streams still use it. After a failed
  * dial, the next request may use the existing connections again. */
-static void record_path_result(struct http_call_state *s)
+static void record_path_result(struct http_call_state *state)
 {
-    const bool is_broken = s->remote.port != 0 && (s->head_status == 0 || s->timed_out);
-    host_set_put(&s->client->broken_hosts, s->host->hash, is_broken);
+    const bool is_broken = state->connection.remote.port != 0 &&
+                           (state->response.head_status == 0 || state->timed_out);
+    host_set_put(&state->client->broken_hosts, state->host->hash, is_broken);
     if (is_broken) {
-        dial_report_failure(&s->remote);
-        curl_easy_setopt(s->easy, CURLOPT_FORBID_REUSE, 1L);
+        dial_report_failure(&state->connection.remote);
+        curl_easy_setopt(state->transfer.easy, CURLOPT_FORBID_REUSE, 1L);
     }
-    s->remote = (struct addr){ 0 };
+    state->connection.remote = (struct addr){ 0 };
 }
 
-void call_teardown(struct http_call_state *s)
+void http_call_teardown(struct http_call_state *state)
 {
-    record_path_result(s);
-    s->client->removing_transfer = true;
-    if (s->pool)
-        curl_multi_remove_handle(s->pool->multi, s->easy);
-    s->client->removing_transfer = false;
-    if (s->share)
-        curl_easy_setopt(s->easy, CURLOPT_SHARE, NULL);
-    curl_easy_reset(s->easy);
+    record_path_result(state);
+    state->client->removing_transfer = true;
+    if (state->transfer.pool)
+        curl_multi_remove_handle(state->transfer.pool->multi, state->transfer.easy);
+    state->client->removing_transfer = false;
+    if (state->dial.dns_cache)
+        curl_easy_setopt(state->transfer.easy, CURLOPT_SHARE, NULL);
+    curl_easy_reset(state->transfer.easy);
 
-    s->headers = s->proxy_headers = s->connect_to = NULL;
-    if (s->dial)
-        pool_count_dial(s->pool, -1);
-    dial_cancel(s->dial);
-    s->dial = NULL;
-    if (s->socket_state == SOCKET_DIALED)
-        close(s->socket);
-    s->socket_state = SOCKET_NONE;
+    state->transfer.headers = NULL;
+    state->transfer.proxy_headers = NULL;
+    state->transfer.connect_to = NULL;
+    if (state->dial.pending)
+        http_pool_count_dial(state->transfer.pool, -1);
+    dial_cancel(state->dial.pending);
+    state->dial.pending = NULL;
+    if (state->dial.socket_state == SOCKET_DIALED)
+        close(state->dial.socket);
+    state->dial.socket_state = SOCKET_NONE;
 
-    file_set_free(s->system_authorities);
-    s->system_authorities = NULL;
-    if (s->share)
-        curl_share_cleanup(s->share);
-    s->share = NULL;
+    file_set_free(state->transfer.system_authorities);
+    state->transfer.system_authorities = NULL;
+    if (state->dial.dns_cache)
+        curl_share_cleanup(state->dial.dns_cache);
+    state->dial.dns_cache = NULL;
 
-    tls_handshake_release(s->handshake);
-    s->handshake = NULL;
-    if (s->pool)
-        pool_release(s->pool);
-    s->pool = NULL;
+    tls_handshake_release(state->transfer.handshake);
+    state->transfer.handshake = NULL;
+    if (state->transfer.pool)
+        http_pool_release(state->transfer.pool);
+    state->transfer.pool = NULL;
 }

@@ -23,126 +23,135 @@ struct token {
 
 /* ---- Copies ---- */
 
-static void copy_str(struct arena *a, struct str *s)
+static void copy_str(struct arena *arena, struct str *text)
 {
-    *s = arena_str(a, *s);
+    *text = arena_str(arena, *text);
 }
 
-static struct str_list copy_list(struct arena *a, const struct str_list *l)
+static struct str_list copy_list(struct arena *arena, const struct str_list *list)
 {
-    struct str *v = arena_alloc_array(a, l->n, sizeof *v);
-    for (size_t i = 0; i < l->n; i++)
-        v[i] = arena_str(a, l->v[i]);
-    return (struct str_list){ v, l->n };
+    struct str *copy = arena_alloc_array(arena, list->n, sizeof *copy);
+    for (size_t i = 0; i < list->n; i++)
+        copy[i] = arena_str(arena, list->v[i]);
+    return (struct str_list){ copy, list->n };
 }
 
-static void copy_tls(struct arena *a, struct http_tls_config *t)
+static void copy_tls(struct arena *arena, struct http_tls_config *tls)
 {
-    struct str *const texts[] = { &t->ca,        &t->cert,     &t->key,        &t->ca_file,
-                                  &t->cert_file, &t->key_file, &t->server_name };
+    struct str *const texts[] = { &tls->ca,        &tls->cert,     &tls->key,        &tls->ca_file,
+                                  &tls->cert_file, &tls->key_file, &tls->server_name };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        copy_str(a, texts[i]);
+        copy_str(arena, texts[i]);
 }
 
-static void copy_proxy(struct arena *a, struct http_proxy_config *p)
+static void copy_proxy(struct arena *arena, struct http_proxy_config *proxy)
 {
-    copy_str(a, &p->proxy_url);
-    copy_str(a, &p->no_proxy);
-    struct str_lists_entry *v = arena_alloc_array(a, p->proxy_connect_header.n, sizeof *v);
-    for (size_t i = 0; i < p->proxy_connect_header.n; i++) {
-        v[i].key = arena_str(a, p->proxy_connect_header.v[i].key);
-        v[i].values = copy_list(a, &p->proxy_connect_header.v[i].values);
+    copy_str(arena, &proxy->proxy_url);
+    copy_str(arena, &proxy->no_proxy);
+    struct str_lists_entry *copy =
+        arena_alloc_array(arena, proxy->proxy_connect_header.n, sizeof *copy);
+    for (size_t i = 0; i < proxy->proxy_connect_header.n; i++) {
+        copy[i].key = arena_str(arena, proxy->proxy_connect_header.v[i].key);
+        copy[i].values = copy_list(arena, &proxy->proxy_connect_header.v[i].values);
     }
-    p->proxy_connect_header.v = v;
+    proxy->proxy_connect_header.v = copy;
 }
 
-static void copy_settings(struct token *t, const struct http_oauth2_config *o)
+static void copy_settings(struct token *token, const struct http_oauth2_config *oauth)
 {
-    arena_reset(&t->arena);
-    t->config = (struct http_client_config){ .follow_redirects = true,
-                                             .enable_http2 = true,
-                                             .tls_config = o->tls_config,
-                                             .proxy = o->proxy };
-    copy_tls(&t->arena, &t->config.tls_config);
-    copy_proxy(&t->arena, &t->config.proxy);
+    arena_reset(&token->arena);
+    token->config = (struct http_client_config){ .follow_redirects = true,
+                                                 .enable_http2 = true,
+                                                 .tls_config = oauth->tls_config,
+                                                 .proxy = oauth->proxy };
+    copy_tls(&token->arena, &token->config.tls_config);
+    copy_proxy(&token->arena, &token->config.proxy);
 }
 
 /* ---- Cache ---- */
 
-static enum credential_state token_state(const struct token *t)
+static enum credential_state token_state(const struct token *token)
 {
-    return credential_provider_state(credential_fetcher_provider(t->fetcher), clock_mono());
+    return credential_provider_state(credential_fetcher_provider(token->fetcher), clock_mono());
 }
 
-static void token_free(struct http_client *c, struct token *t)
+static void token_free(struct http_client *client, struct token *token)
 {
-    map_remove(&c->tokens, buf_view(&t->key));
-    credential_fetcher_free(t->fetcher);
-    arena_deinit(&t->arena);
-    buf_deinit(&t->key);
-    mem_free(t);
+    map_remove(&client->tokens, buf_view(&token->key));
+    credential_fetcher_free(token->fetcher);
+    arena_deinit(&token->arena);
+    buf_deinit(&token->key);
+    mem_free(token);
 }
 
-void tokens_free(struct http_client *c)
+void http_tokens_free(struct http_client *client)
 {
-    struct token *t;
-    for (size_t i = 0; (t = map_next(&c->tokens, &i)) != NULL; i = 0)
-        token_free(c, t);
-    map_deinit(&c->tokens);
+    struct token *token;
+    size_t cursor = 0;
+    while ((token = map_next(&client->tokens, &cursor))) {
+        token_free(client, token);
+        cursor = 0; /* A removal invalidates the cursor. */
+    }
+    map_deinit(&client->tokens);
 }
 
 /* Removes an idle entry without a valid token, or any idle entry if the cache is full. */
-static void evict_one_token(struct http_client *c)
+static void evict_one_token(struct http_client *client)
 {
     struct token *victim = NULL, *t;
-    for (size_t i = 0; (t = map_next(&c->tokens, &i)) != NULL;)
+    size_t cursor = 0;
+    while ((t = map_next(&client->tokens, &cursor)))
         if (!credential_fetcher_is_busy(t->fetcher) &&
-            (token_state(t) == CREDENTIALS_MISSING || (!victim && c->tokens.count >= TOKENS_MAX)))
+            (token_state(t) == CREDENTIALS_MISSING ||
+             (!victim && client->tokens.count >= TOKENS_MAX)))
             victim = t;
     if (victim)
-        token_free(c, victim);
+        token_free(client, victim);
 }
 
-static struct token *find_or_add_token(struct http_client *c, struct str key)
+static struct token *find_or_add_token(struct http_client *client, struct str key)
 {
-    struct token *t = map_get(&c->tokens, key);
-    if (t)
-        return t;
+    struct token *token = map_get(&client->tokens, key);
+    if (token)
+        return token;
 
-    evict_one_token(c);
-    t = MEM_NEW(struct token);
-    buf_str(&t->key, key);
-    t->fetcher = credential_fetcher_new(c, NULL);
-    arena_init(&t->arena, ARENA_NO_LIMIT);
-    map_put(&c->tokens, buf_view(&t->key), t);
-    return t;
+    evict_one_token(client);
+    token = MEM_NEW(struct token);
+    buf_str(&token->key, key);
+    token->fetcher = credential_fetcher_new(client, NULL);
+    arena_init(&token->arena, ARENA_NO_LIMIT);
+    map_put(&client->tokens, buf_view(&token->key), token);
+    return token;
 }
 
 /* ---- Calls ---- */
 
-static void authorize(struct http_call_state *s)
+static void authorize(struct http_call_state *state)
 {
-    const struct credential_provider *p = credential_fetcher_provider(s->token->fetcher);
-    s->authorization = arena_str(&s->arena, credential_provider_value(p)->authorization);
+    const struct credential_provider *provider =
+        credential_fetcher_provider(state->credentials.token->fetcher);
+    state->credentials.authorization =
+        arena_str(&state->arena, credential_provider_value(provider)->authorization);
 }
 
 static void on_token_ready(void *arg, const struct err *err)
 {
     if (!err)
         authorize(arg);
-    call_token_done(arg, err);
+    http_call_token_done(arg, err);
 }
 
-enum token_result token_get(struct http_call_state *s, struct err *err)
+enum token_result http_token_get(struct http_call_state *state, struct err *err)
 {
-    const struct http_oauth2_config *o = s->call->config->oauth2;
+    const struct http_oauth2_config *oauth = state->call->config->oauth2;
     struct str secret;
-    bool jwt = oauth_is_jwt(o), ok;
+    bool jwt = oauth_is_jwt(oauth), ok;
     if (jwt)
-        ok = read_credential(s, o->client_certificate_key, o->client_certificate_key_file, &secret,
-                             err);
+        ok = http_call_read_credential(state, oauth->client_certificate_key,
+                                       oauth->client_certificate_key_file, &secret, err);
     else
-        ok = read_credential(s, o->client_secret, o->client_secret_file, &secret, err);
+        ok = http_call_read_credential(state, oauth->client_secret, oauth->client_secret_file,
+                                       &secret, err);
     if (!ok) {
         err_wrap(err, "unable to read oauth2 client secret");
         return TOKEN_FAIL;
@@ -155,23 +164,25 @@ enum token_result token_get(struct http_call_state *s, struct err *err)
         return TOKEN_FAIL;
     }
 
-    struct token *t = s->token =
-        find_or_add_token(s->client, oauth_cache_key(&s->arena, o, secret));
-    if (token_state(t) != CREDENTIALS_FRESH && !credential_fetcher_is_busy(t->fetcher))
-        copy_settings(t, o);
+    struct token *token =
+        find_or_add_token(state->client, oauth_cache_key(&state->arena, oauth, secret));
+    state->credentials.token = token;
+    if (token_state(token) != CREDENTIALS_FRESH && !credential_fetcher_is_busy(token->fetcher))
+        copy_settings(token, oauth);
 
-    const struct credential_source source = { .oauth2 = o,
+    const struct credential_source source = { .oauth2 = oauth,
                                               .oauth2_secret = secret,
-                                              .http = &t->config };
-    s->token_waiter =
-        (struct credential_waiter){ .ready = on_token_ready, .arg = s, .owner = s->call->owner };
-    if (!credential_fetcher_ready(t->fetcher, &source, &s->token_waiter))
+                                              .http = &token->config };
+    state->credentials.token_waiter = (struct credential_waiter){ .ready = on_token_ready,
+                                                                  .arg = state,
+                                                                  .owner = state->call->owner };
+    if (!credential_fetcher_ready(token->fetcher, &source, &state->credentials.token_waiter))
         return TOKEN_WAIT;
-    authorize(s);
+    authorize(state);
     return TOKEN_READY;
 }
 
-void token_remove_waiter(struct http_call_state *s)
+void http_token_remove_waiter(struct http_call_state *state)
 {
-    credential_waiter_cancel(&s->token_waiter);
+    credential_waiter_cancel(&state->credentials.token_waiter);
 }

@@ -53,44 +53,45 @@ static uint64_t key_of(curl_socket_t fd)
 static uint64_t cookie_of(curl_socket_t fd)
 {
     uint64_t cookie = 0;
-    socklen_t n = sizeof cookie;
-    return getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &n) == 0 ? cookie : 0;
+    socklen_t size = sizeof cookie;
+    return getsockopt(fd, SOL_SOCKET, SO_COOKIE, &cookie, &size) == 0 ? cookie : 0;
 }
 
-static struct watch *watch_new(struct connection_pool *p, curl_socket_t fd)
+static struct watch *watch_new(struct connection_pool *pool, curl_socket_t fd)
 {
-    struct watch *w = MEM_NEW(struct watch);
-    w->pool = p;
-    w->fd = fd;
-    p->sockets++;
-    p->client->sockets++;
-    (void)map64_put(&p->client->watches, key_of(fd), w);
-    return w;
+    struct watch *watch = MEM_NEW(struct watch);
+    watch->pool = pool;
+    watch->fd = fd;
+    pool->sockets++;
+    pool->client->sockets++;
+    (void)map64_put(&pool->client->watches, key_of(fd), watch);
+    return watch;
 }
 
-static void stop_polling(struct watch *w)
+static void stop_polling(struct watch *watch)
 {
-    loop_poll_free(w->poll);
-    w->poll = NULL;
-    w->events = 0;
+    loop_poll_free(watch->poll);
+    watch->poll = NULL;
+    watch->events = 0;
 }
 
-static void remove_watch(struct http_client *c, curl_socket_t fd)
+static void remove_watch(struct http_client *client, curl_socket_t fd)
 {
-    struct watch *w = map64_remove(&c->watches, key_of(fd));
-    if (!w)
+    struct watch *watch = map64_remove(&client->watches, key_of(fd));
+    if (!watch)
         return;
-    stop_polling(w);
-    liveness_stop(&w->liveness);
-    w->pool->sockets--;
-    c->sockets--;
-    mem_free(w);
+    stop_polling(watch);
+    liveness_stop(&watch->liveness);
+    watch->pool->sockets--;
+    client->sockets--;
+    mem_free(watch);
 }
 
-void http_watch_open(struct connection_pool *p, curl_socket_t fd)
+void http_watch_open(struct connection_pool *pool, curl_socket_t fd)
 {
-    remove_watch(p->client, fd); /* Remove the watch of an earlier descriptor with this number. */
-    watch_new(p, fd)->cookie = cookie_of(fd);
+    remove_watch(pool->client,
+                 fd); /* Remove the watch of an earlier descriptor with this number. */
+    watch_new(pool, fd)->cookie = cookie_of(fd);
 }
 
 /* Sends an HTTP/2 PING (RFC 9113, section 6.7), whose acknowledgement libcurl reads and ignores.
@@ -101,24 +102,24 @@ void http_watch_open(struct connection_pool *p, curl_socket_t fd)
 static bool send_ping(void *arg)
 {
     static const uint8_t frame[9 + 8] = { 0, 0, 8, 6 }; /* Length 8, type 6, stream 0. */
-    const struct watch *w = arg;
+    const struct watch *watch = arg;
     int unacknowledged = 0;
-    if ((w->events & LOOP_WRITE) || ioctl(w->fd, TIOCOUTQ, &unacknowledged) != 0 ||
+    if ((watch->events & LOOP_WRITE) || ioctl(watch->fd, TIOCOUTQ, &unacknowledged) != 0 ||
         unacknowledged > 0)
         return false;
 
     /* libcurl's BIO works only during a call of libcurl, so the record is collected in memory. */
-    BIO *original = SSL_get_wbio(w->http2), *memory = BIO_new(BIO_s_mem());
+    BIO *original = SSL_get_wbio(watch->http2), *memory = BIO_new(BIO_s_mem());
     ASSERT(memory != NULL);
     BIO_up_ref(original);
-    SSL_set0_wbio(w->http2, memory);
-    const bool is_encrypted = SSL_write(w->http2, frame, sizeof frame) > 0;
+    SSL_set0_wbio(watch->http2, memory);
+    const bool is_encrypted = SSL_write(watch->http2, frame, sizeof frame) > 0;
 
     char *record;
     const long size = BIO_get_mem_data(memory, &record);
-    if (!is_encrypted || send(w->fd, record, (size_t)size, MSG_NOSIGNAL) != size)
-        shutdown(w->fd, SHUT_RDWR);
-    SSL_set0_wbio(w->http2, original);
+    if (!is_encrypted || send(watch->fd, record, (size_t)size, MSG_NOSIGNAL) != size)
+        shutdown(watch->fd, SHUT_RDWR);
+    SSL_set0_wbio(watch->http2, original);
     ERR_clear_error();
     return true;
 }
@@ -126,17 +127,20 @@ static bool send_ping(void *arg)
 /* Records the cause for the calls on the connection, which libcurl is about to fail or repeat. */
 static void on_lost(void *arg)
 {
-    const struct watch *w = arg;
-    dial_report_failure(&w->remote);
-    for (struct http_call_state *s = LIST_FIRST(&w->pool->client->calls); s; s = LIST_NEXT(s, link))
-        if (s->local_port == w->local_port && addr_eq(&s->remote, &w->remote))
-            s->connection_lost = true;
+    const struct watch *watch = arg;
+    dial_report_failure(&watch->remote);
+    for (struct http_call_state *state = LIST_FIRST(&watch->pool->client->calls); state;
+         state = LIST_NEXT(state, link))
+        if (state->connection.local_port == watch->local_port &&
+            addr_eq(&state->connection.remote, &watch->remote))
+            state->connection.is_lost = true;
 }
 
-SSL *call_http2_connection(const struct http_call_state *s)
+SSL *http_call_http2_connection(const struct http_call_state *state)
 {
     struct curl_tlssessioninfo *info = NULL;
-    if (s->proxy_uses_tls || curl_easy_getinfo(s->easy, CURLINFO_TLS_SSL_PTR, &info) != CURLE_OK ||
+    if (state->transfer.proxy_uses_tls ||
+        curl_easy_getinfo(state->transfer.easy, CURLINFO_TLS_SSL_PTR, &info) != CURLE_OK ||
         info->backend != CURLSSLBACKEND_OPENSSL || !info->internals)
         return NULL;
 
@@ -146,19 +150,19 @@ SSL *call_http2_connection(const struct http_call_state *s)
     return str_eq(str_of((const char *)protocol, size), STR("h2")) ? info->internals : NULL;
 }
 
-void http_watch_monitor(const struct http_call_state *s)
+void http_watch_monitor(const struct http_call_state *state)
 {
-    struct watch *w = map64_get(&s->client->watches, key_of(s->socket));
-    if (!w)
-        w = watch_new(s->pool, s->socket);
+    struct watch *watch = map64_get(&state->client->watches, key_of(state->dial.socket));
+    if (!watch)
+        watch = watch_new(state->transfer.pool, state->dial.socket);
 
-    w->connected = true;
-    w->remote = s->remote;
-    w->local_port = s->local_port;
-    w->http2 = call_http2_connection(s);
-    w->liveness =
-        (struct liveness){ .ping = w->http2 ? send_ping : NULL, .lost = on_lost, .arg = w };
-    liveness_start(&w->liveness, s->client->loop, w->fd);
+    watch->connected = true;
+    watch->remote = state->connection.remote;
+    watch->local_port = state->connection.local_port;
+    watch->http2 = http_call_http2_connection(state);
+    watch->liveness =
+        (struct liveness){ .ping = watch->http2 ? send_ping : NULL, .lost = on_lost, .arg = watch };
+    liveness_start(&watch->liveness, state->client->loop, watch->fd);
 }
 
 /* Makes close() reset the connection if data is unacknowledged. Otherwise the kernel would
@@ -171,10 +175,10 @@ static void drop_unsent(int fd)
                          sizeof(struct linger));
 }
 
-int http_watch_close(void *client, curl_socket_t fd)
+int http_watch_close(void *arg, curl_socket_t fd)
 {
-    const struct http_client *c = client;
-    if (c->removing_transfer)
+    struct http_client *client = arg;
+    if (client->removing_transfer)
         drop_unsent(fd);
     remove_watch(client, fd);
     return close(fd);
@@ -182,53 +186,54 @@ int http_watch_close(void *client, curl_socket_t fd)
 
 static void on_ready(void *arg, unsigned events)
 {
-    struct watch *w = arg;
-    int e = 0;
-    if (w->idle) {
-        stop_polling(w);
+    struct watch *watch = arg;
+    int curl_events = 0;
+    if (watch->idle) {
+        stop_polling(watch);
         return;
     }
 
     if (events & LOOP_READ)
-        e |= CURL_CSELECT_IN;
+        curl_events |= CURL_CSELECT_IN;
     if (events & LOOP_WRITE)
-        e |= CURL_CSELECT_OUT;
+        curl_events |= CURL_CSELECT_OUT;
     if (events & LOOP_HANGUP)
-        e |= CURL_CSELECT_ERR;
-    http_client_socket_action(w->pool, w->fd, e);
+        curl_events |= CURL_CSELECT_ERR;
+    http_client_socket_action(watch->pool, watch->fd, curl_events);
 }
 
-static void poll_for(struct watch *w, unsigned events)
+static void poll_for(struct watch *watch, unsigned events)
 {
-    if (!w->poll)
-        w->poll = loop_poll_new(w->pool->client->loop, w->fd, on_ready, w);
-    if (w->events == events)
+    if (!watch->poll)
+        watch->poll = loop_poll_new(watch->pool->client->loop, watch->fd, on_ready, watch);
+    if (watch->events == events)
         return;
-    w->events = events;
-    loop_poll_set(w->poll, events);
+    watch->events = events;
+    loop_poll_set(watch->poll, events);
 }
 
-int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *pool, void *socket_arg)
+int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *arg, void *socket_arg)
 {
-    struct connection_pool *p = pool;
-    struct http_client *c = p->client;
+    struct connection_pool *pool = arg;
+    struct http_client *client = pool->client;
     (void)easy;
     (void)socket_arg;
-    struct watch *w = map64_get(&c->watches, key_of(fd));
+    struct watch *watch = map64_get(&client->watches, key_of(fd));
     if (what == CURL_POLL_REMOVE) {
-        if (w && (w->connected || (w->cookie && w->cookie == cookie_of(fd)))) {
-            w->connected = w->idle = true;
-            poll_for(w, LOOP_READ);
+        if (watch && (watch->connected || (watch->cookie && watch->cookie == cookie_of(fd)))) {
+            watch->connected = true;
+            watch->idle = true;
+            poll_for(watch, LOOP_READ);
         } else {
-            remove_watch(c, fd);
+            remove_watch(client, fd);
         }
         return 0;
     }
 
     /* A watch of another pool belongs to an earlier descriptor that libcurl closed itself. */
-    if (!w || w->pool != p) {
-        remove_watch(c, fd);
-        w = watch_new(p, fd);
+    if (!watch || watch->pool != pool) {
+        remove_watch(client, fd);
+        watch = watch_new(pool, fd);
     }
 
     unsigned events = 0;
@@ -237,18 +242,19 @@ int http_watch_change(CURL *easy, curl_socket_t fd, int what, void *pool, void *
     if (what == CURL_POLL_OUT || what == CURL_POLL_INOUT)
         events |= LOOP_WRITE;
 
-    w->idle = false;
-    poll_for(w, events);
+    watch->idle = false;
+    poll_for(watch, events);
     return 0;
 }
 
-void http_watches_remove(struct connection_pool *p)
+void http_watches_remove(struct connection_pool *pool)
 {
     /* These belong to sockets that libcurl closed itself. A removal invalidates the cursor. */
     size_t cursor = 0;
-    for (struct watch *w; p->sockets > 0 && (w = map64_next(&p->client->watches, &cursor));) {
-        if (w->pool == p) {
-            remove_watch(p->client, w->fd);
+    struct watch *watch;
+    while (pool->sockets > 0 && (watch = map64_next(&pool->client->watches, &cursor))) {
+        if (watch->pool == pool) {
+            remove_watch(pool->client, watch->fd);
             cursor = 0;
         }
     }

@@ -25,15 +25,16 @@ struct keepalive_client {
 
 #define SCHEME STR("http://")
 
-bool keepalive_client_supports(struct str url, const struct http_client_config *c)
+bool keepalive_client_supports(struct str url, const struct http_client_config *config)
 {
     for (size_t i = 0; i < url.n; i++)
         if (!ascii_is_alnum(url.p[i]) &&
             str_find_byte(STR("/.:-_~?&=%+,;*[]"), url.p[i]) == STR_NPOS)
             return false;
 
-    if (!str_starts(url, SCHEME) || c->basic_auth || c->authorization || c->oauth2 ||
-        c->http_headers_count || c->proxy.proxy_url.n || c->proxy.proxy_from_environment)
+    if (!str_starts(url, SCHEME) || config->basic_auth || config->authorization || config->oauth2 ||
+        config->http_headers_count || config->proxy.proxy_url.n ||
+        config->proxy.proxy_from_environment)
         return false;
 
     const struct str host = keepalive_client_host(url);
@@ -48,16 +49,16 @@ struct str keepalive_client_host(struct str url)
 }
 
 void keepalive_client_write_headers(struct buf *out, struct str method, struct str url,
-                                    const struct http_header *v, size_t n)
+                                    const struct http_header *headers, size_t count)
 {
     const struct str host = keepalive_client_host(url);
     buf_reset(out);
     buf_printf(out, "%.*s %.*s HTTP/1.1\r\nHost: %.*s\r\n", STR_ARG(method),
                STR_ARG(str_from(url, SCHEME.n + host.n)), STR_ARG(host));
-    for (size_t i = 0; i < n; i++) {
-        buf_str(out, v[i].name);
+    for (size_t i = 0; i < count; i++) {
+        buf_str(out, headers[i].name);
         buf_c(out, ": ");
-        buf_str(out, v[i].value);
+        buf_str(out, headers[i].value);
         buf_c(out, "\r\n");
     }
     buf_c(out, "\r\n");
@@ -75,16 +76,16 @@ static void drop_connection(struct keepalive_client *client)
     client->opened = false;
 }
 
-static void finish(struct keepalive_client *client, enum keepalive_result end,
+static void finish(struct keepalive_client *client, enum keepalive_result result,
                    const struct err *why)
 {
     client->in_flight = false;
     const bool changes_address = client->parser.status >= 400 && dial_report_rejection(&client->to);
-    if (end != KEEPALIVE_OK || changes_address || !client->parser.keep_alive)
+    if (result != KEEPALIVE_OK || changes_address || !client->parser.keep_alive)
         drop_connection(client);
     else
         tcp_set_deadline(client->tcp, MONO_NEVER);
-    client->events->done(client->arg, end, &client->parser, why);
+    client->events->done(client->arg, result, &client->parser, why);
 }
 
 static void on_opened(void *arg)
@@ -143,12 +144,12 @@ static void on_closed(void *arg, const struct err *why)
     }
 }
 
-struct keepalive_client *keepalive_client_new(struct loop *l, const struct addr *to,
+struct keepalive_client *keepalive_client_new(struct loop *loop, const struct addr *to,
                                               const struct keepalive_client_events *events,
                                               void *arg)
 {
     struct keepalive_client *client = MEM_NEW(struct keepalive_client);
-    client->loop = l;
+    client->loop = loop;
     client->to = *to;
     client->events = events;
     client->arg = arg;

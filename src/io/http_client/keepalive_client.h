@@ -26,18 +26,18 @@ struct keepalive_client_events {
     /* Receives each chunk of the body. Returning false gives KEEPALIVE_FAILED with ERR_CANCELLED.
      */
     bool (*on_body_chunk)(void *arg, struct str bytes);
-    void (*done)(void *arg, enum keepalive_result end, const struct http_response_parser *a,
+    void (*done)(void *arg, enum keepalive_result end, const struct http_response_parser *response,
                  const struct err *why);
 };
 
 /* Creates a client without connecting. It copies *to and borrows events. */
-struct keepalive_client *keepalive_client_new(struct loop *l, const struct addr *to,
+struct keepalive_client *keepalive_client_new(struct loop *loop, const struct addr *to,
                                               const struct keepalive_client_events *events,
                                               void *arg);
 
 /* Returns whether this client can send such a request. The URL must be http:// and need no
  * escaping, and the configuration must have no credentials, extra headers or proxy. */
-bool keepalive_client_supports(struct str url, const struct http_client_config *c);
+bool keepalive_client_supports(struct str url, const struct http_client_config *config);
 
 /* Returns the host of a supported URL, including any port. */
 struct str keepalive_client_host(struct str url);
@@ -45,7 +45,7 @@ struct str keepalive_client_host(struct str url);
 /* Replaces the contents of out with the request line, a Host header, the given headers and the
  * empty line. The headers must be valid. */
 void keepalive_client_write_headers(struct buf *out, struct str method, struct str url,
-                                    const struct http_header *v, size_t n);
+                                    const struct http_header *headers, size_t count);
 
 /* Returns whether there is a connection. If not, the next request opens one. */
 bool keepalive_client_is_open(const struct keepalive_client *client);
