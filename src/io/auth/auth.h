@@ -14,11 +14,11 @@
 #include <stddef.h>
 
 /* Appends "Basic " and the base64 encoding of user:password. */
-void http_basic_write(struct buf *b, struct str user, struct str password);
+void http_basic_write(struct buf *out, struct str user, struct str password);
 
 /* Parses an Authorization value like Go's Request.BasicAuth, into strings in the arena. Returns
  * false if it is not valid basic authentication. */
-MUST_CHECK bool http_basic_parse(struct arena *a, struct str value, struct str *user,
+MUST_CHECK bool http_basic_parse(struct arena *arena, struct str value, struct str *user,
                                  struct str *password);
 
 struct sigv4_credentials {
@@ -40,7 +40,7 @@ struct sigv4_request {
 /* Writes the signature headers to out, which must have room for SIGV4_HEADERS_MAX, and returns
  * their number. They are X-Amz-Date, X-Amz-Content-Sha256 (for S3), X-Amz-Security-Token (with a
  * session token) and Authorization. Strings are allocated in the arena. */
-size_t sigv4_sign(struct arena *a, const struct sigv4_request *req,
+size_t sigv4_sign(struct arena *arena, const struct sigv4_request *req,
                   const struct sigv4_credentials *cred, struct http_header *out);
 
 #endif

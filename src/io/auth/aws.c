@@ -69,8 +69,8 @@ struct str aws_endpoint(const struct auth_env *env, const char *service)
     if (environment_is_true(env, "AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"))
         return STR_EMPTY;
     snprintf(name, sizeof name, "AWS_ENDPOINT_URL_%s", service);
-    struct str own = aws_environment(env, name);
-    return own.n > 0 ? own : aws_environment(env, "AWS_ENDPOINT_URL");
+    struct str endpoint = aws_environment(env, name);
+    return endpoint.n > 0 ? endpoint : aws_environment(env, "AWS_ENDPOINT_URL");
 }
 
 struct str aws_region(const struct auth_env *env, struct str configured)
@@ -85,37 +85,38 @@ struct str aws_service_url(const struct auth_env *env, const char *service, stru
                         str_starts(region, STR("cn-")) ? ".cn" : "");
 }
 
-struct str aws_url(struct arena *a, struct str endpoint)
+struct str aws_url(struct arena *arena, struct str endpoint)
 {
-    struct http_url u;
+    struct http_url url;
     struct err ignored = { 0 };
-    struct buf b = { 0 };
-    if (!http_url_parse(a, endpoint, &u, &ignored) || u.path.n > 0)
+    struct buf text = { 0 };
+    if (!http_url_parse(arena, endpoint, &url, &ignored) || url.path.n > 0)
         return endpoint;
-    u.path = STR("/");
-    http_url_write(&b, &u);
-    return arena_str_take(a, &b);
+    url.path = STR("/");
+    http_url_write(&text, &url);
+    return arena_str_take(arena, &text);
 }
 
 /* ---- requests ---- */
 
 bool aws_sign(const struct auth_env *env, const struct sigv4_credentials *credentials,
-              struct str region, const char *service, struct auth_request *q, struct err *err)
+              struct str region, const char *service, struct auth_request *request, struct err *err)
 {
     struct http_url parsed;
-    ASSERT(q->headers_count + SIGV4_HEADERS_MAX <= AUTH_HEADERS_MAX);
-    if (!http_url_parse(env->arena, q->url, &parsed, err))
+    ASSERT(request->headers_count + SIGV4_HEADERS_MAX <= AUTH_HEADERS_MAX);
+    if (!http_url_parse(env->arena, request->url, &parsed, err))
         return false;
 
-    const struct sigv4_request r = { .method = q->method,
-                                     .url = &parsed,
-                                     .headers = q->headers,
-                                     .headers_count = q->headers_count,
-                                     .body = q->body,
-                                     .region = region,
-                                     .service = str_c(service),
-                                     .now = env->now };
-    q->headers_count += sigv4_sign(env->arena, &r, credentials, q->headers + q->headers_count);
+    const struct sigv4_request to_sign = { .method = request->method,
+                                           .url = &parsed,
+                                           .headers = request->headers,
+                                           .headers_count = request->headers_count,
+                                           .body = request->body,
+                                           .region = region,
+                                           .service = str_c(service),
+                                           .now = env->now };
+    request->headers_count +=
+        sigv4_sign(env->arena, &to_sign, credentials, request->headers + request->headers_count);
     return true;
 }
 
@@ -128,19 +129,21 @@ bool aws_signed_post(const struct auth_env *env, const struct sigv4_credentials 
 }
 
 /* Joins base, which may end with slashes, and path, which starts with one. */
-static struct str join_url(struct arena *a, struct str base, struct str path)
+static struct str join_url(struct arena *arena, struct str base, struct str path)
 {
     while (str_ends(base, STR("/")))
         base.n--;
-    return arena_printf(a, "%.*s%.*s", STR_ARG(base), STR_ARG(path));
+    return arena_printf(arena, "%.*s%.*s", STR_ARG(base), STR_ARG(path));
 }
 
-static struct str sts_url(const struct aws_credentials *c, const struct auth_env *env)
+static struct str sts_url(const struct aws_credentials *chain, const struct auth_env *env)
 {
-    struct str own = c->options.sts_endpoint.n ? c->options.sts_endpoint : aws_endpoint(env, "STS");
-    if (own.n > 0)
-        return aws_url(env->arena, own);
-    return aws_service_url(env, c->config->use_fips_sts_endpoint ? "sts-fips" : "sts", c->region);
+    struct str endpoint =
+        chain->options.sts_endpoint.n ? chain->options.sts_endpoint : aws_endpoint(env, "STS");
+    if (endpoint.n > 0)
+        return aws_url(env->arena, endpoint);
+    return aws_service_url(env, chain->config->use_fips_sts_endpoint ? "sts-fips" : "sts",
+                           chain->region);
 }
 
 struct str aws_element(struct str xml, const char *name)
@@ -149,14 +152,15 @@ struct str aws_element(struct str xml, const char *name)
     snprintf(open, sizeof open, "<%s>", name);
     snprintf(close, sizeof close, "</%s>", name);
     size_t from = str_find(xml, str_c(open));
-    struct str s = from == STR_NPOS ? STR_EMPTY : str_from(xml, from + strlen(open));
-    size_t to = str_find(s, str_c(close));
-    return to == STR_NPOS ? STR_EMPTY : str_sub(s, 0, to);
+    struct str content = from == STR_NPOS ? STR_EMPTY : str_from(xml, from + strlen(open));
+    size_t to = str_find(content, str_c(close));
+    return to == STR_NPOS ? STR_EMPTY : str_sub(content, 0, to);
 }
 
 /* ---- Cache ---- */
 
-static void cache_credentials(struct aws_credentials *c, const struct auth_env *env,
+/* Stores four lines: the access key, the secret key, the session token and the expiry in Unix milliseconds. */
+static void cache_credentials(struct aws_credentials *chain, const struct auth_env *env,
                               struct str expiration)
 {
     struct wire_time end;
@@ -164,22 +168,23 @@ static void cache_credentials(struct aws_credentials *c, const struct auth_env *
     int64_t until = wire_time_to_ms(env->now) + LIFETIME_DEFAULT_MS;
     if (expiration.n > 0 && rfc3339_parse(expiration, &end, &offset))
         until = wire_time_to_ms(end);
-    struct str s = arena_printf(env->arena, "%.*s\n%.*s\n%.*s\n%lld", STR_ARG(c->value.access_key),
-                                STR_ARG(c->value.secret_key), STR_ARG(c->value.session_token),
-                                (long long)until);
-    env->remember(env->arg, c->cache_key, s);
+    struct str entry = arena_printf(
+        env->arena, "%.*s\n%.*s\n%.*s\n%lld", STR_ARG(chain->value.access_key),
+        STR_ARG(chain->value.secret_key), STR_ARG(chain->value.session_token), (long long)until);
+    env->remember(env->arg, chain->cache_key, entry);
 }
 
-static bool load_cached_credentials(struct aws_credentials *c, const struct auth_env *env)
+static bool load_cached_credentials(struct aws_credentials *chain, const struct auth_env *env)
 {
-    struct str s = arena_str(env->arena, env->recall(env->arg, c->cache_key)), until;
-    struct sigv4_credentials v;
-    int64_t ms;
-    if (!str_split(&s, '\n', &v.access_key) || !str_split(&s, '\n', &v.secret_key) ||
-        !str_split(&s, '\n', &v.session_token) || !str_split(&s, '\n', &until) ||
-        !num_parse_i64(until, 10, &ms) || wire_time_to_ms(env->now) >= ms - REFRESH_BEFORE_MS)
+    struct str entry = arena_str(env->arena, env->recall(env->arg, chain->cache_key)), until;
+    struct sigv4_credentials keys;
+    int64_t until_ms;
+    if (!str_split(&entry, '\n', &keys.access_key) || !str_split(&entry, '\n', &keys.secret_key) ||
+        !str_split(&entry, '\n', &keys.session_token) || !str_split(&entry, '\n', &until) ||
+        !num_parse_i64(until, 10, &until_ms) ||
+        wire_time_to_ms(env->now) >= until_ms - REFRESH_BEFORE_MS)
         return false;
-    c->value = v;
+    chain->value = keys;
     return true;
 }
 
@@ -192,62 +197,64 @@ static struct str session_name(const struct auth_env *env)
 
 /* Continues once a source has provided credentials: they are the result, or they sign the
  * AssumeRole request. */
-static enum auth_step have_source(struct aws_credentials *c, const struct auth_env *env,
-                                  struct auth_request *next, struct err *err)
+static enum auth_step finish_or_assume_role(struct aws_credentials *chain,
+                                            const struct auth_env *env, struct auth_request *next,
+                                            struct err *err)
 {
-    const struct sigv4_config *config = c->config;
-    struct buf b = { 0 };
-    c->found_no_source = false;
+    const struct sigv4_config *config = chain->config;
+    struct buf form = { 0 };
+    chain->found_no_source = false;
     if (config->role_arn.n == 0)
         return AUTH_DONE;
 
-    c->cache_key = arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s", STR_ARG(c->region),
-                                STR_ARG(config->role_arn), STR_ARG(config->external_id),
-                                STR_ARG(c->value.access_key));
-    if (load_cached_credentials(c, env))
+    chain->cache_key = arena_printf(env->arena, "aws role\n%.*s\n%.*s\n%.*s\n%.*s",
+                                    STR_ARG(chain->region), STR_ARG(config->role_arn),
+                                    STR_ARG(config->external_id), STR_ARG(chain->value.access_key));
+    if (load_cached_credentials(chain, env))
         return AUTH_DONE;
 
-    c->state = STATE_ROLE;
-    http_form_add(&b, "Action", STR("AssumeRole"));
+    chain->state = STATE_ROLE;
+    http_form_add(&form, "Action", STR("AssumeRole"));
     if (config->external_id.n > 0)
-        http_form_add(&b, "ExternalId", config->external_id);
-    http_form_add(&b, "RoleArn", config->role_arn);
-    http_form_add(&b, "RoleSessionName", session_name(env));
-    http_form_add(&b, "Version", STR("2011-06-15"));
-    return aws_signed_post(env, &c->value, c->region, "sts", c->http, sts_url(c, env),
-                           arena_str_take(env->arena, &b), next, err)
-               ? AUTH_SEND_REQUEST
-               : AUTH_FAILED;
+        http_form_add(&form, "ExternalId", config->external_id);
+    http_form_add(&form, "RoleArn", config->role_arn);
+    http_form_add(&form, "RoleSessionName", session_name(env));
+    http_form_add(&form, "Version", STR("2011-06-15"));
+    const bool is_signed =
+        aws_signed_post(env, &chain->value, chain->region, "sts", chain->http, sts_url(chain, env),
+                        arena_str_take(env->arena, &form), next, err);
+    return is_signed ? AUTH_SEND_REQUEST : AUTH_FAILED;
 }
 
 /* ---- web identity ---- */
 
-static enum auth_step request_web_identity(struct aws_credentials *c, const struct auth_env *env,
-                                           struct str path, struct auth_request *next,
-                                           struct err *err)
+/* Exchanges the token in the file at path for keys, unless they are cached. */
+static enum auth_step request_web_identity(struct aws_credentials *chain,
+                                           const struct auth_env *env, struct str path,
+                                           struct auth_request *next, struct err *err)
 {
     struct str token, role = aws_environment(env, "AWS_ROLE_ARN"),
                       name = aws_environment(env, "AWS_ROLE_SESSION_NAME");
     struct err why = { 0 };
-    struct buf b = { 0 };
+    struct buf form = { 0 };
     if (role.n == 0)
         return fail_chain(err, "role ARN is not set");
 
-    c->cache_key = arena_printf(env->arena, "aws web identity\n%.*s\n%.*s\n%.*s",
-                                STR_ARG(c->region), STR_ARG(role), STR_ARG(path));
-    if (load_cached_credentials(c, env))
-        return have_source(c, env, next, err);
+    chain->cache_key = arena_printf(env->arena, "aws web identity\n%.*s\n%.*s\n%.*s",
+                                    STR_ARG(chain->region), STR_ARG(role), STR_ARG(path));
+    if (load_cached_credentials(chain, env))
+        return finish_or_assume_role(chain, env, next, err);
     if (!env->read_file(env->arg, path, &token, &why))
         return fail_chain(
             err, "failed to retrieve jwt from provide source: unable to read file at %.*s: %s",
             STR_ARG(path), why.text);
-    c->state = STATE_WEB_IDENTITY;
-    http_form_add(&b, "Action", STR("AssumeRoleWithWebIdentity"));
-    http_form_add(&b, "RoleArn", role);
-    http_form_add(&b, "RoleSessionName", name.n > 0 ? name : session_name(env));
-    http_form_add(&b, "Version", STR("2011-06-15"));
-    http_form_add(&b, "WebIdentityToken", token);
-    *next = auth_post_form(c->http, sts_url(c, env), arena_str_take(env->arena, &b));
+    chain->state = STATE_WEB_IDENTITY;
+    http_form_add(&form, "Action", STR("AssumeRoleWithWebIdentity"));
+    http_form_add(&form, "RoleArn", role);
+    http_form_add(&form, "RoleSessionName", name.n > 0 ? name : session_name(env));
+    http_form_add(&form, "Version", STR("2011-06-15"));
+    http_form_add(&form, "WebIdentityToken", token);
+    *next = auth_post_form(chain->http, sts_url(chain, env), arena_str_take(env->arena, &form));
     return AUTH_SEND_REQUEST;
 }
 
@@ -269,9 +276,9 @@ static struct sigv4_credentials environment_keys(const struct auth_env *env)
     };
 }
 
-static bool has_keys(struct sigv4_credentials c)
+static bool has_keys(struct sigv4_credentials keys)
 {
-    return c.access_key.n > 0 && c.secret_key.n > 0;
+    return keys.access_key.n > 0 && keys.secret_key.n > 0;
 }
 
 static struct str credentials_path(const struct auth_env *env)
@@ -340,21 +347,22 @@ static void read_profile(const struct auth_env *env, struct str name, bool in_co
         out->keys = keys;
 }
 
-/* Sets c->value to the keys of a profile, which may be none. Fails if the profile selects an identity
+/* Sets chain->value to the keys of a profile, which may be none. Fails if the profile selects an identity
  * in an unsupported way, because continuing with the chain would use a different identity. */
-static bool load_profile(struct aws_credentials *c, const struct auth_env *env, struct str name,
+static bool load_profile(struct aws_credentials *chain, const struct auth_env *env, struct str name,
                          struct err *err)
 {
     struct profile profile = { 0 };
     read_profile(env, name, false, &profile);
-    if (!c->options.skips_config_file)
+    if (!chain->options.skips_config_file)
         read_profile(env, name, true, &profile);
-    c->value = profile.keys;
+    chain->value = profile.keys;
 
-    const struct str unsupported = profile.has_role && !c->options.skips_config_file
-                                       ? STR("role_arn")
-                                   : has_keys(profile.keys) ? STR_EMPTY
-                                                            : profile.other_source;
+    struct str unsupported = STR_EMPTY;
+    if (profile.has_role && !chain->options.skips_config_file)
+        unsupported = STR("role_arn");
+    else if (!has_keys(profile.keys))
+        unsupported = profile.other_source;
     if (unsupported.n > 0)
         fail_chain(err, "the AWS profile %.*s uses %.*s, which is not supported", STR_ARG(name),
                    STR_ARG(unsupported));
@@ -373,16 +381,17 @@ static bool container_host_is_local(struct str host)
     return ip_parse(host, &ip) && ip_is_loopback(&ip);
 }
 
-static enum auth_step request_container(struct aws_credentials *c, const struct auth_env *env,
+/* Requests keys from the credential endpoint of ECS or EKS, unless they are cached. */
+static enum auth_step request_container(struct aws_credentials *chain, const struct auth_env *env,
                                         struct str url, struct auth_request *next, struct err *err)
 {
     struct http_url parsed;
     struct err why = { 0 };
     struct str token = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN");
     struct str path = aws_environment(env, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE");
-    c->cache_key = arena_printf(env->arena, "aws container\n%.*s", STR_ARG(url));
-    if (load_cached_credentials(c, env))
-        return have_source(c, env, next, err);
+    chain->cache_key = arena_printf(env->arena, "aws container\n%.*s", STR_ARG(url));
+    if (load_cached_credentials(chain, env))
+        return finish_or_assume_role(chain, env, next, err);
     if (!http_url_parse(env->arena, url, &parsed, &why))
         return fail_chain(err, "invalid URL: %s", why.text);
     if (!str_eq_nocase(parsed.scheme, STR("https")) &&
@@ -396,7 +405,7 @@ static enum auth_step request_container(struct aws_credentials *c, const struct 
     if (str_find_byte(token, '\r') != STR_NPOS || str_find_byte(token, '\n') != STR_NPOS)
         return fail_chain(err, "authorization token contains invalid newline sequence");
 
-    c->state = STATE_CONTAINER;
+    chain->state = STATE_CONTAINER;
     *next = (struct auth_request){ .method = STR("GET"),
                                    .url = url,
                                    .timeout_ms = CONTAINER_TIMEOUT_MS };
@@ -419,33 +428,34 @@ static struct str metadata_url(const struct auth_env *env)
                : STR("http://169.254.169.254");
 }
 
-static enum auth_step get_metadata(struct aws_credentials *c, const struct auth_env *env,
+static enum auth_step get_metadata(struct aws_credentials *chain, const struct auth_env *env,
                                    struct str path, int state, struct auth_request *next)
 {
-    c->state = state;
+    chain->state = state;
     *next = (struct auth_request){ .method = STR("GET"),
-                                   .url = join_url(env->arena, c->metadata_url, path),
+                                   .url = join_url(env->arena, chain->metadata_url, path),
                                    .timeout_ms = METADATA_TIMEOUT_MS };
-    if (c->metadata_token.n > 0)
-        auth_add_header(next, STR("X-Aws-Ec2-Metadata-Token"), c->metadata_token);
+    if (chain->metadata_token.n > 0)
+        auth_add_header(next, STR("X-Aws-Ec2-Metadata-Token"), chain->metadata_token);
     return AUTH_SEND_REQUEST;
 }
 
-static enum auth_step request_metadata(struct aws_credentials *c, const struct auth_env *env,
+/* Starts the exchange with the EC2 instance metadata service (IMDS), unless its keys are cached. */
+static enum auth_step request_metadata(struct aws_credentials *chain, const struct auth_env *env,
                                        struct auth_request *next, struct err *err)
 {
-    c->found_no_source = true; /* This holds until the metadata service names a role. */
+    chain->found_no_source = true; /* This holds until the metadata service names a role. */
     if (environment_is_true(env, "AWS_EC2_METADATA_DISABLED"))
         return fail_chain(err, "no valid credential sources found");
-    c->metadata_url = metadata_url(env);
-    c->cache_key = arena_printf(env->arena, "aws instance\n%.*s", STR_ARG(c->metadata_url));
-    if (load_cached_credentials(c, env))
-        return have_source(c, env, next, err);
+    chain->metadata_url = metadata_url(env);
+    chain->cache_key = arena_printf(env->arena, "aws instance\n%.*s", STR_ARG(chain->metadata_url));
+    if (load_cached_credentials(chain, env))
+        return finish_or_assume_role(chain, env, next, err);
 
-    c->state = STATE_METADATA_TOKEN;
+    chain->state = STATE_METADATA_TOKEN;
     *next = (struct auth_request){ .method = STR("PUT"),
                                    .timeout_ms = METADATA_TIMEOUT_MS,
-                                   .url = join_url(env->arena, c->metadata_url,
+                                   .url = join_url(env->arena, chain->metadata_url,
                                                    STR("/latest/api/token")) };
     auth_add_header(next, STR("X-Aws-Ec2-Metadata-Token-Ttl-Seconds"), STR(METADATA_TOKEN_SECONDS));
     return AUTH_SEND_REQUEST;
@@ -453,104 +463,107 @@ static enum auth_step request_metadata(struct aws_credentials *c, const struct a
 
 /* Handles the token response. A missing token is not fatal, because IMDSv1 has none and the hop
  * limit can block the response. */
-static enum auth_step got_metadata_token(struct aws_credentials *c, const struct auth_env *env,
-                                         const struct auth_response *res, struct auth_request *next,
-                                         struct err *err)
+static enum auth_step read_metadata_token(struct aws_credentials *chain, const struct auth_env *env,
+                                          const struct auth_response *response,
+                                          struct auth_request *next, struct err *err)
 {
-    bool got = res->arrived && res->status == 200;
-    bool without = !res->arrived || res->status == 403 || res->status == 404 || res->status == 405;
-    if (!got && (!without || environment_is_true(env, "AWS_EC2_METADATA_V1_DISABLED")))
-        return fail_chain(
-            err, "no EC2 IMDS token: %s",
-            res->arrived
-                ? arena_cstr(env->arena, arena_printf(env->arena, "status %d", res->status))
-                : res->err.text);
-    c->metadata_token = got ? str_trim(res->body) : STR_EMPTY;
-    return get_metadata(c, env, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
+    bool has_token = response->arrived && response->status == 200;
+    bool may_be_imds_v1 = !response->arrived || response->status == 403 ||
+                          response->status == 404 || response->status == 405;
+    if (!has_token &&
+        (!may_be_imds_v1 || environment_is_true(env, "AWS_EC2_METADATA_V1_DISABLED"))) {
+        if (response->arrived)
+            return fail_chain(err, "no EC2 IMDS token: status %d", response->status);
+        return fail_chain(err, "no EC2 IMDS token: %s", response->err.text);
+    }
+
+    chain->metadata_token = has_token ? str_trim(response->body) : STR_EMPTY;
+    return get_metadata(chain, env, STR(METADATA_PATH), STATE_METADATA_ROLE, next);
 }
 
-static enum auth_step got_metadata_role(struct aws_credentials *c, const struct auth_env *env,
-                                        const struct auth_response *res, struct auth_request *next,
-                                        struct err *err)
+static enum auth_step read_metadata_role(struct aws_credentials *chain, const struct auth_env *env,
+                                         const struct auth_response *response,
+                                         struct auth_request *next, struct err *err)
 {
-    struct str rest = res->body, role;
-    if (res->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
-        return fail_chain(err, "no EC2 IMDS role found: status %d", res->status);
-    c->found_no_source = false;
+    struct str rest = response->body, role;
+    if (response->status != 200 || !str_split(&rest, '\n', &role) || str_trim(role).n == 0)
+        return fail_chain(err, "no EC2 IMDS role found: status %d", response->status);
+    chain->found_no_source = false;
     struct str path = arena_printf(env->arena, METADATA_PATH "%.*s", STR_ARG(str_trim(role)));
-    return get_metadata(c, env, path, STATE_METADATA_KEYS, next);
+    return get_metadata(chain, env, path, STATE_METADATA_KEYS, next);
 }
 
 /* ---- Responses ---- */
 
 /* Parses the credentials from a container or instance metadata response. */
-static enum auth_step got_json(struct aws_credentials *c, const struct auth_env *env,
-                               const struct auth_response *res, struct auth_request *next,
-                               struct err *err)
+static enum auth_step read_json_keys(struct aws_credentials *chain, const struct auth_env *env,
+                                     const struct auth_response *response,
+                                     struct auth_request *next, struct err *err)
 {
-    struct arena *a = env->arena;
+    struct arena *arena = env->arena;
     struct err why = { 0 };
-    if (res->status != 200)
-        return fail_chain(err, "status %d", res->status);
-    json_t *body = auth_json_parse(res->body, &why);
+    if (response->status != 200)
+        return fail_chain(err, "status %d", response->status);
+    json_t *body = auth_json_parse(response->body, &why);
     if (!body)
         return fail_chain(err, "%s", why.text);
 
-    c->value = (struct sigv4_credentials){ auth_json_text(a, body, "AccessKeyId"),
-                                           auth_json_text(a, body, "SecretAccessKey"),
-                                           auth_json_text(a, body, "Token") };
-    const struct str expiration = auth_json_text(a, body, "Expiration"),
-                     code = auth_json_text(a, body, "Code"),
-                     message = auth_json_text(a, body, "Message");
+    chain->value = (struct sigv4_credentials){ auth_json_text(arena, body, "AccessKeyId"),
+                                               auth_json_text(arena, body, "SecretAccessKey"),
+                                               auth_json_text(arena, body, "Token") };
+    const struct str expiration = auth_json_text(arena, body, "Expiration"),
+                     code = auth_json_text(arena, body, "Code"),
+                     message = auth_json_text(arena, body, "Message");
     json_decref(body);
 
     if (code.n > 0 && !str_eq_nocase(code, STR("Success")))
         return fail_chain(err, "%.*s: %.*s", STR_ARG(code), STR_ARG(message));
-    if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
+    if (chain->value.access_key.n == 0 || chain->value.secret_key.n == 0)
         return fail_chain(err, "no credentials in the response");
 
-    cache_credentials(c, env, expiration);
-    return have_source(c, env, next, err);
+    cache_credentials(chain, env, expiration);
+    return finish_or_assume_role(chain, env, next, err);
 }
 
 /* Parses the credentials from an STS response. */
-static bool got_xml(struct aws_credentials *c, const struct auth_env *env,
-                    const struct auth_response *res)
+static bool read_sts_keys(struct aws_credentials *chain, const struct auth_env *env,
+                          const struct auth_response *response)
 {
-    c->value = (struct sigv4_credentials){ aws_element(res->body, "AccessKeyId"),
-                                           aws_element(res->body, "SecretAccessKey"),
-                                           aws_element(res->body, "SessionToken") };
-    if (c->value.access_key.n == 0 || c->value.secret_key.n == 0)
+    chain->value = (struct sigv4_credentials){ aws_element(response->body, "AccessKeyId"),
+                                               aws_element(response->body, "SecretAccessKey"),
+                                               aws_element(response->body, "SessionToken") };
+    if (chain->value.access_key.n == 0 || chain->value.secret_key.n == 0)
         return false;
-    cache_credentials(c, env, aws_element(res->body, "Expiration"));
+    cache_credentials(chain, env, aws_element(response->body, "Expiration"));
     return true;
 }
 
-enum auth_step aws_credentials_resume(struct aws_credentials *c, const struct auth_env *env,
-                                      const struct auth_response *res, struct auth_request *next,
-                                      struct err *err)
+enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struct auth_env *env,
+                                      const struct auth_response *response,
+                                      struct auth_request *next, struct err *err)
 {
-    bool sts = c->state == STATE_WEB_IDENTITY || c->state == STATE_ROLE;
-    if (c->state == STATE_METADATA_TOKEN)
-        return got_metadata_token(c, env, res, next, err);
-    if (sts && (!res->arrived || res->status / 100 != 2)) {
-        if (res->arrived)
-            err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", res->status,
-                    STR_ARG(aws_element(res->body, "Message")));
+    bool is_from_sts = chain->state == STATE_WEB_IDENTITY || chain->state == STATE_ROLE;
+    if (chain->state == STATE_METADATA_TOKEN)
+        return read_metadata_token(chain, env, response, next, err);
+    if (is_from_sts && (!response->arrived || response->status / 100 != 2)) {
+        if (response->arrived)
+            err_set(err, ERR_UNAVAILABLE, "unexpected status code %d: %.*s", response->status,
+                    STR_ARG(aws_element(response->body, "Message")));
         else
-            *err = res->err;
+            *err = response->err;
         return AUTH_REJECTED;
     }
 
-    if (!res->arrived)
-        return fail_chain(err, "%s", res->err.text);
-    if (sts && !got_xml(c, env, res))
+    if (!response->arrived)
+        return fail_chain(err, "%s", response->err.text);
+    if (is_from_sts && !read_sts_keys(chain, env, response))
         return fail_chain(err, "no credentials in the response");
-    if (sts)
-        return c->state == STATE_ROLE ? AUTH_DONE : have_source(c, env, next, err);
+    if (is_from_sts)
+        return chain->state == STATE_ROLE ? AUTH_DONE
+                                          : finish_or_assume_role(chain, env, next, err);
 
-    return c->state == STATE_METADATA_ROLE ? got_metadata_role(c, env, res, next, err)
-                                           : got_json(c, env, res, next, err);
+    return chain->state == STATE_METADATA_ROLE ? read_metadata_role(chain, env, response, next, err)
+                                               : read_json_keys(chain, env, response, next, err);
 }
 
 /* ---- the chain ---- */
@@ -558,7 +571,9 @@ enum auth_step aws_credentials_resume(struct aws_credentials *c, const struct au
 void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
                            struct str paths[AWS_CREDENTIALS_FILES])
 {
-    paths[0] = paths[1] = paths[2] = STR_EMPTY;
+    paths[0] = STR_EMPTY;
+    paths[1] = STR_EMPTY;
+    paths[2] = STR_EMPTY;
     if (config->access_key.n > 0 && config->secret_key.n > 0)
         return;
 
@@ -575,33 +590,34 @@ void aws_credentials_files(const struct sigv4_config *config, const struct auth_
     paths[2] = config_path(env);
 }
 
-enum auth_step aws_credentials_start(struct aws_credentials *c, const struct auth_env *env,
+enum auth_step aws_credentials_start(struct aws_credentials *chain, const struct auth_env *env,
                                      struct auth_request *next, struct err *err)
 {
-    const struct sigv4_config *config = c->config;
+    const struct sigv4_config *config = chain->config;
     struct str profile = config->profile;
-    c->state = STATE_START;
-    c->found_no_source = false;
-    c->value = (struct sigv4_credentials){ .access_key = config->access_key,
-                                           .secret_key = config->secret_key };
+    chain->state = STATE_START;
+    chain->found_no_source = false;
+    chain->value = (struct sigv4_credentials){ .access_key = config->access_key,
+                                               .secret_key = config->secret_key };
 
-    if (c->value.access_key.n == 0 && profile.n == 0) {
-        c->value = environment_keys(env);
-        struct str web = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        if (!has_keys(c->value) && web.n > 0)
-            return request_web_identity(c, env, web, next, err);
+    if (chain->value.access_key.n == 0 && profile.n == 0) {
+        chain->value = environment_keys(env);
+        struct str token_path = aws_environment(env, "AWS_WEB_IDENTITY_TOKEN_FILE");
+        if (!has_keys(chain->value) && token_path.n > 0)
+            return request_web_identity(chain, env, token_path, next, err);
         profile = aws_environment(env, "AWS_PROFILE");
     }
 
-    if (!has_keys(c->value) && !load_profile(c, env, profile.n > 0 ? profile : STR("default"), err))
+    if (!has_keys(chain->value) &&
+        !load_profile(chain, env, profile.n > 0 ? profile : STR("default"), err))
         return AUTH_FAILED;
-    if (has_keys(c->value))
-        return have_source(c, env, next, err);
+    if (has_keys(chain->value))
+        return finish_or_assume_role(chain, env, next, err);
 
     struct str relative = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");
     struct str full = aws_environment(env, "AWS_CONTAINER_CREDENTIALS_FULL_URI");
     if (relative.n > 0)
         full = arena_printf(env->arena, CONTAINER_HOST "%.*s", STR_ARG(relative));
-    return full.n > 0 ? request_container(c, env, full, next, err)
-                      : request_metadata(c, env, next, err);
+    return full.n > 0 ? request_container(chain, env, full, next, err)
+                      : request_metadata(chain, env, next, err);
 }

@@ -46,12 +46,14 @@ enum { AWS_CREDENTIALS_FILES = 3 };
 void aws_credentials_files(const struct sigv4_config *config, const struct auth_env *env,
                            struct str paths[AWS_CREDENTIALS_FILES]);
 
-enum auth_step aws_credentials_start(struct aws_credentials *c, const struct auth_env *env,
+/* Start and continue the chain. Set config, options, http and region first. AUTH_SEND_REQUEST sets *next, and a failure sets err. */
+enum auth_step aws_credentials_start(struct aws_credentials *chain, const struct auth_env *env,
                                      struct auth_request *next, struct err *err);
-enum auth_step aws_credentials_resume(struct aws_credentials *c, const struct auth_env *env,
+enum auth_step aws_credentials_resume(struct aws_credentials *chain, const struct auth_env *env,
                                       const struct auth_response *response,
                                       struct auth_request *next, struct err *err);
 
+/* Returns an environment variable, or an empty string if it is unset. */
 struct str aws_environment(const struct auth_env *env, const char *name);
 
 /* Returns the configured region, or else that of the environment, or an empty string. */
@@ -65,11 +67,11 @@ struct str aws_endpoint(const struct auth_env *env, const char *service);
 struct str aws_service_url(const struct auth_env *env, const char *service, struct str region);
 
 /* Returns endpoint with the path "/" added if it has none. An invalid URL is returned unchanged. */
-struct str aws_url(struct arena *a, struct str endpoint);
+struct str aws_url(struct arena *arena, struct str endpoint);
 
-/* Signs q, which must have room for SIGV4_HEADERS_MAX more headers. Fails if its URL is invalid. */
+/* Signs request, which must have room for SIGV4_HEADERS_MAX more headers. Fails if its URL is invalid. */
 MUST_CHECK bool aws_sign(const struct auth_env *env, const struct sigv4_credentials *credentials,
-                         struct str region, const char *service, struct auth_request *q,
+                         struct str region, const char *service, struct auth_request *request,
                          struct err *err);
 
 /* Builds a signed form POST in *next. Fails if url is invalid. */

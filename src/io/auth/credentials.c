@@ -6,6 +6,7 @@
 #include "base/crypto/ids.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "io/auth/oauth.h"
 
 /* A token counts as expired this long before it does, to allow for the request's time in transit. */
@@ -44,9 +45,9 @@ struct credential_provider {
 
 static struct str environment(void *arg, const char *name)
 {
-    const struct credential_provider *p = arg;
+    const struct credential_provider *provider = arg;
     const size_t length = strlen(name);
-    for (const char *const *entry = p->system->environ; entry && *entry; entry++)
+    for (const char *const *entry = provider->system->environ; entry && *entry; entry++)
         if (strncmp(*entry, name, length) == 0 && (*entry)[length] == '=')
             return str_c(*entry + length + 1);
     return STR_EMPTY;
@@ -54,169 +55,179 @@ static struct str environment(void *arg, const char *name)
 
 static bool read_file(void *arg, struct str path, struct str *text, struct err *err)
 {
-    struct credential_provider *p = arg;
+    struct credential_provider *provider = arg;
     struct buf content = { 0 };
-    bool ok = fs_read_file(p->system->fs, path, AUTH_DOCUMENT_BYTES_MAX, &content, err);
-    *text = str_trim(arena_str_take(&p->arena, &content));
+    bool ok = fs_read_file(provider->system->fs, path, AUTH_DOCUMENT_BYTES_MAX, &content, err);
+    *text = str_trim(arena_str_take(&provider->arena, &content));
     return ok;
 }
 
 /* Returns the index of a cache entry, or AWS_CACHE_ENTRIES if there is none. */
-static size_t find_cached(const struct credential_provider *p, struct str key)
+static size_t find_cached(const struct credential_provider *provider, struct str key)
 {
     size_t i = 0;
-    while (i < AWS_CACHE_ENTRIES && !str_eq(buf_view(&p->aws_cache[i].key), key))
+    while (i < AWS_CACHE_ENTRIES && !str_eq(buf_view(&provider->aws_cache[i].key), key))
         i++;
     return i;
 }
 
 static struct str recall(void *arg, struct str key)
 {
-    const struct credential_provider *p = arg;
-    const size_t i = find_cached(p, key);
-    return i < AWS_CACHE_ENTRIES ? buf_view(&p->aws_cache[i].value) : STR_EMPTY;
+    const struct credential_provider *provider = arg;
+    const size_t i = find_cached(provider, key);
+    return i < AWS_CACHE_ENTRIES ? buf_view(&provider->aws_cache[i].value) : STR_EMPTY;
 }
 
 static void remember(void *arg, struct str key, struct str value)
 {
-    struct credential_provider *p = arg;
-    size_t i = find_cached(p, key);
+    struct credential_provider *provider = arg;
+    size_t i = find_cached(provider, key);
     if (i == AWS_CACHE_ENTRIES)
-        i = p->aws_cache_next++ % AWS_CACHE_ENTRIES;
+        i = provider->aws_cache_next++ % AWS_CACHE_ENTRIES;
 
-    buf_reset(&p->aws_cache[i].key);
-    buf_str(&p->aws_cache[i].key, key);
-    buf_reset(&p->aws_cache[i].value);
-    buf_str(&p->aws_cache[i].value, value);
+    buf_reset(&provider->aws_cache[i].key);
+    buf_str(&provider->aws_cache[i].key, key);
+    buf_reset(&provider->aws_cache[i].value);
+    buf_str(&provider->aws_cache[i].value, value);
 }
 
-static struct auth_env enter(struct credential_provider *p, const struct credential_system *system)
+/* Returns the environment for one step of an exchange, which borrows system. */
+static struct auth_env begin_step(struct credential_provider *provider,
+                                  const struct credential_system *system)
 {
     char id[UUID_TEXT_BYTES + 1];
     uuid_v4_text(system->random, id);
-    p->system = system;
-    return (struct auth_env){ .arena = &p->arena,
+    provider->system = system;
+    return (struct auth_env){ .arena = &provider->arena,
                               .now = system->wall,
-                              .arg = p,
+                              .arg = provider,
                               .environment = environment,
                               .read_file = read_file,
                               .recall = recall,
                               .remember = remember,
-                              .id = arena_str(&p->arena, str_c(id)) };
+                              .id = arena_str(&provider->arena, str_c(id)) };
 }
 
 /* ---- Results ---- */
 
-struct credentials credentials_copy(struct arena *a, const struct credentials *c)
+struct credentials credentials_copy(struct arena *arena, const struct credentials *credentials)
 {
     return (struct credentials){
-        .authorization = arena_str(a, c->authorization),
-        .aws = { arena_str(a, c->aws.access_key), arena_str(a, c->aws.secret_key),
-                 arena_str(a, c->aws.session_token) },
-        .aws_region = arena_str(a, c->aws_region),
+        .authorization = arena_str(arena, credentials->authorization),
+        .aws = { arena_str(arena, credentials->aws.access_key),
+                 arena_str(arena, credentials->aws.secret_key),
+                 arena_str(arena, credentials->aws.session_token) },
+        .aws_region = arena_str(arena, credentials->aws_region),
     };
 }
 
-static enum auth_step store(struct credential_provider *p, struct credentials c, int64_t valid_ms)
+static enum auth_step store_credentials(struct credential_provider *provider,
+                                        struct credentials credentials, int64_t valid_ms)
 {
-    arena_reset(&p->value_arena);
-    p->value = credentials_copy(&p->value_arena, &c);
+    arena_reset(&provider->value_arena);
+    provider->value = credentials_copy(&provider->value_arena, &credentials);
 
-    p->valid_until = valid_ms == INT64_MAX ? MONO_NEVER : mono_add(p->system->now, valid_ms);
-    p->renew_at =
-        mono_add(p->valid_until, valid_ms / 2 < RENEW_BEFORE_MS ? -valid_ms / 2 : -RENEW_BEFORE_MS);
+    provider->valid_until =
+        valid_ms == INT64_MAX ? MONO_NEVER : mono_add(provider->system->now, valid_ms);
+    provider->renew_at = mono_add(provider->valid_until, -min_i64(valid_ms / 2, RENEW_BEFORE_MS));
     return AUTH_DONE;
 }
 
-static enum auth_step store_token(struct credential_provider *p, const struct oauth_token *token)
+static enum auth_step store_token(struct credential_provider *provider,
+                                  const struct oauth_token *token)
 {
-    const int64_t ms = token->lifetime_ms;
-    return store(p, (struct credentials){ .authorization = token->authorization },
-                 ms == INT64_MAX ? ms : ms - EXPIRY_MARGIN_MS);
+    const int64_t lifetime_ms = token->lifetime_ms;
+    return store_credentials(
+        provider, (struct credentials){ .authorization = token->authorization },
+        lifetime_ms == INT64_MAX ? lifetime_ms : lifetime_ms - EXPIRY_MARGIN_MS);
 }
 
 /* Turns a failed renewal into a success if the old credentials are still valid. The next attempt is
  * due after half of their remaining lifetime. */
-static enum auth_step tolerate_failure(struct credential_provider *p, enum auth_step step,
+static enum auth_step tolerate_failure(struct credential_provider *provider, enum auth_step step,
                                        const struct err *cause, struct err *err)
 {
-    const mono_ms now = p->system->now;
+    const mono_ms now = provider->system->now;
     if (step != AUTH_FAILED)
         return step;
-    if (!mono_before(now, p->valid_until)) {
+    if (!mono_before(now, provider->valid_until)) {
         err_copy(err, cause);
         return AUTH_FAILED;
     }
 
     log_warn("Failed to renew credentials, using the current ones until they expire",
              LOG_ERR(cause));
-    p->renew_at = mono_add(now, (p->valid_until.ms - now.ms) / 2);
+    provider->renew_at = mono_add(now, (provider->valid_until.ms - now.ms) / 2);
     return AUTH_DONE;
 }
 
 /* ---- OAuth 2.0 and Azure ---- */
 
-static bool start_oauth2(struct credential_provider *p, const struct auth_env *env,
-                         const struct credential_source *s, struct auth_request *next,
+static bool start_oauth2(struct credential_provider *provider, const struct auth_env *env,
+                         const struct credential_source *source, struct auth_request *next,
                          struct err *err)
 {
-    struct arena *a = env->arena;
-    const struct http_oauth2_config *c = s->oauth2;
-    const struct str secret = arena_str(a, s->oauth2_secret);
-    *next = auth_post_form(s->http, arena_str(a, c->token_url), STR_EMPTY);
+    struct arena *arena = env->arena;
+    const struct http_oauth2_config *config = source->oauth2;
+    const struct str secret = arena_str(arena, source->oauth2_secret);
+    *next = auth_post_form(source->http, arena_str(arena, config->token_url), STR_EMPTY);
     next->secret = secret;
-    if (oauth_is_jwt(c))
-        return oauth_jwt_form(a, c, secret, env->now, env->id, &next->body, err);
+    if (oauth_is_jwt(config))
+        return oauth_jwt_form(arena, config, secret, env->now, env->id, &next->body, err);
 
     /* Some servers expect the client credentials in the form instead of the header. */
-    p->oauth2_retry = *next;
-    p->oauth2_retry.body = oauth_client_form(a, c, secret, true);
-    next->body = oauth_client_form(a, c, secret, false);
-    auth_add_header(next, STR("Authorization"), oauth_authorization(a, c, secret));
+    provider->oauth2_retry = *next;
+    provider->oauth2_retry.body = oauth_client_form(arena, config, secret, true);
+    next->body = oauth_client_form(arena, config, secret, false);
+    auth_add_header(next, STR("Authorization"), oauth_authorization(arena, config, secret));
     return true;
 }
 
-static enum auth_step resume_token(struct credential_provider *p, const struct auth_response *r,
-                                   struct auth_request *next, struct err *err)
+static enum auth_step resume_token(struct credential_provider *provider,
+                                   const struct auth_response *response, struct auth_request *next,
+                                   struct err *err)
 {
     struct oauth_token token;
-    if (!r->arrived) {
-        err_copy(err, &r->err);
+    if (!response->arrived) {
+        err_copy(err, &response->err);
         return AUTH_FAILED;
     }
 
     /* Entra always sends JSON, whereas other servers may send a form. */
-    const struct str type = p->kind == EXCHANGE_OAUTH2 ? r->content_type : STR_EMPTY;
-    if (oauth_parse(&p->arena, r->status, type, r->body, &token, err))
-        return store_token(p, &token);
-    if (p->oauth2_retry.url.n == 0)
+    const struct str type = provider->kind == EXCHANGE_OAUTH2 ? response->content_type : STR_EMPTY;
+    if (oauth_parse(&provider->arena, response->status, type, response->body, &token, err))
+        return store_token(provider, &token);
+    if (provider->oauth2_retry.url.n == 0)
         return AUTH_FAILED;
 
-    *next = p->oauth2_retry;
-    p->oauth2_retry.url = STR_EMPTY;
+    *next = provider->oauth2_retry;
+    provider->oauth2_retry.url = STR_EMPTY;
     return AUTH_SEND_REQUEST;
 }
 
 /* ---- Google and AWS ---- */
 
-static enum auth_step after_google_step(struct credential_provider *p, enum auth_step step)
+static enum auth_step after_google_step(struct credential_provider *provider, enum auth_step step)
 {
-    return step == AUTH_DONE ? store_token(p, &p->google.token) : step;
+    return step == AUTH_DONE ? store_token(provider, &provider->google.token) : step;
 }
 
-static enum auth_step after_aws_step(struct credential_provider *p, enum auth_step step,
+static enum auth_step after_aws_step(struct credential_provider *provider, enum auth_step step,
                                      struct err *err)
 {
     if (step == AUTH_DONE)
-        return store(p, (struct credentials){ .aws = p->aws.value, .aws_region = p->aws.region },
-                     AWS_VALID_MS);
+        return store_credentials(
+            provider,
+            (struct credentials){ .aws = provider->aws.value, .aws_region = provider->aws.region },
+            AWS_VALID_MS);
 
     /* Once there have been keys, their absence is an outage of their source. */
-    if (step == AUTH_FAILED && p->aws.found_no_source && p->aws.options.allows_anonymous &&
-        p->value.aws.access_key.n == 0) {
-        if (p->value.aws_region.n == 0)
+    if (step == AUTH_FAILED && provider->aws.found_no_source &&
+        provider->aws.options.allows_anonymous && provider->value.aws.access_key.n == 0) {
+        if (provider->value.aws_region.n == 0)
             log_warn("No AWS credentials were found, sending unsigned requests", LOG_ERR(err));
-        return store(p, (struct credentials){ .aws_region = p->aws.region }, AWS_VALID_MS);
+        return store_credentials(
+            provider, (struct credentials){ .aws_region = provider->aws.region }, AWS_VALID_MS);
     }
     if (step != AUTH_REJECTED)
         return step;
@@ -225,110 +236,115 @@ static enum auth_step after_aws_step(struct credential_provider *p, enum auth_st
     return AUTH_FAILED;
 }
 
-static enum auth_step start_aws(struct credential_provider *p, const struct auth_env *env,
-                                const struct credential_source *s, struct auth_request *next,
+static enum auth_step start_aws(struct credential_provider *provider, const struct auth_env *env,
+                                const struct credential_source *source, struct auth_request *next,
                                 struct err *err)
 {
-    const struct str region = aws_region(env, s->aws->region);
-    p->aws = (struct aws_credentials){ .config = s->aws,
-                                       .options = s->aws_options,
-                                       .http = s->http,
-                                       .region = region.n ? region : s->aws_options.region };
-    if (p->aws.region.n == 0) {
+    const struct str region = aws_region(env, source->aws->region);
+    provider->aws =
+        (struct aws_credentials){ .config = source->aws,
+                                  .options = source->aws_options,
+                                  .http = source->http,
+                                  .region = region.n ? region : source->aws_options.region };
+    if (provider->aws.region.n == 0) {
         err_set(err, ERR_INVALID, "region not configured in sigv4 or in default credentials chain");
         return AUTH_FAILED;
     }
-    return after_aws_step(p, aws_credentials_start(&p->aws, env, next, err), err);
+    return after_aws_step(provider, aws_credentials_start(&provider->aws, env, next, err), err);
 }
 
 /* ---- Public functions ---- */
 
 struct credential_provider *credential_provider_new(void)
 {
-    struct credential_provider *p = MEM_NEW(struct credential_provider);
-    arena_init(&p->value_arena, ARENA_NO_LIMIT);
-    arena_init(&p->arena, ARENA_NO_LIMIT);
-    return p;
+    struct credential_provider *provider = MEM_NEW(struct credential_provider);
+    arena_init(&provider->value_arena, ARENA_NO_LIMIT);
+    arena_init(&provider->arena, ARENA_NO_LIMIT);
+    return provider;
 }
 
-void credential_provider_free(struct credential_provider *p)
+void credential_provider_free(struct credential_provider *provider)
 {
-    if (!p)
+    if (!provider)
         return;
     for (size_t i = 0; i < AWS_CACHE_ENTRIES; i++) {
-        buf_deinit(&p->aws_cache[i].key);
-        buf_deinit(&p->aws_cache[i].value);
+        buf_deinit(&provider->aws_cache[i].key);
+        buf_deinit(&provider->aws_cache[i].value);
     }
-    arena_deinit(&p->value_arena);
-    arena_deinit(&p->arena);
-    mem_free(p);
+    arena_deinit(&provider->value_arena);
+    arena_deinit(&provider->arena);
+    mem_free(provider);
 }
 
-enum credential_state credential_provider_state(const struct credential_provider *p, mono_ms now)
+enum credential_state credential_provider_state(const struct credential_provider *provider,
+                                                mono_ms now)
 {
-    if (!mono_before(now, p->valid_until))
+    if (!mono_before(now, provider->valid_until))
         return CREDENTIALS_MISSING;
-    return mono_before(now, p->renew_at) ? CREDENTIALS_FRESH : CREDENTIALS_DUE;
+    return mono_before(now, provider->renew_at) ? CREDENTIALS_FRESH : CREDENTIALS_DUE;
 }
 
-const struct credentials *credential_provider_value(const struct credential_provider *p)
+const struct credentials *credential_provider_value(const struct credential_provider *provider)
 {
-    return &p->value;
+    return &provider->value;
 }
 
-void credential_provider_invalidate(struct credential_provider *p)
+void credential_provider_invalidate(struct credential_provider *provider)
 {
-    p->valid_until = (mono_ms){ 0 };
+    provider->valid_until = (mono_ms){ 0 };
 }
 
-enum auth_step credential_provider_start(struct credential_provider *p,
+enum auth_step credential_provider_start(struct credential_provider *provider,
                                          const struct credential_source *source,
                                          const struct credential_system *system,
                                          struct auth_request *next, struct err *err)
 {
-    arena_reset(&p->arena);
-    p->oauth2_retry.url = STR_EMPTY;
-    const struct auth_env env = enter(p, system);
+    arena_reset(&provider->arena);
+    provider->oauth2_retry.url = STR_EMPTY;
+    const struct auth_env env = begin_step(provider, system);
     struct err cause = { 0 };
     enum auth_step step;
 
     if (source->oauth2) {
-        p->kind = EXCHANGE_OAUTH2;
-        step = start_oauth2(p, &env, source, next, &cause) ? AUTH_SEND_REQUEST : AUTH_FAILED;
+        provider->kind = EXCHANGE_OAUTH2;
+        step = start_oauth2(provider, &env, source, next, &cause) ? AUTH_SEND_REQUEST : AUTH_FAILED;
     } else if (source->azure) {
-        p->kind = EXCHANGE_AZURE;
+        provider->kind = EXCHANGE_AZURE;
         step = azure_token_request(&env, source->azure, source->http, next, &cause)
                    ? AUTH_SEND_REQUEST
                    : AUTH_FAILED;
     } else if (source->google) {
-        p->kind = EXCHANGE_GOOGLE;
-        step = after_google_step(
-            p, google_token_start(&p->google, &env, source->google, source->http, next, &cause));
+        provider->kind = EXCHANGE_GOOGLE;
+        step =
+            after_google_step(provider, google_token_start(&provider->google, &env, source->google,
+                                                           source->http, next, &cause));
     } else {
-        p->kind = EXCHANGE_AWS;
-        step = start_aws(p, &env, source, next, &cause);
+        provider->kind = EXCHANGE_AWS;
+        step = start_aws(provider, &env, source, next, &cause);
     }
-    return tolerate_failure(p, step, &cause, err);
+    return tolerate_failure(provider, step, &cause, err);
 }
 
-enum auth_step credential_provider_resume(struct credential_provider *p,
+enum auth_step credential_provider_resume(struct credential_provider *provider,
                                           const struct credential_system *system,
                                           const struct auth_response *response,
                                           struct auth_request *next, struct err *err)
 {
-    const struct auth_env env = enter(p, system);
+    const struct auth_env env = begin_step(provider, system);
     struct err cause = { 0 };
     enum auth_step step;
 
     /* Later requests of the exchange may point into the body. */
-    struct auth_response r = *response;
-    r.body = arena_str(&p->arena, r.body);
+    struct auth_response copy = *response;
+    copy.body = arena_str(&provider->arena, copy.body);
 
-    if (p->kind == EXCHANGE_GOOGLE)
-        step = after_google_step(p, google_token_resume(&p->google, &env, &r, next, &cause));
-    else if (p->kind == EXCHANGE_AWS)
-        step = after_aws_step(p, aws_credentials_resume(&p->aws, &env, &r, next, &cause), &cause);
+    if (provider->kind == EXCHANGE_GOOGLE)
+        step = after_google_step(provider,
+                                 google_token_resume(&provider->google, &env, &copy, next, &cause));
+    else if (provider->kind == EXCHANGE_AWS)
+        step = after_aws_step(
+            provider, aws_credentials_resume(&provider->aws, &env, &copy, next, &cause), &cause);
     else
-        step = resume_token(p, &r, next, &cause);
-    return tolerate_failure(p, step, &cause, err);
+        step = resume_token(provider, &copy, next, &cause);
+    return tolerate_failure(provider, step, &cause, err);
 }

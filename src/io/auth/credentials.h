@@ -47,7 +47,7 @@ struct credentials {
 };
 
 /* Returns a copy whose strings are allocated in the arena. */
-struct credentials credentials_copy(struct arena *a, const struct credentials *c);
+struct credentials credentials_copy(struct arena *arena, const struct credentials *credentials);
 
 enum credential_state {
     CREDENTIALS_MISSING, /* There are none, or they have expired. */
@@ -61,16 +61,17 @@ struct credential_provider;
 struct credential_provider *credential_provider_new(void);
 
 /* Frees the provider. Accepts NULL. */
-void credential_provider_free(struct credential_provider *p);
+void credential_provider_free(struct credential_provider *provider);
 
-enum credential_state credential_provider_state(const struct credential_provider *p, mono_ms now);
+enum credential_state credential_provider_state(const struct credential_provider *provider,
+                                                mono_ms now);
 
 /* Returns the most recent credentials, which stay valid in memory until the next start or resume.
  * After AUTH_DONE they should be used even if their lifetime is too short to be cached. */
-const struct credentials *credential_provider_value(const struct credential_provider *p);
+const struct credentials *credential_provider_value(const struct credential_provider *provider);
 
 /* Discards the credentials, for use after a server has rejected them. */
-void credential_provider_invalidate(struct credential_provider *p);
+void credential_provider_invalidate(struct credential_provider *provider);
 
 /* Start and continue obtaining credentials. A start abandons an unfinished exchange. source->aws and
  * source->http must stay valid until the exchange ends; everything else is needed only during the
@@ -79,11 +80,11 @@ void credential_provider_invalidate(struct credential_provider *p);
  * With AUTH_SEND_REQUEST, *next is valid until the next start. AUTH_FAILED sets err. If a renewal
  * fails while the old credentials are valid, a warning is logged and the result is AUTH_DONE.
  * AUTH_REJECTED is not returned. */
-enum auth_step credential_provider_start(struct credential_provider *p,
+enum auth_step credential_provider_start(struct credential_provider *provider,
                                          const struct credential_source *source,
                                          const struct credential_system *system,
                                          struct auth_request *next, struct err *err);
-enum auth_step credential_provider_resume(struct credential_provider *p,
+enum auth_step credential_provider_resume(struct credential_provider *provider,
                                           const struct credential_system *system,
                                           const struct auth_response *response,
                                           struct auth_request *next, struct err *err);

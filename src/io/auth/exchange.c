@@ -11,15 +11,15 @@ struct auth_request auth_get(const struct http_client_config *http, struct str u
 struct auth_request auth_post_form(const struct http_client_config *http, struct str url,
                                    struct str form)
 {
-    struct auth_request q = { .method = STR("POST"), .url = url, .body = form, .http = http };
-    auth_add_header(&q, STR("Content-Type"), STR("application/x-www-form-urlencoded"));
-    return q;
+    struct auth_request request = { .method = STR("POST"), .url = url, .body = form, .http = http };
+    auth_add_header(&request, STR("Content-Type"), STR("application/x-www-form-urlencoded"));
+    return request;
 }
 
-void auth_add_header(struct auth_request *q, struct str name, struct str value)
+void auth_add_header(struct auth_request *request, struct str name, struct str value)
 {
-    ASSERT(q->headers_count < AUTH_HEADERS_MAX);
-    q->headers[q->headers_count++] = (struct http_header){ name, value };
+    ASSERT(request->headers_count < AUTH_HEADERS_MAX);
+    request->headers[request->headers_count++] = (struct http_header){ name, value };
 }
 
 json_t *auth_json_parse(struct str text, struct err *err)
@@ -43,7 +43,7 @@ json_t *auth_json_parse(struct str text, struct err *err)
     return NULL;
 }
 
-struct str auth_json_text(struct arena *a, const json_t *object, const char *key)
+struct str auth_json_text(struct arena *arena, const json_t *object, const char *key)
 {
-    return arena_str(a, str_c(json_string_value(json_object_get(object, key))));
+    return arena_str(arena, str_c(json_string_value(json_object_get(object, key))));
 }

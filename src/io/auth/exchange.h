@@ -69,7 +69,7 @@ struct auth_request auth_post_form(const struct http_client_config *http, struct
                                    struct str form);
 
 /* Adds a header, for which the request must have room. The strings are borrowed. */
-void auth_add_header(struct auth_request *q, struct str name, struct str value);
+void auth_add_header(struct auth_request *request, struct str name, struct str value);
 
 /* Parses a JSON object. The caller releases the result with json_decref(). Returns NULL with
  * ERR_INVALID or ERR_LIMIT; the message gives the position but never quotes the text. */
@@ -77,6 +77,6 @@ struct json_t *auth_json_parse(struct str text, struct err *err);
 
 /* Returns a copy of a string member in the arena. It is empty if object is NULL, or if the member is
  * missing or has another type. */
-struct str auth_json_text(struct arena *a, const struct json_t *object, const char *key);
+struct str auth_json_text(struct arena *arena, const struct json_t *object, const char *key);
 
 #endif

@@ -21,18 +21,18 @@ struct google_exchange {
     /* The remaining fields are private. */
     enum { GOOGLE_ACCESS_TOKEN, GOOGLE_SUBJECT_TOKEN, GOOGLE_IMPERSONATION } awaited;
     struct str subject_field;          /* The JSON member with the subject token. Empty for text. */
-    struct auth_request exchange;      /* Its form lacks the subject token. */
+    struct auth_request sts_request;   /* Its form lacks the subject token. */
     struct auth_request impersonation; /* It lacks the authorization. The URL may be empty. */
 };
 
 /* Start and continue an exchange. `http` is used for all requests except those to a metadata service,
  * and must stay valid until the exchange ends. All calls must use the same arena. AUTH_FAILED sets
  * err. */
-enum auth_step google_token_start(struct google_exchange *x, const struct auth_env *env,
+enum auth_step google_token_start(struct google_exchange *exchange, const struct auth_env *env,
                                   const struct google_identity *identity,
                                   const struct http_client_config *http, struct auth_request *next,
                                   struct err *err);
-enum auth_step google_token_resume(struct google_exchange *x, const struct auth_env *env,
+enum auth_step google_token_resume(struct google_exchange *exchange, const struct auth_env *env,
                                    const struct auth_response *response, struct auth_request *next,
                                    struct err *err);
 

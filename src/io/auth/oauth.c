@@ -18,9 +18,9 @@
 /* The same lifetime as upstream. Token endpoints reject long-lived assertions. */
 static const int64_t ASSERTION_LIFE_S = 600;
 
-bool oauth_is_jwt(const struct http_oauth2_config *c)
+bool oauth_is_jwt(const struct http_oauth2_config *config)
 {
-    return str_eq(c->grant_type, STR(HTTP_OAUTH2_GRANT_JWT));
+    return str_eq(config->grant_type, STR(HTTP_OAUTH2_GRANT_JWT));
 }
 
 /* ---- Forms ---- */
@@ -33,124 +33,131 @@ struct form {
 
 /* Sets a parameter and replaces any earlier value, which lets endpoint_params override the grant
  * type. */
-static void form_set(struct form *f, struct str key, struct str value)
+static void form_set(struct form *form, struct str key, struct str value)
 {
     size_t at = 0;
-    while (at < f->n && !str_eq(f->v[at].key, key))
+    while (at < form->n && !str_eq(form->v[at].key, key))
         at++;
-    f->v[at] = (struct str_pair){ key, value };
-    f->n += at == f->n;
+    form->v[at] = (struct str_pair){ key, value };
+    if (at == form->n)
+        form->n++;
 }
 
 /* Encodes the form sorted by key, like Go's url.Values.Encode. */
-static struct str form_encode(struct form *f)
+static struct str form_encode(struct form *form)
 {
-    struct buf b = { 0 };
-    str_map_sort(f->v, f->n);
-    for (size_t i = 0; i < f->n; i++) {
-        buf_c(&b, i ? "&" : "");
-        http_query_escape(&b, f->v[i].key);
-        buf_byte(&b, '=');
-        http_query_escape(&b, f->v[i].value);
+    struct buf text = { 0 };
+    str_map_sort(form->v, form->n);
+    for (size_t i = 0; i < form->n; i++) {
+        buf_c(&text, i ? "&" : "");
+        http_query_escape(&text, form->v[i].key);
+        buf_byte(&text, '=');
+        http_query_escape(&text, form->v[i].value);
     }
-    return arena_str_take(f->arena, &b);
+    return arena_str_take(form->arena, &text);
 }
 
-static struct str joined_scopes(struct arena *a, const struct http_oauth2_config *c)
+static struct str joined_scopes(struct arena *arena, const struct http_oauth2_config *config)
 {
-    struct buf b = { 0 };
-    for (size_t i = 0; i < c->scopes.n; i++) {
-        buf_c(&b, i ? " " : "");
-        buf_str(&b, c->scopes.v[i]);
+    struct buf text = { 0 };
+    for (size_t i = 0; i < config->scopes.n; i++) {
+        buf_c(&text, i ? " " : "");
+        buf_str(&text, config->scopes.v[i]);
     }
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &text);
 }
 
 /* Returns the parameters common to both grants, with room for two more. */
-static struct form form_of(struct arena *a, const struct http_oauth2_config *c, struct str grant,
-                           struct str assertion)
+static struct form form_of(struct arena *arena, const struct http_oauth2_config *config,
+                           struct str grant, struct str assertion)
 {
-    struct form f = { .arena = a,
-                      .v = arena_alloc_array(a, c->endpoint_params.n + 5, sizeof *f.v) };
-    form_set(&f, STR("grant_type"), grant);
+    enum { STANDARD_PARAMS_MAX = 5 };
+    struct form form = { .arena = arena,
+                         .v = arena_alloc_array(arena,
+                                                config->endpoint_params.n + STANDARD_PARAMS_MAX,
+                                                sizeof *form.v) };
+    form_set(&form, STR("grant_type"), grant);
     if (assertion.n)
-        form_set(&f, STR("assertion"), assertion);
-    if (c->scopes.n)
-        form_set(&f, STR("scope"), joined_scopes(a, c));
-    for (size_t i = 0; i < c->endpoint_params.n; i++)
-        form_set(&f, c->endpoint_params.v[i].key, c->endpoint_params.v[i].value);
-    return f;
+        form_set(&form, STR("assertion"), assertion);
+    if (config->scopes.n)
+        form_set(&form, STR("scope"), joined_scopes(arena, config));
+    for (size_t i = 0; i < config->endpoint_params.n; i++)
+        form_set(&form, config->endpoint_params.v[i].key, config->endpoint_params.v[i].value);
+    return form;
 }
 
-struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret,
-                             bool in_params)
+struct str oauth_client_form(struct arena *arena, const struct http_oauth2_config *config,
+                             struct str secret, bool in_params)
 {
-    struct form f = form_of(a, c, STR("client_credentials"), STR_EMPTY);
+    struct form form = form_of(arena, config, STR("client_credentials"), STR_EMPTY);
     if (in_params) {
-        form_set(&f, STR("client_id"), c->client_id);
+        form_set(&form, STR("client_id"), config->client_id);
         if (secret.n)
-            form_set(&f, STR("client_secret"), secret);
+            form_set(&form, STR("client_secret"), secret);
     }
-    return form_encode(&f);
+    return form_encode(&form);
 }
 
-struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c,
+struct str oauth_authorization(struct arena *arena, const struct http_oauth2_config *config,
                                struct str secret)
 {
     struct buf id = { 0 }, pass = { 0 }, b = { 0 };
-    http_query_escape(&id, c->client_id);
+    http_query_escape(&id, config->client_id);
     http_query_escape(&pass, secret);
     http_basic_write(&b, buf_view(&id), buf_view(&pass));
     buf_deinit(&id);
     buf_deinit(&pass);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
 /* ---- Assertions ---- */
 
-static bool has_claim(const struct http_oauth2_config *c, struct str name)
+static bool has_claim(const struct http_oauth2_config *config, struct str name)
 {
-    return c->claims && c->claims->kind == YAML_MAPPING && yaml_get(c->claims, name) != NULL;
+    return config->claims && config->claims->kind == YAML_MAPPING &&
+           yaml_get(config->claims, name) != NULL;
 }
 
-static void claim_str(struct json_writer *w, const struct http_oauth2_config *c, struct str name,
-                      struct str value)
+static void claim_str(struct json_writer *writer, const struct http_oauth2_config *config,
+                      struct str name, struct str value)
 {
-    if (value.n && !has_claim(c, name))
-        jw_kv(w, name, value);
+    if (value.n && !has_claim(config, name))
+        jw_kv(writer, name, value);
 }
 
-static void claim_time(struct json_writer *w, const struct http_oauth2_config *c, struct str name,
-                       int64_t unix_s)
+static void claim_time(struct json_writer *writer, const struct http_oauth2_config *config,
+                       struct str name, int64_t unix_s)
 {
-    if (has_claim(c, name))
+    if (has_claim(config, name))
         return;
-    jw_kv_i64(w, name, unix_s);
+    jw_kv_i64(writer, name, unix_s);
 }
 
 /* Writes the claims. A configured claim replaces a default claim of the same name. */
-static void write_claims(struct buf *b, struct arena *a, const struct http_oauth2_config *c,
-                         struct wire_time now, struct str id)
+static void write_claims(struct buf *out, struct arena *arena,
+                         const struct http_oauth2_config *config, struct wire_time now,
+                         struct str id)
 {
-    struct json_writer w;
-    json_writer_init(&w, b);
-    jw_object(&w);
-    claim_str(&w, c, STR("iss"), c->iss.n ? c->iss : c->client_id);
-    claim_str(&w, c, STR("sub"), c->client_id);
-    claim_str(&w, c, STR("aud"), c->audience.n ? c->audience : c->token_url);
-    claim_str(&w, c, STR("jti"), id);
-    claim_str(&w, c, STR("scope"), joined_scopes(a, c));
-    claim_time(&w, c, STR("iat"), now.s);
-    claim_time(&w, c, STR("exp"), now.s + ASSERTION_LIFE_S);
+    struct json_writer writer;
+    json_writer_init(&writer, out);
+    jw_object(&writer);
+    claim_str(&writer, config, STR("iss"), config->iss.n ? config->iss : config->client_id);
+    claim_str(&writer, config, STR("sub"), config->client_id);
+    claim_str(&writer, config, STR("aud"),
+              config->audience.n ? config->audience : config->token_url);
+    claim_str(&writer, config, STR("jti"), id);
+    claim_str(&writer, config, STR("scope"), joined_scopes(arena, config));
+    claim_time(&writer, config, STR("iat"), now.s);
+    claim_time(&writer, config, STR("exp"), now.s + ASSERTION_LIFE_S);
 
-    if (c->claims && c->claims->kind == YAML_MAPPING) {
-        for (size_t i = 0; i < c->claims->n; i++) {
-            jw_key(&w, c->claims->pairs[i].key->text);
-            yaml_write_json(&w, c->claims->pairs[i].value);
+    if (config->claims && config->claims->kind == YAML_MAPPING) {
+        for (size_t i = 0; i < config->claims->n; i++) {
+            jw_key(&writer, config->claims->pairs[i].key->text);
+            yaml_write_json(&writer, config->claims->pairs[i].value);
         }
     }
 
-    jw_object_end(&w);
+    jw_object_end(&writer);
 }
 
 static const struct {
@@ -162,48 +169,52 @@ static const struct {
     { STR_INIT("RS512"), RSA_SHA512 },
 };
 
-bool oauth_jwt(struct arena *a, struct str header, struct str claims, struct str key_pem,
+bool oauth_jwt(struct arena *arena, struct str header, struct str claims, struct str key_pem,
                enum rsa_hash hash, struct str *jwt, struct err *err)
 {
-    struct buf b = { 0 }, signature = { 0 };
-    base64_encode(header, BASE64_URL_RAW, &b);
-    buf_byte(&b, '.');
-    base64_encode(claims, BASE64_URL_RAW, &b);
-    bool ok = rsa_sign(key_pem, hash, buf_view(&b), &signature, err);
-    buf_byte(&b, '.');
-    base64_encode(arena_str_take(a, &signature), BASE64_URL_RAW, &b);
-    *jwt = arena_str_take(a, &b);
+    struct buf text = { 0 }, signature = { 0 };
+    base64_encode(header, BASE64_URL_RAW, &text);
+    buf_byte(&text, '.');
+    base64_encode(claims, BASE64_URL_RAW, &text);
+    bool ok = rsa_sign(key_pem, hash, buf_view(&text), &signature, err);
+    buf_byte(&text, '.');
+    base64_encode(arena_str_take(arena, &signature), BASE64_URL_RAW, &text);
+    *jwt = arena_str_take(arena, &text);
     return ok;
 }
 
-bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c, struct str key_pem,
-                    struct wire_time now, struct str id, struct str *form, struct err *err)
+bool oauth_jwt_form(struct arena *arena, const struct http_oauth2_config *config,
+                    struct str key_pem, struct wire_time now, struct str id, struct str *form,
+                    struct err *err)
 {
     size_t alg = 0;
     for (size_t i = 0; i < ARRAY_LEN(algorithms); i++)
-        if (str_eq(algorithms[i].name, c->signature_algorithm))
+        if (str_eq(algorithms[i].name, config->signature_algorithm))
             alg = i;
     struct buf header = { 0 }, claims = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &header);
-    jw_object(&w);
-    jw_kv(&w, STR("alg"), algorithms[alg].name);
-    if (c->client_certificate_key_id.n)
-        jw_kv(&w, STR("kid"), c->client_certificate_key_id);
-    jw_kv(&w, STR("typ"), STR("JWT"));
-    jw_object_end(&w);
-    write_claims(&claims, a, c, now, id);
+    struct json_writer writer;
+    json_writer_init(&writer, &header);
+    jw_object(&writer);
+    jw_kv(&writer, STR("alg"), algorithms[alg].name);
+    if (config->client_certificate_key_id.n)
+        jw_kv(&writer, STR("kid"), config->client_certificate_key_id);
+    jw_kv(&writer, STR("typ"), STR("JWT"));
+    jw_object_end(&writer);
+    write_claims(&claims, arena, config, now, id);
     struct str jwt;
-    if (!oauth_jwt(a, arena_str_take(a, &header), arena_str_take(a, &claims), key_pem,
+    if (!oauth_jwt(arena, arena_str_take(arena, &header), arena_str_take(arena, &claims), key_pem,
                    algorithms[alg].hash, &jwt, err))
         return false;
 
-    struct form f = form_of(a, c, STR(HTTP_OAUTH2_GRANT_JWT), jwt);
-    *form = form_encode(&f);
+    struct form params = form_of(arena, config, STR(HTTP_OAUTH2_GRANT_JWT), jwt);
+    *form = form_encode(&params);
     return true;
 }
 
 /* ---- Responses ---- */
+
+enum { QUOTED_BYTES_MAX = 512 };
+static const double LIFETIME_S_MAX = 1e12; /* A token with a longer lifetime never expires. */
 
 struct token_response {
     struct str access_token, token_type, error, description, uri;
@@ -212,7 +223,7 @@ struct token_response {
 
 static void response_set(struct token_response *out, struct str key, struct str value)
 {
-    double v;
+    double seconds;
     if (str_eq(key, STR("access_token")))
         out->access_token = value;
     else if (str_eq(key, STR("token_type")))
@@ -223,11 +234,12 @@ static void response_set(struct token_response *out, struct str key, struct str 
         out->description = value;
     else if (str_eq(key, STR("error_uri")))
         out->uri = value;
-    else if (str_eq(key, STR("expires_in")) && num_parse_f64(value, &v, NULL))
-        out->expires_in_s = v;
+    else if (str_eq(key, STR("expires_in")) && num_parse_f64(value, &seconds, NULL))
+        out->expires_in_s = seconds;
 }
 
-static bool read_json(struct arena *a, struct str body, struct token_response *out, struct err *err)
+static bool read_json(struct arena *arena, struct str body, struct token_response *out,
+                      struct err *err)
 {
     json_t *document = auth_json_parse(body, err), *value;
     const char *key;
@@ -237,7 +249,7 @@ static bool read_json(struct arena *a, struct str body, struct token_response *o
     /* Some servers send the lifetime as a string, which response_set() handles. */
     json_object_foreach (document, key, value)
         if (json_is_string(value))
-            response_set(out, str_c(key), auth_json_text(a, document, key));
+            response_set(out, str_c(key), auth_json_text(arena, document, key));
     value = json_object_get(document, "expires_in");
     if (json_is_number(value))
         out->expires_in_s = json_number_value(value);
@@ -246,36 +258,37 @@ static bool read_json(struct arena *a, struct str body, struct token_response *o
     return true;
 }
 
-static void read_form(struct arena *a, struct str body, struct token_response *out)
+static void read_form(struct arena *arena, struct str body, struct token_response *out)
 {
-    struct http_params ps;
-    http_params_parse(a, body, &ps);
-    for (size_t i = 0; i < ps.n; i++)
-        response_set(out, ps.v[i].name, ps.v[i].value);
+    struct http_params params;
+    http_params_parse(arena, body, &params);
+    for (size_t i = 0; i < params.n; i++)
+        response_set(out, params.v[i].name, params.v[i].value);
 }
 
+/* Sets err from the error fields of RFC 6749, section 5.2, or else from the status and body. Returns false. */
 static bool fail_with(const struct token_response *response, int status, struct str body,
                       struct err *err)
 {
-    struct buf b = { 0 };
+    struct buf text = { 0 };
     if (response->error.n) {
-        buf_c(&b, "oauth2: ");
-        go_quote(&b, response->error);
+        buf_c(&text, "oauth2: ");
+        go_quote(&text, response->error);
         if (response->description.n) {
-            buf_byte(&b, ' ');
-            go_quote(&b, response->description);
+            buf_byte(&text, ' ');
+            go_quote(&text, response->description);
         }
         if (response->uri.n) {
-            buf_byte(&b, ' ');
-            go_quote(&b, response->uri);
+            buf_byte(&text, ' ');
+            go_quote(&text, response->uri);
         }
     } else {
-        buf_printf(&b, "oauth2: cannot fetch token: %d %.*s\nResponse: %.*s", status,
-                   STR_ARG(http_status_text(status)), STR_ARG(str_sub(body, 0, 512)));
+        buf_printf(&text, "oauth2: cannot fetch token: %d %.*s\nResponse: %.*s", status,
+                   STR_ARG(http_status_text(status)), STR_ARG(str_sub(body, 0, QUOTED_BYTES_MAX)));
     }
 
-    err_set(err, ERR_IO, "%.*s", STR_ARG(buf_view(&b)));
-    buf_deinit(&b);
+    err_set(err, ERR_IO, "%.*s", STR_ARG(buf_view(&text)));
+    buf_deinit(&text);
     return false;
 }
 
@@ -288,24 +301,24 @@ static struct str type_name(struct str type)
     return type.n ? type : STR("Bearer");
 }
 
-bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body,
+bool oauth_parse(struct arena *arena, int status, struct str content_type, struct str body,
                  struct oauth_token *token, struct err *err)
 {
     struct token_response response = { 0 };
     struct http_media_type media;
     struct err why;
 
-    bool ok = status >= 200 && status <= 299, read = true;
-    if (!http_media_type_parse(a, content_type, &media, &why))
+    bool is_success = status >= 200 && status <= 299, is_parsed = true;
+    if (!http_media_type_parse(arena, content_type, &media, &why))
         media.type = STR_EMPTY;
     if (str_eq(media.type, STR("application/x-www-form-urlencoded")) ||
         str_eq(media.type, STR("text/plain")))
-        read_form(a, body, &response);
+        read_form(arena, body, &response);
     else
-        read = read_json(a, body, &response, &why);
-    if (!ok || (read && response.error.n))
+        is_parsed = read_json(arena, body, &response, &why);
+    if (!is_success || (is_parsed && response.error.n))
         return fail_with(&response, status, body, err);
-    if (!read)
+    if (!is_parsed)
         return err_set(err, ERR_IO, "oauth2: cannot parse json: %s", why.text);
     if (response.access_token.n == 0)
         return err_set(err, ERR_IO, "oauth2: server response missing access_token");
@@ -313,58 +326,61 @@ bool oauth_parse(struct arena *a, int status, struct str content_type, struct st
         !http_header_value_valid(response.token_type))
         return err_set(err, ERR_IO, "oauth2: server response has control characters in its token");
 
-    token->authorization = arena_printf(a, "%.*s %.*s", STR_ARG(type_name(response.token_type)),
+    token->authorization = arena_printf(arena, "%.*s %.*s", STR_ARG(type_name(response.token_type)),
                                         STR_ARG(response.access_token));
     token->lifetime_ms = INT64_MAX;
-    if (response.expires_in_s > 0 && response.expires_in_s < 1e12)
+    if (response.expires_in_s > 0 && response.expires_in_s < LIFETIME_S_MAX)
         token->lifetime_ms = (int64_t)(response.expires_in_s * 1000);
     return true;
 }
 
-bool oauth_parse_json(struct arena *a, const struct auth_response *r, struct oauth_token *token,
-                      struct err *err)
+bool oauth_parse_json(struct arena *arena, const struct auth_response *response,
+                      struct oauth_token *token, struct err *err)
 {
-    return r->arrived ? oauth_parse(a, r->status, STR("application/json"), r->body, token, err)
-                      : err_copy(err, &r->err);
+    return response->arrived ? oauth_parse(arena, response->status, STR("application/json"),
+                                           response->body, token, err)
+                             : err_copy(err, &response->err);
 }
 
-static void add_text(struct buf *b, struct str s)
+/* Appends a text with its length, so that different sequences of texts never look alike. */
+static void add_text(struct buf *out, struct str text)
 {
-    buf_printf(b, "%zu:", s.n);
-    buf_str(b, s);
+    buf_printf(out, "%zu:", text.n);
+    buf_str(out, text);
 }
 
-struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, struct str secret)
+struct str oauth_cache_key(struct arena *arena, const struct http_oauth2_config *config,
+                           struct str secret)
 {
-    struct buf b = { 0 }, hex = { 0 };
-    const struct str parts[] = { c->client_id,
+    struct buf inputs = { 0 }, hex = { 0 };
+    const struct str parts[] = { config->client_id,
                                  secret,
-                                 c->client_certificate_key_id,
-                                 c->grant_type,
-                                 c->signature_algorithm,
-                                 c->iss,
-                                 c->audience,
-                                 c->token_url };
+                                 config->client_certificate_key_id,
+                                 config->grant_type,
+                                 config->signature_algorithm,
+                                 config->iss,
+                                 config->audience,
+                                 config->token_url };
 
     for (size_t i = 0; i < ARRAY_LEN(parts); i++)
-        add_text(&b, parts[i]);
-    for (size_t i = 0; i < c->scopes.n; i++)
-        add_text(&b, c->scopes.v[i]);
-    buf_byte(&b, ';');
+        add_text(&inputs, parts[i]);
+    for (size_t i = 0; i < config->scopes.n; i++)
+        add_text(&inputs, config->scopes.v[i]);
+    buf_byte(&inputs, ';');
 
-    for (size_t i = 0; i < c->endpoint_params.n; i++) {
-        add_text(&b, c->endpoint_params.v[i].key);
-        add_text(&b, c->endpoint_params.v[i].value);
+    for (size_t i = 0; i < config->endpoint_params.n; i++) {
+        add_text(&inputs, config->endpoint_params.v[i].key);
+        add_text(&inputs, config->endpoint_params.v[i].value);
     }
 
-    if (c->claims) {
-        struct json_writer w;
-        json_writer_init(&w, &b);
-        yaml_write_json(&w, c->claims);
+    if (config->claims) {
+        struct json_writer writer;
+        json_writer_init(&writer, &inputs);
+        yaml_write_json(&writer, config->claims);
     }
 
-    hash_sha256_hex(buf_view(&b), &hex);
-    explicit_bzero(b.p, b.n);
-    buf_deinit(&b);
-    return arena_str_take(a, &hex);
+    hash_sha256_hex(buf_view(&inputs), &hex);
+    explicit_bzero(inputs.p, inputs.n);
+    buf_deinit(&inputs);
+    return arena_str_take(arena, &hex);
 }

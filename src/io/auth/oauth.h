@@ -16,23 +16,23 @@
 
 /* Returns true for the JWT bearer grant, whose secret is a PEM key, and false for client
  * credentials. */
-bool oauth_is_jwt(const struct http_oauth2_config *c);
+bool oauth_is_jwt(const struct http_oauth2_config *config);
 
 /* Returns the client_credentials form. It includes the client ID and secret if in_params is set;
  * otherwise, send them with oauth_authorization(). */
-struct str oauth_client_form(struct arena *a, const struct http_oauth2_config *c, struct str secret,
-                             bool in_params);
-struct str oauth_authorization(struct arena *a, const struct http_oauth2_config *c,
+struct str oauth_client_form(struct arena *arena, const struct http_oauth2_config *config,
+                             struct str secret, bool in_params);
+struct str oauth_authorization(struct arena *arena, const struct http_oauth2_config *config,
                                struct str secret);
 
 /* Builds the form with a signed assertion whose jti is id. Fails if the key is invalid. */
-MUST_CHECK bool oauth_jwt_form(struct arena *a, const struct http_oauth2_config *c,
+MUST_CHECK bool oauth_jwt_form(struct arena *arena, const struct http_oauth2_config *config,
                                struct str key_pem, struct wire_time now, struct str id,
                                struct str *form, struct err *err);
 
 /* Signs a JWT with the given JSON header and claims. Fails if the key is invalid. */
-MUST_CHECK bool oauth_jwt(struct arena *a, struct str header, struct str claims, struct str key_pem,
-                          enum rsa_hash hash, struct str *jwt, struct err *err);
+MUST_CHECK bool oauth_jwt(struct arena *arena, struct str header, struct str claims,
+                          struct str key_pem, enum rsa_hash hash, struct str *jwt, struct err *err);
 
 struct oauth_token {
     struct str authorization; /* "Bearer xyz", in the arena */
@@ -41,16 +41,17 @@ struct oauth_token {
 
 /* Parses a token response. Error texts match Go's, for example `oauth2: "invalid_client"` or
  * `oauth2: server response missing access_token`. */
-MUST_CHECK bool oauth_parse(struct arena *a, int status, struct str content_type, struct str body,
-                            struct oauth_token *token, struct err *err);
+MUST_CHECK bool oauth_parse(struct arena *arena, int status, struct str content_type,
+                            struct str body, struct oauth_token *token, struct err *err);
 
 /* Like oauth_parse(), for a server that always sends JSON. If no response arrived, it fails with the
  * response's error. */
-MUST_CHECK bool oauth_parse_json(struct arena *a, const struct auth_response *r,
+MUST_CHECK bool oauth_parse_json(struct arena *arena, const struct auth_response *response,
                                  struct oauth_token *token, struct err *err);
 
 /* Returns a key that is equal for configurations that can share tokens. It contains a digest and no
  * secret. */
-struct str oauth_cache_key(struct arena *a, const struct http_oauth2_config *c, struct str secret);
+struct str oauth_cache_key(struct arena *arena, const struct http_oauth2_config *config,
+                           struct str secret);
 
 #endif

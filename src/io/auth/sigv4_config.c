@@ -17,15 +17,15 @@ static const struct bind sigv4_fields[] = {
              "Service that requests are signed for."),
 };
 
-static bool sigv4_check(struct binding *b, void *object, struct err *err)
+static bool sigv4_check(struct binding *binding, void *object, struct err *err)
 {
-    const struct sigv4_config *c = object;
-    (void)b;
-    if ((c->access_key.n == 0) != (c->secret_key.n == 0))
+    const struct sigv4_config *config = object;
+    (void)binding;
+    if ((config->access_key.n == 0) != (config->secret_key.n == 0))
         return err_set(err, ERR_INVALID,
                        "must provide a AWS SigV4 Access key and Secret Key if credentials are "
                        "specified in the SigV4 config");
-    if (c->external_id.n && c->role_arn.n == 0)
+    if (config->external_id.n && config->role_arn.n == 0)
         return err_set(err, ERR_INVALID, "external_id can only be used with role_arn");
     return true;
 }

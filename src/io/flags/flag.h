@@ -79,9 +79,9 @@ struct command {
     size_t args_count;
     const struct command *commands; /* subcommands */
     size_t commands_count;
-    bool is_default;           /* of its parent */
+    bool is_default;           /* selected if no subcommand of its parent is named */
     bool is_extension;         /* the program that this one can replace has no such command */
-    int (*run)(struct ctl *c); /* leaf: exit code */
+    int (*run)(struct ctl *c); /* runs a leaf command and returns the exit code */
 };
 
 /* Supplies a default from another source, such as amtool's configuration file. Returns true and
@@ -101,7 +101,7 @@ struct command_line {
      * default one, and the value in --boolean=value. */
     bool rejects_typos;
 
-    /* result */
+    /* The remaining fields are the result of parsing. */
     const struct command *path[COMMAND_DEPTH_MAX];
     size_t depth; /* path[0] is the program itself */
 
@@ -123,50 +123,53 @@ struct command_line {
 
 /* Replaces each @FILE argument by the file's lines, allocated in the arena. command_line_parse()
  * does this itself; call it directly only if the arguments are parsed twice. */
-MUST_CHECK bool command_line_expand(struct arena *a, int *argc, char ***argv, struct err *err);
+MUST_CHECK bool command_line_expand(struct arena *arena, int *argc, char ***argv, struct err *err);
 
-/* Parses argv[1..] into cl->values and fills in defaults. program is the unnamed root command.
+/* Parses argv[1..] into line->values and fills in defaults. program is the unnamed root command.
  * --help and --version are built in and suppress the check for required flags. Returns false and
  * sets err on invalid usage. */
-MUST_CHECK bool command_line_parse(struct command_line *cl, const struct command *program, int argc,
-                                   char **argv, struct err *err);
-bool command_line_given(const struct command_line *cl, struct str name);
+MUST_CHECK bool command_line_parse(struct command_line *line, const struct command *program,
+                                   int argc, char **argv, struct err *err);
+bool command_line_given(const struct command_line *line, struct str name);
 
 /* Returns the selected command, or NULL if a group without a default was named. */
-const struct command *command_line_leaf(const struct command_line *cl);
+const struct command *command_line_leaf(const struct command_line *line);
 
 /* These lookup functions also match aliases, and return NULL if there is no match. */
-const struct command *command_child(const struct command *c, struct str name);
-const struct command *command_default(const struct command *c);
+const struct command *command_line_find_child(const struct command *command, struct str name);
+const struct command *command_line_default_child(const struct command *command);
 
 /* Finds a flag in the innermost command that has it, by letter if that is not 0 and otherwise by
  * name. */
-const struct flag *command_flag(const struct command *const *path, size_t depth, struct str name,
-                                char letter);
+const struct flag *command_line_find_flag(const struct command *const *path, size_t depth,
+                                          struct str name, char letter);
 
-/* ---- Suggestions (suggest.c). Results are allocated in cl->arena. ---- */
+/* ---- Suggestions (suggest.c). Results are allocated in line->arena. ---- */
 
-/* Returns the name of the subcommand of c that `word` is a misspelling of, or an empty string. */
-struct str command_similar_child(const struct command *c, struct str word);
+/* Returns the name of the subcommand that `word` is a misspelling of, or an empty string. */
+struct str command_line_similar_child(const struct command *command, struct str word);
 
 /* Returns a hint for a word that names no subcommand of the current command. An empty word means
  * that the subcommand is missing. */
-struct str command_line_command_hint(const struct command_line *cl, struct str word);
+struct str command_line_command_hint(const struct command_line *line, struct str word);
 
 /* Returns a hint for an unknown flag, or an empty string. The flag is given by letter if that is not
  * 0, and otherwise by its name without dashes. */
-struct str command_line_flag_hint(const struct command_line *cl, struct str name, char letter);
+struct str command_line_flag_hint(const struct command_line *line, struct str name, char letter);
 
 /* Returns a hint for a value that the flag has rejected. */
-struct str command_line_value_hint(const struct command_line *cl, const struct flag *f);
+struct str command_line_value_hint(const struct command_line *line, const struct flag *flag);
 
 /* ---- Help and completion (help.c) ---- */
 
 /* Appends the help that the parsed command line requests: the page of the named command, all commands
  * for --help-long, or a man page for --help-man. name is the program's name. description has the form
  * of a command's help; its paragraphs are wrapped and its indented lines are kept as they are. */
-void command_line_help(const struct command_line *cl, const char *name, const char *description,
+void command_line_help(const struct command_line *line, const char *name, const char *description,
                        struct buf *out);
+/* Returns the choices of a FLAG_ENUM without a leading empty one. */
+const char *flag_visible_choices(const struct flag *flag);
+
 /* Returns the first line of a help text, as a slice of it. */
 struct str help_summary(const char *help);
 /* Appends the candidates for the last word of argv, one per line. argv excludes the program's name. */

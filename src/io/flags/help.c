@@ -83,6 +83,23 @@ static void write_wrapped(struct buf *out, struct str paragraph, size_t column, 
     buf_byte(out, '\n');
 }
 
+/* Returns the roff escape for a character, or NULL if it needs none. */
+static const char *roff_escape(char c)
+{
+    switch (c) {
+    case '\\':
+        return "\\e";
+    case '-':
+        return "\\-";
+    case '"':
+        return "\\(dq";
+    case '\'':
+        return "\\(aq";
+    default:
+        return NULL;
+    }
+}
+
 /* Appends one line of roff input that prints as `text`, between two pieces of markup. */
 static void write_roff(struct buf *out, const char *before, struct str text, const char *after)
 {
@@ -91,11 +108,7 @@ static void write_roff(struct buf *out, const char *before, struct str text, con
         buf_c(out, "\\&");
 
     for (size_t i = 0; i < text.n; i++) {
-        const char *escape = text.p[i] == '\\'   ? "\\e"
-                             : text.p[i] == '-'  ? "\\-"
-                             : text.p[i] == '"'  ? "\\(dq"
-                             : text.p[i] == '\'' ? "\\(aq"
-                                                 : NULL;
+        const char *escape = roff_escape(text.p[i]);
         if (escape)
             buf_c(out, escape);
         else
@@ -106,81 +119,86 @@ static void write_roff(struct buf *out, const char *before, struct str text, con
 
 /* ---- page elements ---- */
 
-static void page_heading(const struct page *p, const char *title)
+static void page_heading(const struct page *page, const char *title)
 {
-    if (p->man)
-        write_roff(p->out, ".PP\n\\fI", str_c(title), "\\fR");
+    if (page->man)
+        write_roff(page->out, ".PP\n\\fI", str_c(title), "\\fR");
     else
-        buf_printf(p->out, "\n%s:\n", title);
+        buf_printf(page->out, "\n%s:\n", title);
 }
 
 /* Writes a line that must not be wrapped. */
-static void page_literal(const struct page *p, struct str line)
+static void page_literal(const struct page *page, struct str line)
 {
-    if (p->man)
-        write_roff(p->out, ".nf\n", line, "\n.fi");
+    if (page->man)
+        write_roff(page->out, ".nf\n", line, "\n.fi");
     else
-        buf_printf(p->out, "%.*s\n", STR_ARG(line));
+        buf_printf(page->out, "%.*s\n", STR_ARG(line));
 }
 
-static void page_document(const struct page *p, const char *text)
+static void page_document(const struct page *page, const char *text)
 {
     for (struct str rest = str_c(text), line; rest.n && str_split(&rest, '\n', &line);) {
         if (line.n == 0)
-            buf_c(p->out, p->man ? ".PP\n" : "\n");
+            buf_c(page->out, page->man ? ".PP\n" : "\n");
         else if (line.p[0] == ' ')
-            page_literal(p, line);
-        else if (p->man)
-            write_roff(p->out, "", line, "");
+            page_literal(page, line);
+        else if (page->man)
+            write_roff(page->out, "", line, "");
         else
-            write_wrapped(p->out, line, 0, 0);
+            write_wrapped(page->out, line, 0, 0);
     }
 }
 
 /* Writes a term and its description. A term that is too wide gets a line of its own. */
-static void page_item(const struct page *p, struct str term, struct str description)
+static void page_item(const struct page *page, struct str term, struct str description)
 {
-    if (p->man) {
-        write_roff(p->out, ".TP\n\\fB", str_trim(term), "\\fR");
-        write_roff(p->out, "", description, "");
+    if (page->man) {
+        write_roff(page->out, ".TP\n\\fB", str_trim(term), "\\fR");
+        write_roff(page->out, "", description, "");
         return;
     }
 
     size_t column = TERM_INDENT + utf8_count(term);
-    buf_fill(p->out, ' ', TERM_INDENT);
-    buf_str(p->out, term);
+    buf_fill(page->out, ' ', TERM_INDENT);
+    buf_str(page->out, term);
     if (column + 2 > TEXT_COLUMN) {
-        buf_byte(p->out, '\n');
+        buf_byte(page->out, '\n');
         column = 0;
     }
-    write_wrapped(p->out, description, column, TEXT_COLUMN);
+    write_wrapped(page->out, description, column, TEXT_COLUMN);
 }
 
 /* ---- flags and arguments ---- */
 
-static bool has_default(const struct flag *f)
+const char *flag_visible_choices(const struct flag *flag)
 {
-    return f->fallback && *f->fallback && strcmp(f->fallback, "false") != 0;
+    return flag->choices[0] == ',' ? flag->choices + 1 : flag->choices;
+}
+
+static bool has_default(const struct flag *flag)
+{
+    return flag->fallback && *flag->fallback && strcmp(flag->fallback, "false") != 0;
 }
 
 /* Appends "=VALUE", where VALUE is the flag's placeholder, its choices or its type. */
-static void write_value_syntax(struct buf *out, const struct flag *f)
+static void write_value_syntax(struct buf *out, const struct flag *flag)
 {
     static const char *const types[] = {
         [FLAG_STR] = "STRING", [FLAG_STRS] = "STRING",          [FLAG_I64] = "N",
         [FLAG_F64] = "NUMBER", [FLAG_GO_DURATION] = "DURATION", [FLAG_PROM_DURATION] = "DURATION",
         [FLAG_BYTES] = "SIZE", [FLAG_EXISTING_FILE] = "FILE",
     };
-    if (f->kind == FLAG_BOOL)
+    if (flag->kind == FLAG_BOOL)
         return;
 
     buf_byte(out, '=');
-    if (f->placeholder)
-        buf_c(out, f->placeholder);
-    else if (f->kind != FLAG_ENUM)
-        buf_c(out, types[f->takes_units ? FLAG_BYTES : f->kind]);
+    if (flag->placeholder)
+        buf_c(out, flag->placeholder);
+    else if (flag->kind != FLAG_ENUM)
+        buf_c(out, types[flag->takes_units ? FLAG_BYTES : flag->kind]);
     else
-        for (const char *c = f->choices + (f->choices[0] == ','); *c; c++)
+        for (const char *c = flag_visible_choices(flag); *c; c++)
             buf_byte(out, *c == ',' ? '|' : *c);
 }
 
@@ -196,70 +214,71 @@ static void write_aliases(struct buf *out, const char *aliases, const char *pref
         buf_byte(out, ')');
 }
 
-static void page_flag(const struct page *p, const struct flag *f)
+static void page_flag(const struct page *page, const struct flag *flag)
 {
     struct buf term = { 0 }, text = { 0 };
-    if (f->letter)
-        buf_printf(&term, "-%c, ", f->letter);
-    buf_printf(&term, "--%s%s", f->kind == FLAG_BOOL && has_default(f) ? "[no-]" : "", f->name);
-    write_value_syntax(&term, f);
+    if (flag->letter)
+        buf_printf(&term, "-%c, ", flag->letter);
+    buf_printf(&term, "--%s%s", flag->kind == FLAG_BOOL && has_default(flag) ? "[no-]" : "",
+               flag->name);
+    write_value_syntax(&term, flag);
 
-    buf_c(&text, f->help);
-    write_aliases(&text, f->aliases, "--");
-    if (f->required)
+    buf_c(&text, flag->help);
+    write_aliases(&text, flag->aliases, "--");
+    if (flag->required)
         buf_c(&text, " (required)");
-    else if (has_default(f) && !f->inactive)
-        buf_printf(&text, " (default: %s)", f->fallback);
+    else if (has_default(flag) && !flag->inactive)
+        buf_printf(&text, " (default: %s)", flag->fallback);
 
-    page_item(p, buf_view(&term), buf_view(&text));
+    page_item(page, buf_view(&term), buf_view(&text));
     buf_deinit(&term);
     buf_deinit(&text);
 }
 
 /* Writes the visible flags of a command by topic. Flags before the first heading entry appear under
  * `heading`. A heading without visible flags is omitted. */
-static void page_flags(const struct page *p, const struct command *c, const char *heading)
+static void page_flags(const struct page *page, const struct command *command, const char *heading)
 {
     for (int pass = 0; pass < 2; pass++) {
         const bool inactive = pass == 1;
-        const char *pending = inactive ? INACTIVE_HEADING : heading;
-        for (size_t i = 0; i < c->flags_count; i++) {
-            const struct flag *f = &c->flags[i];
-            if (f->kind == FLAG_HEADING && !inactive)
-                pending = f->help;
-            if (f->kind == FLAG_HEADING || f->hidden || f->inactive != inactive)
+        const char *pending_heading = inactive ? INACTIVE_HEADING : heading;
+        for (size_t i = 0; i < command->flags_count; i++) {
+            const struct flag *flag = &command->flags[i];
+            if (flag->kind == FLAG_HEADING && !inactive)
+                pending_heading = flag->help;
+            if (flag->kind == FLAG_HEADING || flag->hidden || flag->inactive != inactive)
                 continue;
 
-            if (pending)
-                page_heading(p, pending);
-            pending = NULL;
-            page_flag(p, f);
+            if (pending_heading)
+                page_heading(page, pending_heading);
+            pending_heading = NULL;
+            page_flag(page, flag);
         }
     }
 }
 
 /* Writes the flags that are valid with every command. */
-static void page_program_flags(const struct page *p, const struct command *program)
+static void page_program_flags(const struct page *page, const struct command *program)
 {
     static const struct command built_in = { .flags = built_in_flags,
                                              .flags_count = ARRAY_LEN(built_in_flags) };
-    page_flags(p, program, "Global flags");
-    page_flags(p, &built_in, "Help and version");
+    page_flags(page, program, "Global flags");
+    page_flags(page, &built_in, "Help and version");
 }
 
-static void write_arg_syntax(struct buf *out, const struct command_arg *a)
+static void write_arg_syntax(struct buf *out, const struct command_arg *arg)
 {
-    buf_printf(out, a->required ? "<%s>%s" : "[<%s>%s]", a->name, a->repeated ? "..." : "");
+    buf_printf(out, arg->required ? "<%s>%s" : "[<%s>%s]", arg->name, arg->repeated ? "..." : "");
 }
 
-static void page_args(const struct page *p, const struct command *c)
+static void page_args(const struct page *page, const struct command *command)
 {
-    if (c->args_count)
-        page_heading(p, "Arguments");
-    for (size_t i = 0; i < c->args_count; i++) {
+    if (command->args_count)
+        page_heading(page, "Arguments");
+    for (size_t i = 0; i < command->args_count; i++) {
         struct buf term = { 0 };
-        write_arg_syntax(&term, &c->args[i]);
-        page_item(p, buf_view(&term), str_c(c->args[i].help));
+        write_arg_syntax(&term, &command->args[i]);
+        page_item(page, buf_view(&term), str_c(command->args[i].help));
         buf_deinit(&term);
     }
 }
@@ -270,159 +289,162 @@ static void page_args(const struct page *p, const struct command *c)
 static void write_synopsis(struct buf *out, const char *program, const struct command *const *path,
                            size_t depth)
 {
-    const struct command *c = path[depth - 1];
+    const struct command *command = path[depth - 1];
     buf_c(out, program);
-    for (size_t d = 1; d < depth; d++)
-        buf_printf(out, " %s", path[d]->name);
+    for (size_t level = 1; level < depth; level++)
+        buf_printf(out, " %s", path[level]->name);
 
-    for (size_t i = 0; i < c->flags_count; i++) {
-        if (c->flags[i].required) {
-            buf_printf(out, " --%s", c->flags[i].name);
-            write_value_syntax(out, &c->flags[i]);
+    for (size_t i = 0; i < command->flags_count; i++) {
+        if (command->flags[i].required) {
+            buf_printf(out, " --%s", command->flags[i].name);
+            write_value_syntax(out, &command->flags[i]);
         }
     }
     buf_c(out, " [<flags>]");
 
-    for (size_t i = 0; i < c->args_count; i++) {
+    for (size_t i = 0; i < command->args_count; i++) {
         buf_byte(out, ' ');
-        write_arg_syntax(out, &c->args[i]);
+        write_arg_syntax(out, &command->args[i]);
     }
-    if (c->commands_count)
-        buf_c(out, command_default(c) ? " [<command>]" : " <command>");
+    if (command->commands_count)
+        buf_c(out, command_line_default_child(command) ? " [<command>]" : " <command>");
 }
 
-static void page_examples(const struct page *p, const struct command *c)
+static void page_examples(const struct page *page, const struct command *command)
 {
-    if (!c->examples)
+    if (!command->examples)
         return;
 
     struct buf text = { 0 }, line = { 0 };
-    write_with_name(&text, c->examples, p->program);
-    page_heading(p, "Examples");
+    write_with_name(&text, command->examples, page->program);
+    page_heading(page, "Examples");
     for (struct str rest = buf_view(&text), example; str_split(&rest, '\n', &example);) {
         buf_reset(&line);
         buf_printf(&line, "  %.*s", STR_ARG(example));
-        page_literal(p, buf_view(&line));
+        page_literal(page, buf_view(&line));
     }
     buf_deinit(&text);
     buf_deinit(&line);
 }
 
-static void page_subcommands(const struct page *p, const struct command *c)
+static void page_subcommands(const struct page *page, const struct command *command)
 {
-    if (c->commands_count)
-        page_heading(p, "Commands");
-    for (size_t i = 0; i < c->commands_count; i++) {
-        const struct command *sub = &c->commands[i];
+    if (command->commands_count)
+        page_heading(page, "Commands");
+    for (size_t i = 0; i < command->commands_count; i++) {
+        const struct command *sub = &command->commands[i];
         struct buf term = { 0 }, text = { 0 };
         buf_printf(&term, "%s%s", sub->name, sub->is_default ? " (default)" : "");
         buf_str(&text, help_summary(sub->help));
         write_aliases(&text, sub->aliases, "");
-        page_item(p, buf_view(&term), buf_view(&text));
+        page_item(page, buf_view(&term), buf_view(&text));
         buf_deinit(&term);
         buf_deinit(&text);
     }
 }
 
 /* Writes everything about the last command of path except the flags that it inherits. */
-static void page_command(const struct page *p, const struct command *const *path, size_t depth,
+static void page_command(const struct page *page, const struct command *const *path, size_t depth,
                          const char *description)
 {
-    const struct command *c = path[depth - 1];
+    const struct command *command = path[depth - 1];
     struct buf synopsis = { 0 };
-    write_synopsis(&synopsis, p->program, path, depth);
-    if (!p->man) {
-        buf_printf(p->out, "usage: %.*s\n\n", STR_ARG(buf_view(&synopsis)));
+    write_synopsis(&synopsis, page->program, path, depth);
+    if (!page->man) {
+        buf_printf(page->out, "usage: %.*s\n\n", STR_ARG(buf_view(&synopsis)));
     } else if (depth == 1) {
-        write_roff(p->out, ".SH SYNOPSIS\n", buf_view(&synopsis), "\n.SH DESCRIPTION");
+        write_roff(page->out, ".SH SYNOPSIS\n", buf_view(&synopsis), "\n.SH DESCRIPTION");
     } else {
-        write_roff(p->out, ".SS \"", buf_view(&synopsis), "\"");
+        write_roff(page->out, ".SS \"", buf_view(&synopsis), "\"");
     }
     buf_deinit(&synopsis);
 
-    page_document(p, description);
-    page_examples(p, c);
-    page_subcommands(p, c);
-    page_args(p, c);
+    page_document(page, description);
+    page_examples(page, command);
+    page_subcommands(page, command);
+    page_args(page, command);
     if (depth > 1)
-        page_flags(p, c, "Flags");
+        page_flags(page, command, "Flags");
 }
 
 /* Writes all commands below the last one of path, depth first. path has COMMAND_DEPTH_MAX slots. */
-static void page_descendants(const struct page *p, const struct command **path, size_t depth)
+static void page_descendants(const struct page *page, const struct command **path, size_t depth)
 {
     const struct command *parent = path[depth - 1];
     for (size_t i = 0; i < parent->commands_count; i++) {
         ASSERT(depth < COMMAND_DEPTH_MAX);
         path[depth] = &parent->commands[i];
-        if (!p->man)
-            buf_c(p->out, "\n\n");
-        page_command(p, path, depth + 1, path[depth]->help);
-        page_descendants(p, path, depth + 1);
+        if (!page->man)
+            buf_c(page->out, "\n\n");
+        page_command(page, path, depth + 1, path[depth]->help);
+        page_descendants(page, path, depth + 1);
     }
 }
 
 /* ---- pages ---- */
 
 /* --help: the named command, then the flags that it inherits, from the innermost group outwards. */
-static void page_named(const struct page *p, const struct command_line *cl, const char *description)
+static void page_named(const struct page *page, const struct command_line *line,
+                       const char *description)
 {
-    size_t depth = cl->named_depth;
-    page_command(p, cl->path, depth, depth == 1 ? description : cl->path[depth - 1]->help);
+    size_t depth = line->named_depth;
+    page_command(page, line->path, depth, depth == 1 ? description : line->path[depth - 1]->help);
 
-    for (size_t d = depth - 1; d-- > 1;) {
+    for (size_t level = depth - 1; level-- > 1;) {
         struct buf heading = { 0 };
-        buf_printf(&heading, "Flags of all %s commands", cl->path[d]->name);
+        buf_printf(&heading, "Flags of all %s commands", line->path[level]->name);
         buf_byte(&heading, '\0');
-        page_flags(p, cl->path[d], heading.p);
+        page_flags(page, line->path[level], heading.p);
         buf_deinit(&heading);
     }
-    page_program_flags(p, cl->path[0]);
+    page_program_flags(page, line->path[0]);
 }
 
 /* --help-long and --help-man: the program, its flags, and then every command. */
-static void page_complete(const struct page *p, const struct command *program,
+static void page_complete(const struct page *page, const struct command *program,
                           const char *description)
 {
     const struct command *path[COMMAND_DEPTH_MAX] = { program };
-    if (p->man) {
+    if (page->man) {
         struct str summary = help_summary(description);
-        summary.n -= str_ends(summary, STR("."));
-        buf_printf(p->out, ".TH %s 1 \"\" \"%s %s\" \"User Commands\"\n.SH NAME\n%s \\- ",
-                   p->program, p->program, TOCSIN_VERSION, p->program);
-        write_roff(p->out, "", summary, "");
+        if (str_ends(summary, STR(".")))
+            summary.n--;
+        buf_printf(page->out, ".TH %s 1 \"\" \"%s %s\" \"User Commands\"\n.SH NAME\n%s \\- ",
+                   page->program, page->program, TOCSIN_VERSION, page->program);
+        write_roff(page->out, "", summary, "");
     }
-    page_command(p, path, 1, description);
+    page_command(page, path, 1, description);
 
-    if (p->man)
-        buf_c(p->out, ".SH OPTIONS\n");
-    page_program_flags(p, program);
+    if (page->man)
+        buf_c(page->out, ".SH OPTIONS\n");
+    page_program_flags(page, program);
 
-    if (p->man && program->commands_count)
-        buf_c(p->out, ".SH COMMANDS\n");
-    page_descendants(p, path, 1);
+    if (page->man && program->commands_count)
+        buf_c(page->out, ".SH COMMANDS\n");
+    page_descendants(page, path, 1);
 }
 
-void command_line_help(const struct command_line *cl, const char *name, const char *description,
+void command_line_help(const struct command_line *line, const char *name, const char *description,
                        struct buf *out)
 {
-    const struct page p = { .out = out, .program = name, .man = cl->help_man };
-    if (cl->help_man || cl->help_long)
-        page_complete(&p, cl->path[0], description);
+    const struct page page = { .out = out, .program = name, .man = line->help_man };
+    if (line->help_man || line->help_long)
+        page_complete(&page, line->path[0], description);
     else
-        page_named(&p, cl, description);
+        page_named(&page, line, description);
 }
 
 /* ---- completion ---- */
 
-static void offer_flags(const struct command *c, struct buf *out)
+static void offer_flags(const struct command *command, struct buf *out)
 {
-    for (size_t i = 0; i < c->flags_count; i++) {
-        const struct flag *f = &c->flags[i];
-        if (f->hidden || f->kind == FLAG_HEADING)
+    for (size_t i = 0; i < command->flags_count; i++) {
+        const struct flag *flag = &command->flags[i];
+        if (flag->hidden || flag->kind == FLAG_HEADING)
             continue;
-        buf_printf(out, "--%s\n", f->name);
-        for (struct str rest = str_c(f->aliases), alias; rest.n && str_split(&rest, ',', &alias);)
+        buf_printf(out, "--%s\n", flag->name);
+        for (struct str rest = str_c(flag->aliases), alias;
+             rest.n && str_split(&rest, ',', &alias);)
             buf_printf(out, "--%.*s\n", STR_ARG(alias));
     }
 }
@@ -431,9 +453,10 @@ static const struct flag *flag_on_path(const struct command *const *path, size_t
                                        struct str token)
 {
     if (str_starts(token, STR("--")))
-        return command_flag(path, depth, str_from(token, 2), 0);
-    return token.n == 2 && token.p[0] == '-' ? command_flag(path, depth, STR_EMPTY, token.p[1])
-                                             : NULL;
+        return command_line_find_flag(path, depth, str_from(token, 2), 0);
+    return token.n == 2 && token.p[0] == '-'
+               ? command_line_find_flag(path, depth, STR_EMPTY, token.p[1])
+               : NULL;
 }
 
 void command_line_complete(const struct command *program, int argc, char **argv, struct buf *out)
@@ -441,33 +464,33 @@ void command_line_complete(const struct command *program, int argc, char **argv,
     const struct command *path[COMMAND_DEPTH_MAX + 1] = { program };
     size_t depth = 1;
     struct str last = argc > 0 ? str_c(argv[argc - 1]) : STR_EMPTY;
-    struct str before = argc > 1 ? str_c(argv[argc - 2]) : STR_EMPTY;
+    struct str previous = argc > 1 ? str_c(argv[argc - 2]) : STR_EMPTY;
     for (int i = 0; i < argc; i++) {
-        const struct command *sub = command_child(path[depth - 1], str_c(argv[i]));
+        const struct command *sub = command_line_find_child(path[depth - 1], str_c(argv[i]));
         if (sub && depth < COMMAND_DEPTH_MAX)
             path[depth++] = sub;
     }
-    const struct flag *open = flag_on_path(path, depth, before);
-    if (open && open->kind != FLAG_BOOL && !str_starts(last, STR("-"))) {
-        struct str rest = str_c(open->choices ? open->choices : ""), one;
-        while (rest.n && str_split(&rest, ',', &one))
-            buf_printf(out, "%.*s\n", STR_ARG(one));
+    const struct flag *previous_flag = flag_on_path(path, depth, previous);
+    if (previous_flag && previous_flag->kind != FLAG_BOOL && !str_starts(last, STR("-"))) {
+        struct str rest = str_c(previous_flag->choices ? previous_flag->choices : ""), choice;
+        while (rest.n && str_split(&rest, ',', &choice))
+            buf_printf(out, "%.*s\n", STR_ARG(choice));
         return;
     }
     if (str_starts(last, STR("-"))) {
-        const struct command *implied = command_default(path[depth - 1]);
+        const struct command *implied = command_line_default_child(path[depth - 1]);
         if (implied)
             offer_flags(implied, out);
-        for (size_t d = depth; d-- > 0;)
-            offer_flags(path[d], out);
+        for (size_t level = depth; level-- > 0;)
+            offer_flags(path[level], out);
         buf_c(out, "--help\n--version\n");
         return;
     }
-    const struct command *c = path[depth - 1];
-    if (depth == 1 && c->commands_count)
+    const struct command *command = path[depth - 1];
+    if (depth == 1 && command->commands_count)
         buf_c(out, "help\n");
-    for (size_t i = 0; i < c->commands_count; i++)
-        buf_printf(out, "%s\n", c->commands[i].name);
+    for (size_t i = 0; i < command->commands_count; i++)
+        buf_printf(out, "%s\n", command->commands[i].name);
 }
 
 /* In both scripts % stands for the program's name. The shell completes file names when the program

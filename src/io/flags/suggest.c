@@ -16,17 +16,18 @@ struct suggestions {
     size_t count;
 };
 
-static void suggest(struct suggestions *s, struct str text)
+static void suggest(struct suggestions *suggestions, struct str text)
 {
-    if (s->count++ < SUGGESTIONS_MAX)
-        buf_printf(&s->text, "%s%.*s", s->text.n ? " or " : "", STR_ARG(text));
+    suggestions->count++;
+    if (suggestions->count <= SUGGESTIONS_MAX)
+        buf_printf(&suggestions->text, "%s%.*s", suggestions->text.n ? " or " : "", STR_ARG(text));
 }
 
 /* Returns the question that offers the suggestions, or an empty string, and frees them. */
-static struct str suggestions_finish(struct suggestions *s, struct arena *a)
+static struct str suggestions_finish(struct suggestions *suggestions, struct arena *arena)
 {
-    struct str text = arena_str_take(a, &s->text);
-    return text.n ? arena_printf(a, "Did you mean %.*s?", STR_ARG(text)) : STR_EMPTY;
+    struct str text = arena_str_take(arena, &suggestions->text);
+    return text.n ? arena_printf(arena, "Did you mean %.*s?", STR_ARG(text)) : STR_EMPTY;
 }
 
 /* Two edits turn most short words into an unrelated one, so those get only one. */
@@ -35,59 +36,61 @@ static struct spelling spelling_of(struct str word)
     return (struct spelling){ .word = word, .edits_max = word.n <= 5 ? 1 : 2 };
 }
 
-static void consider_names(struct spelling *s, const char *name, const char *aliases)
+static void consider_names(struct spelling *spelling, const char *name, const char *aliases)
 {
-    spelling_consider(s, str_c(name));
+    spelling_consider(spelling, str_c(name));
     for (struct str rest = str_c(aliases), alias; rest.n && str_split(&rest, ',', &alias);)
-        spelling_consider(s, alias);
+        spelling_consider(spelling, alias);
 }
 
 /* ---- commands ---- */
 
-struct str command_similar_child(const struct command *c, struct str word)
+struct str command_line_similar_child(const struct command *command, struct str word)
 {
-    struct spelling s = spelling_of(word);
-    for (size_t i = 0; i < c->commands_count; i++)
-        consider_names(&s, c->commands[i].name, c->commands[i].aliases);
-    return s.best;
+    struct spelling spelling = spelling_of(word);
+    for (size_t i = 0; i < command->commands_count; i++)
+        consider_names(&spelling, command->commands[i].name, command->commands[i].aliases);
+    return spelling.best;
 }
 
-/* Suggests each command below c that is named `word`. prefix is the path to c, and is empty or ends
+/* Suggests each descendant of the command that is named `word`. prefix is the path to the command, and is empty or ends
  * with a space. */
-static void suggest_descendants(struct suggestions *s, struct arena *a, const struct command *c,
-                                struct str prefix, struct str word)
+static void suggest_descendants(struct suggestions *suggestions, struct arena *arena,
+                                const struct command *command, struct str prefix, struct str word)
 {
-    if (command_child(c, word))
-        suggest(s, arena_printf(a, "\"%.*s%.*s\"", STR_ARG(prefix), STR_ARG(word)));
-    for (size_t i = 0; i < c->commands_count; i++)
-        suggest_descendants(s, a, &c->commands[i],
-                            arena_printf(a, "%.*s%s ", STR_ARG(prefix), c->commands[i].name), word);
+    if (command_line_find_child(command, word))
+        suggest(suggestions, arena_printf(arena, "\"%.*s%.*s\"", STR_ARG(prefix), STR_ARG(word)));
+    for (size_t i = 0; i < command->commands_count; i++)
+        suggest_descendants(
+            suggestions, arena, &command->commands[i],
+            arena_printf(arena, "%.*s%s ", STR_ARG(prefix), command->commands[i].name), word);
 }
 
-struct str command_line_command_hint(const struct command_line *cl, struct str word)
+struct str command_line_command_hint(const struct command_line *line, struct str word)
 {
-    const struct command *c = cl->path[cl->depth - 1];
-    struct suggestions s = { .count = 0 };
+    const struct command *command = line->path[line->depth - 1];
+    struct suggestions suggestions = { .count = 0 };
 
     struct str prefix = STR("");
-    for (size_t d = 1; d < cl->depth; d++)
-        prefix = arena_printf(cl->arena, "%.*s%s ", STR_ARG(prefix), cl->path[d]->name);
+    for (size_t level = 1; level < line->depth; level++)
+        prefix = arena_printf(line->arena, "%.*s%s ", STR_ARG(prefix), line->path[level]->name);
 
-    struct str similar = command_similar_child(c, word);
+    struct str similar = command_line_similar_child(command, word);
     if (similar.n)
-        suggest(&s, arena_printf(cl->arena, "\"%.*s%.*s\"", STR_ARG(prefix), STR_ARG(similar)));
+        suggest(&suggestions,
+                arena_printf(line->arena, "\"%.*s%.*s\"", STR_ARG(prefix), STR_ARG(similar)));
     else
-        suggest_descendants(&s, cl->arena, c, prefix, word);
-    if (s.count == 0 && str_eq(word, STR("version")))
-        suggest(&s, STR("--version"));
-    if (s.count)
-        return suggestions_finish(&s, cl->arena);
+        suggest_descendants(&suggestions, line->arena, command, prefix, word);
+    if (suggestions.count == 0 && str_eq(word, STR("version")))
+        suggest(&suggestions, STR("--version"));
+    if (suggestions.count)
+        return suggestions_finish(&suggestions, line->arena);
 
     struct buf list = { 0 };
-    for (size_t i = 0; i < c->commands_count; i++)
-        buf_printf(&list, "%s%s", i ? ", " : "The commands are: ", c->commands[i].name);
+    for (size_t i = 0; i < command->commands_count; i++)
+        buf_printf(&list, "%s%s", i ? ", " : "The commands are: ", command->commands[i].name);
     buf_byte(&list, '.');
-    return arena_str_take(cl->arena, &list);
+    return arena_str_take(line->arena, &list);
 }
 
 /* ---- flags ---- */
@@ -108,44 +111,47 @@ static bool has_part(struct str name, struct str part)
 }
 
 /* Returns a hint if a flag belongs to other commands of the group that the user named. */
-static struct str sibling_flag_hint(const struct command_line *cl, struct str name, char letter)
+static struct str sibling_flag_hint(const struct command_line *line, struct str name, char letter)
 {
-    struct suggestions s = { .count = 0 };
-    size_t d = cl->named_depth - 1;
-    if (d > 0 && cl->path[d]->commands_count == 0)
-        d--;
+    struct suggestions suggestions = { .count = 0 };
+    size_t level = line->named_depth - 1;
+    if (level > 0 && line->path[level]->commands_count == 0)
+        level--;
 
-    for (size_t i = 0; d > 0 && i < cl->path[d]->commands_count; i++) {
-        const struct command *sibling = &cl->path[d]->commands[i];
-        if (command_flag(&sibling, 1, name, letter))
-            suggest(&s, arena_printf(cl->arena, "\"%s %s\"", cl->path[d]->name, sibling->name));
+    for (size_t i = 0; level > 0 && i < line->path[level]->commands_count; i++) {
+        const struct command *sibling = &line->path[level]->commands[i];
+        if (command_line_find_flag(&sibling, 1, name, letter))
+            suggest(&suggestions,
+                    arena_printf(line->arena, "\"%s %s\"", line->path[level]->name, sibling->name));
     }
 
-    struct str text = arena_str_take(cl->arena, &s.text);
-    return text.n ? arena_printf(cl->arena, "This flag belongs to %.*s.", STR_ARG(text)) : text;
+    struct str text = arena_str_take(line->arena, &suggestions.text);
+    return text.n ? arena_printf(line->arena, "This flag belongs to %.*s.", STR_ARG(text)) : text;
 }
 
-struct str command_line_flag_hint(const struct command_line *cl, struct str name, char letter)
+struct str command_line_flag_hint(const struct command_line *line, struct str name, char letter)
 {
-    struct str elsewhere = sibling_flag_hint(cl, name, letter);
+    struct str elsewhere = sibling_flag_hint(line, name, letter);
     if (elsewhere.n || letter)
         return elsewhere;
 
     const bool negated = str_starts(name, STR("no-"));
     const char *dashes = negated ? "--no-" : "--";
-    struct spelling spelling = spelling_of(negated ? str_from(name, 3) : name);
-    struct suggestions s = { .count = 0 };
+    struct spelling spelling = spelling_of(negated ? str_from(name, STR("no-").n) : name);
+    struct suggestions suggestions = { .count = 0 };
 
     /* The flags of the default subcommand are valid too. */
-    for (size_t d = 0; d <= cl->depth; d++) {
-        const struct command *c = d < cl->depth ? cl->path[d] : command_default(cl->path[d - 1]);
-        for (size_t i = 0; c && i < c->flags_count; i++) {
-            const struct flag *f = &c->flags[i];
-            if (f->kind == FLAG_HEADING || (negated && f->kind != FLAG_BOOL))
+    for (size_t level = 0; level <= line->depth; level++) {
+        const struct command *command = level < line->depth
+                                            ? line->path[level]
+                                            : command_line_default_child(line->path[level - 1]);
+        for (size_t i = 0; command && i < command->flags_count; i++) {
+            const struct flag *flag = &command->flags[i];
+            if (flag->kind == FLAG_HEADING || (negated && flag->kind != FLAG_BOOL))
                 continue;
-            consider_names(&spelling, f->name, f->aliases);
-            if (!f->hidden && !f->inactive && has_part(str_c(f->name), spelling.word))
-                suggest(&s, arena_printf(cl->arena, "%s%s", dashes, f->name));
+            consider_names(&spelling, flag->name, flag->aliases);
+            if (!flag->hidden && !flag->inactive && has_part(str_c(flag->name), spelling.word))
+                suggest(&suggestions, arena_printf(line->arena, "%s%s", dashes, flag->name));
         }
     }
     if (!negated)
@@ -153,15 +159,15 @@ struct str command_line_flag_hint(const struct command_line *cl, struct str name
 
     /* A name that is one edit away is more likely than a longer name that contains the word. */
     if (spelling.best.n && spelling.edits == 1) {
-        buf_reset(&s.text);
-        s.count = 0;
+        buf_reset(&suggestions.text);
+        suggestions.count = 0;
     }
-    if (s.count == 0 && spelling.best.n)
-        suggest(&s, arena_printf(cl->arena, "%s%.*s", dashes, STR_ARG(spelling.best)));
-    return suggestions_finish(&s, cl->arena);
+    if (suggestions.count == 0 && spelling.best.n)
+        suggest(&suggestions, arena_printf(line->arena, "%s%.*s", dashes, STR_ARG(spelling.best)));
+    return suggestions_finish(&suggestions, line->arena);
 }
 
-struct str command_line_value_hint(const struct command_line *cl, const struct flag *f)
+struct str command_line_value_hint(const struct command_line *line, const struct flag *flag)
 {
     static const char *const expected[] = {
         [FLAG_BOOL] = "true or false",
@@ -173,10 +179,11 @@ struct str command_line_value_hint(const struct command_line *cl, const struct f
         [FLAG_EXISTING_FILE] = "the path of an existing file",
     };
 
-    if (f->kind == FLAG_ENUM)
-        return arena_printf(cl->arena, "The value of --%s must be one of %s.", f->name,
-                            f->choices + (f->choices[0] == ','));
-    ASSERT(f->kind < ARRAY_LEN(expected) && expected[f->kind]); /* Strings are never rejected. */
-    return arena_printf(cl->arena, "The value of --%s must be %s.", f->name,
-                        expected[f->takes_units ? FLAG_BYTES : f->kind]);
+    if (flag->kind == FLAG_ENUM)
+        return arena_printf(line->arena, "The value of --%s must be one of %s.", flag->name,
+                            flag_visible_choices(flag));
+    ASSERT(flag->kind < ARRAY_LEN(expected) &&
+           expected[flag->kind]); /* Strings are never rejected. */
+    return arena_printf(line->arena, "The value of --%s must be %s.", flag->name,
+                        expected[flag->takes_units ? FLAG_BYTES : flag->kind]);
 }

@@ -251,7 +251,9 @@ bool access_has_roles(const struct access *access)
 
 bool access_permits(const struct access *access, unsigned roles)
 {
-    return (access->policy ? access->identity.roles & roles : roles) != 0;
+    if (!access->policy)
+        return roles != 0;
+    return (access->identity.roles & roles) != 0;
 }
 
 void access_respond_denied(const struct access *access, unsigned roles, struct http_response *res)

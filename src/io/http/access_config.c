@@ -12,17 +12,17 @@
 
 /* ---- Roles and hashes ---- */
 
-static enum bind_result roles_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result roles_read(struct binding *binding, const struct yaml_node *node, void *out)
 {
     unsigned *roles = out;
     struct str_list names = { 0 };
-    const enum bind_result result = bind_read_strs(b, node, &names);
+    const enum bind_result result = bind_read_strs(binding, node, &names);
 
     *roles = 0;
     for (size_t i = 0; result == BIND_OK && i < names.n; i++) {
         const unsigned role = access_role_parse(names.v[i]);
         if (!role)
-            return bind_fail(b, node,
+            return bind_fail(binding, node,
                              "line %u: roles: unknown role %s; use read, send, silence or admin",
                              node->line, bind_quote(names.v[i]).text);
         *roles |= role;
@@ -30,14 +30,14 @@ static enum bind_result roles_read(struct binding *b, const struct yaml_node *no
     return result;
 }
 
-static void roles_emit(struct yaml_emitter *e, const void *value)
+static void roles_emit(struct yaml_emitter *emitter, const void *value)
 {
     const unsigned roles = *(const unsigned *)value;
-    yaml_emit_list(e, roles == 0);
+    yaml_emit_list(emitter, roles == 0);
     for (unsigned role = ACCESS_READ; role <= ACCESS_ADMIN; role <<= 1)
         if (roles & role)
-            yaml_emit_str(e, access_role_name((enum access_role)role));
-    yaml_emit_list_end(e);
+            yaml_emit_str(emitter, access_role_name((enum access_role)role));
+    yaml_emit_list_end(emitter);
 }
 
 static bool roles_is_zero(const void *value)
@@ -54,12 +54,12 @@ static const struct bind_scalar roles_scalar = {
 };
 
 /* The error does not quote the value, which could be the token itself. */
-static enum bind_result hash_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result hash_read(struct binding *binding, const struct yaml_node *node, void *out)
 {
     struct access_token_hash *hash = out;
     struct buf bytes = { 0 };
     struct str text;
-    if (bind_read_str(b, node, &text) != BIND_OK)
+    if (bind_read_str(binding, node, &text) != BIND_OK)
         return BIND_TYPE_ERROR;
 
     hash->set = hex_decode(text, &bytes) && bytes.n == SHA256_BYTES;
@@ -67,16 +67,16 @@ static enum bind_result hash_read(struct binding *b, const struct yaml_node *nod
         memcpy(hash->digest, bytes.p, SHA256_BYTES);
     buf_deinit(&bytes);
     return hash->set ? BIND_OK
-                     : bind_fail(b, node,
+                     : bind_fail(binding, node,
                                  "line %u: sha256: expected 64 hexadecimal digits; create a token "
                                  "and its hash with: tocsinctl token create",
                                  node->line);
 }
 
-static void hash_emit(struct yaml_emitter *e, const void *value)
+static void hash_emit(struct yaml_emitter *emitter, const void *value)
 {
     (void)value;
-    yaml_emit_str(e, STR(BIND_SECRET_TEXT));
+    yaml_emit_str(emitter, STR(BIND_SECRET_TEXT));
 }
 
 static bool hash_is_zero(const void *value)
@@ -94,32 +94,33 @@ static const struct bind_scalar hash_scalar = {
 /* ---- Addresses ---- */
 
 /* Fills in the networks of a struct proxy_networks. */
-static enum bind_result networks_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result networks_read(struct binding *binding, const struct yaml_node *node,
+                                      void *out)
 {
     struct proxy_networks *networks = out;
     struct str_list texts = { 0 };
     struct err err = { 0 };
-    const enum bind_result result = bind_read_strs(b, node, &texts);
+    const enum bind_result result = bind_read_strs(binding, node, &texts);
 
     networks->n = 0;
     for (size_t i = 0; result == BIND_OK && i < texts.n; i++)
         if (!proxy_networks_add(networks, texts.v[i], &err))
-            return bind_fail(b, node, "line %u: trusted_addresses: %s", node->line, err.text);
+            return bind_fail(binding, node, "line %u: trusted_addresses: %s", node->line, err.text);
     return result;
 }
 
-static void networks_emit(struct yaml_emitter *e, const void *value)
+static void networks_emit(struct yaml_emitter *emitter, const void *value)
 {
     const struct proxy_networks *networks = value;
-    yaml_emit_list(e, networks->n == 0);
+    yaml_emit_list(emitter, networks->n == 0);
     for (size_t i = 0; i < networks->n; i++) {
         struct buf text = { 0 };
         ip_write(&text, &networks->v[i].ip);
         buf_printf(&text, "/%u", networks->v[i].bits);
-        yaml_emit_str(e, buf_view(&text));
+        yaml_emit_str(emitter, buf_view(&text));
         buf_deinit(&text);
     }
-    yaml_emit_list_end(e);
+    yaml_emit_list_end(emitter);
 }
 
 static bool networks_is_zero(const void *value)
@@ -138,23 +139,23 @@ static const struct bind_scalar networks_scalar = {
 /* ---- Durations ---- */
 
 /* Unlike the durations of upstream's keys, this one reports the line of an error. */
-static enum bind_result max_duration_read(struct binding *b, const struct yaml_node *node,
+static enum bind_result max_duration_read(struct binding *binding, const struct yaml_node *node,
                                           void *out)
 {
     struct str text;
     struct err err = { 0 };
-    if (bind_read_str(b, node, &text) != BIND_OK)
+    if (bind_read_str(binding, node, &text) != BIND_OK)
         return BIND_TYPE_ERROR;
     return duration_parse(text, out, &err)
                ? BIND_OK
-               : bind_fail(b, node, "line %u: max_duration: %s", node->line, err.text);
+               : bind_fail(binding, node, "line %u: max_duration: %s", node->line, err.text);
 }
 
-static void max_duration_emit(struct yaml_emitter *e, const void *value)
+static void max_duration_emit(struct yaml_emitter *emitter, const void *value)
 {
     struct buf text = { 0 };
     duration_write(&text, *(const int64_t *)value);
-    yaml_emit_str(e, buf_view(&text));
+    yaml_emit_str(emitter, buf_view(&text));
     buf_deinit(&text);
 }
 

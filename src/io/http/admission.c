@@ -3,6 +3,7 @@
 #include "io/http/admission.h"
 
 #include "base/err.h"
+#include "base/minmax.h"
 
 const char *request_class_name(enum request_class class)
 {
@@ -18,11 +19,7 @@ void admission_add(struct admission *ledger, struct admission_entry *entry)
     ASSERT(!entry->listed && entry->class != CLASS_NONE);
     entry->listed = true;
     entry->bytes = 0;
-    entry->prev = NULL;
-    entry->next = ledger->first;
-    if (entry->next)
-        entry->next->prev = entry;
-    ledger->first = entry;
+    LIST_INSERT_HEAD(&ledger->entries, entry, link);
     ledger->requests++;
 }
 
@@ -30,12 +27,7 @@ void admission_remove(struct admission *ledger, struct admission_entry *entry)
 {
     if (!entry->listed)
         return;
-    if (entry->prev)
-        entry->prev->next = entry->next;
-    else
-        ledger->first = entry->next;
-    if (entry->next)
-        entry->next->prev = entry->prev;
+    LIST_REMOVE(entry, link);
     entry->listed = false;
     ledger->requests--;
     ledger->bytes[entry->class] -= entry->bytes;
@@ -47,19 +39,20 @@ void admission_set_stage(struct admission_entry *entry, enum admission_stage sta
     entry->stage = stage;
 }
 
-static bool has_slow_client(const struct admission_entry *e, int64_t now_ms)
+static bool has_slow_client(const struct admission_entry *entry, int64_t now_ms)
 {
-    return e->stage != ADMISSION_WORKING && now_ms - e->since_ms >= ADMISSION_SLOW_CLIENT_MS;
+    return entry->stage != ADMISSION_WORKING &&
+           now_ms - entry->since_ms >= ADMISSION_SLOW_CLIENT_MS;
 }
 
 /* Returns the class in which the entry competes, or REQUEST_CLASSES if it cannot be shed. A
  * received write is applied and answered. If its client does not take the response, what remains of
  * it is no more important than a read. */
-static enum request_class rank_of(const struct admission_entry *e, int64_t now_ms)
+static enum request_class rank_of(const struct admission_entry *entry, int64_t now_ms)
 {
-    if (e->class == CLASS_READ || e->stage == ADMISSION_RECEIVING)
-        return e->class;
-    return has_slow_client(e, now_ms) ? CLASS_READ : REQUEST_CLASSES;
+    if (entry->class == CLASS_READ || entry->stage == ADMISSION_RECEIVING)
+        return entry->class;
+    return has_slow_client(entry, now_ms) ? CLASS_READ : REQUEST_CLASSES;
 }
 
 /* The best victim so far, which has the lowest rank and then the greatest weight. */
@@ -80,10 +73,12 @@ struct admission_entry *admission_connection_victim(const struct admission *ledg
                                                     enum request_class class, int64_t now_ms)
 {
     struct choice best = { 0 };
-    for (struct admission_entry *e = ledger->first; e; e = e->next) {
-        const enum request_class rank = rank_of(e, now_ms);
-        if (rank < class || (rank == class && has_slow_client(e, now_ms)))
-            consider(&best, (struct choice){ e, rank, (double)(now_ms - e->since_ms) });
+    for (struct admission_entry *candidate = LIST_FIRST(&ledger->entries); candidate;
+         candidate = LIST_NEXT(candidate, link)) {
+        const enum request_class rank = rank_of(candidate, now_ms);
+        if (rank < class || (rank == class && has_slow_client(candidate, now_ms)))
+            consider(&best,
+                     (struct choice){ candidate, rank, (double)(now_ms - candidate->since_ms) });
     }
     return best.entry;
 }
@@ -105,8 +100,7 @@ struct admission_entry *admission_charge(struct admission *ledger, struct admiss
 
     /* The size of a response follows from the server's state. With this cap, one response at a time
      * can be larger than the ledger, and small requests are still served beside it. */
-    if (bytes > ledger->bytes_max / 4 * 3)
-        bytes = ledger->bytes_max / 4 * 3;
+    bytes = min_size(bytes, ledger->bytes_max / 4 * 3);
     ledger->bytes[entry->class] -= entry->bytes;
     ledger->bytes[entry->class] += bytes;
     entry->bytes = bytes;
@@ -117,12 +111,14 @@ struct admission_entry *admission_charge(struct admission *ledger, struct admiss
     const bool may_overdraw = bytes_from(ledger, entry->class) <= ledger->bytes_max / 2;
 
     struct choice best = { 0 };
-    for (struct admission_entry *e = ledger->first; e; e = e->next) {
-        const enum request_class rank = rank_of(e, now_ms);
-        if (e->bytes == 0 || rank > entry->class || (rank == entry->class && may_overdraw))
+    for (struct admission_entry *candidate = LIST_FIRST(&ledger->entries); candidate;
+         candidate = LIST_NEXT(candidate, link)) {
+        const enum request_class rank = rank_of(candidate, now_ms);
+        if (candidate->bytes == 0 || rank > entry->class || (rank == entry->class && may_overdraw))
             continue;
-        const double age_ms = (double)(now_ms - e->since_ms + ADMISSION_SLOW_CLIENT_MS);
-        consider(&best, (struct choice){ e, rank, (double)e->bytes * age_ms });
+        /* The offset keeps the size relevant among requests that have only just begun a stage. */
+        const double age_ms = (double)(now_ms - candidate->since_ms + ADMISSION_SLOW_CLIENT_MS);
+        consider(&best, (struct choice){ candidate, rank, (double)candidate->bytes * age_ms });
     }
     return best.entry;
 }

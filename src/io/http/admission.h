@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/queue.h>
 
 /* The classes in ascending priority. CLASS_NONE is invalid in a route table. */
 enum request_class { CLASS_NONE, CLASS_READ, CLASS_WRITE, CLASS_CRITICAL, REQUEST_CLASSES };
@@ -29,7 +30,7 @@ enum admission_stage { ADMISSION_RECEIVING, ADMISSION_WORKING, ADMISSION_SENDING
 
 /* One request. A zeroed entry is not in the ledger. */
 struct admission_entry {
-    struct admission_entry *prev, *next;
+    LIST_ENTRY(admission_entry) link;
     bool listed;
     enum request_class class;
     size_t bytes;
@@ -41,7 +42,7 @@ struct admission_entry {
 struct admission {
     size_t requests_max, bytes_max;
     size_t requests, bytes[REQUEST_CLASSES];
-    struct admission_entry *first;
+    LIST_HEAD(, admission_entry) entries;
 };
 
 /* Adds an entry whose class and stage are set. The caller owns it and must remove it. */

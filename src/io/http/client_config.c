@@ -39,30 +39,36 @@ static const struct bind tls_fields[] = {
               "unknown TLS version: "),
 };
 
-static size_t count_set(struct str a, struct str b, struct str c)
+/* Returns in how many of its three forms a setting is given. */
+static size_t count_set(struct str text, struct str file, struct str ref)
 {
-    return (size_t)(a.n != 0) + (b.n != 0) + (c.n != 0);
+    const struct str forms[] = { text, file, ref };
+    size_t count = 0;
+    for (size_t i = 0; i < ARRAY_LEN(forms); i++)
+        if (forms[i].n > 0)
+            count++;
+    return count;
 }
 
-static bool tls_check(struct binding *b, void *object, struct err *err)
+static bool tls_check(struct binding *binding, void *object, struct err *err)
 {
-    const struct http_tls_config *c = object;
-    (void)b;
-    if (count_set(c->ca, c->ca_file, c->ca_ref) > 1)
+    const struct http_tls_config *config = object;
+    (void)binding;
+    if (count_set(config->ca, config->ca_file, config->ca_ref) > 1)
         return err_set(err, ERR_INVALID, "at most one of ca, ca_file & ca_ref must be configured");
-    if (count_set(c->cert, c->cert_file, c->cert_ref) > 1)
+    if (count_set(config->cert, config->cert_file, config->cert_ref) > 1)
         return err_set(err, ERR_INVALID,
                        "at most one of cert, cert_file & cert_ref must be configured");
-    if (count_set(c->key, c->key_file, c->key_ref) > 1)
+    if (count_set(config->key, config->key_file, config->key_ref) > 1)
         return err_set(err, ERR_INVALID, "at most one of key and key_file must be configured");
 
-    bool cert = count_set(c->cert, c->cert_file, c->cert_ref) != 0,
-         key = count_set(c->key, c->key_file, c->key_ref) != 0;
-    if (cert && !key)
+    bool has_cert = count_set(config->cert, config->cert_file, config->cert_ref) != 0,
+         has_key = count_set(config->key, config->key_file, config->key_ref) != 0;
+    if (has_cert && !has_key)
         return err_set(err, ERR_INVALID,
                        "exactly one of key or key_file must be configured when a client "
                        "certificate is configured");
-    if (key && !cert)
+    if (has_key && !has_cert)
         return err_set(
             err, ERR_INVALID,
             "exactly one of cert or cert_file must be configured when a client key is configured");
@@ -117,20 +123,20 @@ static const struct bind proxy_fields[] = {
 static const struct bind_type proxy_bind =
     BIND_TYPE("config.ProxyConfig", struct http_proxy_config, proxy_fields);
 
-static bool proxy_check(const struct http_proxy_config *p, struct err *err)
+static bool proxy_check(const struct http_proxy_config *proxy, struct err *err)
 {
-    bool url = p->proxy_url.n != 0;
-    if (p->proxy_connect_header.n && !p->proxy_from_environment && !url)
+    bool has_url = proxy->proxy_url.n != 0;
+    if (proxy->proxy_connect_header.n && !proxy->proxy_from_environment && !has_url)
         return err_set(err, ERR_INVALID,
                        "if proxy_connect_header is configured, proxy_url or proxy_from_environment "
                        "must also be configured");
-    if (p->proxy_from_environment && url)
+    if (proxy->proxy_from_environment && has_url)
         return err_set(err, ERR_INVALID,
                        "if proxy_from_environment is configured, proxy_url must not be configured");
-    if (p->proxy_from_environment && p->no_proxy.n)
+    if (proxy->proxy_from_environment && proxy->no_proxy.n)
         return err_set(err, ERR_INVALID,
                        "if proxy_from_environment is configured, no_proxy must not be configured");
-    if (!url && p->no_proxy.n)
+    if (!has_url && proxy->no_proxy.n)
         return err_set(err, ERR_INVALID,
                        "if no_proxy is configured, proxy_url must also be configured");
     return true;
@@ -171,9 +177,9 @@ static const struct bind oauth2_fields[] = {
     BIND_INLINE(struct http_oauth2_config, proxy, &proxy_bind),
 };
 
-static bool oauth2_check_proxy(struct binding *b, void *object, struct err *err)
+static bool oauth2_check_proxy(struct binding *binding, void *object, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return proxy_check(&((const struct http_oauth2_config *)object)->proxy, err);
 }
 
@@ -181,28 +187,28 @@ static const struct bind_type oauth2_bind =
     BIND_TYPE("config.plain", struct http_oauth2_config, oauth2_fields, .title = "oauth2",
               .check = oauth2_check_proxy);
 
-static bool oauth2_check(const struct http_oauth2_config *o, struct err *err)
+static bool oauth2_check(const struct http_oauth2_config *oauth, struct err *err)
 {
-    if (o->client_id.n == 0)
+    if (oauth->client_id.n == 0)
         return err_set(err, ERR_INVALID, "oauth2 client_id must be configured");
-    if (o->token_url.n == 0)
+    if (oauth->token_url.n == 0)
         return err_set(err, ERR_INVALID, "oauth2 token_url must be configured");
-    if (str_eq(o->grant_type, STR(HTTP_OAUTH2_GRANT_JWT))) {
-        if (count_set(o->client_certificate_key, o->client_certificate_key_file,
-                      o->client_certificate_key_ref) > 1)
+    if (str_eq(oauth->grant_type, STR(HTTP_OAUTH2_GRANT_JWT))) {
+        if (count_set(oauth->client_certificate_key, oauth->client_certificate_key_file,
+                      oauth->client_certificate_key_ref) > 1)
             return err_set(
                 err, ERR_INVALID,
                 "at most one of oauth2 client_certificate_key, client_certificate_key_file & "
                 "client_certificate_key_ref must be configured using "
                 "grant-type=" HTTP_OAUTH2_GRANT_JWT);
-        struct str alg = o->signature_algorithm;
+        struct str alg = oauth->signature_algorithm;
         if (alg.n && !str_eq(alg, STR("RS256")) && !str_eq(alg, STR("RS384")) &&
             !str_eq(alg, STR("RS512")))
             return err_set(err, ERR_INVALID,
                            "valid signature algorithms are RS256, RS384 and RS512");
         return true;
     }
-    if (count_set(o->client_secret, o->client_secret_file, o->client_secret_ref) > 1)
+    if (count_set(oauth->client_secret, oauth->client_secret_file, oauth->client_secret_ref) > 1)
         return err_set(
             err, ERR_INVALID,
             "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be "
@@ -246,12 +252,12 @@ static bool header_is_reserved(struct str canonical)
     return str_among(reserved, ARRAY_LEN(reserved), canonical);
 }
 
-static bool headers_check(const struct http_client_config *c, struct err *err)
+static bool headers_check(const struct http_client_config *config, struct err *err)
 {
     bool ok = true;
-    for (size_t i = 0; ok && i < c->http_headers_count; i++) {
+    for (size_t i = 0; ok && i < config->http_headers_count; i++) {
         struct buf name = { 0 };
-        http_header_canonical(&name, c->http_headers[i].name);
+        http_header_canonical(&name, config->http_headers[i].name);
         if (header_is_reserved(buf_view(&name)))
             ok = err_set(err, ERR_INVALID, "setting header %s is not allowed",
                          bind_quote(buf_view(&name)).text);
@@ -288,55 +294,60 @@ static const struct bind client_fields[] = { CLIENT_FIELDS("true", "true") };
 static const struct bind client_http1_fields[] = { CLIENT_FIELDS("true", "false") };
 static const struct bind client_bare_fields[] = { CLIENT_FIELDS("false", "false") };
 
-static struct http_authorization *bearer(struct binding *b, struct str token, struct str file)
+static struct http_authorization *bearer(struct binding *binding, struct str token, struct str file)
 {
-    struct http_authorization *a = arena_alloc(b->arena, sizeof *a);
-    *a = (struct http_authorization){ .type = STR("Bearer"),
-                                      .credentials = token,
-                                      .credentials_file = file };
-    return a;
+    struct http_authorization *authorization = arena_alloc(binding->arena, sizeof *authorization);
+    *authorization = (struct http_authorization){ .type = STR("Bearer"),
+                                                  .credentials = token,
+                                                  .credentials_file = file };
+    return authorization;
 }
 
-static bool authorization_check(struct binding *b, struct http_client_config *c, struct err *err)
+/* Validates the authorization section and fills in its type, or creates it from a bearer token. */
+static bool authorization_check(struct binding *binding, struct http_client_config *config,
+                                struct err *err)
 {
-    struct http_authorization *a = c->authorization;
-    if (!a) {
-        if (c->bearer_token.n || c->bearer_token_file.n)
-            c->authorization = bearer(b, c->bearer_token, c->bearer_token_file);
-        c->bearer_token = c->bearer_token_file = STR_EMPTY;
+    struct http_authorization *authorization = config->authorization;
+    if (!authorization) {
+        if (config->bearer_token.n || config->bearer_token_file.n)
+            config->authorization =
+                bearer(binding, config->bearer_token, config->bearer_token_file);
+        config->bearer_token = STR_EMPTY;
+        config->bearer_token_file = STR_EMPTY;
         return true;
     }
 
-    if (c->bearer_token.n || c->bearer_token_file.n)
+    if (config->bearer_token.n || config->bearer_token_file.n)
         return err_set(err, ERR_INVALID,
                        "authorization is not compatible with bearer_token & bearer_token_file");
-    if (count_set(a->credentials, a->credentials_file, a->credentials_ref) > 1)
+    if (count_set(authorization->credentials, authorization->credentials_file,
+                  authorization->credentials_ref) > 1)
         return err_set(
             err, ERR_INVALID,
             "at most one of authorization credentials & credentials_file must be configured");
 
-    a->type = str_trim(a->type);
-    if (a->type.n == 0)
-        a->type = STR("Bearer");
-    if (str_eq_nocase(a->type, STR("basic")))
+    authorization->type = str_trim(authorization->type);
+    if (authorization->type.n == 0)
+        authorization->type = STR("Bearer");
+    if (str_eq_nocase(authorization->type, STR("basic")))
         return err_set(err, ERR_INVALID,
                        "authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
 
-    if (c->basic_auth || c->oauth2)
+    if (config->basic_auth || config->oauth2)
         return err_set(err, ERR_INVALID,
                        "at most one of basic_auth, oauth2 & authorization must be configured");
     return true;
 }
 
-bool http_client_config_check(struct binding *b, void *object, struct err *err)
+bool http_client_config_check(struct binding *binding, void *object, struct err *err)
 {
-    struct http_client_config *c = object;
-    const struct http_basic_auth *basic = c->basic_auth;
+    struct http_client_config *config = object;
+    const struct http_basic_auth *basic = config->basic_auth;
 
-    if (c->bearer_token.n && c->bearer_token_file.n)
+    if (config->bearer_token.n && config->bearer_token_file.n)
         return err_set(err, ERR_INVALID,
                        "at most one of bearer_token & bearer_token_file must be configured");
-    if ((basic || c->oauth2) && (c->bearer_token.n || c->bearer_token_file.n))
+    if ((basic || config->oauth2) && (config->bearer_token.n || config->bearer_token_file.n))
         return err_set(err, ERR_INVALID,
                        "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must "
                        "be configured");
@@ -350,15 +361,15 @@ bool http_client_config_check(struct binding *b, void *object, struct err *err)
             err, ERR_INVALID,
             "at most one of basic_auth password, password_file & password_ref must be configured");
 
-    if (!authorization_check(b, c, err))
+    if (!authorization_check(binding, config, err))
         return false;
-    if (c->oauth2 && basic)
+    if (config->oauth2 && basic)
         return err_set(err, ERR_INVALID,
                        "at most one of basic_auth, oauth2 & authorization must be configured");
-    if (c->oauth2 && !oauth2_check(c->oauth2, err))
+    if (config->oauth2 && !oauth2_check(config->oauth2, err))
         return false;
 
-    return proxy_check(&c->proxy, err) && headers_check(c, err);
+    return proxy_check(&config->proxy, err) && headers_check(config, err);
 }
 
 const struct bind_type http_client_config_bind =
@@ -371,9 +382,9 @@ const struct bind_type http_client_config_inline_http1_bind =
 const struct bind_type http_client_config_inline_bare_bind =
     BIND_TYPE("config.plain", struct http_client_config, client_bare_fields);
 
-void http_client_config_init(struct http_client_config *c)
+void http_client_config_init(struct http_client_config *config)
 {
-    *c = (struct http_client_config){ .follow_redirects = true, .enable_http2 = true };
+    *config = (struct http_client_config){ .follow_redirects = true, .enable_http2 = true };
 }
 
 /* ---- Checks when a client is built ---- */
@@ -386,76 +397,82 @@ static bool reject_secret_ref(struct str ref, const char *what, struct err *err)
                    what);
 }
 
-static bool tls_check_build(const struct http_tls_config *c, struct err *err)
+static bool tls_check_build(const struct http_tls_config *config, struct err *err)
 {
-    if (c->min_version && c->max_version && c->max_version < c->min_version)
+    if (config->min_version && config->max_version && config->max_version < config->min_version)
         return err_set(err, ERR_INVALID,
                        "tls_config.max_version must be greater than or equal to "
                        "tls_config.min_version if both are specified");
-    return reject_secret_ref(c->ca_ref, "CA", err) &&
-           reject_secret_ref(c->cert_ref, "client certificate", err) &&
-           reject_secret_ref(c->key_ref, "client key", err);
+    return reject_secret_ref(config->ca_ref, "CA", err) &&
+           reject_secret_ref(config->cert_ref, "client certificate", err) &&
+           reject_secret_ref(config->key_ref, "client key", err);
 }
 
-bool http_client_config_check_build(const struct http_client_config *c, struct err *err)
+bool http_client_config_check_build(const struct http_client_config *config, struct err *err)
 {
-    if (c->authorization &&
-        !reject_secret_ref(c->authorization->credentials_ref, "credentials", err))
+    if (config->authorization &&
+        !reject_secret_ref(config->authorization->credentials_ref, "credentials", err))
         return false;
-    if (c->basic_auth && (!reject_secret_ref(c->basic_auth->username_ref, "username", err) ||
-                          !reject_secret_ref(c->basic_auth->password_ref, "password", err)))
+    if (config->basic_auth &&
+        (!reject_secret_ref(config->basic_auth->username_ref, "username", err) ||
+         !reject_secret_ref(config->basic_auth->password_ref, "password", err)))
         return false;
-    if (c->oauth2 &&
-        (!reject_secret_ref(c->oauth2->client_secret_ref, "client secret", err) ||
-         !reject_secret_ref(c->oauth2->client_certificate_key_ref, "client certificate key", err) ||
-         !tls_check_build(&c->oauth2->tls_config, err)))
+    if (config->oauth2 &&
+        (!reject_secret_ref(config->oauth2->client_secret_ref, "client secret", err) ||
+         !reject_secret_ref(config->oauth2->client_certificate_key_ref, "client certificate key",
+                            err) ||
+         !tls_check_build(&config->oauth2->tls_config, err)))
         return false;
-    return tls_check_build(&c->tls_config, err);
+    return tls_check_build(&config->tls_config, err);
 }
 
 /* ---- Paths ---- */
 
-struct str http_join_dir(struct arena *a, struct str base, struct str path)
+struct str http_join_dir(struct arena *arena, struct str base, struct str path)
 {
     if (path.n == 0 || path.p[0] == '/')
         return path;
-    struct str joined = base.n ? arena_printf(a, "%.*s/%.*s", STR_ARG(base), STR_ARG(path)) : path;
-    return http_path_clean(a, joined);
+    struct str joined =
+        base.n ? arena_printf(arena, "%.*s/%.*s", STR_ARG(base), STR_ARG(path)) : path;
+    return http_path_clean(arena, joined);
 }
 
-void http_tls_config_resolve(struct http_tls_config *c, struct str base, struct arena *a)
+void http_tls_config_resolve(struct http_tls_config *config, struct str base, struct arena *arena)
 {
-    c->ca_file = http_join_dir(a, base, c->ca_file);
-    c->cert_file = http_join_dir(a, base, c->cert_file);
-    c->key_file = http_join_dir(a, base, c->key_file);
+    config->ca_file = http_join_dir(arena, base, config->ca_file);
+    config->cert_file = http_join_dir(arena, base, config->cert_file);
+    config->key_file = http_join_dir(arena, base, config->key_file);
 }
 
-static struct str_list resolve_list(struct arena *a, struct str base, struct str_list files)
+static struct str_list resolve_list(struct arena *arena, struct str base, struct str_list files)
 {
-    struct str *v = arena_alloc_array(a, files.n, sizeof *v);
+    struct str *resolved = arena_alloc_array(arena, files.n, sizeof *resolved);
     for (size_t i = 0; i < files.n; i++)
-        v[i] = http_join_dir(a, base, files.v[i]);
-    return (struct str_list){ files.v ? v : NULL, files.n };
+        resolved[i] = http_join_dir(arena, base, files.v[i]);
+    return (struct str_list){ files.v ? resolved : NULL, files.n };
 }
 
-void http_client_config_resolve(struct http_client_config *c, struct str base, struct arena *a)
+void http_client_config_resolve(struct http_client_config *config, struct str base,
+                                struct arena *arena)
 {
-    http_tls_config_resolve(&c->tls_config, base, a);
-    if (c->authorization)
-        c->authorization->credentials_file =
-            http_join_dir(a, base, c->authorization->credentials_file);
-    if (c->basic_auth) {
-        c->basic_auth->username_file = http_join_dir(a, base, c->basic_auth->username_file);
-        c->basic_auth->password_file = http_join_dir(a, base, c->basic_auth->password_file);
+    http_tls_config_resolve(&config->tls_config, base, arena);
+    if (config->authorization)
+        config->authorization->credentials_file =
+            http_join_dir(arena, base, config->authorization->credentials_file);
+    if (config->basic_auth) {
+        config->basic_auth->username_file =
+            http_join_dir(arena, base, config->basic_auth->username_file);
+        config->basic_auth->password_file =
+            http_join_dir(arena, base, config->basic_auth->password_file);
     }
 
-    if (c->oauth2) {
-        struct http_oauth2_config *o =
-            c->oauth2; /* As upstream, client_certificate_key_file is not resolved. */
-        o->client_secret_file = http_join_dir(a, base, o->client_secret_file);
-        http_tls_config_resolve(&o->tls_config, base, a);
+    if (config->oauth2) {
+        struct http_oauth2_config *oauth =
+            config->oauth2; /* As upstream, client_certificate_key_file is not resolved. */
+        oauth->client_secret_file = http_join_dir(arena, base, oauth->client_secret_file);
+        http_tls_config_resolve(&oauth->tls_config, base, arena);
     }
 
-    for (size_t i = 0; i < c->http_headers_count; i++)
-        c->http_headers[i].files = resolve_list(a, base, c->http_headers[i].files);
+    for (size_t i = 0; i < config->http_headers_count; i++)
+        config->http_headers[i].files = resolve_list(arena, base, config->http_headers[i].files);
 }

@@ -91,20 +91,22 @@ extern const struct bind_type
 extern const struct bind_type http_client_config_inline_bare_bind;
 
 /* Sets the defaults: redirects are followed and HTTP/2 is enabled. */
-void http_client_config_init(struct http_client_config *c);
+void http_client_config_init(struct http_client_config *config);
 
 /* Validates a decoded struct http_client_config and converts bearer tokens to authorization. */
-MUST_CHECK bool http_client_config_check(struct binding *b, void *object, struct err *err);
+MUST_CHECK bool http_client_config_check(struct binding *binding, void *object, struct err *err);
 
 /* Rejects secret references and a TLS minimum version above the maximum. Upstream reports these at
  * startup or reload, not while parsing the file. */
-MUST_CHECK bool http_client_config_check_build(const struct http_client_config *c, struct err *err);
+MUST_CHECK bool http_client_config_check_build(const struct http_client_config *config,
+                                               struct err *err);
 
 /* Resolves relative file names against base. New strings are allocated in the arena. */
-void http_client_config_resolve(struct http_client_config *c, struct str base, struct arena *a);
-void http_tls_config_resolve(struct http_tls_config *c, struct str base, struct arena *a);
+void http_client_config_resolve(struct http_client_config *config, struct str base,
+                                struct arena *arena);
+void http_tls_config_resolve(struct http_tls_config *config, struct str base, struct arena *arena);
 
 /* Returns path resolved against base. An empty or absolute path is returned unchanged. */
-struct str http_join_dir(struct arena *a, struct str base, struct str path);
+struct str http_join_dir(struct arena *arena, struct str base, struct str path);
 
 #endif

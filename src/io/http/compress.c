@@ -113,11 +113,11 @@ static void vary_by_encoding(struct http_response *res)
 {
     struct str value = STR("Accept-Encoding");
     for (size_t i = 0; i < res->headers_count; i++) {
-        struct http_header *h = &res->headers[i];
-        if (!str_eq(h->name, STR("Vary")))
+        struct http_header *header = &res->headers[i];
+        if (!str_eq(header->name, STR("Vary")))
             continue;
-        struct str displaced = h->value;
-        h->value = value;
+        struct str displaced = header->value;
+        header->value = value;
         value = displaced;
     }
     http_response_header(res, STR("Vary"), value);

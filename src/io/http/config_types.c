@@ -12,60 +12,55 @@ static bool text_is_zero(const void *value)
 }
 
 /* Prints an absent URL as null, as upstream does. */
-static void text_emit(struct yaml_emitter *e, const void *value)
+static void text_emit(struct yaml_emitter *emitter, const void *value)
 {
     if (text_is_zero(value))
-        yaml_emit_null(e);
+        yaml_emit_null(emitter);
     else
-        yaml_emit_str(e, *(const struct str *)value);
+        yaml_emit_str(emitter, *(const struct str *)value);
 }
 
-static void secret_emit(struct yaml_emitter *e, const void *value)
+static void secret_emit(struct yaml_emitter *emitter, const void *value)
 {
     if (text_is_zero(value))
-        yaml_emit_null(e);
+        yaml_emit_null(emitter);
     else
-        yaml_emit_str(e, SECRET);
+        yaml_emit_str(emitter, SECRET);
 }
 
-static struct str url_text(struct arena *a, const struct http_url *u)
+bool http_url_check(struct arena *arena, struct str text, struct str *out, struct err *err)
 {
-    return http_url_text(a, u);
-}
-
-bool http_url_check(struct arena *a, struct str text, struct str *out, struct err *err)
-{
-    struct http_url u;
-    if (!http_url_parse(a, text, &u, err))
+    struct http_url url;
+    if (!http_url_parse(arena, text, &url, err))
         return false;
-    if (!str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https")))
+    if (!str_eq(url.scheme, STR("http")) && !str_eq(url.scheme, STR("https")))
         return err_set(err, ERR_INVALID, "unsupported scheme %s for URL",
-                       bind_quote(u.scheme).text);
-    if (u.host.n == 0)
+                       bind_quote(url.scheme).text);
+    if (url.host.n == 0)
         return err_set(err, ERR_INVALID, "missing host for URL");
-    *out = url_text(a, &u);
+    *out = http_url_text(arena, &url);
     return true;
 }
 
-static bool url_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool url_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    return http_url_check(b->arena, text, out, err);
+    return http_url_check(binding->arena, text, out, err);
 }
 
-static bool secret_url_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool secret_url_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
     if (!str_eq(text, SECRET))
-        return http_url_check(b->arena, text, out, err);
+        return http_url_check(binding->arena, text, out, err);
     *(struct str *)out = SECRET;
     return true;
 }
 
-static bool any_url_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool any_url_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    struct http_url u;
-    if (!http_url_parse(b->arena, text, &u, err))
+    struct http_url url;
+    if (!http_url_parse(binding->arena, text, &url, err))
         return false;
-    *(struct str *)out = url_text(b->arena, &u);
+    *(struct str *)out = http_url_text(binding->arena, &url);
     return true;
 }
 
@@ -74,17 +69,17 @@ static bool any_url_is_absent(const void *value)
     return ((const struct str *)value)->p == NULL;
 }
 
-static void any_url_emit(struct yaml_emitter *e, const void *value)
+static void any_url_emit(struct yaml_emitter *emitter, const void *value)
 {
     struct arena scratch;
-    struct http_url u;
+    struct http_url url;
     struct err err = { 0 };
-    struct buf b = { 0 };
+    struct buf text = { 0 };
     arena_init(&scratch, ARENA_NO_LIMIT);
-    if (http_url_parse(&scratch, *(const struct str *)value, &u, &err))
-        http_url_write_redacted(&b, &u);
-    yaml_emit_str(e, buf_view(&b));
-    buf_deinit(&b);
+    if (http_url_parse(&scratch, *(const struct str *)value, &url, &err))
+        http_url_write_redacted(&text, &url);
+    yaml_emit_str(emitter, buf_view(&text));
+    buf_deinit(&text);
     arena_deinit(&scratch);
 }
 

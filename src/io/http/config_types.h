@@ -20,6 +20,7 @@ extern const struct bind_scalar http_secret_url_scalar;
 extern const struct bind_scalar http_any_url_scalar;
 
 /* Validates text as http_url_scalar does, and sets *out to the normalized URL in the arena. */
-MUST_CHECK bool http_url_check(struct arena *a, struct str text, struct str *out, struct err *err);
+MUST_CHECK bool http_url_check(struct arena *arena, struct str text, struct str *out,
+                               struct err *err);
 
 #endif

@@ -25,7 +25,7 @@ static struct str next_line(struct str *rest)
 }
 
 /* Parses one part into *out. Returns true if it is a named value and not a file. */
-static bool read_part(struct arena *a, struct str part, struct http_param *out)
+static bool read_part(struct arena *arena, struct str part, struct http_param *out)
 {
     struct str line;
     struct http_media_type disposition;
@@ -35,7 +35,8 @@ static bool read_part(struct arena *a, struct str part, struct http_param *out)
         size_t colon = str_find_byte(line, ':');
         if (colon == STR_NPOS ||
             !str_eq_nocase(str_sub(line, 0, colon), STR("Content-Disposition")) ||
-            !http_media_type_parse(a, str_trim(str_from(line, colon + 1)), &disposition, &ignored))
+            !http_media_type_parse(arena, str_trim(str_from(line, colon + 1)), &disposition,
+                                   &ignored))
             continue;
         out->name = http_media_param(&disposition, STR("name"));
         named = str_eq(disposition.type, STR("form-data")) && out->name.n &&
@@ -46,46 +47,54 @@ static bool read_part(struct arena *a, struct str part, struct http_param *out)
 }
 
 /* Returns the offset of the next boundary line, ignoring longer words that start with it. */
-static size_t find_boundary(struct str s, struct str line)
+static size_t find_boundary(struct str text, struct str delimiter)
 {
-    for (size_t at = 0, found; (found = str_find(str_from(s, at), line)) != STR_NPOS;
-         at += found + 1) {
-        struct str after = str_from(s, at + found + line.n);
+    size_t at = 0;
+    for (;;) {
+        const size_t distance = str_find(str_from(text, at), delimiter);
+        if (distance == STR_NPOS)
+            return STR_NPOS;
+        at += distance;
+
+        const struct str after = str_from(text, at + delimiter.n);
         if (after.n == 0 || ascii_is_space(after.p[0]) || str_starts(after, STR("--")))
-            return at + found;
+            return at;
+        at++;
     }
-    return STR_NPOS;
 }
 
-static void read_multipart(struct arena *a, struct str body, struct str boundary,
+/* Reads the values of a multipart body (RFC 2046, section 5.1.1). A delimiter includes the preceding line break, except at the start of the body. Two hyphens follow the last one. */
+static void read_multipart(struct arena *arena, struct str body, struct str boundary,
                            struct http_params *out)
 {
-    struct str line = arena_printf(a, "\n--%.*s", STR_ARG(boundary));
+    struct str delimiter = arena_printf(arena, "\n--%.*s", STR_ARG(boundary));
     struct str rest = body;
-    out->v = arena_alloc_array(a, PARTS_MAX, sizeof *out->v);
-    if (!str_starts(rest, str_from(line, 1))) { /* Skip the preamble. */
-        size_t first = find_boundary(rest, line);
+    out->v = arena_alloc_array(arena, PARTS_MAX, sizeof *out->v);
+    if (!str_starts(rest, str_from(delimiter, 1))) { /* Skip the preamble. */
+        size_t first = find_boundary(rest, delimiter);
         if (first == STR_NPOS)
             return;
         rest = str_from(rest, first + 1);
     }
 
-    rest = str_from(rest, line.n - 1);
+    rest = str_from(rest, delimiter.n - 1);
     while (!str_starts(rest, STR("--")) && out->n < PARTS_MAX) {
         next_line(&rest);
-        size_t end = find_boundary(rest, line);
+        size_t end = find_boundary(rest, delimiter);
         if (end == STR_NPOS) {
             out->error = STR("multipart: NextPart: EOF");
             return;
         }
         struct str part = str_sub(rest, 0, end);
-        out->n += read_part(a, str_ends(part, STR("\r")) ? str_sub(part, 0, part.n - 1) : part,
-                            &out->v[out->n]);
-        rest = str_from(rest, end + line.n);
+        if (str_ends(part, STR("\r")))
+            part.n--;
+        if (read_part(arena, part, &out->v[out->n]))
+            out->n++;
+        rest = str_from(rest, end + delimiter.n);
     }
 }
 
-static void append(struct http_params *out, const struct http_params *more)
+static void append_params(struct http_params *out, const struct http_params *more)
 {
     if (more->n)
         memcpy(out->v + out->n, more->v, more->n * sizeof *more->v);
@@ -114,14 +123,17 @@ void http_request_params(const struct http_request *req, struct http_params *out
         form.error = arena_str(req->arena, err_text(&err));
 
     if (form.n + parts.n == 0) {
-        query.error = form.error.n ? form.error : query.error.n ? query.error : parts.error;
+        if (form.error.n > 0)
+            query.error = form.error;
+        else if (query.error.n == 0)
+            query.error = parts.error;
         *out = query;
         return;
     }
 
     *out = (struct http_params){ .v = arena_alloc_array(req->arena, form.n + query.n + parts.n,
                                                         sizeof *out->v) };
-    append(out, &form);
-    append(out, &query);
-    append(out, &parts);
+    append_params(out, &form);
+    append_params(out, &query);
+    append_params(out, &parts);
 }

@@ -14,7 +14,7 @@
 
 /* Appends the canonical form of a name, such as "User-Agent" for "user-agent". As in Go, an invalid
  * name is appended unchanged. */
-void http_header_canonical(struct buf *b, struct str name);
+void http_header_canonical(struct buf *out, struct str name);
 
 /* Returns whether name is an RFC 9110 token. */
 bool http_header_name_valid(struct str name);
@@ -40,11 +40,11 @@ struct http_media_type {
 };
 
 /* Parses a media type as Go's mime.ParseMediaType does, without RFC 2231 continuations. The result
- * is in the arena or borrowed from s. m->type is set even if a parameter is invalid. */
-MUST_CHECK bool http_media_type_parse(struct arena *a, struct str s, struct http_media_type *m,
-                                      struct err *err);
+ * is in the arena or borrowed from text. media->type is set even if a parameter is invalid. */
+MUST_CHECK bool http_media_type_parse(struct arena *arena, struct str text,
+                                      struct http_media_type *media, struct err *err);
 
 /* Returns the value of a parameter. p is NULL if it is absent. */
-struct str http_media_param(const struct http_media_type *m, struct str name);
+struct str http_media_param(const struct http_media_type *media, struct str name);
 
 #endif

@@ -7,8 +7,8 @@
 /* A query with more pairs is rejected entirely, as in Go 1.26. */
 static const size_t PARAMS_MAX = 10000;
 
-static const struct http_header *find(const struct http_header *headers, size_t count,
-                                      struct str name)
+static const struct http_header *find_header(const struct http_header *headers, size_t count,
+                                             struct str name)
 {
     for (size_t i = 0; i < count; i++)
         if (headers[i].name.n == name.n && str_eq_nocase(headers[i].name, name))
@@ -18,8 +18,8 @@ static const struct http_header *find(const struct http_header *headers, size_t 
 
 struct str http_header_get(const struct http_header *v, size_t n, struct str name)
 {
-    const struct http_header *h = find(v, n, name);
-    return h ? h->value : STR_EMPTY;
+    const struct http_header *header = find_header(v, n, name);
+    return header ? header->value : STR_EMPTY;
 }
 
 struct str http_request_header(const struct http_request *req, struct str name)
@@ -29,7 +29,7 @@ struct str http_request_header(const struct http_request *req, struct str name)
 
 bool http_request_has_header(const struct http_request *req, struct str name)
 {
-    return find(req->headers, req->headers_count, name) != NULL;
+    return find_header(req->headers, req->headers_count, name) != NULL;
 }
 
 void http_response_header(struct http_response *res, struct str name, struct str value)
@@ -58,32 +58,34 @@ void http_response_text(struct http_response *res, int status, struct str conten
     buf_str(&res->body, body);
 }
 
-/* Decodes a name or value. If it has no escapes, *out is s itself. */
-static bool decode(struct arena *a, struct str s, struct str *out, struct str *error)
+/* Decodes a name or value. If it has no escapes, *out is text itself. */
+static bool decode(struct arena *arena, struct str text, struct str *out, struct str *error)
 {
-    *out = s;
-    if (str_find_byte(s, '%') == STR_NPOS && str_find_byte(s, '+') == STR_NPOS)
+    *out = text;
+    if (str_find_byte(text, '%') == STR_NPOS && str_find_byte(text, '+') == STR_NPOS)
         return true;
 
-    char *p = arena_alloc(a, s.n + 1);
-    size_t n = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        if (s.p[i] != '%') {
-            p[n++] = s.p[i] == '+' ? ' ' : s.p[i];
+    char *decoded = arena_alloc(arena, text.n + 1);
+    size_t length = 0;
+    for (size_t i = 0; i < text.n; i++) {
+        if (text.p[i] != '%') {
+            decoded[length++] = text.p[i] == '+' ? ' ' : text.p[i];
             continue;
         }
-        if (i + 2 >= s.n || !ascii_is_xdigit(s.p[i + 1]) || !ascii_is_xdigit(s.p[i + 2])) {
-            *error = arena_printf(a, "invalid URL escape \"%.*s\"", STR_ARG(str_sub(s, i, 3)));
+        if (i + 2 >= text.n || !ascii_is_xdigit(text.p[i + 1]) || !ascii_is_xdigit(text.p[i + 2])) {
+            *error =
+                arena_printf(arena, "invalid URL escape \"%.*s\"", STR_ARG(str_sub(text, i, 3)));
             return false;
         }
-        p[n++] = (char)(ascii_xdigit_value(s.p[i + 1]) << 4 | ascii_xdigit_value(s.p[i + 2]));
+        decoded[length++] =
+            (char)(ascii_xdigit_value(text.p[i + 1]) << 4 | ascii_xdigit_value(text.p[i + 2]));
         i += 2;
     }
-    *out = str_of(p, n);
+    *out = str_of(decoded, length);
     return true;
 }
 
-void http_params_parse(struct arena *a, struct str query, struct http_params *out)
+void http_params_parse(struct arena *arena, struct str query, struct http_params *out)
 {
     *out = (struct http_params){ 0 };
     if (query.n == 0)
@@ -91,65 +93,70 @@ void http_params_parse(struct arena *a, struct str query, struct http_params *ou
 
     size_t pairs = 1;
     for (size_t i = 0; i < query.n; i++)
-        pairs += query.p[i] == '&';
+        if (query.p[i] == '&')
+            pairs++;
     if (pairs > PARAMS_MAX) {
         out->error = STR("number of URL query parameters exceeded limit");
         return;
     }
 
-    out->v = arena_alloc_array(a, pairs, sizeof *out->v);
+    out->v = arena_alloc_array(arena, pairs, sizeof *out->v);
     struct str rest = query, pair;
     while (str_split(&rest, '&', &pair)) {
         if (pair.n == 0)
             continue;
         size_t eq = str_find_byte(pair, '=');
-        struct http_param p;
+        struct http_param param;
         if (str_find_byte(pair, ';') != STR_NPOS) {
             out->error = STR("invalid semicolon separator in query");
             continue;
         }
 
+        const struct str name = str_sub(pair, 0, eq);
+        const struct str value = eq == STR_NPOS ? STR_EMPTY : str_from(pair, eq + 1);
         struct str error = STR_EMPTY;
-        if (!decode(a, str_sub(pair, 0, eq == STR_NPOS ? pair.n : eq), &p.name, &error) ||
-            !decode(a, eq == STR_NPOS ? STR_EMPTY : str_from(pair, eq + 1), &p.value, &error)) {
-            out->error = out->error.n ? out->error : error;
+        if (!decode(arena, name, &param.name, &error) ||
+            !decode(arena, value, &param.value, &error)) {
+            if (out->error.n == 0)
+                out->error = error;
             continue;
         }
         ASSERT(out->n < pairs);
-        out->v[out->n++] = p;
+        out->v[out->n++] = param;
     }
 }
 
-struct str http_param_get(const struct http_params *ps, struct str name)
+struct str http_param_get(const struct http_params *params, struct str name)
 {
-    for (size_t i = 0; i < ps->n; i++)
-        if (str_eq(ps->v[i].name, name))
-            return ps->v[i].value;
+    for (size_t i = 0; i < params->n; i++)
+        if (str_eq(params->v[i].name, name))
+            return params->v[i].value;
     return STR_EMPTY;
 }
 
-struct str http_param_last(const struct http_params *ps, struct str name)
+struct str http_param_last(const struct http_params *params, struct str name)
 {
-    for (size_t i = ps->n; i-- > 0;)
-        if (str_eq(ps->v[i].name, name))
-            return ps->v[i].value;
+    for (size_t i = params->n; i-- > 0;)
+        if (str_eq(params->v[i].name, name))
+            return params->v[i].value;
     return STR_EMPTY;
 }
 
-struct str_list http_param_all(struct arena *a, const struct http_params *ps, struct str name)
+struct str_list http_param_all(struct arena *arena, const struct http_params *params,
+                               struct str name)
 {
-    struct str *v = arena_alloc_array(a, ps->n, sizeof *v);
+    struct str *values = arena_alloc_array(arena, params->n, sizeof *values);
     size_t n = 0;
-    for (size_t i = 0; i < ps->n; i++)
-        if (str_eq(ps->v[i].name, name))
-            v[n++] = ps->v[i].value;
-    return (struct str_list){ v, n };
+    for (size_t i = 0; i < params->n; i++)
+        if (str_eq(params->v[i].name, name))
+            values[n++] = params->v[i].value;
+    return (struct str_list){ values, n };
 }
 
-bool http_param_has(const struct http_params *ps, struct str name)
+bool http_param_has(const struct http_params *params, struct str name)
 {
-    for (size_t i = 0; i < ps->n; i++)
-        if (str_eq(ps->v[i].name, name))
+    for (size_t i = 0; i < params->n; i++)
+        if (str_eq(params->v[i].name, name))
             return true;
     return false;
 }

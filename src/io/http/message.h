@@ -77,19 +77,20 @@ struct http_params {
 /* Parses a query string as Go's url.ParseQuery does. Pairs keep their order, "+" is a space, and an
  * invalid pair is skipped and reported in *out. The result is in the arena or borrowed from query.
  */
-void http_params_parse(struct arena *a, struct str query, struct http_params *out);
+void http_params_parse(struct arena *arena, struct str query, struct http_params *out);
 
 /* Collects the parameters of the query string and of a URL-encoded or multipart form, as in Go's
  * Request.Form. */
 void http_request_params(const struct http_request *req, struct http_params *out);
 
-/* Returns the first value of a parameter, or an empty string. */
-struct str http_param_get(const struct http_params *ps, struct str name);
-struct str http_param_last(const struct http_params *ps, struct str name);
+/* Return the first or the last value of a parameter, or an empty string. */
+struct str http_param_get(const struct http_params *params, struct str name);
+struct str http_param_last(const struct http_params *params, struct str name);
 
 /* Returns all values of a parameter, in order. */
-struct str_list http_param_all(struct arena *a, const struct http_params *ps, struct str name);
-bool http_param_has(const struct http_params *ps, struct str name);
+struct str_list http_param_all(struct arena *arena, const struct http_params *params,
+                               struct str name);
+bool http_param_has(const struct http_params *params, struct str name);
 
 /* Returns the reason phrase, such as "Not Found", or an empty string for an unknown status. */
 struct str http_status_text(int status);

@@ -42,6 +42,7 @@ static bool domain_includes(struct str domain, struct str name)
     return at_label_start && str_eq_nocase(str_from(name, at), domain);
 }
 
+/* Returns whether the target is reached directly. http_proxy_wanted() describes the rules. */
 static bool is_exempt(const struct endpoint *target, struct str no_proxy)
 {
     const struct ip address = ip_unmap(&target->ip);
@@ -74,33 +75,33 @@ bool http_proxy_wanted(struct str no_proxy, struct str host_port)
     return !is_exempt(&target, no_proxy);
 }
 
-bool http_proxy_for(struct arena *a, const struct http_proxy_rules *r, const struct http_url *u,
-                    struct str *proxy, struct err *err)
+bool http_proxy_for(struct arena *arena, const struct http_proxy_rules *rules,
+                    const struct http_url *url, struct str *proxy, struct err *err)
 {
-    bool secure = str_eq(u->scheme, STR("https"));
-    struct str url = secure ? r->https_proxy : r->http_proxy;
+    bool secure = str_eq(url->scheme, STR("https"));
+    struct str proxy_url = secure ? rules->https_proxy : rules->http_proxy;
     *proxy = STR_EMPTY;
-    if (url.n == 0 || !(secure || str_eq(u->scheme, STR("http"))))
+    if (proxy_url.n == 0 || !(secure || str_eq(url->scheme, STR("http"))))
         return true;
 
-    struct endpoint target = endpoint_of(http_url_hostname(u), http_url_port(u));
+    struct endpoint target = endpoint_of(http_url_hostname(url), http_url_port(url));
     if (target.port.n == 0)
         target.port = secure ? STR("443") : STR("80");
-    if (is_exempt(&target, r->no_proxy))
+    if (is_exempt(&target, rules->no_proxy))
         return true;
-    if (r->cgi && !secure)
+    if (rules->cgi && !secure)
         return err_set(err, ERR_INVALID, "HTTP_PROXY is not trusted because REQUEST_METHOD is set");
 
     struct http_url parsed;
     struct err invalid;
-    if (!str_contains(url, STR("://")))
-        url = arena_printf(a, "http://%.*s", STR_ARG(url));
-    if (http_url_parse(a, url, &parsed, &invalid))
-        *proxy = url;
+    if (!str_contains(proxy_url, STR("://")))
+        proxy_url = arena_printf(arena, "http://%.*s", STR_ARG(proxy_url));
+    if (http_url_parse(arena, proxy_url, &parsed, &invalid))
+        *proxy = proxy_url;
     return true;
 }
 
-void http_proxy_rules_from_environ(struct http_proxy_rules *r, const char *const *environ_)
+void http_proxy_rules_from_environ(struct http_proxy_rules *rules, const char *const *environ_)
 {
     struct str method = STR_EMPTY;
     const struct {
@@ -108,13 +109,13 @@ void http_proxy_rules_from_environ(struct http_proxy_rules *r, const char *const
         struct str *value;
     } variables[] = {
         /* A later entry overrides an earlier one. */
-        { STR("http_proxy="), &r->http_proxy },   { STR("HTTP_PROXY="), &r->http_proxy },
-        { STR("https_proxy="), &r->https_proxy }, { STR("HTTPS_PROXY="), &r->https_proxy },
-        { STR("no_proxy="), &r->no_proxy },       { STR("NO_PROXY="), &r->no_proxy },
+        { STR("http_proxy="), &rules->http_proxy },   { STR("HTTP_PROXY="), &rules->http_proxy },
+        { STR("https_proxy="), &rules->https_proxy }, { STR("HTTPS_PROXY="), &rules->https_proxy },
+        { STR("no_proxy="), &rules->no_proxy },       { STR("NO_PROXY="), &rules->no_proxy },
         { STR("REQUEST_METHOD="), &method },
     };
 
-    *r = (struct http_proxy_rules){ STR_EMPTY, STR_EMPTY, STR_EMPTY, false };
+    *rules = (struct http_proxy_rules){ STR_EMPTY, STR_EMPTY, STR_EMPTY, false };
     for (size_t i = 0; environ_ && i < ARRAY_LEN(variables); i++) {
         for (const char *const *entry = environ_; *entry; entry++) {
             struct str text = str_c(*entry);
@@ -122,5 +123,5 @@ void http_proxy_rules_from_environ(struct http_proxy_rules *r, const char *const
                 *variables[i].value = str_from(text, variables[i].prefix.n);
         }
     }
-    r->cgi = method.n > 0;
+    rules->cgi = method.n > 0;
 }

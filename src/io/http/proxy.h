@@ -18,17 +18,17 @@ struct http_proxy_rules {
     bool cgi; /* REQUEST_METHOD is set, so a client may have set HTTP_PROXY (CVE-2016-5386) */
 };
 
-/* Fills *r from a NULL-terminated array of "NAME=value" strings, which may itself be NULL. A
- * lower-case variable is used if the upper-case one is unset or empty. *r borrows the strings. */
-void http_proxy_rules_from_environ(struct http_proxy_rules *r, const char *const *environ_);
+/* Fills *rules from a NULL-terminated array of "NAME=value" strings, which may itself be NULL. A
+ * lower-case variable is used if the upper-case one is unset or empty. *rules borrows the strings. */
+void http_proxy_rules_from_environ(struct http_proxy_rules *rules, const char *const *environ_);
 
-/* Sets *proxy to the URL of the proxy for a request to u, or to the empty string for a direct
- * connection. The result is in the arena or borrowed from *r. A proxy without a scheme is an HTTP
+/* Sets *proxy to the URL of the proxy for a request to url, or to the empty string for a direct
+ * connection. The result is in the arena or borrowed from *rules. A proxy without a scheme is an HTTP
  * proxy, and one that is not a valid URL is ignored.
  *
- * Fails with ERR_INVALID if the request would use http_proxy although r->cgi is set. */
-MUST_CHECK bool http_proxy_for(struct arena *a, const struct http_proxy_rules *r,
-                               const struct http_url *u, struct str *proxy, struct err *err);
+ * Fails with ERR_INVALID if the request would use http_proxy although rules->cgi is set. */
+MUST_CHECK bool http_proxy_for(struct arena *arena, const struct http_proxy_rules *rules,
+                               const struct http_url *url, struct str *proxy, struct err *err);
 
 /* Returns whether a request to "host:port" goes through the proxy. Requests to localhost and to
  * loopback addresses never do. no_proxy is a comma-separated list of further exceptions:

@@ -5,12 +5,12 @@
 
 #define USER_BYTES_MAX 256
 
-static bool parse_network(struct str text, struct ip_prefix *p)
+static bool parse_network(struct str text, struct ip_prefix *prefix)
 {
-    if (ip_prefix_parse(text, p))
+    if (ip_prefix_parse(text, prefix))
         return true;
-    bool ok = ip_parse(text, &p->ip);
-    p->bits = p->ip.n * 8u;
+    bool ok = ip_parse(text, &prefix->ip);
+    prefix->bits = prefix->ip.n * 8u;
     return ok;
 }
 
@@ -35,14 +35,14 @@ bool proxy_networks_contain(const struct proxy_networks *networks, const struct 
 
 bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from, struct err *err)
 {
-    struct str rest = from, one;
+    struct str rest = from, network;
     *auth = (struct proxy_auth){ .header = header };
     if (header.n == 0)
         return from.n == 0 ||
                err_set(err, ERR_INVALID, "--web.trusted-proxies: --web.user-header is not given");
 
-    while (str_split(&rest, ',', &one)) {
-        if (!proxy_networks_add(&auth->from, str_trim(one), err))
+    while (str_split(&rest, ',', &network)) {
+        if (!proxy_networks_add(&auth->from, str_trim(network), err))
             return err_wrap(err, "--web.trusted-proxies");
     }
     return auth->from.n > 0 || err_set(err, ERR_INVALID,
@@ -53,24 +53,24 @@ bool proxy_auth_init(struct proxy_auth *auth, struct str header, struct str from
 struct str proxy_auth_single_header(const struct http_request *req, struct str name)
 {
     struct str value = STR_EMPTY;
-    size_t n = 0;
+    size_t occurrences = 0;
     for (size_t i = 0; i < req->headers_count; i++)
         if (str_eq_nocase(req->headers[i].name, name)) {
             value = str_trim(req->headers[i].value);
-            n++;
+            occurrences++;
         }
-    return n == 1 ? value : STR_EMPTY;
+    return occurrences == 1 ? value : STR_EMPTY;
 }
 
 /* Replaces invalid bytes. A header may use any encoding, such as Latin-1, but a silence's author
  * must be UTF-8. */
-static struct str to_valid_utf8(struct arena *a, struct str name)
+static struct str to_valid_utf8(struct arena *arena, struct str name)
 {
     struct buf text = { 0 };
     if (utf8_valid(name))
         return name;
     utf8_append_valid(&text, name);
-    return arena_str_take(a, &text);
+    return arena_str_take(arena, &text);
 }
 
 bool proxy_auth_trusts(const struct proxy_auth *auth, const struct http_request *req)

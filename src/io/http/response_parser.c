@@ -8,6 +8,7 @@
  *                   '--------------------------------' */
 #include "io/http/response_parser.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/utf8.h"
 
@@ -18,7 +19,8 @@ void http_parser_begin(struct http_response_parser *parser)
     parser->status = 0;
     parser->keep_alive = false;
     parser->part = RESPONSE_PART_HEADERS;
-    parser->left = parser->skipped_bytes = 0;
+    parser->left = 0;
+    parser->skipped_bytes = 0;
 }
 
 void http_parser_deinit(struct http_response_parser *parser)
@@ -52,9 +54,9 @@ static bool headers_too_long(struct err *err)
 }
 
 /* Applies the size limit to 1xx responses and trailers, which are discarded. */
-static bool count_skipped(struct http_response_parser *parser, size_t n, struct err *err)
+static bool count_skipped(struct http_response_parser *parser, size_t size, struct err *err)
 {
-    parser->skipped_bytes += n;
+    parser->skipped_bytes += size;
     return parser->skipped_bytes <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
 }
 
@@ -76,8 +78,8 @@ static bool read_status(struct http_response_parser *parser, struct str line, st
 {
     int64_t status;
     struct str digits = str_sub(http_parser_status_text(line), 0, 3);
-    if (!str_starts(line, STR("HTTP/")) || line.n < 12 || line.p[8] != ' ' ||
-        !num_parse_i64(digits, 10, &status) || status < 100)
+    if (!str_starts(line, STR("HTTP/")) || line.n < strlen("HTTP/1.1 200") ||
+        line.p[strlen("HTTP/1.1")] != ' ' || !num_parse_i64(digits, 10, &status) || status < 100)
         return protocol_error(err, "malformed HTTP response", line);
     parser->status = (int)status;
     parser->keep_alive = !is_http_1_0(parser);
@@ -85,9 +87,9 @@ static bool read_status(struct http_response_parser *parser, struct str line, st
 }
 
 /* Joins continuation lines, which begin with whitespace, to the preceding header. */
-static void unfold(char *headers, size_t n)
+static void unfold(char *headers, size_t size)
 {
-    for (size_t i = 1; i + 1 < n; i++) {
+    for (size_t i = 1; i + 1 < size; i++) {
         if (headers[i] != '\n' || (headers[i + 1] != ' ' && headers[i + 1] != '\t'))
             continue;
         headers[i] = ' ';
@@ -98,7 +100,8 @@ static void unfold(char *headers, size_t n)
 
 struct str http_parser_header(const struct http_response_parser *parser, struct str name)
 {
-    struct str rest = buf_view(&parser->headers), line = next_line(&rest);
+    struct str rest = buf_view(&parser->headers), line;
+    (void)next_line(&rest); /* Skip the status line. */
     while ((line = next_line(&rest)).n) {
         size_t colon = str_find_byte(line, ':');
         if (colon == name.n && str_eq_nocase(str_sub(line, 0, colon), name))
@@ -155,20 +158,20 @@ static bool read_headers(struct http_response_parser *parser, struct err *err)
     if (parser->status >= 200)
         return choose_framing(parser, err);
     parser->status = 0; /* The final response is still to come. */
-    const size_t n = parser->headers.n;
+    const size_t size = parser->headers.n;
     buf_reset(&parser->headers);
-    return count_skipped(parser, n, err);
+    return count_skipped(parser, size, err);
 }
 
 /* Moves input to the buffer until a line ends, or until an empty line if to_empty_line is set.
  * Returns false if the input runs out or the size limit is exceeded. */
-static bool accumulate_line(struct buf *to, struct str *bytes, bool to_empty_line)
+static bool accumulate_line(struct buf *buffer, struct str *bytes, bool to_empty_line)
 {
     while (bytes->n) {
-        size_t end = str_find_byte(*bytes, '\n'), n = end == STR_NPOS ? bytes->n : end + 1;
-        buf_str(to, str_sub(*bytes, 0, n));
-        *bytes = str_from(*bytes, n);
-        struct str text = buf_view(to);
+        size_t end = str_find_byte(*bytes, '\n'), size = end == STR_NPOS ? bytes->n : end + 1;
+        buf_str(buffer, str_sub(*bytes, 0, size));
+        *bytes = str_from(*bytes, size);
+        struct str text = buf_view(buffer);
         if (end != STR_NPOS &&
             (!to_empty_line || str_ends(text, STR("\n\r\n")) || str_ends(text, STR("\n\n"))))
             return true;
@@ -214,14 +217,14 @@ static bool read_framing(struct http_response_parser *parser, struct err *err)
 
 static void consume_body(struct http_response_parser *parser, struct str *bytes, struct str *chunk)
 {
-    size_t n = parser->part == RESPONSE_PART_UNTIL_EOF || parser->left > bytes->n
-                   ? bytes->n
-                   : (size_t)parser->left;
-    *chunk = str_sub(*bytes, 0, n);
-    *bytes = str_from(*bytes, n);
+    size_t size = bytes->n;
+    if (parser->part != RESPONSE_PART_UNTIL_EOF)
+        size = min_u64(size, parser->left);
+    *chunk = str_sub(*bytes, 0, size);
+    *bytes = str_from(*bytes, size);
     if (parser->part == RESPONSE_PART_UNTIL_EOF)
         return;
-    parser->left -= n;
+    parser->left -= size;
     if (parser->left == 0)
         parser->part =
             parser->part == RESPONSE_PART_LENGTH ? RESPONSE_PART_DONE : RESPONSE_PART_CHUNK_END;
@@ -230,9 +233,9 @@ static void consume_body(struct http_response_parser *parser, struct str *bytes,
 static bool consume_lines(struct http_response_parser *parser, struct str *bytes, struct err *err)
 {
     bool is_headers = parser->part == RESPONSE_PART_HEADERS;
-    struct buf *to = is_headers ? &parser->headers : &parser->line;
-    if (!accumulate_line(to, bytes, is_headers))
-        return to->n <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
+    struct buf *buffer = is_headers ? &parser->headers : &parser->line;
+    if (!accumulate_line(buffer, bytes, is_headers))
+        return buffer->n <= HTTP_HEADERS_BYTES_MAX || headers_too_long(err);
     const bool ok = is_headers ? read_headers(parser, err) : read_framing(parser, err);
     if (is_headers && !ok)
         parser->status = 0; /* The status of a malformed response is not reported. */

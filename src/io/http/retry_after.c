@@ -1,6 +1,7 @@
 /* Parses the Retry-After header. See retry_after.h. */
 #include "io/http/retry_after.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 #include "model/gotime.h"
 
@@ -11,7 +12,7 @@ int64_t http_retry_after_ms(struct str value, wall_ms now)
     int64_t seconds;
     if (go_time_parse(STR("Mon, 02 Jan 2006 15:04:05 GMT"), value, &date, &ignored)) {
         const int64_t delay_ms = wire_time_to_ms(date.t) - now;
-        return delay_ms > 0 ? delay_ms : 0;
+        return max_i64(delay_ms, 0);
     }
     if (!num_parse_i64(value, 10, &seconds))
         return 0;

@@ -9,6 +9,7 @@
 
 #include <stdint.h>
 
+enum { RANK_PARAMETER = 1, RANK_LITERAL = 2, RANK_BITS = 2 };
 enum { RANK_SEGMENTS = 32, METHODS_MAX = 16 };
 
 struct matching {
@@ -18,62 +19,67 @@ struct matching {
     struct buf *fixed; /* If not NULL, receives the path in the pattern's letter case. */
 };
 
-static void add_param(struct matching *m, struct str name, struct str value)
+static void add_param(struct matching *matching, struct str name, struct str value)
 {
-    ASSERT(m->params_count < HTTP_ROUTE_PARAMS_MAX);
-    m->params[m->params_count++] = (struct http_route_param){ name, value };
+    ASSERT(matching->params_count < HTTP_ROUTE_PARAMS_MAX);
+    matching->params[matching->params_count++] = (struct http_route_param){ name, value };
 }
 
-static void append_fixed(struct matching *m, struct str text)
+static void append_fixed(struct matching *matching, struct str text)
 {
-    if (m->fixed)
-        buf_str(m->fixed, text);
+    if (matching->fixed)
+        buf_str(matching->fixed, text);
 }
 
-/* Matches a path against a pattern, segment by segment. Literals ignore case if m->fixed is set. */
-static bool match_pattern(struct str pattern, struct str path, struct matching *m)
+/* Matches a path against a pattern, segment by segment. Literals ignore case if matching->fixed is set. */
+static bool match_pattern(struct str pattern, struct str path, struct matching *matching)
 {
-    m->params_count = 0;
-    m->rank = 0;
-    if (m->fixed)
-        buf_reset(m->fixed);
+    matching->params_count = 0;
+    matching->rank = 0;
+    if (matching->fixed)
+        buf_reset(matching->fixed);
     if (path.n == 0 || path.p[0] != '/')
         return false;
 
     ASSERT(pattern.n && pattern.p[0] == '/');
-    struct str p = str_from(pattern, 1), s = str_from(path, 1), want, got, before = path;
+    struct str pattern_rest = str_from(pattern, 1), path_rest = str_from(path, 1);
+    struct str rest_with_slash = path;
+    struct str expected, segment;
     bool more = true;
-    for (unsigned at = 0; more; at++) {
-        unsigned shift = at < RANK_SEGMENTS ? 62 - 2 * at : 0;
-        bool p_ends = str_find_byte(p, '/') == STR_NPOS, s_ends = str_find_byte(s, '/') == STR_NPOS;
-        (void)str_split(&p, '/', &want);
+    for (unsigned depth = 0; more; depth++) {
+        unsigned shift = depth < RANK_SEGMENTS ? RANK_BITS * (RANK_SEGMENTS - 1 - depth) : 0;
+        bool pattern_ends = str_find_byte(pattern_rest, '/') == STR_NPOS,
+             path_ends = str_find_byte(path_rest, '/') == STR_NPOS;
+        (void)str_split(&pattern_rest, '/', &expected);
 
         /* A wildcard matches the rest of the path, including its slash. */
-        if (want.n && want.p[0] == '*') {
-            add_param(m, str_from(want, 1), before);
-            append_fixed(m, before);
+        if (expected.n && expected.p[0] == '*') {
+            add_param(matching, str_from(expected, 1), rest_with_slash);
+            append_fixed(matching, rest_with_slash);
             return true;
         }
 
-        (void)str_split(&s, '/', &got);
-        append_fixed(m, STR("/"));
-        if (want.n && want.p[0] == ':') {
-            if (got.n == 0 && s_ends)
+        (void)str_split(&path_rest, '/', &segment);
+        append_fixed(matching, STR("/"));
+        if (expected.n && expected.p[0] == ':') {
+            if (segment.n == 0 && path_ends)
                 return false;
-            add_param(m, str_from(want, 1), got);
-            append_fixed(m, got);
-            m->rank |= (uint64_t)1 << shift;
+            add_param(matching, str_from(expected, 1), segment);
+            append_fixed(matching, segment);
+            matching->rank |= (uint64_t)RANK_PARAMETER << shift;
         } else {
-            if (!str_eq(want, got) && !(m->fixed && str_eq_nocase(want, got)))
+            if (!str_eq(expected, segment) &&
+                !(matching->fixed && str_eq_nocase(expected, segment)))
                 return false;
-            append_fixed(m, want);
-            m->rank |= (uint64_t)2 << shift;
+            append_fixed(matching, expected);
+            matching->rank |= (uint64_t)RANK_LITERAL << shift;
         }
 
-        if (p_ends != s_ends)
+        if (pattern_ends != path_ends)
             return false;
-        before = s.p && !s_ends ? str_of(s.p - 1, s.n + 1) : STR_EMPTY;
-        more = !p_ends;
+        rest_with_slash =
+            path_rest.p && !path_ends ? str_of(path_rest.p - 1, path_rest.n + 1) : STR_EMPTY;
+        more = !pattern_ends;
     }
     return true;
 }
@@ -84,29 +90,31 @@ static const struct http_route *route_at(struct http_routes routes, size_t i)
                                                      i * routes.entry_bytes);
 }
 
-static bool accepts_method(const struct http_route *r, struct str method)
+static bool accepts_method(const struct http_route *route, struct str method)
 {
-    struct str rest = str_c(r->methods), one;
-    while (str_split(&rest, ',', &one))
-        if (str_eq(one, method))
+    struct str rest = str_c(route->methods), accepted;
+    while (str_split(&rest, ',', &accepted))
+        if (str_eq(accepted, method))
             return true;
     return false;
 }
 
+/* Returns the matching route with the highest rank and fills in *out, or returns NULL. If fixed is not NULL, returns the first route that matches regardless of case instead, and writes the corrected path there. */
 static const struct http_route *best_route(struct http_routes routes, struct str method,
                                            struct str path, struct matching *out, struct buf *fixed)
 {
     const struct http_route *found = NULL;
-    struct matching m = { .fixed = fixed };
+    struct matching matching = { .fixed = fixed };
     for (size_t i = 0; i < routes.count; i++) {
-        const struct http_route *r = route_at(routes, i);
-        if (!accepts_method(r, method) || !match_pattern(str_c(r->pattern), path, &m))
+        const struct http_route *route = route_at(routes, i);
+        if (!accepts_method(route, method) ||
+            !match_pattern(str_c(route->pattern), path, &matching))
             continue;
         if (fixed)
-            return r;
-        if (!found || m.rank > out->rank) {
-            found = r;
-            *out = m;
+            return route;
+        if (!found || matching.rank > out->rank) {
+            found = route;
+            *out = matching;
         }
     }
     return found;
@@ -121,139 +129,145 @@ static bool has_method(struct http_routes routes, struct str method)
 }
 
 /* Returns the path with its trailing slash added or removed. */
-static struct str toggle_slash(struct arena *a, struct str path)
+static struct str toggle_slash(struct arena *arena, struct str path)
 {
     if (path.n > 1 && path.p[path.n - 1] == '/')
         return str_sub(path, 0, path.n - 1);
-    return arena_printf(a, "%.*s/", STR_ARG(path));
+    return arena_printf(arena, "%.*s/", STR_ARG(path));
 }
 
 /* Removes dot segments and repeated slashes, and keeps a trailing slash. */
-static struct str clean_path(struct arena *a, struct str path)
+static struct str clean_path(struct arena *arena, struct str path)
 {
-    struct str c = http_path_clean(a, arena_printf(a, "/%.*s", STR_ARG(path)));
-    return str_ends(path, STR("/")) && c.n > 1 ? arena_printf(a, "%.*s/", STR_ARG(c)) : c;
+    struct str cleaned = http_path_clean(arena, arena_printf(arena, "/%.*s", STR_ARG(path)));
+    return str_ends(path, STR("/")) && cleaned.n > 1
+               ? arena_printf(arena, "%.*s/", STR_ARG(cleaned))
+               : cleaned;
 }
 
 /* Returns the Allow header for a path, such as "GET, OPTIONS", or an empty string if no route
  * matches. */
-static struct str allowed_methods(struct http_routes routes, struct str path, struct arena *a)
+static struct str allowed_methods(struct http_routes routes, struct str path, struct arena *arena)
 {
     struct str methods[METHODS_MAX + 1], method;
-    size_t n = 0;
-    struct matching m = { 0 };
+    size_t count = 0;
+    struct matching matching = { 0 };
 
     for (size_t i = 0; i < routes.count; i++) {
         struct str rest = str_c(route_at(routes, i)->methods);
-        if (!match_pattern(str_c(route_at(routes, i)->pattern), path, &m))
+        if (!match_pattern(str_c(route_at(routes, i)->pattern), path, &matching))
             continue;
-        while (n < METHODS_MAX && str_split(&rest, ',', &method)) {
+        while (count < METHODS_MAX && str_split(&rest, ',', &method)) {
             bool known = str_eq(method, STR("OPTIONS"));
-            for (size_t j = 0; j < n && !known; j++)
+            for (size_t j = 0; j < count && !known; j++)
                 known = str_eq(methods[j], method);
             if (!known)
-                methods[n++] = method;
+                methods[count++] = method;
         }
     }
 
-    if (n == 0)
+    if (count == 0)
         return STR_EMPTY;
 
-    methods[n++] = STR("OPTIONS");
-    str_sort(methods, n);
-    struct buf b = { 0 };
-    for (size_t i = 0; i < n; i++) {
-        buf_c(&b, i ? ", " : "");
-        buf_str(&b, methods[i]);
+    methods[count++] = STR("OPTIONS");
+    str_sort(methods, count);
+    struct buf text = { 0 };
+    for (size_t i = 0; i < count; i++) {
+        buf_c(&text, i ? ", " : "");
+        buf_str(&text, methods[i]);
     }
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &text);
 }
 
 /* Looks for a similar path that has a route for the same method. */
 static bool find_redirect(struct http_routes routes, struct str method, struct str path,
-                          struct arena *a, struct http_route_match *out,
+                          struct arena *arena, struct http_route_match *out,
                           enum http_route_result *result)
 {
-    struct matching m = { 0 };
-    struct str other = toggle_slash(a, path);
-    if (best_route(routes, method, other, &m, NULL)) {
+    struct matching matching = { 0 };
+    struct str other = toggle_slash(arena, path);
+    if (best_route(routes, method, other, &matching, NULL)) {
         out->fixed = other;
         *result = HTTP_ROUTE_SLASH;
         return true;
     }
 
     struct buf fixed = { 0 };
-    struct str cleaned = clean_path(a, path);
-    bool found = best_route(routes, method, cleaned, &m, &fixed) != NULL ||
-                 best_route(routes, method, toggle_slash(a, cleaned), &m, &fixed) != NULL;
+    struct str cleaned = clean_path(arena, path);
+    bool found =
+        best_route(routes, method, cleaned, &matching, &fixed) != NULL ||
+        best_route(routes, method, toggle_slash(arena, cleaned), &matching, &fixed) != NULL;
     if (found)
-        out->fixed = arena_str(a, buf_view(&fixed));
+        out->fixed = arena_str(arena, buf_view(&fixed));
     buf_deinit(&fixed);
     *result = HTTP_ROUTE_FIXED;
     return found;
 }
 
-static struct str decoded(struct arena *a, struct str value)
+static struct str decoded(struct arena *arena, struct str value)
 {
     struct buf b = { 0 };
     struct err ignored = { 0 };
     if (str_find_byte(value, '%') == STR_NPOS)
         return value;
-    struct str text = http_path_unescape(&b, value, &ignored) ? arena_str(a, buf_view(&b)) : value;
+    struct str text =
+        http_path_unescape(&b, value, &ignored) ? arena_str(arena, buf_view(&b)) : value;
     buf_deinit(&b);
     return text;
 }
 
 static bool find_route(struct http_routes routes, struct str method, struct str path,
-                       struct arena *a, struct http_route_match *m)
+                       struct arena *arena, struct http_route_match *match)
 {
     struct matching found = { 0 };
-    *m = (struct http_route_match){ .fixed = STR_EMPTY, .allowed = STR_EMPTY };
-    m->route = best_route(routes, method, path, &found, NULL);
-    if (!m->route)
+    *match = (struct http_route_match){ .fixed = STR_EMPTY, .allowed = STR_EMPTY };
+    match->route = best_route(routes, method, path, &found, NULL);
+    if (!match->route)
         return false;
-    m->params_count = found.params_count;
+    match->params_count = found.params_count;
     for (size_t i = 0; i < found.params_count; i++)
-        m->params[i] =
-            (struct http_route_param){ found.params[i].name, decoded(a, found.params[i].value) };
+        match->params[i] = (struct http_route_param){ found.params[i].name,
+                                                      decoded(arena, found.params[i].value) };
     return true;
 }
 
 static enum http_route_result classify_miss(struct http_routes routes, struct str method,
-                                            struct str path, struct arena *a,
-                                            struct http_route_match *m)
+                                            struct str path, struct arena *arena,
+                                            struct http_route_match *match)
 {
-    m->allowed = allowed_methods(routes, path, a);
-    if (m->allowed.n)
+    match->allowed = allowed_methods(routes, path, arena);
+    if (match->allowed.n)
         return str_eq(method, STR("OPTIONS")) ? HTTP_ROUTE_OPTIONS : HTTP_ROUTE_NO_METHOD;
     return HTTP_ROUTE_NOT_FOUND;
 }
 
 enum http_route_result http_route(struct http_routes routes, struct str method, struct str path,
-                                  struct arena *a, struct http_route_match *m)
+                                  struct arena *arena, struct http_route_match *match)
 {
     enum http_route_result result;
-    if (find_route(routes, method, path, a, m))
+    if (find_route(routes, method, path, arena, match))
         return HTTP_ROUTE_FOUND;
     if (has_method(routes, method) && !str_eq(path, STR("/")) && str_starts(path, STR("/")) &&
-        str_find_byte(path, '\0') == STR_NPOS && find_redirect(routes, method, path, a, m, &result))
+        str_find_byte(path, '\0') == STR_NPOS &&
+        find_redirect(routes, method, path, arena, match, &result))
         return result;
-    return classify_miss(routes, method, path, a, m);
+    return classify_miss(routes, method, path, arena, match);
 }
 
 enum http_route_result http_route_exact(struct http_routes routes, struct str method,
-                                        struct str path, struct arena *a,
-                                        struct http_route_match *m)
+                                        struct str path, struct arena *arena,
+                                        struct http_route_match *match)
 {
-    return find_route(routes, method, path, a, m) ? HTTP_ROUTE_FOUND
-                                                  : classify_miss(routes, method, path, a, m);
+    return find_route(routes, method, path, arena, match)
+               ? HTTP_ROUTE_FOUND
+               : classify_miss(routes, method, path, arena, match);
 }
 
-struct str http_route_param(const struct http_route_match *m, struct str name)
+struct str http_route_param(const struct http_route_match *match, struct str name)
 {
-    for (size_t i = 0; i < m->params_count; i++)
-        if (str_eq(m->params[i].name, name))
-            return m->params[i].value;
+    for (size_t i = 0; i < match->params_count; i++)
+        if (str_eq(match->params[i].name, name))
+            return match->params[i].value;
     return STR_EMPTY;
 }
 
@@ -277,29 +291,29 @@ void http_respond_method_not_allowed(struct http_response *res, struct str allow
     http_respond_error(res, 405, http_status_text(405));
 }
 
-static void escape_html(struct buf *b, struct str s)
+static void write_attribute_value(struct buf *out, struct str text)
 {
     static const char *const entities[] = { "&amp;", "&lt;", "&gt;", "&#34;", "&#39;" };
-    for (size_t i = 0; i < s.n; i++) {
-        size_t at = str_find_byte(STR("&<>\"'"), s.p[i]);
-        buf_str(b, at == STR_NPOS ? str_sub(s, i, 1) : str_c(entities[at]));
+    for (size_t i = 0; i < text.n; i++) {
+        size_t at = str_find_byte(STR("&<>\"'"), text.p[i]);
+        buf_str(out, at == STR_NPOS ? str_sub(text, i, 1) : str_c(entities[at]));
     }
 }
 
 void http_respond_redirect(struct http_response *res, const struct http_request *req,
                            struct str location, int status)
 {
-    bool get = str_eq(req->method, STR("GET"));
+    bool is_get = str_eq(req->method, STR("GET"));
     res->status = status;
     http_response_set_header(res, STR("Location"), location);
-    if (get || str_eq(req->method, STR("HEAD")))
+    if (is_get || str_eq(req->method, STR("HEAD")))
         http_response_set_header(res, STR("Content-Type"), STR("text/html; charset=utf-8"));
 
     buf_reset(&res->body);
-    if (!get)
+    if (!is_get)
         return;
     buf_c(&res->body, "<a href=\"");
-    escape_html(&res->body, location);
+    write_attribute_value(&res->body, location);
     buf_c(&res->body, "\">");
     buf_str(&res->body, http_status_text(status));
     buf_c(&res->body, "</a>.\n\n");
@@ -308,19 +322,19 @@ void http_respond_redirect(struct http_response *res, const struct http_request 
 void http_respond_moved(struct http_response *res, const struct http_request *req, struct str path,
                         int status)
 {
-    struct buf to = { 0 };
+    struct buf location = { 0 };
 
     /* A location that starts with two slashes would name another host. */
     while (str_starts(path, STR("//")))
         path = str_from(path, 1);
-    http_path_write_plain(&to, path);
-    buf_c(&to, req->query.n ? "?" : "");
-    buf_str(&to, req->query);
-    http_respond_redirect(res, req, arena_str_take(req->arena, &to), status);
+    http_path_write_plain(&location, path);
+    buf_c(&location, req->query.n ? "?" : "");
+    buf_str(&location, req->query);
+    http_respond_redirect(res, req, arena_str_take(req->arena, &location), status);
 }
 
 void http_respond_unrouted(struct http_response *res, const struct http_request *req,
-                           enum http_route_result result, const struct http_route_match *m,
+                           enum http_route_result result, const struct http_route_match *match,
                            struct str prefix)
 {
     switch (result) {
@@ -331,17 +345,17 @@ void http_respond_unrouted(struct http_response *res, const struct http_request 
         http_respond_not_found(res);
         return;
     case HTTP_ROUTE_NO_METHOD:
-        http_respond_method_not_allowed(res, m->allowed);
+        http_respond_method_not_allowed(res, match->allowed);
         return;
     case HTTP_ROUTE_OPTIONS:
         res->status = 200;
-        http_response_set_header(res, STR("Allow"), m->allowed);
+        http_response_set_header(res, STR("Allow"), match->allowed);
         return;
     case HTTP_ROUTE_SLASH:
     case HTTP_ROUTE_FIXED:
-        http_respond_moved(res, req,
-                           arena_printf(req->arena, "%.*s%.*s", STR_ARG(prefix), STR_ARG(m->fixed)),
-                           str_eq(req->method, STR("GET")) ? 301 : 307);
+        http_respond_moved(
+            res, req, arena_printf(req->arena, "%.*s%.*s", STR_ARG(prefix), STR_ARG(match->fixed)),
+            str_eq(req->method, STR("GET")) ? 301 : 307);
         return;
     }
 }

@@ -58,17 +58,17 @@ struct http_route_match {
     struct str allowed;
 };
 
-/* Finds the best route for a request and fills in *m. */
+/* Finds the best route for a request and fills in *match. */
 enum http_route_result http_route(struct http_routes routes, struct str method, struct str path,
-                                  struct arena *a, struct http_route_match *m);
+                                  struct arena *arena, struct http_route_match *match);
 
 /* Like http_route(), but never returns a redirect. */
 enum http_route_result http_route_exact(struct http_routes routes, struct str method,
-                                        struct str path, struct arena *a,
-                                        struct http_route_match *m);
+                                        struct str path, struct arena *arena,
+                                        struct http_route_match *match);
 
 /* Returns the value of a path parameter, or an empty string. */
-struct str http_route_param(const struct http_route_match *m, struct str name);
+struct str http_route_param(const struct http_route_match *match, struct str name);
 
 /* Responds as Go's http.Error does, with the text, a newline and a nosniff header. */
 void http_respond_error(struct http_response *res, int status, struct str text);
@@ -91,7 +91,7 @@ void http_respond_moved(struct http_response *res, const struct http_request *re
 /* Responds to any result except HTTP_ROUTE_FOUND. A redirect adds prefix, keeps the query, and uses
  * 301 for GET and 307 for other methods. */
 void http_respond_unrouted(struct http_response *res, const struct http_request *req,
-                           enum http_route_result result, const struct http_route_match *m,
+                           enum http_route_result result, const struct http_route_match *match,
                            struct str prefix);
 
 #endif

@@ -21,38 +21,38 @@ struct fragment_reader {
 static size_t escape_length(struct str text)
 {
     enum { ENTITY_BYTES_MAX = 8 };
-    size_t n = 1;
+    size_t length = 1;
     if (text.p[0] == '&') {
-        while (n < text.n && n < ENTITY_BYTES_MAX &&
-               (ascii_is_alnum(text.p[n]) || text.p[n] == '#'))
-            n++;
-        return n < text.n && text.p[n] == ';' ? n + 1 : 0;
+        while (length < text.n && length < ENTITY_BYTES_MAX &&
+               (ascii_is_alnum(text.p[length]) || text.p[length] == '#'))
+            length++;
+        return length < text.n && text.p[length] == ';' ? length + 1 : 0;
     }
 
     size_t digits = 2;
     if (str_starts(text, STR("\\u"))) {
-        n = 2;
+        length = 2;
         digits = 4;
     } else if (text.p[0] != '%') {
         return 0;
     }
-    for (; digits > 0; digits--, n++)
-        if (n == text.n || !ascii_is_xdigit(text.p[n]))
+    for (; digits > 0; digits--, length++)
+        if (length == text.n || !ascii_is_xdigit(text.p[length]))
             return 0;
-    return n;
+    return length;
 }
 
 /* Advances to the end of the next fragment. Returns false at the end of the text. */
-static bool next_fragment(struct fragment_reader *r)
+static bool next_fragment(struct fragment_reader *reader)
 {
-    while (r->at < r->text.n) {
-        const size_t at = r->at, escape = escape_length(str_from(r->text, at));
-        r->at += escape ? escape : 1;
-        if (!ascii_is_alnum(r->text.p[at]))
+    while (reader->at < reader->text.n) {
+        const size_t at = reader->at, escape = escape_length(str_from(reader->text, at));
+        reader->at += escape ? escape : 1;
+        if (!ascii_is_alnum(reader->text.p[at]))
             continue;
-        r->fragment = r->fragment << 8 | (uint8_t)r->text.p[at];
-        r->offsets[r->count++ % FRAGMENT_LENGTH] = at;
-        if (r->count >= FRAGMENT_LENGTH)
+        reader->fragment = reader->fragment << 8 | (uint8_t)reader->text.p[at];
+        reader->offsets[reader->count++ % FRAGMENT_LENGTH] = at;
+        if (reader->count >= FRAGMENT_LENGTH)
             return true;
     }
     return false;
@@ -60,16 +60,18 @@ static bool next_fragment(struct fragment_reader *r)
 
 void secret_fragments_add(struct map64 *fragments, struct str secret)
 {
-    for (struct fragment_reader r = { .text = secret }; next_fragment(&r);)
-        (void)map64_put(fragments, r.fragment, fragments);
+    struct fragment_reader reader = { .text = secret };
+    while (next_fragment(&reader))
+        (void)map64_put(fragments, reader.fragment, fragments);
 }
 
 void secret_fragments_find(const struct map64 *fragments, struct str text, bool *hidden)
 {
-    for (struct fragment_reader r = { .text = text }; next_fragment(&r);) {
-        const size_t start = r.offsets[r.count % FRAGMENT_LENGTH];
-        if (map64_get(fragments, r.fragment))
-            memset(hidden + start, true, r.at - start);
+    struct fragment_reader reader = { .text = text };
+    while (next_fragment(&reader)) {
+        const size_t start = reader.offsets[reader.count % FRAGMENT_LENGTH];
+        if (map64_get(fragments, reader.fragment))
+            memset(hidden + start, true, reader.at - start);
     }
 }
 

@@ -37,35 +37,36 @@ static const struct str curves[] = {
 };
 
 /* Reads a list of names and rejects unknown ones during decoding, as upstream does. */
-static enum bind_result read_names(struct binding *b, const struct yaml_node *node,
+static enum bind_result read_names(struct binding *binding, const struct yaml_node *node,
                                    struct str_list *out, const struct str *known,
                                    size_t known_count, const char *what)
 {
-    enum bind_result r = bind_read_strs(b, node, out);
-    for (size_t i = 0; r == BIND_OK && i < out->n; i++)
+    enum bind_result result = bind_read_strs(binding, node, out);
+    for (size_t i = 0; result == BIND_OK && i < out->n; i++)
         if (!str_among(known, known_count, out->v[i]))
-            r = bind_fail(b, node, "unknown %s: %.*s", what, STR_ARG(out->v[i]));
-    return r;
+            result = bind_fail(binding, node, "unknown %s: %.*s", what, STR_ARG(out->v[i]));
+    return result;
 }
 
-static enum bind_result cipher_suites_read(struct binding *b, const struct yaml_node *node,
+static enum bind_result cipher_suites_read(struct binding *binding, const struct yaml_node *node,
                                            void *out)
 {
-    return read_names(b, node, out, cipher_suites, ARRAY_LEN(cipher_suites), "cipher");
+    return read_names(binding, node, out, cipher_suites, ARRAY_LEN(cipher_suites), "cipher");
 }
 
-static enum bind_result curves_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result curves_read(struct binding *binding, const struct yaml_node *node,
+                                    void *out)
 {
-    return read_names(b, node, out, curves, ARRAY_LEN(curves), "curve");
+    return read_names(binding, node, out, curves, ARRAY_LEN(curves), "curve");
 }
 
-static void names_emit(struct yaml_emitter *e, const void *value)
+static void names_emit(struct yaml_emitter *emitter, const void *value)
 {
     const struct str_list *names = value;
-    yaml_emit_list(e, names->n == 0);
+    yaml_emit_list(emitter, names->n == 0);
     for (size_t i = 0; i < names->n; i++)
-        yaml_emit_str(e, names->v[i]);
-    yaml_emit_list_end(e);
+        yaml_emit_str(emitter, names->v[i]);
+    yaml_emit_list_end(emitter);
 }
 
 static bool names_is_zero(const void *value)
@@ -123,7 +124,7 @@ static const struct bind_type web_tls_bind =
 static const struct bind_type cluster_server_bind = BIND_TYPE(
     "web.TLSConfig", struct web_tls_config, cluster_tls_fields, .title = "tls_server_config");
 
-static bool client_auth_of(struct web_tls_config *c, struct err *err)
+static bool parse_client_auth(struct web_tls_config *config, struct err *err)
 {
     static const struct {
         struct str name;
@@ -138,11 +139,11 @@ static bool client_auth_of(struct web_tls_config *c, struct err *err)
         { STR_INIT("RequireAndVerifyClientCert"), WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY },
     };
     for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if (str_eq(names[i].name, c->client_auth_type)) {
-            c->client_auth = names[i].auth;
+        if (str_eq(names[i].name, config->client_auth_type)) {
+            config->client_auth = names[i].auth;
             return true;
         }
-    return err_set(err, ERR_INVALID, "Invalid ClientAuth: %.*s", STR_ARG(c->client_auth_type));
+    return err_set(err, ERR_INVALID, "Invalid ClientAuth: %.*s", STR_ARG(config->client_auth_type));
 }
 
 static bool require_text_or_file(struct str text, const char *name, struct str file,
@@ -156,40 +157,40 @@ static bool require_text_or_file(struct str text, const char *name, struct str f
     return true;
 }
 
-static bool tls_is_configured(const struct web_tls_config *c)
+static bool tls_is_configured(const struct web_tls_config *config)
 {
-    return c->cert.n || c->cert_file.n || c->key.n || c->key_file.n || c->client_auth_type.n ||
-           c->client_ca.n || c->client_ca_file.n;
+    return config->cert.n || config->cert_file.n || config->key.n || config->key_file.n ||
+           config->client_auth_type.n || config->client_ca.n || config->client_ca_file.n;
 }
 
-static bool tls_check(struct web_tls_config *c, struct err *err)
+static bool tls_check(struct web_tls_config *config, struct err *err)
 {
-    if (!require_text_or_file(c->cert, "cert", c->cert_file, "cert_file", err) ||
-        !require_text_or_file(c->key, "key", c->key_file, "key_file", err) ||
-        !client_auth_of(c, err))
+    if (!require_text_or_file(config->cert, "cert", config->cert_file, "cert_file", err) ||
+        !require_text_or_file(config->key, "key", config->key_file, "key_file", err) ||
+        !parse_client_auth(config, err))
         return false;
 
-    bool ca = c->client_ca.n || c->client_ca_file.n;
-    if (c->client_ca.n && c->client_ca_file.n)
+    bool has_ca = config->client_ca.n || config->client_ca_file.n;
+    if (config->client_ca.n && config->client_ca_file.n)
         return err_set(err, ERR_INVALID,
                        "only one of client_ca and client_ca_file must be configured");
-    if (ca && c->client_auth == WEB_CLIENT_AUTH_NONE)
+    if (has_ca && config->client_auth == WEB_CLIENT_AUTH_NONE)
         return err_set(err, ERR_INVALID,
                        "client CA's have been configured without a Client Auth Policy");
-    if (c->client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY && !ca)
+    if (config->client_auth == WEB_CLIENT_AUTH_REQUIRE_AND_VERIFY && !has_ca)
         return err_set(err, ERR_INVALID, "Client Auth Policy %.*s needs a client CA",
-                       STR_ARG(c->client_auth_type));
-    if (c->min_version && c->max_version && c->max_version < c->min_version)
+                       STR_ARG(config->client_auth_type));
+    if (config->min_version && config->max_version && config->max_version < config->min_version)
         return err_set(err, ERR_INVALID,
                        "max_version must be greater than or equal to min_version");
     return true;
 }
 
-static void tls_resolve(struct web_tls_config *c, struct str base, struct arena *a)
+static void tls_resolve(struct web_tls_config *config, struct str base, struct arena *arena)
 {
-    c->cert_file = http_join_dir(a, base, c->cert_file);
-    c->key_file = http_join_dir(a, base, c->key_file);
-    c->client_ca_file = http_join_dir(a, base, c->client_ca_file);
+    config->cert_file = http_join_dir(arena, base, config->cert_file);
+    config->key_file = http_join_dir(arena, base, config->key_file);
+    config->client_ca_file = http_join_dir(arena, base, config->client_ca_file);
 }
 
 /* ---- Headers, users and rate limit ---- */
@@ -226,6 +227,7 @@ const struct bind_type web_config_bind =
 
 #define HEADER_VALUES_MAX 2
 
+/* Accepts only the security headers, and the values for them, that exporter-toolkit accepts. */
 static bool headers_check(const struct str_map *headers, struct err *err)
 {
     static const struct {
@@ -282,6 +284,7 @@ static bool hash_check(struct str hash, struct err *err)
                        "current version '2'",
                        hash.p[1]);
 
+    /* The cost follows the version, as in "$2$10$" or "$2y$10$". */
     struct str digits = str_sub(hash, hash.p[2] == '$' ? 3 : 4, 2);
     if (!num_parse_i64(digits, 10, &cost))
         return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: invalid syntax",
@@ -312,11 +315,11 @@ static bool users_check(const struct str_map *users, struct notices *notices, st
 
 /* Parses and binds a file. The result borrows strings from *doc, so the caller must copy them
  * before freeing it. */
-static bool parse_file(struct arena *a, struct str text, struct notices *notices,
+static bool parse_file(struct arena *arena, struct str text, struct notices *notices,
                        const struct bind_type *type, void *out, const struct yaml_node **root,
                        struct yaml_doc *doc, struct err *err)
 {
-    struct binding b = { .arena = a, .notices = notices };
+    struct binding binding = { .arena = arena, .notices = notices };
     if (text.n > WEB_CONFIG_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "web configuration is larger than %d bytes",
                        WEB_CONFIG_BYTES_MAX);
@@ -327,65 +330,69 @@ static bool parse_file(struct arena *a, struct str text, struct notices *notices
                    "Only the first YAML document is used. All settings after the separator --- are "
                    "ignored");
     *root = doc->root;
-    return bind_document(&b, type, doc->root, out, err);
+    return bind_document(&binding, type, doc->root, out, err);
 }
 
-static void copy_str(struct arena *a, struct str *s)
+static void copy_str(struct arena *arena, struct str *text)
 {
-    if (s->p)
-        *s = arena_str(a, *s);
+    if (text->p)
+        *text = arena_str(arena, *text);
 }
 
-static void copy_list(struct arena *a, struct str_list *list)
+static void copy_list(struct arena *arena, struct str_list *list)
 {
-    struct str *v = arena_alloc_array(a, list->n, sizeof *v);
+    struct str *copy = arena_alloc_array(arena, list->n, sizeof *copy);
     for (size_t i = 0; i < list->n; i++)
-        v[i] = arena_str(a, list->v[i]);
-    list->v = list->v ? v : NULL;
+        copy[i] = arena_str(arena, list->v[i]);
+    list->v = list->v ? copy : NULL;
 }
 
-static void copy_map(struct arena *a, struct str_map *m)
+static void copy_map(struct arena *arena, struct str_map *m)
 {
-    struct str_pair *v = arena_alloc_array(a, m->n, sizeof *v);
+    struct str_pair *copy = arena_alloc_array(arena, m->n, sizeof *copy);
     for (size_t i = 0; i < m->n; i++)
-        v[i] = (struct str_pair){ arena_str(a, m->v[i].key), arena_str(a, m->v[i].value) };
-    m->v = m->v ? v : NULL;
+        copy[i] =
+            (struct str_pair){ arena_str(arena, m->v[i].key), arena_str(arena, m->v[i].value) };
+    m->v = m->v ? copy : NULL;
 }
 
-static void copy_server_tls(struct arena *a, struct web_tls_config *c)
+static void copy_server_tls(struct arena *arena, struct web_tls_config *config)
 {
-    struct str *texts[] = {
-        &c->cert,      &c->key,           &c->cert_file, &c->key_file, &c->client_auth_type,
-        &c->client_ca, &c->client_ca_file
-    };
+    struct str *texts[] = { &config->cert,
+                            &config->key,
+                            &config->cert_file,
+                            &config->key_file,
+                            &config->client_auth_type,
+                            &config->client_ca,
+                            &config->client_ca_file };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        copy_str(a, texts[i]);
-    copy_list(a, &c->client_allowed_sans);
-    copy_list(a, &c->cipher_suites);
-    copy_list(a, &c->curve_preferences);
+        copy_str(arena, texts[i]);
+    copy_list(arena, &config->client_allowed_sans);
+    copy_list(arena, &config->cipher_suites);
+    copy_list(arena, &config->curve_preferences);
 }
 
 /* Upstream accepts these files too, so they are not errors. */
-static void warn_about_unused_tls(const struct web_config *c, const struct yaml_node *root,
+static void warn_about_unused_tls(const struct web_config *config, const struct yaml_node *root,
                                   struct notices *notices)
 {
     const struct yaml_node *tls = yaml_get(root, STR("tls_server_config"));
-    if (tls && tls->kind == YAML_MAPPING && tls->n > 0 && !c->tls_enabled)
+    if (tls && tls->kind == YAML_MAPPING && tls->n > 0 && !config->tls_enabled)
         notice_add(notices, NOTICE_WARNING, tls->line, NULL, 0,
                    "tls_server_config has no certificate, so the server uses plain HTTP");
-    else if (tls && c->tls.client_allowed_sans.n > 0 && c->tls.client_auth_type.n == 0)
+    else if (tls && config->tls.client_allowed_sans.n > 0 && config->tls.client_auth_type.n == 0)
         notice_add(notices, NOTICE_WARNING, tls->line, NULL, 0,
                    "client_allowed_sans has no effect without client_auth_type");
 }
 
-bool web_config_parse(struct arena *a, struct str text, struct str base, struct notices *notices,
-                      struct web_config *out, struct err *err)
+bool web_config_parse(struct arena *arena, struct str text, struct str base,
+                      struct notices *notices, struct web_config *out, struct err *err)
 {
     struct yaml_doc doc = { 0 };
     const struct yaml_node *root = NULL;
     *out = (struct web_config){ 0 };
 
-    bool ok = parse_file(a, text, notices, &web_config_bind, out, &root, &doc, err) &&
+    bool ok = parse_file(arena, text, notices, &web_config_bind, out, &root, &doc, err) &&
               headers_check(&out->http.headers, err) && users_check(&out->users, notices, err);
     out->tls_enabled = ok && tls_is_configured(&out->tls);
     ok = ok && (!out->tls_enabled || tls_check(&out->tls, err)) &&
@@ -393,11 +400,11 @@ bool web_config_parse(struct arena *a, struct str text, struct str base, struct 
 
     if (ok) {
         warn_about_unused_tls(out, root, notices);
-        copy_server_tls(a, &out->tls);
-        copy_map(a, &out->http.headers);
-        copy_map(a, &out->users);
-        out->access = access_policy_copy(a, &out->access);
-        tls_resolve(&out->tls, base, a);
+        copy_server_tls(arena, &out->tls);
+        copy_map(arena, &out->http.headers);
+        copy_map(arena, &out->users);
+        out->access = access_policy_copy(arena, &out->access);
+        tls_resolve(&out->tls, base, arena);
     }
     yaml_doc_deinit(&doc);
     return ok;
@@ -416,31 +423,33 @@ static const struct bind cluster_fields[] = {
 const struct bind_type cluster_tls_config_bind = BIND_TYPE(
     "cluster.TLSTransportConfig", struct cluster_file, cluster_fields, .title = "cluster TLS file");
 
-static void copy_client_tls(struct arena *a, struct http_tls_config *c)
+static void copy_client_tls(struct arena *arena, struct http_tls_config *config)
 {
-    struct str *texts[] = { &c->ca,       &c->cert,   &c->key,      &c->ca_file, &c->cert_file,
-                            &c->key_file, &c->ca_ref, &c->cert_ref, &c->key_ref, &c->server_name };
+    struct str *texts[] = { &config->ca,         &config->cert,      &config->key,
+                            &config->ca_file,    &config->cert_file, &config->key_file,
+                            &config->ca_ref,     &config->cert_ref,  &config->key_ref,
+                            &config->server_name };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        copy_str(a, texts[i]);
+        copy_str(arena, texts[i]);
 }
 
-static bool cluster_check(const struct cluster_file *f, const struct yaml_node *root,
+static bool cluster_check(const struct cluster_file *file, const struct yaml_node *root,
                           struct cluster_tls_config *out, struct err *err)
 {
     const struct yaml_node *client = yaml_get(root, STR("tls_client_config"));
-    if (!f->server)
+    if (!file->server)
         return err_set(err, ERR_INVALID,
                        "missing 'tls_server_config' entry in the TLS configuration");
     if (client && bind_is_null(client))
         return err_set(err, ERR_INVALID,
                        "missing 'tls_client_config' entry in the TLS configuration");
-    out->server = *f->server;
-    if (f->client)
-        out->client = *f->client;
+    out->server = *file->server;
+    if (file->client)
+        out->client = *file->client;
     return tls_check(&out->server, err);
 }
 
-bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
+bool cluster_tls_config_parse(struct arena *arena, struct str text, struct str base,
                               struct notices *notices, struct cluster_tls_config *out,
                               struct err *err)
 {
@@ -449,13 +458,13 @@ bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
     struct cluster_file file = { 0 };
     *out = (struct cluster_tls_config){ 0 };
 
-    bool ok = parse_file(a, text, notices, &cluster_tls_config_bind, &file, &root, &doc, err) &&
+    bool ok = parse_file(arena, text, notices, &cluster_tls_config_bind, &file, &root, &doc, err) &&
               cluster_check(&file, root, out, err);
     if (ok) {
-        copy_server_tls(a, &out->server);
-        copy_client_tls(a, &out->client);
-        tls_resolve(&out->server, base, a);
-        http_tls_config_resolve(&out->client, base, a);
+        copy_server_tls(arena, &out->server);
+        copy_client_tls(arena, &out->client);
+        tls_resolve(&out->server, base, arena);
+        http_tls_config_resolve(&out->client, base, arena);
     }
     yaml_doc_deinit(&doc);
     return ok;

@@ -58,7 +58,7 @@ struct web_config {
 
 /* Parses a web configuration. base is the file's directory, and *out is allocated in the arena. An
  * empty text disables all features. Errors in the keys of exporter-toolkit match its errors. */
-MUST_CHECK bool web_config_parse(struct arena *a, struct str text, struct str base,
+MUST_CHECK bool web_config_parse(struct arena *arena, struct str text, struct str base,
                                  struct notices *notices, struct web_config *out, struct err *err);
 
 struct cluster_tls_config {
@@ -67,7 +67,7 @@ struct cluster_tls_config {
 };
 
 /* Parses a cluster TLS configuration in the same way. tls_server_config is required. */
-MUST_CHECK bool cluster_tls_config_parse(struct arena *a, struct str text, struct str base,
+MUST_CHECK bool cluster_tls_config_parse(struct arena *arena, struct str text, struct str base,
                                          struct notices *notices, struct cluster_tls_config *out,
                                          struct err *err);
 

@@ -31,13 +31,13 @@ struct kafka_producer;
 
 /* Creates a producer and copies the options. Returns NULL and sets err if the library is missing or
  * rejects an option. Unreachable brokers are not an error. */
-MUST_CHECK struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *o,
+MUST_CHECK struct kafka_producer *kafka_producer_open(const struct kafka_producer_options *options,
                                                       struct err *err);
 
 /* Queues a copy of the message. Returns false if the queue is full. */
-bool kafka_producer_send(struct kafka_producer *p, struct str key, struct str value);
+bool kafka_producer_send(struct kafka_producer *producer, struct str key, struct str value);
 
-/* Waits up to wait_ms for queued messages, discards the rest and frees p, which may be NULL. */
-void kafka_producer_close(struct kafka_producer *p, int wait_ms);
+/* Waits up to wait_ms for queued messages, discards the rest and frees producer, which may be NULL. */
+void kafka_producer_close(struct kafka_producer *producer, int wait_ms);
 
 #endif

@@ -13,6 +13,7 @@
 #include "io/sandbox/broker.h"
 
 #include "base/lock.h"
+#include "base/minmax.h"
 #include "io/sandbox/fd_passing.h"
 
 #include <errno.h>
@@ -34,6 +35,7 @@ static struct {
     struct mutex lock; /* Allows one file request at a time. This is a leaf lock. */
 } broker = { .files = -1, .spawns = -1 };
 
+enum { ADOPTION_POLL_US = 200 };
 enum { SERVER_FILES, SERVER_SPAWNS, CHILD_FILES, SOCKETS };
 
 static bool open_pair(int ends[2])
@@ -51,53 +53,56 @@ static void close_if_open(int *fd)
 /* ---- the broker process ---- */
 
 /* Serves one file request. Returns false if the client has closed the socket. */
-static bool serve_file(int sock, const struct broker_options *o)
+static bool serve_file(int sock, const struct broker_options *options)
 {
     char path[PATH_MAX];
-    ssize_t n = recv(sock, path, sizeof path, 0);
-    if (n <= 0)
+    ssize_t path_bytes = recv(sock, path, sizeof path, 0);
+    if (path_bytes <= 0)
         return false;
 
-    int fd = -1, code = EACCES;
-    if (path[n - 1] == 0 && o->may_open && o->may_open(o->may_open_arg, str_c(path))) {
+    int fd = -1, errnum = EACCES;
+    if (path[path_bytes - 1] == 0 && options->may_open &&
+        options->may_open(options->may_open_arg, str_c(path))) {
         fd = open(path, O_WRONLY | O_CREAT | O_APPEND | O_NOCTTY | O_CLOEXEC, 0666);
-        code = fd < 0 ? errno : 0;
+        errnum = fd < 0 ? errno : 0;
     }
-    (void)fd_passing_send(sock, &code, sizeof code, &fd, fd >= 0);
+    (void)fd_passing_send(sock, &errnum, sizeof errnum, &fd, fd >= 0 ? 1 : 0);
     close_if_open(&fd);
     return true;
 }
 
 /* Runs in the intermediate process and then in the child. It does not return. */
-static void become_child(const struct broker_options *o, pid_t server, int files, const int *fds)
+static void become_child(const struct broker_options *options, pid_t server, int files,
+                         const int *fds)
 {
     const pid_t intermediate = getpid();
     if (fork() != 0)
         _exit(0);
 
+    /* The death signal refers to the current parent, so wait until the server has adopted the child. */
     while (getppid() == intermediate)
-        usleep(200);
+        usleep(ADOPTION_POLL_US);
     if (server && (prctl(PR_SET_PDEATHSIG, (long)SIGKILL) != 0 || getppid() != server))
         _exit(1);
 
-    if (o->may_open) {
+    if (options->may_open) {
         broker.files = files;
         mutex_init(&broker.lock);
     } else {
         close(files);
     }
-    exit(o->child_main(o->child_arg, fds));
+    exit(options->child_main(options->child_arg, fds));
 }
 
 /* Returns true if a request has both sockets and the server has not given up on it. */
 static bool is_wanted(const int fds[BROKER_CHILD_FDS])
 {
-    struct pollfd p = { .fd = fds[0] };
-    return fds[BROKER_CHILD_FDS - 1] >= 0 && poll(&p, 1, 0) == 0;
+    struct pollfd hangup = { .fd = fds[0] };
+    return fds[BROKER_CHILD_FDS - 1] >= 0 && poll(&hangup, 1, 0) == 0;
 }
 
 /* Serves one request for a child. Returns false if the server has closed the socket. */
-static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_options *o,
+static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_options *options,
                         pid_t server)
 {
     int fds[BROKER_CHILD_FDS], files[2];
@@ -105,7 +110,7 @@ static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_opti
     if (fd_passing_receive(sockets[SERVER_SPAWNS].fd, &byte, 1, fds, BROKER_CHILD_FDS) <= 0)
         return false;
 
-    if (o->child_main && is_wanted(fds) && open_pair(files)) {
+    if (options->child_main && is_wanted(fds) && open_pair(files)) {
         /* The responses to a child that does not read them must not block the broker. */
         fcntl(files[0], F_SETFL, O_NONBLOCK);
         close_if_open(&sockets[CHILD_FILES].fd);
@@ -115,7 +120,7 @@ static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_opti
         if (pid == 0) {
             for (size_t i = 0; i < SOCKETS; i++)
                 close(sockets[i].fd);
-            become_child(o, server, files[1], fds);
+            become_child(options, server, files[1], fds);
         }
         close(files[1]);
         if (pid > 0)
@@ -130,7 +135,7 @@ static bool serve_spawn(struct pollfd sockets[SOCKETS], const struct broker_opti
 /* Closes inherited descriptors, such as listening sockets from systemd. */
 static void close_all_except(int a, int b)
 {
-    const int last = a > b ? a : b;
+    const int last = max_int(a, b);
     for (int fd = STDERR_FILENO + 1; fd < last; fd++)
         if (fd != a && fd != b)
             close(fd);
@@ -138,7 +143,7 @@ static void close_all_except(int a, int b)
 }
 
 /* Serves requests until the server closes its sockets. */
-static void broker_main(const struct broker_options *o, pid_t server, int files, int spawns)
+static void broker_main(const struct broker_options *options, pid_t server, int files, int spawns)
 {
     struct pollfd sockets[SOCKETS] = { [SERVER_FILES] = { .fd = files, .events = POLLIN },
                                        [SERVER_SPAWNS] = { .fd = spawns, .events = POLLIN },
@@ -149,10 +154,10 @@ static void broker_main(const struct broker_options *o, pid_t server, int files,
     for (;;) {
         if (poll(sockets, SOCKETS, -1) < 0)
             continue;
-        if (sockets[CHILD_FILES].revents && !serve_file(sockets[CHILD_FILES].fd, o))
+        if (sockets[CHILD_FILES].revents && !serve_file(sockets[CHILD_FILES].fd, options))
             close_if_open(&sockets[CHILD_FILES].fd);
-        if ((sockets[SERVER_FILES].revents && !serve_file(files, o)) ||
-            (sockets[SERVER_SPAWNS].revents && !serve_spawn(sockets, o, server)))
+        if ((sockets[SERVER_FILES].revents && !serve_file(files, options)) ||
+            (sockets[SERVER_SPAWNS].revents && !serve_spawn(sockets, options, server)))
             return;
     }
 }
@@ -171,13 +176,13 @@ bool broker_start(const struct broker_options *options, struct err *err)
         _exit(0);
     }
 
-    const int code = errno;
+    const int errnum = errno;
     close_if_open(&files[1]);
     close_if_open(&spawns[1]);
     if (pid < 0) {
         close_if_open(&files[0]);
         close_if_open(&spawns[0]);
-        return err_errno(err, code, "%s", opened ? "fork" : "socketpair");
+        return err_errno(err, errnum, "%s", opened ? "fork" : "socketpair");
     }
 
     fcntl(spawns[0], F_SETFL, O_NONBLOCK);
@@ -204,24 +209,24 @@ void broker_stop(void)
 
 bool broker_has_exited(void)
 {
-    struct pollfd p = { .fd = broker.spawns };
-    return broker.pid && poll(&p, 1, 0) > 0;
+    struct pollfd hangup = { .fd = broker.spawns };
+    return broker.pid && poll(&hangup, 1, 0) > 0;
 }
 
 int broker_open_file(const char *path)
 {
-    int fd = -1, code = EACCES;
+    int fd = -1, errnum = EACCES;
     if (broker.files >= 0) {
         mutex_lock(&broker.lock);
         if (send(broker.files, path, strlen(path) + 1, MSG_NOSIGNAL) > 0)
-            (void)fd_passing_receive(broker.files, &code, sizeof code, &fd, 1);
+            (void)fd_passing_receive(broker.files, &errnum, sizeof errnum, &fd, 1);
         mutex_unlock(&broker.lock);
     }
 
-    /* Code 0 means that the broker opened the file but this process could not receive the
+    /* An error number of 0 means that the broker opened the file but this process could not receive the
      * descriptor. */
     if (fd < 0)
-        errno = code ? code : EMFILE;
+        errno = errnum ? errnum : EMFILE;
     return fd;
 }
 

@@ -39,33 +39,36 @@ static bool no_new_privileges(struct err *err)
 
 enum { ABI_REFER = 2, ABI_TRUNCATE = 3 };
 
-static bool add_path_rule(int rules, int dir, const char *name, uint64_t rights, struct err *err)
+static bool add_path_rule(int ruleset_fd, int dir, const char *name, uint64_t rights,
+                          struct err *err)
 {
     int fd = openat(dir, name, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
         return true;
     const struct landlock_path_beneath_attr rule = { .allowed_access = rights, .parent_fd = fd };
-    bool ok = syscall(SYS_landlock_add_rule, rules, LANDLOCK_RULE_PATH_BENEATH, &rule, 0) == 0 ||
-              err_errno(err, errno, "landlock_add_rule");
+    bool ok =
+        syscall(SYS_landlock_add_rule, ruleset_fd, LANDLOCK_RULE_PATH_BENEATH, &rule, 0) == 0 ||
+        err_errno(err, errno, "landlock_add_rule");
     close(fd);
     return ok;
 }
 
 /* Grants rights below the directory and below the targets of symbolic links in it, such as a WAL on
  * a separate disk. */
-static bool allow_dir(int rules, struct str dir_path, uint64_t rights, struct err *err)
+static bool allow_dir(int ruleset_fd, struct str dir_path, uint64_t rights, struct err *err)
 {
     struct buf name = { 0 };
     buf_printf(&name, "%.*s", STR_ARG(dir_path));
-    DIR *d = dir_path.n ? opendir(name.p) : NULL;
+    DIR *dir = dir_path.n ? opendir(name.p) : NULL;
     buf_deinit(&name);
-    if (!d)
+    if (!dir)
         return true;
-    bool ok = add_path_rule(rules, dirfd(d), ".", rights, err);
-    for (const struct dirent *e; ok && (e = readdir(d)) != NULL;)
-        if (e->d_type != DT_DIR && e->d_name[0] != '.')
-            ok = add_path_rule(rules, dirfd(d), e->d_name, rights, err);
-    closedir(d);
+    bool ok = add_path_rule(ruleset_fd, dirfd(dir), ".", rights, err);
+    const struct dirent *entry;
+    while (ok && (entry = readdir(dir)))
+        if (entry->d_type != DT_DIR && entry->d_name[0] != '.')
+            ok = add_path_rule(ruleset_fd, dirfd(dir), entry->d_name, rights, err);
+    closedir(dir);
     return ok;
 }
 
@@ -80,17 +83,17 @@ bool sandbox_files(const struct str *dirs, size_t n, struct err *err)
             "this kernel's Landlock would forbid the hard links that snapshots are made of");
     uint64_t rights = ALLOWED_IN_DIRS | (abi >= ABI_TRUNCATE ? MAY(TRUNCATE) : 0);
     const struct landlock_ruleset_attr handled = { .handled_access_fs = rights | ALWAYS_DENIED };
-    int rules = (int)syscall(SYS_landlock_create_ruleset, &handled, sizeof handled, 0);
-    if (rules < 0)
+    int ruleset_fd = (int)syscall(SYS_landlock_create_ruleset, &handled, sizeof handled, 0);
+    if (ruleset_fd < 0)
         return err_errno(err, errno, "landlock_create_ruleset");
 
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++)
-        ok = allow_dir(rules, dirs[i], rights, err);
+        ok = allow_dir(ruleset_fd, dirs[i], rights, err);
     ok = ok && no_new_privileges(err) &&
-         (syscall(SYS_landlock_restrict_self, rules, 0) == 0 ||
+         (syscall(SYS_landlock_restrict_self, ruleset_fd, 0) == 0 ||
           err_errno(err, errno, "landlock_restrict_self"));
-    close(rules);
+    close(ruleset_fd);
     return ok;
 }
 

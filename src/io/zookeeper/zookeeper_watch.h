@@ -43,6 +43,6 @@ struct zookeeper_watch_options {
 struct zookeeper_watch *zookeeper_watch_new(const struct zookeeper_watch_options *options);
 
 /* Stops the callbacks and frees the watch. The session is closed in the background. Accepts NULL. */
-void zookeeper_watch_free(struct zookeeper_watch *w);
+void zookeeper_watch_free(struct zookeeper_watch *watch);
 
 #endif
