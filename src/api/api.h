@@ -48,7 +48,8 @@ struct api_call {
     struct wire_time now;          /* The wall-clock time, read once per request. */
     struct access access;          /* The client's identity and roles. */
 
-    /* The author of silences and acknowledgements, or empty if the request body names the author. */
+    /* The author of silences and acknowledgements, or empty if the request body names the
+     * author. */
     struct str user;
 
     /* The full route pattern if the call gets an audit record, and otherwise empty. */
@@ -59,8 +60,8 @@ struct api_call {
     } audit_details[API_AUDIT_DETAILS_MAX];
     size_t audit_details_count;
 
-    /* Passes the response to the HTTP server and invalidates c. */
-    void (*finish)(struct api_call *c);
+    /* Passes the response to the HTTP server and invalidates the call. */
+    void (*finish)(struct api_call *call);
     void *carrier;                         /* Private state of the HTTP router. */
     const struct api_transport *transport; /* NULL for a call from within this process. */
     struct api *api;   /* The Alertmanager component, or NULL if it does not run. */
@@ -70,14 +71,14 @@ struct api_call {
     const struct config *config;
     struct str fetched; /* The response of the metrics process; see api.fetch. */
     struct api_op op;
-    void (*op_done)(struct api_op *q); /* The callback that was passed to api_submit(). */
-    struct api_v1_job *job;            /* The query job (v1.h), or NULL if the call has none. */
+    void (*op_done)(struct api_op *op); /* The callback that was passed to api_submit(). */
+    struct api_v1_job *job;             /* The query job (v1.h), or NULL if the call has none. */
 };
 
 /* An entry of a route table. */
 struct api_route {
     struct http_route at;
-    void (*handle)(struct api_call *c);
+    void (*handle)(struct api_call *call);
 
     /* The role that a client needs. Every role but ACCESS_READ and ACCESS_PROBE marks a write, which
      * other sites may not trigger. Requests for ACCESS_SILENCE and ACCESS_ADMIN are audited. */
@@ -90,15 +91,15 @@ struct api_route {
 };
 
 /* Returns the table entry of a call that has been routed successfully. */
-static inline const struct api_route *api_call_route(const struct api_call *c)
+static inline const struct api_route *api_call_route(const struct api_call *call)
 {
-    return (const struct api_route *)(const void *)c->route.route;
+    return (const struct api_route *)(const void *)call->route.route;
 }
 
 /* Calls the handler of the matched route if the client has its role, and otherwise responds with an
  * error. The HTTP router has already authorized the request. Checking the entry that is about to run
  * ensures that no difference between two lookups of a path can bypass a role. */
-void api_call_dispatch(struct api_call *c);
+void api_call_dispatch(struct api_call *call);
 
 /* Counters behind alertmanager_alerts_received_total and alertmanager_alerts_invalid_total. */
 struct api_stats {
@@ -123,19 +124,19 @@ struct api {
     size_t
         alerts_bytes_max; /* A third of it limits the decoded alerts of a request. 0: no limit. */
 
-    /* Renders the route labels of a group from its current alerts, allocating in a. If the callback
+    /* Renders the route labels of a group from its current alerts, allocating in the arena. If the callback
      * is NULL, responses have no route labels. */
-    struct labels (*route_labels)(void *arg, struct arena *a, const struct dispatch_view *v,
-                                  const struct dispatch_group_row *g);
+    struct labels (*route_labels)(void *arg, struct arena *arena, const struct dispatch_view *view,
+                                  const struct dispatch_group_row *group);
     void *route_labels_arg;
     const struct api_flag *flags; /* Sorted by name. */
     size_t flags_count;
     struct load_status *load_status; /* May be NULL. */
 
-    /* Sends a GET request to the metrics process and calls `done` with c and the response body, on
+    /* Sends a GET request to the metrics process and calls `done` with the call and the response body, on
      * any thread. The body is in the request's arena, and empty after a failure. The callback is
      * NULL unless this is the main process in combined mode. */
-    void (*fetch)(void *arg, struct api_call *c, struct str target,
+    void (*fetch)(void *arg, struct api_call *call, struct str target,
                   void (*done)(void *call, struct str body));
     void *fetch_arg;
 
@@ -151,7 +152,7 @@ struct api {
 
 /* Handles a request below /api/v2. path is the normalized remainder, such as "/alerts". Every
  * response carries the CORS and cache headers. */
-void api_v2_handle(struct api_call *c, struct str path);
+void api_v2_handle(struct api_call *call, struct str path);
 
 /* Returns the route table of /api/v2, whose entries are of type struct api_route. */
 struct http_routes api_v2_routes(void);
@@ -163,22 +164,24 @@ enum http_route_result api_v2_find_route(const struct http_request *req, struct 
 /* Handles a request for API_RULE_STATE_PATH in the metrics process. It has the parameters of GET
  * /api/v2/tocsin/why, and the response tells the main process what the rules know about the alert. */
 #define API_RULE_STATE_PATH "/tocsin-internal/rule-state"
-void api_get_rule_state(struct api_call *c);
+void api_get_rule_state(struct api_call *call);
 
 /* ---- Helpers for handlers ---- */
 
 /* Ends the call: releases its job and configuration and sends the response. */
-void api_finish(struct api_call *c);
+void api_finish(struct api_call *call);
 
 /* Returns true if the call is a read that has timed out, lost its client or been shed. The handler
  * must then leave its loops and respond as usual; the server discards that response. */
-bool api_cancelled(const struct api_call *c);
+bool api_cancelled(const struct api_call *call);
 
-/* Charges memory outside the arena and the response, such as compiled patterns, until the call ends. */
-void api_hold(const struct api_call *c, size_t bytes);
+/* Charges memory outside the arena and the response, such as compiled patterns, until the call
+ * ends. */
+void api_hold(const struct api_call *call, size_t bytes);
 
 /* Matches a client's matchers against labels. Returns false at once if the call is cancelled. */
-bool api_matches(const struct api_call *c, const struct matchers *matchers, struct labels labels);
+bool api_matches(const struct api_call *call, const struct matchers *matchers,
+                 struct labels labels);
 
 /* Checks that patterns are cheap enough to run while a lock is held that rule evaluation or scraping
  * needs. Fails with ERR_LIMIT. */
@@ -186,103 +189,103 @@ MUST_CHECK bool api_check_cheap_matchers(const struct matchers *sets, size_t set
                                          struct err *err);
 
 /* Continues the call with run(arg) on a thread of its class. May be called on any thread. */
-void api_defer(struct api_call *c, void (*run)(void *arg), void *arg);
+void api_defer(struct api_call *call, void (*run)(void *arg), void *arg);
 
 /* Adds a field to the call's audit record, if it gets one. key must be static, and value must live as
  * long as the request. A call has room for API_AUDIT_DETAILS_MAX fields. */
-void api_audit_detail(struct api_call *c, const char *key, struct str value);
+void api_audit_detail(struct api_call *call, const char *key, struct str value);
 
 /* Responds with a copy of body, which must be JSON. */
-void api_respond_json(struct api_call *c, int status, struct str body);
+void api_respond_json(struct api_call *call, int status, struct str body);
 
 /* api_body_begin() points w at the response body. api_body_end() appends a newline and responds
  * with status 200. */
-void api_body_begin(struct api_call *c, struct json_writer *w);
-void api_body_end(struct api_call *c);
+void api_body_begin(struct api_call *call, struct json_writer *w);
+void api_body_end(struct api_call *call);
 
 /* Like api_body_end(), but adds an ETag, and responds with 304 if If-None-Match contains it. */
-void api_body_end_tagged(struct api_call *c);
+void api_body_end_tagged(struct api_call *call);
 
 /* Responds with text as a JSON string, followed by a newline. */
-void api_respond_string(struct api_call *c, int status, struct str text);
+void api_respond_string(struct api_call *call, int status, struct str text);
 
 /* Sets the status and ends the call without adding to the body. */
-void api_respond_empty(struct api_call *c, int status);
+void api_respond_empty(struct api_call *call, int status);
 
 /* Responds with a plain-text error. Always returns false. */
-bool api_respond_error(struct api_call *c, int status, struct str text);
+bool api_respond_error(struct api_call *call, int status, struct str text);
 
 /* Responds with status 400 and text as a JSON string. Always returns false. */
-bool api_respond_bad(struct api_call *c, struct str text);
+bool api_respond_bad(struct api_call *call, struct str text);
 
 /* Responds with why as a JSON string and logs it under the message what. The log entry matters
  * because clients that send alerts rarely display the response. */
-void api_respond_failure(struct api_call *c, int status, const char *what, struct str why);
+void api_respond_failure(struct api_call *call, int status, const char *what, struct str why);
 
 /* Responds with {"code":...,"message":...}. */
-void api_respond_rejection(struct api_call *c, const struct api_rejection *r);
+void api_respond_rejection(struct api_call *call, const struct api_rejection *rejection);
 
 /* Responds with status 200 and a streamed body. The HTTP server calls pull for each chunk and end
  * once when it is done. The content type defaults to JSON. */
-void api_respond_stream(struct api_call *c, http_body_pull *pull, void *arg,
+void api_respond_stream(struct api_call *call, http_body_pull *pull, void *arg,
                         void (*end)(void *arg));
 
 /* Writes a label set as an object member. */
-void api_write_labels(struct json_writer *w, struct str key, struct labels ls);
+void api_write_labels(struct json_writer *w, struct str key, struct labels labels);
 
 /* Writes a time as an object member, in RFC 3339 format with milliseconds, in UTC. */
 void api_write_time(struct json_writer *w, struct str key, struct wire_time t);
 
-/* Submits the call's operation to the backend. done is called with q->user set to the call, on a
+/* Submits the call's operation to the backend. done is called with op->user set to the call, on a
  * thread of the call's class. Only for API_PUT_ALERTS does it run on the backend's thread. */
-void api_submit(struct api_call *c, enum api_op_type what, void (*done)(struct api_op *q));
+void api_submit(struct api_call *call, enum api_op_type type, void (*done)(struct api_op *op));
 
 /* Returns true if the backend operation succeeded. Otherwise it calls end (if not NULL) with
- * q->state, responds with 503 for ERR_UNAVAILABLE or with status for other errors, and returns
+ * op->state, responds with 503 for ERR_UNAVAILABLE or with status for other errors, and returns
  * false. */
-MUST_CHECK bool api_op_ok(struct api_op *q, int status, void (*end)(void *state));
+MUST_CHECK bool api_op_ok(struct api_op *op, int status, void (*end)(void *state));
 
 /* Reads a boolean parameter as go-openapi does. The values 1, t, true, y, yes, ok, on, enabled,
  * checked and selected are true, in any case. An empty value counts as absent. If the parameter is
  * repeated, the last value applies. */
-bool api_param_bool(const struct api_call *c, struct str name, bool fallback);
+bool api_param_bool(const struct api_call *call, struct str name, bool fallback);
 
 /* Parses each value of the parameter as one matcher. The caller releases *out with
  * matchers_deinit(). On failure, err has upstream's error text. */
-MUST_CHECK bool api_param_matchers(struct api_call *c, struct str name, struct matchers *out,
+MUST_CHECK bool api_param_matchers(struct api_call *call, struct str name, struct matchers *out,
                                    struct err *err);
 
 /* Parses the filter parameters in the same way. On failure, responds with 400 and returns false. */
-MUST_CHECK bool api_param_filter(struct api_call *c, struct matchers *out);
+MUST_CHECK bool api_param_filter(struct api_call *call, struct matchers *out);
 
 /* Handlers of Alertmanager's API v2 (alertmanager/alerts.c and alertmanager/silences.c). */
-void api_get_alerts(struct api_call *c);
-void api_get_groups(struct api_call *c);
-void api_get_silences(struct api_call *c);
-void api_get_silence(struct api_call *c);
-void api_post_silences(struct api_call *c);
-void api_delete_silence(struct api_call *c);
+void api_get_alerts(struct api_call *call);
+void api_get_groups(struct api_call *call);
+void api_get_silences(struct api_call *call);
+void api_get_silence(struct api_call *call);
+void api_post_silences(struct api_call *call);
+void api_delete_silence(struct api_call *call);
 
 /* Responds that the silence in the path does not exist: 404, or 422 if the ID is not a UUID. */
-void api_respond_no_silence(struct api_call *c);
-void api_post_acks(struct api_call *c);
+void api_respond_no_silence(struct api_call *call);
+void api_post_acks(struct api_call *call);
 
-/* Handlers below /api/v2/tocsin, in v2/. api_get_session() also works without the Alertmanager
+/* Handlers below /api/v2/tocsin, in alertmanager/. api_get_session() also works without the Alertmanager
  * component. */
-void api_get_session(struct api_call *c);
-void api_get_flags(struct api_call *c);
-void api_get_summary(struct api_call *c);
-void api_get_group_alerts(struct api_call *c);
-void api_get_match(struct api_call *c);
-void api_get_events(struct api_call *c);
-void api_get_routes(struct api_call *c);
-void api_post_receiver_test(struct api_call *c);
-void api_get_mutes(struct api_call *c);
-void api_get_activity(struct api_call *c);
-void api_get_why(struct api_call *c);
-void api_post_backup(struct api_call *c); /* In backup.c. */
-void api_get_cluster(struct api_call *c);
-void api_get_heartbeats(struct api_call *c);
-void api_post_heartbeat(struct api_call *c);
+void api_get_session(struct api_call *call);
+void api_get_flags(struct api_call *call);
+void api_get_summary(struct api_call *call);
+void api_get_group_alerts(struct api_call *call);
+void api_get_match(struct api_call *call);
+void api_get_events(struct api_call *call);
+void api_get_routes(struct api_call *call);
+void api_post_receiver_test(struct api_call *call);
+void api_get_mutes(struct api_call *call);
+void api_get_activity(struct api_call *call);
+void api_get_why(struct api_call *call);
+void api_post_backup(struct api_call *call); /* In backup.c. */
+void api_get_cluster(struct api_call *call);
+void api_get_heartbeats(struct api_call *call);
+void api_post_heartbeat(struct api_call *call);
 
 #endif

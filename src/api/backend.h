@@ -103,12 +103,12 @@ struct api_alert_route { /* One alert on one of its matching routes. */
 /* One backend operation with its inputs and results. */
 struct api_op {
     enum api_op_type type;
-    void (*done)(struct api_op *q);
+    void (*done)(struct api_op *op);
 
     /* Set only if the operation belongs to a read request. Returns true once the result is not needed.
      * The views of other requests may lack the latest matches of silences. */
-    bool (*read_cancelled)(const struct api_op *q);
-    void *user;
+    bool (*read_cancelled)(const struct api_op *op);
+    void *user;          /* For the submitter. api_submit() stores the struct api_call here. */
     struct arena *arena; /* Holds the strings of the result. */
     struct wire_time now;
 
@@ -142,7 +142,7 @@ struct api_op {
 
 struct api_backend {
     void *arg;
-    void (*submit)(void *arg, struct api_op *q);
+    void (*submit)(void *arg, struct api_op *op);
 
     /* Returns the active configuration. The caller releases it with config_release(). */
     const struct config *(*config)(void *arg);

@@ -35,54 +35,54 @@ struct backup {
 /* ---- The response ---- */
 
 /* Starts a backup. If too many are in progress, it responds with 503 and returns NULL. */
-static struct backup *backup_begin(struct api_call *c, atomic_int *running)
+static struct backup *backup_begin(struct api_call *call, atomic_int *running)
 {
     if (atomic_fetch_add(running, 1) >= BACKUPS_MAX) {
         atomic_fetch_sub(running, 1);
-        api_respond_error(c, 503, STR("too many backups are in progress"));
+        api_respond_error(call, 503, STR("too many backups are in progress"));
         return NULL;
     }
 
-    struct backup *b = MEM_NEW(struct backup);
-    b->stream = backup_stream_new(wire_time_to_ms(c->now), STR(TOCSIN_VERSION));
-    b->running = running;
+    struct backup *backup = MEM_NEW(struct backup);
+    backup->stream = backup_stream_new(wire_time_to_ms(call->now), STR(TOCSIN_VERSION));
+    backup->running = running;
     counter_add_shared(&started, 1);
-    return b;
+    return backup;
 }
 
 static void backup_end(void *arg)
 {
-    struct backup *b = arg;
-    if (!b->complete)
+    struct backup *backup = arg;
+    if (!backup->complete)
         counter_add_shared(&failed, 1);
-    backup_stream_free(b->stream);
-    atomic_fetch_sub(b->running, 1);
-    mem_free(b);
+    backup_stream_free(backup->stream);
+    atomic_fetch_sub(backup->running, 1);
+    mem_free(backup);
 }
 
 static bool pull_archive(void *arg, struct buf *out, bool *done)
 {
-    struct backup *b = arg;
+    struct backup *backup = arg;
     struct err err = { 0 };
-    if (!backup_stream_next(b->stream, out, done, &err)) {
+    if (!backup_stream_next(backup->stream, out, done, &err)) {
         log_error("Failed to stream a backup", LOG_ERR(&err));
         return false;
     }
-    b->complete = *done;
+    backup->complete = *done;
     return true;
 }
 
-static void respond_with_archive(struct api_call *c, struct backup *b)
+static void respond_with_archive(struct api_call *call, struct backup *backup)
 {
-    http_response_set_header(c->res, STR("Content-Type"), STR("application/x-tar"));
-    api_respond_stream(c, pull_archive, b, backup_end);
+    http_response_set_header(call->res, STR("Content-Type"), STR("application/x-tar"));
+    api_respond_stream(call, pull_archive, backup, backup_end);
 }
 
-static void respond_with_error(struct api_call *c, struct backup *b, const struct err *err)
+static void respond_with_error(struct api_call *call, struct backup *backup, const struct err *err)
 {
     log_error("Failed to create a backup", LOG_ERR(err));
-    backup_end(b);
-    api_respond_error(c, err->code == ERR_UNAVAILABLE ? 503 : 500, err_text(err));
+    backup_end(backup);
+    api_respond_error(call, err->code == ERR_UNAVAILABLE ? 503 : 500, err_text(err));
 }
 
 /* ---- The Alertmanager component ---- */
@@ -105,8 +105,9 @@ static void encode_history(struct history_view *view, struct buf *out)
     struct history_event event;
     arena_init(&arena, ARENA_NO_LIMIT);
 
-    for (; history_view_next(view, &arena, &event); arena_reset(&arena)) {
-        /* The encoder truncates to milliseconds, and a decoded value can be just below a whole one. */
+    while (history_view_next(view, &arena, &event)) {
+        /* The encoder truncates to milliseconds, and a decoded value can be just below a whole
+         * one. */
         event.seconds += 0.0005;
 
         const size_t start = out->n;
@@ -116,6 +117,7 @@ static void encode_history(struct history_view *view, struct buf *out)
             break;
         }
         reverse(out->p + start, out->n - start);
+        arena_reset(&arena);
     }
 
     reverse(out->p, out->n);
@@ -124,110 +126,110 @@ static void encode_history(struct history_view *view, struct buf *out)
 
 /* Adds the result of an operation to the backup, and takes the bytes. If the operation or the
  * addition failed, it responds and returns false. */
-static bool add_result(struct api_op *q, struct str name, struct buf *bytes)
+static bool add_result(struct api_op *op, struct str name, struct buf *bytes)
 {
-    struct backup *b = q->state;
-    if (q->ok && backup_stream_add_bytes(b->stream, name, bytes, &q->err))
+    struct backup *backup = op->state;
+    if (op->ok && backup_stream_add_bytes(backup->stream, name, bytes, &op->err))
         return true;
     buf_deinit(bytes);
-    respond_with_error(q->user, b, &q->err);
+    respond_with_error(op->user, backup, &op->err);
     return false;
 }
 
-static void on_silences(struct api_op *q)
+static void on_silences(struct api_op *op)
 {
     struct buf bytes = { 0 };
-    if (q->ok) {
-        for (size_t i = 0; i < q->silences->n; i++)
-            silence_record_append(&bytes, q->silences->v[i]);
-        silence_view_release(q->silences);
+    if (op->ok) {
+        for (size_t i = 0; i < op->silences->n; i++)
+            silence_record_append(&bytes, op->silences->v[i]);
+        silence_view_release(op->silences);
     }
-    if (add_result(q, STR(BACKUP_SILENCES), &bytes))
-        respond_with_archive(q->user, q->state);
+    if (add_result(op, STR(BACKUP_SILENCES), &bytes))
+        respond_with_archive(op->user, op->state);
 }
 
-static void on_nflog(struct api_op *q)
+static void on_nflog(struct api_op *op)
 {
-    if (add_result(q, STR(BACKUP_NFLOG), &q->nflog))
-        api_submit(q->user, API_SILENCES, on_silences);
+    if (add_result(op, STR(BACKUP_NFLOG), &op->nflog))
+        api_submit(op->user, API_SILENCES, on_silences);
 }
 
-static void on_history(struct api_op *q)
+static void on_history(struct api_op *op)
 {
     struct buf bytes = { 0 };
-    if (q->ok) {
-        encode_history(q->history, &bytes);
-        history_view_free(q->history);
+    if (op->ok) {
+        encode_history(op->history, &bytes);
+        history_view_free(op->history);
     }
-    if (add_result(q, STR(BACKUP_HISTORY), &bytes))
-        api_submit(q->user, API_NFLOG, on_nflog);
+    if (add_result(op, STR(BACKUP_HISTORY), &bytes))
+        api_submit(op->user, API_NFLOG, on_nflog);
 }
 
-void api_post_backup(struct api_call *c)
+void api_post_backup(struct api_call *call)
 {
-    struct backup *b = backup_begin(c, &c->api->backups_running);
-    if (!b)
+    struct backup *backup = backup_begin(call, &call->api->backups_running);
+    if (!backup)
         return;
-    c->op.state = b;
-    api_submit(c, API_HISTORY, on_history);
+    call->op.state = backup;
+    api_submit(call, API_HISTORY, on_history);
 }
 
 /* ---- The Prometheus component ---- */
 
-static bool add_rules(const struct api_v1 *v, struct backup *b, struct err *err)
+static bool add_rules(const struct api_v1 *v1, struct backup *backup, struct err *err)
 {
     const struct api_v1_ruler_request request = { .action = RULER_EXPORT };
     struct buf bytes = { 0 };
-    bool ok = v->rules.configure(v->rules.configure_arg, &request, &bytes, err) &&
-              backup_stream_add_bytes(b->stream, STR(BACKUP_RULES), &bytes, err);
+    bool ok = v1->rules.configure(v1->rules.configure_arg, &request, &bytes, err) &&
+              backup_stream_add_bytes(backup->stream, STR(BACKUP_RULES), &bytes, err);
     buf_deinit(&bytes);
     return ok;
 }
 
-static bool add_tsdb(const struct api_call *c, struct backup *b, struct err *err)
+static bool add_tsdb(const struct api_call *call, struct backup *backup, struct err *err)
 {
     struct fs *fs;
     struct buf dir = { 0 };
-    bool ok =
-        storage_temporary_snapshot(c->v1->tsdb.storage, wire_time_to_ms(c->now), &fs, &dir, err) &&
-        backup_stream_add_blocks(b->stream, fs, buf_view(&dir), err);
+    bool ok = storage_temporary_snapshot(call->v1->tsdb.storage, wire_time_to_ms(call->now), &fs,
+                                         &dir, err) &&
+              backup_stream_add_blocks(backup->stream, fs, buf_view(&dir), err);
     buf_deinit(&dir);
     return ok;
 }
 
 /* Reads the parameter `tsdb`. Returns false if it is invalid. */
-static bool read_tsdb_param(const struct api_call *c, bool *with_tsdb)
+static bool read_tsdb_param(const struct api_call *call, bool *with_tsdb)
 {
-    const struct str text = v1_param(c, "tsdb");
+    const struct str text = v1_param(call, "tsdb");
     *with_tsdb = false;
     return text.n == 0 || num_parse_bool(text, with_tsdb);
 }
 
-static void back_up_metrics(struct api_call *c)
+static void back_up_metrics(struct api_call *call)
 {
     struct err err = { 0 };
     bool with_tsdb;
-    (void)read_tsdb_param(c, &with_tsdb); /* v1_backup() has validated it. */
+    (void)read_tsdb_param(call, &with_tsdb); /* v1_backup() has validated it. */
 
-    struct backup *b = backup_begin(c, &c->v1->tsdb.backups_running);
-    if (!b)
+    struct backup *backup = backup_begin(call, &call->v1->tsdb.backups_running);
+    if (!backup)
         return;
-    if ((!c->v1->rules.configure || add_rules(c->v1, b, &err)) &&
-        (!with_tsdb || add_tsdb(c, b, &err)))
-        respond_with_archive(c, b);
+    if ((!call->v1->rules.configure || add_rules(call->v1, backup, &err)) &&
+        (!with_tsdb || add_tsdb(call, backup, &err)))
+        respond_with_archive(call, backup);
     else
-        respond_with_error(c, b, &err);
+        respond_with_error(call, backup, &err);
 }
 
-void v1_backup(struct api_call *c)
+void v1_backup(struct api_call *call)
 {
     bool with_tsdb;
-    if (!read_tsdb_param(c, &with_tsdb))
-        api_respond_error(c, 400, STR("invalid parameter \"tsdb\": expected true or false"));
-    else if (with_tsdb && c->v1->is_agent)
-        api_respond_error(c, 400, STR("a server in agent mode has no TSDB"));
-    else if (with_tsdb && !c->v1->tsdb.admin_enabled)
-        api_respond_error(c, 403, STR("a backup of the TSDB needs --web.enable-admin-api"));
+    if (!read_tsdb_param(call, &with_tsdb))
+        api_respond_error(call, 400, STR("invalid parameter \"tsdb\": expected true or false"));
+    else if (with_tsdb && call->v1->is_agent)
+        api_respond_error(call, 400, STR("a server in agent mode has no TSDB"));
+    else if (with_tsdb && !call->v1->tsdb.admin_enabled)
+        api_respond_error(call, 403, STR("a backup of the TSDB needs --web.enable-admin-api"));
     else
-        v1_run_on(c, API_V1_READS, back_up_metrics);
+        v1_run_on(call, API_V1_READS, back_up_metrics);
 }

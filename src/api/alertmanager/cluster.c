@@ -24,7 +24,8 @@ static bool is_reporting_rules(const struct api_node *node)
     return is_reporting(node) && node->rules;
 }
 
-/* The votes_on_*() functions return true if node takes part in the comparison for the given shard. */
+/* The votes_on_*() functions return true if node takes part in the comparison for the given
+ * shard. */
 static bool votes_on_config(const struct api_node *node, uint64_t shard)
 {
     return is_reporting(node) && node->shard == shard;
@@ -41,7 +42,8 @@ static bool votes_on_silences(const struct api_node *node, uint64_t shard)
     return is_reporting(node);
 }
 
-/* Returns the most common value among the replicas that vote. On a tie, this replica's value wins. */
+/* Returns the most common value among the replicas that vote. On a tie, this replica's value
+ * wins. */
 static uint64_t majority_value(const struct api_op *op, uint64_t shard,
                                bool (*votes)(const struct api_node *node, uint64_t shard),
                                uint64_t (*value_of)(const struct api_node *node))

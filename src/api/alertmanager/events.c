@@ -205,7 +205,8 @@ static bool matches_filter(const struct event_query *query, const struct history
     return !all_known && labels_pass(&query->filters, event, labels);
 }
 
-/* Writes the distinct names of the alerts that a notification lists, as far as the history has their labels. */
+/* Writes the distinct names of the alerts that a notification lists, as far as the history has
+ * their labels. */
 static void write_alert_names(struct json_writer *w, const struct event_query *query,
                               const struct history_event *event)
 {

@@ -84,7 +84,8 @@ void listing_end(void *listing);
 MUST_CHECK bool listing_take_groups(struct listing *listing, struct api_op *op,
                                     void (*end)(void *state));
 
-/* Selects the routes, alerts and groups that pass the filters. Call it after setting listing->view. */
+/* Selects the routes, alerts and groups that pass the filters. Call it after setting
+ * listing->view. */
 void listing_prepare(struct listing *listing);
 
 /* Returns true if the alert is firing and matches the label filters. State and receiver filters are

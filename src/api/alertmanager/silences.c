@@ -110,7 +110,8 @@ static bool pull_chunk(void *arg, struct buf *out, bool *done)
     return true;
 }
 
-/* Starts the response. A silence that the API cannot represent must be found now, because the status cannot change once the body is being streamed. */
+/* Starts the response. A silence that the API cannot represent must be found now, because the
+ * status cannot change once the body is being streamed. */
 static void on_silences(struct api_op *op)
 {
     struct api_call *call = op->user;

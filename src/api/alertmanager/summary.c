@@ -149,7 +149,8 @@ static void count_total(struct summary *summary, uint8_t *seen, uint32_t row, en
     seen[row] = (uint8_t)(state + 1);
 }
 
-/* Returns the summary of a dispatcher group and creates it if necessary. The alerts of a group are added consecutively, so only the last summary can belong to it. */
+/* Returns the summary of a dispatcher group and creates it if necessary. The alerts of a group are
+ * added consecutively, so only the last summary can belong to it. */
 static struct summary_group *group_of_route(struct summary *summary,
                                             const struct dispatch_group_row *row)
 {
@@ -182,7 +183,8 @@ static struct summary_group *group_by_labels(struct summary *summary, struct map
                      (struct summary_group){ .id = id, .labels = labels, .receiver = receiver });
 }
 
-/* Counts the matching alerts of one dispatcher group, and adds those that are shown to their groups. count_total() describes `seen`, and group_by_labels() describes `known`. */
+/* Counts the matching alerts of one dispatcher group, and adds those that are shown to their
+ * groups. count_total() describes `seen`, and group_by_labels() describes `known`. */
 static void add_alerts(struct summary *summary, const struct dispatch_group_row *row, uint8_t *seen,
                        struct map64 *known)
 {
@@ -269,7 +271,8 @@ static int by_name(const void *a, const void *b)
     return str_cmp((*(struct tally *const *)a)->name, (*(struct tally *const *)b)->name);
 }
 
-/* Writes the labels or annotations that all alerts of the group share, except for the group labels. For labels, it also writes the number of values of each other name. */
+/* Writes the labels or annotations that all alerts of the group share, except for the group labels.
+ * For labels, it also writes the number of values of each other name. */
 static void write_shared(struct summary *summary, const struct summary_group *group,
                          enum pair_kind kind)
 {
@@ -430,7 +433,8 @@ static void tally_ack(struct summary *summary, struct ack_tallies *tallies,
     tally->alerts++;
 }
 
-/* Writes how many alerts of the group each acknowledgement covers, or nothing if none is acknowledged. */
+/* Writes how many alerts of the group each acknowledgement covers, or nothing if none is
+ * acknowledged. */
 static void write_group_acks(struct summary *summary, const struct summary_group *group)
 {
     struct ack_tallies tallies = { 0 };
@@ -446,7 +450,8 @@ static void write_group_acks(struct summary *summary, const struct summary_group
     map_deinit(&tallies.by_id);
 }
 
-/* Writes the ID of the acknowledgement for each of the first `limit` alerts that has one, by fingerprint. */
+/* Writes the ID of the acknowledgement for each of the first `limit` alerts that has one, by
+ * fingerprint. */
 static void write_acknowledged_by(struct summary *summary, const struct summary_group *group,
                                   size_t limit)
 {
@@ -501,7 +506,8 @@ static void write_receivers(struct summary *summary)
     jw_array_end(w);
 }
 
-/* Writes the acknowledgements that cover at least one alert. Their counts do not depend on the request's filters. */
+/* Writes the acknowledgements that cover at least one alert. Their counts do not depend on the
+ * request's filters. */
 static void write_acks(struct summary *summary)
 {
     struct json_writer *w = &summary->listing.json;

@@ -164,7 +164,8 @@ static void on_report(struct test_report *report)
     finish_part(report->arg);
 }
 
-/* Starts one attempt for each integration and releases the notification. The submission counts as an unfinished part, so that the call cannot end before the loop does. */
+/* Starts one attempt for each integration and releases the notification. The submission counts as
+ * an unfinished part, so that the call cannot end before the loop does. */
 static void submit_attempts(struct api_call *call, struct notification *notification)
 {
     struct test_call *state = call->op.state;

@@ -122,7 +122,8 @@ static void write_silence(struct buf *text, const struct silence *silence)
     append_time(text, "", wire_time_to_ms(silence->ends_at));
 }
 
-/* Describes the acknowledgement that covers the subject. Returns an empty string if there is none. */
+/* Describes the acknowledgement that covers the subject. Returns an empty string if there is
+ * none. */
 static struct str describe_ack(struct why *why, const struct ack_index *acks,
                                const struct subject *subject)
 {
@@ -141,7 +142,8 @@ static struct str describe_ack(struct why *why, const struct ack_index *acks,
     return arena_str_take(why->listing.arena, &text);
 }
 
-/* Returns true if source would inhibit target, which matches the rule's target side. Alerts that both match both sides do not inhibit each other. */
+/* Returns true if source would inhibit target, which matches the rule's target side. Alerts that
+ * both match both sides do not inhibit each other. */
 static bool would_inhibit(const struct inhibit_rule *rule, struct labels source,
                           struct labels target)
 {
@@ -334,7 +336,8 @@ static void find_routes(struct why *why, struct subject *subject)
 
 /* ---- History: firing periods ---- */
 
-/* Copies the fields that the response needs, because the strings of an event last only until the next one is read. */
+/* Copies the fields that the response needs, because the strings of an event last only until the
+ * next one is read. */
 static struct history_event copy_event(struct why *why, const struct history_event *event)
 {
     return (struct history_event){ .at = event->at,
@@ -365,7 +368,8 @@ static void adopt_resolved_alert(struct why *why, struct subject *subject,
     subject->labels = labels_copy(why->listing.arena, event->labels);
 }
 
-/* Applies an alert event to the subject. Events arrive newest first, so the first firing event begins the last firing period, and a resolution that is read after it ends the period before. */
+/* Applies an alert event to the subject. Events arrive newest first, so the first firing event
+ * begins the last firing period, and a resolution that is read after it ends the period before. */
 static void update_firing_period(struct why *why, struct subject *subject,
                                  const struct history_event *event)
 {
@@ -527,7 +531,8 @@ static void read_notifications(struct why *why, struct history_view *history)
 
 /* ---- Summary ---- */
 
-/* Whether a step stops the alert or lets it pass. The response has it as "ok": false, true or null. */
+/* Whether a step stops the alert or lets it pass. The response has it as "ok": false, true or
+ * null. */
 enum outcome { STOPS, PASSES, INFORMATIONAL };
 
 /* The result for one integration. The summary lists results in this order. */
@@ -565,7 +570,8 @@ static bool was_notified(const struct subject *subject, const struct integration
             (!integration->last.event.truncated || integration->last.part == HISTORY_PART_FIRING));
 }
 
-/* Decides what to report for an integration. A failure that is still going on takes precedence. After that, the strongest evidence of a delivery wins. */
+/* Decides what to report for an integration. A failure that is still going on takes precedence.
+ * After that, the strongest evidence of a delivery wins. */
 static enum delivery_result result_of(const struct subject *subject,
                                       const struct integration_state *integration)
 {
@@ -586,7 +592,8 @@ static enum delivery_result result_of(const struct subject *subject,
     return integration->earlier.part == HISTORY_PART_FIRING ? NOTIFIED_EARLIER : NOT_NOTIFIED;
 }
 
-/* The event of a delivered notification has a text only if one of its templates failed to render. */
+/* The event of a delivered notification has a text only if one of its templates failed to
+ * render. */
 static void append_template_error(struct buf *text, const struct attempt *sent)
 {
     if (sent->event.text.n)
@@ -940,7 +947,8 @@ static void write_route(struct why *why, const struct subject *subject,
         write_integration(subject, &path->integrations[i], out, text);
 }
 
-/* Writes the step for an escalation step or a fallback, and those of its integrations if it was used. */
+/* Writes the step for an escalation step or a fallback, and those of its integrations if it was
+ * used. */
 static void write_derived_route(struct why *why, const struct subject *subject,
                                 const struct route_path *path, struct json_writer *out,
                                 struct buf *text)
@@ -1078,7 +1086,8 @@ static void on_notification_history(struct api_op *op)
     api_body_end_tagged(call);
 }
 
-/* Completes the subjects, and then requests the history again together with the state of their routes. */
+/* Completes the subjects, and then requests the history again together with the state of their
+ * routes. */
 static void on_firing_history(struct api_op *op)
 {
     struct why *why = op->state;

@@ -17,7 +17,8 @@ struct why_rule {
 };
 
 /* Among the rules with the filter's alertname, finds the one that is closest to producing a
- * matching alert. If the metrics process has responded (call->fetched), that is its result. The result is allocated in the request's arena. */
+ * matching alert. If the metrics process has responded (call->fetched), that is its result.
+ * The result is allocated in the request's arena. */
 struct why_rule why_rule_find(const struct api_call *call, struct listing *listing);
 
 #endif

@@ -77,7 +77,8 @@ struct record {
     size_t remainders_count;
 };
 
-/* Removes up to max_bytes from the start of *text and returns them, without splitting a character. */
+/* Removes up to max_bytes from the start of *text and returns them, without splitting a
+ * character. */
 static struct str take_part(struct str *text, size_t max_bytes)
 {
     size_t length = min_size(text->n, max_bytes);

@@ -91,95 +91,99 @@ static struct web_call *web_call_of(struct api_call *c)
 }
 
 /* Records the request metrics. body is NULL for a streamed response. */
-static void measure(struct web *w, const struct web_call *c, struct str handler,
-                    const struct buf *body)
+static void record_metrics(struct web *web, const struct web_call *request, struct str handler,
+                           const struct buf *body)
 {
-    const struct str code = arena_printf(c->call.req->arena, "%d", c->call.res->status);
-    const struct str values[3] = { handler, method_label(c->call.req->method), code };
-    histogram_observe(metric_vec_histogram(w->stats.duration, values), stopwatch_seconds(c->watch));
-    if (body && !c->is_api)
-        histogram_observe(metric_vec_histogram(w->stats.size, values), (double)body->n);
-    if (w->observe)
-        w->observe(w->observe_arg, values, stopwatch_seconds(c->watch));
+    const struct str code = arena_printf(request->call.req->arena, "%d", request->call.res->status);
+    /* Each histogram uses as many of these values as it has labels. */
+    const struct str values[3] = { handler, method_label(request->call.req->method), code };
+    histogram_observe(metric_vec_histogram(web->stats.duration, values),
+                      stopwatch_seconds(request->watch));
+    if (body && !request->is_api)
+        histogram_observe(metric_vec_histogram(web->stats.size, values), (double)body->n);
+    if (web->observe)
+        web->observe(web->observe_arg, values, stopwatch_seconds(request->watch));
 
-    if (!w->prometheus_stats.requests)
+    if (!web->prometheus_stats.requests)
         return;
     counter_add_shared(
-        metric_vec_counter(w->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
-    histogram_observe(metric_vec_histogram(w->prometheus_stats.duration, values),
-                      stopwatch_seconds(c->watch));
+        metric_vec_counter(web->prometheus_stats.requests, (struct str[]){ handler, code }), 1);
+    histogram_observe(metric_vec_histogram(web->prometheus_stats.duration, values),
+                      stopwatch_seconds(request->watch));
     if (body)
-        histogram_observe(metric_vec_histogram(w->prometheus_stats.size, values), (double)body->n);
+        histogram_observe(metric_vec_histogram(web->prometheus_stats.size, values),
+                          (double)body->n);
 }
 
 /* Writes the audit record, records metrics, releases the GET slot and compresses API responses before calling the caller's
  * finish callback. */
-static void measured_finish(struct api_call *call)
+static void finish_request(struct api_call *call)
 {
-    struct web_call *c = web_call_of(call);
-    struct web *w = c->web;
+    struct web_call *request = web_call_of(call);
+    struct web *web = request->web;
     if (call->audited_route.n)
-        audit_write(&w->audit, call, call->audited_route);
+        audit_write(&web->audit, call, call->audited_route);
 
     /* Only matched routes become label values, which bounds the cardinality. */
-    if (c->is_v1 && call->route.route)
-        c->handler = arena_printf(call->req->arena, "/api/v1%s", call->route.route->pattern);
-    if (c->handler.n)
-        measure(w, c, c->handler, call->res->pull ? NULL : &call->res->body);
+    if (request->is_v1 && call->route.route)
+        request->handler = arena_printf(call->req->arena, "/api/v1%s", call->route.route->pattern);
+    if (request->handler.n)
+        record_metrics(web, request, request->handler, call->res->pull ? NULL : &call->res->body);
 
-    if (c->counted) {
-        int left = atomic_fetch_sub(&w->gets, 1) - 1;
-        gauge_set(&w->stats.in_flight, left);
+    if (request->holds_get_slot) {
+        int in_flight = atomic_fetch_sub(&web->gets, 1) - 1;
+        gauge_set(&web->stats.in_flight, in_flight);
     }
 
-    if (c->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
-                                                STR("Content-Type")),
-                                STR("application/json")))
+    if (request->is_api && str_starts(http_header_get(call->res->headers, call->res->headers_count,
+                                                      STR("Content-Type")),
+                                      STR("application/json")))
         api_hold(call, http_response_compress(call->req, call->res));
-    c->finish(call);
+    request->finish(call);
 }
 
-static void respond(struct api_call *c, int status, struct str content_type, struct str body)
+static void respond(struct api_call *call, int status, struct str content_type, struct str body)
 {
-    http_response_text(c->res, status, content_type, body);
-    api_finish(c);
+    http_response_text(call->res, status, content_type, body);
+    api_finish(call);
 }
 
-static void respond_text(struct api_call *c, int status, struct str body)
+static void respond_text(struct api_call *call, int status, struct str body)
 {
-    respond(c, status, STR("text/plain; charset=utf-8"), body);
+    respond(call, status, STR("text/plain; charset=utf-8"), body);
 }
 
-static void redirect(struct api_call *c, int status, struct str path)
+static void redirect(struct api_call *call, int status, struct str path)
 {
-    http_respond_moved(c->res, c->req, path, status);
-    api_finish(c);
+    http_respond_moved(call->res, call->req, path, status);
+    api_finish(call);
 }
 
 /* ---- Forwarding to the metrics process ---- */
 
-static void respond_unavailable(struct web_call *c)
+static void respond_unavailable(struct web_call *request)
 {
-    respond_text(&c->call, 503, STR("Service Unavailable"));
+    respond_text(&request->call, 503, STR("Service Unavailable"));
 }
 
 /* Handles a request to /api/v1 while the Prometheus component is not ready. */
-static void handle_early_v1(struct web_call *c, struct str path)
+static void handle_early_v1(struct web_call *request, struct str path)
 {
-    c->is_api = c->is_v1 = true;
-    c->call.v1 = c->web->early_v1;
-    api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+    request->is_api = true;
+    request->is_v1 = true;
+    request->call.v1 = request->web->early_v1;
+    api_v1_handle(&request->call, str_from(path, strlen("/api/v1")));
 }
 
-static void forwarded(void *call, bool ok)
+static void on_forwarded(void *arg, bool ok)
 {
-    struct web_call *c = web_call_of(call);
+    struct web_call *request = web_call_of(arg);
     if (ok)
-        api_finish(&c->call);
-    else if (c->v1_path.n)
-        handle_early_v1(c, c->v1_path);
+        api_finish(&request->call);
+    else if (request->v1_path.n)
+        handle_early_v1(request, request->v1_path);
     else
-        respond_unavailable(c);
+        respond_unavailable(request);
 }
 
 /* Forwards the request and returns true if there is a metrics process. That process also measures
@@ -188,13 +192,13 @@ static void forwarded(void *call, bool ok)
  * The metrics process checks no roles. A request without a route therefore stays in this process,
  * because the other one might parse its target differently and find a route. OPTIONS is exempt: it
  * matches no route, and its response needs the CORS settings of the Prometheus component. */
-static bool forward(struct web_call *c)
+static bool forward(struct web_call *request)
 {
-    const struct web_metrics_process *child = c->web->metrics_process;
-    if (!child || (!c->has_route && !str_eq(c->call.req->method, STR("OPTIONS"))))
+    const struct web_metrics_process *child = request->web->metrics_process;
+    if (!child || (!request->has_route && !str_eq(request->call.req->method, STR("OPTIONS"))))
         return false;
-    c->handler = STR_EMPTY;
-    child->forward(child->arg, &c->call, forwarded);
+    request->handler = STR_EMPTY;
+    child->forward(child->arg, &request->call, on_forwarded);
     return true;
 }
 
@@ -204,241 +208,248 @@ static bool forward(struct web_call *c)
  * does not delay other responses. */
 static bool pull_metrics(void *arg, struct buf *out, bool *done)
 {
-    const struct web_call *c = arg;
-    const struct web_metrics_process *child = c->web->metrics_process;
+    const struct web_call *request = arg;
+    const struct web_metrics_process *child = request->web->metrics_process;
     struct buf own = { 0 };
-    expfmt_write(child ? &own : out, c->web->registry);
+    expfmt_write(child ? &own : out, request->web->registry);
     if (child)
-        child->merge_metrics(child->arg, buf_view(&own), c->call.fetched, out);
+        child->merge_metrics(child->arg, buf_view(&own), request->call.fetched, out);
     buf_deinit(&own);
 
-    measure(c->web, c, STR("/metrics"), out);
+    record_metrics(request->web, request, STR("/metrics"), out);
     *done = true;
     return true;
 }
 
-static void metrics_done(struct api_op *q)
+static void metrics_done(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    struct expfmt_choice choice = expfmt_negotiate(http_request_header(c->req, STR("Accept")));
+    struct api_call *call = op->user;
+    struct expfmt_choice choice = expfmt_negotiate(http_request_header(call->req, STR("Accept")));
 
-    c->res->status = 200;
-    http_response_set_header(c->res, STR("Content-Type"), choice.content_type);
-    c->res->pull = pull_metrics;
-    c->res->pull_arg = web_call_of(c);
+    call->res->status = 200;
+    http_response_set_header(call->res, STR("Content-Type"), choice.content_type);
+    call->res->pull = pull_metrics;
+    call->res->pull_arg = web_call_of(call);
 
     /* pull_metrics() records the metrics after it has written the body. */
-    web_call_of(c)->handler = STR_EMPTY;
-    api_hold(c, http_response_compress(c->req, c->res));
-    api_finish(c);
+    web_call_of(call)->handler = STR_EMPTY;
+    api_hold(call, http_response_compress(call->req, call->res));
+    api_finish(call);
 }
 
-static void child_metrics_fetched(void *call, struct str body)
+static void child_metrics_fetched(void *arg, struct str body)
 {
-    struct api_call *c = call;
-    c->fetched = body;
-    api_submit(c, API_COLLECT, metrics_done);
+    struct api_call *call = arg;
+    call->fetched = body;
+    api_submit(call, API_COLLECT, metrics_done);
 }
 
-static void handle_metrics(struct api_call *c)
+static void handle_metrics(struct api_call *call)
 {
-    const struct web_metrics_process *child = web_call_of(c)->web->metrics_process;
+    const struct web_metrics_process *child = web_call_of(call)->web->metrics_process;
     if (child)
-        child->fetch(child->arg, c, STR(OWN_METRICS_PATH), child_metrics_fetched);
-    else if (c->api)
-        api_submit(c, API_COLLECT, metrics_done);
+        child->fetch(child->arg, call, STR(OWN_METRICS_PATH), child_metrics_fetched);
+    else if (call->api)
+        api_submit(call, API_COLLECT, metrics_done);
     else
-        metrics_done(&(struct api_op){ .user = c });
+        metrics_done(&(struct api_op){ .user = call });
 }
 
-static void reload_done(struct api_op *q)
+static void reload_done(struct api_op *op)
 {
-    struct api_call *c = q->user;
-    if (q->ok)
-        api_respond_empty(c, 200);
+    struct api_call *call = op->user;
+    if (op->ok)
+        api_respond_empty(call, 200);
     else
-        api_respond_error(c, 500,
-                          arena_printf(c->req->arena, "failed to reload config: %.*s",
-                                       STR_ARG(err_text(&q->err))));
+        api_respond_error(call, 500,
+                          arena_printf(call->req->arena, "failed to reload config: %.*s",
+                                       STR_ARG(err_text(&op->err))));
 }
 
-static void handle_reload(struct api_call *c)
+static void handle_reload(struct api_call *call)
 {
-    const struct web *w = web_call_of(c)->web;
-    if (!w->lifecycle_open && !w->lifecycle_enabled) {
-        respond_text(c, 403, STR("Lifecycle API is not enabled."));
+    const struct web *web = web_call_of(call)->web;
+    if (!web->lifecycle_open && !web->lifecycle_enabled) {
+        respond_text(call, 403, STR("Lifecycle API is not enabled."));
         return;
     }
-    c->api = w->control;
-    api_submit(c, API_RELOAD, reload_done);
+    call->api = web->control;
+    api_submit(call, API_RELOAD, reload_done);
 }
 
-static void handle_quit(struct api_call *c)
+static void handle_quit(struct api_call *call)
 {
-    struct web *w = web_call_of(c)->web;
-    if (!w->lifecycle_enabled) {
-        respond_text(c, 403, STR("Lifecycle API is not enabled."));
+    struct web *web = web_call_of(call)->web;
+    if (!web->lifecycle_enabled) {
+        respond_text(call, 403, STR("Lifecycle API is not enabled."));
         return;
     }
-    respond_text(c, 200, STR("Requesting termination... Goodbye!"));
-    w->quit(w->arg);
+    respond_text(call, 200, STR("Requesting termination... Goodbye!"));
+    web->quit(web->arg);
 }
 
-static void reject_get(struct api_call *c)
+static void reject_get(struct api_call *call)
 {
-    respond_text(c, 405, STR("Only POST or PUT requests allowed"));
+    respond_text(call, 405, STR("Only POST or PUT requests allowed"));
 }
 
-static bool is_head_request(const struct api_call *c)
+static bool is_head_request(const struct api_call *call)
 {
-    return str_eq(c->req->method, STR("HEAD"));
+    return str_eq(call->req->method, STR("HEAD"));
 }
 
-static void handle_healthy(struct api_call *c)
+static void handle_healthy(struct api_call *call)
 {
     const char *stalled = progress_stalled();
     const bool lacks_broker = broker_has_exited();
-    if (is_head_request(c))
-        api_respond_empty(c, stalled || lacks_broker ? 503 : 200);
+    if (is_head_request(call))
+        api_respond_empty(call, stalled || lacks_broker ? 503 : 200);
     else if (lacks_broker)
-        respond_text(c, 503, STR("The broker process has exited.\n"));
+        respond_text(call, 503, STR("The broker process has exited.\n"));
     else if (stalled)
         respond_text(
-            c, 503,
-            arena_printf(c->req->arena, "The %s thread is not making progress.\n", stalled));
+            call, 503,
+            arena_printf(call->req->arena, "The %s thread is not making progress.\n", stalled));
     else
-        respond_text(c, 200,
-                     web_call_of(c)->web->api ? STR("OK") : STR("Prometheus Server is Healthy.\n"));
+        respond_text(call, 200,
+                     web_call_of(call)->web->api ? STR("OK")
+                                                 : STR("Prometheus Server is Healthy.\n"));
 }
 
-static void handle_ready(struct api_call *c)
+static void handle_ready(struct api_call *call)
 {
-    const struct web *w = web_call_of(c)->web;
+    const struct web *web = web_call_of(call)->web;
     struct buf why = { 0 };
-    bool ready = w->ready(w->arg, &why);
-    if (ready && w->metrics_process &&
-        w->metrics_process->blocks_readiness(w->metrics_process->arg, c)) {
+    bool ready = web->ready(web->arg, &why);
+    if (ready && web->metrics_process &&
+        web->metrics_process->blocks_readiness(web->metrics_process->arg, call)) {
         ready = false;
         buf_c(&why, "the metrics process is not ready");
     }
 
-    if (is_head_request(c))
-        api_respond_empty(c, ready ? 200 : 503);
+    if (is_head_request(call))
+        api_respond_empty(call, ready ? 200 : 503);
     else if (!ready)
-        respond_text(c, 503,
-                     why.n ? arena_str(c->req->arena, buf_view(&why)) : STR("Service Unavailable"));
+        respond_text(call, 503,
+                     why.n ? arena_str(call->req->arena, buf_view(&why))
+                           : STR("Service Unavailable"));
     else
-        respond_text(c, 200, c->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
+        respond_text(call, 200, call->api ? STR("OK") : STR("Prometheus Server is Ready.\n"));
     buf_deinit(&why);
 }
 
 /* The front page of a build without the web UI. It links to the APIs. */
-static void respond_fallback_page(struct api_call *c)
+static void respond_fallback_page(struct api_call *call)
 {
-    const struct web *w = web_call_of(c)->web;
+    const struct web *web = web_call_of(call)->web;
     respond(
-        c, 200, STR("text/html; charset=utf-8"),
-        arena_printf(c->req->arena,
+        call, 200, STR("text/html; charset=utf-8"),
+        arena_printf(call->req->arena,
                      "<!doctype html>\n<html lang=\"en\"><head><meta "
                      "charset=\"utf-8\"><title>tocsin</title></head><body>\n"
                      "<h1>tocsin %.*s</h1>\n<p>This program was built without its web UI (which "
                      "needs npm and esbuild).</p>\n<ul>\n"
                      "%s%s<li><a href=\"metrics\">metrics</a></li>\n</ul>\n</body></html>\n",
-                     STR_ARG(w->version),
-                     w->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
-                              "href=\"api/v2/silences\">silences</a>, "
-                              "<a href=\"api/v2/status\">status</a></li>\n"
-                            : "",
-                     w->v1 ? "<li><a href=\"api/v1/status/tsdb\">TSDB status</a></li>\n" : ""));
+                     STR_ARG(web->version),
+                     web->api ? "<li><a href=\"api/v2/alerts\">alerts</a>, <a "
+                                "href=\"api/v2/silences\">silences</a>, "
+                                "<a href=\"api/v2/status\">status</a></li>\n"
+                              : "",
+                     web->v1 ? "<li><a href=\"api/v1/status/tsdb\">TSDB status</a></li>\n" : ""));
 }
 
-static void handle_page(struct api_call *c)
+static void handle_page(struct api_call *call)
 {
-    if (web_ui_serve_document(c->req, c->res))
-        api_finish(c);
+    if (web_ui_serve_document(call->req, call->res))
+        api_finish(call);
     else
-        respond_fallback_page(c);
+        respond_fallback_page(call);
 }
 
-static void handle_asset(struct api_call *c)
+static void handle_asset(struct api_call *call)
 {
-    web_ui_serve_asset(c->req, c->res, str_from(http_route_param(&c->route, STR("path")), 1));
-    api_finish(c);
+    web_ui_serve_asset(call->req, call->res,
+                       str_from(http_route_param(&call->route, STR("path")), 1));
+    api_finish(call);
 }
 
 /* Redirects a legacy page and keeps its parameters. The Location is relative, so it works with any
  * prefix. */
-static void handle_old_page(struct api_call *c)
+static void handle_old_page(struct api_call *call)
 {
-    struct str page = http_route_param(&c->route, STR("page"));
-    const struct http_request *req = c->req;
-    http_respond_redirect(c->res, req,
+    struct str page = http_route_param(&call->route, STR("page"));
+    const struct http_request *req = call->req;
+    http_respond_redirect(call->res, req,
                           arena_printf(req->arena, "%s%.*s%s%.*s", page.n ? "../" : "",
                                        STR_ARG(page.n ? page : STR("query")),
                                        req->query.n ? "?" : "", STR_ARG(req->query)),
                           302);
-    api_finish(c);
+    api_finish(call);
 }
 
 /* Alertmanager's newer UI has paths below /ui/. tocsin's UI uses the same names in the URL
  * fragment. */
-static void handle_ui_page(struct api_call *c)
+static void handle_ui_page(struct api_call *call)
 {
-    struct str page = http_route_param(&c->route, STR("path"));
-    struct buf to = { 0 };
-    page = str_from(page, page.n && page.p[0] == '/');
+    struct str page = http_route_param(&call->route, STR("path"));
+    struct buf location = { 0 };
+    if (str_starts(page, STR("/")))
+        page = str_from(page, 1);
 
-    buf_c(&to, "../");
+    /* Go up one level for /ui/ and one for each further slash, so that any prefix works. */
+
+    buf_c(&location, "../");
     for (size_t i = 0; i < page.n; i++)
-        buf_c(&to, page.p[i] == '/' ? "../" : "");
-    buf_c(&to, "#/");
+        if (page.p[i] == '/')
+            buf_c(&location, "../");
+    buf_c(&location, "#/");
     for (size_t i = 0; i < page.n && page.p[i] > ' ' && page.p[i] <= '~'; i++)
-        buf_byte(&to, page.p[i]);
-    if (c->req->query.n)
-        buf_printf(&to, "?%.*s", STR_ARG(c->req->query));
+        buf_byte(&location, page.p[i]);
+    if (call->req->query.n)
+        buf_printf(&location, "?%.*s", STR_ARG(call->req->query));
 
-    http_respond_redirect(c->res, c->req, arena_str_take(c->req->arena, &to), 302);
-    api_finish(c);
+    http_respond_redirect(call->res, call->req, arena_str_take(call->req->arena, &location), 302);
+    api_finish(call);
 }
 
-static void handle_version(struct api_call *c)
+static void handle_version(struct api_call *call)
 {
     struct buf body = { 0 };
     struct json_writer w;
-    if (forward(web_call_of(c)))
+    if (forward(web_call_of(call)))
         return;
 
     json_writer_init(&w, &body);
-    api_v1_write_build(&w, c->v1);
+    api_v1_write_build(&w, call->v1);
     buf_byte(&body, '\n');
 
     /* Prometheus serves this JSON as text/plain. */
-    respond(c, 200, STR("text/plain; charset=utf-8"), buf_view(&body));
+    respond(call, 200, STR("text/plain; charset=utf-8"), buf_view(&body));
     buf_deinit(&body);
 }
 
-static void handle_federate(struct api_call *c)
+static void handle_federate(struct api_call *call)
 {
-    c->api = web_call_of(c)->web->control;
-    if (!forward(web_call_of(c)))
-        api_v1_federate(c);
+    call->api = web_call_of(call)->web->control;
+    if (!forward(web_call_of(call)))
+        api_v1_federate(call);
 }
 
-static void handle_flags(struct api_call *c)
+static void handle_flags(struct api_call *call)
 {
-    c->api = web_call_of(c)->web->control;
-    api_get_flags(c);
+    call->api = web_call_of(call)->web->control;
+    api_get_flags(call);
 }
 
-static void handle_not_found(struct api_call *c)
+static void handle_not_found(struct api_call *call)
 {
-    http_respond_not_found(c->res);
-    api_finish(c);
+    http_respond_not_found(call->res);
+    api_finish(call);
 }
 
-static void handle_v1_gone(struct api_call *c)
+static void handle_v1_gone(struct api_call *call)
 {
-    respond(c, 410, STR("application/json"),
+    respond(call, 410, STR("application/json"),
             STR("{\"status\":\"deprecated\",\"error\":\"The Alertmanager v1 API was deprecated in "
                 "version 0.16.0 and "
                 "is removed as of version 0.27.0 - please use the equivalent route in the v2 "
@@ -507,47 +518,47 @@ static const struct api_route routes[] = {
       ALERTMANAGER_ONLY },
 };
 
-static bool route_is_enabled(const struct web *w, bool early, unsigned flags)
+static bool route_is_enabled(const struct web *web, bool early, unsigned flags)
 {
     if (early)
         return (flags & EARLY) != 0;
-    if ((flags & PROMETHEUS) && !w->v1)
+    if ((flags & PROMETHEUS) && !web->v1)
         return false;
-    if ((flags & ALERTMANAGER_ONLY) && w->v1)
+    if ((flags & ALERTMANAGER_ONLY) && web->v1)
         return false;
-    return !(flags & LIFECYCLE) || w->v1 || w->lifecycle_enabled;
+    return !(flags & LIFECYCLE) || web->v1 || web->lifecycle_enabled;
 }
 
 /* Outside the APIs, an escaped slash separates path segments. */
-static struct str unescaped(struct arena *a, struct str path)
+static struct str unescape_path(struct arena *arena, struct str path)
 {
     struct buf decoded = { 0 };
     struct err ignored = { 0 };
     if (http_path_unescape(&decoded, path, &ignored))
-        path = arena_str(a, buf_view(&decoded));
+        path = arena_str(arena, buf_view(&decoded));
     buf_deinit(&decoded);
     return path;
 }
 
 /* Looks up the path in the route table and calls its handler. Returns false, without responding, if
  * no route matches. With early, only routes that work during startup are considered. */
-static bool dispatch_route(struct web_call *c, struct str path, bool early,
+static bool dispatch_route(struct web_call *request, struct str path, bool early,
                            enum http_route_result *found)
 {
     struct api_route enabled[ARRAY_LEN(routes)];
     struct http_routes table = HTTP_ROUTES(enabled);
-    struct api_call *call = &c->call;
+    struct api_call *call = &request->call;
 
     table.count = 0;
     for (size_t i = 0; i < ARRAY_LEN(routes); i++)
-        if (route_is_enabled(c->web, early, routes[i].flags))
+        if (route_is_enabled(request->web, early, routes[i].flags))
             enabled[table.count++] = routes[i];
 
-    struct arena *a = call->req->arena;
-    *found = http_route(table, call->req->method, unescaped(a, path), a, &call->route);
+    struct arena *arena = call->req->arena;
+    *found = http_route(table, call->req->method, unescape_path(arena, path), arena, &call->route);
     if (*found != HTTP_ROUTE_FOUND)
         return false;
-    c->handler = str_c(call->route.route->pattern);
+    request->handler = str_c(call->route.route->pattern);
     api_call_dispatch(call);
     return true;
 }
@@ -566,77 +577,80 @@ static struct str v2_handler_label(struct str path)
                                                      : STR_EMPTY;
 }
 
-static bool acquire_get_slot(struct web_call *c)
+/* Counts the request toward --web.get-concurrency. At the limit, it responds with 503 and returns
+ * false. */
+static bool acquire_get_slot(struct web_call *request)
 {
-    struct web *w = c->web;
-    int now = atomic_fetch_add(&w->gets, 1) + 1;
-    if (now > w->get_limit) {
-        atomic_fetch_sub(&w->gets, 1);
-        counter_add_shared(&w->stats.limit_exceeded, 1);
+    struct web *web = request->web;
+    int in_flight = atomic_fetch_add(&web->gets, 1) + 1;
+    if (in_flight > web->get_limit) {
+        atomic_fetch_sub(&web->gets, 1);
+        counter_add_shared(&web->stats.limit_exceeded, 1);
         struct str text = arena_printf(
-            c->call.req->arena, "Limit of concurrent GET requests reached (%d), try again later.\n",
-            w->get_limit);
-        api_respond_error(&c->call, 503, text);
+            request->call.req->arena,
+            "Limit of concurrent GET requests reached (%d), try again later.\n", web->get_limit);
+        api_respond_error(&request->call, 503, text);
         return false;
     }
 
-    gauge_set(&w->stats.in_flight, now);
-    c->counted = true;
+    gauge_set(&web->stats.in_flight, in_flight);
+    request->holds_get_slot = true;
     return true;
 }
 
-static void handle_v2(struct web_call *c, struct str path)
+static void handle_v2(struct web_call *request, struct str path)
 {
-    c->is_api = true;
-    c->handler = v2_handler_label(path);
-    if (!str_eq(c->call.req->method, STR("GET")) || acquire_get_slot(c))
-        api_v2_handle(&c->call, str_from(path, strlen("/api/v2")));
+    request->is_api = true;
+    request->handler = v2_handler_label(path);
+    if (!str_eq(request->call.req->method, STR("GET")) || acquire_get_slot(request))
+        api_v2_handle(&request->call, str_from(path, strlen("/api/v2")));
 }
 
-static void handle_v1(struct web_call *c, struct str path)
+static void handle_v1(struct web_call *request, struct str path)
 {
-    c->v1_path = path;
-    if (forward(c))
+    request->v1_path = path;
+    if (forward(request))
         return;
-    c->is_api = c->is_v1 = true;
+    request->is_api = true;
+    request->is_v1 = true;
 
     /* The control backend exists even without the Alertmanager component. */
-    c->call.api = c->web->control;
-    api_v1_handle(&c->call, str_from(path, strlen("/api/v1")));
+    request->call.api = request->web->control;
+    api_v1_handle(&request->call, str_from(path, strlen("/api/v1")));
 }
 
-static void handle_ruler(struct web_call *c, struct str path)
+static void handle_ruler(struct web_call *request, struct str path)
 {
     const struct str root = STR("/config/v1");
-    if (forward(c))
+    if (forward(request))
         return;
 
-    c->is_api = true;
-    c->call.api = c->web->control;
-    api_v1_handle_ruler(&c->call, str_from(path, str_find(path, root) + root.n));
+    request->is_api = true;
+    request->call.api = request->web->control;
+    api_v1_handle_ruler(&request->call, str_from(path, str_find(path, root) + root.n));
 }
 
-static bool runs_v1(const struct web *w)
+static bool runs_v1(const struct web *web)
 {
-    return w->v1 != NULL;
+    return web->v1 != NULL;
 }
 
-static bool runs_v2(const struct web *w)
+static bool runs_v2(const struct web *web)
 {
-    return w->api != NULL;
+    return web->api != NULL;
 }
 
-static bool runs_ruler(const struct web *w)
+static bool runs_ruler(const struct web *web)
 {
-    return w->metrics_process ? w->metrics_process->has_ruler_api
-                              : w->v1 && api_v1_serves(w->v1, API_V1_GROUP_RULER_CONFIG);
+    return web->metrics_process ? web->metrics_process->has_ruler_api
+                                : web->v1 && api_v1_serves(web->v1, API_V1_GROUP_RULER_CONFIG);
 }
 
 /* The APIs, each of which has its own route table below its path. */
 static const struct mounted_api {
     struct str path;
-    void (*handle)(struct web_call *c, struct str path);
-    bool (*runs)(const struct web *w);
+    void (*handle)(struct web_call *request, struct str path);
+    bool (*runs)(const struct web *web);
     struct http_routes (*routes)(void);
 
     /* Replaces the plain lookup in the table if the API has matching rules of its own. */
@@ -692,24 +706,24 @@ static bool path_of_target(const struct http_request *req, struct str *path)
 
 /* Removes empty, "." and ".." segments and keeps a trailing slash. Go's ServeMux redirects to this
  * form. */
-static struct str cleaned(struct arena *a, struct str path)
+static struct str clean_path(struct arena *arena, struct str path)
 {
-    struct str clean = http_path_clean(a, path);
-    return clean.n > 1 && path.p[path.n - 1] == '/' ? arena_printf(a, "%.*s/", STR_ARG(clean))
+    struct str clean = http_path_clean(arena, path);
+    return clean.n > 1 && path.p[path.n - 1] == '/' ? arena_printf(arena, "%.*s/", STR_ARG(clean))
                                                     : clean;
 }
 
 /* Redirects "/" to the prefix. As upstream, this route exists only for GET. */
-static void redirect_to_prefix(struct web_call *c)
+static void redirect_to_prefix(struct web_call *request)
 {
     static const struct api_route front[] = {
         { { "GET", "/" }, NULL, ACCESS_READ, CLASS_READ, 0 }
     };
-    struct api_call *call = &c->call;
+    struct api_call *call = &request->call;
     enum http_route_result found =
         http_route(HTTP_ROUTES(front), call->req->method, STR("/"), call->req->arena, &call->route);
     if (found == HTTP_ROUTE_FOUND) {
-        redirect(call, 302, c->web->prefix);
+        redirect(call, 302, request->web->prefix);
         return;
     }
     http_respond_unrouted(call->res, call->req, found, &call->route, STR_EMPTY);
@@ -718,9 +732,9 @@ static void redirect_to_prefix(struct web_call *c)
 
 /* Removes the route prefix from *path. If the path is outside the prefix, responds and returns
  * false. */
-static bool strip_prefix(struct web_call *c, struct str *path)
+static bool strip_prefix(struct web_call *request, struct str *path)
 {
-    struct str prefix = c->web->prefix;
+    struct str prefix = request->web->prefix;
     if (prefix.n == 0)
         return true;
     if (is_below(*path, prefix)) {
@@ -728,87 +742,88 @@ static bool strip_prefix(struct web_call *c, struct str *path)
         return true;
     }
 
-    struct arena *a = c->call.req->arena;
+    struct arena *arena = request->call.req->arena;
     if (str_eq(*path, STR("/")))
-        redirect_to_prefix(c);
-    else if (str_eq(*path, prefix) && str_eq(c->call.req->method, STR("GET")))
-        redirect(&c->call, 301, arena_printf(a, "%.*s/", STR_ARG(prefix)));
+        redirect_to_prefix(request);
+    else if (str_eq(*path, prefix) && str_eq(request->call.req->method, STR("GET")))
+        redirect(&request->call, 301, arena_printf(arena, "%.*s/", STR_ARG(prefix)));
     else
-        handle_not_found(&c->call);
+        handle_not_found(&request->call);
     return false;
 }
 
 /* Sets *path to the normalized path below the prefix. Returns false if it has responded with an
  * error or a redirect. */
-static bool find_path(struct web_call *c, struct str *path)
+static bool find_path(struct web_call *request, struct str *path)
 {
-    const struct http_request *req = c->call.req;
+    const struct http_request *req = request->call.req;
     struct err err = { 0 };
     struct str raw;
     if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, path, &err)) {
         if (str_eq(req->method, STR("OPTIONS")) && str_eq(req->path, STR("*")))
-            api_respond_empty(&c->call, 200);
+            api_respond_empty(&request->call, 200);
         else
-            respond_text(&c->call, 400, STR("400 Bad Request"));
+            respond_text(&request->call, 400, STR("400 Bad Request"));
         return false;
     }
 
-    struct str clean = cleaned(req->arena, raw);
+    struct str clean = clean_path(req->arena, raw);
     if (!str_eq(clean, raw)) {
-        redirect(&c->call, 307, clean);
+        redirect(&request->call, 307, clean);
         return false;
     }
-    return strip_prefix(c, path);
+    return strip_prefix(request, path);
 }
 
 /* Routes a request after startup has completed. */
-static void handle_open(struct web_call *c)
+static void handle_after_startup(struct web_call *request)
 {
-    struct web *w = c->web;
+    struct web *web = request->web;
     struct str path;
-    c->call.api = w->api;
-    c->call.v1 = w->v1;
-    if (!find_path(c, &path))
+    request->call.api = web->api;
+    request->call.v1 = web->v1;
+    if (!find_path(request, &path))
         return;
 
     for (size_t i = 0; i < ARRAY_LEN(apis); i++) {
-        if (!apis[i].runs(w) || !str_starts(path, apis[i].path))
+        if (!apis[i].runs(web) || !str_starts(path, apis[i].path))
             continue;
         if (path.n == apis[i].path.n) {
-            redirect(
-                &c->call, 307,
-                arena_printf(c->call.req->arena, "%.*s%.*s/", STR_ARG(w->prefix), STR_ARG(path)));
+            redirect(&request->call, 307,
+                     arena_printf(request->call.req->arena, "%.*s%.*s/", STR_ARG(web->prefix),
+                                  STR_ARG(path)));
             return;
         }
         if (path.p[apis[i].path.n] == '/') {
-            c->call.base = arena_printf(c->call.req->arena, "%.*s%.*s", STR_ARG(w->prefix),
-                                        STR_ARG(apis[i].path));
-            apis[i].handle(c, path);
+            request->call.base = arena_printf(request->call.req->arena, "%.*s%.*s",
+                                              STR_ARG(web->prefix), STR_ARG(apis[i].path));
+            apis[i].handle(request, path);
             return;
         }
     }
 
     enum http_route_result found;
-    if (!dispatch_route(c, path, false, &found)) {
-        http_respond_unrouted(c->call.res, c->call.req, found, &c->call.route, w->prefix);
-        api_finish(&c->call);
+    if (!dispatch_route(request, path, false, &found)) {
+        http_respond_unrouted(request->call.res, request->call.req, found, &request->call.route,
+                              web->prefix);
+        api_finish(&request->call);
     }
 }
 
 /* ---- Authorization ---- */
 
 /* Returns the route that the request addresses and sets *base to the path of its API, or returns
- * NULL. It reads no field of w that changes during startup. */
-static const struct api_route *find_declared_route(const struct web *w, struct api_call *call,
+ * NULL. It reads no field of web that changes during startup. */
+static const struct api_route *find_declared_route(const struct web *web, struct api_call *call,
                                                    struct str *base)
 {
     const struct http_request *req = call->req;
     struct err ignored = { 0 };
     struct str raw, path;
     if (!path_of_target(req, &raw) || !http_path_plain(req->arena, raw, &path, &ignored) ||
-        !is_below(path, w->prefix))
+        !is_below(path, web->prefix))
         return NULL;
-    path = str_from(path, w->prefix.n);
+    path = str_from(path, web->prefix.n);
 
     struct http_route_match match = { 0 };
     for (size_t i = 0; i < ARRAY_LEN(apis) && !match.route; i++) {
@@ -823,40 +838,41 @@ static const struct api_route *find_declared_route(const struct web *w, struct a
     }
     if (!match.route) {
         *base = STR_EMPTY;
-        (void)http_route_exact(HTTP_ROUTES(routes), req->method, unescaped(req->arena, path),
+        (void)http_route_exact(HTTP_ROUTES(routes), req->method, unescape_path(req->arena, path),
                                req->arena, &match);
     }
     return (const struct api_route *)(const void *)match.route;
 }
 
 /* Determines the author of the call and whether it is audited. Returns its route, or NULL. */
-static const struct api_route *classify(const struct web *w, struct api_call *call)
+static const struct api_route *identify_call(const struct web *web, struct api_call *call)
 {
     struct str base = STR_EMPTY;
-    const struct api_route *route = find_declared_route(w, call, &base);
+    const struct api_route *route = find_declared_route(web, call, &base);
     if (route && audit_is_required(&call->access, route->role))
         call->audited_route =
             arena_printf(call->req->arena, "%.*s%s", STR_ARG(base), route->at.pattern);
 
     call->user = access_has_roles(&call->access) ? call->access.identity.name
-                                                 : proxy_auth_user(&w->login, call->req);
+                                                 : proxy_auth_user(&web->login, call->req);
     return route;
 }
 
 /* Returns true if the request may proceed, and otherwise fills in the response. A request without a
  * route runs no handler. It gets a redirect, an error or the response to OPTIONS, for which any role
  * suffices. */
-static bool authorize(const struct web *w, struct api_call *call, const struct api_route *route)
+static bool authorize(const struct web *web, struct api_call *call, const struct api_route *route)
 {
     const unsigned roles = route ? route->role : ACCESS_ALL_ROLES;
     if (!access_permits(&call->access, roles)) {
         access_respond_denied(&call->access, roles, call->res);
-        counter_add_shared(&denied, call->res->status == 403);
+        if (call->res->status == 403)
+            counter_add_shared(&denied, 1);
         return false;
     }
 
     const bool is_write = route && route->role != ACCESS_READ && route->role != ACCESS_PROBE;
-    if (is_write && access_is_cross_site(&call->access, call->req, w->origin)) {
+    if (is_write && access_is_cross_site(&call->access, call->req, web->origin)) {
         counter_add_shared(&cross_site, 1);
         http_respond_error(call->res, 403,
                            STR("Cross-site requests are not allowed. To allow this origin, "
@@ -866,11 +882,11 @@ static bool authorize(const struct web *w, struct api_call *call, const struct a
     return true;
 }
 
-enum request_class web_admit(struct web *w, struct web_call *c, uint64_t body_bytes)
+enum request_class web_admit(struct web *web, struct web_call *request, uint64_t body_bytes)
 {
-    const struct api_route *route = classify(w, &c->call);
-    c->has_route = route != NULL;
-    if (!w->is_metrics_process && !authorize(w, &c->call, route))
+    const struct api_route *route = identify_call(web, &request->call);
+    request->has_route = route != NULL;
+    if (!web->is_metrics_process && !authorize(web, &request->call, route))
         return CLASS_NONE;
     if (!route)
         return CLASS_READ;
@@ -883,63 +899,63 @@ enum request_class web_admit(struct web *w, struct web_call *c, uint64_t body_by
     return route->class;
 }
 
-void web_audit_rejection(struct web *w, struct api_call *call)
+void web_audit_rejection(struct web *web, struct api_call *call)
 {
     if (!call->access.policy || !call->access.policy->audit_log)
         return;
-    (void)classify(w, call);
+    (void)identify_call(web, call);
     if (call->audited_route.n == 0)
         return;
     http_params_parse(call->req->arena, call->req->query, &call->params);
-    audit_write(&w->audit, call, call->audited_route);
+    audit_write(&web->audit, call, call->audited_route);
 }
 
 /* ---- Startup ---- */
 
 /* Sentinel values of web->waiting for a completed and an aborted startup. */
-static struct web_call is_open, is_closed;
+static struct web_call startup_completed, startup_aborted;
 
-static void route_request(void *web_call);
+static void route_request(void *arg);
 
 /* Adds the call to the lock-free waiting list, or handles it now if startup has just ended. */
-static void wait_for_start(struct web_call *c)
+static void wait_for_start(struct web_call *request)
 {
-    struct web_call *others = atomic_load(&c->web->waiting);
+    struct web_call *head = atomic_load(&request->web->waiting);
     do {
-        if (others == &is_open || others == &is_closed) {
-            route_request(c);
+        if (head == &startup_completed || head == &startup_aborted) {
+            route_request(request);
             return;
         }
-        c->next = others;
-    } while (!atomic_compare_exchange_weak(&c->web->waiting, &others, c));
+        request->next = head;
+    } while (!atomic_compare_exchange_weak(&request->web->waiting, &head, request));
 }
 
-static void handle_early(struct web_call *c)
+static void handle_during_startup(struct web_call *request)
 {
     enum http_route_result ignored;
     struct str path;
-    if (!find_path(c, &path))
+    if (!find_path(request, &path))
         return;
     if (str_starts(path, STR("/api/v1/")))
-        handle_early_v1(c, path);
+        handle_early_v1(request, path);
     else if (str_eq(path, STR("/federate")))
-        respond_unavailable(c);
-    else if (!dispatch_route(c, path, true, &ignored))
-        wait_for_start(c);
+        respond_unavailable(request);
+    else if (!dispatch_route(request, path, true, &ignored))
+        wait_for_start(request);
 }
 
 /* Serves a request that the main process makes for itself, and returns false for any other. A
  * client cannot reach these paths, because the main process does not forward them. */
-static bool handle_internal(struct web_call *c, bool open)
+static bool handle_internal(struct web_call *request, bool has_started)
 {
-    struct api_call *call = &c->call;
+    struct api_call *call = &request->call;
     if (str_eq(call->req->path, STR(OWN_METRICS_PATH))) {
-        expfmt_write(&call->res->body, c->web->registry);
+        expfmt_write(&call->res->body, request->web->registry);
         call->res->status = 200;
         api_finish(call);
     } else if (str_eq(call->req->path, STR(API_RULE_STATE_PATH))) {
-        call->api = c->web->control;
-        call->v1 = open ? c->web->v1 : NULL;
+        call->api = request->web->control;
+        call->v1 = has_started ? request->web->v1 : NULL;
         api_get_rule_state(call);
     } else {
         return false;
@@ -947,56 +963,57 @@ static bool handle_internal(struct web_call *c, bool open)
     return true;
 }
 
-static void route_request(void *web_call)
+static void route_request(void *arg)
 {
-    struct web_call *c = web_call;
-    const struct web_call *waiting = atomic_load(&c->web->waiting);
-    if (c->web->is_metrics_process && handle_internal(c, waiting == &is_open))
+    struct web_call *request = arg;
+    const struct web_call *waiting = atomic_load(&request->web->waiting);
+    if (request->web->is_metrics_process && handle_internal(request, waiting == &startup_completed))
         return;
 
-    if (waiting == &is_open)
-        handle_open(c);
-    else if (waiting == &is_closed)
-        respond_unavailable(c);
+    if (waiting == &startup_completed)
+        handle_after_startup(request);
+    else if (waiting == &startup_aborted)
+        respond_unavailable(request);
     else
-        handle_early(c);
+        handle_during_startup(request);
 }
 
-static void end_waiting(struct web *w, struct web_call *state)
+/* Replaces the waiting list by a sentinel, and routes its requests again. */
+static void end_waiting(struct web *web, struct web_call *sentinel)
 {
-    struct web_call *c = atomic_exchange(&w->waiting, state);
-    while (c && c != &is_open && c != &is_closed) {
-        struct web_call *next = c->next;
-        api_defer(&c->call, route_request, c);
-        c = next;
+    struct web_call *request = atomic_exchange(&web->waiting, sentinel);
+    while (request && request != &startup_completed && request != &startup_aborted) {
+        struct web_call *next = request->next;
+        api_defer(&request->call, route_request, request);
+        request = next;
     }
 }
 
-struct str web_prefix(struct arena *a, struct str flag)
+struct str web_prefix(struct arena *arena, struct str flag)
 {
     struct str bare = str_trim_set(flag, STR("/"));
-    return bare.n ? arena_printf(a, "/%.*s", STR_ARG(bare)) : STR_EMPTY;
+    return bare.n ? arena_printf(arena, "/%.*s", STR_ARG(bare)) : STR_EMPTY;
 }
 
-void web_open(struct web *w)
+void web_open(struct web *web)
 {
     /* In combined mode, /metrics adds the metrics process's value to this one. */
-    gauge_set(&w->prometheus_stats.ready, !w->metrics_process);
-    end_waiting(w, &is_open);
+    gauge_set(&web->prometheus_stats.ready, web->metrics_process ? 0 : 1);
+    end_waiting(web, &startup_completed);
 }
 
-void web_close(struct web *w)
+void web_close(struct web *web)
 {
-    end_waiting(w, &is_closed);
+    end_waiting(web, &startup_aborted);
 }
 
-void web_handle(struct web *w, struct web_call *c)
+void web_handle(struct web *web, struct web_call *request)
 {
-    c->web = w;
-    c->watch = stopwatch_start();
-    c->finish = c->call.finish;
-    c->call.finish = measured_finish;
+    request->web = web;
+    request->watch = stopwatch_start();
+    request->finish = request->call.finish;
+    request->call.finish = finish_request;
 
-    http_request_params(c->call.req, &c->call.params);
-    route_request(c);
+    http_request_params(request->call.req, &request->call.params);
+    route_request(request);
 }

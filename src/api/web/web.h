@@ -47,12 +47,13 @@ struct web;
  * and carrier in `call`. */
 struct web_call {
     struct api_call call;
-    void (*finish)(struct api_call *c); /* The caller's finish callback, which the router wraps. */
+    void (*finish)(
+        struct api_call *call); /* The caller's finish callback, which the router wraps. */
     struct web *web;
     struct stopwatch watch;
     struct str handler;    /* The value of the handler label in metrics. */
     bool has_route;        /* Authorization has found a route for the request. */
-    bool counted;          /* Whether the request holds a GET concurrency slot. */
+    bool holds_get_slot;   /* The request counts toward web.get_limit. */
     bool is_api;           /* API responses are excluded from the Alertmanager size histogram. */
     bool is_v1;            /* For /api/v1, the handler label comes from the matched route. */
     struct str v1_path;    /* The path of a forwarded request to /api/v1, otherwise empty. */
@@ -60,23 +61,23 @@ struct web_call {
 };
 
 /* How the main process of a combined server reaches the metrics process. The callbacks may be called
- * on any thread, and they call `done` once, with c as its first argument, on any thread. */
+ * on any thread, and they call `done` once, with the call as its first argument, on any thread. */
 struct web_metrics_process {
     void *arg;
     bool has_ruler_api;
 
-    /* Forwards the request. If ok is set, c->res holds the response. */
-    void (*forward)(void *arg, struct api_call *c, void (*done)(void *call, bool ok));
+    /* Forwards the request. If ok is set, call->res holds the response. */
+    void (*forward)(void *arg, struct api_call *call, void (*done)(void *call, bool ok));
 
     /* Works as api.fetch does. */
-    void (*fetch)(void *arg, struct api_call *c, struct str target,
+    void (*fetch)(void *arg, struct api_call *call, struct str target,
                   void (*done)(void *call, struct str body));
 
     /* Appends the metrics of both processes to out. `child` is empty if they are unavailable. */
     void (*merge_metrics)(void *arg, struct str own, struct str child, struct buf *out);
 
     /* Returns true if this request for /-/ready must fail because of the metrics process. */
-    bool (*blocks_readiness)(void *arg, struct api_call *c);
+    bool (*blocks_readiness)(void *arg, struct api_call *call);
 };
 
 struct web {
@@ -124,20 +125,20 @@ struct web {
 };
 
 /* Normalizes a flag value such as "x/" to the form of web.prefix. */
-struct str web_prefix(struct arena *a, struct str flag);
+struct str web_prefix(struct arena *arena, struct str flag);
 
 /* Authorizes a request from its headers and returns its class. body_bytes is the announced length
  * of the body, or UINT64_MAX if that is unknown. If the request is denied, the function fills in the
  * response and returns CLASS_NONE, without finishing the call. May be called on any thread. */
-enum request_class web_admit(struct web *w, struct web_call *c, uint64_t body_bytes);
+enum request_class web_admit(struct web *web, struct web_call *request, uint64_t body_bytes);
 
 /* Routes an admitted request. The call's finish callback runs exactly once, possibly later on
  * another thread. */
-void web_handle(struct web *w, struct web_call *c);
+void web_handle(struct web *web, struct web_call *request);
 
 /* Writes the audit record, if one is due, for a request that the HTTP server has rejected. The caller
  * sets req, res, access and now in the call. May be called on any thread. */
-void web_audit_rejection(struct web *w, struct api_call *call);
+void web_audit_rejection(struct web *web, struct api_call *call);
 
 /* Calls visit for each entry of all route tables. The entry's pattern is relative to base, which is
  * a path such as "/api/v2" or empty. The reference and the test of the roles derive from this. */
@@ -145,9 +146,9 @@ void web_visit_routes(void (*visit)(void *arg, struct str base, const struct api
                       void *arg);
 
 /* Marks startup as complete and handles the waiting requests. */
-void web_open(struct web *w);
+void web_open(struct web *web);
 
 /* Marks startup as aborted. Waiting and later requests receive 503. */
-void web_close(struct web *w);
+void web_close(struct web *web);
 
 #endif

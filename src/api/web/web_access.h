@@ -23,35 +23,35 @@ struct web_access;
  * ERR_INVALID or ERR_NOT_FOUND if the file is invalid or missing. Free the result with
  * web_access_close(). */
 MUST_CHECK struct web_access *web_access_open(struct fs *fs, struct str path, struct err *err);
-void web_access_close(struct web_access *a);
+void web_access_close(struct web_access *access);
 
 /* Like web_access_open(), for the metrics process, which needs the file only for its gRPC port. An
  * invalid file must not stop the rules, so this function logs the error instead of failing. */
 struct web_access *web_access_watch(struct fs *fs, struct str path);
 
 /* Returns true if the listeners use TLS. This is fixed at startup. */
-bool web_access_tls(const struct web_access *a);
+bool web_access_tls(const struct web_access *access);
 
 /* Returns true if the last loaded file requires credentials. */
-bool web_access_requires_auth(const struct web_access *a);
+bool web_access_requires_auth(const struct web_access *access);
 
 /* Returns true if the file has enabled roles. They then stay enabled until the process exits. */
-bool web_access_has_roles(const struct web_access *a);
+bool web_access_has_roles(const struct web_access *access);
 
 /* Sets *roles to the roles of a gRPC client, and returns true unless it has failed to authenticate.
  * Every client has all roles if roles are disabled. No client has any while the file is invalid,
  * unless an earlier version of the file has shown that roles are disabled. */
-bool web_access_identify_grpc(struct web_access *a, const struct access_grpc_client *client,
+bool web_access_identify_grpc(struct web_access *access, const struct access_grpc_client *client,
                               unsigned *roles);
 
 /* Returns the hooks through which the HTTP server obtains the current settings. */
-struct http_auth_hooks web_access_hooks(struct web_access *a);
+struct http_auth_hooks web_access_hooks(struct web_access *access);
 
 /* The `admit` and `handle` callbacks of an HTTP server. web is a struct web. */
-enum request_class web_access_admit(void *web, struct http_exchange *x);
-void web_access_serve(void *web, struct http_exchange *x);
+enum request_class web_access_admit(void *web, struct http_exchange *exchange);
+void web_access_serve(void *web, struct http_exchange *exchange);
 
 /* Passes a request that the HTTP server has rejected to the audit log of the same router. */
-void web_access_rejected(void *web, struct http_exchange *x);
+void web_access_rejected(void *web, struct http_exchange *exchange);
 
 #endif

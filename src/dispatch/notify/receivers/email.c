@@ -241,7 +241,8 @@ static void write_local_time(struct send_attempt *attempt, struct str layout, st
     go_time_format(out, layout, &t);
 }
 
-/* Makes all messages of a group refer to the same made-up message, which mail clients show as one thread. */
+/* Makes all messages of a group refer to the same made-up message, which mail clients show as one
+ * thread. */
 static void write_threading(struct send_attempt *attempt, const struct email_config *config,
                             struct buf *out)
 {

@@ -176,7 +176,8 @@ static struct str alert_label(struct send_attempt *attempt)
     return arena_printf(attempt->arena, "ALERT{%.*s}", STR_ARG(send_group_id(attempt)));
 }
 
-/* Writes the query for the group's issue. It finds open issues and, while the group is firing, those that were resolved recently enough to be reopened. */
+/* Writes the query for the group's issue. It finds open issues and, while the group is firing,
+ * those that were resolved recently enough to be reopened. */
 static void write_jql(struct send_attempt *attempt, const struct jira_config *config,
                       struct str project, struct buf *jql)
 {

@@ -158,7 +158,8 @@ static void add_request(struct opsgenie_state *state, const char *method, struct
 
 /* ---- The new alert ---- */
 
-/* Writes the common labels, overridden by the configured details. Both are sorted by name, so one pass merges them. */
+/* Writes the common labels, overridden by the configured details. Both are sorted by name, so one
+ * pass merges them. */
 static void write_details(struct json_writer *w, const struct opsgenie_config *config,
                           struct send_render *render)
 {
@@ -208,7 +209,8 @@ static bool next_part(struct str *rest, struct str *part)
     return false;
 }
 
-/* Writes the responders that are not empty after rendering. The type "teams" stands for one team per item of its comma-separated name. */
+/* Writes the responders that are not empty after rendering. The type "teams" stands for one team
+ * per item of its comma-separated name. */
 static void write_responders(struct json_writer *w, const struct opsgenie_config *config,
                              struct send_render *render)
 {

@@ -330,7 +330,8 @@ static void write_attachment(struct json_writer *w, const struct slack_config *c
     jw_object_end(w);
 }
 
-/* Returns the request body. Slack identifies a message by its timestamp, which is empty for a new one. */
+/* Returns the request body. Slack identifies a message by its timestamp, which is empty for a new
+ * one. */
 static struct str build_body(struct send_attempt *attempt, const struct slack_config *config,
                              const struct rendered_message *message, struct str timestamp)
 {
@@ -350,7 +351,8 @@ static struct str build_body(struct send_attempt *attempt, const struct slack_co
 
 /* ---- The response ---- */
 
-/* Checks a response of the Web API. With update_message, it saves the identity of the message for the notification log, so that any replica can update it. */
+/* Checks a response of the Web API. With update_message, it saves the identity of the message for
+ * the notification log, so that any replica can update it. */
 static enum send_outcome check_json_response(struct send_attempt *attempt,
                                              const struct send_response *res,
                                              struct send_error *why)

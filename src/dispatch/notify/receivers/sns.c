@@ -223,7 +223,8 @@ static enum send_outcome check_response(const struct send_response *res, struct 
     return send_check_status(res, 0, aws_element(res->body, "Message"), why);
 }
 
-/* Obtains the credentials, which may take several requests, and then sends the signed Publish request. */
+/* Obtains the credentials, which may take several requests, and then sends the signed Publish
+ * request. */
 static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,
                               struct send_request *next, struct send_error *why)
 {
