@@ -18,6 +18,7 @@
 #include "base/bytes.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "model/storage/merge.h"
 
 #define MAX_BLOCK_MS  (31 * 24 * 3600 * INT64_C(1000))
@@ -36,123 +37,125 @@ static bool is_damage(const struct err *err)
 
 struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt)
 {
-    struct block_list l = { 0 };
+    struct block_list blocks = { 0 };
     mutex_lock(&db->blocks_lock);
-    l.v = mem_alloc_array(db->blocks_count, sizeof(struct block *));
+    blocks.v = mem_alloc_array(db->blocks_count, sizeof(struct block *));
     for (size_t i = 0; i < db->blocks_count; i++) {
         ASSERT(i == 0 || db->blocks[i - 1]->meta.mint <= db->blocks[i]->meta.mint);
         if (db->blocks[i]->meta.mint <= maxt && mint < db->blocks[i]->meta.maxt)
-            l.v[l.n++] = block_retain(db->blocks[i]);
+            blocks.v[blocks.n++] = block_retain(db->blocks[i]);
     }
     mutex_unlock(&db->blocks_lock);
-    return l;
+    return blocks;
 }
 
-void block_list_release(struct block_list *l)
+void tsdb_blocks_release(struct block_list *blocks)
 {
-    for (size_t i = 0; i < l->n; i++)
-        block_release(l->v[i]);
-    mem_free(l->v);
-    *l = (struct block_list){ 0 };
+    for (size_t i = 0; i < blocks->n; i++)
+        block_release(blocks->v[i]);
+    mem_free(blocks->v);
+    *blocks = (struct block_list){ 0 };
 }
 
 struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now)
 {
     /* The timestamp always increases, so that ULIDs sort in order of creation. */
-    db->last_ms = now > db->last_ms ? now : db->last_ms + 1;
-    return ulid_new(db->last_ms, &db->rng);
+    db->last_ulid_ms = now > db->last_ulid_ms ? now : db->last_ulid_ms + 1;
+    return ulid_new(db->last_ulid_ms, &db->rng);
 }
 
 struct scan { /* The blocks that a scan of the data directory found. */
     bool is_startup;
-    struct block **v;
-    size_t n;
+    struct block **blocks;
+    size_t blocks_count;
     struct unreadable_block {
         struct ulid ulid;
         struct err err;
         bool has_meta;
     } *unreadable;
-    size_t unreadable_n, quarantined_n;
+    size_t unreadable_count, quarantined_count;
 };
 
-static struct block *already_open(struct tsdb *db, const struct ulid *u)
+static struct block *already_open(struct tsdb *db, const struct ulid *ulid)
 {
     for (size_t i = 0; i < db->blocks_count; i++) {
-        if (ulid_eq(&db->blocks[i]->meta.ulid, u))
+        if (ulid_eq(&db->blocks[i]->meta.ulid, ulid))
             return block_retain(db->blocks[i]);
     }
     return NULL;
 }
 
-/* Checks that the last chunk of a block is readable. A block whose chunk files are still being copied
- * can be opened, but would keep its incomplete mappings. */
-static bool check_last_chunk(const struct block *b, struct err *err)
+/* Checks that the last chunk of a block is readable. A block whose chunk files are still being
+ * copied can be opened, but would keep its incomplete mappings. */
+static bool check_last_chunk(const struct block *block, struct err *err)
 {
     const uint8_t *refs;
     size_t count;
-    if (!index_list(&b->index, b->index.all_at, &refs, &count, err))
+    if (!index_list(&block->index, block->index.all_at, &refs, &count, err))
         return false;
     if (count == 0)
         return true;
 
     struct index_series last = { 0 };
     struct chunk_bytes chunk;
-    bool ok = index_series_read(&b->index, get_be32(refs + 4 * (count - 1)), &last, err);
+    bool ok = index_series_read(&block->index, get_be32(refs + 4 * (count - 1)), &last, err);
     if (ok && last.chunks_count > 0)
-        ok = segments_chunk(&b->chunks, last.chunks[last.chunks_count - 1].ref, &chunk, err);
+        ok = segments_chunk(&block->chunks, last.chunks[last.chunks_count - 1].ref, &chunk, err);
     index_series_deinit(&last);
     return ok;
 }
 
 /* Adds a block to the scan, as either open or unreadable. */
-static void scan_block(struct tsdb *db, struct str name, const struct ulid *u, struct scan *s)
+static void scan_block(struct tsdb *db, struct str name, const struct ulid *ulid, struct scan *scan)
 {
-    struct unreadable_block failure = { .ulid = *u };
+    struct unreadable_block failure = { .ulid = *ulid };
     struct block_meta meta;
     struct str dir = PATH("%.*s/%.*s", STR_ARG(tsdb_dir(db)), STR_ARG(name));
-    struct block *b = already_open(db, u);
-    if (!b && block_meta_read(db->fs, dir, &meta, &failure.err)) {
+    struct block *block = already_open(db, ulid);
+    if (!block && block_meta_read(db->fs, dir, &meta, &failure.err)) {
         failure.has_meta = true;
         block_meta_deinit(&meta);
-        b = block_open(db->fs, dir, &failure.err);
+        block = block_open(db->fs, dir, &failure.err);
 
         /* At startup, a block with a bad chunk is loaded for its other chunks, as in Prometheus. */
-        if (b && !s->is_startup && !check_last_chunk(b, &failure.err)) {
-            block_release(b);
-            b = NULL;
+        if (block && !scan->is_startup && !check_last_chunk(block, &failure.err)) {
+            block_release(block);
+            block = NULL;
         }
     }
 
-    if (b) {
-        s->v = mem_realloc_array(s->v, s->n + 1, sizeof(struct block *));
-        s->v[s->n++] = b;
+    if (block) {
+        scan->blocks =
+            mem_realloc_array(scan->blocks, scan->blocks_count + 1, sizeof(struct block *));
+        scan->blocks[scan->blocks_count++] = block;
     } else {
-        s->unreadable =
-            mem_realloc_array(s->unreadable, s->unreadable_n + 1, sizeof *s->unreadable);
-        s->unreadable[s->unreadable_n++] = failure;
+        scan->unreadable = mem_realloc_array(scan->unreadable, scan->unreadable_count + 1,
+                                             sizeof *scan->unreadable);
+        scan->unreadable[scan->unreadable_count++] = failure;
     }
 }
 
-static bool scan_dir(struct tsdb *db, struct scan *s, struct err *err)
+static bool scan_dir(struct tsdb *db, struct scan *scan, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
-    struct ulid u;
+    struct ulid ulid;
     bool ok = db->fs->list(db->fs, tsdb_dir(db), &names, err);
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
-        if (ulid_parse(name, &u))
-            scan_block(db, name, &u, s);
-        s->quarantined_n += str_ends(name, STR(SUFFIX_QUARANTINED));
+        if (ulid_parse(name, &ulid))
+            scan_block(db, name, &ulid, scan);
+        if (str_ends(name, STR(SUFFIX_QUARANTINED)))
+            scan->quarantined_count++;
     }
     buf_deinit(&names);
-    mem_sort(s->v, s->n, sizeof(struct block *), block_cmp);
+    mem_sort(scan->blocks, scan->blocks_count, sizeof(struct block *), block_cmp);
     return ok;
 }
 
-static void scan_deinit(struct scan *s)
+static void scan_deinit(struct scan *scan)
 {
-    block_list_release(&(struct block_list){ s->v, s->n });
-    mem_free(s->unreadable);
+    tsdb_blocks_release(&(struct block_list){ scan->blocks, scan->blocks_count });
+    mem_free(scan->unreadable);
 }
 
 static uint64_t head_bytes(struct tsdb *db)
@@ -165,45 +168,50 @@ static uint64_t head_bytes(struct tsdb *db)
 }
 
 /* Returns whether an open block names this one as a parent. */
-static bool is_replaced(const struct scan *s, const struct ulid *u)
+static bool is_replaced(const struct scan *scan, const struct ulid *ulid)
 {
-    for (size_t i = 0; i < s->n; i++)
-        for (size_t p = 0; p < s->v[i]->meta.parents_count; p++)
-            if (ulid_eq(u, &s->v[i]->meta.parents[p].ulid))
+    for (size_t i = 0; i < scan->blocks_count; i++)
+        for (size_t p = 0; p < scan->blocks[i]->meta.parents_count; p++)
+            if (ulid_eq(ulid, &scan->blocks[i]->meta.parents[p].ulid))
                 return true;
     return false;
 }
 
 /* Flags the blocks to delete: those that exceed the retention, are marked deletable or were
  * replaced by a compaction (D3). */
-static void mark_for_deletion(struct tsdb *db, const struct scan *s, bool *to_delete)
+static void mark_for_deletion(struct tsdb *db, const struct scan *scan, bool *to_delete)
 {
-    const struct block_meta **metas = mem_alloc_array(s->n, sizeof(struct block_meta *));
-    uint64_t *sizes = mem_alloc_array(s->n, sizeof *sizes);
+    const struct block_meta **metas =
+        mem_alloc_array(scan->blocks_count, sizeof(struct block_meta *));
+    uint64_t *sizes = mem_alloc_array(scan->blocks_count, sizeof *sizes);
     int64_t newest = INT64_MIN;
-    for (size_t i = 0; i < s->n; i++) {
-        metas[i] = &s->v[i]->meta;
-        newest = metas[i]->maxt > newest ? metas[i]->maxt : newest;
-        sizes[i] = s->v[i]->size_bytes;
+    for (size_t i = 0; i < scan->blocks_count; i++) {
+        metas[i] = &scan->blocks[i]->meta;
+        newest = max_i64(metas[i]->maxt, newest);
+        sizes[i] = scan->blocks[i]->size_bytes;
     }
 
     const uint64_t bytes_max = atomic_load(&db->retention_bytes);
     const int64_t age_max_ms = atomic_load(&db->retention_ms);
     bool by_time = false, by_size = false;
-    plan_retention(metas, sizes, s->n, bytes_max ? head_bytes(db) : 0, age_max_ms, bytes_max,
-                   to_delete);
+    plan_retention(metas, sizes, scan->blocks_count, bytes_max ? head_bytes(db) : 0, age_max_ms,
+                   bytes_max, to_delete);
 
-    for (size_t i = 0; i < s->n; i++) {
+    for (size_t i = 0; i < scan->blocks_count; i++) {
         if (to_delete[i] && !metas[i]->deletable && tsdb_is_held(db, metas[i], TSDB_DROPPED))
             to_delete[i] = false;
-        if (to_delete[i] && !metas[i]->deletable)
-            *(age_max_ms > 0 && newest - metas[i]->maxt >= age_max_ms ? &by_time : &by_size) = true;
+        if (!to_delete[i] || metas[i]->deletable)
+            continue;
+        if (age_max_ms > 0 && newest - metas[i]->maxt >= age_max_ms)
+            by_time = true;
+        else
+            by_size = true;
     }
     counter_add(&db->stats.retention_time_deletions, by_time);
     counter_add(&db->stats.retention_size_deletions, by_size);
 
-    for (size_t i = 0; i < s->n; i++)
-        to_delete[i] |= is_replaced(s, &metas[i]->ulid);
+    for (size_t i = 0; i < scan->blocks_count; i++)
+        to_delete[i] |= is_replaced(scan, &metas[i]->ulid);
 
     mem_free(metas);
     mem_free(sizes);
@@ -212,7 +220,7 @@ static void mark_for_deletion(struct tsdb *db, const struct scan *s, bool *to_de
 /* Removes the directory of a block. Logs a failure and returns false. */
 static bool delete_block(struct tsdb *db, struct str dir)
 {
-    ASSERT(!db->o.read_only);
+    ASSERT(!db->options.read_only);
     struct err err = { 0 };
     struct str to = PATH("%.*s" SUFFIX_DELETION, STR_ARG(dir));
 
@@ -226,10 +234,10 @@ static bool delete_block(struct tsdb *db, struct str dir)
 }
 
 /* Renames a corrupt block, so that neither tocsin nor Prometheus loads or deletes it. */
-static void quarantine_block(struct tsdb *db, const struct unreadable_block *b)
+static void quarantine_block(struct tsdb *db, const struct unreadable_block *block)
 {
     /* An operator may have restored a copy of a block that was quarantined before. */
-    struct str from = PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), b->ulid.text);
+    struct str from = PATH("%.*s/%s", STR_ARG(tsdb_dir(db)), block->ulid.text);
     struct path to = { 0 };
     unsigned n = 1;
     do
@@ -239,7 +247,7 @@ static void quarantine_block(struct tsdb *db, const struct unreadable_block *b)
     struct err err = { 0 };
     if (db->fs->rename(db->fs, from, buf_view(&to.text), &err))
         log_error("Moved a corrupt block out of use; its samples cannot be queried",
-                  LOG_STR("dir", buf_view(&to.text)), LOG_ERR(&b->err));
+                  LOG_STR("dir", buf_view(&to.text)), LOG_ERR(&block->err));
     else
         log_error("Failed to move a corrupt block out of use", LOG_STR("dir", from), LOG_ERR(&err));
     path_deinit(&to);
@@ -247,41 +255,42 @@ static void quarantine_block(struct tsdb *db, const struct unreadable_block *b)
 
 /* Quarantines or skips the unreadable blocks of a scan (D5), and adds their number to *count. Fails
  * if one of them prevents the startup. */
-static bool handle_unreadable(struct tsdb *db, const struct scan *s, size_t *count, struct err *err)
+static bool handle_unreadable(struct tsdb *db, const struct scan *scan, size_t *count,
+                              struct err *err)
 {
-    for (size_t i = 0; i < s->unreadable_n; i++) {
-        const struct unreadable_block *b = &s->unreadable[i];
-        if (is_replaced(s, &b->ulid))
+    for (size_t i = 0; i < scan->unreadable_count; i++) {
+        const struct unreadable_block *block = &scan->unreadable[i];
+        if (is_replaced(scan, &block->ulid))
             continue;
 
         /* Prometheus starts without a block only if its meta.json is unreadable. */
-        if (s->is_startup && !db->o.quarantine_blocks && b->has_meta) {
-            *err = b->err;
-            return err_wrap(err, "corrupted block %s", b->ulid.text);
+        if (scan->is_startup && !db->options.quarantine_blocks && block->has_meta) {
+            *err = block->err;
+            return err_wrap(err, "corrupted block %s", block->ulid.text);
         }
 
         ++*count;
-        if (s->is_startup && db->o.quarantine_blocks && is_damage(&b->err))
-            quarantine_block(db, b);
+        if (scan->is_startup && db->options.quarantine_blocks && is_damage(&block->err))
+            quarantine_block(db, block);
         else
-            log_error("Skipping a block that cannot be opened", LOG_CSTR("block", b->ulid.text),
-                      LOG_ERR(&b->err));
+            log_error("Skipping a block that cannot be opened", LOG_CSTR("block", block->ulid.text),
+                      LOG_ERR(&block->err));
     }
     return true;
 }
 
 /* Fails unless the scan has opened the block. */
-static bool check_opened(const struct scan *s, const struct ulid *u, struct err *err)
+static bool check_opened(const struct scan *scan, const struct ulid *ulid, struct err *err)
 {
-    for (size_t i = 0; i < s->n; i++)
-        if (ulid_eq(u, &s->v[i]->meta.ulid))
+    for (size_t i = 0; i < scan->blocks_count; i++)
+        if (ulid_eq(ulid, &scan->blocks[i]->meta.ulid))
             return true;
 
     const char *cause = "its directory is missing";
-    for (size_t i = 0; i < s->unreadable_n; i++)
-        if (ulid_eq(u, &s->unreadable[i].ulid))
-            cause = s->unreadable[i].err.text;
-    return err_set(err, ERR_IO, "load new block %s: %s", u->text, cause);
+    for (size_t i = 0; i < scan->unreadable_count; i++)
+        if (ulid_eq(ulid, &scan->unreadable[i].ulid))
+            cause = scan->unreadable[i].err.text;
+    return err_set(err, ERR_IO, "load new block %s: %s", ulid->text, cause);
 }
 
 /* Returns the end of the newest in-order block, which is where the head begins. */
@@ -302,53 +311,53 @@ enum reload_phase { AT_STARTUP, WHILE_RUNNING };
 static bool reload_blocks(struct tsdb *db, enum reload_phase phase,
                           const struct block_batch *required, struct err *err)
 {
-    struct scan s = { .is_startup = phase == AT_STARTUP };
+    struct scan scan = { .is_startup = phase == AT_STARTUP };
     size_t unreadable = 0;
-    bool ok = scan_dir(db, &s, err);
+    bool ok = scan_dir(db, &scan, err);
     for (size_t i = 0; ok && required && i < required->n; i++)
-        ok = check_opened(&s, &required->v[i], err);
-    ok = ok && handle_unreadable(db, &s, &unreadable, err);
+        ok = check_opened(&scan, &required->v[i], err);
+    ok = ok && handle_unreadable(db, &scan, &unreadable, err);
 
     counter_add(&db->stats.reloads, 1);
     counter_add(&db->stats.reloads_failed, !ok || unreadable > 0);
     if (!ok) {
-        scan_deinit(&s);
+        scan_deinit(&scan);
         return false;
     }
-    gauge_set(&db->stats.blocks_quarantined, (double)(s.quarantined_n + unreadable));
+    gauge_set(&db->stats.blocks_quarantined, (double)(scan.quarantined_count + unreadable));
 
-    bool *to_delete = mem_alloc_array(s.n, sizeof *to_delete);
-    mark_for_deletion(db, &s, to_delete);
+    bool *to_delete = mem_alloc_array(scan.blocks_count, sizeof *to_delete);
+    mark_for_deletion(db, &scan, to_delete);
 
-    struct block **fresh = mem_alloc_array(s.n, sizeof(struct block *));
+    struct block **fresh = mem_alloc_array(scan.blocks_count, sizeof(struct block *));
     struct block_list old = { db->blocks, db->blocks_count };
-    size_t n = 0;
+    size_t kept = 0;
     uint64_t bytes = 0;
-    for (size_t i = 0; i < s.n; i++) {
-        if (!to_delete[i] || db->o.read_only) {
-            bytes += s.v[i]->size_bytes;
-            fresh[n++] = block_retain(s.v[i]);
+    for (size_t i = 0; i < scan.blocks_count; i++) {
+        if (!to_delete[i] || db->options.read_only) {
+            bytes += scan.blocks[i]->size_bytes;
+            fresh[kept++] = block_retain(scan.blocks[i]);
         }
     }
 
     mutex_lock(&db->blocks_lock);
     db->blocks = fresh;
-    db->blocks_count = n;
+    db->blocks_count = kept;
     mutex_unlock(&db->blocks_lock);
     db->head.replay_start = min_valid_time(db);
-    if (n != old.n || (n > 0 && memcmp(fresh, old.v, n * sizeof(struct block *)) != 0))
+    if (kept != old.n || (kept > 0 && memcmp(fresh, old.v, kept * sizeof(struct block *)) != 0))
         change_log_record(&db->head.changes, INT64_MIN);
-    gauge_set(&db->stats.blocks, (double)n);
+    gauge_set(&db->stats.blocks, (double)kept);
     gauge_set(&db->stats.blocks_bytes, (double)bytes);
 
-    for (size_t i = 0; i < s.n && !db->o.read_only; i++) {
-        if (to_delete[i] && delete_block(db, buf_view(&s.v[i]->dir.text)))
+    for (size_t i = 0; i < scan.blocks_count && !db->options.read_only; i++) {
+        if (to_delete[i] && delete_block(db, buf_view(&scan.blocks[i]->dir.text)))
             log_info("Deleting TSDB block that is past retention or was replaced by compaction",
-                     LOG_CSTR("block", s.v[i]->meta.ulid.text));
+                     LOG_CSTR("block", scan.blocks[i]->meta.ulid.text));
     }
 
-    block_list_release(&old);
-    scan_deinit(&s);
+    tsdb_blocks_release(&old);
+    scan_deinit(&scan);
     mem_free(to_delete);
     return true;
 }
@@ -379,12 +388,12 @@ static bool is_temporary(struct str name)
 {
     static const struct str suffixes[] = { STR_INIT(SUFFIX_CREATION), STR_INIT(SUFFIX_DELETION),
                                            STR_INIT(SUFFIX_TMP) };
-    struct ulid u;
+    struct ulid ulid;
     for (size_t i = 0; i < ARRAY_LEN(suffixes); i++) {
         if (!str_ends(name, suffixes[i]))
             continue;
         struct str stem = str_of(name.p, name.n - suffixes[i].n);
-        return ulid_parse(stem, &u) || str_starts(stem, STR(NAME_CHUNK_SNAPSHOT)) ||
+        return ulid_parse(stem, &ulid) || str_starts(stem, STR(NAME_CHUNK_SNAPSHOT)) ||
                str_starts(stem, STR(NAME_CHECKPOINT));
     }
     return false;
@@ -393,7 +402,7 @@ static bool is_temporary(struct str name)
 static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
 {
     /* Without the lock, the files could belong to another running process. */
-    ASSERT(!db->o.read_only && (db->o.no_lock || db->lock_file));
+    ASSERT(!db->options.read_only && (db->options.no_lock || db->lock_file));
     struct buf names = { 0 };
     struct str rest, name;
     struct err list_err = { 0 };
@@ -404,9 +413,9 @@ static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
         if (!is_temporary(name))
             continue;
-        struct str p = PATH("%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));
-        log_info("Deleted leftover temporary block directory", LOG_STR("dir", p));
-        ok = fs_remove_tree(db->fs, p, err);
+        struct str path = PATH("%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));
+        log_info("Deleted leftover temporary block directory", LOG_STR("dir", path));
+        ok = fs_remove_tree(db->fs, path, err);
     }
     buf_deinit(&names);
     return ok;
@@ -414,18 +423,20 @@ static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
 
 static bool lock_data_dir(struct tsdb *db, struct err *err)
 {
-    ASSERT(!db->o.read_only && !db->lock_file);
-    struct str p = PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db)));
-    bool left = fs_exists(db->fs, p);
-    gauge_set(&db->stats.clean_start, left ? 0 : 1);
-    if (left)
-        log_warn("Replaced the TSDB lock file that a previous run left behind", LOG_STR("file", p));
+    ASSERT(!db->options.read_only && !db->lock_file);
+    struct str path = PATH("%.*s/" NAME_LOCK, STR_ARG(tsdb_dir(db)));
+    bool was_left_behind = fs_exists(db->fs, path);
+    gauge_set(&db->stats.clean_start, was_left_behind ? 0 : 1);
+    if (was_left_behind)
+        log_warn("Replaced the TSDB lock file that a previous run left behind",
+                 LOG_STR("file", path));
 
-    bool opened = db->fs->open(db->fs, p, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err),
-         ok = opened && db->fs->lock(db->fs, db->lock_file, err);
+    bool opened = db->fs->open(db->fs, path, FS_READ | FS_WRITE | FS_CREATE, &db->lock_file, err);
+    bool ok = opened && db->fs->lock(db->fs, db->lock_file, err);
     if (opened && !ok) /* Another process holds the lock, so its file must not be removed. */
         db->fs->close(db->fs, db->lock_file);
-    db->lock_file = ok ? db->lock_file : NULL;
+    if (!ok)
+        db->lock_file = NULL;
     return ok || err_wrap(err, "lock DB directory");
 }
 
@@ -444,8 +455,8 @@ static void unlock_data_dir(struct tsdb *db)
 static void remove_series_state(struct tsdb *db)
 {
     struct err ignored;
-    struct str p = PATH("%.*s/" NAME_WAL "/" NAME_SERIES_STATE, STR_ARG(tsdb_dir(db)));
-    (void)!fs_remove_tree(db->fs, p, &ignored);
+    struct str path = PATH("%.*s/" NAME_WAL "/" NAME_SERIES_STATE, STR_ARG(tsdb_dir(db)));
+    (void)!fs_remove_tree(db->fs, path, &ignored);
 }
 
 int64_t tsdb_block_max_ms(int64_t retention_ms)
@@ -453,16 +464,16 @@ int64_t tsdb_block_max_ms(int64_t retention_ms)
     return retention_ms > 0 && retention_ms / 10 < MAX_BLOCK_MS ? retention_ms / 10 : MAX_BLOCK_MS;
 }
 
-static void apply_defaults(struct tsdb_options *o)
+static void apply_defaults(struct tsdb_options *options)
 {
-    if (o->block_ms <= 0)
-        o->block_ms = BLOCK_MS;
-    if (o->block_max_ms <= 0)
-        o->block_max_ms = tsdb_block_max_ms(o->retention_ms);
-    if (o->block_max_ms < o->block_ms)
-        o->block_max_ms = o->block_ms;
-    if (o->stalled_max_bytes == 0)
-        o->stalled_max_bytes = STALLED_BYTES;
+    if (options->block_ms <= 0)
+        options->block_ms = BLOCK_MS;
+    if (options->block_max_ms <= 0)
+        options->block_max_ms = tsdb_block_max_ms(options->retention_ms);
+    if (options->block_max_ms < options->block_ms)
+        options->block_max_ms = options->block_ms;
+    if (options->stalled_max_bytes == 0)
+        options->stalled_max_bytes = STALLED_BYTES;
 }
 
 static const double compaction_bounds[] = { 1,   2,   4,   8,    16,   32,   64,
@@ -470,25 +481,26 @@ static const double compaction_bounds[] = { 1,   2,   4,   8,    16,   32,   64,
 static const double tombstone_bounds[] = {
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10
 };
-struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n)
+struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *arena, size_t *n)
 {
-    const int64_t head = time_load(&db->head.mint);
+    const int64_t head_mint = time_load(&db->head.mint);
     int64_t from = INT64_MIN;
 
     mutex_lock(&db->blocks_lock);
-    struct tsdb_gap *v = arena_alloc_array(a, db->blocks_count + 1, sizeof *v);
+    struct tsdb_gap *gaps = arena_alloc_array(arena, db->blocks_count + 1, sizeof *gaps);
     *n = 0;
 
     for (size_t i = 0; i <= db->blocks_count; i++) {
-        const struct block_meta *m = i < db->blocks_count ? &db->blocks[i]->meta : NULL;
-        const int64_t next = m && m->mint < head ? m->mint : head;
+        const struct block_meta *meta = i < db->blocks_count ? &db->blocks[i]->meta : NULL;
+        const int64_t next = meta && meta->mint < head_mint ? meta->mint : head_mint;
         if (next > from && (uint64_t)next - (uint64_t)from >= (uint64_t)least_ms)
-            v[(*n)++] = (struct tsdb_gap){ from, next - 1 };
-        from = m && m->maxt > from ? m->maxt : from;
+            gaps[(*n)++] = (struct tsdb_gap){ from, next - 1 };
+        if (meta)
+            from = max_i64(from, meta->maxt);
     }
 
     mutex_unlock(&db->blocks_lock);
-    return v;
+    return gaps;
 }
 
 int64_t tsdb_end_time(struct tsdb *db)
@@ -497,9 +509,9 @@ int64_t tsdb_end_time(struct tsdb *db)
     mutex_lock(&db->blocks_lock);
     for (size_t i = 0; i < db->blocks_count; i++) {
         /* The range of an out-of-order block is aligned, and can end long after its samples. */
-        const struct block_meta *m = &db->blocks[i]->meta;
-        if (!m->from_out_of_order && m->maxt > end)
-            end = m->maxt - 1;
+        const struct block_meta *meta = &db->blocks[i]->meta;
+        if (!meta->from_out_of_order && meta->maxt > end)
+            end = meta->maxt - 1;
     }
     mutex_unlock(&db->blocks_lock);
     return end;
@@ -519,38 +531,38 @@ static struct tsdb *tsdb_new(const struct tsdb_options *options)
 {
     struct tsdb *db = MEM_NEW(struct tsdb);
     db->base.ops = &tsdb_storage_ops;
-    db->o = *options;
-    apply_defaults(&db->o);
+    db->options = *options;
+    apply_defaults(&db->options);
     db->fs = options->fs;
     path_set(&db->dir, "%.*s", STR_ARG(options->dir));
-    db->o.dir = tsdb_dir(db);
+    db->options.dir = tsdb_dir(db);
 
     mutex_init(&db->work);
     mutex_init(&db->blocks_lock);
     rng_seed(&db->rng, options->seed);
-    db->ranges = plan_ranges_make(db->o.block_ms, db->o.block_max_ms);
+    db->ranges = plan_ranges_make(db->options.block_ms, db->options.block_max_ms);
 
     histogram_init(&db->stats.compaction_seconds, compaction_bounds, ARRAY_LEN(compaction_bounds));
     histogram_init(&db->stats.tombstone_seconds, tombstone_bounds, ARRAY_LEN(tombstone_bounds));
-    set_retention(db, db->o.retention_ms, db->o.retention_bytes);
-    head_init(&db->head, &db->o, tsdb_dir(db));
+    set_retention(db, db->options.retention_ms, db->options.retention_bytes);
+    head_init(&db->head, &db->options, tsdb_dir(db));
     return db;
 }
 
 static void tsdb_free(struct tsdb *db)
 {
     head_deinit(&db->head);
-    block_list_release(&(struct block_list){ db->blocks, db->blocks_count });
+    tsdb_blocks_release(&(struct block_list){ db->blocks, db->blocks_count });
     unlock_data_dir(db);
     mutex_deinit(&db->work);
-    mem_free(db->needs.v);
+    mem_free(db->tail_positions.v);
     mutex_deinit(&db->blocks_lock);
     path_deinit(&db->dir);
     mem_free(db);
 }
 
-/* Syncs the data directory and its parent, because directories may just have been created in them.
- */
+/* Syncs the data directory and its parent, because directories may just have been created in
+ * them. */
 static void sync_dirs(struct tsdb *db)
 {
     struct str dir = tsdb_dir(db);
@@ -560,8 +572,8 @@ static void sync_dirs(struct tsdb *db)
         log_warn("Failed to sync the TSDB directory", LOG_ERR(&err));
 }
 
-/* Moves the files of the head into a quarantine directory. The WAL moves last, so that after a crash
- * the next start finds the same corruption and completes the move. */
+/* Moves the files of the head into a quarantine directory. The WAL moves last, so that after a
+ * crash the next start finds the same corruption and completes the move. */
 static bool quarantine_head(struct tsdb *db, const struct err *cause, struct err *err)
 {
     static const char *const names[] = { NAME_CHUNKS_HEAD, NAME_WBL, NAME_WAL };
@@ -592,11 +604,11 @@ static bool load_or_quarantine_head(struct tsdb *db, wall_ms now, struct err *er
     struct err cause = { 0 };
     if (tsdb_load_head(db, min_valid_time(db), now, &cause))
         return true;
-    if (!db->o.quarantine_blocks || !is_damage(&cause))
+    if (!db->options.quarantine_blocks || !is_damage(&cause))
         return err_copy(err, &cause);
 
     head_deinit(&db->head);
-    head_init(&db->head, &db->o, tsdb_dir(db));
+    head_init(&db->head, &db->options, tsdb_dir(db));
     head_snapshots_remove(&db->head); /* They refer to positions in the old WAL. */
     return quarantine_head(db, &cause, err) && tsdb_reload(db, err) &&
            tsdb_load_head(db, min_valid_time(db), now, err);
@@ -606,12 +618,12 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
 {
     ASSERT(!options->read_only || !options->quarantine_blocks);
     struct tsdb *db = tsdb_new(options);
-    db->last_ms = now - 1;
+    db->last_ulid_ms = now - 1;
     gauge_set(&db->stats.clean_start, -1);
 
-    bool ok = db->o.read_only || fs_mkdir_all(db->fs, tsdb_dir(db), err);
-    if (ok && !db->o.read_only)
-        ok = (db->o.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
+    bool ok = db->options.read_only || fs_mkdir_all(db->fs, tsdb_dir(db), err);
+    if (ok && !db->options.read_only)
+        ok = (db->options.no_lock || lock_data_dir(db, err)) && remove_temporary(db, "", err) &&
              remove_temporary(db, "/" NAME_WAL, err);
 
     ok = ok && reload_blocks(db, AT_STARTUP, NULL, err) && load_or_quarantine_head(db, now, err);
@@ -620,12 +632,12 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
         return false;
     }
 
-    if (!db->o.read_only) {
+    if (!db->options.read_only) {
         remove_series_state(db);
         sync_dirs(db);
     }
 
-    ASSERT(db->head.has_wal == !db->o.read_only);
+    ASSERT(db->head.has_wal == !db->options.read_only);
     *out = db;
     return true;
 }
@@ -634,23 +646,23 @@ bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **ou
  * logged. */
 static void write_snapshot(struct tsdb *db)
 {
-    struct head *h = &db->head;
+    struct head *head = &db->head;
     struct snapshot_position position;
     struct err err = { 0 };
-    if (!db->o.snapshot_on_shutdown || !h->has_wal)
+    if (!db->options.snapshot_on_shutdown || !head->has_wal)
         return;
 
-    wal_position(&h->wal, &position.segment, &position.offset);
+    wal_position(&head->wal, &position.segment, &position.offset);
     position.offset = (position.offset + WAL_PAGE_BYTES - 1) / WAL_PAGE_BYTES * WAL_PAGE_BYTES;
-    if (!mapper_sync(&h->mapper, &err) || !wal_maintain(&h->wal, &err)) {
+    if (!mapper_sync(&head->mapper, &err) || !wal_maintain(&head->wal, &err)) {
         log_warn("Skipping snapshot of the TSDB head: failed to sync the WAL or head chunks",
                  LOG_ERR(&err));
         return;
     }
 
-    wal_close(&h->wal);
-    h->has_wal = false;
-    if (!head_snapshot_write(h, &position, &err))
+    wal_close(&head->wal);
+    head->has_wal = false;
+    if (!head_snapshot_write(head, &position, &err))
         log_warn("Failed to write snapshot of the TSDB head", LOG_ERR(&err));
 }
 
@@ -659,7 +671,7 @@ void tsdb_close(struct tsdb *db)
     if (!db)
         return;
     mutex_lock(&db->work);
-    if (!db->o.read_only) {
+    if (!db->options.read_only) {
         tsdb_watch_files(db, WAL_CHECK_FINAL);
         write_snapshot(db);
     }
@@ -691,20 +703,20 @@ void tsdb_reconfigure(struct tsdb *db, int64_t out_of_order_ms, int64_t retentio
                       uint64_t retention_bytes, size_t exemplars_max)
 {
     struct err err = { 0 };
-    struct head *h = &db->head;
+    struct head *head = &db->head;
 
-    if (out_of_order_ms > 0 && !h->has_wbl && !db->o.read_only) {
-        struct wal_options o = { .segment_bytes = db->o.wal_segment_bytes,
-                                 .pending_max_bytes = db->o.stalled_max_bytes };
-        h->has_wbl =
-            wal_open(&h->wbl, db->fs, PATH("%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))), &o, &err);
-        if (!h->has_wbl)
+    if (out_of_order_ms > 0 && !head->has_wbl && !db->options.read_only) {
+        struct wal_options wbl_options = { .segment_bytes = db->options.wal_segment_bytes,
+                                           .pending_max_bytes = db->options.stalled_max_bytes };
+        head->has_wbl = wal_open(&head->wbl, db->fs, PATH("%.*s/" NAME_WBL, STR_ARG(tsdb_dir(db))),
+                                 &wbl_options, &err);
+        if (!head->has_wbl)
             log_error("Failed to open the WAL for out-of-order samples (WBL)", LOG_ERR(&err));
     }
 
-    atomic_store(&h->ooo_window, out_of_order_ms);
+    atomic_store(&head->ooo.window_ms, out_of_order_ms);
     set_retention(db, retention_ms, retention_bytes);
-    exemplar_ring_resize(h->exemplars, exemplars_max);
+    exemplar_ring_resize(head->exemplars, exemplars_max);
 }
 
 /* ---- reading ---- */
@@ -721,22 +733,22 @@ static struct tsdb_querier *querier_of(struct querier *q)
     return container_of(q, struct tsdb_querier, base);
 }
 
-static bool tsdb_select(struct querier *q, const struct matchers *ms,
+static bool tsdb_select(struct querier *q, const struct matchers *matchers,
                         const struct select_hints *hints, struct series_set **set, struct err *err)
 {
-    return querier_select(querier_of(q)->merged, ms, hints, set, err);
+    return querier_select(querier_of(q)->merged, matchers, hints, set, err);
 }
 
-static bool tsdb_label_values(struct querier *q, struct str name, const struct matchers *ms,
+static bool tsdb_label_values(struct querier *q, struct str name, const struct matchers *matchers,
                               size_t limit, struct strs *out, struct err *err)
 {
-    return querier_label_values(querier_of(q)->merged, name, ms, limit, out, err);
+    return querier_label_values(querier_of(q)->merged, name, matchers, limit, out, err);
 }
 
-static bool tsdb_label_names(struct querier *q, const struct matchers *ms, size_t limit,
+static bool tsdb_label_names(struct querier *q, const struct matchers *matchers, size_t limit,
                              struct strs *out, struct err *err)
 {
-    return querier_label_names(querier_of(q)->merged, ms, limit, out, err);
+    return querier_label_names(querier_of(q)->merged, matchers, limit, out, err);
 }
 
 static bool tsdb_exemplars(struct querier *q, const struct matchers *sets, size_t sets_count,
@@ -752,10 +764,10 @@ static bool tsdb_metadata(struct querier *q, struct labels series, struct series
 
 static void tsdb_querier_close(struct querier *q)
 {
-    struct tsdb_querier *t = querier_of(q);
-    querier_close(t->merged);
-    if (!t->head_is_merged)
-        querier_close(t->head);
+    struct tsdb_querier *querier = querier_of(q);
+    querier_close(querier->merged);
+    if (!querier->head_is_merged)
+        querier_close(querier->head);
 }
 
 static const struct querier_ops tsdb_querier_ops = {
@@ -767,57 +779,57 @@ static const struct querier_ops tsdb_querier_ops = {
     .close = tsdb_querier_close,
 };
 
-static bool head_overlaps(struct head *h, int64_t mint, int64_t maxt)
+static bool head_overlaps(struct head *head, int64_t mint, int64_t maxt)
 {
-    if (!head_is_empty(h) && maxt >= time_load(&h->mint))
+    if (!head_is_empty(head) && maxt >= time_load(&head->mint))
         return true;
-    return time_load(&h->ooo_maxt) != TIME_NONE_MAX && time_load(&h->ooo_mint) <= maxt &&
-           time_load(&h->ooo_maxt) >= mint;
+    return time_load(&head->ooo.maxt) != TIME_NONE_MAX && time_load(&head->ooo.mint) <= maxt &&
+           time_load(&head->ooo.maxt) >= mint;
 }
 
-static bool tsdb_querier(struct storage *st, struct arena *a, int64_t mint, int64_t maxt,
+static bool tsdb_querier(struct storage *storage, struct arena *arena, int64_t mint, int64_t maxt,
                          struct querier **out, struct err *err)
 {
     (void)err;
-    struct tsdb *db = container_of(st, struct tsdb, base);
-    struct tsdb_querier *q = ARENA_NEW(a, struct tsdb_querier);
+    struct tsdb *db = container_of(storage, struct tsdb, base);
+    struct tsdb_querier *q = ARENA_NEW(arena, struct tsdb_querier);
     q->base = (struct querier){ .ops = &tsdb_querier_ops,
-                                .arena = a,
+                                .arena = arena,
                                 .mint = mint,
                                 .maxt = maxt,
                                 .changes = &db->head.changes,
                                 .version = change_log_version(&db->head.changes) };
 
     /* This must come before tsdb_blocks() (D2). */
-    q->head = head_querier(&db->head, a, mint, maxt);
+    q->head = head_querier(&db->head, arena, mint, maxt);
     q->head_is_merged = head_overlaps(&db->head, mint, maxt);
     struct block_list blocks = tsdb_blocks(db, mint, maxt);
 
-    struct merge_source *sources = arena_alloc_array(a, blocks.n + 1, sizeof *sources);
+    struct merge_source *sources = arena_alloc_array(arena, blocks.n + 1, sizeof *sources);
     size_t n = 0;
     for (; n < blocks.n; n++)
-        sources[n].querier = block_querier(blocks.v[n], a, mint, maxt);
+        sources[n].querier = block_querier(blocks.v[n], arena, mint, maxt);
     if (q->head_is_merged)
         sources[n++].querier = q->head;
-    q->merged = merge_querier(a, sources, n, mint, maxt);
+    q->merged = merge_querier(arena, sources, n, mint, maxt);
 
-    block_list_release(&blocks);
+    tsdb_blocks_release(&blocks);
     *out = &q->base;
     return true;
 }
 
-static bool tsdb_appender(struct storage *st, const struct append_options *o, struct appender **a,
-                          struct err *err)
+static bool tsdb_appender(struct storage *storage, const struct append_options *options,
+                          struct appender **a, struct err *err)
 {
-    struct tsdb *db = container_of(st, struct tsdb, base);
-    if (db->o.read_only)
+    struct tsdb *db = container_of(storage, struct tsdb, base);
+    if (db->options.read_only)
         return err_set(err, ERR_UNAVAILABLE, "the store is open for reading only");
-    return head_appender(&db->head, o, a, err);
+    return head_appender(&db->head, options, a, err);
 }
 
-static bool tsdb_start_time(struct storage *st, int64_t *t)
+static bool tsdb_start_time(struct storage *storage, int64_t *t)
 {
-    struct tsdb *db = container_of(st, struct tsdb, base);
+    struct tsdb *db = container_of(storage, struct tsdb, base);
     int64_t lowest = time_load(&db->head.mint);
     mutex_lock(&db->blocks_lock);
     if (db->blocks_count && db->blocks[0]->meta.mint < lowest)

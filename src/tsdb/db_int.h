@@ -25,7 +25,7 @@ struct tsdb_stats {
         wal_syncs;
 };
 
-/* References to blocks, sorted by start time. Release them with block_list_release(). */
+/* References to blocks, sorted by start time. Release them with tsdb_blocks_release(). */
 struct block_list {
     struct block **v;
     size_t n;
@@ -52,25 +52,25 @@ struct tail_positions { /* The positions that were passed to tsdb_set_tail_posit
 
 struct tsdb {
     struct storage base;
-    struct tsdb_options o;
+    struct tsdb_options options;
     struct fs *fs;
     struct path dir;
     struct fs_file *lock_file;
 
-    /* The active retention limits. The values in `o` are only the initial ones. */
+    /* The active retention limits. The values in `options` are only the initial ones. */
     _Atomic int64_t retention_ms;
     _Atomic uint64_t retention_bytes;
     struct mutex work;
     struct mutex blocks_lock;
     struct block **blocks;
     size_t blocks_count;
-    struct tail_positions needs;
+    struct tail_positions tail_positions;
     struct head head;
     struct rng rng;
     struct plan_ranges ranges;
     struct tsdb_stats stats;
     bool was_stalled;
-    int64_t last_ms; /* The timestamp of the most recently generated ULID. */
+    int64_t last_ulid_ms; /* The timestamp of the most recently generated ULID. */
 };
 
 static inline struct str tsdb_dir(const struct tsdb *db)
@@ -79,26 +79,27 @@ static inline struct str tsdb_dir(const struct tsdb *db)
 }
 
 /* Returns whether the owner's callback postpones the removal of the block. */
-static inline bool tsdb_is_held(const struct tsdb *db, const struct block_meta *m,
+static inline bool tsdb_is_held(const struct tsdb *db, const struct block_meta *meta,
                                 enum tsdb_end how)
 {
-    return db->o.is_held && db->o.is_held(db->o.held_arg, &m->ulid, m->level, how);
+    return db->options.is_held &&
+           db->options.is_held(db->options.held_arg, &meta->ulid, meta->level, how);
 }
 
 /* Returns new references to the blocks that overlap [mint, maxt]. May be called on any thread. */
 struct block_list tsdb_blocks(struct tsdb *db, int64_t mint, int64_t maxt);
 extern const struct storage_admin_ops tsdb_admin_ops;
-void block_list_release(struct block_list *l);
+void tsdb_blocks_release(struct block_list *blocks);
 
 /* Rescans the data directory. Opens new blocks, and deletes blocks that were replaced, are marked
  * deletable or exceed the retention. A block that does not open is logged and skipped. Fails only
  * if the directory cannot be listed. The caller holds the work lock. */
 MUST_CHECK bool tsdb_reload(struct tsdb *db, struct err *err);
 
-/* Ends an operation that wrote blocks into the data directory, and frees the batch. If the operation
- * is complete and all its blocks open, they become visible together and their parents are deleted.
- * Otherwise all of them are removed and the function fails. err must already describe why an
- * operation is incomplete. The caller holds the work lock, or is opening the store. */
+/* Ends an operation that wrote blocks into the data directory, and frees the batch. If the
+ * operation is complete and all its blocks open, they become visible together and their parents are
+ * deleted. Otherwise all of them are removed and the function fails. err must already describe why
+ * an operation is incomplete. The caller holds the work lock, or is opening the store. */
 MUST_CHECK bool tsdb_publish(struct tsdb *db, struct block_batch *batch, bool is_complete,
                              struct err *err);
 
@@ -108,16 +109,17 @@ MUST_CHECK bool tsdb_flush_out_of_order(struct tsdb *db, wall_ms now, struct err
 
 /* Rewrites a block without its deleted samples, and removes the original. The caller holds the work
  * lock. */
-MUST_CHECK bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err);
+MUST_CHECK bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *block,
+                                 struct err *err);
 
 /* Replays the WAL into the empty head within the memory budget, and opens the WAL for writing.
  * min_valid is the end of the newest in-order block, or INT64_MIN. Called only by tsdb_open(). */
 MUST_CHECK bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err *err);
 
 /* Writes all samples of the head to blocks in dir and adds them to the batch. The head is not
- * truncated. The blocks do not count as in-order, so a store that opens them still accepts samples in
- * their time range. Samples that are committed during the call may be missing. The caller holds the
- * work lock, or is opening the store. */
+ * truncated. The blocks do not count as in-order, so a store that opens them still accepts samples
+ * in their time range. Samples that are committed during the call may be missing. The caller holds
+ * the work lock, or is opening the store. */
 MUST_CHECK bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
                                          struct block_batch *batch, struct err *err);
 
@@ -126,7 +128,7 @@ MUST_CHECK bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct st
 struct ulid tsdb_new_ulid(struct tsdb *db, wall_ms now);
 
 /* Compares two struct storage_count for qsort(): by descending value, then by name. */
-int storage_count_cmp(const void *a, const void *b);
+int tsdb_count_cmp(const void *a, const void *b);
 
 /* Checks the files of the head and rewrites corrupt or missing ones from memory. Errors are logged.
  * The caller holds the work lock. */

@@ -15,20 +15,21 @@
  *
  * The blocks of step 3 are marked as holding selected series, so they do not move the time at which
  * replay begins. Once they are published, the series are marked as removed in the WAL. Later starts
- * would otherwise write them again, including the samples that were deleted in the meantime. A crash
- * in between causes only duplicates, which queries ignore and compaction removes. */
+ * would otherwise write them again, including the samples that were deleted in the meantime. A
+ * crash in between causes only duplicates, which queries ignore and compaction removes. */
 #include "tsdb/db_int.h"
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* Replaces the head by an empty one with the given options. The counts of repairs are kept. */
-static void reset_head(struct tsdb *db, const struct tsdb_options *o)
+static void reset_head(struct tsdb *db, const struct tsdb_options *options)
 {
-    const uint64_t mmap_corruptions = counter_get(&db->head.stats.mmap_corruptions),
-                   wal_corruptions = counter_get(&db->head.stats.wal_corruptions);
+    const uint64_t mmap_corruptions = counter_get(&db->head.stats.mmap_corruptions);
+    const uint64_t wal_corruptions = counter_get(&db->head.stats.wal_corruptions);
     head_deinit(&db->head);
-    head_init(&db->head, o, tsdb_dir(db));
+    head_init(&db->head, options, tsdb_dir(db));
     counter_add(&db->head.stats.mmap_corruptions, mmap_corruptions);
     counter_add(&db->head.stats.wal_corruptions, wal_corruptions);
 }
@@ -36,17 +37,20 @@ static void reset_head(struct tsdb *db, const struct tsdb_options *o)
 /* Returns the options for a replay that changes no file and reports no progress. */
 static struct tsdb_options read_only_options(const struct tsdb *db)
 {
-    struct tsdb_options o = db->o;
-    o.read_only = true;
-    o.replay = NULL;
-    o.exemplars_max = 0;
-    return o;
+    struct tsdb_options options = db->options;
+    options.read_only = true;
+    options.replay = NULL;
+    options.exemplars_max = 0;
+    return options;
 }
 
 static int compare_groups(const void *left, const void *right)
 {
-    const uint64_t a = *(const uint64_t *)left, b = *(const uint64_t *)right;
-    return (a > b) - (a < b);
+    const uint64_t a = *(const uint64_t *)left;
+    const uint64_t b = *(const uint64_t *)right;
+    if (a == b)
+        return 0;
+    return a < b ? -1 : 1;
 }
 
 /* Returns the numbers of the survey's groups in ascending order. The caller frees the array. */
@@ -70,13 +74,13 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
     bool ok = true;
 
     for (size_t done = 0, part = (n + 1) / 2; ok && done < n;) {
-        part = part < n - done ? part : n - done;
+        part = min_size(part, n - done);
 
         /* A single group cannot be divided, so it is loaded whatever its size. */
-        struct tsdb_options o = read_only_options(db);
+        struct tsdb_options options = read_only_options(db);
         if (part == 1)
-            o.series_max_bytes = 0;
-        reset_head(db, &o);
+            options.series_max_bytes = 0;
+        reset_head(db, &options);
 
         const struct replay_filter filter = { survey, groups[done], groups[done + part - 1] + 1 };
         if (head_replay(&db->head, min_valid, &filter, err)) {
@@ -93,7 +97,7 @@ static bool write_in_parts(struct tsdb *db, const struct replay_survey *survey, 
 }
 
 /* Writes a tombstone for all time, which replay treats as a removal, for each surveyed series. */
-static bool log_removals(struct head *h, const struct replay_survey *survey, struct err *err)
+static bool log_removals(struct head *head, const struct replay_survey *survey, struct err *err)
 {
     const struct interval all_time = { INT64_MIN, INT64_MAX };
     const struct wal_bounds no_samples = WAL_BOUNDS_NONE;
@@ -102,8 +106,8 @@ static bool log_removals(struct head *h, const struct replay_survey *survey, str
     bool ok = true;
     void *bits;
 
-    /* Prometheus needs time in proportion to its whole head for each such record, so the records are
-     * large. This size still fits the smallest segment that the flags allow. */
+    /* Prometheus needs time in proportion to its whole head for each such record, so the records
+     * are large. This size still fits the smallest segment that the flags allow. */
     enum { RECORD_BYTES = 4 << 20 };
 
     for (size_t i = 0; ok && (bits = map64_next(&survey->live, &i)) != NULL;) {
@@ -117,7 +121,7 @@ static bool log_removals(struct head *h, const struct replay_survey *survey, str
         groups_left--;
         if (groups_left == 0 || record.n >= RECORD_BYTES) {
             const struct wal_item item = { buf_view(&record), WAL_PLAIN, &no_samples };
-            ok = wal_log(&h->wal, &item, 1, err);
+            ok = wal_log(&head->wal, &item, 1, err);
             buf_reset(&record);
         }
     }
@@ -128,43 +132,45 @@ static bool log_removals(struct head *h, const struct replay_survey *survey, str
 
 /* Prevents later starts from loading the surveyed series, which are now in blocks. The head must be
  * empty. The WAL keeps their samples, because remote write may not have sent them yet. */
-static bool remove_surveyed(struct head *h, const struct replay_survey *survey, struct err *err)
+static bool remove_surveyed(struct head *head, const struct replay_survey *survey, struct err *err)
 {
-    head_snapshots_remove(h);
-    mapper_truncate(&h->mapper, UINT32_MAX);
-    if (h->has_wbl && !wal_truncate(&h->wbl, atomic_load(&h->wbl.current_segment), err))
+    head_snapshots_remove(head);
+    mapper_truncate(&head->mapper, UINT32_MAX);
+    if (head->has_wbl && !wal_truncate(&head->wbl, atomic_load(&head->wbl.current_segment), err))
         return false;
 
-    h->wal_has_removals = true;
+    head->wal_has_removals = true;
 
     /* Only a finished segment is synced. */
-    return log_removals(h, survey, err) && wal_cut(&h->wal, err) && wal_maintain(&h->wal, err);
+    return log_removals(head, survey, err) && wal_cut(&head->wal, err) &&
+           wal_maintain(&head->wal, err);
 }
 
 /* Carries out attempts 2 and 3. */
 static bool load_surveyed(struct tsdb *db, const struct replay_survey *survey, int64_t min_valid,
                           wall_ms now, struct err *err)
 {
-    reset_head(db, &db->o);
+    reset_head(db, &db->options);
     if (head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, UINT64_MAX }, err))
         return true;
     if (!db->head.replay_overflowed)
         return false;
 
     log_warn("The series in the WAL exceed the memory budget, starting with an empty head",
-             LOG_INT("budget_bytes", db->o.series_max_bytes),
-             LOG_BOOL("writing_blocks", !db->o.agent_mode));
+             LOG_INT("budget_bytes", db->options.series_max_bytes),
+             LOG_BOOL("writing_blocks", !db->options.agent_mode));
 
     /* Without scraping and rules no alert would fire, so a full disk must not prevent the start.
      * The samples stay in the WAL, and the next start tries again. */
     struct err cause = { 0 };
-    const bool in_blocks = !db->o.agent_mode && write_in_parts(db, survey, min_valid, now, &cause);
-    if (!in_blocks && !db->o.agent_mode)
+    const bool in_blocks =
+        !db->options.agent_mode && write_in_parts(db, survey, min_valid, now, &cause);
+    if (!in_blocks && !db->options.agent_mode)
         log_error("Failed to write the WAL to blocks; its samples cannot be queried, and are lost "
                   "unless the server is restarted before the WAL is truncated",
                   LOG_ERR(&cause));
 
-    reset_head(db, &db->o);
+    reset_head(db, &db->options);
     if (!head_replay(&db->head, min_valid, &(struct replay_filter){ survey, 0, 0 }, err))
         return false;
     if (in_blocks && !remove_surveyed(&db->head, survey, &cause))
@@ -177,11 +183,11 @@ bool tsdb_load_head(struct tsdb *db, int64_t min_valid, wall_ms now, struct err 
 {
     if (head_replay(&db->head, min_valid, NULL, err))
         return true;
-    if (!db->head.replay_overflowed || db->o.read_only)
+    if (!db->head.replay_overflowed || db->options.read_only)
         return false;
 
     log_info("WAL replay reached the memory budget, retrying without the series that have ended",
-             LOG_INT("budget_bytes", db->o.series_max_bytes));
+             LOG_INT("budget_bytes", db->options.series_max_bytes));
     const struct tsdb_options read_only = read_only_options(db);
     struct replay_survey survey;
     reset_head(db, &read_only);

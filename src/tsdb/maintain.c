@@ -27,17 +27,17 @@ static bool stopped(const _Atomic bool *stop)
 /* Flushes buffered data, and logs when the TSDB enters or leaves the stalled state. */
 static void flush_buffered(struct tsdb *db)
 {
-    struct head *h = &db->head;
-    ASSERT(h->has_wal);
+    struct head *head = &db->head;
+    ASSERT(head->has_wal);
     struct err err = { 0 };
-    bool ok = wal_maintain(&h->wal, &err);
-    if (h->has_wbl)
-        ok = wal_maintain(&h->wbl, &err) && ok;
-    ok = mapper_flush(&h->mapper, &err) && ok;
+    bool ok = wal_maintain(&head->wal, &err);
+    if (head->has_wbl)
+        ok = wal_maintain(&head->wbl, &err) && ok;
+    ok = mapper_flush(&head->mapper, &err) && ok;
 
     if (!ok && !db->was_stalled)
         log_error("Disk writes are failing, buffering samples in memory", LOG_ERR(&err),
-                  LOG_INT("limit_bytes", db->o.stalled_max_bytes));
+                  LOG_INT("limit_bytes", db->options.stalled_max_bytes));
     if (ok && db->was_stalled)
         log_info("Disk writes recovered, all buffered samples were written");
     db->was_stalled = !ok;
@@ -46,17 +46,17 @@ static void flush_buffered(struct tsdb *db)
 
 bool tsdb_is_stalled(struct tsdb *db)
 {
-    const struct head *h = &db->head;
+    const struct head *head = &db->head;
 
     /* The WBL counts too, because out-of-order samples are restored only from it. */
-    return (h->has_wal && h->wal.is_stalled) || (h->has_wbl && h->wbl.is_stalled);
+    return (head->has_wal && head->wal.is_stalled) || (head->has_wbl && head->wbl.is_stalled);
 }
 
 bool tsdb_flush_buffered(struct tsdb *db, struct err *err)
 {
-    struct head *h = &db->head;
+    struct head *head = &db->head;
     return !tsdb_is_stalled(db) ||
-           (wal_flush(&h->wal, err) && (!h->has_wbl || wal_flush(&h->wbl, err))) ||
+           (wal_flush(&head->wal, err) && (!head->has_wbl || wal_flush(&head->wbl, err))) ||
            err_wrap(err, "write to WAL");
 }
 
@@ -78,27 +78,27 @@ static bool write_head_block(struct tsdb *db, struct str dir, struct block_meta 
  * appender may still write to that range or the compaction fails. */
 static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
 {
-    struct head *h = &db->head;
+    struct head *head = &db->head;
     struct err err = { 0 };
 
     /* An agent writes no blocks and may have replayed a sample of any age, so it drops all old
      * ranges at once. */
-    int64_t mint = db->o.agent_mode ? time_load(&h->maxt) - h->o.block_ms / 2 * 3
-                                    : time_load(&h->mint),
-            maxt = range_end(mint, h->o.block_ms);
-    if (!isolation_no_appender_below(&h->isolation, maxt))
+    int64_t mint = db->options.agent_mode ? time_load(&head->maxt) - head->options.block_ms / 2 * 3
+                                          : time_load(&head->mint);
+    int64_t maxt = range_end(mint, head->options.block_ms);
+    if (!isolation_no_appender_below(&head->isolation, maxt))
         return false;
 
-    if (db->o.agent_mode) {
-        head_truncate(h, maxt);
-        head_collect(h);
+    if (db->options.agent_mode) {
+        head_truncate(head, maxt);
+        head_collect(head);
         *maxt_out = maxt;
         return true;
     }
 
     counter_add(&db->stats.compactions_triggered, 1);
     struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), mint, maxt);
-    struct stopwatch w = stopwatch_start();
+    struct stopwatch watch = stopwatch_start();
     struct block_batch batch = { 0 };
     bool ok = write_head_block(db, tsdb_dir(db), &meta, &batch, &err);
     const bool written = batch.n > 0;
@@ -106,14 +106,14 @@ static bool compact_head(struct tsdb *db, wall_ms now, int64_t *maxt_out)
         ok = tsdb_publish(db, &batch, ok, &err);
     if (ok) {
         counter_add(&db->stats.compactions, written);
-        histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
+        histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(watch));
         if (written)
             log_info("Wrote samples from the TSDB head to a new block", LOG_INT("mint", mint),
                      LOG_INT("maxt", maxt), LOG_CSTR("ulid", meta.ulid.text),
                      LOG_INT("samples", meta.stats.samples),
-                     LOG_F64("duration_seconds", stopwatch_seconds(w)));
-        head_truncate(h, maxt);
-        head_collect(h);
+                     LOG_F64("duration_seconds", stopwatch_seconds(watch)));
+        head_truncate(head, maxt);
+        head_collect(head);
         *maxt_out = maxt;
     } else {
         counter_add(&db->stats.compactions_failed, 1);
@@ -137,12 +137,12 @@ static void truncate_wal(struct tsdb *db, int64_t mint)
 
 void tsdb_watch_files(struct tsdb *db, enum wal_check how)
 {
-    struct head *h = &db->head;
+    struct head *head = &db->head;
     struct wal_truncation truncation = { 0 };
     struct err err = { 0 };
-    if (head_watch_files(h, how, &truncation) &&
+    if (head_watch_files(head, how, &truncation) &&
         (!wal_retention_prepare(db, &truncation, &err) ||
-         !head_truncate_wal(h, &truncation, time_load(&h->min_valid), &err)))
+         !head_truncate_wal(head, &truncation, time_load(&head->min_valid), &err)))
         log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
     map64_deinit(&truncation.keep);
 }
@@ -155,10 +155,11 @@ static int64_t floor_range(int64_t t, int64_t width)
     return (t % width < 0 ? q - 1 : q) * width;
 }
 
+/* Writes one block for each aligned range that overlaps `times` and has out-of-order samples. */
 static bool write_ooo_blocks(struct tsdb *db, wall_ms now, struct str dir, struct wal_bounds times,
                              struct block_batch *batch, struct err *err)
 {
-    const int64_t width = db->o.block_ms;
+    const int64_t width = db->options.block_ms;
     bool ok = true;
     for (int64_t t = floor_range(times.mint, width); ok && t <= times.maxt; t += width) {
         struct block_meta meta = block_meta_first(tsdb_new_ulid(db, now), t, t + width);
@@ -171,18 +172,18 @@ static bool write_ooo_blocks(struct tsdb *db, wall_ms now, struct str dir, struc
 
 bool tsdb_flush_out_of_order(struct tsdb *db, wall_ms now, struct err *err)
 {
-    struct head *h = &db->head;
-    const bool has_wbl = h->has_wbl;
-    if (time_load(&h->ooo_maxt) == TIME_NONE_MAX)
+    struct head *head = &db->head;
+    const bool has_wbl = head->has_wbl;
+    if (time_load(&head->ooo.maxt) == TIME_NONE_MAX)
         return true;
 
     /* Every sample in an earlier segment is already in memory, and will be in the blocks. */
-    if (has_wbl && !wal_cut(&h->wbl, err))
+    if (has_wbl && !wal_cut(&head->wbl, err))
         return false;
-    const uint32_t segment = has_wbl ? atomic_load(&h->wbl.current_segment) : 0;
-    const struct ooo_extent extent = head_map_ooo(h);
+    const uint32_t segment = has_wbl ? atomic_load(&head->wbl.current_segment) : 0;
+    const struct ooo_extent extent = head_map_ooo(head);
 
-    if (!db->o.agent_mode) {
+    if (!db->options.agent_mode) {
         struct block_batch batch = { 0 };
         const bool complete = write_ooo_blocks(db, now, tsdb_dir(db), extent.times, &batch, err);
         const size_t blocks = batch.n;
@@ -191,22 +192,23 @@ bool tsdb_flush_out_of_order(struct tsdb *db, wall_ms now, struct err *err)
         counter_add(&db->stats.compactions, blocks);
     }
 
-    if (has_wbl &&
-        (!head_log_ooo_watermark(h, extent.watermark, err) || !wal_truncate(&h->wbl, segment, err)))
+    if (has_wbl && (!head_log_ooo_watermark(head, extent.watermark, err) ||
+                    !wal_truncate(&head->wbl, segment, err)))
         return err_wrap(err, "truncate WBL");
-    head_set_ooo_watermark(h, extent.watermark);
+    head_set_ooo_watermark(head, extent.watermark);
     return true;
 }
 
 bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
                               struct block_batch *batch, struct err *err)
 {
-    struct head *h = &db->head;
-    const int64_t maxt = time_load(&h->maxt);
+    struct head *head = &db->head;
+    const int64_t maxt = time_load(&head->maxt);
     bool ok = true;
 
-    for (int64_t t = time_load(&h->mint), end; ok && t <= maxt && t < INT64_MAX; t = end) {
-        if (__builtin_add_overflow(floor_range(t, h->o.block_ms), h->o.block_ms, &end))
+    for (int64_t t = time_load(&head->mint), end; ok && t <= maxt && t < INT64_MAX; t = end) {
+        if (__builtin_add_overflow(floor_range(t, head->options.block_ms), head->options.block_ms,
+                                   &end))
             end = INT64_MAX;
         struct block_meta meta =
             block_meta_first(tsdb_new_ulid(db, now), t, end <= maxt ? end : maxt + 1);
@@ -215,63 +217,62 @@ bool tsdb_copy_head_to_blocks(struct tsdb *db, wall_ms now, struct str dir,
         block_meta_deinit(&meta);
     }
 
-    return ok && write_ooo_blocks(db, now, dir, head_map_ooo(h).times, batch, err);
+    return ok && write_ooo_blocks(db, now, dir, head_map_ooo(head).times, batch, err);
 }
 
 /* ---- blocks ---- */
 
-enum mark {
-    FAILED,
-    DELETABLE /* A DELETABLE block has no samples left and is removed by the next reload. */
-};
-static void mark(struct tsdb *db, struct block **v, size_t n, enum mark as)
+/* A DELETABLE block has no samples left and is removed by the next reload. */
+enum block_mark { FAILED, DELETABLE };
+static void mark_blocks(struct tsdb *db, struct block **blocks, size_t n, enum block_mark mark)
 {
     struct err err = { 0 };
     for (size_t i = 0; i < n; i++) {
-        v[i]->meta.failed |= as == FAILED;
-        v[i]->meta.deletable |= as == DELETABLE;
-        if (!block_meta_write(db->fs, buf_view(&v[i]->dir.text), &v[i]->meta, &err))
+        blocks[i]->meta.failed |= mark == FAILED;
+        blocks[i]->meta.deletable |= mark == DELETABLE;
+        if (!block_meta_write(db->fs, buf_view(&blocks[i]->dir.text), &blocks[i]->meta, &err))
             log_warn("Failed to mark a block as failed or deletable in its meta.json",
                      LOG_ERR(&err));
     }
 }
 
 /* Returns whether any of the blocks, which are sorted by start time, overlap. */
-static bool any_overlap(struct block *const *v, size_t n)
+static bool any_overlap(struct block *const *blocks, size_t n)
 {
     for (size_t i = 1; i < n; i++) {
-        ASSERT(v[i - 1]->meta.mint <= v[i]->meta.mint);
-        if (v[i]->meta.mint < v[i - 1]->meta.maxt)
+        ASSERT(blocks[i - 1]->meta.mint <= blocks[i]->meta.mint);
+        if (blocks[i]->meta.mint < blocks[i - 1]->meta.maxt)
             return true;
     }
     return false;
 }
 
-/* Returns whether b alone determines where WAL replay starts. After a restart, the head begins
- * where the newest in-order block ends. Without that block, replay would restore its deleted
+/* Returns whether this block alone determines where WAL replay starts. After a restart, the head
+ * begins where the newest in-order block ends. Without that block, replay would restore its deleted
  * samples from the WAL, which is truncated later. Such a block is kept until another ends at least
  * as late; compaction then finds it empty. */
-static bool sets_replay_start(const struct tsdb *db, const struct block *b)
+static bool sets_replay_start(const struct tsdb *db, const struct block *block)
 {
     for (size_t i = 0; i < db->blocks_count; i++) {
         const struct block *other = db->blocks[i];
-        if (other != b && !other->meta.deletable && block_meta_is_in_order(&other->meta) &&
-            other->meta.maxt >= b->meta.maxt)
+        if (other != block && !other->meta.deletable && block_meta_is_in_order(&other->meta) &&
+            other->meta.maxt >= block->meta.maxt)
             return false;
     }
-    return block_meta_is_in_order(&b->meta);
+    return block_meta_is_in_order(&block->meta);
 }
 
 enum rewrite_kind { REWRITE_MERGE, REWRITE_CLEAN };
 
 /* Replaces n blocks by one that has their samples except for the deleted ones, or by none if no
- * sample remains. Sets *meta to the metadata of the new block, which the caller frees in any case. */
-static bool rewrite_blocks(struct tsdb *db, wall_ms now, struct block **v, size_t n,
+ * sample remains. Sets *meta to the metadata of the new block, which the caller frees in any
+ * case. */
+static bool rewrite_blocks(struct tsdb *db, wall_ms now, struct block **blocks, size_t n,
                            enum rewrite_kind kind, const _Atomic bool *stop,
                            struct block_meta *meta, struct err *err)
 {
     const struct ulid ulid = tsdb_new_ulid(db, now);
-    compact_meta(v, n, &ulid, meta);
+    compact_meta(blocks, n, &ulid, meta);
 
     /* As in Prometheus, a cleaned block has level 1 and is its own source. The shipper would not
      * upload it otherwise. */
@@ -283,66 +284,66 @@ static bool rewrite_blocks(struct tsdb *db, wall_ms now, struct block **v, size_
 
     struct block_batch batch = { 0 };
     bool written = false;
-    const bool ok = compact_blocks(db->fs, tsdb_dir(db), v, n, meta, stop, &written, err);
+    const bool ok = compact_blocks(db->fs, tsdb_dir(db), blocks, n, meta, stop, &written, err);
     if (written || !ok) {
         block_batch_add(&batch, ulid);
         return tsdb_publish(db, &batch, ok, err);
     }
 
     for (size_t i = 0; i < n; i++)
-        if (!sets_replay_start(db, v[i]))
-            mark(db, &v[i], 1, DELETABLE);
+        if (!sets_replay_start(db, blocks[i]))
+            mark_blocks(db, &blocks[i], 1, DELETABLE);
     return tsdb_reload(db, err);
 }
 
-bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *b, struct err *err)
+bool tsdb_clean_block(struct tsdb *db, wall_ms now, struct block *block, struct err *err)
 {
     struct block_meta meta;
-    const struct stopwatch w = stopwatch_start();
-    const bool ok = rewrite_blocks(db, now, &b, 1, REWRITE_CLEAN, NULL, &meta, err);
-    histogram_observe(&db->stats.tombstone_seconds, stopwatch_seconds(w));
+    const struct stopwatch watch = stopwatch_start();
+    const bool ok = rewrite_blocks(db, now, &block, 1, REWRITE_CLEAN, NULL, &meta, err);
+    histogram_observe(&db->stats.tombstone_seconds, stopwatch_seconds(watch));
     block_meta_deinit(&meta);
     return ok;
 }
 
 /* Compacts the n blocks into one. Returns false on failure or cancellation, and if all of them had
  * to be kept. */
-static bool merge_blocks(struct tsdb *db, wall_ms now, struct block **v, size_t n,
+static bool merge_blocks(struct tsdb *db, wall_ms now, struct block **blocks, size_t n,
                          const _Atomic bool *stop)
 {
     ASSERT(n > 0);
     struct block_meta meta;
     struct err err = { 0 };
-    struct stopwatch w = stopwatch_start();
+    struct stopwatch watch = stopwatch_start();
 
     counter_add(&db->stats.compactions_triggered, 1);
-    const bool ok = rewrite_blocks(db, now, v, n, REWRITE_MERGE, stop, &meta, &err);
+    const bool ok = rewrite_blocks(db, now, blocks, n, REWRITE_MERGE, stop, &meta, &err);
     if (ok) {
         counter_add(&db->stats.compactions, 1);
-        counter_add(&db->stats.vertical_compactions, any_overlap(v, n));
-        histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(w));
+        counter_add(&db->stats.vertical_compactions, any_overlap(blocks, n));
+        histogram_observe(&db->stats.compaction_seconds, stopwatch_seconds(watch));
         log_info("Compacted TSDB blocks into a new block", LOG_INT("count", n),
                  LOG_INT("mint", meta.mint), LOG_INT("maxt", meta.maxt),
                  LOG_CSTR("ulid", meta.ulid.text),
-                 LOG_F64("duration_seconds", stopwatch_seconds(w)));
+                 LOG_F64("duration_seconds", stopwatch_seconds(watch)));
     } else if (err.code != ERR_CANCELLED) {
         counter_add(&db->stats.compactions_failed, 1);
         log_error("Failed to compact TSDB blocks", LOG_ERR(&err));
         if (err.code == ERR_CORRUPT || err.code == ERR_INVALID)
-            mark(db, v, n, FAILED);
+            mark_blocks(db, blocks, n, FAILED);
     }
 
-    const bool replaced_any = n > 1 || meta.stats.samples > 0 || v[0]->meta.deletable;
+    const bool replaced_any = n > 1 || meta.stats.samples > 0 || blocks[0]->meta.deletable;
     block_meta_deinit(&meta);
     return ok && replaced_any;
 }
 
-/* Returns whether m is an out-of-order block that extends past the start of the head. It must not
- * be merged with in-order blocks yet. The result would count as in-order, so the next startup would
- * skip WAL samples before its end that are in no block. */
-static bool overlaps_head(struct head *h, const struct block_meta *m)
+/* Returns whether this is an out-of-order block that extends past the start of the head. It must
+ * not be merged with in-order blocks yet. The result would count as in-order, so the next startup
+ * would skip WAL samples before its end that are in no block. */
+static bool overlaps_head(struct head *head, const struct block_meta *meta)
 {
-    return !block_meta_is_in_order(m) && m->maxt > time_load(&h->min_valid);
+    return !block_meta_is_in_order(meta) && meta->maxt > time_load(&head->min_valid);
 }
 
 /* Plans and runs one compaction. Returns false if there was nothing to do or it failed. */
@@ -351,7 +352,7 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
     struct block_list all = tsdb_blocks(db, INT64_MIN, INT64_MAX);
     const struct block_meta **metas = mem_alloc_array(all.n, sizeof(struct block_meta *));
     size_t *picked = mem_alloc_array(all.n, sizeof *picked);
-    struct block **v = mem_alloc_array(all.n, sizeof(struct block *));
+    struct block **blocks = mem_alloc_array(all.n, sizeof(struct block *));
 
     size_t candidates = 0;
     for (size_t i = 0; i < all.n; i++) {
@@ -359,23 +360,23 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
             continue;
         if (tsdb_is_held(db, &all.v[i]->meta, TSDB_MERGED))
             break; /* Merging newer blocks would strand this one between larger blocks. */
-        v[candidates] = all.v[i];
+        blocks[candidates] = all.v[i];
         metas[candidates++] = &all.v[i]->meta;
     }
 
     size_t n =
-        plan_compaction(metas, candidates, &db->ranges, !db->o.no_overlap_compaction, picked);
+        plan_compaction(metas, candidates, &db->ranges, !db->options.no_overlap_compaction, picked);
     for (size_t i = 0; i < n; i++) {
         /* The indexes ascend, so no element is overwritten before it is read. */
         ASSERT(picked[i] >= i && picked[i] < candidates);
-        v[i] = v[picked[i]];
+        blocks[i] = blocks[picked[i]];
     }
-    bool done = n > 0 && merge_blocks(db, now, v, n, stop);
+    bool done = n > 0 && merge_blocks(db, now, blocks, n, stop);
 
     mem_free(metas);
     mem_free(picked);
-    mem_free(v);
-    block_list_release(&all);
+    mem_free(blocks);
+    tsdb_blocks_release(&all);
     return done;
 }
 
@@ -383,29 +384,31 @@ static bool merge_next(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 
 bool tsdb_wants_maintenance(struct tsdb *db)
 {
-    return !db->o.read_only && head_is_compactable(&db->head);
+    return !db->options.read_only && head_is_compactable(&db->head);
 }
 
 void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
 {
-    struct head *h = &db->head;
+    struct head *head = &db->head;
     int64_t truncated_to = INT64_MIN;
-    if (db->o.read_only)
+    if (db->options.read_only)
         return;
 
     mutex_lock(&db->work);
     flush_buffered(db);
     tsdb_watch_files(db, WAL_CHECK_PERIODIC);
     wal_retention_sweep(db);
-    head_collect_ooo(h);
-    head_collect(h);
+    head_collect_ooo(head);
+    head_collect(head);
 
-    rwlock_write_lock(&h->index_lock);
-    series_budget_age(&h->budget, now);
-    rwlock_write_unlock(&h->index_lock);
+    rwlock_write_lock(&head->index_lock);
+    series_budget_age(&head->budget, now);
+    rwlock_write_unlock(&head->index_lock);
 
-    while (!stopped(stop) && head_is_compactable(h) && compact_head(db, now, &truncated_to))
-        ;
+    while (!stopped(stop) && head_is_compactable(head)) {
+        if (!compact_head(db, now, &truncated_to))
+            break;
+    }
     if (truncated_to != INT64_MIN && !stopped(stop)) {
         truncate_wal(db, truncated_to);
         struct err err = { 0 };
@@ -413,8 +416,10 @@ void tsdb_maintain(struct tsdb *db, wall_ms now, const _Atomic bool *stop)
             log_error("Compaction of out-of-order data failed", LOG_ERR(&err));
     }
 
-    while (!stopped(stop) && !head_is_compactable(h) && merge_next(db, now, stop))
-        ;
+    while (!stopped(stop) && !head_is_compactable(head)) {
+        if (!merge_next(db, now, stop))
+            break;
+    }
 
     struct err reload_err = { 0 };
     if (!stopped(stop) && !tsdb_reload(db, &reload_err))

@@ -2,6 +2,8 @@
  * tocsin_tsdb_. */
 #include "tsdb/db_int.h"
 
+#include "base/minmax.h"
+
 static const struct metric_desc head_metric_descs[] = {
     METRIC(GAUGE, struct head_stats, series, "prometheus_tsdb_head_series",
            "Series held in the head."),
@@ -164,10 +166,10 @@ static const struct metric_desc db_metric_descs[] = {
            "Value of out_of_order_time_window."),
 };
 
-static void set_time(struct gauge *ms, struct gauge *s, int64_t t)
+static void set_time(struct gauge *ms, struct gauge *seconds, int64_t t)
 {
     gauge_set(ms, (double)t);
-    gauge_set(s, (double)(t / 1000)); /* Prometheus truncates to whole seconds too. */
+    gauge_set(seconds, (double)(t / 1000)); /* Prometheus truncates to whole seconds too. */
 }
 
 /* Advances a counter to the value of a total that is kept elsewhere. */
@@ -177,52 +179,52 @@ static void counter_advance_to(struct counter *c, uint64_t to)
 }
 
 /* Updates the metrics that are computed at scrape time. */
-static void collect(void *stats, void *arg)
+static void collect(void *data, void *arg)
 {
-    struct tsdb_stats *s = stats;
+    struct tsdb_stats *stats = data;
     struct tsdb *db = arg;
-    struct head *h = &db->head;
+    struct head *head = &db->head;
     uint64_t symbols = 0;
-    int64_t lowest = time_load(&h->mint);
+    int64_t lowest = time_load(&head->mint);
 
-    set_time(&s->head_mint, &s->head_mint_s, time_load(&h->mint));
-    set_time(&s->head_maxt, &s->head_maxt_s, time_load(&h->maxt));
+    set_time(&stats->head_mint, &stats->head_mint_s, time_load(&head->mint));
+    set_time(&stats->head_maxt, &stats->head_maxt_s, time_load(&head->maxt));
 
-    struct block_list l = tsdb_blocks(db, INT64_MIN, INT64_MAX);
-    for (size_t i = 0; i < l.n; i++) {
-        symbols += l.v[i]->index.symbols_count;
-        lowest = l.v[i]->meta.mint < lowest ? l.v[i]->meta.mint : lowest;
+    struct block_list blocks = tsdb_blocks(db, INT64_MIN, INT64_MAX);
+    for (size_t i = 0; i < blocks.n; i++) {
+        symbols += blocks.v[i]->index.symbols_count;
+        lowest = min_i64(blocks.v[i]->meta.mint, lowest);
     }
-    block_list_release(&l);
-    set_time(&s->lowest, &s->lowest_s, lowest);
+    tsdb_blocks_release(&blocks);
+    set_time(&stats->lowest, &stats->lowest_s, lowest);
 
     /* The index reader of a block keeps one byte per symbol in memory. */
-    gauge_set(&s->symbol_bytes, (double)symbols);
-    gauge_set(&s->appenders, (double)isolation_appenders_count(&h->isolation));
+    gauge_set(&stats->symbol_bytes, (double)symbols);
+    gauge_set(&stats->appenders, (double)isolation_appenders_count(&head->isolation));
 
-    gauge_set(&s->wal_segment,
-              (double)atomic_load_explicit(&h->wal.current_segment, memory_order_relaxed));
-    gauge_set(&s->wal_bytes,
+    gauge_set(&stats->wal_segment,
+              (double)atomic_load_explicit(&head->wal.current_segment, memory_order_relaxed));
+    gauge_set(&stats->wal_bytes,
               (double)wal_dir_bytes(db->fs, PATH("%.*s/" NAME_WAL, STR_ARG(tsdb_dir(db)))));
-    gauge_set(&s->head_chunks_bytes,
+    gauge_set(&stats->head_chunks_bytes,
               (double)wal_dir_bytes(db->fs, PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(tsdb_dir(db)))));
 
-    counter_advance_to(&s->wal_records,
-                       atomic_load_explicit(&h->wal.stats.records, memory_order_relaxed));
-    counter_advance_to(&s->wal_writes_failed,
-                       atomic_load_explicit(&h->wal.stats.failed_writes, memory_order_relaxed));
-    counter_advance_to(&s->wal_truncations,
-                       atomic_load_explicit(&h->wal.stats.truncations, memory_order_relaxed));
+    counter_advance_to(&stats->wal_records,
+                       atomic_load_explicit(&head->wal.stats.records, memory_order_relaxed));
+    counter_advance_to(&stats->wal_writes_failed,
+                       atomic_load_explicit(&head->wal.stats.failed_writes, memory_order_relaxed));
+    counter_advance_to(&stats->wal_truncations,
+                       atomic_load_explicit(&head->wal.stats.truncations, memory_order_relaxed));
     counter_advance_to(
-        &s->wal_truncations_failed,
-        atomic_load_explicit(&h->wal.stats.failed_truncations, memory_order_relaxed));
-    counter_advance_to(&s->wal_syncs,
-                       atomic_load_explicit(&h->wal.stats.syncs, memory_order_relaxed));
+        &stats->wal_truncations_failed,
+        atomic_load_explicit(&head->wal.stats.failed_truncations, memory_order_relaxed));
+    counter_advance_to(&stats->wal_syncs,
+                       atomic_load_explicit(&head->wal.stats.syncs, memory_order_relaxed));
 
-    gauge_set(&s->ooo_window, (double)time_load(&h->ooo_window) / 1000);
-    gauge_set(&s->exemplars, (double)exemplar_ring_count(h->exemplars));
-    gauge_set(&s->exemplars_max, (double)exemplar_ring_max(h->exemplars));
-    gauge_set(&s->stalled, tsdb_is_stalled(db) ? 1 : 0);
+    gauge_set(&stats->ooo_window, (double)time_load(&head->ooo.window_ms) / 1000);
+    gauge_set(&stats->exemplars, (double)exemplar_ring_count(head->exemplars));
+    gauge_set(&stats->exemplars_max, (double)exemplar_ring_max(head->exemplars));
+    gauge_set(&stats->stalled, tsdb_is_stalled(db) ? 1 : 0);
 }
 
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r)

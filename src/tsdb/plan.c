@@ -1,5 +1,6 @@
-/* Compaction and retention policy of the TSDB. The choice of blocks is made by tsdb/block/planner.c;
- * this file supplies the ranges and keeps apart the classes of blocks that must not be merged. */
+/* Compaction and retention policy of the TSDB. The choice of blocks is made by
+ * tsdb/block/planner.c; this file supplies the ranges and keeps apart the classes of blocks that
+ * must not be merged. */
 #include "tsdb/plan_int.h"
 
 #include "base/mem.h"
@@ -8,20 +9,21 @@
 
 struct plan_ranges plan_ranges_make(int64_t block_ms, int64_t max_ms)
 {
-    struct plan_ranges r = { .v = { block_ms }, .n = 1 };
-    for (; r.n < ARRAY_LEN(r.v) && r.v[r.n - 1] <= max_ms / RANGE_FACTOR; r.n++)
-        r.v[r.n] = r.v[r.n - 1] * RANGE_FACTOR;
-    return r;
+    struct plan_ranges ranges = { .v = { block_ms }, .n = 1 };
+    for (; ranges.n < ARRAY_LEN(ranges.v) && ranges.v[ranges.n - 1] <= max_ms / RANGE_FACTOR;
+         ranges.n++)
+        ranges.v[ranges.n] = ranges.v[ranges.n - 1] * RANGE_FACTOR;
+    return ranges;
 }
 
 /* Blocks are compacted only with others of their class. The classes are served in this order. */
 enum block_class { CLASS_REGULAR, CLASS_STALE_SERIES, CLASS_SELECTED_SERIES, BLOCK_CLASSES };
 
-static enum block_class class_of(const struct block_meta *m)
+static enum block_class class_of(const struct block_meta *meta)
 {
-    if (m->from_selected_series)
+    if (meta->from_selected_series)
         return CLASS_SELECTED_SERIES;
-    return m->from_stale_series ? CLASS_STALE_SERIES : CLASS_REGULAR;
+    return meta->from_stale_series ? CLASS_STALE_SERIES : CLASS_REGULAR;
 }
 
 size_t plan_compaction(const struct block_meta *const *blocks, size_t n,
@@ -62,11 +64,14 @@ static int newest_first(const void *left, const void *right)
     const struct aged_block *a = left, *b = right;
     if (a->maxt != b->maxt)
         return a->maxt > b->maxt ? -1 : 1;
-    return (a->index > b->index) - (a->index < b->index);
+    if (a->index == b->index)
+        return 0;
+    return a->index < b->index ? -1 : 1;
 }
 
 void plan_retention(const struct block_meta *const *blocks, const uint64_t *sizes, size_t n,
-                    uint64_t head_bytes, int64_t retention_ms, uint64_t retention_bytes, bool *gone)
+                    uint64_t head_bytes, int64_t retention_ms, uint64_t retention_bytes,
+                    bool *to_delete)
 {
     struct aged_block *order = mem_alloc_array(n, sizeof *order);
     for (size_t i = 0; i < n; i++)
@@ -82,8 +87,9 @@ void plan_retention(const struct block_meta *const *blocks, const uint64_t *size
         if (!blocks[i]->deletable)
             total_bytes += sizes[i];
 
-        gone[i] = blocks[i]->deletable || (retention_ms > 0 && age_ms >= (uint64_t)retention_ms) ||
-                  (retention_bytes > 0 && total_bytes > retention_bytes);
+        to_delete[i] = blocks[i]->deletable ||
+                       (retention_ms > 0 && age_ms >= (uint64_t)retention_ms) ||
+                       (retention_bytes > 0 && total_bytes > retention_bytes);
     }
     mem_free(order);
 }

@@ -2,58 +2,59 @@
 #include "tsdb/tools.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/chunkenc/histogram.h"
 #include "tsdb/db_int.h"
 
 /* ---- list ---- */
 
-static struct tsdb_block_info info_of(const struct block *b, struct arena *a)
+static struct tsdb_block_info info_of(const struct block *block, struct arena *arena)
 {
     return (struct tsdb_block_info){
-        .ulid = arena_str(a, ulid_str(&b->meta.ulid)),
-        .mint = b->meta.mint,
-        .maxt = b->meta.maxt,
-        .samples = b->meta.stats.samples,
-        .series = b->meta.stats.series,
-        .chunks = b->meta.stats.chunks,
-        .size_bytes = b->size_bytes,
+        .ulid = arena_str(arena, ulid_str(&block->meta.ulid)),
+        .mint = block->meta.mint,
+        .maxt = block->meta.maxt,
+        .samples = block->meta.stats.samples,
+        .series = block->meta.stats.series,
+        .chunks = block->meta.stats.chunks,
+        .size_bytes = block->size_bytes,
     };
 }
 
-static bool open_blocks(struct fs *fs, struct str dir, struct block_list *l, struct err *err)
+static bool open_blocks(struct fs *fs, struct str dir, struct block_list *blocks, struct err *err)
 {
     struct buf names = { 0 };
     struct str rest, name;
-    struct ulid u;
+    struct ulid ulid;
     bool ok = fs->list(fs, dir, &names, err);
 
     for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
-        if (!ulid_parse(name, &u))
+        if (!ulid_parse(name, &ulid))
             continue;
-        struct block *b = block_open(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
-        ok = b != NULL;
+        struct block *block = block_open(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
+        ok = block != NULL;
         if (ok) {
-            l->v = mem_realloc_array(l->v, l->n + 1, sizeof(struct block *));
-            l->v[l->n++] = b;
+            blocks->v = mem_realloc_array(blocks->v, blocks->n + 1, sizeof(struct block *));
+            blocks->v[blocks->n++] = block;
         }
     }
 
-    mem_sort(l->v, l->n, sizeof(struct block *), block_cmp);
+    mem_sort(blocks->v, blocks->n, sizeof(struct block *), block_cmp);
     buf_deinit(&names);
     return ok;
 }
 
-bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a, struct tsdb_block_info **out,
-                      size_t *n, struct err *err)
+bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *arena,
+                      struct tsdb_block_info **out, size_t *n, struct err *err)
 {
-    struct block_list l = { 0 };
-    bool ok = open_blocks(fs, dir, &l, err);
-    *out = arena_alloc_array(a, l.n, sizeof **out);
-    *n = l.n;
-    for (size_t i = 0; i < l.n; i++)
-        (*out)[i] = info_of(l.v[i], a);
-    block_list_release(&l);
+    struct block_list blocks = { 0 };
+    bool ok = open_blocks(fs, dir, &blocks, err);
+    *out = arena_alloc_array(arena, blocks.n, sizeof **out);
+    *n = blocks.n;
+    for (size_t i = 0; i < blocks.n; i++)
+        (*out)[i] = info_of(blocks.v[i], arena);
+    tsdb_blocks_release(&blocks);
     return ok;
 }
 
@@ -70,40 +71,43 @@ struct tallies {
     struct arena arena;
 };
 
-static struct tally *tally_of(struct tallies *t, struct str key)
+static struct tally *tally_of(struct tallies *tallies, struct str key)
 {
-    struct tally *x = map_get(&t->by_key, key);
-    if (!x) {
-        x = ARENA_NEW(&t->arena, struct tally);
-        x->key = arena_str(&t->arena, key);
-        map_put(&t->by_key, x->key, x);
+    struct tally *tally = map_get(&tallies->by_key, key);
+    if (!tally) {
+        tally = ARENA_NEW(&tallies->arena, struct tally);
+        tally->key = arena_str(&tallies->arena, key);
+        map_put(&tallies->by_key, tally->key, tally);
     }
-    return x;
+    return tally;
 }
 
 /* Sorts v and copies its first `limit` entries, with their names, into the arena. */
-static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *a,
+static void finish_list(struct storage_count *v, size_t n, size_t limit, struct arena *arena,
                         struct storage_count **out, size_t *out_n)
 {
-    mem_sort(v, n, sizeof *v, storage_count_cmp);
-    *out_n = n < limit ? n : limit;
-    *out = arena_alloc_array(a, *out_n, sizeof **out);
+    mem_sort(v, n, sizeof *v, tsdb_count_cmp);
+    *out_n = min_size(n, limit);
+    *out = arena_alloc_array(arena, *out_n, sizeof **out);
     for (size_t i = 0; i < *out_n; i++)
-        (*out)[i] = (struct storage_count){ arena_str(a, v[i].name), v[i].value };
+        (*out)[i] = (struct storage_count){ arena_str(arena, v[i].name), v[i].value };
 }
 
-static void list_tallies(const struct tallies *t, bool churn, int64_t span, size_t limit,
-                         struct arena *a, struct storage_count **out, size_t *out_n)
+/* Lists the largest tallies by their number of series or, with churn, by their uncovered time in
+ * units of the block's span. */
+static void list_tallies(const struct tallies *tallies, bool churn, int64_t span, size_t limit,
+                         struct arena *arena, struct storage_count **out, size_t *out_n)
 {
-    struct storage_count *v = mem_alloc_array(t->by_key.count, sizeof *v);
-    const struct tally *x;
+    struct storage_count *v = mem_alloc_array(tallies->by_key.count, sizeof *v);
+    const struct tally *tally;
     size_t n = 0;
-    for (size_t i = 0; (x = map_next(&t->by_key, &i)) != NULL;) {
-        uint64_t value =
-            churn ? (uint64_t)((double)x->uncovered / (double)(span ? span : 1)) : x->count;
-        v[n++] = (struct storage_count){ x->key, value };
+    for (size_t i = 0; (tally = map_next(&tallies->by_key, &i)) != NULL;) {
+        uint64_t value = tally->count;
+        if (churn)
+            value = (uint64_t)((double)tally->uncovered / (double)(span ? span : 1));
+        v[n++] = (struct storage_count){ tally->key, value };
     }
-    finish_list(v, n, limit, a, out, out_n);
+    finish_list(v, n, limit, arena, out, out_n);
     mem_free(v);
 }
 
@@ -121,62 +125,66 @@ static void size_push(struct tsdb_sizes *s, size_t v)
     s->v[s->n++] = u32_from_size(v);
 }
 
-static bool measure_chunk(struct analysis *x, const struct chunk_bytes *c, struct err *err)
+static bool measure_chunk(struct analysis *analysis, const struct chunk_bytes *chunk,
+                          struct err *err)
 {
-    size_t kind = chunk_encoding_is_float(c->encoding)   ? 0
-                  : c->encoding == CHUNK_FLOAT_HISTOGRAM ? 1
-                                                         : 2;
-    size_push(&x->out->samples[kind], chunk_samples(c->encoding, c->bytes));
-    size_push(&x->out->bytes[kind], c->bytes.n);
-    x->out->chunks++;
+    size_t kind = TSDB_INT_HISTOGRAMS;
+    if (chunk_encoding_is_float(chunk->encoding))
+        kind = TSDB_FLOATS;
+    else if (chunk->encoding == CHUNK_FLOAT_HISTOGRAM)
+        kind = TSDB_FLOAT_HISTOGRAMS;
+    size_push(&analysis->out->samples[kind], chunk_samples(chunk->encoding, chunk->bytes));
+    size_push(&analysis->out->bytes[kind], chunk->bytes.n);
+    analysis->out->chunks++;
 
-    if (kind == 0)
+    if (kind == TSDB_FLOATS)
         return true;
-    struct histogram_reader r;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok =
-        histogram_reader_init(&r, c->encoding, (const uint8_t *)c->bytes.p, c->bytes.n, &a, err);
+    struct histogram_reader reader;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    bool ok = histogram_reader_init(&reader, chunk->encoding, (const uint8_t *)chunk->bytes.p,
+                                    chunk->bytes.n, &arena, err);
     if (ok)
-        size_push(&x->out->buckets[kind], r.buckets);
-    arena_deinit(&a);
+        size_push(&analysis->out->buckets[kind], reader.buckets);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* Adds one series to the totals and, if with_chunks is set, measures its chunks. */
-static bool count_series(struct analysis *x, uint32_t ref, bool with_chunks, struct err *err)
+static bool count_series(struct analysis *analysis, uint32_t ref, bool with_chunks, struct err *err)
 {
-    const struct block *b = x->block;
+    const struct block *block = analysis->block;
     struct buf key = { 0 };
-    if (!index_series_read(&b->index, ref, &x->series, err))
+    if (!index_series_read(&block->index, ref, &analysis->series, err))
         return false;
 
-    struct label *v = mem_alloc_array(x->series.labels_count + 1, sizeof *v);
-    const struct labels ls = { v, x->series.labels_count };
-    bool ok = index_series_labels(&b->index, &x->series, v, err);
+    struct label *v = mem_alloc_array(analysis->series.labels_count + 1, sizeof *v);
+    const struct labels ls = { v, analysis->series.labels_count };
+    bool ok = index_series_labels(&block->index, &analysis->series, v, err);
 
-    if (ok && x->series.chunks_count) {
-        const struct index_chunk *c = x->series.chunks;
-        uint64_t covered = (uint64_t)(c[x->series.chunks_count - 1].maxt - c[0].mint);
-        uint64_t span = (uint64_t)(b->meta.maxt - b->meta.mint),
-                 uncovered = span > covered ? span - covered : 0;
+    if (ok && analysis->series.chunks_count) {
+        const struct index_chunk *chunks = analysis->series.chunks;
+        uint64_t covered =
+            (uint64_t)(chunks[analysis->series.chunks_count - 1].maxt - chunks[0].mint);
+        uint64_t span = (uint64_t)(block->meta.maxt - block->meta.mint);
+        uint64_t uncovered = span > covered ? span - covered : 0;
         for (size_t i = 0; i < ls.n; i++) {
             buf_reset(&key);
             buf_str(&key, ls.v[i].name);
-            tally_of(&x->names, buf_view(&key))->uncovered += uncovered;
+            tally_of(&analysis->names, buf_view(&key))->uncovered += uncovered;
             buf_byte(&key, '=');
             buf_str(&key, ls.v[i].value);
-            struct tally *pair = tally_of(&x->pairs, buf_view(&key));
+            struct tally *pair = tally_of(&analysis->pairs, buf_view(&key));
             pair->uncovered += uncovered;
             pair->count++;
-            x->out->entries++;
+            analysis->out->entries++;
         }
     }
 
-    for (size_t i = 0; ok && with_chunks && i < x->series.chunks_count; i++) {
-        struct chunk_bytes c;
-        ok = segments_chunk(&b->chunks, x->series.chunks[i].ref, &c, err) &&
-             measure_chunk(x, &c, err);
+    for (size_t i = 0; ok && with_chunks && i < analysis->series.chunks_count; i++) {
+        struct chunk_bytes chunks;
+        ok = segments_chunk(&block->chunks, analysis->series.chunks[i].ref, &chunks, err) &&
+             measure_chunk(analysis, &chunks, err);
     }
 
     buf_deinit(&key);
@@ -184,43 +192,45 @@ static bool count_series(struct analysis *x, uint32_t ref, bool with_chunks, str
     return ok;
 }
 
-static bool count_all(struct analysis *x, const struct matchers *ms, bool with_chunks,
+static bool count_all(struct analysis *analysis, const struct matchers *matchers, bool with_chunks,
                       struct err *err)
 {
-    struct arena a;
+    struct arena arena;
     struct matchers none = { 0 };
-    arena_init(&a, ARENA_NO_LIMIT);
-    struct postings *p = postings_for_matchers(&x->block->index.source, &a, ms ? ms : &none, err);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    struct postings *p = postings_for_matchers(&analysis->block->index.source, &arena,
+                                               matchers ? matchers : &none, err);
     bool ok = p != NULL;
 
     while (ok && postings_next(p)) {
-        x->out->matched++;
-        ok = count_series(x, p->at, with_chunks, err);
+        analysis->out->matched++;
+        ok = count_series(analysis, p->at, with_chunks, err);
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* Builds three lists: label names by the total length of their values, label names by their number
  * of values, and metric names by their number of series. */
-static bool count_values(struct analysis *x, const struct matchers *ms, size_t limit,
+static bool count_values(struct analysis *analysis, const struct matchers *matchers, size_t limit,
                          struct err *err)
 {
-    struct arena a;
+    struct arena arena;
     struct strs names, values;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
 
-    struct querier *q = block_querier(x->block, &a, INT64_MIN, INT64_MAX);
-    bool ok = querier_label_names(q, ms, 0, &names, err);
-    x->out->names = ok ? names.n : 0;
+    struct querier *q = block_querier(analysis->block, &arena, INT64_MIN, INT64_MAX);
+    bool ok = querier_label_names(q, matchers, 0, &names, err);
+    analysis->out->names = ok ? names.n : 0;
 
-    struct storage_count *lengths = arena_alloc_array(&a, x->out->names, sizeof *lengths);
-    struct storage_count *counts = arena_alloc_array(&a, x->out->names, sizeof *counts);
+    struct storage_count *lengths =
+        arena_alloc_array(&arena, analysis->out->names, sizeof *lengths);
+    struct storage_count *counts = arena_alloc_array(&arena, analysis->out->names, sizeof *counts);
     struct storage_count *metrics = NULL;
     size_t metrics_n = 0;
 
     for (size_t i = 0; ok && i < names.n; i++) {
-        ok = querier_label_values(q, names.v[i], ms, 0, &values, err);
+        ok = querier_label_values(q, names.v[i], matchers, 0, &values, err);
         lengths[i] = (struct storage_count){ names.v[i], 0 };
         counts[i] = (struct storage_count){ names.v[i], ok ? values.n : 0 };
         for (size_t k = 0; ok && k < values.n; k++)
@@ -228,34 +238,35 @@ static bool count_values(struct analysis *x, const struct matchers *ms, size_t l
 
         if (!ok || !str_eq(names.v[i], STR("__name__")))
             continue;
-        metrics = arena_alloc_array(&a, values.n, sizeof *metrics);
+        metrics = arena_alloc_array(&arena, values.n, sizeof *metrics);
         for (size_t k = 0; k < values.n; k++) {
-            struct str key = arena_printf(&a, "__name__=%.*s", STR_ARG(values.v[k]));
-            const struct tally *t = map_get(&x->pairs.by_key, key);
+            struct str key = arena_printf(&arena, "__name__=%.*s", STR_ARG(values.v[k]));
+            const struct tally *t = map_get(&analysis->pairs.by_key, key);
             metrics[metrics_n++] = (struct storage_count){ values.v[k], t ? t->count : 0 };
         }
     }
 
     if (ok) {
-        finish_list(lengths, names.n, limit, x->arena, &x->out->value_lengths,
-                    &x->out->value_lengths_count);
-        finish_list(counts, names.n, limit, x->arena, &x->out->cardinality,
-                    &x->out->cardinality_count);
-        finish_list(metrics, metrics_n, limit, x->arena, &x->out->metrics, &x->out->metrics_count);
+        finish_list(lengths, names.n, limit, analysis->arena, &analysis->out->value_lengths,
+                    &analysis->out->value_lengths_count);
+        finish_list(counts, names.n, limit, analysis->arena, &analysis->out->cardinality,
+                    &analysis->out->cardinality_count);
+        finish_list(metrics, metrics_n, limit, analysis->arena, &analysis->out->metrics,
+                    &analysis->out->metrics_count);
     }
 
     querier_close(q);
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
-static struct block *find_block(const struct block_list *l, struct str name, struct err *err)
+static struct block *find_block(const struct block_list *blocks, struct str name, struct err *err)
 {
-    if (name.n == 0 && l->n)
-        return l->v[l->n - 1];
-    for (size_t i = 0; i < l->n; i++) {
-        if (str_eq(ulid_str(&l->v[i]->meta.ulid), name))
-            return l->v[i];
+    if (name.n == 0 && blocks->n)
+        return blocks->v[blocks->n - 1];
+    for (size_t i = 0; i < blocks->n; i++) {
+        if (str_eq(ulid_str(&blocks->v[i]->meta.ulid), name))
+            return blocks->v[i];
     }
     if (name.n == 0)
         err_set(err, ERR_NOT_FOUND, "no blocks found");
@@ -264,39 +275,44 @@ static struct block *find_block(const struct block_list *l, struct str name, str
     return NULL;
 }
 
-bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name, const struct matchers *ms,
-                        size_t limit, bool with_chunks, struct arena *a, struct tsdb_analysis *out,
-                        struct err *err)
+bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str name,
+                        const struct matchers *matchers, size_t limit, bool with_chunks,
+                        struct arena *arena, struct tsdb_analysis *out, struct err *err)
 {
-    struct block_list l = { 0 };
-    struct analysis x = { .arena = a, .out = out };
+    struct block_list blocks = { 0 };
+    struct analysis analysis = { .arena = arena, .out = out };
     *out = (struct tsdb_analysis){ 0 };
-    arena_init(&x.names.arena, ARENA_NO_LIMIT);
-    arena_init(&x.pairs.arena, ARENA_NO_LIMIT);
+    arena_init(&analysis.names.arena, ARENA_NO_LIMIT);
+    arena_init(&analysis.pairs.arena, ARENA_NO_LIMIT);
 
-    bool ok = open_blocks(fs, dir, &l, err) && (x.block = find_block(&l, name, err)) != NULL &&
-              count_all(&x, ms, with_chunks, err) && count_values(&x, ms, limit, err);
+    if (open_blocks(fs, dir, &blocks, err))
+        analysis.block = find_block(&blocks, name, err);
+    bool ok = analysis.block && count_all(&analysis, matchers, with_chunks, err) &&
+              count_values(&analysis, matchers, limit, err);
     if (ok) {
-        int64_t span = x.block->meta.maxt - x.block->meta.mint;
-        out->block = info_of(x.block, a);
-        out->pairs = x.pairs.by_key.count;
-        list_tallies(&x.pairs, true, span, limit, a, &out->churn_pairs, &out->churn_pairs_count);
-        list_tallies(&x.names, true, span, limit, a, &out->churn_names, &out->churn_names_count);
-        list_tallies(&x.pairs, false, span, limit, a, &out->common_pairs, &out->common_pairs_count);
+        int64_t span = analysis.block->meta.maxt - analysis.block->meta.mint;
+        out->block = info_of(analysis.block, arena);
+        out->pairs = analysis.pairs.by_key.count;
+        list_tallies(&analysis.pairs, true, span, limit, arena, &out->churn_pairs,
+                     &out->churn_pairs_count);
+        list_tallies(&analysis.names, true, span, limit, arena, &out->churn_names,
+                     &out->churn_names_count);
+        list_tallies(&analysis.pairs, false, span, limit, arena, &out->common_pairs,
+                     &out->common_pairs_count);
     }
 
-    map_deinit(&x.names.by_key);
-    map_deinit(&x.pairs.by_key);
-    arena_deinit(&x.names.arena);
-    arena_deinit(&x.pairs.arena);
-    index_series_deinit(&x.series);
-    block_list_release(&l);
+    map_deinit(&analysis.names.by_key);
+    map_deinit(&analysis.pairs.by_key);
+    arena_deinit(&analysis.names.arena);
+    arena_deinit(&analysis.pairs.arena);
+    index_series_deinit(&analysis.series);
+    tsdb_blocks_release(&blocks);
     return ok;
 }
 
 void tsdb_analysis_deinit(struct tsdb_analysis *out)
 {
-    for (size_t i = 0; i < 3; i++) {
+    for (size_t i = 0; i < TSDB_CHUNK_KINDS; i++) {
         mem_free(out->samples[i].v);
         mem_free(out->bytes[i].v);
         mem_free(out->buckets[i].v);
@@ -315,68 +331,70 @@ struct tsdb_builder {
 struct tsdb_builder *tsdb_builder_new(struct fs *fs, struct str dir, int64_t block_ms, wall_ms now,
                                       struct rng *rng, struct err *err)
 {
-    struct tsdb_builder *b = MEM_NEW(struct tsdb_builder);
-    b->fs = fs;
-    b->ulid = ulid_new(now, rng);
-    path_set(&b->dir, "%.*s", STR_ARG(dir));
+    struct tsdb_builder *builder = MEM_NEW(struct tsdb_builder);
+    builder->fs = fs;
+    builder->ulid = ulid_new(now, rng);
+    path_set(&builder->dir, "%.*s", STR_ARG(dir));
 
     /* Full chunks are stored in a directory that is named like an unfinished block, so that the
      * TSDB removes it if it is left behind. */
     struct ulid tmp = ulid_new(now, rng);
-    path_set(&b->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(dir), tmp.text);
-    const struct tsdb_options o = { .fs = fs,
-                                    .block_ms = block_ms,
-                                    .stalled_max_bytes = UINT64_MAX / 2 };
-    head_init(&b->head, &o, dir);
+    path_set(&builder->tmp, "%.*s/%s" SUFFIX_CREATION, STR_ARG(dir), tmp.text);
+    const struct tsdb_options options = { .fs = fs,
+                                          .block_ms = block_ms,
+                                          .stalled_max_bytes = UINT64_MAX / 2 };
+    head_init(&builder->head, &options, dir);
 
     if (fs_mkdir_all(fs, dir, err) &&
-        mapper_open(&b->head.mapper, fs, buf_view(&b->tmp.text), false, err))
-        return b;
-    b->head.mapper.fs = NULL;
-    tsdb_builder_abandon(b);
+        mapper_open(&builder->head.mapper, fs, buf_view(&builder->tmp.text), false, err))
+        return builder;
+    builder->head.mapper.fs = NULL;
+    tsdb_builder_abandon(builder);
     return NULL;
 }
 
-bool tsdb_builder_appender(struct tsdb_builder *b, struct appender **out, struct err *err)
+bool tsdb_builder_appender(struct tsdb_builder *builder, struct appender **out, struct err *err)
 {
-    return head_appender(&b->head, NULL, out, err);
+    return head_appender(&builder->head, NULL, out, err);
 }
 
-void tsdb_builder_abandon(struct tsdb_builder *b)
+void tsdb_builder_abandon(struct tsdb_builder *builder)
 {
     struct err ignored;
-    struct str tmp = buf_view(&b->tmp.text);
-    head_deinit(&b->head);
+    struct str tmp = buf_view(&builder->tmp.text);
+    head_deinit(&builder->head);
 
     /* If this fails, the next tsdb_open() removes the directory. */
-    (void)!fs_remove_tree(b->fs, tmp, &ignored);
-    path_deinit(&b->dir);
-    path_deinit(&b->tmp);
-    mem_free(b);
+    (void)!fs_remove_tree(builder->fs, tmp, &ignored);
+    path_deinit(&builder->dir);
+    path_deinit(&builder->tmp);
+    mem_free(builder);
 }
 
-bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a, struct tsdb_block_info *info,
-                         struct err *err)
+bool tsdb_builder_finish(struct tsdb_builder *builder, struct arena *arena,
+                         struct tsdb_block_info *info, struct err *err)
 {
     struct block_meta meta = { 0 };
     bool written = false, ok = true;
     *info = (struct tsdb_block_info){ .ulid = STR_EMPTY };
 
-    if (!head_is_empty(&b->head)) {
-        meta = block_meta_first(b->ulid, time_load(&b->head.mint), time_load(&b->head.maxt) + 1);
-        ok = head_write_block(&b->head, buf_view(&b->dir.text), &meta, &written, err);
+    if (!head_is_empty(&builder->head)) {
+        meta = block_meta_first(builder->ulid, time_load(&builder->head.mint),
+                                time_load(&builder->head.maxt) + 1);
+        ok = head_write_block(&builder->head, buf_view(&builder->dir.text), &meta, &written, err);
     }
 
     if (ok && written) {
-        struct block *block =
-            block_open(b->fs, PATH("%.*s/%s", STR_ARG(buf_view(&b->dir.text)), b->ulid.text), err);
+        struct block *block = block_open(
+            builder->fs, PATH("%.*s/%s", STR_ARG(buf_view(&builder->dir.text)), builder->ulid.text),
+            err);
         ok = block != NULL;
         if (ok)
-            *info = info_of(block, a);
+            *info = info_of(block, arena);
         block_release(block);
     }
 
     block_meta_deinit(&meta);
-    tsdb_builder_abandon(b);
+    tsdb_builder_abandon(builder);
     return ok;
 }

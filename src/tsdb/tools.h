@@ -14,13 +14,15 @@ struct tsdb_block_info {
 
 /* Lists the blocks in dir, sorted by time. The result is allocated in the arena. Fails if a block
  * cannot be opened, with ERR_CORRUPT if it is corrupt. */
-MUST_CHECK bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *a,
+MUST_CHECK bool tsdb_list_blocks(struct fs *fs, struct str dir, struct arena *arena,
                                  struct tsdb_block_info **out, size_t *n, struct err *err);
 
 struct tsdb_sizes { /* A list with one measurement per chunk. */
     uint32_t *v;
     size_t n, capacity;
 };
+enum { TSDB_FLOATS, TSDB_FLOAT_HISTOGRAMS, TSDB_INT_HISTOGRAMS, TSDB_CHUNK_KINDS };
+
 struct tsdb_analysis {
     struct tsdb_block_info block;
     size_t names, pairs, entries, matched;
@@ -32,18 +34,18 @@ struct tsdb_analysis {
     size_t churn_pairs_count, churn_names_count, common_pairs_count, value_lengths_count,
         cardinality_count, metrics_count;
 
-    /* The number of samples, bytes and buckets of each chunk, if with_chunks was set. Index 0 is
-     * for floats, 1 for float histograms and 2 for integer histograms. */
-    struct tsdb_sizes samples[3], bytes[3], buckets[3];
+    /* The number of samples, bytes and buckets of each chunk, if with_chunks was set. There is one
+     * list for each kind of chunk. */
+    struct tsdb_sizes samples[TSDB_CHUNK_KINDS], bytes[TSDB_CHUNK_KINDS], buckets[TSDB_CHUNK_KINDS];
     size_t chunks;
 };
 
 /* Computes cardinality and churn statistics for the named block, or for the last block if the name
- * is empty. Only series that match ms are counted; NULL matches all. Fails with ERR_NOT_FOUND if
- * there is no such block. The caller releases *out with tsdb_analysis_deinit(). */
+ * is empty. Only series that satisfy the matchers are counted; NULL matches all. Fails with
+ * ERR_NOT_FOUND if there is no such block. The caller releases *out with tsdb_analysis_deinit(). */
 MUST_CHECK bool tsdb_analyze_block(struct fs *fs, struct str dir, struct str block,
-                                   const struct matchers *ms, size_t limit, bool with_chunks,
-                                   struct arena *a, struct tsdb_analysis *out, struct err *err);
+                                   const struct matchers *matchers, size_t limit, bool with_chunks,
+                                   struct arena *arena, struct tsdb_analysis *out, struct err *err);
 void tsdb_analysis_deinit(struct tsdb_analysis *out);
 
 /* Collects samples in a head without a WAL and writes them as one block. Series may be interleaved,
@@ -61,7 +63,7 @@ MUST_CHECK bool tsdb_builder_appender(struct tsdb_builder *b, struct appender **
 
 /* Writes the block and frees the builder, even on failure. info->ulid is allocated in the arena,
  * and is empty if there were no samples. */
-MUST_CHECK bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *a,
+MUST_CHECK bool tsdb_builder_finish(struct tsdb_builder *b, struct arena *arena,
                                     struct tsdb_block_info *info, struct err *err);
 
 /* Frees the builder and removes its temporary files without writing a block. */

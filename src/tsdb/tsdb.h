@@ -31,8 +31,8 @@ struct tsdb;
 
 enum tsdb_compression { TSDB_SNAPPY, TSDB_PLAIN, TSDB_ZSTD }; /* The compression of WAL records. */
 
-/* Why a block is about to be removed: it is compacted into a larger block, or deleted by retention.
- */
+/* Why a block is about to be removed: it is compacted into a larger block, or deleted by
+ * retention. */
 enum tsdb_end { TSDB_MERGED, TSDB_DROPPED };
 
 struct tsdb_options {
@@ -87,7 +87,7 @@ int64_t tsdb_block_max_ms(int64_t retention_ms);
 /* Opens the TSDB, creating it if necessary. Removes temporary files, opens the blocks, and replays
  * and repairs the WAL. Fails if the directory is locked, on an I/O error, or on corruption that
  * cannot be repaired or quarantined. The caller releases *db with tsdb_close(). */
-MUST_CHECK bool tsdb_open(const struct tsdb_options *o, wall_ms now, struct tsdb **db,
+MUST_CHECK bool tsdb_open(const struct tsdb_options *options, wall_ms now, struct tsdb **db,
                           struct err *err);
 
 /* Writes the chunk snapshot if that is enabled, and frees the TSDB. All queriers and appenders must
@@ -105,10 +105,10 @@ struct tsdb_gap {
 
 /* Returns *n gaps, allocated in the arena: the time before the oldest sample, and every gap of at
  * least least_ms that follows a block. May be called on any thread. */
-struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *a, size_t *n);
+struct tsdb_gap *tsdb_find_gaps(struct tsdb *db, int64_t least_ms, struct arena *arena, size_t *n);
 
-/* Returns the time up to which the head or a block has in-order data, or INT64_MIN if there is none.
- * May be called on any thread. */
+/* Returns the time up to which the head or a block has in-order data, or INT64_MIN if there is
+ * none. May be called on any thread. */
 int64_t tsdb_end_time(struct tsdb *db);
 
 struct tsdb_health {
@@ -144,8 +144,8 @@ MUST_CHECK bool tsdb_flush_buffered(struct tsdb *db, struct err *err);
 void tsdb_register_metrics(struct tsdb *db, struct metric_registry *r);
 
 /* Opens a tail (model/storage/tail.h) that reads the WAL from a position, or from its current end
- * if `from` is NULL. The caller closes it. Fails with ERR_UNAVAILABLE if the TSDB has no open WAL.
- */
+ * if `from` is NULL. The caller closes it. Fails with ERR_UNAVAILABLE if the TSDB has no open
+ * WAL. */
 MUST_CHECK bool tsdb_tail_open(struct tsdb *db, const struct tail_position *from, struct tail **out,
                                struct err *err);
 
@@ -154,8 +154,8 @@ struct tail_position tsdb_tail_end(struct tsdb *db);
 
 /* Sets the positions at which tails may be reopened; the array is copied. The data after them is
  * retained in the WAL or, beyond the size limit in the options, is read back from the blocks. If
- * that limit is set, the WAL is not truncated before the first call. May be called on any thread.
- */
+ * that limit is set, the WAL is not truncated before the first call. May be called on any
+ * thread. */
 void tsdb_set_tail_positions(struct tsdb *db, const struct tail_position *v, size_t n);
 
 /* Describes one successful commit. */

@@ -27,7 +27,8 @@
 /* Reduces the truncation so that it spares unread segments, or writes summaries of the segments
  * that it removes. If this fails, the truncation must not be carried out. The caller holds the work
  * lock. */
-MUST_CHECK bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *cut, struct err *err);
+MUST_CHECK bool wal_retention_prepare(struct tsdb *db, struct wal_truncation *truncation,
+                                      struct err *err);
 
 /* Deletes summaries and kept segments that are no longer needed (U4). Errors are logged. The caller
  * holds the work lock. */

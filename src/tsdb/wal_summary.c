@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/crc.h"
 #include "tsdb/block/bytes.h"
 #include "tsdb/wal/times_int.h"
@@ -27,41 +28,42 @@
 _Static_assert(sizeof MAGIC - 1 + sizeof(int64_t) == WAL_SUMMARY_HEADER_BYTES,
                "the magic and the newest time");
 
-void wal_summary_add(struct wal_summary *o, struct wal_summary_series s)
+void wal_summary_add(struct wal_summary *summary, struct wal_summary_series s)
 {
-    MEM_RESERVE(o->v, o->capacity, o->n + 1);
-    o->v[o->n++] = s;
+    MEM_RESERVE(summary->v, summary->capacity, summary->n + 1);
+    summary->v[summary->n++] = s;
 }
 
-void wal_summary_deinit(struct wal_summary *o)
+void wal_summary_deinit(struct wal_summary *summary)
 {
-    mem_free(o->v);
-    *o = (struct wal_summary){ 0 };
+    mem_free(summary->v);
+    *summary = (struct wal_summary){ 0 };
 }
 
-static struct wal_bounds bounds_of(const struct wal_summary *o)
+static struct wal_bounds bounds_of(const struct wal_summary *summary)
 {
-    struct wal_bounds b = WAL_BOUNDS_NONE;
-    for (size_t i = 0; i < o->n; i++) {
-        wal_bounds_add(&b, o->v[i].first);
-        wal_bounds_add(&b, o->v[i].last);
+    struct wal_bounds bounds = WAL_BOUNDS_NONE;
+    for (size_t i = 0; i < summary->n; i++) {
+        wal_bounds_add(&bounds, summary->v[i].first);
+        wal_bounds_add(&bounds, summary->v[i].last);
     }
-    return b;
+    return bounds;
 }
 
 /* ---- file format ---- */
 
-void wal_summary_encode(const struct wal_summary *o, struct buf *out)
+void wal_summary_encode(const struct wal_summary *summary, struct buf *out)
 {
     struct wal_summary_series before = { 0 };
     size_t from = out->n;
     buf_c(out, MAGIC);
-    buf_be64(out, (uint64_t)bounds_of(o).maxt);
-    for (size_t i = 0; i < o->n; before = o->v[i++]) {
-        buf_be64(out, o->v[i].labels);
-        buf_varint(out, (int64_t)(o->v[i].ref - before.ref));
-        buf_varint(out, (int64_t)((uint64_t)o->v[i].first - (uint64_t)before.first));
-        buf_varint(out, (int64_t)((uint64_t)o->v[i].last - (uint64_t)before.last));
+    buf_be64(out, (uint64_t)bounds_of(summary).maxt);
+    for (size_t i = 0; i < summary->n; i++) {
+        buf_be64(out, summary->v[i].labels);
+        buf_varint(out, (int64_t)(summary->v[i].ref - before.ref));
+        buf_varint(out, (int64_t)((uint64_t)summary->v[i].first - (uint64_t)before.first));
+        buf_varint(out, (int64_t)((uint64_t)summary->v[i].last - (uint64_t)before.last));
+        before = summary->v[i];
     }
     buf_be32(out, crc32c(0, out->p + from, out->n - from));
 }
@@ -89,9 +91,9 @@ bool wal_summary_decode(struct str bytes, struct wal_summary *out, struct err *e
     return err_set(err, ERR_CORRUPT, "WAL segment summary is corrupt");
 }
 
-int64_t wal_summary_newest(const uint8_t head[WAL_SUMMARY_HEADER_BYTES])
+int64_t wal_summary_newest(const uint8_t header[WAL_SUMMARY_HEADER_BYTES])
 {
-    return (int64_t)get_be64(head + sizeof MAGIC - 1);
+    return (int64_t)get_be64(header + sizeof MAGIC - 1);
 }
 
 /* ---- reading ---- */
@@ -126,123 +128,139 @@ static int compare_entries(const void *x, const void *y)
     const struct wal_summary_series *a = x, *b = y;
     if (a->labels != b->labels)
         return a->labels < b->labels ? -1 : 1;
-    return a->first < b->first ? -1 : a->first > b->first;
+    if (a->first == b->first)
+        return 0;
+    return a->first < b->first ? -1 : 1;
 }
 
-struct wal_summary_reader *wal_summary_reader_new(struct storage *st, struct wal_summary *o,
-                                                  uint32_t segment,
+struct wal_summary_reader *wal_summary_reader_new(struct storage *storage,
+                                                  struct wal_summary *summary, uint32_t segment,
                                                   const struct tail_position *from)
 {
-    struct wal_summary_reader *r = MEM_NEW(struct wal_summary_reader);
-    *r = (struct wal_summary_reader){ .storage = st,
-                                      .summary = *o,
-                                      .all = bounds_of(o),
-                                      .series_only = !from,
-                                      .position.segment = segment };
-    *o = (struct wal_summary){ 0 };
-    arena_init(&r->names_memory, ARENA_NO_LIMIT);
-    arena_init(&r->group, ARENA_NO_LIMIT);
-    if (r->summary.n == 0)
-        return r;
+    struct wal_summary_reader *reader = MEM_NEW(struct wal_summary_reader);
+    *reader = (struct wal_summary_reader){ .storage = storage,
+                                           .summary = *summary,
+                                           .all = bounds_of(summary),
+                                           .series_only = !from,
+                                           .position.segment = segment };
+    *summary = (struct wal_summary){ 0 };
+    arena_init(&reader->names_memory, ARENA_NO_LIMIT);
+    arena_init(&reader->group, ARENA_NO_LIMIT);
+    if (reader->summary.n == 0)
+        return reader;
 
-    qsort(r->summary.v, r->summary.n, sizeof *r->summary.v, compare_entries);
-    uint64_t span = (uint64_t)r->all.maxt - (uint64_t)r->all.mint;
-    r->window_ms = span / WINDOWS_MAX > WINDOW_MS ? span / WINDOWS_MAX : WINDOW_MS;
-    r->windows = from ? span / r->window_ms + 1 : 1;
-    ASSERT(r->windows <= WINDOWS_MAX + 1); /* The window number must fit into a position (O2). */
+    qsort(reader->summary.v, reader->summary.n, sizeof *reader->summary.v, compare_entries);
+    uint64_t span = (uint64_t)reader->all.maxt - (uint64_t)reader->all.mint;
+    reader->window_ms = max_u64(span / WINDOWS_MAX, WINDOW_MS);
+    reader->windows = from ? span / reader->window_ms + 1 : 1;
+    ASSERT(reader->windows <=
+           WINDOWS_MAX + 1); /* The window number must fit into a position (O2). */
 
     if (from && from->segment == segment && from->offset >= POSITION_MARK) {
-        r->from = *from;
-        r->next_window = (from->offset - POSITION_MARK) >> 32;
+        reader->from = *from;
+        reader->next_window = (from->offset - POSITION_MARK) >> 32;
     }
-    return r;
+    return reader;
 }
 
-void wal_summary_reader_free(struct wal_summary_reader *r)
+void wal_summary_reader_free(struct wal_summary_reader *reader)
 {
-    if (!r)
+    if (!reader)
         return;
-    wal_summary_deinit(&r->summary);
-    arena_deinit(&r->names_memory);
-    arena_deinit(&r->group);
-    labels_free(r->after);
-    columns_deinit(&r->columns);
-    mem_free(r);
+    wal_summary_deinit(&reader->summary);
+    arena_deinit(&reader->names_memory);
+    arena_deinit(&reader->group);
+    labels_free(reader->after);
+    columns_deinit(&reader->columns);
+    mem_free(reader);
 }
 
-static bool begin_window(struct wal_summary_reader *r, struct err *err)
+/* Starts the next time window and lists the metric names that it contains. */
+static bool begin_window(struct wal_summary_reader *reader, struct err *err)
 {
-    ASSERT(r->next_window < r->windows && r->names.n == 0); /* O1 */
+    ASSERT(reader->next_window < reader->windows && reader->names.n == 0); /* O1 */
     struct querier *q;
 
-    uint64_t number = r->next_window++, mint = (uint64_t)r->all.mint + number * r->window_ms;
-    r->window = (struct wal_bounds){ (int64_t)mint, r->next_window == r->windows
-                                                        ? r->all.maxt
-                                                        : (int64_t)(mint + r->window_ms - 1) };
-    r->position.offset = r->series_only ? 0 : POSITION_MARK | number << 32;
-    arena_reset(&r->names_memory);
+    uint64_t number = reader->next_window++;
+    uint64_t mint = (uint64_t)reader->all.mint + number * reader->window_ms;
+    reader->window =
+        (struct wal_bounds){ (int64_t)mint, reader->next_window == reader->windows
+                                                ? reader->all.maxt
+                                                : (int64_t)(mint + reader->window_ms - 1) };
+    reader->position.offset = reader->series_only ? 0 : POSITION_MARK | number << 32;
+    arena_reset(&reader->names_memory);
 
-    if (!storage_querier(r->storage, &r->names_memory, r->window.mint, r->window.maxt, &q, err))
+    if (!storage_querier(reader->storage, &reader->names_memory, reader->window.mint,
+                         reader->window.maxt, &q, err))
         return false;
 
-    bool ok = querier_label_values(q, STR("__name__"), NULL, 0, &r->names, err);
-    for (size_t i = 0; ok && i < r->names.n; i++)
-        r->names.v[i] = arena_str(&r->names_memory, r->names.v[i]);
+    bool ok = querier_label_values(q, STR("__name__"), NULL, 0, &reader->names, err);
+    for (size_t i = 0; ok && i < reader->names.n; i++)
+        reader->names.v[i] = arena_str(&reader->names_memory, reader->names.v[i]);
     querier_close(q);
     return ok;
 }
 
 /* Creates the next batch, containing its series. It is queued unless it lies before the resume
  * position. */
-static struct tail_batch *add_batch(struct wal_summary_reader *r, uint64_t ref, struct labels ls)
+static struct tail_batch *add_batch(struct wal_summary_reader *reader, uint64_t ref,
+                                    struct labels ls)
 {
-    struct queued_batch *m = ARENA_NEW(&r->group, struct queued_batch);
-    struct tail_series *series = ARENA_NEW(&r->group, struct tail_series);
-    *series = (struct tail_series){ ref, labels_copy(&r->group, ls) };
-    m->batch = (struct tail_batch){
-        .series = series, .series_count = 1, .segment = r->position.segment, .at = r->position
-    };
+    struct queued_batch *queued = ARENA_NEW(&reader->group, struct queued_batch);
+    struct tail_series *series = ARENA_NEW(&reader->group, struct tail_series);
+    *series = (struct tail_series){ ref, labels_copy(&reader->group, ls) };
+    queued->batch = (struct tail_batch){ .series = series,
+                                         .series_count = 1,
+                                         .segment = reader->position.segment,
+                                         .at = reader->position };
 
-    r->position.offset += !r->series_only;
-    m->batch.next = r->position;
-    if (tail_position_cmp(m->batch.at, r->from) >= 0) {
-        *r->end = m;
-        r->end = &m->next;
+    if (!reader->series_only)
+        reader->position.offset++;
+    queued->batch.next = reader->position;
+    if (tail_position_cmp(queued->batch.at, reader->from) >= 0) {
+        *reader->end = queued;
+        reader->end = &queued->next;
     }
-    return &m->batch;
+    return &queued->batch;
 }
 
-/* Splits the samples in r->columns into alternating batches of floats and of histograms, in time
- * order. */
-static void add_runs(struct wal_summary_reader *r, uint64_t ref, struct labels ls)
+/* Splits the samples in reader->columns into alternating batches of floats and of histograms, in
+ * time order. */
+static void add_runs(struct wal_summary_reader *reader, uint64_t ref, struct labels ls)
 {
-    const struct columns *c = &r->columns;
-    struct tail_sample *floats = arena_alloc_array(&r->group, c->n, sizeof *floats);
-    struct tail_histogram *histograms = arena_alloc_array(&r->group, c->hn, sizeof *histograms);
+    const struct columns *c = &reader->columns;
+    struct tail_sample *floats = arena_alloc_array(&reader->group, c->n, sizeof *floats);
+    struct tail_histogram *histograms =
+        arena_alloc_array(&reader->group, c->hn, sizeof *histograms);
     for (size_t f = 0, h = 0; f < c->n || h < c->hn;) {
-        struct tail_batch *b = add_batch(r, ref, ls);
-        b->samples = floats + f;
-        b->histograms = histograms + h;
-        for (; f < c->n && (h == c->hn || c->t[f] <= c->ht[h]); f++, b->samples_count++)
+        struct tail_batch *batch = add_batch(reader, ref, ls);
+        batch->samples = floats + f;
+        batch->histograms = histograms + h;
+        for (; f < c->n && (h == c->hn || c->t[f] <= c->ht[h]); f++) {
             floats[f] = (struct tail_sample){ ref, c->t[f], c->v[f] };
-        for (; b->samples_count == 0 && h < c->hn && (f == c->n || c->ht[h] < c->t[f]);
-             h++, b->histograms_count++) {
-            struct float_histogram *fh = ARENA_NEW(&r->group, struct float_histogram);
-            float_histogram_copy(&r->group, c->h[h], fh);
-            histograms[h] = (struct tail_histogram){ .ref = ref, .t = c->ht[h], .fh = fh };
+            batch->samples_count++;
         }
-        ASSERT((b->samples_count == 0) != (b->histograms_count == 0)); /* O2 */
+        if (batch->samples_count > 0)
+            continue;
+
+        for (; h < c->hn && (f == c->n || c->ht[h] < c->t[f]); h++) {
+            struct float_histogram *fh = ARENA_NEW(&reader->group, struct float_histogram);
+            float_histogram_copy(&reader->group, c->h[h], fh);
+            histograms[h] = (struct tail_histogram){ .ref = ref, .t = c->ht[h], .fh = fh };
+            batch->histograms_count++;
+        }
+        ASSERT(batch->histograms_count > 0); /* O2 */
     }
 }
 
 /* Returns the index of the first entry whose fingerprint is not less than `labels`. A series that
  * was removed and created again has two entries with different refs. */
-static size_t lower_bound(const struct wal_summary *o, fingerprint labels)
+static size_t lower_bound(const struct wal_summary *summary, fingerprint labels)
 {
     size_t low = 0;
-    for (size_t high = o->n; low < high;) {
+    for (size_t high = summary->n; low < high;) {
         size_t middle = low + (high - low) / 2;
-        if (o->v[middle].labels < labels)
+        if (summary->v[middle].labels < labels)
             low = middle + 1;
         else
             high = middle;
@@ -250,79 +268,86 @@ static size_t lower_bound(const struct wal_summary *o, fingerprint labels)
     return low;
 }
 
-static bool add_series(struct wal_summary_reader *r, struct series *s, struct err *err)
+static bool add_series(struct wal_summary_reader *reader, struct series *s, struct err *err)
 {
-    const struct wal_summary *o = &r->summary;
+    const struct wal_summary *summary = &reader->summary;
     fingerprint labels = labels_fingerprint(s->labels);
-    for (size_t i = lower_bound(o, labels); i < o->n && o->v[i].labels == labels; i++) {
-        int64_t mint = o->v[i].first > r->window.mint ? o->v[i].first : r->window.mint;
-        int64_t maxt = o->v[i].last < r->window.maxt ? o->v[i].last : r->window.maxt;
-        if (r->series_only) {
-            add_batch(r, o->v[i].ref, s->labels);
+    for (size_t i = lower_bound(summary, labels); i < summary->n && summary->v[i].labels == labels;
+         i++) {
+        int64_t mint = max_i64(summary->v[i].first, reader->window.mint);
+        int64_t maxt = min_i64(summary->v[i].last, reader->window.maxt);
+        if (reader->series_only) {
+            add_batch(reader, summary->v[i].ref, s->labels);
         } else if (mint <= maxt) {
-            columns_reset(&r->columns);
-            if (!series_read(s, mint, maxt, &r->columns, err))
+            columns_reset(&reader->columns);
+            if (!series_read(s, mint, maxt, &reader->columns, err))
                 return false;
-            add_runs(r, o->v[i].ref, s->labels);
+            add_runs(reader, summary->v[i].ref, s->labels);
         }
     }
     return true;
 }
 
 /* Continues with the first remaining metric until it is finished or the group is full. */
-static bool add_metric(struct wal_summary_reader *r, struct querier *q, struct err *err)
+static bool add_metric(struct wal_summary_reader *reader, struct querier *q, struct err *err)
 {
-    ASSERT(r->names.n > 0);
-    struct matcher name = { .op = MATCH_EQ, .name = STR("__name__"), .value = r->names.v[0] };
-    const struct matchers ms = { &name, 1 };
+    ASSERT(reader->names.n > 0);
+    struct matcher name = { .op = MATCH_EQ, .name = STR("__name__"), .value = reader->names.v[0] };
+    const struct matchers matchers = { &name, 1 };
     struct series_set *set;
     struct series *s;
 
-    if (!querier_select(q, &ms, NULL, &set, err))
+    if (!querier_select(q, &matchers, NULL, &set, err))
         return false;
 
     do {
-        if (!series_set_next(set, &s, err) ||
-            (s && labels_cmp_prometheus(s->labels, r->after) > 0 && !add_series(r, s, err)))
+        if (!series_set_next(set, &s, err))
             return false;
-    } while (s && r->group.used_bytes < GROUP_BYTES);
+        if (s && labels_cmp_prometheus(s->labels, reader->after) > 0 && !add_series(reader, s, err))
+            return false;
+    } while (s && reader->group.used_bytes < GROUP_BYTES);
 
-    labels_free(r->after);
-    r->after = s ? labels_dup(s->labels) : (struct labels){ 0 };
+    labels_free(reader->after);
+    reader->after = s ? labels_dup(s->labels) : (struct labels){ 0 };
     if (!s)
-        r->names = (struct strs){ r->names.v + 1, r->names.n - 1 };
+        reader->names = (struct strs){ reader->names.v + 1, reader->names.n - 1 };
     return true;
 }
 
-static bool prepare_group(struct wal_summary_reader *r, struct err *err)
+static bool prepare_group(struct wal_summary_reader *reader, struct err *err)
 {
-    ASSERT(!r->first); /* The previous group must have been consumed (O3). */
-    struct arena a;
+    ASSERT(!reader->first); /* The previous group must have been consumed (O3). */
+    struct arena arena;
     struct querier *q;
-    arena_reset(&r->group);
-    r->end = &r->first;
+    arena_reset(&reader->group);
+    reader->end = &reader->first;
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = storage_querier(r->storage, &a, r->window.mint, r->window.maxt, &q, err);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    bool ok =
+        storage_querier(reader->storage, &arena, reader->window.mint, reader->window.maxt, &q, err);
     if (ok) {
-        ok = add_metric(r, q, err);
+        ok = add_metric(reader, q, err);
         querier_close(q);
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
-bool wal_summary_reader_next(struct wal_summary_reader *r, struct tail_batch *out, bool *got,
+bool wal_summary_reader_next(struct wal_summary_reader *reader, struct tail_batch *out, bool *got,
                              struct err *err)
 {
-    *got = r->first || r->names.n || r->next_window < r->windows;
-    if (*got && !r->first && !(r->names.n ? prepare_group(r, err) : begin_window(r, err)))
-        return false;
+    *got = reader->first || reader->names.n || reader->next_window < reader->windows;
+    if (*got && !reader->first) {
+        const bool ok = reader->names.n ? prepare_group(reader, err) : begin_window(reader, err);
+        if (!ok)
+            return false;
+    }
 
-    *out = r->first ? r->first->batch
-                    : (struct tail_batch){ .segment = r->position.segment,
-                                           .at = r->position,
-                                           .next = r->position };
-    r->first = r->first ? r->first->next : NULL;
+    *out = reader->first ? reader->first->batch
+                         : (struct tail_batch){ .segment = reader->position.segment,
+                                                .at = reader->position,
+                                                .next = reader->position };
+    if (reader->first)
+        reader->first = reader->first->next;
     return true;
 }

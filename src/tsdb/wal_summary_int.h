@@ -24,37 +24,37 @@ struct wal_summary { /* A zero-initialized summary is empty. */
     struct wal_summary_series *v;
     size_t n, capacity;
 };
-void wal_summary_add(struct wal_summary *o, struct wal_summary_series s);
+void wal_summary_add(struct wal_summary *summary, struct wal_summary_series s);
 
 /* Frees the entries and leaves the summary empty. */
-void wal_summary_deinit(struct wal_summary *o);
+void wal_summary_deinit(struct wal_summary *summary);
 
 /* Appends the file representation of the summary to out. */
-void wal_summary_encode(const struct wal_summary *o, struct buf *out);
+void wal_summary_encode(const struct wal_summary *summary, struct buf *out);
 
 /* Parses a summary file. On failure, err is ERR_CORRUPT and *out is empty. */
 MUST_CHECK bool wal_summary_decode(struct str bytes, struct wal_summary *out, struct err *err);
 
 /* Returns the timestamp of the newest sample from a file header, or INT64_MIN if the summary is
  * empty. */
-int64_t wal_summary_newest(const uint8_t head[WAL_SUMMARY_HEADER_BYTES]);
+int64_t wal_summary_newest(const uint8_t header[WAL_SUMMARY_HEADER_BYTES]);
 
 /* Turns a summary into tail batches. Their positions lie in the summarized segment, after those of
  * all real records, and are the same in every process. */
 struct wal_summary_reader;
 
-/* Creates a reader and moves the contents of *o into it. Batches before `from` are skipped. If
- * `from` is NULL, the reader returns only series and no samples. */
-struct wal_summary_reader *wal_summary_reader_new(struct storage *st, struct wal_summary *o,
-                                                  uint32_t segment,
+/* Creates a reader and moves the contents of *summary into it. Batches before `from` are skipped.
+ * If `from` is NULL, the reader returns only series and no samples. */
+struct wal_summary_reader *wal_summary_reader_new(struct storage *storage,
+                                                  struct wal_summary *summary, uint32_t segment,
                                                   const struct tail_position *from);
 
-/* Frees the reader. r may be NULL. */
-void wal_summary_reader_free(struct wal_summary_reader *r);
+/* Frees the reader, which may be NULL. */
+void wal_summary_reader_free(struct wal_summary_reader *reader);
 
 /* Returns the next batch like tail_next(), and sets *got to false at the end. A batch may be empty.
  * No querier stays open between calls. */
-MUST_CHECK bool wal_summary_reader_next(struct wal_summary_reader *r, struct tail_batch *out,
+MUST_CHECK bool wal_summary_reader_next(struct wal_summary_reader *reader, struct tail_batch *out,
                                         bool *got, struct err *err);
 
 #endif

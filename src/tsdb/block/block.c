@@ -6,77 +6,80 @@
 #include "tsdb/block/block.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 static struct shared_tombstones *shared_tombstones_new(void)
 {
-    struct shared_tombstones *t = MEM_NEW(struct shared_tombstones);
-    atomic_init(&t->count, 1);
-    return t;
+    struct shared_tombstones *tombstones = MEM_NEW(struct shared_tombstones);
+    refcount_init(&tombstones->refs);
+    return tombstones;
 }
 
-void tombstones_release(struct shared_tombstones *t)
+void block_tombstones_release(struct shared_tombstones *tombstones)
 {
-    if (t && atomic_fetch_sub_explicit(&t->count, 1, memory_order_acq_rel) == 1) {
-        tombstones_deinit(&t->t);
-        mem_free(t);
+    if (tombstones && refcount_release(&tombstones->refs)) {
+        tombstones_deinit(&tombstones->set);
+        mem_free(tombstones);
     }
 }
 
-struct shared_tombstones *block_tombstones(struct block *b)
+struct shared_tombstones *block_tombstones(struct block *block)
 {
-    mutex_lock(&b->tombstones_lock);
-    struct shared_tombstones *t = b->tombstones;
-    atomic_fetch_add_explicit(&t->count, 1, memory_order_relaxed);
-    mutex_unlock(&b->tombstones_lock);
-    return t;
+    mutex_lock(&block->tombstones_lock);
+    struct shared_tombstones *tombstones = block->tombstones;
+    refcount_retain(&tombstones->refs);
+    mutex_unlock(&block->tombstones_lock);
+    return tombstones;
 }
 
-static void block_free(struct block *b)
+static void block_free(struct block *block)
 {
-    index_reader_close(&b->index);
-    file_map_close(&b->index_file);
-    segments_close(&b->chunks);
-    tombstones_release(b->tombstones);
-    block_meta_deinit(&b->meta);
-    mutex_deinit(&b->tombstones_lock);
-    path_deinit(&b->dir);
-    mem_free(b);
+    index_reader_close(&block->index);
+    file_map_close(&block->index_file);
+    segments_close(&block->chunks);
+    block_tombstones_release(block->tombstones);
+    block_meta_deinit(&block->meta);
+    mutex_deinit(&block->tombstones_lock);
+    path_deinit(&block->dir);
+    mem_free(block);
 }
 
 /* Returns the size of a file in the block's directory, or 0 if it cannot be determined. */
-static uint64_t file_size_or_zero(struct block *b, const char *name)
+static uint64_t file_size_or_zero(struct block *block, const char *name)
 {
     struct fs_stat st;
     struct err ignored;
-    return b->fs->stat(b->fs, PATH("%s/%s", b->dir.text.p, name), &st, &ignored) ? st.size_bytes
-                                                                                 : 0;
+    return block->fs->stat(block->fs, PATH("%s/%s", block->dir.text.p, name), &st, &ignored)
+               ? st.size_bytes
+               : 0;
 }
 
 struct block *block_open(struct fs *fs, struct str dir, struct err *err)
 {
-    struct block *b = MEM_NEW(struct block);
-    atomic_init(&b->count, 1);
-    mutex_init(&b->tombstones_lock);
-    b->fs = fs;
-    b->tombstones = shared_tombstones_new();
-    path_set(&b->dir, "%.*s", STR_ARG(dir));
+    struct block *block = MEM_NEW(struct block);
+    refcount_init(&block->refs);
+    mutex_init(&block->tombstones_lock);
+    block->fs = fs;
+    block->tombstones = shared_tombstones_new();
+    path_set(&block->dir, "%.*s", STR_ARG(dir));
 
-    bool ok = block_meta_read(fs, dir, &b->meta, err);
-    bool opened = ok;
-    ok = ok && file_map_open(&b->index_file, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(dir)), err) &&
-         index_reader_open(&b->index, b->index_file.map.p, b->index_file.map.n, err) &&
-         segments_open(&b->chunks, fs, dir, err) &&
-         tombstones_read(fs, dir, &b->tombstones->t, err);
+    bool ok = block_meta_read(fs, dir, &block->meta, err);
+    bool has_meta = ok;
+    ok = ok && file_map_open(&block->index_file, fs, PATH("%.*s/" NAME_INDEX, STR_ARG(dir)), err) &&
+         index_reader_open(&block->index, block->index_file.map.p, block->index_file.map.n, err) &&
+         segments_open(&block->chunks, fs, dir, err) &&
+         tombstones_read(fs, dir, &block->tombstones->set, err);
 
     if (ok) {
-        b->size_bytes = b->index_file.map.n + b->chunks.bytes + file_size_or_zero(b, NAME_META) +
-                        file_size_or_zero(b, NAME_TOMBSTONES);
-        return b;
+        block->size_bytes = block->index_file.map.n + block->chunks.bytes +
+                            file_size_or_zero(block, NAME_META) +
+                            file_size_or_zero(block, NAME_TOMBSTONES);
+        return block;
     }
 
-    if (opened)
-        err_wrap(err, "open block %s", b->meta.ulid.text);
-    block_free(b);
+    if (has_meta)
+        err_wrap(err, "open block %s", block->meta.ulid.text);
+    block_free(block);
     return NULL;
 }
 
@@ -85,16 +88,16 @@ int block_cmp(const void *a, const void *b)
     return block_meta_cmp(&(*(struct block *const *)a)->meta, &(*(struct block *const *)b)->meta);
 }
 
-struct block *block_retain(struct block *b)
+struct block *block_retain(struct block *block)
 {
-    atomic_fetch_add_explicit(&b->count, 1, memory_order_relaxed);
-    return b;
+    refcount_retain(&block->refs);
+    return block;
 }
 
-void block_release(struct block *b)
+void block_release(struct block *block)
 {
-    if (b && atomic_fetch_sub_explicit(&b->count, 1, memory_order_acq_rel) == 1)
-        block_free(b);
+    if (block && refcount_release(&block->refs))
+        block_free(block);
 }
 
 /* ---- Deletion ---- */
@@ -111,29 +114,30 @@ static bool narrow_to_series(const struct index_series *series, struct interval 
         return false;
 
     int64_t first = series->chunks[0].mint, last = series->chunks[series->chunks_count - 1].maxt;
-    range->mint = range->mint < first ? first : range->mint;
-    range->maxt = range->maxt > last ? last : range->maxt;
+    range->mint = max_i64(range->mint, first);
+    range->maxt = min_i64(range->maxt, last);
     return range->mint <= range->maxt;
 }
 
-bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt,
+bool block_delete(struct block *block, const struct matchers *matchers, int64_t mint, int64_t maxt,
                   bool *changed, struct err *err)
 {
-    struct arena a;
-    struct shared_tombstones *old = block_tombstones(b), *fresh = shared_tombstones_new();
-    fresh->t = tombstones_clone(&old->t);
+    struct arena arena;
+    struct shared_tombstones *old = block_tombstones(block);
+    struct shared_tombstones *fresh = shared_tombstones_new();
+    fresh->set = tombstones_clone(&old->set);
     *changed = false;
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
 
     /* Add the new tombstones to the private copy. */
-    struct postings *matching = postings_for_matchers(&b->index.source, &a, ms, err);
+    struct postings *matching = postings_for_matchers(&block->index.source, &arena, matchers, err);
     struct index_series series = { 0 };
     bool ok = matching != NULL;
     while (ok && postings_next(matching)) {
         struct interval range = { mint, maxt };
-        ok = index_series_read(&b->index, matching->at, &series, err);
+        ok = index_series_read(&block->index, matching->at, &series, err);
         if (ok && narrow_to_series(&series, &range)) {
-            tombstones_add(&fresh->t, matching->at, range);
+            tombstones_add(&fresh->set, matching->at, range);
             *changed = true;
         }
     }
@@ -141,21 +145,21 @@ bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int6
 
     /* Make the copy durable before readers can see it (B2). */
     if (ok && *changed) {
-        struct str dir = buf_view(&b->dir.text);
-        b->meta.stats.tombstones = tombstones_count(&fresh->t);
-        ok = tombstones_write(b->fs, dir, &fresh->t, err) &&
-             block_meta_write(b->fs, dir, &b->meta, err);
+        struct str dir = buf_view(&block->dir.text);
+        block->meta.stats.tombstones = tombstones_count(&fresh->set);
+        ok = tombstones_write(block->fs, dir, &fresh->set, err) &&
+             block_meta_write(block->fs, dir, &block->meta, err);
     }
     if (ok && *changed) {
-        mutex_lock(&b->tombstones_lock);
-        struct shared_tombstones *replaced = b->tombstones;
-        b->tombstones = fresh;
-        mutex_unlock(&b->tombstones_lock);
+        mutex_lock(&block->tombstones_lock);
+        struct shared_tombstones *replaced = block->tombstones;
+        block->tombstones = fresh;
+        mutex_unlock(&block->tombstones_lock);
         fresh = replaced;
     }
 
-    tombstones_release(fresh);
-    tombstones_release(old);
-    arena_deinit(&a);
+    block_tombstones_release(fresh);
+    block_tombstones_release(old);
+    arena_deinit(&arena);
     return ok;
 }

@@ -15,6 +15,7 @@
 #define TOCSIN_TSDB_BLOCK_BLOCK_H
 
 #include "base/lock.h"
+#include "base/refcount.h"
 #include "model/storage/storage.h"
 #include "tsdb/block/index/reader.h"
 #include "tsdb/block/index/writer.h"
@@ -25,12 +26,11 @@
 #include <stdatomic.h>
 
 struct shared_tombstones { /* An immutable, reference-counted set of tombstones. */
-    _Atomic uint32_t count;
-    struct tombstones t;
+    struct refcount refs;
+    struct tombstones set;
 };
 struct block {
-    /* The reference count. */
-    _Atomic uint32_t count;
+    struct refcount refs;
     struct fs *fs;
     struct path dir;
     struct block_meta meta;
@@ -51,23 +51,24 @@ MUST_CHECK struct block *block_open(struct fs *fs, struct str dir, struct err *e
 int block_cmp(const void *a, const void *b);
 
 /* Add and drop a reference. Releasing NULL does nothing. */
-struct block *block_retain(struct block *b);
-void block_release(struct block *b);
+struct block *block_retain(struct block *block);
+void block_release(struct block *block);
 
-/* Returns the current tombstones. The caller releases them with tombstones_release(). */
-struct shared_tombstones *block_tombstones(struct block *b);
-void tombstones_release(struct shared_tombstones *t);
+/* Returns the current tombstones. The caller releases them with block_tombstones_release(). */
+struct shared_tombstones *block_tombstones(struct block *block);
+void block_tombstones_release(struct shared_tombstones *tombstones);
 
 /* Adds tombstones for the matching series in [mint, maxt], and sets *changed if there are any. The
  * tombstones file and meta.json are rewritten before new queriers see the deletion. Calls for one
  * block must not overlap. */
-MUST_CHECK bool block_delete(struct block *b, const struct matchers *ms, int64_t mint, int64_t maxt,
-                             bool *changed, struct err *err);
+MUST_CHECK bool block_delete(struct block *block, const struct matchers *matchers, int64_t mint,
+                             int64_t maxt, bool *changed, struct err *err);
 
-/* Returns a querier for [mint, maxt], allocated in `a`. It retains the block and its current
+/* Returns a querier for [mint, maxt], allocated in the arena. It retains the block and its current
  * tombstones until it is closed. This cannot fail. */
-struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, int64_t maxt);
-/* Makes the querier reuse one label array for all series, so each new series overwrites it. The strings stay valid. */
+struct querier *block_querier(struct block *block, struct arena *arena, int64_t mint, int64_t maxt);
+/* Makes the querier reuse one label array for all series, so each new series overwrites it. The
+ * strings stay valid. */
 void block_querier_reuse_labels(struct querier *q);
 
 /* ---- Writing a block ---- */
@@ -90,23 +91,23 @@ struct block_writer {
 
 /* Starts a block in a temporary directory under `parent`. The symbols must be sorted and unique,
  * and are borrowed until the writer is finished. A failed call needs no cleanup. */
-MUST_CHECK bool block_writer_open(struct block_writer *w, struct fs *fs, struct str parent,
+MUST_CHECK bool block_writer_open(struct block_writer *writer, struct fs *fs, struct str parent,
                                   const struct ulid *ulid, const struct str *symbols,
                                   size_t symbols_count, struct err *err);
 
 /* Adds the next series in label order. `symbols` holds labels_count pairs of symbol numbers, and
  * the chunks are in time order. A series without chunks is skipped. */
-MUST_CHECK bool block_writer_series(struct block_writer *w, const uint32_t *symbols,
+MUST_CHECK bool block_writer_series(struct block_writer *writer, const uint32_t *symbols,
                                     size_t labels_count, const struct encoded_chunk *chunks,
                                     size_t chunks_count, struct err *err);
 
 /* Syncs the block, renames it to its final path, fills in meta->stats and frees the writer. If
  * there are no samples, it sets *written to false and leaves nothing on disk. */
-MUST_CHECK bool block_writer_finish(struct block_writer *w, struct block_meta *meta, bool *written,
-                                    struct err *err);
+MUST_CHECK bool block_writer_finish(struct block_writer *writer, struct block_meta *meta,
+                                    bool *written, struct err *err);
 
 /* Removes the temporary directory and frees the writer. It is safe to call after
  * block_writer_finish(). */
-void block_writer_abandon(struct block_writer *w);
+void block_writer_abandon(struct block_writer *writer);
 
 #endif

@@ -12,6 +12,7 @@
 #include "tsdb/block/compact.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "tsdb/block/rechunk.h"
 
 #include <stdlib.h>
@@ -41,12 +42,13 @@ struct source {
     bool more;
 };
 struct merge {
-    struct source *v;
-    size_t n;
-    struct str *texts;
-    size_t texts_count;
+    struct source *sources;
+    size_t sources_count;
+    struct str *symbols;
+    size_t symbols_count;
     struct arena postings_arena, arena;
-    struct chunk_list found, settled, rewritten;
+    /* The chunks of the current series after each stage. */
+    struct chunk_list found, normalized, rewritten;
     const struct compact_options *options;
     int64_t mint, maxt; /* Both ends are inclusive. */
     struct block_writer writer;
@@ -54,46 +56,54 @@ struct merge {
 
 /* ---- Symbols ---- */
 
-/* Assigns the next merged number to the current symbol of s, and advances to its next symbol. */
-static bool advance_symbol(const struct merge *m, struct source *s, struct err *err)
+/* Assigns the next merged number to the current symbol of the source, and advances to its next
+ * symbol. */
+static bool advance_symbol(const struct merge *merge, struct source *source, struct err *err)
 {
-    ASSERT(s->symbols_merged < s->block->index.symbols_count);
-    const struct str passed = s->symbol;
-    if (s->numbers)
-        s->numbers[s->symbols_merged] = u32_from_size(m->texts_count);
-    s->symbol = index_symbol_after(&s->block->index, ++s->symbols_merged, passed);
-    return !s->symbol.p || str_cmp(passed, s->symbol) < 0 ||
-           err_set(err, ERR_CORRUPT, "block %s: symbols are not sorted", s->block->meta.ulid.text);
+    ASSERT(source->symbols_merged < source->block->index.symbols_count);
+    const struct str passed = source->symbol;
+    if (source->numbers)
+        source->numbers[source->symbols_merged] = u32_from_size(merge->symbols_count);
+    source->symbols_merged++;
+    source->symbol = index_symbol_after(&source->block->index, source->symbols_merged, passed);
+    return !source->symbol.p || str_cmp(passed, source->symbol) < 0 ||
+           err_set(err, ERR_CORRUPT, "block %s: symbols are not sorted",
+                   source->block->meta.ulid.text);
 }
 
 /* Merges the symbol tables. There are few blocks, so a linear search for the smallest symbol is
  * enough. */
-static bool merge_symbols(struct merge *m, struct err *err)
+static bool merge_symbol_tables(struct merge *merge, struct err *err)
 {
     size_t total = 0;
-    for (struct source *s = m->v; s < m->v + m->n; s++) {
-        const struct index_reader *ix = &s->block->index;
-        total += ix->symbols_count;
-        s->symbol = index_symbol_after(ix, 0, STR_EMPTY);
-        if (ix->version > 1)
-            s->numbers = mem_alloc_array(ix->symbols_count, sizeof *s->numbers);
+    for (struct source *source = merge->sources; source < merge->sources + merge->sources_count;
+         source++) {
+        const struct index_reader *index = &source->block->index;
+        total += index->symbols_count;
+        source->symbol = index_symbol_after(index, 0, STR_EMPTY);
+        if (index->version > 1)
+            source->numbers = mem_alloc_array(index->symbols_count, sizeof *source->numbers);
     }
 
-    m->texts = mem_alloc_array(total, sizeof *m->texts);
+    merge->symbols = mem_alloc_array(total, sizeof *merge->symbols);
     for (;;) {
         struct str least = { NULL, 0 };
-        for (const struct source *s = m->v; s < m->v + m->n; s++)
-            if (s->symbol.p && (!least.p || str_cmp(s->symbol, least) < 0))
-                least = s->symbol;
+        for (const struct source *source = merge->sources;
+             source < merge->sources + merge->sources_count; source++)
+            if (source->symbol.p && (!least.p || str_cmp(source->symbol, least) < 0))
+                least = source->symbol;
 
         if (!least.p)
             return true;
 
-        for (struct source *s = m->v; s < m->v + m->n; s++)
-            if (s->symbol.p && str_eq(s->symbol, least) && !advance_symbol(m, s, err))
+        for (struct source *source = merge->sources; source < merge->sources + merge->sources_count;
+             source++)
+            if (source->symbol.p && str_eq(source->symbol, least) &&
+                !advance_symbol(merge, source, err))
                 return false;
-        ASSERT(m->texts_count < total); /* Every merged symbol comes from at least one block. */
-        m->texts[m->texts_count++] = least;
+        ASSERT(merge->symbols_count <
+               total); /* Every merged symbol comes from at least one block. */
+        merge->symbols[merge->symbols_count++] = least;
     }
 }
 
@@ -102,30 +112,33 @@ static int by_text(const void *a, const void *b)
     return str_cmp(*(const struct str *)a, *(const struct str *)b);
 }
 
-static bool number_of_text(const struct merge *m, struct str text, uint32_t *number)
+static bool number_of_text(const struct merge *merge, struct str text, uint32_t *number)
 {
     const struct str *found =
-        m->texts_count ? bsearch(&text, m->texts, m->texts_count, sizeof text, by_text) : NULL;
+        merge->symbols_count
+            ? bsearch(&text, merge->symbols, merge->symbols_count, sizeof text, by_text)
+            : NULL;
     if (found)
-        *number = (uint32_t)(found - m->texts);
+        *number = (uint32_t)(found - merge->symbols);
     return found != NULL;
 }
 
 /* ---- Input blocks ---- */
 
 /* Translates the labels of the current series to merged symbol numbers. */
-static bool map_labels(const struct merge *m, struct source *s, struct err *err)
+static bool map_labels(const struct merge *merge, struct source *source, struct err *err)
 {
-    size_t n = 2 * s->series.labels_count;
-    MEM_RESERVE(s->labels, s->labels_capacity, n);
+    size_t n = 2 * source->series.labels_count;
+    MEM_RESERVE(source->labels, source->labels_capacity, n);
     for (size_t i = 0; i < n; i++) {
-        uint32_t symbol = s->series.symbols[i];
+        uint32_t symbol = source->series.symbols[i];
         struct str text;
-        if (s->numbers && symbol < s->block->index.symbols_count)
-            s->labels[i] = s->numbers[symbol];
-        else if (s->numbers || !index_symbol(&s->block->index, symbol, &text, err) ||
-                 !number_of_text(m, text, &s->labels[i]))
-            return err_set(err, ERR_CORRUPT, "block %s: unknown symbol", s->block->meta.ulid.text);
+        if (source->numbers && symbol < source->block->index.symbols_count)
+            source->labels[i] = source->numbers[symbol];
+        else if (source->numbers || !index_symbol(&source->block->index, symbol, &text, err) ||
+                 !number_of_text(merge, text, &source->labels[i]))
+            return err_set(err, ERR_CORRUPT, "block %s: unknown symbol",
+                           source->block->meta.ulid.text);
     }
     return true;
 }
@@ -133,49 +146,48 @@ static bool map_labels(const struct merge *m, struct source *s, struct err *err)
 /* Evicts the index pages behind the current series. Series are read once, in file order. The
  * all-series list is also read in order, and the symbols are not needed again until the end, so a
  * periodic sweep evicts the whole file. */
-static void evict_index_pages(struct source *s)
+static void evict_index_pages(struct source *source)
 {
-    const uint64_t at = index_series_offset(&s->block->index, s->all->at);
-    if (s->index_passed == 0 || at / SWEEP_BYTES != s->index_passed / SWEEP_BYTES)
-        file_map_evict(&s->block->index_file, 0, UINT64_MAX);
-    else if (at >= s->index_passed + TRAIL_BYTES)
-        file_map_evict(&s->block->index_file, s->index_passed, at);
+    const uint64_t at = index_series_offset(&source->block->index, source->all->at);
+    if (source->index_passed == 0 || at / SWEEP_BYTES != source->index_passed / SWEEP_BYTES)
+        file_map_evict(&source->block->index_file, 0, UINT64_MAX);
+    else if (at >= source->index_passed + TRAIL_BYTES)
+        file_map_evict(&source->block->index_file, source->index_passed, at);
     else
         return;
-    s->index_passed = (size_t)at;
+    source->index_passed = (size_t)at;
 }
 
-static bool advance_series(const struct merge *m, struct source *s, struct err *err)
+static bool advance_series(const struct merge *merge, struct source *source, struct err *err)
 {
-    s->more = postings_next(s->all);
-    if (!s->more)
+    source->more = postings_next(source->all);
+    if (!source->more)
         return true;
-    evict_index_pages(s);
-    return (index_series_read(&s->block->index, s->all->at, &s->series, err) ||
-            err_wrap(err, "block %s", s->block->meta.ulid.text)) &&
-           map_labels(m, s, err);
+    evict_index_pages(source);
+    return (index_series_read(&source->block->index, source->all->at, &source->series, err) ||
+            err_wrap(err, "block %s", source->block->meta.ulid.text)) &&
+           map_labels(merge, source, err);
 }
 
 static int compare_series(const struct source *a, const struct source *b)
 {
-    size_t n = 2 * (a->series.labels_count < b->series.labels_count ? a->series.labels_count
-                                                                    : b->series.labels_count);
+    size_t n = 2 * min_size(a->series.labels_count, b->series.labels_count);
     for (size_t i = 0; i < n; i++) {
         if (a->labels[i] != b->labels[i])
             return a->labels[i] < b->labels[i] ? -1 : 1;
     }
-    return a->series.labels_count < b->series.labels_count
-               ? -1
-               : a->series.labels_count > b->series.labels_count;
+    if (a->series.labels_count == b->series.labels_count)
+        return 0;
+    return a->series.labels_count < b->series.labels_count ? -1 : 1;
 }
 
-static bool open_sources(struct merge *m, struct err *err)
+static bool open_sources(struct merge *merge, struct err *err)
 {
-    for (size_t i = 0; i < m->n; i++) {
-        struct source *s = &m->v[i];
-        struct postings_source *ps = &s->block->index.source;
-        s->all = ps->ops->all(ps, &m->postings_arena, err);
-        if (!s->all || !advance_series(m, s, err))
+    for (size_t i = 0; i < merge->sources_count; i++) {
+        struct source *source = &merge->sources[i];
+        struct postings_source *index = &source->block->index.source;
+        source->all = index->ops->all(index, &merge->postings_arena, err);
+        if (!source->all || !advance_series(merge, source, err))
             return false;
     }
     return true;
@@ -183,147 +195,159 @@ static bool open_sources(struct merge *m, struct err *err)
 
 /* ---- Merging ---- */
 
-/* Adds the chunks of the current series of s to m->found, without their deleted samples. */
-static bool collect_chunks(struct merge *m, struct source *s, struct err *err)
+/* Adds the chunks of the current series of the source to merge->found, without their deleted
+ * samples. */
+static bool collect_chunks(struct merge *merge, struct source *source, struct err *err)
 {
-    ASSERT(s->more);
-    const struct intervals *deleted = tombstones_get(&s->tombstones->t, s->all->at);
-    const size_t before = m->found.n;
-    for (size_t i = 0; i < s->series.chunks_count; i++) {
-        const struct index_chunk *c = &s->series.chunks[i];
+    ASSERT(source->more);
+    const struct intervals *deleted = tombstones_get(&source->tombstones->set, source->all->at);
+    const size_t before = merge->found.n;
+    for (size_t i = 0; i < source->series.chunks_count; i++) {
+        const struct index_chunk *chunk = &source->series.chunks[i];
         struct chunk_bytes data;
-        if (intervals_contain(deleted, c->mint, c->maxt))
+        if (intervals_contain(deleted, chunk->mint, chunk->maxt))
             continue;
-        if (m->options->keeps_all &&
-            (c->mint < m->mint ||
-             c->maxt > m->maxt + 1)) /* Blocks from old versions include their last millisecond. */
+        /* Blocks from old versions include their last millisecond. */
+        if (merge->options->keeps_all &&
+            (chunk->mint < merge->mint || chunk->maxt > merge->maxt + 1))
             return err_set(err, ERR_CORRUPT, "block %s has a chunk outside its time range",
-                           s->block->meta.ulid.text);
+                           source->block->meta.ulid.text);
 
-        if (!segments_chunk(&s->block->chunks, c->ref, &data, err))
-            return err_wrap(err, "block %s", s->block->meta.ulid.text);
+        if (!segments_chunk(&source->block->chunks, chunk->ref, &data, err))
+            return err_wrap(err, "block %s", source->block->meta.ulid.text);
 
         /* Advance the scan only to the first chunk, because the chunks of this series are still
          * needed. */
-        if (m->found.n == before)
-            segments_scan_at(&s->block->chunks, &s->scan, c->ref);
+        if (merge->found.n == before)
+            segments_scan_at(&source->block->chunks, &source->scan, chunk->ref);
 
-        struct encoded_chunk e = { c->mint, c->maxt, data.encoding, data.bytes };
-        if (!intervals_overlap(deleted, c->mint, c->maxt))
-            chunk_list_borrow(&m->found, &e);
-        else if (!chunk_without(&e, deleted, chunk_list_add, &m->found, err))
+        struct encoded_chunk encoded = { chunk->mint, chunk->maxt, data.encoding, data.bytes };
+        if (!intervals_overlap(deleted, chunk->mint, chunk->maxt))
+            chunk_list_borrow(&merge->found, &encoded);
+        else if (!chunk_without(&encoded, deleted, chunk_list_add, &merge->found, err))
             return false;
     }
     return true;
 }
 
-static bool write_series(struct merge *m, const struct source *labels, struct err *err)
+static bool write_series(struct merge *merge, const struct source *source, struct err *err)
 {
-    const struct compact_options *o = m->options;
-    const struct chunk_list *chunks = o->rewrite ? &m->rewritten : &m->settled;
-    if (!chunks_normalize_with(o->merge ? o->merge : raw_merge, &m->found, m->mint, m->maxt,
-                               RAW_MERGE_LIMITS, &m->settled, err) ||
-        (o->rewrite && !o->rewrite(o->arg, &m->settled, &m->rewritten, err)))
+    const struct compact_options *options = merge->options;
+    const struct chunk_list *chunks = options->rewrite ? &merge->rewritten : &merge->normalized;
+    if (!chunks_normalize_with(options->merge ? options->merge : raw_merge, &merge->found,
+                               merge->mint, merge->maxt, RAW_MERGE_LIMITS, &merge->normalized,
+                               err) ||
+        (options->rewrite &&
+         !options->rewrite(options->arg, &merge->normalized, &merge->rewritten, err)))
         return false;
-    return block_writer_series(&m->writer, labels->labels, labels->series.labels_count, chunks->v,
-                               chunks->n, err);
+    return block_writer_series(&merge->writer, source->labels, source->series.labels_count,
+                               chunks->v, chunks->n, err);
 }
 
 /* Writes the smallest current series, with the chunks from every block that has it. Sets *more to
  * false when all blocks are exhausted. */
-static bool merge_next(struct merge *m, bool *more, struct err *err)
+static bool merge_next(struct merge *merge, bool *more, struct err *err)
 {
     struct source *least = NULL;
-    for (size_t i = 0; i < m->n; i++) {
-        if (m->v[i].more && (!least || compare_series(&m->v[i], least) < 0))
-            least = &m->v[i];
+    for (size_t i = 0; i < merge->sources_count; i++) {
+        if (merge->sources[i].more && (!least || compare_series(&merge->sources[i], least) < 0))
+            least = &merge->sources[i];
     }
     *more = least != NULL;
     if (!least)
         return true;
 
-    arena_reset(&m->arena);
-    m->found.n = m->settled.n = m->rewritten.n = 0;
-    for (size_t i = 0; i < m->n; i++) {
-        struct source *s = &m->v[i];
-        if (s->more && compare_series(s, least) == 0 && !collect_chunks(m, s, err))
+    arena_reset(&merge->arena);
+    merge->found.n = 0;
+    merge->normalized.n = 0;
+    merge->rewritten.n = 0;
+    for (size_t i = 0; i < merge->sources_count; i++) {
+        struct source *source = &merge->sources[i];
+        if (source->more && compare_series(source, least) == 0 &&
+            !collect_chunks(merge, source, err))
             return false;
     }
 
-    if (!write_series(m, least, err))
+    if (!write_series(merge, least, err))
         return false;
-    for (size_t i = 0; i < m->n;
+    for (size_t i = 0; i < merge->sources_count;
          i++) { /* Advance `least` last, because the other sources are compared with it. */
-        struct source *s = &m->v[i];
-        if (s != least && s->more && compare_series(s, least) == 0 && !advance_series(m, s, err))
+        struct source *source = &merge->sources[i];
+        if (source != least && source->more && compare_series(source, least) == 0 &&
+            !advance_series(merge, source, err))
             return false;
     }
-    return advance_series(m, least, err);
+    return advance_series(merge, least, err);
 }
 
-static bool merge_all(struct merge *m, struct err *err)
+static bool merge_all(struct merge *merge, struct err *err)
 {
-    const _Atomic bool *stop = m->options->stop;
+    const _Atomic bool *stop = merge->options->stop;
     bool more = true;
     while (more) {
         if (stop && atomic_load_explicit(stop, memory_order_relaxed))
             return err_set(err, ERR_CANCELLED, "compaction was cancelled");
-        if (!merge_next(m, &more, err))
+        if (!merge_next(merge, &more, err))
             return false;
     }
     return true;
 }
 
-static void merge_deinit(struct merge *m)
+static void merge_deinit(struct merge *merge)
 {
-    for (size_t i = 0; i < m->n; i++) {
-        segments_scan_end(&m->v[i].block->chunks, &m->v[i].scan);
-        tombstones_release(m->v[i].tombstones);
-        index_series_deinit(&m->v[i].series);
-        mem_free(m->v[i].numbers);
-        mem_free(m->v[i].labels);
+    for (size_t i = 0; i < merge->sources_count; i++) {
+        segments_scan_end(&merge->sources[i].block->chunks, &merge->sources[i].scan);
+        block_tombstones_release(merge->sources[i].tombstones);
+        index_series_deinit(&merge->sources[i].series);
+        mem_free(merge->sources[i].numbers);
+        mem_free(merge->sources[i].labels);
     }
-    mem_free(m->v);
-    mem_free(m->texts);
-    chunk_list_deinit(&m->found);
-    chunk_list_deinit(&m->settled);
-    chunk_list_deinit(&m->rewritten);
-    arena_deinit(&m->postings_arena);
-    arena_deinit(&m->arena);
+    mem_free(merge->sources);
+    mem_free(merge->symbols);
+    chunk_list_deinit(&merge->found);
+    chunk_list_deinit(&merge->normalized);
+    chunk_list_deinit(&merge->rewritten);
+    arena_deinit(&merge->postings_arena);
+    arena_deinit(&merge->arena);
 }
 
 bool compact_blocks(struct fs *fs, struct str parent, struct block **blocks, size_t n,
                     struct block_meta *meta, const _Atomic bool *stop, bool *written,
                     struct err *err)
 {
-    const struct compact_options o = { .stop = stop };
-    return compact_blocks_with(fs, parent, blocks, n, meta, &o, written, err);
+    const struct compact_options options = { .stop = stop };
+    return compact_blocks_with(fs, parent, blocks, n, meta, &options, written, err);
 }
 
 bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks, size_t n,
-                         struct block_meta *meta, const struct compact_options *o, bool *written,
-                         struct err *err)
+                         struct block_meta *meta, const struct compact_options *options,
+                         bool *written, struct err *err)
 {
-    struct merge m = { .n = n, .mint = meta->mint, .maxt = meta->maxt - 1, .options = o };
-    m.v = mem_alloc_array(n, sizeof *m.v);
-    arena_init(&m.postings_arena, ARENA_NO_LIMIT);
-    arena_init(&m.arena, ARENA_NO_LIMIT);
-    m.found.arena = m.settled.arena = m.rewritten.arena = &m.arena;
+    struct merge merge = {
+        .sources_count = n, .mint = meta->mint, .maxt = meta->maxt - 1, .options = options
+    };
+    merge.sources = mem_alloc_array(n, sizeof *merge.sources);
+    arena_init(&merge.postings_arena, ARENA_NO_LIMIT);
+    arena_init(&merge.arena, ARENA_NO_LIMIT);
+    merge.found.arena = &merge.arena;
+    merge.normalized.arena = &merge.arena;
+    merge.rewritten.arena = &merge.arena;
 
     for (size_t i = 0; i < n; i++) {
-        m.v[i].block = blocks[i];
-        m.v[i].scan.trail_bytes = TRAIL_BYTES;
-        m.v[i].tombstones = block_tombstones(blocks[i]);
+        merge.sources[i].block = blocks[i];
+        merge.sources[i].scan.trail_bytes = TRAIL_BYTES;
+        merge.sources[i].tombstones = block_tombstones(blocks[i]);
     }
 
     *written = false;
-    bool ok = merge_symbols(&m, err) &&
-              block_writer_open(&m.writer, fs, parent, &meta->ulid, m.texts, m.texts_count, err);
-    ok = ok && open_sources(&m, err) && merge_all(&m, err) &&
-         block_writer_finish(&m.writer, meta, written, err);
+    bool ok = merge_symbol_tables(&merge, err) &&
+              block_writer_open(&merge.writer, fs, parent, &meta->ulid, merge.symbols,
+                                merge.symbols_count, err);
+    ok = ok && open_sources(&merge, err) && merge_all(&merge, err) &&
+         block_writer_finish(&merge.writer, meta, written, err);
 
-    block_writer_abandon(&m.writer);
-    merge_deinit(&m);
+    block_writer_abandon(&merge.writer);
+    merge_deinit(&merge);
     return ok;
 }
 
@@ -333,16 +357,16 @@ void compact_meta(struct block **blocks, size_t n, const struct ulid *ulid, stru
         .ulid = *ulid, .mint = INT64_MAX, .maxt = INT64_MIN, .from_out_of_order = true
     };
     for (size_t i = 0; i < n; i++) {
-        const struct block_meta *m = &blocks[i]->meta;
-        meta->mint = m->mint < meta->mint ? m->mint : meta->mint;
-        meta->maxt = m->maxt > meta->maxt ? m->maxt : meta->maxt;
-        meta->level = m->level > meta->level ? m->level : meta->level;
-        meta->from_out_of_order &= m->from_out_of_order;
-        meta->from_stale_series |= m->from_stale_series;
-        meta->from_selected_series |= m->from_selected_series;
-        for (size_t k = 0; k < m->sources_count; k++)
-            block_meta_add_source(meta, &m->sources[k]);
-        block_meta_add_parent(meta, m);
+        const struct block_meta *parent = &blocks[i]->meta;
+        meta->mint = min_i64(parent->mint, meta->mint);
+        meta->maxt = max_i64(parent->maxt, meta->maxt);
+        meta->level = max_int(parent->level, meta->level);
+        meta->from_out_of_order &= parent->from_out_of_order;
+        meta->from_stale_series |= parent->from_stale_series;
+        meta->from_selected_series |= parent->from_selected_series;
+        for (size_t k = 0; k < parent->sources_count; k++)
+            block_meta_add_source(meta, &parent->sources[k]);
+        block_meta_add_parent(meta, parent);
     }
     meta->level++;
 }

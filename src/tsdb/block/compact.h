@@ -33,7 +33,7 @@ struct compact_options {
 /* Like compact_blocks(), with options. */
 MUST_CHECK bool compact_blocks_with(struct fs *fs, struct str parent, struct block **blocks,
                                     size_t n, struct block_meta *meta,
-                                    const struct compact_options *o, bool *written,
+                                    const struct compact_options *options, bool *written,
                                     struct err *err);
 
 /* Initializes *meta for the block that merges `blocks`: its ULID, time range, level, sources,

@@ -2,6 +2,7 @@
  * the cost of system calls negligible, and small enough to stay in the CPU cache. */
 #include "tsdb/block/file.h"
 
+#include "base/minmax.h"
 #include "base/num.h"
 
 #include <stdarg.h>
@@ -34,87 +35,89 @@ void path_deinit(struct path *p)
     buf_deinit(&p->text);
 }
 
-bool file_out_open(struct file_out *o, struct fs *fs, struct str path, struct err *err)
+bool file_out_open(struct file_out *out, struct fs *fs, struct str path, struct err *err)
 {
-    *o = (struct file_out){ .fs = fs, .buffer_bytes = FILE_OUT_BUFFER };
-    return fs->open(fs, path, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &o->file, err);
+    *out = (struct file_out){ .fs = fs, .buffer_bytes = FILE_OUT_BUFFER };
+    return fs->open(fs, path, FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE, &out->file, err);
 }
 
-static void file_out_flush(struct file_out *o)
+static void file_out_flush(struct file_out *out)
 {
-    ASSERT(o->file != NULL);
-    if (o->pending.n && o->err.code == ERR_NONE &&
-        o->fs->write(o->fs, o->file, o->at, o->pending.p, o->pending.n, &o->err))
-        o->at += o->pending.n;
-    buf_reset(&o->pending);
+    ASSERT(out->file != NULL);
+    if (out->pending.n && out->err.code == ERR_NONE &&
+        out->fs->write(out->fs, out->file, out->at, out->pending.p, out->pending.n, &out->err))
+        out->at += out->pending.n;
+    buf_reset(&out->pending);
 }
 
-void file_out_append(struct file_out *o, const void *p, size_t n)
+void file_out_append(struct file_out *out, const void *p, size_t n)
 {
-    if (o->pending.n + n > o->buffer_bytes)
-        file_out_flush(o);
-    buf_append(&o->pending, p, n);
+    if (out->pending.n + n > out->buffer_bytes)
+        file_out_flush(out);
+    buf_append(&out->pending, p, n);
 }
 
-struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n)
+struct str file_out_read(struct file_out *out, uint64_t at, void *p, size_t n)
 {
     size_t got = 0;
-    if (at + n > o->at)
-        file_out_flush(o);
-    if (o->err.code == ERR_NONE && o->fs->read(o->fs, o->file, at, p, n, &got, &o->err) &&
-        got < n && at + got < o->at)
-        err_set(&o->err, ERR_IO, "file is shorter than the data written to it");
-    return o->err.code == ERR_NONE ? str_of(p, got) : STR_EMPTY;
+    if (at + n > out->at)
+        file_out_flush(out);
+    if (out->err.code == ERR_NONE && out->fs->read(out->fs, out->file, at, p, n, &got, &out->err) &&
+        got < n && at + got < out->at)
+        err_set(&out->err, ERR_IO, "file is shorter than the data written to it");
+    return out->err.code == ERR_NONE ? str_of(p, got) : STR_EMPTY;
 }
 
-bool file_out_finish(struct file_out *o, struct err *err)
+bool file_out_finish(struct file_out *out, struct err *err)
 {
-    file_out_flush(o);
-    bool ok = o->err.code == ERR_NONE ? o->fs->sync(o->fs, o->file, err) : err_copy(err, &o->err);
-    file_out_abandon(o);
+    file_out_flush(out);
+    bool ok = out->err.code == ERR_NONE ? out->fs->sync(out->fs, out->file, err)
+                                        : err_copy(err, &out->err);
+    file_out_abandon(out);
     return ok;
 }
 
-void file_out_abandon(struct file_out *o)
+void file_out_abandon(struct file_out *out)
 {
-    if (o->file)
-        o->fs->close(o->fs, o->file);
-    buf_deinit(&o->pending);
-    *o = (struct file_out){ 0 };
+    if (out->file)
+        out->fs->close(out->fs, out->file);
+    buf_deinit(&out->pending);
+    *out = (struct file_out){ 0 };
 }
 
-bool file_map_open(struct file_map *m, struct fs *fs, struct str path, struct err *err)
+bool file_map_open(struct file_map *mapping, struct fs *fs, struct str path, struct err *err)
 {
     uint64_t size = 0;
-    *m = (struct file_map){ .fs = fs };
-    bool ok = fs->open(fs, path, FS_READ, &m->file, err) && fs->size(fs, m->file, &size, err) &&
-              (size == 0 || fs->map(fs, m->file, &m->map, err));
+    *mapping = (struct file_map){ .fs = fs };
+    bool ok = fs->open(fs, path, FS_READ, &mapping->file, err) &&
+              fs->size(fs, mapping->file, &size, err) &&
+              (size == 0 || fs->map(fs, mapping->file, &mapping->map, err));
     if (!ok)
-        file_map_close(m);
+        file_map_close(mapping);
     return ok;
 }
 
-void file_map_evict(const struct file_map *m, uint64_t from, uint64_t upto)
+void file_map_evict(const struct file_map *mapping, uint64_t from, uint64_t upto)
 {
     from = from > FAULT_AROUND_BYTES ? from - FAULT_AROUND_BYTES : 0;
-    upto = upto < m->map.n ? upto : m->map.n;
-    if (m->fs->forget && from < upto)
-        m->fs->forget(m->fs, &m->map, (size_t)from, (size_t)(upto - from));
+    upto = min_u64(upto, mapping->map.n);
+    if (mapping->fs->forget && from < upto)
+        mapping->fs->forget(mapping->fs, &mapping->map, (size_t)from, (size_t)(upto - from));
 }
 
-void file_map_detach(struct file_map *m)
+void file_map_detach(struct file_map *mapping)
 {
-    if (m->file)
-        m->fs->close(m->fs, m->file);
-    m->file = NULL;
+    if (mapping->file)
+        mapping->fs->close(mapping->fs, mapping->file);
+    mapping->file = NULL;
 }
 
-void file_map_close(struct file_map *m)
+void file_map_close(struct file_map *mapping)
 {
-    if (m->map.p)
-        m->fs->unmap(m->fs, &m->map);
-    file_map_detach(m);
-    *m = (struct file_map){ 0 };
+    if (mapping->map.p)
+        mapping->fs->unmap(mapping->fs, &mapping->map);
+    file_map_detach(mapping);
+    *mapping = (struct file_map){ 0 };
 }
 
 bool names_next(struct str *rest, struct str *name)

@@ -48,27 +48,28 @@ struct file_out {
 };
 #define FILE_OUT_BUFFER (128u << 10)
 
-MUST_CHECK bool file_out_open(struct file_out *o, struct fs *fs, struct str path,
-                              struct err *err); /* Creates or truncates the file. */
+/* Creates or truncates the file. */
+MUST_CHECK bool file_out_open(struct file_out *out, struct fs *fs, struct str path,
+                              struct err *err);
 
 /* Returns the size of the file including the buffered bytes. */
-static inline uint64_t file_out_size(const struct file_out *o)
+static inline uint64_t file_out_size(const struct file_out *out)
 {
-    return o->at + o->pending.n;
+    return out->at + out->pending.n;
 }
 
-/* Appends n bytes, and first flushes the buffer if they do not fit. Errors go to o->err. */
-void file_out_append(struct file_out *o, const void *p, size_t n);
+/* Appends n bytes, and first flushes the buffer if they do not fit. Errors go to out->err. */
+void file_out_append(struct file_out *out, const void *p, size_t n);
 
 /* Reads back up to n bytes from offset `at` into p and returns them. Returns an empty string after
  * an error. */
-struct str file_out_read(struct file_out *o, uint64_t at, void *p, size_t n);
+struct str file_out_read(struct file_out *out, uint64_t at, void *p, size_t n);
 
 /* Flushes, syncs and closes the file. On failure, `err` is the first error that occurred. */
-MUST_CHECK bool file_out_finish(struct file_out *o, struct err *err);
+MUST_CHECK bool file_out_finish(struct file_out *out, struct err *err);
 
 /* Closes the file without flushing. It is safe if the file is not open. */
-void file_out_abandon(struct file_out *o);
+void file_out_abandon(struct file_out *out);
 
 /* A read-only mapping of a whole file. An empty file has an empty mapping. */
 struct file_map {
@@ -76,20 +77,21 @@ struct file_map {
     struct fs_file *file;
     struct fs_map map;
 };
-MUST_CHECK bool file_map_open(struct file_map *m, struct fs *fs, struct str path, struct err *err);
+MUST_CHECK bool file_map_open(struct file_map *mapping, struct fs *fs, struct str path,
+                              struct err *err);
 
 /* Allows the pages in [from, upto) to be evicted from the process. They remain readable. `upto` is
  * clamped to the file size. */
-void file_map_evict(const struct file_map *m, uint64_t from, uint64_t upto);
+void file_map_evict(const struct file_map *mapping, uint64_t from, uint64_t upto);
 
 /* Closes the file but keeps the mapping. */
-void file_map_detach(struct file_map *m);
+void file_map_detach(struct file_map *mapping);
 
 /* Unmaps and closes the file. It is safe if the file is not open. */
-void file_map_close(struct file_map *m);
+void file_map_close(struct file_map *mapping);
 
-/* Takes the next name from a NUL-separated list that fs->list returned. Returns false at the end.
- */
+/* Takes the next name from a NUL-separated list that fs->list returned. Returns false at the
+ * end. */
 bool names_next(struct str *rest, struct str *name);
 
 /* Parses a file name that consists of a decimal number below 2^31, with optional leading zeros. */

@@ -38,45 +38,45 @@ struct block_meta {
 
 /* Returns the metadata for a block that is not the result of a compaction. It has level 1 and is
  * its own source. */
-struct block_meta block_meta_first(struct ulid u, int64_t mint, int64_t maxt);
-void block_meta_deinit(struct block_meta *m);
+struct block_meta block_meta_first(struct ulid ulid, int64_t mint, int64_t maxt);
+void block_meta_deinit(struct block_meta *meta);
 
 /* Makes a deep copy. The previous contents of *out are not freed. */
-void block_meta_copy(const struct block_meta *m, struct block_meta *out);
+void block_meta_copy(const struct block_meta *meta, struct block_meta *out);
 
 /* Adds a source unless it is present, and keeps the list sorted. */
-void block_meta_add_source(struct block_meta *m, const struct ulid *u);
-bool block_meta_has_source(const struct block_meta *m, const struct ulid *u);
+void block_meta_add_source(struct block_meta *meta, const struct ulid *ulid);
+bool block_meta_has_source(const struct block_meta *meta, const struct ulid *ulid);
 
 /* Compares two block_meta structs for qsort(), by mint and then by ULID. */
 int block_meta_cmp(const void *a, const void *b);
-void block_meta_add_parent(struct block_meta *m, const struct block_meta *parent);
+void block_meta_add_parent(struct block_meta *meta, const struct block_meta *parent);
 
 /* Returns false for the kinds of blocks that do not count toward the minimum valid time of the
  * head. */
-static inline bool block_meta_is_in_order(const struct block_meta *m)
+static inline bool block_meta_is_in_order(const struct block_meta *meta)
 {
-    return !m->from_out_of_order && !m->from_stale_series && !m->from_selected_series;
+    return !meta->from_out_of_order && !meta->from_stale_series && !meta->from_selected_series;
 }
 
-/* Sets *json to the value of an unknown member, which is valid until m changes. Returns false if
+/* Sets *json to the value of an unknown member, which is valid until meta changes. Returns false if
  * there is no such member. */
-bool block_meta_extra(const struct block_meta *m, struct str name, struct str *json);
+bool block_meta_extra(const struct block_meta *meta, struct str name, struct str *json);
 
 /* Adds an unknown member at the end, replacing any existing one with that name. */
-void block_meta_set_extra(struct block_meta *m, struct str name, struct str json);
+void block_meta_set_extra(struct block_meta *meta, struct str name, struct str json);
 
 /* Appends the JSON text to `out`, formatted as Prometheus formats it. */
-void block_meta_encode(const struct block_meta *m, struct buf *out);
+void block_meta_encode(const struct block_meta *meta, struct buf *out);
 
-/* Parses JSON into *m. Fails on invalid syntax, a version other than 1 or a missing ULID, in which
- * case *m needs no cleanup. */
-MUST_CHECK bool block_meta_decode(struct str json, struct block_meta *m, struct err *err);
+/* Parses JSON into *meta. Fails on invalid syntax, a version other than 1 or a missing ULID, in
+ * which case *meta needs no cleanup. */
+MUST_CHECK bool block_meta_decode(struct str json, struct block_meta *meta, struct err *err);
 
 /* Read and atomically replace <dir>/meta.json. */
-MUST_CHECK bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *m,
+MUST_CHECK bool block_meta_read(struct fs *fs, struct str dir, struct block_meta *meta,
                                 struct err *err);
-MUST_CHECK bool block_meta_write(struct fs *fs, struct str dir, const struct block_meta *m,
+MUST_CHECK bool block_meta_write(struct fs *fs, struct str dir, const struct block_meta *meta,
                                  struct err *err);
 
 #endif

@@ -1,5 +1,5 @@
 /* Merges the samples of replicas that scraped the same target, without increasing the sample rate.
- * Penalty deduplication as a chain of stages in an array.
+ * The merge is a chain of stages in an array.
  *
  * Stage i has two inputs: its own lane i, and stage i - 1 on its left. Every stage holds its
  * current output sample. To advance the last stage, penalty_next() walks along the chain. It steps
@@ -31,51 +31,53 @@ static void raise_counters(struct penalty_lane *first, struct penalty_lane *last
 /* Sets the current sample of a stage to the earlier of the samples of its inputs. */
 static inline void choose(struct penalty_lane *lanes, struct penalty_lane *own)
 {
-    struct penalty_stage *s = &own->stage;
+    struct penalty_stage *stage = &own->stage;
     const struct penalty_stage *left = own > lanes && own[-1].stage.source ? &own[-1].stage : NULL;
 
     if (own->at < own->count && (!left || time_of(own) < left->t)) {
-        s->source = own;
-        s->t = time_of(own);
+        stage->source = own;
+        stage->t = time_of(own);
     } else if (left) {
-        s->source = left->source;
-        s->t = left->t;
+        stage->source = left->source;
+        stage->t = left->t;
     } else {
-        s->source = NULL;
+        stage->source = NULL;
         return;
     }
 
-    if (own->counter && s->previous_input == (s->source == own ? PENALTY_LEFT : PENALTY_OWN))
-        raise_counters(lanes, own, s->previous_value);
+    /* A change of input must not look like a counter reset. */
+    if (own->counter &&
+        stage->previous_input == (stage->source == own ? PENALTY_LEFT : PENALTY_OWN))
+        raise_counters(lanes, own, stage->previous_value);
 }
 
 /* Returns the time up to which the input that did not supply the current sample is skipped. */
-static inline int64_t penalty_end(const struct penalty_stage *s)
+static inline int64_t penalty_end(const struct penalty_stage *stage)
 {
     int64_t penalty_ms = FIRST_PENALTY_MS, end;
-    if (s->previous_input != PENALTY_NEITHER &&
-        (__builtin_sub_overflow(s->t, s->previous_t, &penalty_ms) ||
+    if (stage->previous_input != PENALTY_NEITHER &&
+        (__builtin_sub_overflow(stage->t, stage->previous_t, &penalty_ms) ||
          __builtin_mul_overflow(penalty_ms, 2, &penalty_ms)))
         return INT64_MAX;
-    return __builtin_add_overflow(s->t, penalty_ms, &end) ? INT64_MAX : end;
+    return __builtin_add_overflow(stage->t, penalty_ms, &end) ? INT64_MAX : end;
 }
 
 /* Consumes the current sample of a stage, and applies the penalty to its other input. */
 static inline void consume(struct penalty_lane *own)
 {
-    struct penalty_stage *s = &own->stage;
-    const int64_t end = penalty_end(s);
+    struct penalty_stage *stage = &own->stage;
+    const int64_t end = penalty_end(stage);
     if (own->counter)
-        s->previous_value = s->source->counter[s->source->at] + s->source->offset;
-    s->previous_t = s->t;
+        stage->previous_value = stage->source->counter[stage->source->at] + stage->source->offset;
+    stage->previous_t = stage->t;
 
-    if (s->source == own) {
-        s->previous_input = PENALTY_OWN;
-        s->left_skip_t = end;
+    if (stage->source == own) {
+        stage->previous_input = PENALTY_OWN;
+        stage->left_skip_t = end;
         own->at++;
     } else {
-        s->previous_input = PENALTY_LEFT;
-        s->left_skip_t = s->t;
+        stage->previous_input = PENALTY_LEFT;
+        stage->left_skip_t = stage->t;
         while (own->at < own->count && time_of(own) <= end)
             own->at++;
     }
@@ -90,11 +92,13 @@ const struct penalty_lane *penalty_first(struct penalty_lane *lanes, size_t coun
 
 const struct penalty_lane *penalty_next(struct penalty_lane *lanes, size_t count)
 {
-    struct penalty_lane *const last = &lanes[count - 1], *lane = last;
+    struct penalty_lane *const last = &lanes[count - 1];
+    struct penalty_lane *lane = last;
     consume(lane);
     for (;;) {
         if (lane > lanes && lane[-1].stage.source && lane[-1].stage.t <= lane->stage.left_skip_t) {
-            consume(--lane);
+            lane--;
+            consume(lane);
             continue;
         }
 
@@ -116,11 +120,15 @@ void penalty_merge(const struct raw_samples *a, const struct raw_samples *b, str
     };
 
     out->n = 0;
-    const struct penalty_lane *lane = penalty_first(lanes, 2), *previous = lane;
-    for (; lane; previous = lane, lane = penalty_next(lanes, 2)) {
-        struct raw_sample sample = (lane == lanes ? a : b)->v[lane->at];
+    const struct penalty_lane *lane = penalty_first(lanes, 2);
+    const struct penalty_lane *previous = lane;
+    while (lane) {
+        const struct raw_samples *input = lane == lanes ? a : b;
+        struct raw_sample sample = input->v[lane->at];
         if (lane != previous)
             raw_clear_reset_hint(&sample, arena);
         raw_samples_push(out, &sample);
+        previous = lane;
+        lane = penalty_next(lanes, 2);
     }
 }

@@ -1,4 +1,4 @@
-/* Chooses the blocks for the next compaction. The compaction planner, as one pass over the blocks
+/* Chooses the blocks for the next compaction in one pass over the blocks
  * from the oldest to the newest.
  *
  * Each block is shown to three trackers, one for each kind of candidate in planner.h. The window
@@ -40,106 +40,110 @@ static int64_t duration_ms(int64_t mint, int64_t maxt)
 /* Returns the first multiple of range_ms that is greater than t. */
 static int64_t next_multiple(int64_t t, int64_t range_ms)
 {
-    const int64_t rest = t % range_ms, distance = rest < 0 ? -rest : range_ms - rest;
+    const int64_t rest = t % range_ms;
+    const int64_t distance = rest < 0 ? -rest : range_ms - rest;
     return t > INT64_MAX - distance ? INT64_MAX : t + distance;
 }
 
 /* Extends the current run of overlapping blocks, or begins a new one while none has been found. */
-static void track_overlap(struct scan *s, size_t index, const struct block_meta *m)
+static void track_overlap(struct scan *scan, size_t index, const struct block_meta *meta)
 {
-    if (m->mint < s->overlap_maxt) {
-        s->overlap.reason = PLANNER_OVERLAP;
-        s->overlap.end = index + 1;
-        if (m->maxt > s->overlap_maxt)
-            s->overlap_maxt = m->maxt;
-    } else if (s->overlap.reason == PLANNER_NOTHING) {
-        s->overlap.first = index;
-        s->overlap_maxt = m->maxt;
+    if (meta->mint < scan->overlap_maxt) {
+        scan->overlap.reason = PLANNER_OVERLAP;
+        scan->overlap.end = index + 1;
+        if (meta->maxt > scan->overlap_maxt)
+            scan->overlap_maxt = meta->maxt;
+    } else if (scan->overlap.reason == PLANNER_NOTHING) {
+        scan->overlap.first = index;
+        scan->overlap_maxt = meta->maxt;
     }
 }
 
 /* Closes the open window of a range, and makes it the candidate if it qualifies. */
-static void close_window(struct scan *s, size_t level)
+static void close_window(struct scan *scan, size_t level)
 {
-    struct window *w = &s->windows[level];
+    struct window *window = &scan->windows[level];
     const bool finished =
-        duration_ms(w->mint, w->maxt) == s->options->ranges_ms[level] || w->maxt <= s->settled_maxt;
-    if (w->open && finished && !w->failed && w->end - w->first >= 2) {
-        s->window = (struct planner_choice){ PLANNER_WINDOW, w->first, w->end };
-        s->levels = level;
+        duration_ms(window->mint, window->maxt) == scan->options->ranges_ms[level] ||
+        window->maxt <= scan->settled_maxt;
+    if (window->open && finished && !window->failed && window->end - window->first >= 2) {
+        scan->window = (struct planner_choice){ PLANNER_WINDOW, window->first, window->end };
+        scan->levels = level;
     }
-    w->open = false;
+    window->open = false;
 }
 
-static void track_window(struct scan *s, size_t level, size_t index, const struct planner_block *b)
+/* Adds a block to the open window of a range, or starts the next window with it. */
+static void track_window(struct scan *scan, size_t level, size_t index,
+                         const struct planner_block *block)
 {
-    struct window *w = &s->windows[level];
-    const struct block_meta *m = b->meta;
-    if (w->open && m->maxt > w->limit)
-        close_window(s, level);
+    struct window *window = &scan->windows[level];
+    const struct block_meta *meta = block->meta;
+    if (window->open && meta->maxt > window->limit)
+        close_window(scan, level);
 
-    if (!w->open) {
+    if (!window->open) {
         /* A block that crosses the end of its window belongs to no window. */
-        const int64_t limit = next_multiple(m->mint, s->options->ranges_ms[level]);
-        if (m->maxt > limit)
+        const int64_t limit = next_multiple(meta->mint, scan->options->ranges_ms[level]);
+        if (meta->maxt > limit)
             return;
-        *w = (struct window){ .open = true, .limit = limit, .mint = m->mint };
+        *window = (struct window){ .open = true, .limit = limit, .mint = meta->mint };
     }
 
-    w->failed |= m->failed;
-    w->maxt = m->maxt;
+    window->failed |= meta->failed;
+    window->maxt = meta->maxt;
 
     /* Extend the run if this block adjoins it. Otherwise replace it, unless it is long enough. */
-    if (b->excluded)
+    if (block->excluded)
         return;
-    if (w->end == index) {
-        w->end++;
-    } else if (w->end - w->first < 2) {
-        w->first = index;
-        w->end = index + 1;
+    if (window->end == index) {
+        window->end++;
+    } else if (window->end - window->first < 2) {
+        window->first = index;
+        window->end = index + 1;
     }
 }
 
-static void track_tombstones(struct scan *s, size_t index, const struct block_meta *m)
+static void track_tombstones(struct scan *scan, size_t index, const struct block_meta *meta)
 {
-    const struct planner_options *o = s->options;
-    const uint64_t tombstones = m->stats.tombstones, series = m->stats.series;
+    const struct planner_options *options = scan->options;
+    const uint64_t tombstones = meta->stats.tombstones, series = meta->stats.series;
     bool rewrite = tombstones > (series + 1) / SERIES_PER_TOMBSTONE;
 
     /* A short block also withdraws the candidate among the older blocks. */
-    if (duration_ms(m->mint, m->maxt) < o->ranges_ms[o->ranges_count / 2]) {
-        s->tombstones = (struct planner_choice){ PLANNER_NOTHING, 0, 0 };
-        rewrite = o->purge_short_blocks && tombstones > 0 && tombstones >= series;
+    if (duration_ms(meta->mint, meta->maxt) < options->ranges_ms[options->ranges_count / 2]) {
+        scan->tombstones = (struct planner_choice){ PLANNER_NOTHING, 0, 0 };
+        rewrite = options->purge_short_blocks && tombstones > 0 && tombstones >= series;
     }
     if (rewrite)
-        s->tombstones = (struct planner_choice){ PLANNER_TOMBSTONES, index, index + 1 };
+        scan->tombstones = (struct planner_choice){ PLANNER_TOMBSTONES, index, index + 1 };
 }
 
 struct planner_choice planner_choose(const struct planner_block *blocks, size_t count,
                                      const struct planner_options *options)
 {
     ASSERT(options->ranges_count >= 1 && options->ranges_count <= PLANNER_RANGES_MAX);
-    struct scan s = { .options = options,
-                      .overlap_maxt = INT64_MIN,
-                      .levels = options->ranges_count,
-                      .settled_maxt = count >= 2 ? blocks[count - 2].meta->mint : INT64_MIN };
+    struct scan scan = { .options = options,
+                         .overlap_maxt = INT64_MIN,
+                         .levels = options->ranges_count,
+                         .settled_maxt = count >= 2 ? blocks[count - 2].meta->mint : INT64_MIN };
 
     for (size_t i = 0; i < count; i++) {
-        const struct planner_block *b = &blocks[i];
-        if (options->merge_overlaps && !b->excluded)
-            track_overlap(&s, i, b->meta);
+        const struct planner_block *block = &blocks[i];
+        if (options->merge_overlaps && !block->excluded)
+            track_overlap(&scan, i, block->meta);
         if (i == count - 1)
             break;
 
-        for (size_t level = 1; level < s.levels; level++)
-            track_window(&s, level, i, b);
-        if (!b->excluded)
-            track_tombstones(&s, i, b->meta);
+        for (size_t level = 1; level < scan.levels; level++)
+            track_window(&scan, level, i, block);
+        if (!block->excluded)
+            track_tombstones(&scan, i, block->meta);
     }
-    for (size_t level = 1; level < s.levels; level++)
-        close_window(&s, level);
+    for (size_t level = 1; level < scan.levels; level++)
+        close_window(&scan, level);
 
-    if (s.overlap.reason != PLANNER_NOTHING)
-        return s.overlap;
-    return s.window.reason != PLANNER_NOTHING ? s.window : s.tombstones;
+    if (scan.overlap.reason != PLANNER_NOTHING)
+        return scan.overlap;
+    return scan.window.reason != PLANNER_NOTHING ? scan.window : scan.tombstones;
 }

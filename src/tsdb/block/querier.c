@@ -8,6 +8,7 @@
 #include "tsdb/block/block.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "model/storage/interrupt.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/rechunk.h"
@@ -29,8 +30,8 @@ struct block_querier {
 };
 struct block_series {
     struct series base;
-    struct block_querier *q;
-    const struct intervals *gone;
+    struct block_querier *querier;
+    const struct intervals *deleted;
     size_t chunks_count;
 
     /* The labels follow the chunks unless the querier reuses one array. */
@@ -38,7 +39,7 @@ struct block_series {
 };
 struct block_set {
     struct series_set base;
-    struct block_querier *q;
+    struct block_querier *querier;
     struct postings *postings;
     size_t left; /* The number of series that the limit still allows. */
 
@@ -52,11 +53,11 @@ struct block_set {
 };
 
 /* Adds the block's name to the error, and marks the block if it is corrupt. Returns false. */
-static bool read_failed(const struct block_querier *q, struct err *err)
+static bool read_failed(const struct block_querier *querier, struct err *err)
 {
     if (err->code == ERR_CORRUPT)
-        atomic_store(&q->block->corrupt, true);
-    return err_wrap(err, "block %s", q->block->meta.ulid.text);
+        atomic_store(&querier->block->corrupt, true);
+    return err_wrap(err, "block %s", querier->block->meta.ulid.text);
 }
 
 /* ---- Series ---- */
@@ -64,47 +65,50 @@ static bool read_failed(const struct block_querier *q, struct err *err)
 static bool series_columns(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                            struct err *err)
 {
-    struct block_series *s = container_of(base, struct block_series, base);
-    size_t n0 = out->n, hn0 = out->hn;
-    mint = mint > s->q->base.mint ? mint : s->q->base.mint;
-    maxt = maxt < s->q->base.maxt ? maxt : s->q->base.maxt;
+    struct block_series *series = container_of(base, struct block_series, base);
+    size_t first_float = out->n, first_histogram = out->hn;
+    mint = max_i64(mint, series->querier->base.mint);
+    maxt = min_i64(maxt, series->querier->base.maxt);
 
-    for (size_t i = 0; i < s->chunks_count; i++) {
-        const struct index_chunk *c = &s->chunks[i];
+    for (size_t i = 0; i < series->chunks_count; i++) {
+        const struct index_chunk *chunk = &series->chunks[i];
         struct chunk_bytes data;
-        if (c->maxt < mint || c->mint > maxt || intervals_contain(s->gone, c->mint, c->maxt))
+        if (chunk->maxt < mint || chunk->mint > maxt ||
+            intervals_contain(series->deleted, chunk->mint, chunk->maxt))
             continue;
 
-        if (i + 1 < s->chunks_count)
-            segments_prefetch(&s->q->block->chunks, c[1].ref);
-        if (!segments_chunk(&s->q->block->chunks, c->ref, &data, err) ||
+        if (i + 1 < series->chunks_count)
+            segments_prefetch(&series->querier->block->chunks, chunk[1].ref);
+        if (!segments_chunk(&series->querier->block->chunks, chunk->ref, &data, err) ||
             !chunk_decode(data.encoding, data.bytes, mint, maxt, out, err))
-            return read_failed(s->q, err);
-        segments_scan_at(&s->q->block->chunks, &s->q->scan, c->ref);
+            return read_failed(series->querier, err);
+        segments_scan_at(&series->querier->block->chunks, &series->querier->scan, chunk->ref);
     }
 
-    columns_drop_intervals(out, n0, hn0, s->gone);
+    rechunk_drop_deleted(out, first_float, first_histogram, series->deleted);
     return true;
 }
 
 static bool series_encoded(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                            void *arg, struct err *err)
 {
-    struct block_series *s = container_of(base, struct block_series, base);
-    for (size_t i = 0; i < s->chunks_count; i++) {
-        const struct index_chunk *c = &s->chunks[i];
+    struct block_series *series = container_of(base, struct block_series, base);
+    for (size_t i = 0; i < series->chunks_count; i++) {
+        const struct index_chunk *chunk = &series->chunks[i];
         struct chunk_bytes data;
-        if (c->maxt < mint || c->mint > maxt || intervals_contain(s->gone, c->mint, c->maxt))
+        if (chunk->maxt < mint || chunk->mint > maxt ||
+            intervals_contain(series->deleted, chunk->mint, chunk->maxt))
             continue;
 
-        if (!segments_chunk(&s->q->block->chunks, c->ref, &data, err))
-            return read_failed(s->q, err);
-        segments_prefetch(&s->q->block->chunks, c->ref + segments_chunk_bytes(&data));
+        if (!segments_chunk(&series->querier->block->chunks, chunk->ref, &data, err))
+            return read_failed(series->querier, err);
+        segments_prefetch(&series->querier->block->chunks,
+                          chunk->ref + segments_chunk_bytes(&data));
 
-        struct encoded_chunk e = { c->mint, c->maxt, data.encoding, data.bytes };
-        bool ok = intervals_overlap(s->gone, c->mint, c->maxt)
-                      ? chunk_without(&e, s->gone, visit, arg, err)
-                      : visit(arg, &e, err);
+        struct encoded_chunk encoded = { chunk->mint, chunk->maxt, data.encoding, data.bytes };
+        bool ok = intervals_overlap(series->deleted, chunk->mint, chunk->maxt)
+                      ? chunk_without(&encoded, series->deleted, visit, arg, err)
+                      : visit(arg, &encoded, err);
         if (!ok)
             return false;
     }
@@ -120,20 +124,21 @@ static bool out_of_memory(struct err *err)
     return err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
 }
 
-/* Finds the chunks of q->scratch that overlap the query range. Returns their number, or 0 if all of
- * them are deleted (Q2). */
-static size_t chunks_in_range(const struct block_querier *q, const struct intervals *gone,
+/* Finds the chunks of querier->scratch that overlap the query range. Returns their number, or 0 if
+ * all of them are deleted (Q2). */
+static size_t chunks_in_range(const struct block_querier *querier, const struct intervals *deleted,
                               const struct index_chunk **first)
 {
-    const struct index_chunk *from = q->scratch.chunks, *to = from + q->scratch.chunks_count;
-    while (from < to && from->maxt < q->base.mint)
+    const struct index_chunk *from = querier->scratch.chunks,
+                             *to = from + querier->scratch.chunks_count;
+    while (from < to && from->maxt < querier->base.mint)
         from++;
-    while (to > from && to[-1].mint > q->base.maxt)
+    while (to > from && to[-1].mint > querier->base.maxt)
         to--;
 
     *first = from;
-    for (const struct index_chunk *c = from; c < to; c++)
-        if (!intervals_contain(gone, c->mint, c->maxt))
+    for (const struct index_chunk *chunk = from; chunk < to; chunk++)
+        if (!intervals_contain(deleted, chunk->mint, chunk->maxt))
             return (size_t)(to - from);
     return 0;
 }
@@ -142,53 +147,59 @@ static size_t chunks_in_range(const struct block_querier *q, const struct interv
  * buffers alternate. */
 static struct block_series *alloc_series(struct block_set *set, size_t bytes)
 {
-    struct series_buffer *r = &set->buffers[set->current_buffer ^= 1];
-    if (!set->base.may_reuse || bytes > r->bytes)
-        *r = (struct series_buffer){ arena_try_alloc(set->q->base.arena, bytes), bytes };
-    r->bytes = r->p ? r->bytes : 0;
-    return r->p;
+    set->current_buffer ^= 1;
+    struct series_buffer *buffer = &set->buffers[set->current_buffer];
+    if (!set->base.may_reuse || bytes > buffer->bytes)
+        *buffer = (struct series_buffer){ arena_try_alloc(set->querier->base.arena, bytes), bytes };
+    if (!buffer->p)
+        buffer->bytes = 0;
+    return buffer->p;
 }
 
 /* Sets *out to the next series with data in the range, or to NULL at the end. */
 static bool find_series(struct block_set *set, struct series **out, struct err *err)
 {
-    struct block_querier *q = set->q;
+    struct block_querier *querier = set->querier;
     const struct index_chunk *chunks = NULL;
-    const struct intervals *gone = NULL;
-    size_t n = 0;
+    const struct intervals *deleted = NULL;
+    size_t chunks_count = 0;
     *out = NULL;
 
-    while (n == 0) {
+    while (chunks_count == 0) {
         if (!set->left || !postings_next(set->postings)) {
             set->left = 0;
             return true;
         }
 
-        if (!index_series_read(&q->block->index, set->postings->at, &q->scratch, err))
-            return read_failed(q, err);
-        gone = tombstones_get(&q->tombstones->t, set->postings->at);
-        n = chunks_in_range(q, gone, &chunks);
+        if (!index_series_read(&querier->block->index, set->postings->at, &querier->scratch, err))
+            return read_failed(querier, err);
+        deleted = tombstones_get(&querier->tombstones->set, set->postings->at);
+        chunks_count = chunks_in_range(querier, deleted, &chunks);
     }
 
-    segments_prefetch(&q->block->chunks, chunks->ref);
-    const size_t labels = q->scratch.labels_count, labels_bytes = labels * sizeof(struct label);
-    struct block_series *s =
-        alloc_series(set, sizeof *s + n * sizeof *chunks + (q->reuses_labels ? 0 : labels_bytes));
-    if (!s)
+    segments_prefetch(&querier->block->chunks, chunks->ref);
+    const size_t labels_count = querier->scratch.labels_count;
+    const size_t labels_bytes = labels_count * sizeof(struct label);
+    struct block_series *series =
+        alloc_series(set, sizeof *series + chunks_count * sizeof *chunks +
+                              (querier->reuses_labels ? 0 : labels_bytes));
+    if (!series)
         return out_of_memory(err);
 
-    if (q->reuses_labels)
-        MEM_RESERVE(q->label_buffer, q->label_buffer_capacity, labels + 1);
-    struct label *v = q->reuses_labels ? q->label_buffer : (struct label *)(s->chunks + n);
-    *s = (struct block_series){ .base = { .ops = &series_ops, .labels = { v, labels } },
-                                .q = q,
-                                .gone = gone,
-                                .chunks_count = n };
-    memcpy(s->chunks, chunks, n * sizeof *chunks);
+    if (querier->reuses_labels)
+        MEM_RESERVE(querier->label_buffer, querier->label_buffer_capacity, labels_count + 1);
+    struct label *labels = querier->reuses_labels ? querier->label_buffer
+                                                  : (struct label *)(series->chunks + chunks_count);
+    *series =
+        (struct block_series){ .base = { .ops = &series_ops, .labels = { labels, labels_count } },
+                               .querier = querier,
+                               .deleted = deleted,
+                               .chunks_count = chunks_count };
+    memcpy(series->chunks, chunks, chunks_count * sizeof *chunks);
 
     set->left--;
-    *out = &s->base;
-    return index_series_labels(&q->block->index, &q->scratch, v, err);
+    *out = &series->base;
+    return index_series_labels(&querier->block->index, &querier->scratch, labels, err);
 }
 
 static bool set_next(struct series_set *base, struct series **out, struct err *err)
@@ -197,7 +208,8 @@ static bool set_next(struct series_set *base, struct series **out, struct err *e
     *out = set->ahead;
     if (!*out && !find_series(set, out, err))
         return false;
-    return set->q->reuses_labels || find_series(set, &set->ahead, err);
+    /* Reading ahead would overwrite a label array that is reused. */
+    return set->querier->reuses_labels || find_series(set, &set->ahead, err);
 }
 
 static const struct series_set_ops set_ops = { .next = set_next };
@@ -207,17 +219,19 @@ static struct block_querier *querier_of(struct querier *q)
     return container_of(q, struct block_querier, base);
 }
 
-static bool block_select(struct querier *base, const struct matchers *ms,
+static bool block_select(struct querier *base, const struct matchers *matchers,
                          const struct select_hints *hints, struct series_set **out, struct err *err)
 {
-    struct block_querier *q = querier_of(base);
-    struct postings *p = postings_for_matchers(&q->block->index.source, base->arena, ms, err);
-    if (!p)
-        return read_failed(q, err);
+    struct block_querier *querier = querier_of(base);
+    struct postings *postings =
+        postings_for_matchers(&querier->block->index.source, base->arena, matchers, err);
+    if (!postings)
+        return read_failed(querier, err);
 
     struct block_set *set = ARENA_NEW(base->arena, struct block_set);
-    *set =
-        (struct block_set){ .base = { .ops = &set_ops }, .q = q, .postings = p, .left = SIZE_MAX };
+    *set = (struct block_set){
+        .base = { .ops = &set_ops }, .querier = querier, .postings = postings, .left = SIZE_MAX
+    };
     if (hints && hints->limit)
         set->left = hints->limit;
     *out = &set->base;
@@ -227,8 +241,8 @@ static bool block_select(struct querier *base, const struct matchers *ms,
 /* ---- Label names and values ---- */
 
 struct values_walk {
-    struct block_querier *q;
-    const struct matchers *ms; /* Those that apply to `name` are tested against each value. */
+    struct block_querier *querier;
+    const struct matchers *matchers; /* Those that apply to `name` are tested against each value. */
     struct str name;
     const uint32_t *refs; /* The series that satisfy the matchers, or NULL for all series. */
     size_t refs_count, limit, capacity;
@@ -236,12 +250,12 @@ struct values_walk {
     struct err err;
 };
 
-static bool strs_push(struct arena *a, struct strs *s, size_t *capacity, struct str v,
+static bool strs_push(struct arena *arena, struct strs *s, size_t *capacity, struct str v,
                       struct err *err)
 {
     if (s->n == *capacity) {
         size_t more = *capacity ? *capacity * 2 : 64;
-        struct str *grown = arena_try_alloc_array(a, more, sizeof *grown);
+        struct str *grown = arena_try_alloc_array(arena, more, sizeof *grown);
         if (!grown)
             return err_set(err, ERR_LIMIT, "too many label values: the query's memory is full");
         if (s->n)
@@ -256,124 +270,130 @@ static bool strs_push(struct arena *a, struct strs *s, size_t *capacity, struct 
 /* Collects a value if it satisfies the matchers and belongs to a matching series. */
 static bool values_visit(void *arg, struct str value, uint64_t list_at)
 {
-    struct values_walk *w = arg;
-    struct block_querier *q = w->q;
-    for (size_t i = 0; i < w->ms->n; i++) {
-        if (!storage_may_continue(&w->err))
+    struct values_walk *walk = arg;
+    struct block_querier *querier = walk->querier;
+    for (size_t i = 0; i < walk->matchers->n; i++) {
+        if (!storage_may_continue(&walk->err))
             return false;
-        if (str_eq(w->ms->v[i].name, w->name) && !matcher_matches_value(&w->ms->v[i], value))
+        if (str_eq(walk->matchers->v[i].name, walk->name) &&
+            !matcher_matches_value(&walk->matchers->v[i], value))
             return true;
     }
 
-    if (w->refs) {
+    if (walk->refs) {
         const uint8_t *list;
         size_t n;
-        if (!index_list(&q->block->index, list_at, &list, &n, &w->err))
+        if (!index_list(&querier->block->index, list_at, &list, &n, &walk->err))
             return false;
-        struct arena *a = q->base.arena;
-        struct postings **pair = arena_alloc_array(a, 2, sizeof(struct postings *));
-        pair[0] = postings_be(a, list, n);
-        pair[1] = postings_list(a, w->refs, w->refs_count);
-        if (!postings_next(postings_and(a, pair, 2)))
+        struct arena *arena = querier->base.arena;
+        struct postings **pair = arena_alloc_array(arena, 2, sizeof(struct postings *));
+        pair[0] = postings_be(arena, list, n);
+        pair[1] = postings_list(arena, walk->refs, walk->refs_count);
+        if (!postings_next(postings_and(arena, pair, 2)))
             return true;
     }
 
-    return strs_push(q->base.arena, w->out, &w->capacity, value, &w->err) &&
-           (w->limit == 0 || w->out->n < w->limit);
+    return strs_push(querier->base.arena, walk->out, &walk->capacity, value, &walk->err) &&
+           (walk->limit == 0 || walk->out->n < walk->limit);
 }
 
 /* Collects the references of all matching series in the query's arena. */
-static bool matching_refs(struct block_querier *q, const struct matchers *ms, uint32_t **refs,
-                          size_t *n, struct err *err)
+static bool matching_refs(struct block_querier *querier, const struct matchers *matchers,
+                          uint32_t **refs, size_t *n, struct err *err)
 {
-    struct postings *p = postings_for_matchers(&q->block->index.source, q->base.arena, ms, err);
-    if (!p)
+    struct postings *postings =
+        postings_for_matchers(&querier->block->index.source, querier->base.arena, matchers, err);
+    if (!postings)
         return false;
 
-    *refs = arena_try_alloc_array(q->base.arena, p->estimate + 1, sizeof **refs);
+    *refs = arena_try_alloc_array(querier->base.arena, postings->estimate + 1, sizeof **refs);
     if (!*refs)
         return out_of_memory(err);
     *n = 0;
-    while (postings_next(p))
-        (*refs)[(*n)++] = p->at;
+    while (postings_next(postings))
+        (*refs)[(*n)++] = postings->at;
     return true;
 }
 
-static bool block_label_values(struct querier *base, struct str name, const struct matchers *ms,
-                               size_t limit, struct strs *out, struct err *err)
+static bool block_label_values(struct querier *base, struct str name,
+                               const struct matchers *matchers, size_t limit, struct strs *out,
+                               struct err *err)
 {
     static const struct matchers none = { 0 };
-    struct block_querier *q = querier_of(base);
-    struct values_walk w = {
-        .q = q, .ms = ms ? ms : &none, .name = name, .limit = limit, .out = out
-    };
+    struct block_querier *querier = querier_of(base);
+    struct values_walk walk = { .querier = querier,
+                                .matchers = matchers ? matchers : &none,
+                                .name = name,
+                                .limit = limit,
+                                .out = out };
     uint32_t *refs = NULL;
-    bool others = false;
+    bool matches_other_labels = false;
     *out = (struct strs){ 0 };
 
-    for (size_t i = 0; i < w.ms->n; i++)
-        others |= !str_eq(w.ms->v[i].name, name);
-    if (others) {
-        if (!matching_refs(q, w.ms, &refs, &w.refs_count, err))
+    for (size_t i = 0; i < walk.matchers->n; i++)
+        matches_other_labels |= !str_eq(walk.matchers->v[i].name, name);
+    if (matches_other_labels) {
+        if (!matching_refs(querier, walk.matchers, &refs, &walk.refs_count, err))
             return false;
-        if (w.refs_count == 0)
+        if (walk.refs_count == 0)
             return true;
-        w.refs = refs;
+        walk.refs = refs;
     }
 
-    if (!index_values(&q->block->index, name, STR_EMPTY, values_visit, &w, err))
+    if (!index_values(&querier->block->index, name, STR_EMPTY, values_visit, &walk, err))
         return false;
-    return w.err.code == ERR_NONE || err_copy(err, &w.err);
+    return walk.err.code == ERR_NONE || err_copy(err, &walk.err);
 }
 
 /* Collects the sorted label names of the matching series. */
-static bool names_of_series(struct block_querier *q, const struct matchers *ms, struct strs *out,
-                            struct err *err)
+static bool names_of_series(struct block_querier *querier, const struct matchers *matchers,
+                            struct strs *out, struct err *err)
 {
-    const struct index_reader *ix = &q->block->index;
-    struct postings *p = postings_for_matchers(&q->block->index.source, q->base.arena, ms, err);
-    size_t seen_bits = (size_t)ix->symbols_count + 1, capacity = 0;
-    bool ok = p != NULL;
+    const struct index_reader *index = &querier->block->index;
+    struct postings *postings =
+        postings_for_matchers(&querier->block->index.source, querier->base.arena, matchers, err);
+    size_t seen_bits = (size_t)index->symbols_count + 1;
+    size_t capacity = 0;
+    bool ok = postings != NULL;
     uint64_t *seen = mem_alloc_array(seen_bits / 64 + 1, sizeof *seen);
 
-    while (ok && postings_next(p)) {
-        ok = index_series_read(ix, p->at, &q->scratch, err);
-        for (size_t i = 0; ok && i < q->scratch.labels_count; i++) {
-            uint32_t symbol = q->scratch.symbols[2 * i];
+    while (ok && postings_next(postings)) {
+        ok = index_series_read(index, postings->at, &querier->scratch, err);
+        for (size_t i = 0; ok && i < querier->scratch.labels_count; i++) {
+            uint32_t symbol = querier->scratch.symbols[2 * i];
             struct str text;
             if (symbol < seen_bits && seen[symbol / 64] >> (symbol % 64) & 1)
                 continue;
             if (symbol < seen_bits)
                 seen[symbol / 64] |= UINT64_C(1) << (symbol % 64);
-            ok = index_symbol(ix, symbol, &text, err) &&
-                 strs_push(q->base.arena, out, &capacity, text, err);
+            ok = index_symbol(index, symbol, &text, err) &&
+                 strs_push(querier->base.arena, out, &capacity, text, err);
         }
     }
 
     mem_free(seen);
-    out->n = ok ? str_sort_unique(out->v, out->n, 0)
-                /* In index version 1, symbols are offsets that the bitmap may not cover, so
-                 * duplicates can remain. */
-                : 0;
+    /* In index version 1, symbols are offsets that the bitmap may not cover, so duplicates can
+     * remain. */
+    out->n = ok ? str_sort_unique(out->v, out->n, 0) : 0;
     return ok;
 }
 
-static bool block_label_names(struct querier *base, const struct matchers *ms, size_t limit,
+static bool block_label_names(struct querier *base, const struct matchers *matchers, size_t limit,
                               struct strs *out, struct err *err)
 {
-    struct block_querier *q = querier_of(base);
-    const struct index_reader *ix = &q->block->index;
+    struct block_querier *querier = querier_of(base);
+    const struct index_reader *index = &querier->block->index;
     *out = (struct strs){ 0 };
 
-    if (ms && ms->n) {
-        if (!names_of_series(q, ms, out, err))
+    if (matchers && matchers->n) {
+        if (!names_of_series(querier, matchers, out, err))
             return false;
     } else {
-        out->v = arena_try_alloc_array(base->arena, ix->names_count, sizeof *out->v);
+        out->v = arena_try_alloc_array(base->arena, index->names_count, sizeof *out->v);
         if (!out->v)
             return out_of_memory(err);
-        for (size_t i = 0; i < ix->names_count; i++)
-            out->v[out->n++] = ix->names[i].name;
+        for (size_t i = 0; i < index->names_count; i++)
+            out->v[out->n++] = index->names[i].name;
     }
 
     if (limit && out->n > limit)
@@ -383,12 +403,12 @@ static bool block_label_names(struct querier *base, const struct matchers *ms, s
 
 static void block_querier_close(struct querier *base)
 {
-    struct block_querier *q = querier_of(base);
-    segments_scan_end(&q->block->chunks, &q->scan);
-    index_series_deinit(&q->scratch);
-    mem_free(q->label_buffer);
-    tombstones_release(q->tombstones);
-    block_release(q->block);
+    struct block_querier *querier = querier_of(base);
+    segments_scan_end(&querier->block->chunks, &querier->scan);
+    index_series_deinit(&querier->scratch);
+    mem_free(querier->label_buffer);
+    block_tombstones_release(querier->tombstones);
+    block_release(querier->block);
 }
 
 static const struct querier_ops querier_ops = {
@@ -398,18 +418,18 @@ static const struct querier_ops querier_ops = {
     .close = block_querier_close,
 };
 
-struct querier *block_querier(struct block *b, struct arena *a, int64_t mint, int64_t maxt)
+struct querier *block_querier(struct block *block, struct arena *arena, int64_t mint, int64_t maxt)
 {
-    struct block_querier *q = ARENA_NEW(a, struct block_querier);
-    *q = (struct block_querier){
-        .base = { .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt },
-        .block = block_retain(b),
-        .tombstones = block_tombstones(b),
+    struct block_querier *querier = ARENA_NEW(arena, struct block_querier);
+    *querier = (struct block_querier){
+        .base = { .ops = &querier_ops, .arena = arena, .mint = mint, .maxt = maxt },
+        .block = block_retain(block),
+        .tombstones = block_tombstones(block),
         .scan.trail_bytes = maxt >= mint && (uint64_t)maxt - (uint64_t)mint <= SHORT_QUERY_MS
                                 ? SHORT_QUERY_TRAIL_BYTES
                                 : 0,
     };
-    return &q->base;
+    return &querier->base;
 }
 
 void block_querier_reuse_labels(struct querier *base)

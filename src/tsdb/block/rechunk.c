@@ -7,21 +7,22 @@
 #include "tsdb/block/rechunk.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "tsdb/block/chunkenc/chunk.h"
 #include "tsdb/block/chunkenc/histogram.h"
 #include "tsdb/block/chunkenc/xor.h"
 
-void raw_samples_push(struct raw_samples *s, const struct raw_sample *x)
+void raw_samples_push(struct raw_samples *samples, const struct raw_sample *sample)
 {
-    MEM_RESERVE(s->v, s->capacity, s->n + 1);
-    s->v[s->n++] = *x;
+    MEM_RESERVE(samples->v, samples->capacity, samples->n + 1);
+    samples->v[samples->n++] = *sample;
 }
 
-void raw_samples_deinit(struct raw_samples *s)
+void raw_samples_deinit(struct raw_samples *samples)
 {
-    mem_free(s->v);
-    columns_deinit(&s->decoded);
-    *s = (struct raw_samples){ 0 };
+    mem_free(samples->v);
+    columns_deinit(&samples->decoded);
+    *samples = (struct raw_samples){ 0 };
 }
 
 static bool keeps_sample(int64_t t, int64_t mint, int64_t maxt, const struct intervals *deleted)
@@ -29,14 +30,14 @@ static bool keeps_sample(int64_t t, int64_t mint, int64_t maxt, const struct int
     return t >= mint && t <= maxt && !(deleted && intervals_contain(deleted, t, t));
 }
 
-static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
+static bool decode_floats(const struct encoded_chunk *chunk, int64_t mint, int64_t maxt,
                           const struct intervals *deleted, struct raw_samples *out, struct err *err)
 {
     struct columns *columns = &out->decoded;
     columns_reset(columns);
-    if (!chunk_decode(c->encoding, c->bytes, mint, maxt, columns, err))
+    if (!chunk_decode(chunk->encoding, chunk->bytes, mint, maxt, columns, err))
         return false;
-    columns_drop_intervals(columns, 0, 0, deleted);
+    rechunk_drop_deleted(columns, 0, 0, deleted);
 
     MEM_RESERVE(out->v, out->capacity, out->n + columns->n);
     for (size_t i = 0, at = out->n, n = columns->n; i < n; i++)
@@ -45,71 +46,74 @@ static bool decode_floats(const struct encoded_chunk *c, int64_t mint, int64_t m
     return true;
 }
 
-bool raw_decode(const struct encoded_chunk *c, int64_t mint, int64_t maxt,
-                const struct intervals *deleted, struct arena *a, struct raw_samples *out,
+bool raw_decode(const struct encoded_chunk *chunk, int64_t mint, int64_t maxt,
+                const struct intervals *deleted, struct arena *arena, struct raw_samples *out,
                 struct err *err)
 {
-    struct histogram_reader r;
+    struct histogram_reader reader;
     struct err read_err = { 0 };
-    if (!chunk_encoding_known(c->encoding))
-        return err_set(err, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (%u)", c->encoding);
-    if (chunk_encoding_is_float(c->encoding))
-        return decode_floats(c, mint, maxt, deleted, out, err);
+    if (!chunk_encoding_known(chunk->encoding))
+        return err_set(err, ERR_INVALID, "invalid chunk encoding \"<unknown>\" (%u)",
+                       chunk->encoding);
+    if (chunk_encoding_is_float(chunk->encoding))
+        return decode_floats(chunk, mint, maxt, deleted, out, err);
 
-    if (!histogram_reader_init(&r, c->encoding, (const uint8_t *)c->bytes.p, c->bytes.n, a, err))
+    if (!histogram_reader_init(&reader, chunk->encoding, (const uint8_t *)chunk->bytes.p,
+                               chunk->bytes.n, arena, err))
         return false;
 
-    while (histogram_reader_next(&r, &read_err)) {
-        struct raw_sample s = { .t = r.t };
-        if (!keeps_sample(s.t, mint, maxt, deleted))
+    while (histogram_reader_next(&reader, &read_err)) {
+        struct raw_sample sample = { .t = reader.t };
+        if (!keeps_sample(sample.t, mint, maxt, deleted))
             continue;
-        if (r.is_float) {
-            struct float_histogram *fh = ARENA_NEW(a, struct float_histogram);
-            histogram_reader_float(&r, fh);
-            s.fh = fh;
+        if (reader.is_float) {
+            struct float_histogram *fh = ARENA_NEW(arena, struct float_histogram);
+            histogram_reader_float(&reader, fh);
+            sample.fh = fh;
         } else {
-            struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
-            histogram_reader_int(&r, h);
-            s.h = h;
+            struct int_histogram *h = ARENA_NEW(arena, struct int_histogram);
+            histogram_reader_int(&reader, h);
+            sample.h = h;
         }
-        raw_samples_push(out, &s);
+        raw_samples_push(out, &sample);
     }
     return read_err.code == ERR_NONE || err_copy(err, &read_err);
 }
 
-void raw_clear_reset_hint(struct raw_sample *s, struct arena *a)
+void raw_clear_reset_hint(struct raw_sample *sample, struct arena *arena)
 {
-    if (s->h && s->h->hint != RESET_GAUGE) {
-        struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
-        *h = *s->h;
+    if (sample->h && sample->h->hint != RESET_GAUGE) {
+        struct int_histogram *h = ARENA_NEW(arena, struct int_histogram);
+        *h = *sample->h;
         h->hint = RESET_UNKNOWN;
-        s->h = h;
-    } else if (s->fh && s->fh->hint != RESET_GAUGE) {
-        struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
-        *h = *s->fh;
+        sample->h = h;
+    } else if (sample->fh && sample->fh->hint != RESET_GAUGE) {
+        struct float_histogram *h = ARENA_NEW(arena, struct float_histogram);
+        *h = *sample->fh;
         h->hint = RESET_UNKNOWN;
-        s->fh = h;
+        sample->fh = h;
     }
 }
 
-void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct arena *a,
+void raw_merge(const struct raw_samples *x, const struct raw_samples *y, struct arena *arena,
                struct raw_samples *out)
 {
     ASSERT(out != x && out != y);
     size_t i = 0, j = 0;
-    int last = -1;
+    bool last_from_x = false;
     out->n = 0;
 
     while (i < x->n || j < y->n) {
-        int from = j == y->n || (i < x->n && x->v[i].t <= y->v[j].t) ? 0 : 1;
-        struct raw_sample s = from == 0 ? x->v[i] : y->v[j];
-        if (last >= 0 && last != from)
-            raw_clear_reset_hint(&s, a);
-        raw_samples_push(out, &s);
-        last = from;
+        const bool from_x = j == y->n || (i < x->n && x->v[i].t <= y->v[j].t);
+        struct raw_sample sample = from_x ? x->v[i] : y->v[j];
+        if (out->n > 0 && last_from_x != from_x)
+            raw_clear_reset_hint(&sample, arena);
+        raw_samples_push(out, &sample);
+        last_from_x = from_x;
 
-        if (from == 0) {
-            j += j < y->n && y->v[j].t == s.t;
+        if (from_x) {
+            if (j < y->n && y->v[j].t == sample.t)
+                j++;
             i++;
         } else {
             j++;
@@ -130,130 +134,137 @@ struct encoder {
 };
 
 /* Closes the open chunk, if any, and passes it to the visitor. */
-static bool encoder_flush(struct encoder *e, struct err *err)
+static bool encoder_flush(struct encoder *encoder, struct err *err)
 {
-    struct encoded_chunk c = { .mint = e->mint, .maxt = e->maxt, .encoding = e->encoding };
-    if (e->encoding == CHUNK_NONE)
+    struct encoded_chunk chunk = { .mint = encoder->mint,
+                                   .maxt = encoder->maxt,
+                                   .encoding = encoder->encoding };
+    if (encoder->encoding == CHUNK_NONE)
         return true;
-    ASSERT(e->mint <= e->maxt);
+    ASSERT(encoder->mint <= encoder->maxt);
 
-    if (e->encoding == CHUNK_XOR)
-        c.bytes = xor_chunk_view(&e->floats);
+    if (encoder->encoding == CHUNK_XOR)
+        chunk.bytes = xor_chunk_view(&encoder->floats);
     else
-        c.bytes = str_of((const char *)e->histogram.out.p, histogram_chunk_bytes(&e->histogram));
-    e->encoding = CHUNK_NONE;
-    return e->visit(e->arg, &c, err);
+        chunk.bytes = str_of((const char *)encoder->histogram.out.p,
+                             histogram_chunk_bytes(&encoder->histogram));
+    encoder->encoding = CHUNK_NONE;
+    return encoder->visit(encoder->arg, &chunk, err);
 }
 
-static bool is_full(const struct encoder *e)
+static bool is_full(const struct encoder *encoder)
 {
-    ASSERT(e->encoding != CHUNK_NONE);
-    size_t n = e->encoding == CHUNK_XOR ? e->floats.state.n : e->histogram.n;
-    if (n == XOR_SAMPLES_MAX || (e->limits.samples && n >= e->limits.samples))
+    ASSERT(encoder->encoding != CHUNK_NONE);
+    size_t n = encoder->encoding == CHUNK_XOR ? encoder->floats.state.n : encoder->histogram.n;
+    if (n == XOR_SAMPLES_MAX || (encoder->limits.samples && n >= encoder->limits.samples))
         return true;
-    if (e->encoding == CHUNK_XOR)
-        return e->limits.float_bytes && xor_bytes(&e->floats.state) > e->limits.float_bytes;
-    return e->limits.histogram_bytes &&
-           histogram_chunk_bytes(&e->histogram) >= e->limits.histogram_bytes &&
-           n > e->limits.histogram_samples;
+    if (encoder->encoding == CHUNK_XOR)
+        return encoder->limits.float_bytes &&
+               xor_bytes(&encoder->floats.state) > encoder->limits.float_bytes;
+    return encoder->limits.histogram_bytes &&
+           histogram_chunk_bytes(&encoder->histogram) >= encoder->limits.histogram_bytes &&
+           n > encoder->limits.histogram_samples;
 }
 
 /* Appends a histogram to the open chunk, or starts a new chunk if it is incompatible. */
-static bool append_histogram_sample(struct encoder *e, const struct raw_sample *s, struct err *err)
+static bool append_histogram_sample(struct encoder *encoder, const struct raw_sample *sample,
+                                    struct err *err)
 {
-    struct histogram_sample h = { .t = s->t, .h = s->h, .fh = s->fh };
+    struct histogram_sample h = { .t = sample->t, .h = sample->h, .fh = sample->fh };
     enum reset_flag flag = histogram_chunk_first_flag(NULL, &h);
-    if (e->encoding != CHUNK_NONE) {
-        if (histogram_chunk_append(&e->histogram, &h, &flag))
+    if (encoder->encoding != CHUNK_NONE) {
+        if (histogram_chunk_append(&encoder->histogram, &h, &flag))
             return true;
-        if (!encoder_flush(e, err))
+        if (!encoder_flush(encoder, err))
             return false;
     }
 
-    histogram_chunk_start(&e->histogram, &h, flag);
-    e->mint = s->t;
+    histogram_chunk_start(&encoder->histogram, &h, flag);
+    encoder->mint = sample->t;
     return true;
 }
 
 bool raw_encode(const struct raw_samples *samples, struct raw_limits limits, chunk_visit *visit,
                 void *arg, struct err *err)
 {
-    struct encoder e = { .limits = limits, .visit = visit, .arg = arg };
+    struct encoder encoder = { .limits = limits, .visit = visit, .arg = arg };
     bool ok = true;
     for (size_t i = 0; ok && i < samples->n; i++) {
-        const struct raw_sample *s = &samples->v[i];
-        uint8_t encoding = s->h ? CHUNK_HISTOGRAM : s->fh ? CHUNK_FLOAT_HISTOGRAM : CHUNK_XOR;
-        if (e.encoding != CHUNK_NONE && (e.encoding != encoding || is_full(&e)))
-            ok = encoder_flush(&e, err);
+        const struct raw_sample *sample = &samples->v[i];
+        uint8_t encoding = raw_sample_encoding(sample);
+        if (encoder.encoding != CHUNK_NONE && (encoder.encoding != encoding || is_full(&encoder)))
+            ok = encoder_flush(&encoder, err);
 
-        if (e.encoding == CHUNK_NONE)
-            e.mint = s->t;
-        if (encoding == CHUNK_XOR && e.encoding == CHUNK_NONE)
-            e.floats.state = (struct xor_state){ 0 };
+        if (encoder.encoding == CHUNK_NONE)
+            encoder.mint = sample->t;
+        if (encoding == CHUNK_XOR && encoder.encoding == CHUNK_NONE)
+            encoder.floats.state = (struct xor_state){ 0 };
 
         if (encoding == CHUNK_XOR)
-            xor_chunk_put(&e.floats, s->t, s->v);
+            xor_chunk_put(&encoder.floats, sample->t, sample->v);
         else
-            ok = ok && append_histogram_sample(&e, s, err);
-        e.encoding = encoding;
-        e.maxt = s->t;
+            ok = ok && append_histogram_sample(&encoder, sample, err);
+        encoder.encoding = encoding;
+        encoder.maxt = sample->t;
     }
 
-    ok = ok && encoder_flush(&e, err);
-    mem_free(e.floats.bytes);
-    histogram_chunk_deinit(&e.histogram);
+    ok = ok && encoder_flush(&encoder, err);
+    mem_free(encoder.floats.bytes);
+    histogram_chunk_deinit(&encoder.histogram);
     return ok;
 }
 
-bool chunk_without(const struct encoded_chunk *c, const struct intervals *deleted,
+bool chunk_without(const struct encoded_chunk *chunk, const struct intervals *deleted,
                    chunk_visit *visit, void *arg, struct err *err)
 {
     struct raw_samples samples = { 0 };
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    bool ok = raw_decode(c, INT64_MIN, INT64_MAX, deleted, &a, &samples, err) &&
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    bool ok = raw_decode(chunk, INT64_MIN, INT64_MAX, deleted, &arena, &samples, err) &&
               raw_encode(&samples, (struct raw_limits){ 0 }, visit, arg, err);
     raw_samples_deinit(&samples);
-    arena_deinit(&a);
+    arena_deinit(&arena);
     return ok;
 }
 
 /* ---- Normalizing the chunks of a series ---- */
 
-void chunk_list_deinit(struct chunk_list *l)
+void chunk_list_deinit(struct chunk_list *list)
 {
-    mem_free(l->v);
-    l->v = NULL;
-    l->n = l->capacity = 0;
+    mem_free(list->v);
+    list->v = NULL;
+    list->n = 0;
+    list->capacity = 0;
 }
 
-void chunk_list_borrow(struct chunk_list *l, const struct encoded_chunk *c)
+void chunk_list_borrow(struct chunk_list *list, const struct encoded_chunk *chunk)
 {
-    MEM_RESERVE(l->v, l->capacity, l->n + 1);
-    l->v[l->n++] = *c;
+    MEM_RESERVE(list->v, list->capacity, list->n + 1);
+    list->v[list->n++] = *chunk;
 }
 
-bool chunk_list_add(void *list, const struct encoded_chunk *c, struct err *err)
+bool chunk_list_add(void *list, const struct encoded_chunk *chunk, struct err *err)
 {
     (void)err;
     struct chunk_list *l = list;
-    chunk_list_borrow(l, c);
-    l->v[l->n - 1].bytes = arena_str(l->arena, c->bytes);
+    chunk_list_borrow(l, chunk);
+    l->v[l->n - 1].bytes = arena_str(l->arena, chunk->bytes);
     return true;
 }
 
-static void sort_chunks(struct chunk_list *l)
+static void sort_chunks(struct chunk_list *list)
 {
     /* Insertion sort is fast here, because the list consists of a few sorted runs. */
-    for (size_t i = 1; i < l->n; i++) {
-        struct encoded_chunk c = l->v[i];
+    for (size_t i = 1; i < list->n; i++) {
+        struct encoded_chunk chunk = list->v[i];
         size_t at = i;
-        while (at > 0 && (l->v[at - 1].mint > c.mint ||
-                          (l->v[at - 1].mint == c.mint && l->v[at - 1].maxt > c.maxt))) {
-            l->v[at] = l->v[at - 1];
+        while (at > 0 &&
+               (list->v[at - 1].mint > chunk.mint ||
+                (list->v[at - 1].mint == chunk.mint && list->v[at - 1].maxt > chunk.maxt))) {
+            list->v[at] = list->v[at - 1];
             at--;
         }
-        l->v[at] = c;
+        list->v[at] = chunk;
     }
 }
 
@@ -317,34 +328,38 @@ bool chunks_normalize_with(raw_merger *merge, struct chunk_list *in, int64_t min
     for (size_t from = 0, to; from < n; from = to) {
         int64_t run_maxt = in->v[from].maxt;
         for (to = from + 1; to < n && in->v[to].mint <= run_maxt; to++)
-            run_maxt = in->v[to].maxt > run_maxt ? in->v[to].maxt : run_maxt;
+            run_maxt = max_i64(in->v[to].maxt, run_maxt);
 
-        const struct encoded_chunk *c = &in->v[from];
-        bool whole = to == from + 1 && c->mint >= mint && c->maxt <= maxt;
+        const struct encoded_chunk *chunk = &in->v[from];
+        bool whole = to == from + 1 && chunk->mint >= mint && chunk->maxt <= maxt;
+        bool ok = true;
         if (whole && in->arena == out->arena)
-            chunk_list_borrow(out, c);
-        else if (whole ? !chunk_list_add(out, c, err)
-                       : !reencode_run(merge, in, from, to, mint, maxt, limits, out, err))
+            chunk_list_borrow(out, chunk);
+        else if (whole)
+            ok = chunk_list_add(out, chunk, err);
+        else
+            ok = reencode_run(merge, in, from, to, mint, maxt, limits, out, err);
+        if (!ok)
             return false;
     }
     return true;
 }
 
-void columns_drop_intervals(struct columns *c, size_t n0, size_t hn0,
-                            const struct intervals *deleted)
+void rechunk_drop_deleted(struct columns *c, size_t first_float, size_t first_histogram,
+                          const struct intervals *deleted)
 {
-    size_t n = n0, hn = hn0;
+    size_t n = first_float, hn = first_histogram;
     if (!deleted || deleted->n == 0)
         return;
 
-    for (size_t i = n0; i < c->n; i++) {
+    for (size_t i = first_float; i < c->n; i++) {
         if (!intervals_contain(deleted, c->t[i], c->t[i])) {
             c->t[n] = c->t[i];
             c->v[n++] = c->v[i];
         }
     }
 
-    for (size_t i = hn0; i < c->hn; i++) {
+    for (size_t i = first_histogram; i < c->hn; i++) {
         if (!intervals_contain(deleted, c->ht[i], c->ht[i])) {
             c->ht[hn] = c->ht[i];
             c->h[hn++] = c->h[i];

@@ -13,196 +13,209 @@
 #define TOMBSTONES_MAGIC   0x0130BA30u
 #define TOMBSTONES_VERSION 1
 
-void intervals_deinit(struct intervals *s)
+/* The file is the magic number and the version, the entries, and their checksum. */
+enum { HEADER_BYTES = 5, CHECKSUM_BYTES = 4 };
+
+void intervals_deinit(struct intervals *intervals)
 {
-    mem_free(s->v);
-    *s = (struct intervals){ 0 };
+    mem_free(intervals->v);
+    *intervals = (struct intervals){ 0 };
 }
 
-void intervals_add(struct intervals *s, struct interval i)
+void intervals_add(struct intervals *intervals, struct interval added)
 {
-    if (i.mint > i.maxt)
+    if (added.mint > added.maxt)
         return; /* Prometheus can write empty intervals to the WAL. */
 
-    /* Find the intervals [from, to) that overlap or adjoin i, and extend i to cover them. */
+    /* Find the intervals [from, to) that overlap or adjoin the new one, and extend it to cover
+     * them. The first comparison of each pair keeps the second from overflowing. */
     size_t from = 0, to;
-    while (from < s->n && s->v[from].maxt < i.mint && s->v[from].maxt + 1 < i.mint)
+    while (from < intervals->n && intervals->v[from].maxt < added.mint &&
+           intervals->v[from].maxt + 1 < added.mint)
         from++;
-    for (to = from; to < s->n && (s->v[to].mint <= i.maxt || s->v[to].mint - 1 <= i.maxt); to++) {
-        if (s->v[to].mint < i.mint)
-            i.mint = s->v[to].mint;
-        if (s->v[to].maxt > i.maxt)
-            i.maxt = s->v[to].maxt;
+    for (to = from; to < intervals->n && (intervals->v[to].mint <= added.maxt ||
+                                          intervals->v[to].mint - 1 <= added.maxt);
+         to++) {
+        if (intervals->v[to].mint < added.mint)
+            added.mint = intervals->v[to].mint;
+        if (intervals->v[to].maxt > added.maxt)
+            added.maxt = intervals->v[to].maxt;
     }
 
-    /* Replace them with i. */
+    /* Replace them with the extended interval. */
     if (to == from) {
-        MEM_RESERVE(s->v, s->capacity, s->n + 1);
-        memmove(s->v + from + 1, s->v + from, (s->n - from) * sizeof *s->v);
-        s->n++;
+        MEM_RESERVE(intervals->v, intervals->capacity, intervals->n + 1);
+        memmove(intervals->v + from + 1, intervals->v + from,
+                (intervals->n - from) * sizeof *intervals->v);
+        intervals->n++;
     } else {
-        memmove(s->v + from + 1, s->v + to, (s->n - to) * sizeof *s->v);
-        s->n -= to - from - 1;
+        memmove(intervals->v + from + 1, intervals->v + to,
+                (intervals->n - to) * sizeof *intervals->v);
+        intervals->n -= to - from - 1;
     }
-    s->v[from] = i;
-    ASSERT(from == 0 || s->v[from - 1].maxt < i.mint); /* T1 */
-    ASSERT(from + 1 == s->n || i.maxt < s->v[from + 1].mint);
+    intervals->v[from] = added;
+    ASSERT(from == 0 || intervals->v[from - 1].maxt < added.mint); /* T1 */
+    ASSERT(from + 1 == intervals->n || added.maxt < intervals->v[from + 1].mint);
 }
 
-bool intervals_contain(const struct intervals *s, int64_t mint, int64_t maxt)
+bool intervals_contain(const struct intervals *intervals, int64_t mint, int64_t maxt)
 {
-    for (size_t i = 0; s && i < s->n; i++) {
-        if (s->v[i].mint <= mint && maxt <= s->v[i].maxt)
+    for (size_t i = 0; intervals && i < intervals->n; i++) {
+        if (intervals->v[i].mint <= mint && maxt <= intervals->v[i].maxt)
             return true;
     }
     return false;
 }
 
-bool intervals_overlap(const struct intervals *s, int64_t mint, int64_t maxt)
+bool intervals_overlap(const struct intervals *intervals, int64_t mint, int64_t maxt)
 {
-    for (size_t i = 0; s && i < s->n; i++) {
-        if (s->v[i].mint <= maxt && mint <= s->v[i].maxt)
+    for (size_t i = 0; intervals && i < intervals->n; i++) {
+        if (intervals->v[i].mint <= maxt && mint <= intervals->v[i].maxt)
             return true;
     }
     return false;
 }
 
-void intervals_cut(struct intervals *s, int64_t t)
+void intervals_cut(struct intervals *intervals, int64_t t)
 {
     size_t n = 0;
-    for (size_t i = 0; i < s->n; i++) {
-        if (s->v[i].maxt >= t)
-            s->v[n++] = s->v[i];
+    for (size_t i = 0; i < intervals->n; i++) {
+        if (intervals->v[i].maxt >= t)
+            intervals->v[n++] = intervals->v[i];
     }
-    s->n = n;
+    intervals->n = n;
 }
 
-void tombstones_deinit(struct tombstones *t)
+void tombstones_deinit(struct tombstones *tombstones)
 {
-    struct intervals *s;
-    for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;) {
-        intervals_deinit(s);
-        mem_free(s);
+    struct intervals *intervals;
+    for (size_t i = 0; (intervals = map64_next(&tombstones->by_ref, &i)) != NULL;) {
+        intervals_deinit(intervals);
+        mem_free(intervals);
     }
-    map64_deinit(&t->by_ref);
-    *t = (struct tombstones){ 0 };
+    map64_deinit(&tombstones->by_ref);
+    *tombstones = (struct tombstones){ 0 };
 }
 
-void tombstones_add(struct tombstones *t, uint64_t ref, struct interval i)
+void tombstones_add(struct tombstones *tombstones, uint64_t ref, struct interval added)
 {
-    struct intervals *s = map64_get(&t->by_ref, ref);
-    if (i.mint > i.maxt)
+    struct intervals *intervals = map64_get(&tombstones->by_ref, ref);
+    if (added.mint > added.maxt)
         return;
-    if (!s) {
-        s = MEM_NEW(struct intervals);
-        map64_put(&t->by_ref, ref, s);
+    if (!intervals) {
+        intervals = MEM_NEW(struct intervals);
+        map64_put(&tombstones->by_ref, ref, intervals);
     }
-    intervals_add(s, i);
+    intervals_add(intervals, added);
 }
 
-const struct intervals *tombstones_get(const struct tombstones *t, uint64_t ref)
+const struct intervals *tombstones_get(const struct tombstones *tombstones, uint64_t ref)
 {
-    return t->by_ref.count ? map64_get(&t->by_ref, ref) : NULL;
+    return tombstones->by_ref.count ? map64_get(&tombstones->by_ref, ref) : NULL;
 }
 
-size_t tombstones_count(const struct tombstones *t)
+size_t tombstones_count(const struct tombstones *tombstones)
 {
     size_t n = 0;
-    const struct intervals *s;
-    for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;)
-        n += s->n;
+    const struct intervals *intervals;
+    for (size_t i = 0; (intervals = map64_next(&tombstones->by_ref, &i)) != NULL;)
+        n += intervals->n;
     return n;
 }
 
-struct tombstones tombstones_clone(const struct tombstones *t)
+struct tombstones tombstones_clone(const struct tombstones *tombstones)
 {
     struct tombstones out = { 0 };
-    const struct intervals *s;
-    for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;) {
-        for (size_t k = 0; k < s->n; k++)
-            tombstones_add(&out, map64_key_at(&t->by_ref, i), s->v[k]);
+    const struct intervals *intervals;
+    for (size_t i = 0; (intervals = map64_next(&tombstones->by_ref, &i)) != NULL;) {
+        for (size_t k = 0; k < intervals->n; k++)
+            tombstones_add(&out, map64_key_at(&tombstones->by_ref, i), intervals->v[k]);
     }
     return out;
 }
 
 /* ---- Encoding and decoding ---- */
 
-static bool decode_entries(struct cursor c, struct tombstones *t, struct err *err)
+static bool decode_entries(struct cursor c, struct tombstones *tombstones, struct err *err)
 {
     while (cursor_more(&c)) {
         uint64_t ref = take_uvarint(&c);
-        int64_t mint = take_varint(&c), maxt = take_varint(&c);
+        int64_t mint = take_varint(&c);
+        int64_t maxt = take_varint(&c);
         if (c.bad)
             return err_set(err, ERR_CORRUPT, "tombstones end inside an entry");
-        tombstones_add(t, ref, (struct interval){ mint, maxt });
+        tombstones_add(tombstones, ref, (struct interval){ mint, maxt });
     }
     return true;
 }
 
-void tombstones_encode_body(const struct tombstones *t, struct buf *out)
+void tombstones_encode_body(const struct tombstones *tombstones, struct buf *out)
 {
-    const struct intervals *s;
+    const struct intervals *intervals;
     buf_byte(out, TOMBSTONES_VERSION);
-    for (size_t i = 0; (s = map64_next(&t->by_ref, &i)) != NULL;) {
-        for (size_t k = 0; k < s->n; k++) {
-            buf_uvarint(out, map64_key_at(&t->by_ref, i));
-            buf_varint(out, s->v[k].mint);
-            buf_varint(out, s->v[k].maxt);
+    for (size_t i = 0; (intervals = map64_next(&tombstones->by_ref, &i)) != NULL;) {
+        for (size_t k = 0; k < intervals->n; k++) {
+            buf_uvarint(out, map64_key_at(&tombstones->by_ref, i));
+            buf_varint(out, intervals->v[k].mint);
+            buf_varint(out, intervals->v[k].maxt);
         }
     }
 }
 
-bool tombstones_decode_body(struct str bytes, struct tombstones *t, struct err *err)
+bool tombstones_decode_body(struct str bytes, struct tombstones *tombstones, struct err *err)
 {
     if (bytes.n < 1 || bytes.p[0] != TOMBSTONES_VERSION)
         return err_set(err, ERR_CORRUPT, "invalid tombstone format");
-    return decode_entries(cursor_of(bytes.p + 1, bytes.n - 1), t, err);
+    return decode_entries(cursor_of(bytes.p + 1, bytes.n - 1), tombstones, err);
 }
 
-void tombstones_encode(const struct tombstones *t, struct buf *out)
+void tombstones_encode(const struct tombstones *tombstones, struct buf *out)
 {
     buf_be32(out, TOMBSTONES_MAGIC);
     size_t from = out->n + 1; /* The checksum excludes the version byte. */
-    tombstones_encode_body(t, out);
+    tombstones_encode_body(tombstones, out);
     buf_be32(out, crc32c(0, out->p + from, out->n - from));
 }
 
-bool tombstones_decode(struct str bytes, struct tombstones *t, struct err *err)
+bool tombstones_decode(struct str bytes, struct tombstones *tombstones, struct err *err)
 {
-    if (bytes.n < 9)
+    if (bytes.n < HEADER_BYTES + CHECKSUM_BYTES)
         return err_set(err, ERR_CORRUPT, "tombstones header: invalid size");
     if (get_be32(bytes.p) != TOMBSTONES_MAGIC)
         return err_set(err, ERR_CORRUPT, "invalid magic number %x", get_be32(bytes.p));
     if (bytes.p[4] != TOMBSTONES_VERSION)
         return err_set(err, ERR_CORRUPT, "invalid tombstone format %d", bytes.p[4]);
-    if (crc32c(0, bytes.p + 5, bytes.n - 9) != get_be32(bytes.p + bytes.n - 4))
+    const struct str entries =
+        str_of(bytes.p + HEADER_BYTES, bytes.n - HEADER_BYTES - CHECKSUM_BYTES);
+    if (crc32c(0, entries.p, entries.n) != get_be32(entries.p + entries.n))
         return err_set(err, ERR_CORRUPT, "checksum did not match");
-    return decode_entries(cursor_of(bytes.p + 5, bytes.n - 9), t, err);
+    return decode_entries(cursor_of(entries.p, entries.n), tombstones, err);
 }
 
-bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t, struct err *err)
+bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *tombstones, struct err *err)
 {
     struct buf bytes = { 0 };
     struct err read_err = { 0 };
-    struct str p = PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir));
-    *t = (struct tombstones){ 0 };
+    struct str path = PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir));
+    *tombstones = (struct tombstones){ 0 };
 
-    bool ok = fs_read_file(fs, p, TOMBSTONES_BYTES_MAX, &bytes, &read_err)
-                  ? tombstones_decode(buf_view(&bytes), t, &read_err)
+    bool ok = fs_read_file(fs, path, TOMBSTONES_BYTES_MAX, &bytes, &read_err)
+                  ? tombstones_decode(buf_view(&bytes), tombstones, &read_err)
                   : read_err.code == ERR_NOT_FOUND;
     if (!ok) {
-        tombstones_deinit(t);
-        err_wrap(&read_err, "%.*s", STR_ARG(p));
+        tombstones_deinit(tombstones);
+        err_wrap(&read_err, "%.*s", STR_ARG(path));
     }
 
     buf_deinit(&bytes);
     return ok || err_copy(err, &read_err);
 }
 
-bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t, struct err *err)
+bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *tombstones,
+                      struct err *err)
 {
     struct buf bytes = { 0 };
-    tombstones_encode(t, &bytes);
+    tombstones_encode(tombstones, &bytes);
     bool ok =
         fs_replace_file(fs, PATH("%.*s/" NAME_TOMBSTONES, STR_ARG(dir)), buf_view(&bytes), err);
     buf_deinit(&bytes);

@@ -27,45 +27,46 @@ struct tombstones {
 
 /* Adds an interval and merges it with those that it overlaps or adjoins. An empty interval is
  * ignored. */
-void intervals_add(struct intervals *s, struct interval i);
+void intervals_add(struct intervals *intervals, struct interval i);
 
-/* Returns true if one interval contains all of [mint, maxt]. s may be NULL. */
-bool intervals_contain(const struct intervals *s, int64_t mint, int64_t maxt);
+/* Returns true if one interval contains all of [mint, maxt]. intervals may be NULL. */
+bool intervals_contain(const struct intervals *intervals, int64_t mint, int64_t maxt);
 
-/* Returns true if any interval overlaps [mint, maxt]. s may be NULL. */
-bool intervals_overlap(const struct intervals *s, int64_t mint, int64_t maxt);
-void intervals_deinit(struct intervals *s);
+/* Returns true if any interval overlaps [mint, maxt]. intervals may be NULL. */
+bool intervals_overlap(const struct intervals *intervals, int64_t mint, int64_t maxt);
+void intervals_deinit(struct intervals *intervals);
 
 /* Removes the intervals that end before t. */
-void intervals_cut(struct intervals *s, int64_t t);
+void intervals_cut(struct intervals *intervals, int64_t t);
 
-void tombstones_deinit(struct tombstones *t);
-void tombstones_add(struct tombstones *t, uint64_t ref, struct interval i);
+void tombstones_deinit(struct tombstones *tombstones);
+void tombstones_add(struct tombstones *tombstones, uint64_t ref, struct interval i);
 
 /* Returns the intervals of a series, or NULL if it has none. */
-const struct intervals *tombstones_get(const struct tombstones *t, uint64_t ref);
+const struct intervals *tombstones_get(const struct tombstones *tombstones, uint64_t ref);
 
 /* Returns the number of intervals in all series. */
-size_t tombstones_count(const struct tombstones *t);
+size_t tombstones_count(const struct tombstones *tombstones);
 
 /* Returns a deep copy, which the caller frees. */
-struct tombstones tombstones_clone(const struct tombstones *t);
+struct tombstones tombstones_clone(const struct tombstones *tombstones);
 
 /* Encode and decode the body, which is the version byte and the entries without the magic number
  * and checksum. Chunk snapshots use this form. */
-void tombstones_encode_body(const struct tombstones *t, struct buf *out);
-MUST_CHECK bool tombstones_decode_body(struct str bytes, struct tombstones *t, struct err *err);
+void tombstones_encode_body(const struct tombstones *tombstones, struct buf *out);
+MUST_CHECK bool tombstones_decode_body(struct str bytes, struct tombstones *tombstones,
+                                       struct err *err);
 
-/* Encode and decode a complete file. Decoding adds to *t and fails with ERR_CORRUPT. */
-void tombstones_encode(const struct tombstones *t, struct buf *out);
-MUST_CHECK bool tombstones_decode(struct str bytes, struct tombstones *t, struct err *err);
+/* Encode and decode a complete file. Decoding adds to *tombstones and fails with ERR_CORRUPT. */
+void tombstones_encode(const struct tombstones *tombstones, struct buf *out);
+MUST_CHECK bool tombstones_decode(struct str bytes, struct tombstones *tombstones, struct err *err);
 
-/* Reads <dir>/tombstones into *t. A missing file yields an empty set. */
-MUST_CHECK bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *t,
+/* Reads <dir>/tombstones into *tombstones. A missing file yields an empty set. */
+MUST_CHECK bool tombstones_read(struct fs *fs, struct str dir, struct tombstones *tombstones,
                                 struct err *err);
 
 /* Atomically replaces <dir>/tombstones. */
-MUST_CHECK bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *t,
+MUST_CHECK bool tombstones_write(struct fs *fs, struct str dir, const struct tombstones *tombstones,
                                  struct err *err);
 
 #endif

@@ -7,23 +7,23 @@ _Static_assert(ULID_TEXT == ULID_TEXT_BYTES, "a block name is the text of a ULID
 
 struct ulid ulid_new(wall_ms now, struct rng *rng)
 {
-    struct ulid u;
+    struct ulid ulid;
     uint8_t random[10];
     rng_bytes(rng, random, sizeof random);
-    ulid_text(now & 0xffffffffffff, random, u.text);
-    return u;
+    ulid_text(now & 0xffffffffffff, random, ulid.text);
+    return ulid;
 }
 
-bool ulid_parse(struct str s, struct ulid *u)
+bool ulid_parse(struct str s, struct ulid *ulid)
 {
     if (!ulid_text_valid(s))
         return false;
-    *u = (struct ulid){ 0 };
-    memcpy(u->text, s.p, ULID_TEXT);
+    *ulid = (struct ulid){ 0 };
+    memcpy(ulid->text, s.p, ULID_TEXT);
     return true;
 }
 
-wall_ms ulid_time(const struct ulid *u)
+wall_ms ulid_time(const struct ulid *ulid)
 {
-    return ulid_text_time(u->text);
+    return ulid_text_time(ulid->text);
 }

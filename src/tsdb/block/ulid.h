@@ -19,14 +19,14 @@ struct ulid ulid_new(wall_ms now, struct rng *rng);
 
 /* Parses exactly 26 upper-case characters, the first of which is at most '7'. Returns false for any
  * other input. */
-bool ulid_parse(struct str s, struct ulid *u);
+bool ulid_parse(struct str s, struct ulid *ulid);
 
 /* Returns the creation time that the ULID encodes. */
-wall_ms ulid_time(const struct ulid *u);
+wall_ms ulid_time(const struct ulid *ulid);
 
-static inline struct str ulid_str(const struct ulid *u)
+static inline struct str ulid_str(const struct ulid *ulid)
 {
-    return str_of(u->text, ULID_TEXT);
+    return str_of(ulid->text, ULID_TEXT);
 }
 
 /* A comparator for qsort() and bsearch(). It also works for structs that start with a ULID. */

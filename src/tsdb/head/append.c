@@ -19,6 +19,7 @@
 #include "tsdb/head/head_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/num.h"
 #include "base/utf8.h"
 #include "tsdb/head/append_fast_int.h"
@@ -61,11 +62,11 @@ struct pending {
 };
 struct pending_exemplar {
     struct head_series *series;
-    struct exemplar e;
+    struct exemplar exemplar;
 };
 struct pending_metadata {
     struct head_series *series;
-    struct series_metadata m;
+    struct series_metadata metadata;
 };
 struct packed { /* A finished record in `packed_bytes`. */
     size_t at, n;
@@ -73,26 +74,33 @@ struct packed { /* A finished record in `packed_bytes`. */
 };
 struct part { /* A record that is being built. */
     struct buf bytes;
-    uint64_t ref0;
-    int64_t t0;
+    uint64_t base_ref;
+    int64_t base_t;
+};
+
+/* The limits on timestamps, as copied from the head. */
+struct time_limits {
+    bool are_final; /* In an empty head, the first sample sets them. */
+    int64_t lowest; /* The oldest time that counts as in order. */
+    int64_t head_maxt, ooo_window_ms;
 };
 
 struct head_appender {
     struct appender base;
-    struct head *h;
+    struct head *head;
     struct head_appender *next_spare;
     struct isolation_user user;
     uint16_t number;
 
-    /* Whether the time limits are final. In an empty head, the first sample sets them. */
-    bool opened;
-    int64_t lowest, head_maxt, window;
-    struct pending *v;
-    size_t n, capacity;
+    struct time_limits limits;
+
+    struct pending *pending;
+    size_t pending_count, pending_capacity;
     uint32_t *new_series; /* The slots of the series that this batch must write to the WAL. */
     size_t new_count, new_capacity;
 
-    /* The floats of the current part, not yet encoded. The array has the same capacity as v. */
+    /* The floats of the current part, not yet encoded. The array has the same capacity as
+     * `pending`. */
     struct record_sample *floats;
     size_t floats_count;
     struct part parts[PARTS];
@@ -107,9 +115,7 @@ struct head_appender {
     size_t exemplars_count, exemplars_capacity;
     struct pending_metadata *metadata;
     size_t metadata_count, metadata_capacity;
-    struct buf wbl; /* The WBL record for the out-of-order samples of this batch. */
-    uint64_t wbl_ref0;
-    int64_t wbl_t0;
+    struct part wbl; /* The WBL record for the out-of-order samples of this batch. */
 };
 
 static struct head_appender *appender_of(struct appender *a)
@@ -121,36 +127,36 @@ static struct head_appender *appender_of(struct appender *a)
 
 /* Sets the error detail for a rejected sample and returns the status. The rejection is counted
  * unless the caller's options declare it as expected. */
-static enum append_status reject(struct head_appender *a, enum append_status s)
+static enum append_status reject(struct head_appender *appender, enum append_status status)
 {
-    ASSERT(s != APPEND_OK);
-    struct str text = append_status_text(s);
-    struct head_stats *st = &a->h->stats;
-    err_set(&a->base.detail, ERR_INVALID, "%.*s", STR_ARG(text));
+    ASSERT(status != APPEND_OK);
+    struct str text = append_status_text(status);
+    struct head_stats *stats = &appender->head->stats;
+    err_set(&appender->base.detail, ERR_INVALID, "%.*s", STR_ARG(text));
 
-    if (a->base.options.may_be_rejected)
-        return s;
+    if (appender->base.options.may_be_rejected)
+        return status;
 
-    switch (s) {
+    switch (status) {
     case APPEND_OUT_OF_BOUNDS:
-        counter_add_shared(&st->out_of_bounds, 1);
+        counter_add_shared(&stats->out_of_bounds, 1);
         break;
     case APPEND_OUT_OF_ORDER:
-        counter_add_shared(&st->out_of_order, 1);
+        counter_add_shared(&stats->out_of_order, 1);
         break;
     case APPEND_TOO_OLD:
-        counter_add_shared(&st->too_old, 1);
+        counter_add_shared(&stats->too_old, 1);
         break;
     case APPEND_DUPLICATE:
-        counter_add_shared(&st->duplicates, 1);
+        counter_add_shared(&stats->duplicates, 1);
         break;
     case APPEND_SERIES_CAPPED:
     case APPEND_MEMORY_BUSY:
     case APPEND_STORAGE_FULL:
-        counter_add_shared(&st->rejected, 1);
+        counter_add_shared(&stats->rejected, 1);
         break;
     case APPEND_EXEMPLAR_OUT_OF_ORDER:
-        counter_add_shared(&st->exemplars_out_of_order, 1);
+        counter_add_shared(&stats->exemplars_out_of_order, 1);
         break;
     case APPEND_OK:
     case APPEND_UNKNOWN_SERIES:
@@ -160,32 +166,32 @@ static enum append_status reject(struct head_appender *a, enum append_status s)
     case APPEND_EXEMPLAR_TOO_LONG:
         break;
     }
-    return s;
+    return status;
 }
 
-static void write_g(struct buf *b, uint64_t v)
+static void write_value(struct buf *b, uint64_t v)
 {
     num_write_f64(b, f64_from_bits(v), 'g', -1);
 }
 
-static enum append_status reject_duplicate(struct head_appender *a, const struct head_series *s,
-                                           int64_t t, uint64_t v)
+static enum append_status reject_duplicate(struct head_appender *appender,
+                                           const struct head_series *series, int64_t t, uint64_t v)
 {
     struct buf text = { 0 };
-    reject(a, APPEND_DUPLICATE);
+    reject(appender, APPEND_DUPLICATE);
     if (t == 0)
         return APPEND_DUPLICATE;
 
     buf_printf(&text, "duplicate sample for timestamp %lld; overrides not allowed: existing ",
                (long long)t);
-    if (s->open == OPEN_HISTOGRAM) {
+    if (series->open == OPEN_HISTOGRAM) {
         buf_c(&text, "is a histogram");
     } else {
-        write_g(&text, s->floats.v);
+        write_value(&text, series->floats.v);
     }
     buf_c(&text, ", new value ");
-    write_g(&text, v);
-    err_set(&a->base.detail, ERR_INVALID, "%.*s", STR_ARG(buf_view(&text)));
+    write_value(&text, v);
+    err_set(&appender->base.detail, ERR_INVALID, "%.*s", STR_ARG(buf_view(&text)));
     buf_deinit(&text);
     return APPEND_DUPLICATE;
 }
@@ -194,45 +200,48 @@ static enum append_status reject_duplicate(struct head_appender *a, const struct
 
 /* Copies the time limits from the head and registers the appender. An agent writes no blocks, so no
  * sample is too old for it and only the order within a series matters. */
-static void load_time_limits(struct head_appender *a)
+static void load_time_limits(struct head_appender *appender)
 {
-    struct head *h = a->h;
-    int64_t lowest = head_lowest(h);
-    a->lowest = h->o.agent_mode ? TIME_OLDEST : lowest;
-    a->head_maxt = time_load(&h->maxt);
-    a->window = time_load(&h->ooo_window);
-    isolation_appender_open(&h->isolation, &a->user, lowest);
+    struct head *head = appender->head;
+    int64_t lowest = head_lowest(head);
+    appender->limits.lowest = head->options.agent_mode ? TIME_OLDEST : lowest;
+    appender->limits.head_maxt = time_load(&head->maxt);
+    appender->limits.ooo_window_ms = time_load(&head->ooo.window_ms);
+    isolation_appender_open(&head->isolation, &appender->user, lowest);
 }
 
 /* Initializes the time range of an empty head from the first sample, and refreshes the appender's
  * limits. */
-static void init_time_limits(struct head_appender *a, int64_t t)
+static void init_time_limits(struct head_appender *appender, int64_t t)
 {
-    struct head *h = a->h;
-    if (a->opened)
+    struct head *head = appender->head;
+    if (appender->limits.are_final)
         return;
-    a->opened = true;
+    appender->limits.are_final = true;
 
-    t = t < TIME_OLDEST ? TIME_OLDEST : t;
-    if (head_is_empty(h))
-        head_observe_times(h, t, t);
-    isolation_appender_close(&h->isolation, &a->user);
-    load_time_limits(a);
+    t = max_i64(t, TIME_OLDEST);
+    if (head_is_empty(head))
+        head_observe_times(head, t, t);
+    isolation_appender_close(&head->isolation, &appender->user);
+    load_time_limits(appender);
 }
 
-static bool in_window(const struct head_appender *a, int64_t t)
+static bool in_window(const struct head_appender *appender, int64_t t)
 {
-    return a->window > 0 && (a->head_maxt < INT64_MIN + a->window || t >= a->head_maxt - a->window);
+    return appender->limits.ooo_window_ms > 0 &&
+           (appender->limits.head_maxt < INT64_MIN + appender->limits.ooo_window_ms ||
+            t >= appender->limits.head_maxt - appender->limits.ooo_window_ms);
 }
 
 /* Decides whether a sample at t is accepted, given the newest timestamp of its series. Sets
  * *same_time if the two are equal, and *ooo if the sample falls into the out-of-order window. */
-static inline enum append_status check_timestamp(const struct head_appender *a, bool in_order_only,
-                                                 bool has_last, int64_t last, int64_t t,
-                                                 bool *same_time, bool *ooo)
+static inline enum append_status check_timestamp(const struct head_appender *appender,
+                                                 bool in_order_only, bool has_last, int64_t last,
+                                                 int64_t t, bool *same_time, bool *ooo)
 {
-    *ooo = *same_time = false;
-    if (t >= a->lowest) {
+    *ooo = false;
+    *same_time = false;
+    if (t >= appender->limits.lowest) {
         if (!has_last || t > last)
             return APPEND_OK;
         if (t == last) {
@@ -241,13 +250,13 @@ static inline enum append_status check_timestamp(const struct head_appender *a, 
         }
     }
 
-    if (in_window(a, t)) {
+    if (in_window(appender, t)) {
         *ooo = true;
         return in_order_only ? APPEND_OUT_OF_ORDER : APPEND_OK;
     }
-    if (a->window > 0)
+    if (appender->limits.ooo_window_ms > 0)
         return APPEND_TOO_OLD;
-    return t < a->lowest ? APPEND_OUT_OF_BOUNDS : APPEND_OUT_OF_ORDER;
+    return t < appender->limits.lowest ? APPEND_OUT_OF_BOUNDS : APPEND_OUT_OF_ORDER;
 }
 
 /* ---- series ---- */
@@ -261,32 +270,33 @@ static bool labels_are_valid(struct labels ls)
     return ls.n > 0;
 }
 
-static void log_series(struct head_appender *a, struct head_series *s, uint32_t slot)
+static void queue_series_record(struct head_appender *appender, struct head_series *series,
+                                uint32_t slot)
 {
     /* Both values are reserved in unlogged_by (A3). */
-    ASSERT(a->number != 0 && a->number != UNLOGGED_UNASSIGNED);
-    MEM_RESERVE(a->new_series, a->new_capacity, a->new_count + 1);
-    a->new_series[a->new_count++] = slot;
-    __atomic_store_n(&s->unlogged_by, a->number, __ATOMIC_RELAXED);
+    ASSERT(appender->number != 0 && appender->number != UNLOGGED_UNASSIGNED);
+    MEM_RESERVE(appender->new_series, appender->new_capacity, appender->new_count + 1);
+    appender->new_series[appender->new_count++] = slot;
+    __atomic_store_n(&series->unlogged_by, appender->number, __ATOMIC_RELAXED);
 }
 
 /* Resolves a reference, or returns NULL if its series no longer exists. A series that is pending
  * deletion becomes live again. */
-static inline struct head_series *series_by_ref(struct head *h, series_ref ref, uint32_t *slot)
+static inline struct head_series *series_by_ref(struct head *head, series_ref ref, uint32_t *slot)
 {
     uint32_t at = (uint32_t)(ref >> 32) - 1;
     if (ref == 0 || at >= SERIES_SEGMENTS * SERIES_PER_SEGMENT ||
-        !h->segments[at / SERIES_PER_SEGMENT])
+        !head->segments[at / SERIES_PER_SEGMENT])
         return NULL;
 
-    struct head_series *s = head_at(h, at);
-    if ((uint32_t)__atomic_load_n(&s->ref, __ATOMIC_ACQUIRE) != (uint32_t)ref)
+    struct head_series *series = head_at(head, at);
+    if ((uint32_t)__atomic_load_n(&series->ref, __ATOMIC_ACQUIRE) != (uint32_t)ref)
         return NULL;
 
-    uint8_t state = atomic_load_explicit(&s->state, memory_order_acquire);
+    uint8_t state = atomic_load_explicit(&series->state, memory_order_acquire);
     if (UNLIKELY(state == SERIES_PENDING_DELETION)) {
         uint8_t expected = SERIES_PENDING_DELETION;
-        if (!atomic_compare_exchange_strong(&s->state, &expected, SERIES_LIVE) &&
+        if (!atomic_compare_exchange_strong(&series->state, &expected, SERIES_LIVE) &&
             expected != SERIES_LIVE)
             return NULL;
     } else if (UNLIKELY(state == SERIES_DEAD)) {
@@ -294,211 +304,220 @@ static inline struct head_series *series_by_ref(struct head *h, series_ref ref, 
     }
 
     *slot = at;
-    return s;
+    return series;
 }
 
 /* May be called without the stripe lock. */
-static inline bool has_many_chunks(const struct head_series *s)
+static inline bool has_many_chunks(const struct head_series *series)
 {
-    return __atomic_load_n(&s->full_count, __ATOMIC_RELAXED) >= FULL_CHUNKS_SOFT_LIMIT;
+    return __atomic_load_n(&series->full_count, __ATOMIC_RELAXED) >= FULL_CHUNKS_SOFT_LIMIT;
 }
 
 /* Returns the series for a sample: by reference if possible, and otherwise by labels, creating it
  * if necessary and updating *ref. On failure, returns NULL and sets *status. */
-static struct head_series *resolve_series(struct head_appender *a, series_ref *ref,
+static struct head_series *resolve_series(struct head_appender *appender, series_ref *ref,
                                           const struct labels *ls, uint32_t *slot,
                                           enum append_status *status)
 {
-    struct head *h = a->h;
+    struct head *head = appender->head;
     *status = APPEND_OK;
-    struct head_series *s = series_by_ref(h, *ref, slot);
-    if (!s) {
+    struct head_series *series = series_by_ref(head, *ref, slot);
+    if (!series) {
         if (!ls) {
-            *status = reject(a, APPEND_UNKNOWN_SERIES);
+            *status = reject(appender, APPEND_UNKNOWN_SERIES);
             return NULL;
         }
         if (!labels_are_valid(*ls)) {
-            *status = reject(a, APPEND_BAD_LABELS);
+            *status = reject(appender, APPEND_BAD_LABELS);
             return NULL;
         }
 
         do { /* Retry if the series that was found is dead; it is about to leave the index. */
-            s = head_series_admit(h, *ls, &a->base.options, slot, status);
-            if (!s) {
-                reject(a, *status);
+            series = head_series_admit(head, *ls, &appender->base.options, slot, status);
+            if (!series) {
+                reject(appender, *status);
                 return NULL;
             }
-            *ref = head_handle(*slot, s->ref);
-        } while (!series_by_ref(h, *ref, slot));
+            *ref = head_handle(*slot, series->ref);
+        } while (!series_by_ref(head, *ref, slot));
     }
 
-    if (UNLIKELY(has_many_chunks(s)) && !a->base.options.is_essential) {
-        *status = reject(a, APPEND_SERIES_CAPPED);
-        err_set(&a->base.detail, ERR_INVALID, "too many chunks in the head");
+    if (UNLIKELY(has_many_chunks(series)) && !appender->base.options.is_essential) {
+        *status = reject(appender, APPEND_SERIES_CAPPED);
+        err_set(&appender->base.detail, ERR_INVALID, "too many chunks in the head");
         return NULL;
     }
 
-    uint16_t unlogged_by = __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED);
-    if (UNLIKELY(unlogged_by != 0 && unlogged_by != a->number))
-        log_series(a, s, *slot);
-    return s;
+    uint16_t unlogged_by = __atomic_load_n(&series->unlogged_by, __ATOMIC_RELAXED);
+    if (UNLIKELY(unlogged_by != 0 && unlogged_by != appender->number))
+        queue_series_record(appender, series, *slot);
+    return series;
 }
 
 /* ---- records ---- */
 
 /* Registers the contents of packed_bytes from offset `from` onward as one record. */
-static void add_packed(struct head_appender *a, size_t from, uint8_t compression)
+static void add_packed(struct head_appender *appender, size_t from, uint8_t compression)
 {
-    ASSERT(from < a->packed_bytes.n);
-    MEM_RESERVE(a->packed, a->packed_capacity, a->packed_count + 1);
-    a->packed[a->packed_count++] = (struct packed){ from, a->packed_bytes.n - from, compression };
+    ASSERT(from < appender->packed_bytes.n);
+    MEM_RESERVE(appender->packed, appender->packed_capacity, appender->packed_count + 1);
+    appender->packed[appender->packed_count++] =
+        (struct packed){ from, appender->packed_bytes.n - from, compression };
 }
 
-static void pack(struct head_appender *a, struct str record)
+/* Compresses a record and adds it to the finished ones. */
+static void pack_record(struct head_appender *appender, struct str record)
 {
     ASSERT(record.n > 1); /* The record must have more than its type byte. */
     static const enum wal_compression how[] = {
         [TSDB_SNAPPY] = WAL_SNAPPY, [TSDB_PLAIN] = WAL_PLAIN, [TSDB_ZSTD] = WAL_ZSTD
     };
-    size_t from = a->packed_bytes.n;
-    struct wal_item item = wal_pack(record, how[a->h->o.compression], &a->packed_bytes);
+    size_t from = appender->packed_bytes.n;
+    struct wal_item item =
+        wal_pack(record, how[appender->head->options.compression], &appender->packed_bytes);
     if (item.compression == WAL_PLAIN)
-        buf_str(&a->packed_bytes, record);
-    add_packed(a, from, item.compression);
+        buf_str(&appender->packed_bytes, record);
+    add_packed(appender, from, item.compression);
 }
 
-static void part_close(struct head_appender *a, struct part *p)
+static void part_close(struct head_appender *appender, struct part *part)
 {
-    if (p->bytes.n)
-        pack(a, buf_view(&p->bytes));
-    buf_reset(&p->bytes);
+    if (part->bytes.n)
+        pack_record(appender, buf_view(&part->bytes));
+    buf_reset(&part->bytes);
 }
 
-static void pack_floats(struct head_appender *a, const struct record_sample *v, size_t n)
+static void pack_floats(struct head_appender *appender, const struct record_sample *v, size_t n)
 {
-    struct part *p = &a->parts[PART_FLOATS];
-    size_t from = a->packed_bytes.n;
-    if (a->h->o.compression == TSDB_SNAPPY) {
-        packed_samples_write(&a->packed_bytes, v, n);
-        add_packed(a, from, WAL_SNAPPY);
+    struct part *part = &appender->parts[PART_FLOATS];
+    size_t from = appender->packed_bytes.n;
+    if (appender->head->options.compression == TSDB_SNAPPY) {
+        packed_samples_write(&appender->packed_bytes, v, n);
+        add_packed(appender, from, WAL_SNAPPY);
         return;
     }
-    record_samples_begin(&p->bytes, RECORD_SAMPLES, v[0].ref, v[0].t);
+    record_samples_begin(&part->bytes, RECORD_SAMPLES, v[0].ref, v[0].t);
     for (size_t i = 0; i < n; i++)
-        record_sample_item(&p->bytes, v[0].ref, v[0].t, v[i].ref, v[i].t, v[i].v);
-    part_close(a, p);
+        record_sample_item(&part->bytes, v[0].ref, v[0].t, v[i].ref, v[i].t, v[i].v);
+    part_close(appender, part);
 }
 
 /* Ends the current part of the batch and compresses its records. */
-static void parts_close(struct head_appender *a)
+static void parts_close(struct head_appender *appender)
 {
-    ASSERT(a->floats_count <= a->n); /* This ensures that `floats` was large enough. */
-    for (size_t i = 0; i < a->floats_count; i += PACKED_SAMPLES_MAX)
-        pack_floats(a, a->floats + i,
-                    a->floats_count - i < PACKED_SAMPLES_MAX ? a->floats_count - i
-                                                             : PACKED_SAMPLES_MAX);
-    a->floats_count = 0;
+    ASSERT(appender->floats_count <=
+           appender->pending_count); /* This ensures that `floats` was large enough. */
+    for (size_t i = 0; i < appender->floats_count; i += PACKED_SAMPLES_MAX)
+        pack_floats(appender, appender->floats + i,
+                    min_size(appender->floats_count - i, PACKED_SAMPLES_MAX));
+    appender->floats_count = 0;
     for (size_t i = 0; i < PARTS; i++)
-        part_close(a, &a->parts[i]);
-    map64_reset(&a->kinds);
+        part_close(appender, &appender->parts[i]);
+    map64_reset(&appender->kinds);
 }
 
-static struct part *part_for(struct head_appender *a, size_t i, uint64_t ref, int64_t t)
+static struct part *part_for(struct head_appender *appender, size_t i, uint64_t ref, int64_t t)
 {
     ASSERT(i != PART_FLOATS); /* Floats are staged in `floats` instead. */
-    struct part *p = &a->parts[i];
-    if (p->bytes.n == 0) {
-        p->ref0 = ref;
-        p->t0 = t;
-        record_samples_begin(&p->bytes, part_types[i], ref, t);
+    struct part *part = &appender->parts[i];
+    if (part->bytes.n == 0) {
+        part->base_ref = ref;
+        part->base_t = t;
+        record_samples_begin(&part->bytes, part_types[i], ref, t);
     }
-    return p;
+    return part;
 }
 
-static inline struct pending *push_pending(struct head_appender *a, struct head_series *s,
-                                           uint32_t slot, int64_t t)
+static inline struct pending *push_pending(struct head_appender *appender,
+                                           struct head_series *series, uint32_t slot, int64_t t)
 {
-    if (a->n == a->capacity) {
-        a->capacity = mem_grow(a->capacity, a->n + 1);
-        a->v = mem_realloc_array(a->v, a->capacity, sizeof *a->v);
-        a->floats = mem_realloc_array(a->floats, a->capacity, sizeof *a->floats);
+    if (appender->pending_count == appender->pending_capacity) {
+        appender->pending_capacity =
+            mem_grow(appender->pending_capacity, appender->pending_count + 1);
+        appender->pending = mem_realloc_array(appender->pending, appender->pending_capacity,
+                                              sizeof *appender->pending);
+        appender->floats = mem_realloc_array(appender->floats, appender->pending_capacity,
+                                             sizeof *appender->floats);
     }
-    a->v[a->n] = (struct pending){
-        .series = s, .slot = slot, .t = t, .in_order_only = a->base.options.discard_out_of_order
-    };
-    return &a->v[a->n++];
+    appender->pending[appender->pending_count] =
+        (struct pending){ .series = series,
+                          .slot = slot,
+                          .t = t,
+                          .in_order_only = appender->base.options.discard_out_of_order };
+    return &appender->pending[appender->pending_count++];
 }
 
 /* Records the sample type of a series in this part. If the type has changed, a new part starts
  * (A2). */
-static void track_sample_type(struct head_appender *a, uint32_t slot, uintptr_t kind)
+static void track_sample_type(struct head_appender *appender, uint32_t slot, uintptr_t kind)
 {
-    void *was = map64_get(&a->kinds, slot);
+    void *was = map64_get(&appender->kinds, slot);
     if (was && was != (void *)kind)
-        parts_close(a);
-    map64_put(&a->kinds, slot, (void *)kind);
+        parts_close(appender);
+    map64_put(&appender->kinds, slot, (void *)kind);
 }
 
 /* ---- samples ---- */
 
-static bool chunk_buffer_is_full(struct head_appender *a)
+static bool chunk_buffer_is_full(struct head_appender *appender)
 {
-    struct head *h = a->h;
-    uint64_t limit = h->o.stalled_max_bytes;
-    return UNLIKELY(mapper_pending_bytes(&h->mapper) > limit + MAPPER_BUFFER_BYTES);
+    struct head *head = appender->head;
+    uint64_t limit = head->options.stalled_max_bytes;
+    return UNLIKELY(mapper_pending_bytes(&head->mapper) > limit + MAPPER_BUFFER_BYTES);
 }
 
 static inline __attribute__((always_inline)) enum append_status stage_float(
-    struct head_appender *a, struct head_series *s, uint32_t slot, int64_t t, uint64_t bits)
+    struct head_appender *appender, struct head_series *series, uint32_t slot, int64_t t,
+    uint64_t bits)
 {
-    struct pending *n = push_pending(a, s, slot, t);
-    n->kind = PENDING_FLOAT;
-    n->u.v = bits;
-    a->floats[a->floats_count++] = (struct record_sample){ s->ref, t, bits };
+    struct pending *pending = push_pending(appender, series, slot, t);
+    pending->kind = PENDING_FLOAT;
+    pending->u.v = bits;
+    appender->floats[appender->floats_count++] = (struct record_sample){ series->ref, t, bits };
     return APPEND_OK;
 }
 
-static __attribute__((noinline)) enum append_status append_float_slow(struct head_appender *a,
-                                                                      series_ref *ref,
-                                                                      const struct labels *ls,
-                                                                      int64_t t, double v)
+/* The general case of head_sample(). It checks the limits, finds or creates the series, and detects
+ * duplicates. */
+static __attribute__((noinline)) enum append_status append_float_slow(
+    struct head_appender *appender, series_ref *ref, const struct labels *ls, int64_t t, double v)
 {
     uint32_t slot;
     bool same_time, ooo;
     enum append_status status;
     uint64_t bits = f64_bits(v);
 
-    if (chunk_buffer_is_full(a))
-        return reject(a, APPEND_STORAGE_FULL);
-    init_time_limits(a, t);
-    if (UNLIKELY(a->window == 0 && t < a->lowest))
-        return reject(a, APPEND_OUT_OF_BOUNDS);
+    if (chunk_buffer_is_full(appender))
+        return reject(appender, APPEND_STORAGE_FULL);
+    init_time_limits(appender, t);
+    if (UNLIKELY(appender->limits.ooo_window_ms == 0 && t < appender->limits.lowest))
+        return reject(appender, APPEND_OUT_OF_BOUNDS);
 
-    struct head_series *s = resolve_series(a, ref, ls, &slot, &status);
-    if (!s)
+    struct head_series *series = resolve_series(appender, ref, ls, &slot, &status);
+    if (!series)
         return status;
 
-    enum open_kind open = (enum open_kind)__atomic_load_n(&s->open, __ATOMIC_RELAXED);
-    int64_t last = __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED);
-    status = check_timestamp(a, a->base.options.discard_out_of_order, open != OPEN_NONE, last, t,
-                             &same_time, &ooo);
+    enum open_kind open = (enum open_kind)__atomic_load_n(&series->open, __ATOMIC_RELAXED);
+    int64_t last = __atomic_load_n(&series->floats.t, __ATOMIC_RELAXED);
+    status = check_timestamp(appender, appender->base.options.discard_out_of_order,
+                             open != OPEN_NONE, last, t, &same_time, &ooo);
     if (status != APPEND_OK)
-        return reject(a, status);
+        return reject(appender, status);
 
     if (UNLIKELY(same_time)) {
-        struct mutex *lock = &head_stripe(a->h, s)->lock;
+        struct mutex *lock = &head_stripe(appender->head, series)->lock;
         mutex_lock(lock);
-        bool conflicts =
-            series_last(s, &last) && last == t && !series_last_equals(s, bits, NULL, NULL);
+        bool conflicts = series_last(series, &last) && last == t &&
+                         !series_last_equals(series, bits, NULL, NULL);
         if (conflicts)
-            status = reject_duplicate(a, s, t, bits);
+            status = reject_duplicate(appender, series, t, bits);
         mutex_unlock(lock);
         return status; /* An exact duplicate is accepted and has no effect. */
     }
 
-    if (UNLIKELY(a->kinds.count > 0))
-        track_sample_type(a, slot, 1 + PART_FLOATS);
-    return stage_float(a, s, slot, t, bits);
+    if (UNLIKELY(appender->kinds.count > 0))
+        track_sample_type(appender, slot, 1 + PART_FLOATS);
+    return stage_float(appender, series, slot, t, bits);
 }
 
 /* Appends a float. The fast path handles the usual case: a new sample for a known, logged series in
@@ -506,22 +525,24 @@ static __attribute__((noinline)) enum append_status append_float_slow(struct hea
 static enum append_status head_sample(struct appender *base, series_ref *ref,
                                       const struct labels *ls, int64_t t, double v)
 {
-    struct head_appender *a = appender_of(base);
+    struct head_appender *appender = appender_of(base);
     uint32_t slot;
-    bool fast_path = a->n % LIMIT_CHECK_INTERVAL != 0 && a->n != a->capacity && t >= a->lowest &&
-                     a->kinds.count == 0;
-    struct head_series *s = fast_path ? series_by_ref(a->h, *ref, &slot) : NULL;
-    if (UNLIKELY(!s || __atomic_load_n(&s->unlogged_by, __ATOMIC_RELAXED) != 0 ||
-                 t <= __atomic_load_n(&s->floats.t, __ATOMIC_RELAXED) || has_many_chunks(s)))
-        return append_float_slow(a, ref, ls, t, v);
+    bool fast_path = appender->pending_count % LIMIT_CHECK_INTERVAL != 0 &&
+                     appender->pending_count != appender->pending_capacity &&
+                     t >= appender->limits.lowest && appender->kinds.count == 0;
+    struct head_series *series = fast_path ? series_by_ref(appender->head, *ref, &slot) : NULL;
+    if (UNLIKELY(!series || __atomic_load_n(&series->unlogged_by, __ATOMIC_RELAXED) != 0 ||
+                 t <= __atomic_load_n(&series->floats.t, __ATOMIC_RELAXED) ||
+                 has_many_chunks(series)))
+        return append_float_slow(appender, ref, ls, t, v);
 
     /* Series that were created together are usually appended to together. */
     if (slot % SERIES_PER_SEGMENT < SERIES_PER_SEGMENT - PREFETCH_SERIES) {
-        __builtin_prefetch(s + PREFETCH_SERIES, 1);
-        __builtin_prefetch(&s[PREFETCH_SERIES].ref, 1);
+        __builtin_prefetch(series + PREFETCH_SERIES, 1);
+        __builtin_prefetch(&series[PREFETCH_SERIES].ref, 1);
     }
 
-    return stage_float(a, s, slot, t, f64_bits(v));
+    return stage_float(appender, series, slot, t, f64_bits(v));
 }
 
 static size_t histogram_part(const struct int_histogram *h, const struct float_histogram *fh)
@@ -531,109 +552,114 @@ static size_t histogram_part(const struct int_histogram *h, const struct float_h
     return fh->schema == HISTOGRAM_SCHEMA_CUSTOM ? PART_CUSTOM_HFLOATS : PART_HFLOATS;
 }
 
+/* Checks a histogram like a float, encodes it for the WAL, and keeps a copy for the commit. */
 static enum append_status head_histogram(struct appender *base, series_ref *ref,
                                          const struct labels *ls, int64_t t,
                                          const struct int_histogram *h,
                                          const struct float_histogram *fh)
 {
-    struct head_appender *a = appender_of(base);
+    struct head_appender *appender = appender_of(base);
     uint32_t slot;
     bool same_time, ooo;
     enum append_status status;
     int64_t last;
 
-    if (chunk_buffer_is_full(a))
-        return reject(a, APPEND_STORAGE_FULL);
-    if (h ? !int_histogram_check(h, &base->detail) : !float_histogram_check(fh, &base->detail))
+    if (chunk_buffer_is_full(appender))
+        return reject(appender, APPEND_STORAGE_FULL);
+    const bool is_valid =
+        h ? int_histogram_check(h, &base->detail) : float_histogram_check(fh, &base->detail);
+    if (!is_valid)
         return APPEND_BAD_HISTOGRAM;
-    init_time_limits(a, t);
-    if (a->window == 0 && t < a->lowest)
-        return reject(a, APPEND_OUT_OF_BOUNDS);
+    init_time_limits(appender, t);
+    if (appender->limits.ooo_window_ms == 0 && t < appender->limits.lowest)
+        return reject(appender, APPEND_OUT_OF_BOUNDS);
 
-    struct head_series *s = resolve_series(a, ref, ls, &slot, &status);
-    if (!s)
+    struct head_series *series = resolve_series(appender, ref, ls, &slot, &status);
+    if (!series)
         return status;
 
-    struct mutex *lock = &head_stripe(a->h, s)->lock;
+    struct mutex *lock = &head_stripe(appender->head, series)->lock;
     mutex_lock(lock);
-    bool has_last = series_last(s, &last);
-    status = check_timestamp(a, a->base.options.discard_out_of_order, has_last, last, t, &same_time,
-                             &ooo);
+    bool has_last = series_last(series, &last);
+    status = check_timestamp(appender, appender->base.options.discard_out_of_order, has_last, last,
+                             t, &same_time, &ooo);
     bool repeated = status == APPEND_OK && same_time;
-    bool conflicts = repeated && !series_last_equals(s, 0, h, fh);
+    bool conflicts = repeated && !series_last_equals(series, 0, h, fh);
 
     /* Charge now and not at commit, so that the next new series of this batch sees the cost. */
-    series_charge_histogram(a->h, s, h, fh);
+    series_charge_histogram(appender->head, series, h, fh);
     mutex_unlock(lock);
 
     if (conflicts)
-        return reject(a, APPEND_DUPLICATE);
+        return reject(appender, APPEND_DUPLICATE);
     if (status != APPEND_OK)
-        return reject(a, status);
+        return reject(appender, status);
     if (repeated)
         return APPEND_OK;
 
-    size_t part = histogram_part(h, fh);
+    size_t part_index = histogram_part(h, fh);
 
     /* This must come before track_sample_type(), because it clears the recorded types. */
-    if (a->parts[part].bytes.n > RECORD_BYTES)
-        parts_close(a);
-    track_sample_type(a, slot, 1 + part);
-    struct part *p = part_for(a, part, s->ref, t);
-    record_histogram_item(&p->bytes, p->ref0, p->t0, s->ref, t, h, fh);
+    if (appender->parts[part_index].bytes.n > RECORD_BYTES)
+        parts_close(appender);
+    track_sample_type(appender, slot, 1 + part_index);
+    struct part *part = part_for(appender, part_index, series->ref, t);
+    record_histogram_item(&part->bytes, part->base_ref, part->base_t, series->ref, t, h, fh);
 
-    struct pending *n = push_pending(a, s, slot, t);
+    struct pending *pending = push_pending(appender, series, slot, t);
     if (h) {
-        n->kind = PENDING_INT;
-        n->u.h = ARENA_NEW(&a->memory, struct int_histogram);
-        int_histogram_copy(&a->memory, h, n->u.h);
+        pending->kind = PENDING_INT;
+        pending->u.h = ARENA_NEW(&appender->memory, struct int_histogram);
+        int_histogram_copy(&appender->memory, h, pending->u.h);
     } else {
-        n->kind = PENDING_HFLOAT;
-        n->u.fh = ARENA_NEW(&a->memory, struct float_histogram);
-        float_histogram_copy(&a->memory, fh, n->u.fh);
+        pending->kind = PENDING_HFLOAT;
+        pending->u.fh = ARENA_NEW(&appender->memory, struct float_histogram);
+        float_histogram_copy(&appender->memory, fh, pending->u.fh);
     }
     return APPEND_OK;
 }
 
 /* ---- exemplars and metadata ---- */
 
-static struct labels copy_series_labels(struct head_appender *a, const struct head_series *s)
+static struct labels copy_series_labels(struct head_appender *appender,
+                                        const struct head_series *series)
 {
-    rwlock_read_lock(&a->h->index_lock);
-    const struct labels labels = series_labels(a->h, s, &a->memory);
-    rwlock_read_unlock(&a->h->index_lock);
+    rwlock_read_lock(&appender->head->index_lock);
+    const struct labels labels = series_labels(appender->head, series, &appender->memory);
+    rwlock_read_unlock(&appender->head->index_lock);
     return labels;
 }
 
 static enum append_status head_exemplar(struct appender *base, series_ref ref,
-                                        const struct exemplar *e)
+                                        const struct exemplar *exemplar)
 {
-    struct head_appender *a = appender_of(base);
+    struct head_appender *appender = appender_of(base);
     uint32_t slot;
     size_t runes = 0;
 
-    if (exemplar_ring_max(a->h->exemplars) == 0)
+    if (exemplar_ring_max(appender->head->exemplars) == 0)
         return APPEND_OK;
-    struct head_series *s = series_by_ref(a->h, ref, &slot);
-    if (!s)
-        return reject(a, APPEND_UNKNOWN_SERIES);
+    struct head_series *series = series_by_ref(appender->head, ref, &slot);
+    if (!series)
+        return reject(appender, APPEND_UNKNOWN_SERIES);
 
-    for (size_t i = 0; i < e->labels.n; i++)
-        runes += utf8_count(e->labels.v[i].name) + utf8_count(e->labels.v[i].value);
+    for (size_t i = 0; i < exemplar->labels.n; i++)
+        runes += utf8_count(exemplar->labels.v[i].name) + utf8_count(exemplar->labels.v[i].value);
     if (runes > EXEMPLAR_RUNES)
-        return reject(a, APPEND_EXEMPLAR_TOO_LONG);
+        return reject(appender, APPEND_EXEMPLAR_TOO_LONG);
 
     enum append_status status =
-        exemplar_ring_check(a->h->exemplars, copy_series_labels(a, s), e, a->window);
+        exemplar_ring_check(appender->head->exemplars, copy_series_labels(appender, series),
+                            exemplar, appender->limits.ooo_window_ms);
     if (status == APPEND_EXEMPLAR_DUPLICATE)
         return APPEND_OK;
     if (status != APPEND_OK)
-        return reject(a, status);
+        return reject(appender, status);
 
-    MEM_RESERVE(a->exemplars, a->exemplars_capacity, a->exemplars_count + 1);
-    struct pending_exemplar *p = &a->exemplars[a->exemplars_count++];
-    *p = (struct pending_exemplar){ .series = s, .e = *e };
-    p->e.labels = labels_copy(&a->memory, e->labels);
+    MEM_RESERVE(appender->exemplars, appender->exemplars_capacity, appender->exemplars_count + 1);
+    struct pending_exemplar *pending = &appender->exemplars[appender->exemplars_count++];
+    *pending = (struct pending_exemplar){ .series = series, .exemplar = *exemplar };
+    pending->exemplar.labels = labels_copy(&appender->memory, exemplar->labels);
     return APPEND_OK;
 }
 
@@ -646,138 +672,148 @@ static series_ref head_find(struct appender *base, const struct labels *ls)
 {
     bool created;
     uint32_t slot;
-    const struct head_series *s =
-        head_series_get(appender_of(base)->h, *ls, 0, false, &created, &slot);
-    return s ? head_handle(slot, series_ref_load(s)) : 0;
+    const struct head_series *series =
+        head_series_get(appender_of(base)->head, *ls, 0, false, &created, &slot);
+    return series ? head_handle(slot, series_ref_load(series)) : 0;
 }
 
 static enum append_status head_metadata(struct appender *base, series_ref ref,
-                                        const struct series_metadata *m)
+                                        const struct series_metadata *metadata)
 {
-    struct head_appender *a = appender_of(base);
+    struct head_appender *appender = appender_of(base);
     uint32_t slot;
-    struct head_series *s = series_by_ref(a->h, ref, &slot);
-    if (!s)
-        return reject(a, APPEND_UNKNOWN_SERIES);
+    struct head_series *series = series_by_ref(appender->head, ref, &slot);
+    if (!series)
+        return reject(appender, APPEND_UNKNOWN_SERIES);
 
-    struct mutex *lock = &head_stripe(a->h, s)->lock;
+    struct mutex *lock = &head_stripe(appender->head, series)->lock;
     mutex_lock(lock);
-    bool same = s->extra && s->extra->metadata && same_metadata(s->extra->metadata, m);
+    bool same = series->extra && series->extra->metadata &&
+                same_metadata(series->extra->metadata, metadata);
     mutex_unlock(lock);
     if (same)
         return APPEND_OK;
 
-    MEM_RESERVE(a->metadata, a->metadata_capacity, a->metadata_count + 1);
-    a->metadata[a->metadata_count++] = (struct pending_metadata){
-        .series = s,
-        .m = { m->type, arena_str(&a->memory, m->unit), arena_str(&a->memory, m->help) },
+    MEM_RESERVE(appender->metadata, appender->metadata_capacity, appender->metadata_count + 1);
+    appender->metadata[appender->metadata_count++] = (struct pending_metadata){
+        .series = series,
+        .metadata = { metadata->type, arena_str(&appender->memory, metadata->unit),
+                      arena_str(&appender->memory, metadata->help) },
     };
     return APPEND_OK;
 }
 
 /* ---- WAL ---- */
 
-static void pack_series(struct head_appender *a)
+/* Encodes the records of the series that are not in the WAL yet (A3). */
+static void pack_series(struct head_appender *appender)
 {
-    struct head *h = a->h;
-    if (a->new_count == 0)
+    struct head *head = appender->head;
+    if (appender->new_count == 0)
         return;
 
-    rwlock_read_lock(&h->index_lock);
-    buf_reset(&a->scratch);
-    record_begin(&a->scratch, RECORD_SERIES);
-    for (size_t i = 0; i < a->new_count; i++) {
-        const struct head_series *s = head_at(h, a->new_series[i]);
-        buf_be64(&a->scratch, s->ref);
-        buf_uvarint(&a->scratch, s->labels_count);
-        for (size_t k = 0; k < s->labels_count; k++) {
-            const struct sym_pair pair = series_pair(h, s, k);
-            buf_uvarint_str(&a->scratch, memindex_text(&h->index, pair.name));
-            buf_uvarint_str(&a->scratch, memindex_text(&h->index, pair.value));
+    rwlock_read_lock(&head->index_lock);
+    buf_reset(&appender->scratch);
+    record_begin(&appender->scratch, RECORD_SERIES);
+    for (size_t i = 0; i < appender->new_count; i++) {
+        const struct head_series *series = head_at(head, appender->new_series[i]);
+        buf_be64(&appender->scratch, series->ref);
+        buf_uvarint(&appender->scratch, series->labels_count);
+        for (size_t k = 0; k < series->labels_count; k++) {
+            const struct sym_pair pair = series_pair(head, series, k);
+            buf_uvarint_str(&appender->scratch, memindex_text(&head->index, pair.name));
+            buf_uvarint_str(&appender->scratch, memindex_text(&head->index, pair.value));
         }
-        if (a->scratch.n > RECORD_BYTES) {
-            pack(a, buf_view(&a->scratch));
-            buf_reset(&a->scratch);
-            record_begin(&a->scratch, RECORD_SERIES);
+        if (appender->scratch.n > RECORD_BYTES) {
+            pack_record(appender, buf_view(&appender->scratch));
+            buf_reset(&appender->scratch);
+            record_begin(&appender->scratch, RECORD_SERIES);
         }
     }
 
-    rwlock_read_unlock(&h->index_lock);
-    if (a->scratch.n > 1)
-        pack(a, buf_view(&a->scratch));
+    rwlock_read_unlock(&head->index_lock);
+    if (appender->scratch.n > 1)
+        pack_record(appender, buf_view(&appender->scratch));
 }
 
-static void pack_metadata(struct head_appender *a)
+static void pack_metadata(struct head_appender *appender)
 {
-    if (a->metadata_count == 0)
+    if (appender->metadata_count == 0)
         return;
-    buf_reset(&a->scratch);
-    record_begin(&a->scratch, RECORD_METADATA);
-    for (size_t i = 0; i < a->metadata_count; i++)
-        record_metadata_item(&a->scratch, a->metadata[i].series->ref, &a->metadata[i].m);
-    pack(a, buf_view(&a->scratch));
+    buf_reset(&appender->scratch);
+    record_begin(&appender->scratch, RECORD_METADATA);
+    for (size_t i = 0; i < appender->metadata_count; i++)
+        record_metadata_item(&appender->scratch, appender->metadata[i].series->ref,
+                             &appender->metadata[i].metadata);
+    pack_record(appender, buf_view(&appender->scratch));
 }
 
-static void pack_exemplars(struct head_appender *a)
+static void pack_exemplars(struct head_appender *appender)
 {
-    if (a->exemplars_count == 0)
+    if (appender->exemplars_count == 0)
         return;
-    const struct pending_exemplar *first = &a->exemplars[0];
-    buf_reset(&a->scratch);
-    record_samples_begin(&a->scratch, RECORD_EXEMPLARS, first->series->ref, first->e.t);
-    for (size_t i = 0; i < a->exemplars_count; i++)
-        record_exemplar_item(&a->scratch, first->series->ref, first->e.t,
-                             a->exemplars[i].series->ref, &a->exemplars[i].e);
-    pack(a, buf_view(&a->scratch));
+    const struct pending_exemplar *first = &appender->exemplars[0];
+    buf_reset(&appender->scratch);
+    record_samples_begin(&appender->scratch, RECORD_EXEMPLARS, first->series->ref,
+                         first->exemplar.t);
+    for (size_t i = 0; i < appender->exemplars_count; i++)
+        record_exemplar_item(&appender->scratch, first->series->ref, first->exemplar.t,
+                             appender->exemplars[i].series->ref, &appender->exemplars[i].exemplar);
+    pack_record(appender, buf_view(&appender->scratch));
 }
 
-static struct wal_bounds batch_bounds(const struct head_appender *a)
+static struct wal_bounds batch_bounds(const struct head_appender *appender)
 {
-    struct wal_bounds b = WAL_BOUNDS_NONE;
-    for (size_t i = 0; i < a->n; i++)
-        wal_bounds_add(&b, a->v[i].t);
-    for (size_t i = 0; i < a->exemplars_count; i++)
-        wal_bounds_add(&b, a->exemplars[i].e.t);
-    return b;
+    struct wal_bounds bounds = WAL_BOUNDS_NONE;
+    for (size_t i = 0; i < appender->pending_count; i++)
+        wal_bounds_add(&bounds, appender->pending[i].t);
+    for (size_t i = 0; i < appender->exemplars_count; i++)
+        wal_bounds_add(&bounds, appender->exemplars[i].exemplar.t);
+    return bounds;
+}
+
+/* Stores a WAL item for each of the finished records [from, to), and returns the end of the
+ * items. */
+static struct wal_item *list_records(const struct head_appender *appender, size_t from, size_t to,
+                                     const struct wal_bounds *bounds, struct wal_item *out)
+{
+    for (size_t i = from; i < to; i++) {
+        const struct packed *record = &appender->packed[i];
+        *out++ = (struct wal_item){ str_of(appender->packed_bytes.p + record->at, record->n),
+                                    record->compression, bounds };
+    }
+    return out;
 }
 
 /* Writes the batch to the WAL in three ranges: series and metadata, samples, and exemplars (A2).
  * The samples were compressed first, so the records have to be reordered. */
-static bool write_batch_to_wal(struct head_appender *a, struct err *err)
+static bool write_batch_to_wal(struct head_appender *appender, struct err *err)
 {
-    size_t samples = a->packed_count;
-    pack_series(a);
-    pack_metadata(a);
-    size_t head = a->packed_count;
-    pack_exemplars(a);
-    size_t n = a->packed_count, k = 0;
+    size_t samples_end = appender->packed_count;
+    pack_series(appender);
+    pack_metadata(appender);
+    size_t metadata_end = appender->packed_count;
+    pack_exemplars(appender);
+    size_t n = appender->packed_count;
 
     if (n == 0)
         return true;
 
-    struct wal_bounds bounds = batch_bounds(a);
-    MEM_RESERVE(a->items, a->items_capacity, n);
-    for (size_t round = 0; round < 3; round++) {
-        size_t from = round == 0   ? samples
-                      : round == 1 ? 0
-                                   : head,
-               to = round == 0   ? head
-                    : round == 1 ? samples
-                                 : n;
-        for (size_t i = from; i < to; i++) {
-            const struct packed *p = &a->packed[i];
-            a->items[k++] = (struct wal_item){ str_of(a->packed_bytes.p + p->at, p->n),
-                                               p->compression, &bounds };
-        }
-    }
-    ASSERT(k == n); /* Each record is written exactly once (A2). */
-    return !a->h->has_wal || wal_log(&a->h->wal, a->items, n, err);
+    struct wal_bounds bounds = batch_bounds(appender);
+    MEM_RESERVE(appender->items, appender->items_capacity, n);
+    struct wal_item *next = appender->items;
+    next = list_records(appender, samples_end, metadata_end, &bounds, next);
+    next = list_records(appender, 0, samples_end, &bounds, next);
+    next = list_records(appender, metadata_end, n, &bounds, next);
+    ASSERT(next == appender->items + n); /* Each record is written exactly once (A2). */
+    return !appender->head->has_wal || wal_log(&appender->head->wal, appender->items, n, err);
 }
 
-static void mark_logged(struct head_appender *a, uint16_t as)
+static void mark_logged(struct head_appender *appender, uint16_t unlogged_by)
 {
-    for (size_t i = 0; i < a->new_count; i++)
-        __atomic_store_n(&head_at(a->h, a->new_series[i])->unlogged_by, as, __ATOMIC_RELAXED);
+    for (size_t i = 0; i < appender->new_count; i++)
+        __atomic_store_n(&head_at(appender->head, appender->new_series[i])->unlogged_by,
+                         unlogged_by, __ATOMIC_RELAXED);
 }
 
 /* ---- applying ---- */
@@ -787,297 +823,323 @@ struct applied {
     struct wal_bounds times, ooo_times;
 };
 
-static void wbl_sample(struct head_appender *a, const struct head_series *s,
-                       const struct raw_sample *r)
+/* Adds an out-of-order sample to the WBL record. A change of type starts a new record. */
+static void wbl_sample(struct head_appender *appender, const struct head_series *series,
+                       const struct raw_sample *sample)
 {
-    enum record_type type = r->h    ? RECORD_HISTOGRAMS
-                            : r->fh ? RECORD_FLOAT_HISTOGRAMS
-                                    : RECORD_SAMPLES;
-    if (a->wbl.n && (uint8_t)a->wbl.p[0] != type) {
-        pack(a, buf_view(&a->wbl));
-        buf_reset(&a->wbl);
-    }
-    if (a->wbl.n == 0) {
-        a->wbl_ref0 = s->ref;
-        a->wbl_t0 = r->t;
-        record_samples_begin(&a->wbl, type, s->ref, r->t);
+    enum record_type type = head_record_type(sample);
+    if (appender->wbl.bytes.n && (uint8_t)appender->wbl.bytes.p[0] != type)
+        part_close(appender, &appender->wbl);
+    if (appender->wbl.bytes.n == 0) {
+        appender->wbl.base_ref = series->ref;
+        appender->wbl.base_t = sample->t;
+        record_samples_begin(&appender->wbl.bytes, type, series->ref, sample->t);
     }
     if (type == RECORD_SAMPLES)
-        record_sample_item(&a->wbl, a->wbl_ref0, a->wbl_t0, s->ref, r->t, r->v);
+        record_sample_item(&appender->wbl.bytes, appender->wbl.base_ref, appender->wbl.base_t,
+                           series->ref, sample->t, sample->v);
     else
-        record_histogram_item(&a->wbl, a->wbl_ref0, a->wbl_t0, s->ref, r->t, r->h, r->fh);
+        record_histogram_item(&appender->wbl.bytes, appender->wbl.base_ref, appender->wbl.base_t,
+                              series->ref, sample->t, sample->h, sample->fh);
 }
 
 /* Adds a WBL marker record, after the series' earlier samples, to state that those samples are now
  * in the given chunks. */
-static void wbl_markers(struct head_appender *a, const struct head_series *s, struct buf *refs)
+static void wbl_markers(struct head_appender *appender, const struct head_series *series,
+                        struct buf *refs)
 {
     ASSERT(refs->n % 8 == 0);
-    if (a->wbl.n)
-        pack(a, buf_view(&a->wbl));
-    buf_reset(&a->wbl);
-    buf_reset(&a->scratch);
-    record_begin(&a->scratch, RECORD_MMAP_MARKERS);
+    part_close(appender, &appender->wbl);
+    buf_reset(&appender->scratch);
+    record_begin(&appender->scratch, RECORD_MMAP_MARKERS);
     for (size_t i = 0; i < refs->n; i += 8)
-        record_marker_item(&a->scratch, s->ref, get_be64(refs->p + i));
-    pack(a, buf_view(&a->scratch));
+        record_marker_item(&appender->scratch, series->ref, get_be64(refs->p + i));
+    pack_record(appender, buf_view(&appender->scratch));
 }
 
-static void apply_ooo(struct head_appender *a, const struct pending *p, struct applied *done)
+static struct raw_sample raw_sample_of(const struct pending *pending)
 {
-    ASSERT(a->window > 0 && !p->in_order_only); /* A1 */
-    struct buf markers = { 0 };
-    struct raw_sample r = { .t = p->t };
-    if (p->kind == PENDING_FLOAT)
-        r.v = p->u.v;
-    else if (p->kind == PENDING_INT)
-        r.h = p->u.h;
+    struct raw_sample sample = { .t = pending->t };
+    if (pending->kind == PENDING_FLOAT)
+        sample.v = pending->u.v;
+    else if (pending->kind == PENDING_INT)
+        sample.h = pending->u.h;
     else
-        r.fh = p->u.fh;
+        sample.fh = pending->u.fh;
+    return sample;
+}
 
-    bool added = series_append_ooo(a->h, p->series, &r, &markers);
+static void apply_ooo(struct head_appender *appender, const struct pending *pending,
+                      struct applied *done)
+{
+    ASSERT(appender->limits.ooo_window_ms > 0 && !pending->in_order_only); /* A1 */
+    struct buf markers = { 0 };
+    const struct raw_sample sample = raw_sample_of(pending);
+
+    bool added = series_append_ooo(appender->head, pending->series, &sample, &markers);
     if (markers.n)
-        wbl_markers(a, p->series, &markers);
+        wbl_markers(appender, pending->series, &markers);
     if (added) {
-        wbl_sample(a, p->series, &r);
+        wbl_sample(appender, pending->series, &sample);
         done->ooo++;
-        wal_bounds_add(&done->ooo_times, p->t);
+        wal_bounds_add(&done->ooo_times, pending->t);
     }
     buf_deinit(&markers);
 }
 
-static bool append_in_order(struct head_appender *a, const struct pending *p, uint32_t commit)
+static bool append_in_order(struct head_appender *appender, const struct pending *pending,
+                            uint32_t commit)
 {
-    struct head *h = a->h;
-    struct head_series *s = p->series;
-    if (p->kind == PENDING_INT)
-        return series_append_histogram(h, s, p->slot, p->t, p->u.h, NULL, commit);
-    if (p->kind == PENDING_HFLOAT)
-        return series_append_histogram(h, s, p->slot, p->t, NULL, p->u.fh, commit);
-    return series_append_float(h, s, p->slot, p->t, p->u.v, commit);
+    struct head *head = appender->head;
+    struct head_series *series = pending->series;
+    if (pending->kind == PENDING_INT)
+        return series_append_histogram(head, series, pending->slot, pending->t, pending->u.h, NULL,
+                                       commit);
+    if (pending->kind == PENDING_HFLOAT)
+        return series_append_histogram(head, series, pending->slot, pending->t, NULL, pending->u.fh,
+                                       commit);
+    return series_append_float(head, series, pending->slot, pending->t, pending->u.v, commit);
 }
 
 /* Checks one sample again and applies it (A1). The caller holds the stripe lock. */
-static __attribute__((noinline)) void apply_sample(struct head_appender *a, const struct pending *p,
-                                                   uint32_t commit, struct applied *done)
+static __attribute__((noinline)) void apply_sample(struct head_appender *appender,
+                                                   const struct pending *pending, uint32_t commit,
+                                                   struct applied *done)
 {
     int64_t last;
     bool same_time, ooo;
-    bool has_last = series_last(p->series, &last);
-    enum append_status status =
-        check_timestamp(a, p->in_order_only, has_last, last, p->t, &same_time, &ooo);
+    bool has_last = series_last(pending->series, &last);
+    enum append_status status = check_timestamp(appender, pending->in_order_only, has_last, last,
+                                                pending->t, &same_time, &ooo);
     if (status != APPEND_OK) {
-        reject(a, status);
+        reject(appender, status);
     } else if (same_time) {
-        if (!series_last_equals(p->series, p->kind == PENDING_FLOAT ? p->u.v : 0,
-                                p->kind == PENDING_INT ? p->u.h : NULL,
-                                p->kind == PENDING_HFLOAT ? p->u.fh : NULL))
-            reject(a, APPEND_DUPLICATE);
+        const struct raw_sample sample = raw_sample_of(pending);
+        if (!series_last_equals(pending->series, sample.v, sample.h, sample.fh))
+            reject(appender, APPEND_DUPLICATE);
     } else if (ooo) {
-        apply_ooo(a, p, done);
-    } else if (append_in_order(a, p, commit)) {
-        done->floats += p->kind == PENDING_FLOAT;
-        done->histograms += p->kind != PENDING_FLOAT;
-        wal_bounds_add(&done->times, p->t);
-    } else if (series_at_chunk_limit(p->series)) {
-        reject(a, APPEND_STORAGE_FULL);
+        apply_ooo(appender, pending, done);
+    } else if (append_in_order(appender, pending, commit)) {
+        if (pending->kind == PENDING_FLOAT)
+            done->floats++;
+        else
+            done->histograms++;
+        wal_bounds_add(&done->times, pending->t);
+    } else if (series_at_chunk_limit(pending->series)) {
+        reject(appender, APPEND_STORAGE_FULL);
     }
 }
 
-static struct applied apply_batch(struct head_appender *a)
+/* Adds the samples to their series under one commit number (A4), and extends the time ranges of the
+ * head. */
+static struct applied apply_batch(struct head_appender *appender)
 {
-    ASSERT(a->opened);
-    struct head *h = a->h;
+    ASSERT(appender->limits.are_final);
+    struct head *head = appender->head;
     struct applied done = { .times = WAL_BOUNDS_NONE, .ooo_times = WAL_BOUNDS_NONE };
     struct stripe *held = NULL;
-    uint32_t commit = isolation_commit_begin(&h->isolation);
+    uint32_t commit = isolation_commit_begin(&head->isolation);
 
-    for (const struct pending *p = a->v, *end = p + a->n; p < end; p++) {
-        if (end - p > PREFETCH_SERIES)
-            series_prefetch(p[PREFETCH_SERIES].series);
-        stripe_change(&held, head_stripe(h, p->series));
+    const struct pending *end = appender->pending + appender->pending_count;
+    for (const struct pending *pending = appender->pending; pending < end; pending++) {
+        if (end - pending > PREFETCH_SERIES)
+            series_prefetch(pending[PREFETCH_SERIES].series);
+        stripe_change(&held, head_stripe(head, pending->series));
 
-        /* If an earlier sample had the same timestamp, that timestamp is known to be within bounds.
-         */
-        if (LIKELY(p->kind == PENDING_FLOAT && p->t == done.times.maxt &&
-                   series_append_fast(h, p->series, p->slot, p->t, p->u.v, commit)))
+        /* If an earlier sample had the same timestamp, that timestamp is known to be within
+         * bounds. */
+        if (LIKELY(pending->kind == PENDING_FLOAT && pending->t == done.times.maxt &&
+                   series_append_fast(head, pending->series, pending->slot, pending->t,
+                                      pending->u.v, commit)))
             done.floats++;
         else
-            apply_sample(a, p, commit, &done);
+            apply_sample(appender, pending, commit, &done);
     }
     stripe_change(&held, NULL);
 
-    ASSERT(done.floats + done.histograms + done.ooo <= a->n);
-    ASSERT(done.times.mint >= a->lowest); /* Invariant B1 in to_block.c relies on this. */
+    ASSERT(done.floats + done.histograms + done.ooo <= appender->pending_count);
+    ASSERT(done.times.mint >=
+           appender->limits.lowest); /* Invariant B1 in to_block.c relies on this. */
 
     /* An agent does not lower mint, because every old sample would then cause another truncation of
      * the head and the WAL (invariant H3 in head.c). */
     if (done.floats + done.histograms)
-        head_observe_times(h, h->o.agent_mode ? time_load(&h->mint) : done.times.mint,
+        head_observe_times(head,
+                           head->options.agent_mode ? time_load(&head->mint) : done.times.mint,
                            done.times.maxt);
     if (done.ooo)
-        head_observe_ooo_times(h, done.ooo_times.mint, done.ooo_times.maxt);
-    isolation_commit_end(&h->isolation, commit);
+        head_observe_ooo_times(head, done.ooo_times.mint, done.ooo_times.maxt);
+    isolation_commit_end(&head->isolation, commit);
     if (done.floats + done.histograms)
-        change_log_record(&h->changes, done.times.mint);
+        change_log_record(&head->changes, done.times.mint);
     if (done.ooo)
-        change_log_record(&h->changes, done.ooo_times.mint);
+        change_log_record(&head->changes, done.ooo_times.mint);
 
-    counter_add_shared(&h->stats.appended_floats, done.floats);
-    counter_add_shared(&h->stats.appended_histograms, done.histograms);
-    counter_add_shared(&h->stats.ooo_appended, done.ooo);
+    counter_add_shared(&head->stats.appended_floats, done.floats);
+    counter_add_shared(&head->stats.appended_histograms, done.histograms);
+    counter_add_shared(&head->stats.ooo_appended, done.ooo);
     return done;
 }
 
-static void apply_metadata_and_exemplars(struct head_appender *a)
+static void apply_metadata_and_exemplars(struct head_appender *appender)
 {
-    for (size_t i = 0; i < a->metadata_count; i++) {
-        struct mutex *lock = &head_stripe(a->h, a->metadata[i].series)->lock;
+    for (size_t i = 0; i < appender->metadata_count; i++) {
+        struct mutex *lock = &head_stripe(appender->head, appender->metadata[i].series)->lock;
         mutex_lock(lock);
-        series_set_metadata(a->h, a->metadata[i].series, &a->metadata[i].m);
+        series_set_metadata(appender->head, appender->metadata[i].series,
+                            &appender->metadata[i].metadata);
         mutex_unlock(lock);
     }
-    for (size_t i = 0; i < a->exemplars_count; i++) {
-        const struct pending_exemplar *p = &a->exemplars[i];
-        if (exemplar_ring_add(a->h->exemplars, copy_series_labels(a, p->series), &p->e, a->window))
-            counter_add_shared(&a->h->stats.exemplars_appended, 1);
+    for (size_t i = 0; i < appender->exemplars_count; i++) {
+        const struct pending_exemplar *pending = &appender->exemplars[i];
+        if (exemplar_ring_add(appender->head->exemplars,
+                              copy_series_labels(appender, pending->series), &pending->exemplar,
+                              appender->limits.ooo_window_ms))
+            counter_add_shared(&appender->head->stats.exemplars_appended, 1);
     }
 }
 
 /* ---- lifecycle ---- */
 
-static void packed_reset(struct head_appender *a)
+static void packed_reset(struct head_appender *appender)
 {
-    a->packed_count = 0;
-    buf_reset(&a->packed_bytes);
+    appender->packed_count = 0;
+    buf_reset(&appender->packed_bytes);
 }
 
-static void appender_free(struct head_appender *a)
+static void appender_free(struct head_appender *appender)
 {
     for (size_t i = 0; i < PARTS; i++)
-        buf_deinit(&a->parts[i].bytes);
-    buf_deinit(&a->packed_bytes);
-    buf_deinit(&a->scratch);
-    buf_deinit(&a->wbl);
-    mem_free(a->v);
-    mem_free(a->floats);
-    mem_free(a->new_series);
-    mem_free(a->packed);
-    mem_free(a->items);
-    mem_free(a->exemplars);
-    mem_free(a->metadata);
-    map64_deinit(&a->kinds);
-    arena_deinit(&a->memory);
-    mem_free(a);
+        buf_deinit(&appender->parts[i].bytes);
+    buf_deinit(&appender->packed_bytes);
+    buf_deinit(&appender->scratch);
+    buf_deinit(&appender->wbl.bytes);
+    mem_free(appender->pending);
+    mem_free(appender->floats);
+    mem_free(appender->new_series);
+    mem_free(appender->packed);
+    mem_free(appender->items);
+    mem_free(appender->exemplars);
+    mem_free(appender->metadata);
+    map64_deinit(&appender->kinds);
+    arena_deinit(&appender->memory);
+    mem_free(appender);
 }
 
-void head_appenders_free(struct head *h)
+void head_appenders_free(struct head *head)
 {
-    while (h->spare) {
-        struct head_appender *a = h->spare;
-        h->spare = a->next_spare;
-        appender_free(a);
+    while (head->appenders.spare) {
+        struct head_appender *appender = head->appenders.spare;
+        head->appenders.spare = appender->next_spare;
+        appender_free(appender);
     }
 }
 
 /* Returns whether the spare appenders that would be reused first already have enough buffers. */
-static bool has_enough_spares(struct head *h)
+static bool has_enough_spares(struct head *head)
 {
     size_t n = 0;
-    mutex_lock(&h->pools_lock);
-    for (const struct head_appender *a = h->spare; a && n < SPARES_WITH_BUFFERS; a = a->next_spare)
+    mutex_lock(&head->appenders.lock);
+    for (const struct head_appender *appender = head->appenders.spare;
+         appender && n < SPARES_WITH_BUFFERS; appender = appender->next_spare)
         n++;
-    mutex_unlock(&h->pools_lock);
+    mutex_unlock(&head->appenders.lock);
     return n == SPARES_WITH_BUFFERS;
 }
 
 /* Returns the appender to the spare list, and frees buffers that an unusually large batch has
  * grown. */
-static void appender_end(struct head_appender *a)
+static void appender_end(struct head_appender *appender)
 {
-    struct head *h = a->h;
-    isolation_appender_close(&h->isolation, &a->user);
+    struct head *head = appender->head;
+    isolation_appender_close(&head->isolation, &appender->user);
 
-    a->n = a->floats_count = a->new_count = a->exemplars_count = a->metadata_count = 0;
+    appender->pending_count = 0;
+    appender->floats_count = 0;
+    appender->new_count = 0;
+    appender->exemplars_count = 0;
+    appender->metadata_count = 0;
     for (size_t i = 0; i < PARTS; i++)
-        buf_reset(&a->parts[i].bytes);
-    buf_reset(&a->wbl);
-    packed_reset(a);
-    map64_reset(&a->kinds);
-    arena_reset(&a->memory);
+        buf_reset(&appender->parts[i].bytes);
+    buf_reset(&appender->wbl.bytes);
+    packed_reset(appender);
+    map64_reset(&appender->kinds);
+    arena_reset(&appender->memory);
 
-    const size_t keep_bytes = has_enough_spares(h) ? 0 : KEEP_BYTES;
-    if (a->packed_bytes.capacity > keep_bytes)
-        buf_deinit(&a->packed_bytes);
-    if (a->scratch.capacity > keep_bytes)
-        buf_deinit(&a->scratch);
-    if (a->capacity * sizeof *a->v > keep_bytes) {
-        mem_free(a->v);
-        mem_free(a->floats);
-        a->v = NULL;
-        a->floats = NULL;
-        a->capacity = 0;
+    const size_t keep_bytes = has_enough_spares(head) ? 0 : KEEP_BYTES;
+    if (appender->packed_bytes.capacity > keep_bytes)
+        buf_deinit(&appender->packed_bytes);
+    if (appender->scratch.capacity > keep_bytes)
+        buf_deinit(&appender->scratch);
+    if (appender->pending_capacity * sizeof *appender->pending > keep_bytes) {
+        mem_free(appender->pending);
+        mem_free(appender->floats);
+        appender->pending = NULL;
+        appender->floats = NULL;
+        appender->pending_capacity = 0;
     }
 
-    mutex_lock(&h->pools_lock);
-    ASSERT(h->spare != a); /* The appender must not be ended twice. */
-    a->next_spare = h->spare;
-    h->spare = a;
-    mutex_unlock(&h->pools_lock);
+    mutex_lock(&head->appenders.lock);
+    ASSERT(head->appenders.spare != appender); /* The appender must not be ended twice. */
+    appender->next_spare = head->appenders.spare;
+    head->appenders.spare = appender;
+    mutex_unlock(&head->appenders.lock);
 }
 
 static bool head_commit(struct appender *base, struct err *err)
 {
-    struct head_appender *a = appender_of(base);
-    parts_close(a);
-    ASSERT(a->floats_count == 0 && a->wbl.n == 0);
+    struct head_appender *appender = appender_of(base);
+    parts_close(appender);
+    ASSERT(appender->floats_count == 0 && appender->wbl.bytes.n == 0);
 
-    rwlock_read_lock(&a->h->committing);
-    bool ok = write_batch_to_wal(a, err);
-    mark_logged(a, ok ? 0 : UNLOGGED_UNASSIGNED);
+    rwlock_read_lock(&appender->head->committing);
+    bool ok = write_batch_to_wal(appender, err);
+    mark_logged(appender, ok ? 0 : UNLOGGED_UNASSIGNED);
 
     struct applied done = { .times = WAL_BOUNDS_NONE };
-    const uint64_t exemplars = a->exemplars_count;
+    const uint64_t exemplars = appender->exemplars_count;
     if (ok) {
-        packed_reset(a);
-        if (a->n)
-            done = apply_batch(a);
-        apply_metadata_and_exemplars(a);
+        /* The record buffers now collect the WBL records, which applying the samples produces. */
+        packed_reset(appender);
+        if (appender->pending_count)
+            done = apply_batch(appender);
+        apply_metadata_and_exemplars(appender);
 
-        if (a->wbl.n)
-            pack(a, buf_view(&a->wbl));
-        for (size_t i = 0; i < a->packed_count && a->h->has_wbl; i++) {
-            const struct packed *p = &a->packed[i];
-            struct wal_item item = { str_of(a->packed_bytes.p + p->at, p->n), p->compression,
-                                     NULL };
+        if (appender->wbl.bytes.n)
+            pack_record(appender, buf_view(&appender->wbl.bytes));
+        for (size_t i = 0; i < appender->packed_count && appender->head->has_wbl; i++) {
+            const struct packed *record = &appender->packed[i];
+            struct wal_item item = { str_of(appender->packed_bytes.p + record->at, record->n),
+                                     record->compression, NULL };
             struct err ignored;
-            if (!wal_log(&a->h->wbl, &item, 1, &ignored))
+            if (!wal_log(&appender->head->wbl, &item, 1, &ignored))
                 /* The samples are in memory only, and a crash would lose them. */
-                counter_add_shared(&a->h->stats.rejected, 1);
+                counter_add_shared(&appender->head->stats.rejected, 1);
         }
     }
 
-    struct head *h = a->h;
-    rwlock_read_unlock(&h->committing);
-    appender_end(a);
-    if (ok && h->committed)
-        h->committed(h->committed_arg,
-                     &(struct tsdb_commit){ done.floats + done.ooo, done.histograms, exemplars,
-                                            done.times.maxt });
+    struct head *head = appender->head;
+    rwlock_read_unlock(&head->committing);
+    appender_end(appender);
+    if (ok && head->committed)
+        head->committed(head->committed_arg,
+                        &(struct tsdb_commit){ done.floats + done.ooo, done.histograms, exemplars,
+                                               done.times.maxt });
     return ok;
 }
 
 static void head_rollback(struct appender *base)
 {
-    struct head_appender *a = appender_of(base);
+    struct head_appender *appender = appender_of(base);
     struct err ignored;
-    packed_reset(a);
-    a->exemplars_count = a->metadata_count = 0;
+    packed_reset(appender);
+    appender->exemplars_count = 0;
+    appender->metadata_count = 0;
 
     /* Series that the batch created stay in the head, so their records are still written. */
-    bool ok = write_batch_to_wal(a, &ignored);
-    mark_logged(a, ok ? 0 : UNLOGGED_UNASSIGNED);
-    appender_end(a);
+    bool ok = write_batch_to_wal(appender, &ignored);
+    mark_logged(appender, ok ? 0 : UNLOGGED_UNASSIGNED);
+    appender_end(appender);
 }
 
 static const struct appender_ops head_appender_ops = {
@@ -1090,34 +1152,37 @@ static const struct appender_ops head_appender_ops = {
     .rollback = head_rollback,
 };
 
-bool head_appender(struct head *h, const struct append_options *o, struct appender **out,
+bool head_appender(struct head *head, const struct append_options *options, struct appender **out,
                    struct err *err)
 {
-    mutex_lock(&h->pools_lock);
-    struct head_appender *a = h->spare;
-    if (a)
-        h->spare = a->next_spare;
-    const uint16_t number =
-        !a && h->appenders_made < UNLOGGED_UNASSIGNED - 2 ? ++h->appenders_made : 0;
-    mutex_unlock(&h->pools_lock);
+    mutex_lock(&head->appenders.lock);
+    struct head_appender *appender = head->appenders.spare;
+    uint16_t number = 0;
+    if (appender) {
+        head->appenders.spare = appender->next_spare;
+    } else if (head->appenders.created < UNLOGGED_UNASSIGNED - 2) {
+        head->appenders.created++;
+        number = head->appenders.created;
+    }
+    mutex_unlock(&head->appenders.lock);
 
-    if (!a) {
+    if (!appender) {
         if (number == 0)
             return err_set(err, ERR_LIMIT, "too many appenders are open");
-        a = MEM_NEW(struct head_appender);
-        a->h = h;
-        a->number = number;
-        a->base.ops = &head_appender_ops;
-        arena_init(&a->memory, ARENA_NO_LIMIT);
+        appender = MEM_NEW(struct head_appender);
+        appender->head = head;
+        appender->number = number;
+        appender->base.ops = &head_appender_ops;
+        arena_init(&appender->memory, ARENA_NO_LIMIT);
     }
 
     /* A reused appender has nothing left of its last batch (A5). */
-    ASSERT(a->n == 0 && a->new_count == 0 && a->packed_count == 0);
+    ASSERT(appender->pending_count == 0 && appender->new_count == 0 && appender->packed_count == 0);
 
-    a->base.options = o ? *o : (struct append_options){ 0 };
-    a->base.detail.code = ERR_NONE;
-    load_time_limits(a);
-    a->opened = !head_is_empty(h);
-    *out = &a->base;
+    appender->base.options = options ? *options : (struct append_options){ 0 };
+    appender->base.detail.code = ERR_NONE;
+    load_time_limits(appender);
+    appender->limits.are_final = !head_is_empty(head);
+    *out = &appender->base;
     return true;
 }

@@ -33,16 +33,16 @@ static inline size_t piece_room(size_t i)
     return (i < PIECE_FIRST ? PIECE_FIRST : PIECE_LATER) - piece_offset(i);
 }
 
-/* Writes n bytes at index `at`, adding pieces from the pool as needed. `had` is the current length;
- * `at` must be `had` or `had - 1`. */
-void chunk_buffer_write(struct pool *p, struct piece **newest, size_t had, size_t at,
+/* Writes n bytes at index `at`, adding pieces from the pool as needed. `at` must be the current
+ * length of the buffer, or one less. */
+void chunk_buffer_write(struct pool *pool, struct piece **newest, size_t length, size_t at,
                         const uint8_t *bytes, size_t n);
 
-/* Copies the buffer, whose length is `had` > 0, to the same indexes of out. It may leave out bytes
+/* Copies the buffer, which must not be empty, to the same indexes of out. It may leave out bytes
  * before the index `from`. */
-void chunk_buffer_copy(const struct piece *newest, size_t from, size_t had, uint8_t *out);
+void chunk_buffer_copy(const struct piece *newest, size_t from, size_t length, uint8_t *out);
 
 /* Returns all pieces to the pool and sets *newest to NULL. */
-void chunk_buffer_free(struct pool *p, struct piece **newest);
+void chunk_buffer_free(struct pool *pool, struct piece **newest);
 
 #endif

@@ -103,7 +103,7 @@ struct head_series {
      * series, whatever the kind of chunk. */
     struct xor_state floats;
     struct piece *bytes; /* The newest piece of the open float chunk. */
-    int64_t next_at;     /* A sample at or after this time starts a new chunk. */
+    int64_t cut_at;      /* A sample at or after this time starts a new chunk. */
     uint32_t id;
     uint32_t total; /* The number of in-order samples appended; wraps around. */
     uint16_t full_count, full_capacity;
@@ -113,12 +113,12 @@ struct head_series {
 
     uint64_t ref;
 
-    /* The last two commits that wrote in-order samples, newest first. 0 is visible to all readers.
-     */
+    /* The last two commits that wrote in-order samples, newest first. 0 is visible to all
+     * readers. */
     uint32_t commit[2];
-    uint32_t before[2];      /* The value of `total` before each of those commits. */
-    int64_t chunk_mint;      /* The first timestamp of the open chunk. */
-    struct head_chunk *full; /* In time order; allocated from the pool. */
+    uint32_t total_before[2]; /* The value of `total` before each of those commits. */
+    int64_t chunk_mint;       /* The first timestamp of the open chunk. */
+    struct head_chunk *full;  /* In time order; allocated from the pool. */
     struct series_extra *extra;
     pair_id *labels; /* Allocated from the pool. See series_pair(). */
     uint32_t hash;
@@ -164,18 +164,52 @@ struct garbage {
     size_t slots_count;
 };
 
+/* The out-of-order samples of the head as a whole (out_of_order.c). */
+struct head_ooo {
+    _Atomic int64_t mint, maxt;
+    _Atomic int64_t window_ms;
+    _Atomic uint64_t watermark; /* The chunks up to this reference are in blocks. */
+    /* Maintenance drops those chunks when the readers of drop_epoch have closed. */
+    bool drop_pending;
+    uint64_t drop_epoch;
+};
+
+/* The state of garbage collection (gc.c). Only the thread that runs maintenance uses it. */
+struct head_gc {
+    struct garbage *garbage;
+    /* The slots of the series that were marked for deletion in pending_deletion_epoch. */
+    uint32_t *pending_deletion;
+    size_t pending_deletion_count;
+    uint64_t pending_deletion_epoch;
+    /* Chunks before this time are freed when older readers have closed. INT64_MIN means that no
+     * truncation is pending. */
+    int64_t truncate_pending;
+    uint64_t truncate_epoch;
+    /* Maps the ref of a removed series to the time until which checkpoints must keep its series
+     * record. gc.c defines how the time is encoded. */
+    struct map64 kept_refs;
+};
+
+/* The appenders that are kept for reuse (append.c). */
+struct head_appenders {
+    struct mutex lock; /* Protects the other fields (rank 5). */
+    struct head_appender *spare;
+    uint16_t created;
+};
+
 struct head {
     struct fs *fs;
-    struct tsdb_options o; /* With the defaults filled in by db.c. */
+    struct tsdb_options options; /* With the defaults filled in by db.c. */
     struct path dir;
 
     /* mint and maxt bound the in-order samples, and are TIME_NONE_MIN and TIME_NONE_MAX in an empty
      * head. Data before min_valid, initially INT64_MIN, belongs to blocks. */
     _Atomic int64_t mint, maxt, min_valid;
-    _Atomic int64_t ooo_mint, ooo_maxt;
-    _Atomic int64_t ooo_window;
+    struct head_ooo ooo;
     struct isolation isolation;
     struct change_log changes; /* Covers the blocks too. */
+
+    /* The series and their index. */
     struct rwlock index_lock;
     struct memindex index;
     struct sym_pair *pairs; /* Scratch space for the holder of the index write lock. */
@@ -204,27 +238,15 @@ struct head {
     /* The time index of the newest checkpoint; used only by maintenance. */
     struct wal_times checkpoint_times;
     struct exemplar_ring *exemplars;
-    struct mutex pools_lock; /* Protects the list of spare appenders (rank 5). */
+    struct head_appenders appenders;
 
-    /* A commit holds this for reading from its WAL write until its samples are in memory (rank 7).
-     */
+    /* A commit holds this for reading from its WAL write until its samples are in memory (rank
+     * 7). */
     struct rwlock committing;
-    struct head_appender *spare;
-    uint16_t appenders_made;
 
-    /* This field and the following ones, up to kept_refs, are used only by the thread that runs
+    /* This field and the following ones, up to replay_start, are used only by the thread that runs
      * maintenance. */
-    struct garbage *garbage;
-
-    /* The slots of the series that were marked for deletion in pending_deletion_epoch. */
-    uint32_t *pending_deletion;
-    size_t pending_deletion_count;
-    uint64_t pending_deletion_epoch;
-
-    /* Chunks before this time are freed when older readers have closed. INT64_MIN means that no
-     * truncation is pending. */
-    int64_t truncate_pending;
-    uint64_t truncate_epoch;
+    struct head_gc gc;
 
     /* The state of the checkpoint files when they were last read or written. */
     struct checkpoint_files checkpoint;
@@ -241,14 +263,6 @@ struct head {
     /* The next startup skips the WAL samples before this time, because blocks cover them. */
     int64_t replay_start;
 
-    /* Out-of-order chunks up to this reference are in blocks (out_of_order.c). */
-    _Atomic uint64_t ooo_watermark;
-    bool ooo_drop_pending;
-    uint64_t ooo_drop_epoch;
-
-    /* Maps the ref of a removed series to the time until which checkpoints must keep its series
-     * record. gc.c defines how the time is encoded. */
-    struct map64 kept_refs;
     struct head_stats stats;
 
     /* The commit callback; may be NULL. */
@@ -256,33 +270,34 @@ struct head {
     void *committed_arg;
 };
 
-static inline struct head_series *head_at(const struct head *h, uint32_t slot)
+static inline struct head_series *head_at(const struct head *head, uint32_t slot)
 {
-    return &h->segments[slot / SERIES_PER_SEGMENT][slot % SERIES_PER_SEGMENT];
+    return &head->segments[slot / SERIES_PER_SEGMENT][slot % SERIES_PER_SEGMENT];
 }
 
 /* Returns label i of a series as symbols. The caller holds the index lock. */
-static inline struct sym_pair series_pair(const struct head *h, const struct head_series *s,
+static inline struct sym_pair series_pair(const struct head *head, const struct head_series *series,
                                           size_t i)
 {
-    return memindex_pair(&h->index, s->labels[i]);
+    return memindex_pair(&head->index, series->labels[i]);
 }
 
 /* Returns the number of slots, for callers that iterate over all series without the index lock.
  * Series may be added concurrently, so call it once before the loop. */
-static inline uint32_t head_slots(struct head *h)
+static inline uint32_t head_slots(struct head *head)
 {
-    return atomic_load_explicit(&h->slots_count, memory_order_acquire);
+    return atomic_load_explicit(&head->slots_count, memory_order_acquire);
 }
 
 /* Reads the ref of a series without the index lock. Returns 0 if the slot is unused. */
-static inline uint64_t series_ref_load(const struct head_series *s)
+static inline uint64_t series_ref_load(const struct head_series *series)
 {
-    return __atomic_load_n(&s->ref, __ATOMIC_ACQUIRE);
+    return __atomic_load_n(&series->ref, __ATOMIC_ACQUIRE);
 }
-static inline struct stripe *head_stripe(struct head *h, const struct head_series *s)
+static inline struct stripe *head_stripe(struct head *head, const struct head_series *series)
 {
-    return &h->stripes[(s->id >> 5) % STRIPES];
+    enum { IDS_PER_RUN = 32 };
+    return &head->stripes[series->id / IDS_PER_RUN % STRIPES];
 }
 
 /* Releases the stripe *held and locks `next`, unless they are the same. Either may be NULL. This
@@ -317,166 +332,185 @@ static inline int64_t range_end(int64_t t, int64_t width)
 /* ---- head.c: lifecycle, series lookup and time range ---- */
 
 /* Initializes an empty head. The options are copied, and no file is opened. */
-void head_init(struct head *h, const struct tsdb_options *o, struct str dir);
+void head_init(struct head *head, const struct tsdb_options *options, struct str dir);
 
 /* Closes the files and frees all memory. No appender or querier may be open. */
-void head_deinit(struct head *h);
+void head_deinit(struct head *head);
 
 /* These two functions atomically extend the in-order or the out-of-order time range of the head. */
-void head_observe_times(struct head *h, int64_t mint, int64_t maxt);
-void head_observe_ooo_times(struct head *h, int64_t mint, int64_t maxt);
+void head_observe_times(struct head *head, int64_t mint, int64_t maxt);
+void head_observe_ooo_times(struct head *head, int64_t mint, int64_t maxt);
 
-/* Returns the series with these labels and sets *slot. If it does not exist and `make` is set,
+/* Returns the series with these labels and sets *slot. If it does not exist and `create` is set,
  * creates it with the given ref (0 assigns the next one) and sets *created. Returns NULL if the
- * series does not exist and is not created, either because `make` is false or because a limit is
+ * series does not exist and is not created, either because `create` is false or because a limit is
  * reached. Acquires the index lock. */
-struct head_series *head_series_get(struct head *h, struct labels ls, uint64_t ref, bool make,
+struct head_series *head_series_get(struct head *head, struct labels ls, uint64_t ref, bool create,
                                     bool *created, uint32_t *slot);
 
-/* Like head_series_get() with `make`, but creates the series only if the memory budget admits it
+/* Like head_series_get() with `create`, but creates the series only if the memory budget admits it
  * for an appender with these options. Returns NULL with the reason in *status. */
-struct head_series *head_series_admit(struct head *h, struct labels ls,
+struct head_series *head_series_admit(struct head *head, struct labels ls,
                                       const struct append_options *options, uint32_t *slot,
                                       enum append_status *status);
 
-static inline uint64_t head_series_bytes(struct head *h)
+static inline uint64_t head_series_bytes(struct head *head)
 {
-    return atomic_load_explicit(&h->series_bytes, memory_order_relaxed);
+    return atomic_load_explicit(&head->series_bytes, memory_order_relaxed);
 }
 
 /* Returns the memory that is charged for a series, apart from its part of the index. */
-uint64_t series_charged_bytes(const struct head_series *s);
+uint64_t series_charged_bytes(const struct head_series *series);
 
 /* Raises the memory that is charged for the histogram chunk, out-of-order samples or metadata of a
  * series to at least `bytes`. The caller holds the stripe lock. */
-void series_charge_extra(struct head *h, struct head_series *s, size_t bytes);
+void series_charge_extra(struct head *head, struct head_series *series, size_t bytes);
 
 /* Calls series_charge_extra() for a chunk of histograms like ih or fh. */
-void series_charge_histogram(struct head *h, struct head_series *s, const struct int_histogram *ih,
-                             const struct float_histogram *fh);
+void series_charge_histogram(struct head *head, struct head_series *series,
+                             const struct int_histogram *ih, const struct float_histogram *fh);
 
-/* Returns s->extra, allocating it if necessary. The caller holds the stripe lock. */
-struct series_extra *series_extra(struct head_series *s);
+/* Returns series->extra, allocating it if necessary. The caller holds the stripe lock. */
+struct series_extra *series_extra(struct head_series *series);
 
 /* Returns the labels of a series in an array allocated from the arena, which must have no limit.
  * The strings belong to the symbol table and stay valid while the caller is registered as a reader.
  * The caller holds the index lock. */
-struct labels series_labels(const struct head *h, const struct head_series *s, struct arena *a);
+struct labels series_labels(const struct head *head, const struct head_series *series,
+                            struct arena *arena);
 
-/* Like series_labels(), but stores the labels in v, which has room for s->labels_count. */
-struct labels series_labels_in(const struct head *h, const struct head_series *s, struct label *v);
-bool head_is_empty(struct head *h);
+/* Like series_labels(), but stores the labels in v, which has room for series->labels_count. */
+struct labels series_labels_in(const struct head *head, const struct head_series *series,
+                               struct label *v);
+bool head_is_empty(struct head *head);
 
 /* Returns whether the head spans more than one and a half block durations. */
-bool head_is_compactable(struct head *h);
+bool head_is_compactable(struct head *head);
 
 /* Returns the oldest timestamp that a new appender accepts as in order. */
-int64_t head_lowest(struct head *h);
+int64_t head_lowest(struct head *head);
 
 /* ---- order.c: sorting by labels. The caller holds the index lock. ---- */
 
 /* Compares two series by their labels and returns -1, 0 or 1. */
-int series_compare(const struct head *h, const struct head_series *a, const struct head_series *b);
+int head_compare_series(const struct head *head, const struct head_series *a,
+                        const struct head_series *b);
 
 /* Sorts slots by the labels of their series. */
-void head_sort(const struct head *h, uint32_t *slots, size_t n);
+void head_sort(const struct head *head, uint32_t *slots, size_t n);
 
 /* ---- series.c: the samples of one series. The caller holds its stripe lock. ---- */
 
 /* The store is atomic because appenders read full_count without the stripe lock. */
-static inline void series_set_full_count(struct head_series *s, size_t n)
+static inline void series_set_full_count(struct head_series *series, size_t n)
 {
-    __atomic_store_n(&s->full_count, (uint16_t)n, __ATOMIC_RELAXED);
+    __atomic_store_n(&series->full_count, (uint16_t)n, __ATOMIC_RELAXED);
+}
+
+/* Returns the number of in-order chunks, including the open one. */
+static inline unsigned series_chunks_count(const struct head_series *series)
+{
+    return series->open == OPEN_NONE ? series->full_count : series->full_count + 1u;
+}
+
+/* Returns whether the series has tombstones or out-of-order samples, which the fast paths for
+ * reading cannot apply. */
+static inline bool series_needs_merging(const struct head_series *series)
+{
+    return series->extra &&
+           (series->extra->deleted.n || series->extra->ooo.n || series->extra->ooo_chunks_count);
 }
 
 /* Returns whether the series has reached its chunk limit and accepts no more samples. */
-static inline bool series_at_chunk_limit(const struct head_series *s)
+static inline bool series_at_chunk_limit(const struct head_series *series)
 {
-    return s->full_count + (s->open != OPEN_NONE) > FULL_CHUNKS_MAX;
+    return series_chunks_count(series) > FULL_CHUNKS_MAX;
 }
 
 /* Appends an in-order sample; v is the bit pattern of the value. Returns false if t is not after
  * the newest sample or the series is at its chunk limit. Commit 0, which replay uses, is visible to
  * all readers. A stale marker that follows a histogram is stored as a histogram. */
-bool series_append_float(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
+bool series_append_float(struct head *head, struct head_series *series, uint32_t slot, int64_t t,
                          uint64_t v, uint32_t commit);
 
 /* Like series_append_float(), for a histogram. Exactly one of ih and fh is set. */
-bool series_append_histogram(struct head *h, struct head_series *s, uint32_t slot, int64_t t,
-                             const struct int_histogram *ih, const struct float_histogram *fh,
-                             uint32_t commit);
+bool series_append_histogram(struct head *head, struct head_series *series, uint32_t slot,
+                             int64_t t, const struct int_histogram *ih,
+                             const struct float_histogram *fh, uint32_t commit);
 
 /* Prefetches the chunk bytes that the next float will be written to. The series struct should
  * already be cached. It must be inlined, because the compiler removes a call to a function that has
  * no visible effect. */
-static inline __attribute__((always_inline)) void series_prefetch(const struct head_series *s)
+static inline __attribute__((always_inline)) void series_prefetch(const struct head_series *series)
 {
-    if (s->bytes)
-        __builtin_prefetch(s->bytes->bytes + piece_offset(xor_bytes(&s->floats)), 1);
+    if (series->bytes)
+        __builtin_prefetch(series->bytes->bytes + piece_offset(xor_bytes(&series->floats)), 1);
 }
 
 /* Prefetches the bookmark of a series. */
-static inline __attribute__((always_inline)) void recent_prefetch(const struct head *h,
+static inline __attribute__((always_inline)) void recent_prefetch(const struct head *head,
                                                                   uint32_t slot)
 {
-    struct xor_state **segment =
-        atomic_load_explicit(&h->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
+    struct xor_state **segment = atomic_load_explicit(
+        &head->recents.segments[slot / SERIES_PER_SEGMENT], memory_order_acquire);
     if (segment)
         __builtin_prefetch(__atomic_load_n(&segment[slot % SERIES_PER_SEGMENT], __ATOMIC_RELAXED));
 }
 
 /* Returns whether the series has an open chunk. If so, *t is its newest timestamp. */
-static inline bool series_last(const struct head_series *s, int64_t *t)
+static inline bool series_last(const struct head_series *series, int64_t *t)
 {
-    *t = s->floats.t;
-    return s->open != OPEN_NONE;
+    *t = series->floats.t;
+    return series->open != OPEN_NONE;
 }
 
 /* Returns whether the newest sample of the open chunk equals ih, fh or, if both are NULL, the float
  * bits v. */
-bool series_last_equals(const struct head_series *s, uint64_t v, const struct int_histogram *ih,
-                        const struct float_histogram *fh);
+bool series_last_equals(const struct head_series *series, uint64_t v,
+                        const struct int_histogram *ih, const struct float_histogram *fh);
 
 /* Returns the size of the open chunk, which must exist. */
-size_t series_open_bytes(const struct head_series *s);
+size_t series_open_bytes(const struct head_series *series);
 
 /* Copies the open chunk to out, which has room for series_open_bytes(). */
-void series_copy_open(const struct head_series *s, void *out);
+void series_copy_open(const struct head_series *series, void *out);
 /* Moves the open chunk to chunks_head. */
-void series_cut(struct head *h, struct head_series *s);
+void series_cut(struct head *head, struct head_series *series);
 
 /* Adds a chunk that is in chunks_head to the end of the series' in-order or out-of-order list. */
-void series_add_mapped(struct head *h, struct head_series *s, const struct mapped_chunk *c);
+void series_add_mapped(struct head *head, struct head_series *series,
+                       const struct mapped_chunk *chunk);
 
 /* Drops all in-order chunks, including the open one. */
-void series_drop_chunks(struct head *h, struct head_series *s);
+void series_drop_chunks(struct head *head, struct head_series *series);
 
-/* Frees x, which may be NULL. */
-void series_extra_free(struct series_extra *x);
+/* Frees extra, which may be NULL. */
+void series_extra_free(struct series_extra *extra);
 
 /* Returns whether the series has an in-order sample at or after t. */
-bool series_reaches(const struct head_series *s, int64_t t);
+bool series_reaches(const struct head_series *series, int64_t t);
 
 /* Returns the oldest in-order timestamp, or INT64_MAX if there is none. */
-int64_t series_mint(const struct head_series *s);
+int64_t series_mint(const struct head_series *series);
 
 /* Returns whether an in-order chunk overlaps [mint, maxt]. */
-bool series_overlaps(const struct head_series *s, int64_t mint, int64_t maxt);
+bool series_overlaps(const struct head_series *series, int64_t mint, int64_t maxt);
 
 /* Returns whether an out-of-order chunk in chunks_head overlaps [mint, maxt]. */
-bool series_ooo_overlaps(const struct head_series *s, int64_t mint, int64_t maxt);
+bool series_ooo_overlaps(const struct head_series *series, int64_t mint, int64_t maxt);
 
 /* Inserts a copy of the sample into the open out-of-order chunk. Returns false if that chunk
  * already has the timestamp. A full chunk is first written out with series_map_ooo(). */
-bool series_append_ooo(struct head *h, struct head_series *s, const struct raw_sample *sample,
-                       struct buf *markers);
+bool series_append_ooo(struct head *head, struct head_series *series,
+                       const struct raw_sample *sample, struct buf *markers);
 
 /* Writes the open out-of-order samples to chunks_head. Appends the references of the new chunks to
  * `markers`, if it is not NULL, as big-endian 64-bit integers. */
-void series_map_ooo(struct head *h, struct head_series *s, struct buf *markers);
+void series_map_ooo(struct head *head, struct head_series *series, struct buf *markers);
 
-/* Replaces the metadata of the series with a copy of m. */
-void series_set_metadata(struct head *h, struct head_series *s, const struct series_metadata *m);
+/* Replaces the metadata of the series with a copy of the argument. */
+void series_set_metadata(struct head *head, struct head_series *series,
+                         const struct series_metadata *metadata);
 
 /* A copy of the part of a series that a reader may see. It is made under the stripe lock and
  * decoded without it. The arrays are allocated in the caller's arena. */
@@ -499,86 +533,98 @@ struct series_view {
 /* Copies the parts of the series that overlap [mint, maxt] and are visible to the reader. If reader
  * is NULL, all samples are visible. The arena must have no limit. Unlike the other functions here,
  * it acquires the stripe lock itself. */
-struct series_view series_get_view(struct head *h, struct head_series *s, uint32_t slot,
+struct series_view series_get_view(struct head *head, struct head_series *series, uint32_t slot,
                                    const struct isolation_user *reader, int64_t mint, int64_t maxt,
-                                   struct arena *a);
+                                   struct arena *arena);
 
 /* Returns whether every sample of the series is visible to the reader. */
-bool series_all_visible(struct head *h, const struct head_series *s, uint32_t slot,
+bool series_all_visible(struct head *head, const struct head_series *series, uint32_t slot,
                         const struct isolation_user *reader);
 
 /* Returns the newest sample without decoding a chunk. Returns false unless that sample is a visible
  * float at or before maxt and the series has no tombstones or out-of-order samples. */
-bool series_newest(struct head *h, const struct head_series *s, uint32_t slot,
+bool series_newest(struct head *head, const struct head_series *series, uint32_t slot,
                    const struct isolation_user *reader, int64_t maxt, struct raw_sample *out);
 
-/* Opens an appender; o may be NULL. A commit or rollback releases it. Fails with ERR_LIMIT if too
- * many are open. May be called on any thread. */
-MUST_CHECK bool head_appender(struct head *h, const struct append_options *o, struct appender **out,
-                              struct err *err);
+/* ---- append.c ---- */
+
+/* Returns the type of the WAL record with which a sample is written to the WBL or rewritten. */
+static inline enum record_type head_record_type(const struct raw_sample *sample)
+{
+    if (sample->h)
+        return RECORD_HISTOGRAMS;
+    return sample->fh ? RECORD_FLOAT_HISTOGRAMS : RECORD_SAMPLES;
+}
+
+/* Opens an appender; options may be NULL. A commit or rollback releases it. Fails with ERR_LIMIT if
+ * too many are open. May be called on any thread. */
+MUST_CHECK bool head_appender(struct head *head, const struct append_options *options,
+                              struct appender **out, struct err *err);
 
 /* Frees the appenders that were kept for reuse. */
-void head_appenders_free(struct head *h);
+void head_appenders_free(struct head *head);
 
 /* ---- rewrite.c ---- */
 
 /* Writes all series and their in-order data from mint onward to `out` as WAL records. Must be
  * called on the maintenance thread. */
-MUST_CHECK bool head_rewrite(struct head *h, struct wal *out, int64_t mint, struct err *err);
+MUST_CHECK bool head_rewrite(struct head *head, struct wal *out, int64_t mint, struct err *err);
 
 /* Writes all out-of-order samples to the WBL again and removes its previously finished segments. */
-MUST_CHECK bool head_rewrite_wbl(struct head *h, struct err *err);
+MUST_CHECK bool head_rewrite_wbl(struct head *head, struct err *err);
 
 /* ---- exemplars.c: exemplar storage. The functions are thread-safe. ---- */
 
 /* Creates a circular buffer for `max` exemplars. With 0, it stores nothing. */
 struct exemplar_ring *exemplar_ring_new(size_t max);
-void exemplar_ring_free(struct exemplar_ring *r);
+void exemplar_ring_free(struct exemplar_ring *ring);
 
 /* Changes the capacity and keeps the most recently added exemplars. */
-void exemplar_ring_resize(struct exemplar_ring *r, size_t max);
-size_t exemplar_ring_max(struct exemplar_ring *r);
+void exemplar_ring_resize(struct exemplar_ring *ring, size_t max);
+size_t exemplar_ring_max(struct exemplar_ring *ring);
 
-/* Returns whether e would be accepted, or is a duplicate or out of order. It may be older than the
- * newest exemplar of its series by less than window_ms, the out-of-order window. */
-enum append_status exemplar_ring_check(struct exemplar_ring *r, struct labels series,
-                                       const struct exemplar *e, int64_t window_ms);
+/* Returns whether the exemplar would be accepted, or is a duplicate or out of order. It may be
+ * older than the newest exemplar of its series by less than window_ms, the out-of-order window. */
+enum append_status exemplar_ring_check(struct exemplar_ring *ring, struct labels series,
+                                       const struct exemplar *exemplar, int64_t window_ms);
 
-/* Repeats the check and stores a copy of e. Returns false if e was not stored. */
-bool exemplar_ring_add(struct exemplar_ring *r, struct labels series, const struct exemplar *e,
-                       int64_t window_ms);
+/* Repeats the check and stores a copy of the exemplar. Returns false if it was not stored. */
+bool exemplar_ring_add(struct exemplar_ring *ring, struct labels series,
+                       const struct exemplar *exemplar, int64_t window_ms);
 
 /* Returns the exemplars in [mint, maxt] of the series that match any of the sets, sorted by labels
  * and allocated in the arena. Fails if the arena is full or the call is interrupted. */
-bool exemplar_ring_select(struct exemplar_ring *r, const struct matchers *sets, size_t sets_count,
-                          int64_t mint, int64_t maxt, struct arena *a, struct exemplar_series **out,
-                          size_t *n, struct err *err);
-typedef void exemplar_visit(void *arg, struct labels series, const struct exemplar *e);
+bool exemplar_ring_select(struct exemplar_ring *ring, const struct matchers *sets,
+                          size_t sets_count, int64_t mint, int64_t maxt, struct arena *arena,
+                          struct exemplar_series **out, size_t *n, struct err *err);
+typedef void exemplar_visit(void *arg, struct labels series, const struct exemplar *exemplar);
 
 /* Calls visit for each exemplar in order of arrival, with the buffer locked. */
-void exemplar_ring_walk(struct exemplar_ring *r, exemplar_visit *visit, void *arg);
-size_t exemplar_ring_count(struct exemplar_ring *r);
+void exemplar_ring_walk(struct exemplar_ring *ring, exemplar_visit *visit, void *arg);
+size_t exemplar_ring_count(struct exemplar_ring *ring);
+
+/* ---- querier.c ---- */
 
 /* Opens a querier, allocated in the arena, that sees the commits completed so far. The caller
  * closes it. */
-struct querier *head_querier(struct head *h, struct arena *a, int64_t mint, int64_t maxt);
+struct querier *head_querier(struct head *head, struct arena *arena, int64_t mint, int64_t maxt);
 
-/* Calls visit for the parts of a chunk that are outside the deleted intervals, which may be NULL.
- */
-bool head_visit_chunk(const struct encoded_chunk *c, const struct intervals *gone,
+/* Calls visit for the parts of a chunk that are outside the deleted intervals, which may be
+ * NULL. */
+bool head_visit_chunk(const struct encoded_chunk *chunk, const struct intervals *deleted,
                       chunk_visit *visit, void *arg, struct err *err);
 
 /* Returns the slots of all indexed series in label order. The caller frees the array. Acquires the
  * index lock. */
-uint32_t *head_sorted_slots(struct head *h, size_t *n);
+uint32_t *head_sorted_slots(struct head *head, size_t *n);
 
-/* Returns the slots of the matching series with an id of at least first_id, in order of creation and
- * allocated in the arena. Fails if the arena is full or the call is interrupted.
+/* Returns the slots of the matching series with an id of at least first_id, in order of creation
+ * and allocated in the arena. Fails if the arena is full or the call is interrupted.
  *
- * The caller is a registered reader and holds the index lock for reading. The function releases that
- * lock temporarily, and leaves out the series that are created meanwhile. */
-bool head_matching(struct head *h, const struct matchers *ms, uint32_t first_id, struct arena *a,
-                   uint32_t **slots, size_t *n, struct err *err);
+ * The caller is a registered reader and holds the index lock for reading. The function releases
+ * that lock temporarily, and leaves out the series that are created meanwhile. */
+bool head_matching(struct head *head, const struct matchers *matchers, uint32_t first_id,
+                   struct arena *arena, uint32_t **slots, size_t *n, struct err *err);
 
 /* ---- replay.c ---- */
 
@@ -598,32 +644,33 @@ struct replay_filter {
 
 /* Reads the files of an empty, read-only head like head_replay(), but loads no series. The caller
  * frees survey->live, even after a failure. */
-MUST_CHECK bool head_survey(struct head *h, int64_t min_valid, struct replay_survey *survey,
+MUST_CHECK bool head_survey(struct head *head, int64_t min_valid, struct replay_survey *survey,
                             struct err *err);
 
-/* Returns whether replay has exceeded the memory budget, and then sets h->replay_overflowed. */
-bool head_replay_overflows(struct head *h);
+/* Returns whether replay has exceeded the memory budget, and then sets head->replay_overflowed. */
+bool head_replay_overflows(struct head *head);
 
 /* Loads an empty head from chunks_head, the checkpoint, the WAL and the WBL, repairs corruption
  * where possible, and opens the WAL and WBL for writing. min_valid is the end of the newest
  * in-order block, or INT64_MIN if there is none. A NULL filter loads all series. If they exceed the
- * memory budget, it fails and sets h->replay_overflowed. After a failure, the head is unusable. */
-MUST_CHECK bool head_replay(struct head *h, int64_t min_valid, const struct replay_filter *filter,
-                            struct err *err);
+ * memory budget, it fails and sets head->replay_overflowed. After a failure, the head is
+ * unusable. */
+MUST_CHECK bool head_replay(struct head *head, int64_t min_valid,
+                            const struct replay_filter *filter, struct err *err);
 
 /* ---- gc.c: garbage collection and WAL truncation, on the maintenance thread ---- */
 
 /* Records that all data before mint is in blocks. head_collect() frees its memory when no reader
  * needs it. */
-void head_truncate(struct head *h, int64_t mint);
+void head_truncate(struct head *head, int64_t mint);
 
 /* Carries out the steps of truncation and series removal that no longer have to wait. Every
  * maintenance run calls it. */
-void head_collect(struct head *h);
+void head_collect(struct head *head);
 
 /* Makes checkpoints keep the series record of ref until all samples written so far have left the
  * WAL. */
-void head_keep_ref(struct head *h, uint64_t ref);
+void head_keep_ref(struct head *head, uint64_t ref);
 
 /* A planned replacement of the oldest WAL segments by a checkpoint. */
 struct wal_truncation {
@@ -631,20 +678,20 @@ struct wal_truncation {
     struct map64 keep;   /* Series refs to keep even if the head has dropped them. */
     bool rewrite;        /* The segments are corrupt, so the checkpoint is written from memory. */
 };
-static inline bool wal_truncation_is_empty(const struct wal_truncation *cut)
+static inline bool wal_truncation_is_empty(const struct wal_truncation *truncation)
 {
-    return !cut->rewrite && cut->upto <= cut->first;
+    return !truncation->rewrite && truncation->upto <= truncation->first;
 }
 
-/* Plans the truncation of the oldest two thirds of the finished segments, and starts a new segment.
- */
-MUST_CHECK bool head_plan_wal_truncation(struct head *h, struct wal_truncation *cut,
+/* Plans the truncation of the oldest two thirds of the finished segments, and starts a new
+ * segment. */
+MUST_CHECK bool head_plan_wal_truncation(struct head *head, struct wal_truncation *truncation,
                                          struct err *err);
 
 /* Writes the checkpoint, without samples before mint, and then removes the segments and older
  * checkpoints. Nothing is removed if the checkpoint fails. */
-MUST_CHECK bool head_truncate_wal(struct head *h, const struct wal_truncation *cut, int64_t mint,
-                                  struct err *err);
+MUST_CHECK bool head_truncate_wal(struct head *head, const struct wal_truncation *truncation,
+                                  int64_t mint, struct err *err);
 
 /* ---- out_of_order.c. The caller holds the work lock of the TSDB, or is opening it. ---- */
 
@@ -657,66 +704,65 @@ struct ooo_extent {
 };
 
 /* Writes the open out-of-order chunks to chunks_head, where head_write_block() reads them. */
-struct ooo_extent head_map_ooo(struct head *h);
+struct ooo_extent head_map_ooo(struct head *head);
 
-/* Returns the time range of the out-of-order samples of s that are not in a block. The caller also
- * holds the stripe lock. */
-struct wal_bounds series_unflushed_ooo(const struct head *h, const struct head_series *s);
+/* Returns the time range of the out-of-order samples of a series that are not in a block. The
+ * caller also holds the stripe lock. */
+struct wal_bounds series_unflushed_ooo(const struct head *head, const struct head_series *series);
 
 /* Writes the watermark to the open WBL, unless it is 0. Fails if it does not reach the file. */
-MUST_CHECK bool head_log_ooo_watermark(struct head *h, uint64_t watermark, struct err *err);
+MUST_CHECK bool head_log_ooo_watermark(struct head *head, uint64_t watermark, struct err *err);
 
-/* Hides the out-of-order chunks up to the watermark from new queriers, and calls head_collect_ooo().
- * Their blocks must have been published. */
-void head_set_ooo_watermark(struct head *h, uint64_t watermark);
+/* Hides the out-of-order chunks up to the watermark from new queriers, and calls
+ * head_collect_ooo(). Their blocks must have been published. */
+void head_set_ooo_watermark(struct head *head, uint64_t watermark);
 
 /* Drops the hidden chunks if no querier that can read them remains. */
-void head_collect_ooo(struct head *h);
+void head_collect_ooo(struct head *head);
 
 /* ---- wal_watch.c ---- */
 
 /* Checks whether the files of the head are unchanged, and repairs chunks_head and the WBL. Returns
  * true if the WAL must be rewritten; the caller then carries out *cut. It is called by every
  * maintenance run, and once more at shutdown after the last append. */
-bool head_watch_files(struct head *h, enum wal_check how, struct wal_truncation *cut);
+bool head_watch_files(struct head *head, enum wal_check how, struct wal_truncation *truncation);
 
 /* ---- to_block.c ---- */
 
 /* Writes the time range of `meta` as a block in the directory `parent`. The block contains the
  * in-order data or, if meta->from_out_of_order is set, the out-of-order chunks in chunks_head.
  * *written is false if there was no data. */
-MUST_CHECK bool head_write_block(struct head *h, struct str parent, struct block_meta *meta,
+MUST_CHECK bool head_write_block(struct head *head, struct str parent, struct block_meta *meta,
                                  bool *written, struct err *err);
 
 /* ---- snapshot.c ---- */
 
 /* The WAL position at which a chunk snapshot was taken. */
-struct snapshot_position;
-
-/* Writes a chunk snapshot and removes older ones. The WAL must have been closed at the given
- * position. */
-MUST_CHECK bool head_snapshot_write(struct head *h, const struct snapshot_position *place,
-                                    struct err *err);
 struct snapshot_position {
     uint32_t segment;
     uint64_t offset;
 };
+
+/* Writes a chunk snapshot and removes older ones. The WAL must have been closed at the given
+ * position. */
+MUST_CHECK bool head_snapshot_write(struct head *head, const struct snapshot_position *position,
+                                    struct err *err);
 struct replay;
 
 /* Loads the newest chunk snapshot if it is intact, and registers its series with the replay. If
  * *loaded is set, replay continues at *from. Returns false only if loading failed partway, which
  * leaves the head unusable. */
-MUST_CHECK bool head_snapshot_load(struct head *h, struct replay *r, bool *loaded,
+MUST_CHECK bool head_snapshot_load(struct head *head, struct replay *replay, bool *loaded,
                                    struct snapshot_position *from, struct err *err);
 
 /* Registers a series from a snapshot with the replay and attaches its chunks from chunks_head.
  * Defined in replay.c. */
-void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot);
+void replay_loaded(struct replay *replay, uint64_t ref, struct head_series *series, uint32_t slot);
 
 /* Returns the series with this WAL ref, or NULL if it is unknown. */
-struct head_series *replay_series_of(struct replay *r, uint64_t ref);
+struct head_series *replay_series_of(struct replay *replay, uint64_t ref);
 
 /* Removes all chunk snapshots. Errors are logged. */
-void head_snapshots_remove(struct head *h);
+void head_snapshots_remove(struct head *head);
 
 #endif

@@ -19,8 +19,8 @@ void isolation_init(struct isolation *iso)
 
 void isolation_deinit(struct isolation *iso)
 {
-    ASSERT(!iso->readers);
-    ASSERT(!iso->appenders);
+    ASSERT(LIST_EMPTY(&iso->readers));
+    ASSERT(LIST_EMPTY(&iso->appenders));
     mutex_deinit(&iso->lock);
 }
 
@@ -37,71 +37,50 @@ static uint32_t lowest_open(const struct isolation *iso)
 static void update_watermark(struct isolation *iso)
 {
     uint32_t low = lowest_open(iso);
-    for (const struct isolation_user *r = iso->readers; r; r = r->next) {
-        if ((int32_t)(r->low - low) < 0)
-            low = r->low;
+    for (const struct isolation_user *reader = LIST_FIRST(&iso->readers); reader;
+         reader = LIST_NEXT(reader, link)) {
+        if ((int32_t)(reader->low - low) < 0)
+            low = reader->low;
     }
     atomic_store_explicit(&iso->watermark, low, memory_order_release);
 }
 
-static void link_user(struct isolation_user **list, struct isolation_user *u)
-{
-    ASSERT(*list != u);
-    u->prev = NULL;
-    u->next = *list;
-    if (*list)
-        (*list)->prev = u;
-    *list = u;
-}
-
-static void unlink_user(struct isolation_user **list, struct isolation_user *u)
-{
-    ASSERT(u->prev ? u->prev->next == u : *list == u);
-    ASSERT(!u->next || u->next->prev == u);
-    if (u->prev)
-        u->prev->next = u->next;
-    else
-        *list = u->next;
-    if (u->next)
-        u->next->prev = u->prev;
-}
-
-void isolation_reader_open(struct isolation *iso, struct isolation_user *r, int64_t mint)
+void isolation_reader_open(struct isolation *iso, struct isolation_user *reader, int64_t mint)
 {
     mutex_lock(&iso->lock);
-    r->epoch = iso->epoch;
-    r->mint = mint;
-    r->low = lowest_open(iso);
-    r->high = iso->next_commit;
-    r->open_count = iso->open_count;
-    memcpy(r->open, iso->open, iso->open_count * sizeof iso->open[0]);
+    reader->epoch = iso->epoch;
+    reader->mint = mint;
+    reader->low = lowest_open(iso);
+    reader->high = iso->next_commit;
+    reader->open_count = iso->open_count;
+    memcpy(reader->open, iso->open, iso->open_count * sizeof iso->open[0]);
 
-    link_user(&iso->readers, r);
+    LIST_INSERT_HEAD(&iso->readers, reader, link);
     update_watermark(iso);
     mutex_unlock(&iso->lock);
 }
 
-void isolation_reader_close(struct isolation *iso, struct isolation_user *r)
+void isolation_reader_close(struct isolation *iso, struct isolation_user *reader)
 {
     mutex_lock(&iso->lock);
-    unlink_user(&iso->readers, r);
+    LIST_REMOVE(reader, link);
     update_watermark(iso);
     mutex_unlock(&iso->lock);
 }
 
-void isolation_appender_open(struct isolation *iso, struct isolation_user *a, int64_t lowest)
+void isolation_appender_open(struct isolation *iso, struct isolation_user *appender, int64_t lowest)
 {
     mutex_lock(&iso->lock);
-    a->epoch = iso->epoch;
-    a->mint = lowest;
-    link_user(&iso->appenders, a);
+    appender->epoch = iso->epoch;
+    appender->mint = lowest;
+    LIST_INSERT_HEAD(&iso->appenders, appender, link);
     mutex_unlock(&iso->lock);
 }
 
-void isolation_appender_close(struct isolation *iso, struct isolation_user *a)
+void isolation_appender_close(struct isolation *iso, struct isolation_user *appender)
 {
     mutex_lock(&iso->lock);
-    unlink_user(&iso->appenders, a);
+    LIST_REMOVE(appender, link);
     mutex_unlock(&iso->lock);
 }
 
@@ -144,12 +123,13 @@ uint64_t isolation_next_epoch(struct isolation *iso)
     return epoch;
 }
 
-static bool all_closed(struct isolation *iso, struct isolation_user *const *list, uint64_t epoch)
+static bool all_closed(struct isolation *iso, const struct isolation_users *list, uint64_t epoch)
 {
     bool none = true;
     mutex_lock(&iso->lock);
-    for (const struct isolation_user *u = *list; u && none; u = u->next)
-        none = u->epoch > epoch;
+    for (const struct isolation_user *user = LIST_FIRST(list); user && none;
+         user = LIST_NEXT(user, link))
+        none = user->epoch > epoch;
     mutex_unlock(&iso->lock);
     return none;
 }
@@ -166,13 +146,14 @@ bool isolation_appenders_gone(struct isolation *iso, uint64_t epoch)
 
 /* Returns true if no user in the list that was opened in `epoch` or earlier accesses data before
  * mint. */
-static bool none_below(struct isolation *iso, struct isolation_user *const *list, uint64_t epoch,
+static bool none_below(struct isolation *iso, const struct isolation_users *list, uint64_t epoch,
                        int64_t mint)
 {
     bool none = true;
     mutex_lock(&iso->lock);
-    for (const struct isolation_user *u = *list; u && none; u = u->next)
-        none = u->epoch > epoch || u->mint >= mint;
+    for (const struct isolation_user *user = LIST_FIRST(list); user && none;
+         user = LIST_NEXT(user, link))
+        none = user->epoch > epoch || user->mint >= mint;
     mutex_unlock(&iso->lock);
     return none;
 }
@@ -191,7 +172,8 @@ size_t isolation_appenders_count(struct isolation *iso)
 {
     size_t n = 0;
     mutex_lock(&iso->lock);
-    for (const struct isolation_user *u = iso->appenders; u; u = u->next)
+    for (const struct isolation_user *user = LIST_FIRST(&iso->appenders); user;
+         user = LIST_NEXT(user, link))
         n++;
     mutex_unlock(&iso->lock);
     return n;

@@ -20,6 +20,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/queue.h>
 
 /* The limit of concurrent commits; each appending thread has at most one. */
 #define OPEN_COMMITS_MAX 64
@@ -27,7 +28,7 @@
 /* The registration of a reader or an appender. The caller owns the memory and keeps it valid until
  * it is closed. */
 struct isolation_user {
-    struct isolation_user *prev, *next;
+    LIST_ENTRY(isolation_user) link;
     uint64_t epoch;
     int64_t mint; /* The oldest timestamp that the user may read or write. */
 
@@ -38,12 +39,14 @@ struct isolation_user {
     uint32_t open[OPEN_COMMITS_MAX];
     uint32_t open_count;
 };
+LIST_HEAD(isolation_users, isolation_user);
+
 struct isolation {
     struct mutex lock;
     uint32_t next_commit;
     uint32_t open[OPEN_COMMITS_MAX];
     uint32_t open_count;
-    struct isolation_user *readers, *appenders;
+    struct isolation_users readers, appenders;
     uint64_t epoch;
 
     /* Commits before this one are visible to all current and future readers. */
@@ -53,12 +56,13 @@ void isolation_init(struct isolation *iso);
 void isolation_deinit(struct isolation *iso);
 
 /* Registers a reader of data from mint onward, and fixes the set of commits that it sees. */
-void isolation_reader_open(struct isolation *iso, struct isolation_user *r, int64_t mint);
-void isolation_reader_close(struct isolation *iso, struct isolation_user *r);
+void isolation_reader_open(struct isolation *iso, struct isolation_user *reader, int64_t mint);
+void isolation_reader_close(struct isolation *iso, struct isolation_user *reader);
 
 /* Registers an appender that writes no in-order sample before `lowest`. */
-void isolation_appender_open(struct isolation *iso, struct isolation_user *a, int64_t lowest);
-void isolation_appender_close(struct isolation *iso, struct isolation_user *a);
+void isolation_appender_open(struct isolation *iso, struct isolation_user *appender,
+                             int64_t lowest);
+void isolation_appender_close(struct isolation *iso, struct isolation_user *appender);
 
 /* Starts a commit and returns its number, which is never 0. If OPEN_COMMITS_MAX commits are open,
  * it yields the CPU until one ends. */
@@ -67,21 +71,21 @@ uint32_t isolation_commit_begin(struct isolation *iso);
 /* Ends a commit, making it visible to readers that are opened afterwards. */
 void isolation_commit_end(struct isolation *iso, uint32_t commit);
 
-static inline bool isolation_visible(const struct isolation_user *r, uint32_t commit)
+static inline bool isolation_visible(const struct isolation_user *reader, uint32_t commit)
 {
-    if (commit == 0 || (int32_t)(commit - r->low) < 0)
+    if (commit == 0 || (int32_t)(commit - reader->low) < 0)
         return true;
-    if ((int32_t)(commit - r->high) >= 0)
+    if ((int32_t)(commit - reader->high) >= 0)
         return false;
-    for (uint32_t i = 0; i < r->open_count; i++) {
-        if (r->open[i] == commit)
+    for (uint32_t i = 0; i < reader->open_count; i++) {
+        if (reader->open[i] == commit)
             return false;
     }
     return true;
 }
 
-/* Returns whether the commit may be invisible to some reader, so that series must still record it.
- */
+/* Returns whether the commit may be invisible to some reader, so that series must still record
+ * it. */
 static inline bool isolation_needed(struct isolation *iso, uint32_t commit)
 {
     return commit != 0 &&

@@ -42,19 +42,19 @@ struct mapper {
     bool stalled;
     bool read_only; /* No file is changed; written chunks stay in memory. */
 
-    /* The number of chunks until the next retry while stalled. */
-    uint32_t skip;
+    /* Used while writes are stalled. */
+    uint32_t chunks_until_retry;
     _Atomic uint64_t pending_bytes;
-    uint64_t file_bytes;
+    uint64_t file_bytes_max;
 };
 
 /* Opens the files in dir, which is created unless read_only is set. Fails with ERR_CORRUPT if a
  * file is missing from the sequence or is too short for its header. */
-MUST_CHECK bool mapper_open(struct mapper *m, struct fs *fs, struct str dir, bool read_only,
+MUST_CHECK bool mapper_open(struct mapper *mapper, struct fs *fs, struct str dir, bool read_only,
                             struct err *err);
 
 /* Flushes the buffer, ignoring errors, and closes all files. */
-void mapper_close(struct mapper *m);
+void mapper_close(struct mapper *mapper);
 
 struct mapped_chunk {
     uint64_t series_ref, ref;
@@ -62,46 +62,46 @@ struct mapped_chunk {
     uint8_t encoding;
     bool out_of_order;
 };
-typedef void mapped_visit(void *arg, const struct mapped_chunk *c);
+typedef void mapped_visit(void *arg, const struct mapped_chunk *chunk);
 
 /* Calls visit for every chunk in file order. On failure, usually ERR_CORRUPT, *bad is the number of
  * the file, and the chunks before the error have been visited. For use at startup only. */
-MUST_CHECK bool mapper_walk(struct mapper *m, mapped_visit *visit, void *arg, uint32_t *bad,
+MUST_CHECK bool mapper_walk(struct mapper *mapper, mapped_visit *visit, void *arg, uint32_t *bad,
                             struct err *err);
 
 /* Removes file `number` and all later files; 0 removes all. For use at startup only. */
-MUST_CHECK bool mapper_remove_from(struct mapper *m, uint32_t number, struct err *err);
+MUST_CHECK bool mapper_remove_from(struct mapper *mapper, uint32_t number, struct err *err);
 
 /* Appends a chunk and returns its reference. It never fails: a chunk that cannot be written stays
  * in memory. */
-uint64_t mapper_write(struct mapper *m, const struct mapped_chunk *c, struct str bytes);
+uint64_t mapper_write(struct mapper *mapper, const struct mapped_chunk *chunk, struct str bytes);
 
 /* Returns the encoding and the bytes of the chunk at ref. The bytes point into a memory mapping or
  * into scratch. Fails with ERR_CORRUPT if the reference or the checksum is invalid. */
-MUST_CHECK bool mapper_read(struct mapper *m, uint64_t ref, struct buf *scratch, uint8_t *encoding,
-                            struct str *bytes, struct err *err);
+MUST_CHECK bool mapper_read(struct mapper *mapper, uint64_t ref, struct buf *scratch,
+                            uint8_t *encoding, struct str *bytes, struct err *err);
 
 /* Drops the finished files whose number is below `lowest`. The open file is kept, but the next
  * chunk starts a new one. */
-void mapper_truncate(struct mapper *m, uint32_t lowest);
+void mapper_truncate(struct mapper *mapper, uint32_t lowest);
 
 /* Closes the dropped files. No reader may still hold a reference to one of their chunks. */
-void mapper_free_dropped(struct mapper *m);
+void mapper_free_dropped(struct mapper *mapper);
 
 /* Writes the buffered chunks. Returns false if the write fails; the chunks then stay buffered. */
-bool mapper_flush(struct mapper *m, struct err *err);
+bool mapper_flush(struct mapper *mapper, struct err *err);
 
 /* Flushes and syncs the open file. A chunk snapshot needs this, because a startup from the snapshot
  * does not read these samples from the WAL. */
-MUST_CHECK bool mapper_sync(struct mapper *m, struct err *err);
+MUST_CHECK bool mapper_sync(struct mapper *mapper, struct err *err);
 
 /* Finds files that another process removed or truncated, and marks them as corrupt for the next
  * startup. Returns true if files were removed and none was truncated, so that all chunks are still
  * readable. Must be called on the thread that calls mapper_truncate(). */
-bool mapper_watch(struct mapper *m);
-static inline uint64_t mapper_pending_bytes(struct mapper *m)
+bool mapper_watch(struct mapper *mapper);
+static inline uint64_t mapper_pending_bytes(struct mapper *mapper)
 {
-    return atomic_load_explicit(&m->pending_bytes, memory_order_relaxed);
+    return atomic_load_explicit(&mapper->pending_bytes, memory_order_relaxed);
 }
 
 #endif

@@ -18,8 +18,6 @@
 
 #include <stdlib.h>
 
-#define PAGE_IDS 4096
-
 /* The memory of a symbol without its text, and of the entry of a label pair without its postings.
  * Both include the allocator's overhead and the unused capacity of tables. */
 #define SYMBOL_BYTES 64
@@ -27,30 +25,32 @@
 
 /* ---- lists ---- */
 
-static uint32_t *words_of(struct id_list *l)
+static uint32_t *words_of(struct id_list *list)
 {
-    return l->capacity ? l->u.many : l->u.few;
+    return list->capacity ? list->u.many : list->u.few;
 }
 
-static void push_word(struct id_list *l, uint32_t word)
+static void push_word(struct id_list *list, uint32_t word)
 {
-    if (l->words_count >= (l->capacity ? l->capacity : ARRAY_LEN(l->u.few))) {
+    if (list->words_count >= (list->capacity ? list->capacity : ARRAY_LEN(list->u.few))) {
         /* Large lists grow by only a quarter, because most lists of a stable head do not grow
          * again. */
-        const uint32_t n = l->words_count, capacity = n < 16 ? n * 2 : n + n / 4;
-        uint32_t *v = mem_realloc_array(l->capacity ? l->u.many : NULL, capacity, sizeof *v);
-        if (l->capacity == 0)
-            memcpy(v, l->u.few, sizeof l->u.few);
-        l->u.many = v;
-        l->capacity = capacity;
+        const uint32_t n = list->words_count;
+        const uint32_t capacity = n < 16 ? n * 2 : n + n / 4;
+        uint32_t *v = mem_realloc_array(list->capacity ? list->u.many : NULL, capacity, sizeof *v);
+        if (list->capacity == 0)
+            memcpy(v, list->u.few, sizeof list->u.few);
+        list->u.many = v;
+        list->capacity = capacity;
     }
-    words_of(l)[l->words_count++] = word;
+    words_of(list)[list->words_count++] = word;
 }
 
-static void id_list_push(struct id_list *l, uint32_t id)
+/* Appends an id, and extends or starts a run if it directly follows the last one. */
+static void id_list_push(struct id_list *list, uint32_t id)
 {
-    uint32_t *words = words_of(l);
-    const size_t end = l->words_count;
+    uint32_t *words = words_of(list);
+    const size_t end = list->words_count;
     const uint32_t last = end ? postings_run_last(words, end - 1) : 0;
 
     /* Ids ascend (X1). They can repeat, because a corrupt WAL may give a series the same label pair
@@ -59,84 +59,86 @@ static void id_list_push(struct id_list *l, uint32_t id)
     if (end && last == id)
         return;
 
-    l->n++;
+    list->n++;
     if (end == 0 || id != last + 1) {
-        push_word(l, id);
+        push_word(list, id);
     } else if (last != words[end - 1]) { /* The list ends with a run. */
         words[end - 2] = id;
     } else {
         words[end - 1] = id;
-        push_word(l, last);
+        push_word(list, last);
     }
 }
 
-static void id_list_deinit(struct id_list *l)
+static void id_list_deinit(struct id_list *list)
 {
-    if (l->capacity)
-        mem_free(l->u.many);
-    *l = (struct id_list){ 0 };
+    if (list->capacity)
+        mem_free(list->u.many);
+    *list = (struct id_list){ 0 };
 }
 
 /* Removes the ids of deleted series. That can split runs, so the list is built again. */
-static void id_list_filter(const struct memindex *ix, struct id_list *l)
+static void id_list_filter(const struct memindex *index, struct id_list *list)
 {
-    const uint32_t *words = words_of(l);
+    const uint32_t *words = words_of(list);
     struct id_list kept = { 0 };
-    for (size_t i = 0; i < l->words_count; i++) {
+    for (size_t i = 0; i < list->words_count; i++) {
         const uint32_t last = words[i];
-        i += i + 1 < l->words_count && words[i + 1] < last;
+        /* In a run, the first id follows the last one. */
+        if (i + 1 < list->words_count && words[i + 1] < last)
+            i++;
         for (uint32_t id = words[i]; id <= last; id++)
-            if (memindex_slot(ix, id))
+            if (memindex_slot(index, id))
                 id_list_push(&kept, id);
     }
 
-    id_list_deinit(l);
-    *l = kept;
+    id_list_deinit(list);
+    *list = kept;
 }
 
 /* ---- lifecycle ---- */
 
 static const struct postings_source_ops source_ops;
 
-void memindex_init(struct memindex *ix)
+void memindex_init(struct memindex *index)
 {
-    *ix = (struct memindex){ .source = { .ops = &source_ops }, .symbols = symtab_new() };
-    mutex_init(&ix->values_lock);
+    *index = (struct memindex){ .source = { .ops = &source_ops }, .symbols = symtab_new() };
+    mutex_init(&index->values_lock);
 }
 
-static void name_free(struct name_entry *n)
+static void name_free(struct name_entry *label)
 {
-    mem_free(n->values);
-    mem_free(n->sorted);
-    mem_free(n);
+    mem_free(label->values);
+    mem_free(label->sorted);
+    mem_free(label);
 }
 
-void memindex_deinit(struct memindex *ix)
+void memindex_deinit(struct memindex *index)
 {
-    struct index_entry *e;
-    struct name_entry *n;
-    for (size_t i = 0; (e = map64_next(&ix->entries, &i)) != NULL;) {
-        id_list_deinit(&e->ids);
-        mem_free(e);
+    struct index_entry *entry;
+    struct name_entry *label;
+    for (size_t i = 0; (entry = map64_next(&index->entries, &i)) != NULL;) {
+        id_list_deinit(&entry->ids);
+        mem_free(entry);
     }
-    for (size_t i = 0; (n = map64_next(&ix->names, &i)) != NULL;)
-        name_free(n);
-    for (size_t i = 0; i < ix->pages_count; i++)
-        mem_free(ix->pages[i]);
-    mem_free(ix->pages);
-    mem_free(ix->page_used);
-    mem_free(ix->table);
-    mem_free(ix->numbered);
-    id_list_deinit(&ix->all);
-    map64_deinit(&ix->entries);
-    map64_deinit(&ix->names);
-    symtab_free(ix->symbols);
-    mutex_deinit(&ix->values_lock);
+    for (size_t i = 0; (label = map64_next(&index->names, &i)) != NULL;)
+        name_free(label);
+    for (size_t i = 0; i < index->pages_count; i++)
+        mem_free(index->pages[i]);
+    mem_free(index->pages);
+    mem_free(index->page_used);
+    mem_free(index->table);
+    mem_free(index->numbered);
+    id_list_deinit(&index->all);
+    map64_deinit(&index->entries);
+    map64_deinit(&index->names);
+    symtab_free(index->symbols);
+    mutex_deinit(&index->values_lock);
 }
 
 /* ---- label sets ---- */
 
-uint32_t labels_hash32(struct labels ls)
+uint32_t memindex_hash_labels(struct labels ls)
 {
     uint64_t h = 0x9E3779B97F4A7C15u;
     for (size_t i = 0; i < ls.n; i++) {
@@ -146,169 +148,172 @@ uint32_t labels_hash32(struct labels ls)
     return (uint32_t)(h ^ h >> 32);
 }
 
-static size_t home_bucket(const struct memindex *ix, uint32_t hash)
+static size_t home_bucket(const struct memindex *index, uint32_t hash)
 {
-    return (hash * 0x9E3779B1u) & (ix->table_capacity - 1);
+    return (hash * 0x9E3779B1u) & (index->table_capacity - 1);
 }
 
-uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cursor)
+uint32_t memindex_candidate(const struct memindex *index, uint32_t hash, size_t *cursor)
 {
-    if (ix->table_count == 0)
+    if (index->table_count == 0)
         return 0;
-    size_t mask = ix->table_capacity - 1;
-    for (size_t at = home_bucket(ix, hash) + *cursor;; at++) {
-        const struct hash_slot *s = &ix->table[at & mask];
+    size_t mask = index->table_capacity - 1;
+    for (size_t at = home_bucket(index, hash) + *cursor;; at++) {
+        const struct hash_slot *bucket = &index->table[at & mask];
         ++*cursor;
-        if (s->slot == 0)
+        if (bucket->slot == 0)
             return 0;
-        if (s->hash == hash)
-            return s->slot;
+        if (bucket->hash == hash)
+            return bucket->slot;
     }
 }
 
-static void table_put(struct memindex *ix, uint32_t hash, uint32_t slot)
+static void table_put(struct memindex *index, uint32_t hash, uint32_t slot)
 {
     ASSERT(slot != 0); /* Slot 0 marks an empty bucket. */
-    size_t mask = ix->table_capacity - 1, at = home_bucket(ix, hash);
-    while (ix->table[at].slot)
+    size_t mask = index->table_capacity - 1;
+    size_t at = home_bucket(index, hash);
+    while (index->table[at].slot)
         at = (at + 1) & mask;
-    ix->table[at] = (struct hash_slot){ hash, slot };
+    index->table[at] = (struct hash_slot){ hash, slot };
 }
 
-static void table_add(struct memindex *ix, uint32_t hash, uint32_t slot)
+static void table_add(struct memindex *index, uint32_t hash, uint32_t slot)
 {
-    if (4 * (ix->table_count + 1) > 3 * ix->table_capacity) {
-        struct hash_slot *old = ix->table;
-        size_t old_capacity = ix->table_capacity;
-        ix->table_capacity = old_capacity ? 2 * old_capacity : 1024;
-        ix->table = mem_alloc_array(ix->table_capacity, sizeof *ix->table);
+    if (4 * (index->table_count + 1) > 3 * index->table_capacity) {
+        struct hash_slot *old = index->table;
+        size_t old_capacity = index->table_capacity;
+        index->table_capacity = old_capacity ? 2 * old_capacity : 1024;
+        index->table = mem_alloc_array(index->table_capacity, sizeof *index->table);
         for (size_t i = 0; i < old_capacity; i++) {
             if (old[i].slot)
-                table_put(ix, old[i].hash, old[i].slot);
+                table_put(index, old[i].hash, old[i].slot);
         }
         mem_free(old);
     }
 
-    table_put(ix, hash, slot);
-    ix->table_count++;
+    table_put(index, hash, slot);
+    index->table_count++;
 
     /* An empty bucket always exists, so every probe terminates (X3). */
-    ASSERT(4 * ix->table_count <= 3 * ix->table_capacity);
+    ASSERT(4 * index->table_count <= 3 * index->table_capacity);
 }
 
-static void table_remove(struct memindex *ix, uint32_t hash, uint32_t slot)
+static void table_remove(struct memindex *index, uint32_t hash, uint32_t slot)
 {
-    size_t mask = ix->table_capacity - 1, at = home_bucket(ix, hash);
-    while (ix->table[at].slot != slot) {
-        ASSERT(ix->table[at].slot != 0);
+    size_t mask = index->table_capacity - 1;
+    size_t at = home_bucket(index, hash);
+    while (index->table[at].slot != slot) {
+        ASSERT(index->table[at].slot != 0);
         at = (at + 1) & mask;
     }
 
     /* Move later entries into the gap if it lies on their probe path. */
-    for (size_t i = (at + 1) & mask; ix->table[i].slot; i = (i + 1) & mask) {
-        size_t h = home_bucket(ix, ix->table[i].hash);
-        if (((i - h) & mask) >= ((i - at) & mask)) {
-            ix->table[at] = ix->table[i];
+    for (size_t i = (at + 1) & mask; index->table[i].slot; i = (i + 1) & mask) {
+        size_t home = home_bucket(index, index->table[i].hash);
+        if (((i - home) & mask) >= ((i - at) & mask)) {
+            index->table[at] = index->table[i];
             at = i;
         }
     }
 
-    ix->table[at] = (struct hash_slot){ 0 };
-    ix->table_count--;
+    index->table[at] = (struct hash_slot){ 0 };
+    index->table_count--;
 }
 
-static void page_set(struct memindex *ix, uint32_t id, uint32_t slot)
+static void page_set(struct memindex *index, uint32_t id, uint32_t slot)
 {
-    size_t page = id / PAGE_IDS;
-    if (page >= ix->pages_count) {
-        size_t n = mem_grow(ix->pages_count, page + 1);
-        ix->pages = mem_realloc_array(ix->pages, n, sizeof(uint32_t *));
-        ix->page_used = mem_realloc_array(ix->page_used, n, sizeof *ix->page_used);
-        for (size_t i = ix->pages_count; i < n; i++) {
-            ix->pages[i] = NULL;
-            ix->page_used[i] = 0;
+    size_t page = id / MEMINDEX_PAGE_IDS;
+    if (page >= index->pages_count) {
+        size_t n = mem_grow(index->pages_count, page + 1);
+        index->pages = mem_realloc_array(index->pages, n, sizeof(uint32_t *));
+        index->page_used = mem_realloc_array(index->page_used, n, sizeof *index->page_used);
+        for (size_t i = index->pages_count; i < n; i++) {
+            index->pages[i] = NULL;
+            index->page_used[i] = 0;
         }
-        ix->pages_count = n;
+        index->pages_count = n;
     }
 
-    if (!ix->pages[page])
-        ix->pages[page] = mem_alloc_array(PAGE_IDS, sizeof(uint32_t));
-    ASSERT(ix->pages[page][id % PAGE_IDS] == 0); /* No id is assigned twice (X1). */
-    ix->pages[page][id % PAGE_IDS] = slot;
-    ix->page_used[page]++;
+    if (!index->pages[page])
+        index->pages[page] = mem_alloc_array(MEMINDEX_PAGE_IDS, sizeof(uint32_t));
+    ASSERT(index->pages[page][id % MEMINDEX_PAGE_IDS] == 0); /* No id is assigned twice (X1). */
+    index->pages[page][id % MEMINDEX_PAGE_IDS] = slot;
+    index->page_used[page]++;
 }
 
-static void page_clear(struct memindex *ix, uint32_t id)
+static void page_clear(struct memindex *index, uint32_t id)
 {
-    size_t page = id / PAGE_IDS;
-    ASSERT(ix->page_used[page] > 0);
-    ix->pages[page][id % PAGE_IDS] = 0;
-    if (--ix->page_used[page] == 0 && page != ix->next_id / PAGE_IDS) {
-        mem_free(ix->pages[page]);
-        ix->pages[page] = NULL;
+    size_t page = id / MEMINDEX_PAGE_IDS;
+    ASSERT(index->page_used[page] > 0);
+    index->pages[page][id % MEMINDEX_PAGE_IDS] = 0;
+    index->page_used[page]--;
+    if (index->page_used[page] == 0 && page != index->next_id / MEMINDEX_PAGE_IDS) {
+        mem_free(index->pages[page]);
+        index->pages[page] = NULL;
     }
 }
 
 /* ---- adding ---- */
 
-static void clear_recent(struct memindex *ix)
+static void clear_recent(struct memindex *index)
 {
-    memset(ix->recent, 0, sizeof ix->recent);
+    memset(index->recent, 0, sizeof index->recent);
 }
 
 /* Reuses the symbols of the previous series if it had the same label at this position. */
-static bool intern_recent(struct memindex *ix, size_t position, const struct label *l,
+static bool intern_recent(struct memindex *index, size_t position, const struct label *l,
                           struct sym_pair *pair)
 {
-    if (position >= RECENT_PAIRS || !ix->recent[position].known)
+    if (position >= RECENT_PAIRS || !index->recent[position].known)
         return false;
-    *pair = ix->recent[position].pair;
-    if (!str_eq(memindex_text(ix, pair->value), l->value) ||
-        !str_eq(memindex_text(ix, pair->name), l->name))
+    *pair = index->recent[position].pair;
+    if (!str_eq(memindex_text(index, pair->value), l->value) ||
+        !str_eq(memindex_text(index, pair->name), l->name))
         return false;
-    symtab_retain(ix->symbols, pair->name);
-    symtab_retain(ix->symbols, pair->value);
+    symtab_retain(index->symbols, pair->name);
+    symtab_retain(index->symbols, pair->value);
     return true;
 }
 
 /* Returns the memory of a symbol if it has a single reference, and otherwise 0. */
-static uint64_t unshared_bytes(const struct memindex *ix, sym s)
+static uint64_t unshared_bytes(const struct memindex *index, sym s)
 {
-    const struct symtab_entry *e = &symtab_entries(ix->symbols)[s];
+    const struct symtab_entry *e = &symtab_entries(index->symbols)[s];
     return s != 0 && e->count == 1 ? SYMBOL_BYTES + (uint64_t)e->n : 0;
 }
 
-static sym intern_symbol(struct memindex *ix, struct str text)
+static sym intern_symbol(struct memindex *index, struct str text)
 {
-    const sym s = symtab_intern(ix->symbols, text);
-    ix->bytes += unshared_bytes(ix, s);
+    const sym s = symtab_intern(index->symbols, text);
+    index->bytes += unshared_bytes(index, s);
     return s;
 }
 
-static void release_symbol(struct memindex *ix, sym s)
+static void release_symbol(struct memindex *index, sym s)
 {
-    ix->bytes -= unshared_bytes(ix, s);
-    symtab_release(ix->symbols, s);
+    index->bytes -= unshared_bytes(index, s);
+    symtab_release(index->symbols, s);
 }
 
-void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pairs)
+void memindex_intern(struct memindex *index, struct labels ls, struct sym_pair *pairs)
 {
     for (size_t i = 0; i < ls.n; i++) {
-        if (intern_recent(ix, i, &ls.v[i], &pairs[i]))
+        if (intern_recent(index, i, &ls.v[i], &pairs[i]))
             continue;
-        pairs[i].name = intern_symbol(ix, ls.v[i].name);
-        pairs[i].value = intern_symbol(ix, ls.v[i].value);
+        pairs[i].name = intern_symbol(index, ls.v[i].name);
+        pairs[i].value = intern_symbol(index, ls.v[i].value);
         if (i < RECENT_PAIRS)
-            ix->recent[i] = (struct recent_pair){ .pair = pairs[i], .known = true };
+            index->recent[i] = (struct recent_pair){ .pair = pairs[i], .known = true };
     }
 }
 
-void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs, size_t n)
+void memindex_release_symbols(struct memindex *index, const struct sym_pair *pairs, size_t n)
 {
-    clear_recent(ix);
+    clear_recent(index);
     for (size_t i = 0; i < n; i++) {
-        release_symbol(ix, pairs[i].name);
-        release_symbol(ix, pairs[i].value);
+        release_symbol(index, pairs[i].name);
+        release_symbol(index, pairs[i].value);
     }
 }
 
@@ -318,228 +323,238 @@ static uint64_t pair_key(sym name, sym value)
 }
 
 /* Assigns an unused number to the pair of a new entry, which holds it. */
-static pair_id assign_number(struct memindex *ix, struct sym_pair pair)
+static pair_id assign_number(struct memindex *index, struct sym_pair pair)
 {
-    pair_id number = ix->first_free_number;
+    pair_id number = index->first_free_number;
     if (number) {
-        ix->first_free_number = ix->numbered[number].next_free;
+        index->first_free_number = index->numbered[number].next_free;
     } else {
-        number = ix->last_number = u32_from_size((size_t)ix->last_number + 1);
-        MEM_RESERVE(ix->numbered, ix->numbered_capacity, (size_t)number + 1);
+        number = u32_from_size((size_t)index->last_number + 1);
+        index->last_number = number;
+        MEM_RESERVE(index->numbered, index->numbered_capacity, (size_t)number + 1);
     }
-    ix->numbered[number] = (struct numbered_pair){ .pair = pair, .holders = 1 };
+    index->numbered[number] = (struct numbered_pair){ .pair = pair, .holders = 1 };
     return number;
 }
 
-void memindex_release_numbers(struct memindex *ix, const pair_id *numbers, size_t n)
+void memindex_release_numbers(struct memindex *index, const pair_id *numbers, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
-        struct numbered_pair *p = &ix->numbered[numbers[i]];
+        struct numbered_pair *p = &index->numbered[numbers[i]];
         ASSERT(p->holders > 0);
-        if (--p->holders == 0) {
-            *p = (struct numbered_pair){ .next_free = ix->first_free_number };
-            ix->first_free_number = numbers[i];
+        p->holders--;
+        if (p->holders == 0) {
+            *p = (struct numbered_pair){ .next_free = index->first_free_number };
+            index->first_free_number = numbers[i];
         }
     }
 }
 
-static struct index_entry *entry_get(struct memindex *ix, sym name, sym value)
+static struct index_entry *entry_get(struct memindex *index, sym name, sym value)
 {
-    struct index_entry *e = map64_get(&ix->entries, pair_key(name, value));
-    if (e)
-        return e;
+    struct index_entry *entry = map64_get(&index->entries, pair_key(name, value));
+    if (entry)
+        return entry;
 
-    struct name_entry *n = map64_get(&ix->names, name);
-    if (!n) {
-        n = MEM_NEW(struct name_entry);
-        n->name = name;
-        map64_put(&ix->names, name, n);
+    struct name_entry *label = map64_get(&index->names, name);
+    if (!label) {
+        label = MEM_NEW(struct name_entry);
+        label->name = name;
+        map64_put(&index->names, name, label);
     }
 
-    ix->bytes += ENTRY_BYTES;
-    e = MEM_NEW(struct index_entry);
-    e->name = name;
-    e->value = value;
-    e->number = assign_number(ix, (struct sym_pair){ name, value });
-    map64_put(&ix->entries, pair_key(name, value), e);
-    MEM_RESERVE(n->values, n->capacity, n->count + 1);
-    n->values[n->count++] = e;
-    return e;
+    index->bytes += ENTRY_BYTES;
+    entry = MEM_NEW(struct index_entry);
+    entry->name = name;
+    entry->value = value;
+    entry->number = assign_number(index, (struct sym_pair){ name, value });
+    map64_put(&index->entries, pair_key(name, value), entry);
+    MEM_RESERVE(label->values, label->capacity, label->count + 1);
+    label->values[label->count++] = entry;
+    return entry;
 }
 
 /* Like entry_get(), but reuses the entry of the previous series if it had the same label at this
  * position. */
-static struct index_entry *entry_at(struct memindex *ix, size_t position, struct sym_pair pair)
+static struct index_entry *entry_at(struct memindex *index, size_t position, struct sym_pair pair)
 {
-    struct recent_pair *r = position < RECENT_PAIRS ? &ix->recent[position] : NULL;
-    if (!r || !r->known || r->pair.name != pair.name || r->pair.value != pair.value)
-        return entry_get(ix, pair.name, pair.value);
-    if (!r->entry)
-        r->entry = entry_get(ix, pair.name, pair.value);
-    return r->entry;
+    struct recent_pair *recent = position < RECENT_PAIRS ? &index->recent[position] : NULL;
+    if (!recent || !recent->known || recent->pair.name != pair.name ||
+        recent->pair.value != pair.value)
+        return entry_get(index, pair.name, pair.value);
+    if (!recent->entry)
+        recent->entry = entry_get(index, pair.name, pair.value);
+    return recent->entry;
 }
 
-uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
+uint32_t memindex_add(struct memindex *index, uint32_t slot, uint32_t hash,
                       const struct sym_pair *pairs, size_t n)
 {
-    ASSERT(ix->next_id < UINT32_MAX); /* X1 */
-    uint32_t id = ix->next_id++;
-    table_add(ix, hash, slot + 1);
-    page_set(ix, id, slot + 1);
-    id_list_push(&ix->all, id);
+    ASSERT(index->next_id < UINT32_MAX); /* X1 */
+    uint32_t id = index->next_id++;
+    table_add(index, hash, slot + 1);
+    page_set(index, id, slot + 1);
+    id_list_push(&index->all, id);
 
     for (size_t i = 0; i < n; i++)
-        id_list_push(&entry_at(ix, i, pairs[i])->ids, id);
+        id_list_push(&entry_at(index, i, pairs[i])->ids, id);
     return id;
 }
 
-void memindex_hold_numbers(struct memindex *ix, const struct sym_pair *pairs, size_t n,
+void memindex_hold_numbers(struct memindex *index, const struct sym_pair *pairs, size_t n,
                            pair_id *numbers)
 {
     for (size_t i = 0; i < n; i++) {
-        numbers[i] = entry_at(ix, i, pairs[i])->number;
-        ix->numbered[numbers[i]].holders++;
+        numbers[i] = entry_at(index, i, pairs[i])->number;
+        index->numbered[numbers[i]].holders++;
     }
 }
 
 /* ---- removing ---- */
 
-void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash,
+void memindex_remove(struct memindex *index, uint32_t id, uint32_t slot, uint32_t hash,
                      const struct sym_pair *pairs, size_t n)
 {
-    ASSERT(memindex_slot(ix, id) == slot + 1);
-    table_remove(ix, hash, slot + 1);
-    page_clear(ix, id);
+    ASSERT(memindex_slot(index, id) == slot + 1);
+    table_remove(index, hash, slot + 1);
+    page_clear(index, id);
     for (size_t i = 0; i < n; i++) {
-        struct index_entry *e = map64_get(&ix->entries, pair_key(pairs[i].name, pairs[i].value));
-        ASSERT(e != NULL);
-        ix->dirty_count += !e->dirty;
-        e->dirty = true;
+        struct index_entry *entry =
+            map64_get(&index->entries, pair_key(pairs[i].name, pairs[i].value));
+        ASSERT(entry != NULL);
+        if (!entry->dirty)
+            index->dirty_count++;
+        entry->dirty = true;
     }
 }
 
 /* Sweeps the postings lists of one label name and frees the entries that became empty. `sorted` is
  * filtered first, because it points to those entries. */
-static void sweep_name(struct memindex *ix, struct name_entry *n)
+static void sweep_name(struct memindex *index, struct name_entry *label)
 {
     size_t kept = 0, merged = 0, sorted = 0, dead = 0;
-    for (size_t i = 0; i < n->count; i++) {
-        struct index_entry *e = n->values[i];
-        if (e->dirty)
-            id_list_filter(ix, &e->ids);
-        e->dirty = false;
-        dead += e->ids.n == 0;
+    for (size_t i = 0; i < label->count; i++) {
+        struct index_entry *entry = label->values[i];
+        if (entry->dirty)
+            id_list_filter(index, &entry->ids);
+        entry->dirty = false;
+        if (entry->ids.n == 0)
+            dead++;
     }
     if (dead == 0)
         return;
 
-    for (size_t i = 0; i < n->merged; i++) {
-        if (n->sorted[i]->ids.n)
-            n->sorted[sorted++] = n->sorted[i];
+    for (size_t i = 0; i < label->sorted_count; i++) {
+        if (label->sorted[i]->ids.n)
+            label->sorted[sorted++] = label->sorted[i];
     }
 
-    for (size_t i = 0; i < n->count; i++) {
-        struct index_entry *e = n->values[i];
-        if (e->ids.n) {
-            merged += i < n->merged;
-            n->values[kept++] = e;
+    for (size_t i = 0; i < label->count; i++) {
+        struct index_entry *entry = label->values[i];
+        if (entry->ids.n) {
+            if (i < label->sorted_count)
+                merged++;
+            label->values[kept++] = entry;
         } else {
-            map64_remove(&ix->entries, pair_key(e->name, e->value));
-            memindex_release_numbers(ix, &e->number, 1);
-            id_list_deinit(&e->ids);
-            mem_free(e);
-            ix->bytes -= ENTRY_BYTES;
+            map64_remove(&index->entries, pair_key(entry->name, entry->value));
+            memindex_release_numbers(index, &entry->number, 1);
+            id_list_deinit(&entry->ids);
+            mem_free(entry);
+            index->bytes -= ENTRY_BYTES;
         }
     }
 
     ASSERT(merged == sorted);
-    n->merged = merged;
-    n->count = kept;
+    label->sorted_count = merged;
+    label->count = kept;
 }
 
-void memindex_sweep(struct memindex *ix)
+void memindex_sweep(struct memindex *index)
 {
-    struct name_entry *n, *empty;
-    if (ix->dirty_count == 0)
+    struct name_entry *label, *empty;
+    if (index->dirty_count == 0)
         return;
-    clear_recent(ix);
+    clear_recent(index);
 
-    for (size_t i = 0; (n = map64_next(&ix->names, &i)) != NULL;)
-        sweep_name(ix, n);
+    for (size_t i = 0; (label = map64_next(&index->names, &i)) != NULL;)
+        sweep_name(index, label);
 
+    /* Removing an entry invalidates the iteration, so the search starts again each time. */
     do {
         empty = NULL;
-        for (size_t i = 0; !empty && (n = map64_next(&ix->names, &i)) != NULL;)
-            empty = n->count == 0 ? n : NULL;
+        for (size_t i = 0; !empty && (label = map64_next(&index->names, &i)) != NULL;)
+            empty = label->count == 0 ? label : NULL;
         if (empty) {
-            map64_remove(&ix->names, empty->name);
+            map64_remove(&index->names, empty->name);
             name_free(empty);
         }
     } while (empty);
 
-    id_list_filter(ix, &ix->all);
-    ASSERT(ix->all.n == ix->table_count); /* X2 */
-    ix->dirty_count = 0;
+    id_list_filter(index, &index->all);
+    ASSERT(index->all.n == index->table_count); /* X2 */
+    index->dirty_count = 0;
 }
 
 /* ---- values ---- */
 
 static int by_value(const void *x, const void *y, void *arg)
 {
-    const struct memindex *ix = arg;
+    const struct memindex *index = arg;
     const struct index_entry *const *a = x, *const *b = y;
-    return str_cmp(memindex_text(ix, (*a)->value), memindex_text(ix, (*b)->value));
+    return str_cmp(memindex_text(index, (*a)->value), memindex_text(index, (*b)->value));
 }
 
 /* Sorts the values that were added since the last call and merges them into `sorted`. */
-static void merge_values(struct memindex *ix, struct name_entry *n)
+static void merge_values(struct memindex *index, struct name_entry *label)
 {
-    ASSERT(n->merged <= n->count);
-    size_t fresh = n->count - n->merged, i = 0, j = 0, k = 0;
+    ASSERT(label->sorted_count <= label->count);
+    size_t fresh = label->count - label->sorted_count, i = 0, j = 0, k = 0;
     if (fresh == 0)
         return;
 
     struct index_entry **tail =
-        mem_dup(n->values + n->merged, fresh * sizeof(struct index_entry *));
-    struct index_entry **out = mem_alloc_array(n->count, sizeof(struct index_entry *));
-    qsort_r(tail, fresh, sizeof(struct index_entry *), by_value, ix);
+        mem_dup(label->values + label->sorted_count, fresh * sizeof(struct index_entry *));
+    struct index_entry **out = mem_alloc_array(label->count, sizeof(struct index_entry *));
+    qsort_r(tail, fresh, sizeof(struct index_entry *), by_value, index);
 
-    while (i < n->merged || j < fresh) {
-        bool from_old = j == fresh || (i < n->merged && by_value(&n->sorted[i], &tail[j], ix) < 0);
-        out[k++] = from_old ? n->sorted[i++] : tail[j++];
+    while (i < label->sorted_count || j < fresh) {
+        bool from_old = j == fresh || (i < label->sorted_count &&
+                                       by_value(&label->sorted[i], &tail[j], index) < 0);
+        out[k++] = from_old ? label->sorted[i++] : tail[j++];
     }
 
     mem_free(tail);
-    mem_free(n->sorted);
-    n->sorted = out;
-    n->merged = n->count;
+    mem_free(label->sorted);
+    label->sorted = out;
+    label->sorted_count = label->count;
 }
 
-struct index_entry **memindex_values(struct memindex *ix, struct str name, size_t *n)
+struct index_entry **memindex_values(struct memindex *index, struct str name, size_t *n)
 {
-    mutex_lock(&ix->values_lock);
-    sym s = symtab_find(ix->symbols, name);
-    struct name_entry *e = s == UINT32_MAX ? NULL : map64_get(&ix->names, s);
+    mutex_lock(&index->values_lock);
+    sym s = symtab_find(index->symbols, name);
+    struct name_entry *label = s == UINT32_MAX ? NULL : map64_get(&index->names, s);
     *n = 0;
-    if (!e)
+    if (!label)
         return NULL;
-    merge_values(ix, e);
-    *n = e->merged;
-    return e->sorted;
+    merge_values(index, label);
+    *n = label->sorted_count;
+    return label->sorted;
 }
 
-void memindex_values_done(struct memindex *ix)
+void memindex_values_done(struct memindex *index)
 {
-    mutex_unlock(&ix->values_lock);
+    mutex_unlock(&index->values_lock);
 }
 
-const struct index_entry *memindex_entry(const struct memindex *ix, struct str name,
+const struct index_entry *memindex_entry(const struct memindex *index, struct str name,
                                          struct str value)
 {
-    sym n = symtab_find(ix->symbols, name), v = symtab_find(ix->symbols, value);
-    if (n == UINT32_MAX || v == UINT32_MAX)
+    sym name_symbol = symtab_find(index->symbols, name),
+        value_symbol = symtab_find(index->symbols, value);
+    if (name_symbol == UINT32_MAX || value_symbol == UINT32_MAX)
         return NULL;
-    return map64_get(&ix->entries, pair_key(n, v));
+    return map64_get(&index->entries, pair_key(name_symbol, value_symbol));
 }
 
 /* ---- postings source; the caller holds the index lock for reading ---- */
@@ -549,27 +564,28 @@ static struct memindex *index_of(struct postings_source *s)
     return container_of(s, struct memindex, source);
 }
 
-static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name,
-                                     struct str value, struct err *err)
+static struct postings *source_equal(struct postings_source *source, struct arena *arena,
+                                     struct str name, struct str value, struct err *err)
 {
     (void)err;
-    const struct index_entry *e = memindex_entry(index_of(s), name, value);
-    return e ? id_list_postings(a, &e->ids) : postings_empty(a);
+    const struct index_entry *entry = memindex_entry(index_of(source), name, value);
+    return entry ? id_list_postings(arena, &entry->ids) : postings_empty(arena);
 }
 
-static struct postings *source_all(struct postings_source *s, struct arena *a, struct err *err)
+static struct postings *source_all(struct postings_source *source, struct arena *arena,
+                                   struct err *err)
 {
     (void)err;
-    return id_list_postings(a, &index_of(s)->all);
+    return id_list_postings(arena, &index_of(source)->all);
 }
 
-static size_t first_with_prefix(const struct memindex *ix, struct index_entry **v, size_t n,
+static size_t first_with_prefix(const struct memindex *index, struct index_entry **v, size_t n,
                                 struct str prefix)
 {
     size_t low = 0, high = n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        if (str_cmp(memindex_text(ix, v[mid]->value), prefix) < 0)
+        if (str_cmp(memindex_text(index, v[mid]->value), prefix) < 0)
             low = mid + 1;
         else
             high = mid;
@@ -579,7 +595,7 @@ static size_t first_with_prefix(const struct memindex *ix, struct index_entry **
 
 /* Returns the symbols of the *count values of a label that start with the prefix. The caller frees
  * the array. */
-static sym *copy_values(struct memindex *ix, const struct name_entry *label, struct str prefix,
+static sym *copy_values(struct memindex *index, const struct name_entry *label, struct str prefix,
                         size_t *count)
 {
     struct index_entry **entries = label->values;
@@ -588,10 +604,10 @@ static sym *copy_values(struct memindex *ix, const struct name_entry *label, str
     /* The values with a common prefix are a contiguous range of the sorted list. */
     if (prefix.n) {
         size_t total;
-        entries = memindex_values(ix, memindex_text(ix, label->name), &total);
-        first = first_with_prefix(ix, entries, total, prefix);
+        entries = memindex_values(index, memindex_text(index, label->name), &total);
+        first = first_with_prefix(index, entries, total, prefix);
         end = first;
-        while (end < total && str_starts(memindex_text(ix, entries[end]->value), prefix))
+        while (end < total && str_starts(memindex_text(index, entries[end]->value), prefix))
             end++;
     }
 
@@ -600,15 +616,15 @@ static sym *copy_values(struct memindex *ix, const struct name_entry *label, str
     for (size_t i = 0; i < *count; i++)
         values[i] = entries[first + i]->value;
     if (prefix.n)
-        memindex_values_done(ix);
+        memindex_values_done(index);
     return values;
 }
 
-/* Keeps the values that `wanted` accepts, and updates *count. A client controls the cost of that test,
- * so it runs without the index lock. The symbols stay valid, because the caller is a registered
- * reader of the head. */
-static bool filter_values(struct memindex *ix, value_wanted *wanted, const void *arg, sym *values,
-                          size_t *count, struct err *err)
+/* Keeps the values that `wanted` accepts, and updates *count. A client controls the cost of that
+ * test, so it runs without the index lock. The symbols stay valid, because the caller is a
+ * registered reader of the head. */
+static bool filter_values(struct memindex *index, value_wanted *wanted, const void *arg,
+                          sym *values, size_t *count, struct err *err)
 {
     struct str texts[256];
     size_t kept = 0;
@@ -616,37 +632,38 @@ static bool filter_values(struct memindex *ix, value_wanted *wanted, const void 
     for (size_t first = 0; ok && first < *count; first += ARRAY_LEN(texts)) {
         const size_t batch_count = min_size(*count - first, ARRAY_LEN(texts));
         for (size_t i = 0; i < batch_count; i++)
-            texts[i] = memindex_text(ix, values[first + i]);
+            texts[i] = memindex_text(index, values[first + i]);
 
-        postings_source_unlock(&ix->source);
+        postings_source_unlock(&index->source);
         for (size_t i = 0; ok && i < batch_count; i++) {
             if (wanted(arg, texts[i]))
                 values[kept++] = values[first + i];
             ok = storage_may_continue(err);
         }
-        postings_source_lock(&ix->source);
+        postings_source_lock(&index->source);
     }
     *count = kept;
     return ok;
 }
 
-static bool source_values(struct postings_source *s, struct str name, struct str prefix,
+static bool source_values(struct postings_source *source, struct str name, struct str prefix,
                           value_wanted *wanted, const void *arg, struct value_list *out,
                           struct err *err)
 {
-    struct memindex *ix = index_of(s);
-    const sym name_symbol = symtab_find(ix->symbols, name);
+    struct memindex *index = index_of(source);
+    const sym name_symbol = symtab_find(index->symbols, name);
     const struct name_entry *label =
-        name_symbol == UINT32_MAX ? NULL : map64_get(&ix->names, name_symbol);
+        name_symbol == UINT32_MAX ? NULL : map64_get(&index->names, name_symbol);
     if (!label)
         return true;
 
     size_t count;
-    sym *values = copy_values(ix, label, prefix, &count);
-    bool ok = !wanted || filter_values(ix, wanted, arg, values, &count, err);
+    sym *values = copy_values(index, label, prefix, &count);
+    bool ok = !wanted || filter_values(index, wanted, arg, values, &count, err);
     for (size_t i = 0; ok && i < count; i++) {
         /* The entry may have been swept while the lock was released. */
-        const struct index_entry *entry = map64_get(&ix->entries, pair_key(name_symbol, values[i]));
+        const struct index_entry *entry =
+            map64_get(&index->entries, pair_key(name_symbol, values[i]));
         if (entry)
             ok = value_list_add(out, id_list_postings(out->arena, &entry->ids), err);
     }

@@ -40,9 +40,10 @@ struct id_list {
 };
 
 /* Returns an iterator that borrows the list and is allocated in the arena. */
-static inline struct postings *id_list_postings(struct arena *a, const struct id_list *l)
+static inline struct postings *id_list_postings(struct arena *arena, const struct id_list *list)
 {
-    return postings_runs(a, l->capacity ? l->u.many : l->u.few, l->words_count, l->n);
+    return postings_runs(arena, list->capacity ? list->u.many : list->u.few, list->words_count,
+                         list->n);
 }
 
 struct index_entry { /* One label pair and its postings list. */
@@ -55,8 +56,8 @@ struct name_entry {
     sym name;
     struct index_entry **values; /* In order of insertion. */
     size_t count, capacity;
-    struct index_entry **sorted; /* The first `merged` values, sorted. */
-    size_t merged;
+    struct index_entry **sorted; /* The first `sorted_count` values, sorted. */
+    size_t sorted_count;
 };
 struct hash_slot {
     uint32_t hash;
@@ -71,6 +72,8 @@ struct recent_pair {
     struct index_entry *entry; /* NULL until it has been looked up. */
     bool known;
 };
+#define MEMINDEX_PAGE_IDS 4096
+
 struct memindex {
     struct recent_pair recent[RECENT_PAIRS]; /* Cleared whenever symbols or entries are freed. */
     struct postings_source source;
@@ -93,65 +96,67 @@ struct memindex {
     size_t dirty_count;
     uint64_t bytes; /* The estimated memory of the symbols and the entries of label pairs. */
 };
-void memindex_init(struct memindex *ix);
-void memindex_deinit(struct memindex *ix);
+void memindex_init(struct memindex *index);
+void memindex_deinit(struct memindex *index);
 
 /* Returns the hash of a label set for the lookup table. */
-uint32_t labels_hash32(struct labels ls);
+uint32_t memindex_hash_labels(struct labels ls);
 
 /* Returns slot + 1 of the next series with this hash, or 0 if there is none. Set *cursor to 0
  * before the first call. The caller must still compare the labels. */
-uint32_t memindex_candidate(const struct memindex *ix, uint32_t hash, size_t *cursor);
+uint32_t memindex_candidate(const struct memindex *index, uint32_t hash, size_t *cursor);
 
 /* Interns the labels and stores their symbols in `pairs`, which has room for ls.n. Release them
  * with memindex_release_symbols(). */
-void memindex_intern(struct memindex *ix, struct labels ls, struct sym_pair *pairs);
+void memindex_intern(struct memindex *index, struct labels ls, struct sym_pair *pairs);
 
 /* Adds a series and returns its new id. The caller must have checked that the ids are not
  * exhausted. */
-uint32_t memindex_add(struct memindex *ix, uint32_t slot, uint32_t hash,
+uint32_t memindex_add(struct memindex *index, uint32_t slot, uint32_t hash,
                       const struct sym_pair *pairs, size_t n);
 
 /* Stores in `numbers` the numbers of the n pairs of a series that has just been added. They stay
  * valid, even after the series is removed, until memindex_release_numbers(). */
-void memindex_hold_numbers(struct memindex *ix, const struct sym_pair *pairs, size_t n,
+void memindex_hold_numbers(struct memindex *index, const struct sym_pair *pairs, size_t n,
                            pair_id *numbers);
-void memindex_release_numbers(struct memindex *ix, const pair_id *numbers, size_t n);
+void memindex_release_numbers(struct memindex *index, const pair_id *numbers, size_t n);
 
 /* Returns the pair that has this number. */
-static inline struct sym_pair memindex_pair(const struct memindex *ix, pair_id number)
+static inline struct sym_pair memindex_pair(const struct memindex *index, pair_id number)
 {
-    return ix->numbered[number].pair;
+    return index->numbered[number].pair;
 }
 
 /* Removes a series from the lookup tables and marks its postings lists for memindex_sweep(). Its
  * symbols stay interned. */
-void memindex_remove(struct memindex *ix, uint32_t id, uint32_t slot, uint32_t hash,
+void memindex_remove(struct memindex *index, uint32_t id, uint32_t slot, uint32_t hash,
                      const struct sym_pair *pairs, size_t n);
 
 /* Deletes removed series from the postings lists, and frees label values and names that have no
  * series left. */
-void memindex_sweep(struct memindex *ix);
-void memindex_release_symbols(struct memindex *ix, const struct sym_pair *pairs, size_t n);
+void memindex_sweep(struct memindex *index);
+void memindex_release_symbols(struct memindex *index, const struct sym_pair *pairs, size_t n);
 
 /* Returns slot + 1 of the series with this id, or 0 if it was removed. */
-static inline uint32_t memindex_slot(const struct memindex *ix, uint32_t id)
+static inline uint32_t memindex_slot(const struct memindex *index, uint32_t id)
 {
-    size_t page = id >> 12;
-    return page < ix->pages_count && ix->pages[page] ? ix->pages[page][id & 4095] : 0;
+    size_t page = id / MEMINDEX_PAGE_IDS;
+    return page < index->pages_count && index->pages[page]
+               ? index->pages[page][id % MEMINDEX_PAGE_IDS]
+               : 0;
 }
-static inline struct str memindex_text(const struct memindex *ix, sym s)
+static inline struct str memindex_text(const struct memindex *index, sym s)
 {
-    return symtab_str(ix->symbols, s);
+    return symtab_str(index->symbols, s);
 }
 
 /* Returns the *n entries of a label name, sorted by value, or NULL if the name is unknown. In both
  * cases it leaves values_lock locked, and the caller must call memindex_values_done(). */
-struct index_entry **memindex_values(struct memindex *ix, struct str name, size_t *n);
-void memindex_values_done(struct memindex *ix);
+struct index_entry **memindex_values(struct memindex *index, struct str name, size_t *n);
+void memindex_values_done(struct memindex *index);
 
 /* Returns the entry of a label pair, or NULL if there is none. */
-const struct index_entry *memindex_entry(const struct memindex *ix, struct str name,
+const struct index_entry *memindex_entry(const struct memindex *index, struct str name,
                                          struct str value);
 
 #endif

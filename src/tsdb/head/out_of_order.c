@@ -14,63 +14,64 @@
  *   finds it and writes a tombstone for the copy. */
 #include "tsdb/head/head_int.h"
 
-typedef void extra_visit(struct head *h, struct head_series *s, void *arg);
+typedef void extra_visit(struct head *head, struct head_series *series, void *arg);
 
 /* Calls visit, with the stripe lock held, for each series that may have out-of-order data. */
-static void for_each_extra(struct head *h, extra_visit *visit, void *arg)
+static void for_each_extra(struct head *head, extra_visit *visit, void *arg)
 {
-    for (uint32_t slot = 0, slots = head_slots(h); slot < slots; slot++) {
-        struct head_series *s = head_at(h, slot);
-        if (series_ref_load(s) == 0)
+    for (uint32_t slot = 0, slots = head_slots(head); slot < slots; slot++) {
+        struct head_series *series = head_at(head, slot);
+        if (series_ref_load(series) == 0)
             continue;
 
-        struct mutex *lock = &head_stripe(h, s)->lock;
+        struct mutex *lock = &head_stripe(head, series)->lock;
         mutex_lock(lock);
-        if (s->extra)
-            visit(h, s, arg);
+        if (series->extra)
+            visit(head, series, arg);
         mutex_unlock(lock);
     }
 }
 
-struct wal_bounds series_unflushed_ooo(const struct head *h, const struct head_series *s)
+struct wal_bounds series_unflushed_ooo(const struct head *head, const struct head_series *series)
 {
-    const struct series_extra *x = s->extra;
+    const struct series_extra *extra = series->extra;
     struct wal_bounds times = WAL_BOUNDS_NONE;
-    for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
-        const struct ooo_chunk *c = &x->ooo_chunks[i];
-        if (c->ref > atomic_load(&h->ooo_watermark))
+    for (size_t i = 0; extra && i < extra->ooo_chunks_count; i++) {
+        const struct ooo_chunk *c = &extra->ooo_chunks[i];
+        if (c->ref > atomic_load(&head->ooo.watermark))
             wal_bounds_join(&times, (struct wal_bounds){ c->mint, c->maxt });
     }
-    if (x && x->ooo.n)
-        wal_bounds_join(&times, (struct wal_bounds){ x->ooo.v[0].t, x->ooo.v[x->ooo.n - 1].t });
+    if (extra && extra->ooo.n)
+        wal_bounds_join(&times,
+                        (struct wal_bounds){ extra->ooo.v[0].t, extra->ooo.v[extra->ooo.n - 1].t });
     return times;
 }
 
-static void join_unflushed_times(struct head *h, struct head_series *s, void *times)
+static void join_unflushed_times(struct head *head, struct head_series *series, void *times)
 {
-    wal_bounds_join(times, series_unflushed_ooo(h, s));
+    wal_bounds_join(times, series_unflushed_ooo(head, series));
 }
 
-static void map_open_chunk(struct head *h, struct head_series *s, void *arg)
+static void map_open_chunk(struct head *head, struct head_series *series, void *arg)
 {
     uint64_t *highest_ref = arg;
-    series_map_ooo(h, s, NULL);
-    for (size_t i = 0; i < s->extra->ooo_chunks_count; i++)
-        if (s->extra->ooo_chunks[i].ref > *highest_ref)
-            *highest_ref = s->extra->ooo_chunks[i].ref;
+    series_map_ooo(head, series, NULL);
+    for (size_t i = 0; i < series->extra->ooo_chunks_count; i++)
+        if (series->extra->ooo_chunks[i].ref > *highest_ref)
+            *highest_ref = series->extra->ooo_chunks[i].ref;
 }
 
-struct ooo_extent head_map_ooo(struct head *h)
+struct ooo_extent head_map_ooo(struct head *head)
 {
-    struct ooo_extent extent = { atomic_load(&h->ooo_watermark), WAL_BOUNDS_NONE };
-    for_each_extra(h, map_open_chunk, &extent.watermark);
+    struct ooo_extent extent = { atomic_load(&head->ooo.watermark), WAL_BOUNDS_NONE };
+    for_each_extra(head, map_open_chunk, &extent.watermark);
 
     /* During the first pass, appenders may have added chunks below the watermark. */
-    for_each_extra(h, join_unflushed_times, &extent.times);
+    for_each_extra(head, join_unflushed_times, &extent.times);
     return extent;
 }
 
-bool head_log_ooo_watermark(struct head *h, uint64_t watermark, struct err *err)
+bool head_log_ooo_watermark(struct head *head, uint64_t watermark, struct err *err)
 {
     if (watermark == 0)
         return true;
@@ -79,47 +80,48 @@ bool head_log_ooo_watermark(struct head *h, uint64_t watermark, struct err *err)
     record_begin(&record, RECORD_MMAP_MARKERS);
     record_marker_item(&record, WATERMARK_SERIES_REF, watermark);
     const struct wal_item item = { buf_view(&record), WAL_PLAIN, NULL };
-    const bool ok = wal_log(&h->wbl, &item, 1, err) && wal_flush(&h->wbl, err);
+    const bool ok = wal_log(&head->wbl, &item, 1, err) && wal_flush(&head->wbl, err);
     buf_deinit(&record);
     return ok;
 }
 
-void head_set_ooo_watermark(struct head *h, uint64_t watermark)
+void head_set_ooo_watermark(struct head *head, uint64_t watermark)
 {
-    atomic_store(&h->ooo_watermark, watermark);
-    h->ooo_drop_epoch = isolation_next_epoch(&h->isolation);
-    h->ooo_drop_pending = true;
-    head_collect_ooo(h);
+    atomic_store(&head->ooo.watermark, watermark);
+    head->ooo.drop_epoch = isolation_next_epoch(&head->isolation);
+    head->ooo.drop_pending = true;
+    head_collect_ooo(head);
 }
 
-static void drop_flushed_chunks(struct head *h, struct head_series *s, void *remaining_times)
+static void drop_flushed_chunks(struct head *head, struct head_series *series,
+                                void *remaining_times)
 {
-    struct series_extra *x = s->extra;
+    struct series_extra *extra = series->extra;
     uint32_t kept = 0;
-    for (size_t i = 0; i < x->ooo_chunks_count; i++) {
-        const struct ooo_chunk c = x->ooo_chunks[i];
-        if (c.ref > atomic_load(&h->ooo_watermark))
-            x->ooo_chunks[kept++] = c;
-        else if (c.maxt > x->flushed_maxt)
-            x->flushed_maxt = c.maxt;
+    for (size_t i = 0; i < extra->ooo_chunks_count; i++) {
+        const struct ooo_chunk c = extra->ooo_chunks[i];
+        if (c.ref > atomic_load(&head->ooo.watermark))
+            extra->ooo_chunks[kept++] = c;
+        else if (c.maxt > extra->flushed_maxt)
+            extra->flushed_maxt = c.maxt;
     }
-    x->ooo_chunks_count = kept;
-    join_unflushed_times(h, s, remaining_times);
+    extra->ooo_chunks_count = kept;
+    join_unflushed_times(head, series, remaining_times);
 }
 
-void head_collect_ooo(struct head *h)
+void head_collect_ooo(struct head *head)
 {
-    if (!h->ooo_drop_pending || !isolation_readers_gone(&h->isolation, h->ooo_drop_epoch))
+    if (!head->ooo.drop_pending || !isolation_readers_gone(&head->isolation, head->ooo.drop_epoch))
         return;
 
     struct wal_bounds remaining = WAL_BOUNDS_NONE;
-    for_each_extra(h, drop_flushed_chunks, &remaining);
-    atomic_store(&h->ooo_mint, remaining.mint);
-    atomic_store(&h->ooo_maxt, remaining.maxt);
-    h->ooo_drop_pending = false;
+    for_each_extra(head, drop_flushed_chunks, &remaining);
+    atomic_store(&head->ooo.mint, remaining.mint);
+    atomic_store(&head->ooo.maxt, remaining.maxt);
+    head->ooo.drop_pending = false;
 
     /* The stores may have overwritten the time of a sample that was committed during the pass. */
-    for_each_extra(h, join_unflushed_times, &remaining);
+    for_each_extra(head, join_unflushed_times, &remaining);
     if (remaining.mint <= remaining.maxt)
-        head_observe_ooo_times(h, remaining.mint, remaining.maxt);
+        head_observe_ooo_times(head, remaining.mint, remaining.maxt);
 }

@@ -1,6 +1,6 @@
-/* Allocates the small objects of the head, such as open chunks and label arrays. A slab allocator
- * with size classes. Above the smallest sizes, a class is at most a third larger than the previous
- * one, so little space is wasted inside blocks. */
+/* Allocates the small objects of the head, such as open chunks and label arrays. It is a slab
+ * allocator with size classes. Above the smallest sizes, a class is at most a third larger than the
+ * previous one, so little space is wasted inside blocks. */
 #include "tsdb/head/pool_int.h"
 
 #include "base/mem.h"
@@ -23,6 +23,7 @@ static const uint16_t class_bytes[POOL_CLASSES] = {
 
 static size_t class_of(size_t size)
 {
+    /* The first eight classes are the multiples of 16. */
     if (size <= 128)
         return size ? (size - 1) / 16 : 0;
     size_t i = 8;
@@ -31,76 +32,78 @@ static size_t class_of(size_t size)
     return i;
 }
 
-void pool_init(struct pool *p)
+void head_pool_init(struct pool *pool)
 {
-    *p = (struct pool){ 0 };
+    *pool = (struct pool){ 0 };
     for (size_t i = 0; i < POOL_CLASSES; i++)
-        mutex_init(&p->classes[i].lock);
-    mutex_init(&p->slabs_lock);
+        mutex_init(&pool->classes[i].lock);
+    mutex_init(&pool->slabs_lock);
 }
 
-void pool_deinit(struct pool *p)
+void head_pool_deinit(struct pool *pool)
 {
-    for (size_t i = 0; i < p->slabs_count; i++)
-        mem_free(p->slabs[i]);
-    mem_free(p->slabs);
+    for (size_t i = 0; i < pool->slabs_count; i++)
+        mem_free(pool->slabs[i]);
+    mem_free(pool->slabs);
     for (size_t i = 0; i < POOL_CLASSES; i++)
-        mutex_deinit(&p->classes[i].lock);
-    mutex_deinit(&p->slabs_lock);
+        mutex_deinit(&pool->classes[i].lock);
+    mutex_deinit(&pool->slabs_lock);
 }
 
-static uint8_t *new_slab(struct pool *p)
+static uint8_t *new_slab(struct pool *pool)
 {
-    mutex_lock(&p->slabs_lock);
-    if (p->uncut_bytes == 0) {
-        bool large = p->slabs_count >= LARGE_POOL / SLAB_BYTES;
-        p->uncut_bytes = large ? MEM_HUGE_BYTES : SLAB_BYTES;
-        if ((p->slabs_count & (p->slabs_count - 1)) == 0)
-            p->slabs = mem_realloc_array(p->slabs, p->slabs_count ? 2 * p->slabs_count : 1,
-                                         sizeof(void *));
-        p->slabs[p->slabs_count++] =
-            mem_alloc_aligned(large ? MEM_HUGE_BYTES : POOL_LINE, p->uncut_bytes);
+    mutex_lock(&pool->slabs_lock);
+    if (pool->uncut_bytes == 0) {
+        bool large = pool->slabs_count >= LARGE_POOL / SLAB_BYTES;
+        pool->uncut_bytes = large ? MEM_HUGE_BYTES : SLAB_BYTES;
+        /* The array doubles whenever its length reaches a power of two. */
+        if ((pool->slabs_count & (pool->slabs_count - 1)) == 0)
+            pool->slabs = mem_realloc_array(
+                pool->slabs, pool->slabs_count ? 2 * pool->slabs_count : 1, sizeof(void *));
+        pool->slabs[pool->slabs_count++] =
+            mem_alloc_aligned(large ? MEM_HUGE_BYTES : POOL_LINE, pool->uncut_bytes);
         if (large)
-            mem_make_huge(p->slabs[p->slabs_count - 1]);
+            mem_make_huge(pool->slabs[pool->slabs_count - 1]);
     }
 
-    ASSERT(p->uncut_bytes >= SLAB_BYTES);
-    p->uncut_bytes -= SLAB_BYTES;
-    uint8_t *slab = (uint8_t *)p->slabs[p->slabs_count - 1] + p->uncut_bytes;
-    mutex_unlock(&p->slabs_lock);
+    ASSERT(pool->uncut_bytes >= SLAB_BYTES);
+    pool->uncut_bytes -= SLAB_BYTES;
+    uint8_t *slab = (uint8_t *)pool->slabs[pool->slabs_count - 1] + pool->uncut_bytes;
+    mutex_unlock(&pool->slabs_lock);
     return slab;
 }
 
-void *pool_alloc(struct pool *p, size_t size, size_t *got)
+void *head_pool_alloc(struct pool *pool, size_t size, size_t *got)
 {
     if (size > POOL_BLOCK_MAX) {
         *got = size;
         return mem_realloc(NULL, size);
     }
 
-    size_t k = class_of(size), bytes = class_bytes[k];
+    size_t class_index = class_of(size);
+    size_t bytes = class_bytes[class_index];
     ASSERT(bytes >= size);
-    struct pool_class *c = &p->classes[k];
+    struct pool_class *size_class = &pool->classes[class_index];
     *got = bytes;
 
-    mutex_lock(&c->lock);
-    void *block = c->free;
+    mutex_lock(&size_class->lock);
+    void *block = size_class->free;
     if (block) {
-        memcpy(&c->free, block, sizeof c->free);
+        memcpy(&size_class->free, block, sizeof size_class->free);
     } else {
-        if (c->slab_left < bytes) {
-            c->slab = new_slab(p);
-            c->slab_left = SLAB_BYTES;
+        if (size_class->slab_left < bytes) {
+            size_class->slab = new_slab(pool);
+            size_class->slab_left = SLAB_BYTES;
         }
-        block = c->slab;
-        c->slab += bytes;
-        c->slab_left -= bytes;
+        block = size_class->slab;
+        size_class->slab += bytes;
+        size_class->slab_left -= bytes;
     }
-    mutex_unlock(&c->lock);
+    mutex_unlock(&size_class->lock);
     return block;
 }
 
-void pool_free(struct pool *p, void *block, size_t got)
+void head_pool_free(struct pool *pool, void *block, size_t got)
 {
     if (!block)
         return;
@@ -109,11 +112,11 @@ void pool_free(struct pool *p, void *block, size_t got)
         return;
     }
 
-    struct pool_class *c = &p->classes[class_of(got)];
-    mutex_lock(&c->lock);
-    ASSERT(c->slab != NULL);  /* The class must have allocated a block before. */
-    ASSERT(c->free != block); /* This detects an immediate double free. */
-    memcpy(block, &c->free, sizeof c->free);
-    c->free = block;
-    mutex_unlock(&c->lock);
+    struct pool_class *size_class = &pool->classes[class_of(got)];
+    mutex_lock(&size_class->lock);
+    ASSERT(size_class->slab != NULL);  /* The class must have allocated a block before. */
+    ASSERT(size_class->free != block); /* This detects an immediate double free. */
+    memcpy(block, &size_class->free, sizeof size_class->free);
+    size_class->free = block;
+    mutex_unlock(&size_class->lock);
 }

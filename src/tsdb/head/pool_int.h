@@ -28,13 +28,13 @@ struct pool {
     size_t slabs_count;
     size_t uncut_bytes; /* Unused bytes at the start of the last allocation in `slabs`. */
 };
-void pool_init(struct pool *p);
-void pool_deinit(struct pool *p);
+void head_pool_init(struct pool *pool);
+void head_pool_deinit(struct pool *pool);
 
 /* Returns an uninitialized block of at least `size` bytes and sets *got to its actual size. */
-void *pool_alloc(struct pool *p, size_t size, size_t *got);
+void *head_pool_alloc(struct pool *pool, size_t size, size_t *got);
 
 /* Frees a block, which may be NULL. `got` is its requested or its actual size. */
-void pool_free(struct pool *p, void *block, size_t got);
+void head_pool_free(struct pool *pool, void *block, size_t got);
 
 #endif

@@ -19,7 +19,7 @@
 
 struct head_querier {
     struct querier base;
-    struct head *h;
+    struct head *head;
     struct isolation_user user;
     uint64_t ooo_watermark; /* Out-of-order chunks up to this one are read from blocks. */
     struct arena scratch;
@@ -27,7 +27,7 @@ struct head_querier {
 };
 struct head_view {
     struct series base;
-    struct head_querier *q;
+    struct head_querier *querier;
     uint32_t slot;
     bool repeats;
 
@@ -38,25 +38,28 @@ struct head_view {
 };
 struct head_set {
     struct series_set base;
-    struct head_querier *q;
+    struct head_querier *querier;
     uint32_t *slots;
-    size_t n, at, left;
+    size_t n, at;
+    size_t left; /* The number of series that the limit still allows. */
     bool newest; /* A copy of hints->newest. */
 
     /* This is a repeated instant query with a range selector, so bookmarks are used
      * (recent_int.h). */
     bool repeats;
     struct head_view *ready; /* The prepared series, followed in memory by their labels. */
-    size_t ready_n, ready_at, ready_bytes;
+    size_t ready_count, ready_at, ready_bytes;
 };
 
 /* ---- a series ---- */
 
+/* Removes the newest `hidden` samples, whatever their type. */
 static void drop_hidden(struct columns *out, size_t hidden)
 {
     for (; hidden > 0 && (out->n || out->hn); hidden--) {
-        bool h = out->hn && (out->n == 0 || out->ht[out->hn - 1] > out->t[out->n - 1]);
-        if (h)
+        bool ends_in_histogram =
+            out->hn && (out->n == 0 || out->ht[out->hn - 1] > out->t[out->n - 1]);
+        if (ends_in_histogram)
             out->hn--;
         else
             out->n--;
@@ -65,21 +68,22 @@ static void drop_hidden(struct columns *out, size_t hidden)
 
 /* Reads the full chunks in the rare case that their last samples are invisible to the reader. The
  * chunks are decoded completely, because hidden samples are counted from the end. */
-static bool read_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint,
-                             int64_t maxt, struct columns *out, struct err *err)
+static bool read_full_hidden(struct head_querier *querier, const struct series_view *view,
+                             int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     /* Hidden samples are the newest ones, so the open chunk is hidden entirely. */
-    ASSERT(v->open_encoding == CHUNK_NONE);
+    ASSERT(view->open_encoding == CHUNK_NONE);
     struct columns all = { 0 };
     uint8_t encoding;
     struct str bytes;
     bool ok = true;
 
-    for (size_t i = 0; ok && i < v->full_count; i++)
-        ok = mapper_read(&q->h->mapper, v->full[i].ref, &q->bytes, &encoding, &bytes, err) &&
+    for (size_t i = 0; ok && i < view->full_count; i++)
+        ok = mapper_read(&querier->head->mapper, view->full[i].ref, &querier->bytes, &encoding,
+                         &bytes, err) &&
              chunk_decode(encoding, bytes, INT64_MIN, INT64_MAX, &all, err);
     if (ok)
-        drop_hidden(&all, v->hidden);
+        drop_hidden(&all, view->hidden);
 
     for (size_t i = 0; ok && i < all.n; i++) {
         if (all.t[i] >= mint && all.t[i] <= maxt)
@@ -97,62 +101,65 @@ static bool read_full_hidden(struct head_querier *q, const struct series_view *v
     return ok;
 }
 
-static bool read_in_order(struct head_querier *q, const struct series_view *v, int64_t mint,
-                          int64_t maxt, struct columns *out, struct err *err)
+static bool read_in_order(struct head_querier *querier, const struct series_view *view,
+                          int64_t mint, int64_t maxt, struct columns *out, struct err *err)
 {
     uint8_t encoding;
     struct str bytes;
-    if (UNLIKELY(v->hidden > 0)) {
-        if (!read_full_hidden(q, v, mint, maxt, out, err))
+    if (UNLIKELY(view->hidden > 0)) {
+        if (!read_full_hidden(querier, view, mint, maxt, out, err))
             return false;
     } else {
-        for (size_t i = 0; i < v->full_count; i++) {
-            if (!mapper_read(&q->h->mapper, v->full[i].ref, &q->bytes, &encoding, &bytes, err) ||
+        for (size_t i = 0; i < view->full_count; i++) {
+            if (!mapper_read(&querier->head->mapper, view->full[i].ref, &querier->bytes, &encoding,
+                             &bytes, err) ||
                 !chunk_decode(encoding, bytes, mint, maxt, out, err))
                 return false;
         }
     }
-    return v->open_encoding == CHUNK_NONE ||
-           chunk_decode(v->open_encoding, v->open, mint, maxt, out, err);
+    return view->open_encoding == CHUNK_NONE ||
+           chunk_decode(view->open_encoding, view->open, mint, maxt, out, err);
 }
 
-/* Merges the out-of-order samples into those that `out` has from the indexes n0 (floats) and hn0
- * (histograms) onward. */
-static bool read_ooo(struct head_querier *q, const struct series_view *v, size_t n0, size_t hn0,
-                     int64_t mint, int64_t maxt, struct columns *out, struct err *err)
+/* Merges the out-of-order samples into those that `out` has from the indexes first_run (floats) and
+ * hn0 (histograms) onward. */
+static bool read_ooo(struct head_querier *querier, const struct series_view *view, size_t first_run,
+                     size_t first_h_run, int64_t mint, int64_t maxt, struct columns *out,
+                     struct err *err)
 {
     uint8_t encoding;
     struct str bytes;
-    for (size_t i = 0; i < v->ooo_count; i++) {
-        if (v->ooo[i].ref <= q->ooo_watermark)
+    for (size_t i = 0; i < view->ooo_count; i++) {
+        if (view->ooo[i].ref <= querier->ooo_watermark)
             continue;
-        size_t n1 = out->n, hn1 = out->hn;
-        if (!mapper_read(&q->h->mapper, v->ooo[i].ref, &q->bytes, &encoding, &bytes, err) ||
+        size_t second_run = out->n, second_h_run = out->hn;
+        if (!mapper_read(&querier->head->mapper, view->ooo[i].ref, &querier->bytes, &encoding,
+                         &bytes, err) ||
             !chunk_decode(encoding, bytes, mint, maxt, out, err))
             return false;
-        columns_join_runs(out, n0, hn0, n1, hn1);
+        columns_join_runs(out, first_run, first_h_run, second_run, second_h_run);
     }
 
-    size_t n1 = out->n, hn1 = out->hn;
-    for (size_t i = 0; i < v->ooo_open_count; i++) {
-        const struct raw_sample *s = &v->ooo_open[i];
-        if (s->t < mint || s->t > maxt)
+    size_t second_run = out->n, second_h_run = out->hn;
+    for (size_t i = 0; i < view->ooo_open_count; i++) {
+        const struct raw_sample *sample = &view->ooo_open[i];
+        if (sample->t < mint || sample->t > maxt)
             continue;
-        if (!s->h && !s->fh) {
-            columns_push(out, s->t, f64_from_bits(s->v));
+        if (!sample->h && !sample->fh) {
+            columns_push(out, sample->t, f64_from_bits(sample->v));
             continue;
         }
 
         struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
-        if (s->h)
-            float_histogram_from_int(columns_arena(out), s->h, h);
+        if (sample->h)
+            float_histogram_from_int(columns_arena(out), sample->h, h);
         else
-            float_histogram_copy(columns_arena(out), s->fh, h);
+            float_histogram_copy(columns_arena(out), sample->fh, h);
         if (h->hint != RESET_GAUGE)
             h->hint = RESET_UNKNOWN;
-        columns_push_histogram(out, s->t, h);
+        columns_push_histogram(out, sample->t, h);
     }
-    columns_join_runs(out, n0, hn0, n1, hn1);
+    columns_join_runs(out, first_run, first_h_run, second_run, second_h_run);
     return true;
 }
 
@@ -163,77 +170,85 @@ static bool out_of_memory(struct err *err)
 
 static void clamp_range(const struct querier *q, int64_t *mint, int64_t *maxt)
 {
-    *mint = *mint > q->mint ? *mint : q->mint;
-    *maxt = *maxt < q->maxt ? *maxt : q->maxt;
+    *mint = max_i64(*mint, q->mint);
+    *maxt = min_i64(*maxt, q->maxt);
 }
 
-static struct series_view load_view(const struct head_view *v, int64_t mint, int64_t maxt)
+static struct series_view load_view(const struct head_view *view, int64_t mint, int64_t maxt)
 {
-    struct head_querier *q = v->q;
-    arena_reset(&q->scratch);
-    return series_get_view(q->h, head_at(q->h, v->slot), v->slot, &q->user, mint, maxt,
-                           &q->scratch);
+    struct head_querier *querier = view->querier;
+    arena_reset(&querier->scratch);
+    return series_get_view(querier->head, head_at(querier->head, view->slot), view->slot,
+                           &querier->user, mint, maxt, &querier->scratch);
 }
 
+/* Reads a series in the cheapest way that applies: from its prepared newest sample, from its
+ * bookmark, or by decoding its chunks. */
 static bool view_read(struct series *base, int64_t mint, int64_t maxt, struct columns *out,
                       struct err *err)
 {
-    struct head_view *v = container_of(base, struct head_view, base);
-    size_t n0 = out->n, hn0 = out->hn;
-    clamp_range(&v->q->base, &mint, &maxt);
+    struct head_view *series = container_of(base, struct head_view, base);
+    size_t first_run = out->n, first_h_run = out->hn;
+    clamp_range(&series->querier->base, &mint, &maxt);
 
-    if (v->has_newest && v->newest_t <= maxt) {
-        if (v->newest_t >= mint)
-            columns_push(out, v->newest_t, v->newest_value);
+    if (series->has_newest && series->newest_t <= maxt) {
+        if (series->newest_t >= mint)
+            columns_push(out, series->newest_t, series->newest_value);
         return true;
     }
 
-    if (v->repeats && recent_read(v->q->h, v->slot, &v->q->user, mint, maxt, &v->q->bytes, out))
+    if (series->repeats && recent_read(series->querier->head, series->slot, &series->querier->user,
+                                       mint, maxt, &series->querier->bytes, out))
         return true;
 
-    const struct series_view view = load_view(v, mint, maxt);
-    if (!read_in_order(v->q, &view, mint, maxt, out, err))
+    const struct series_view view = load_view(series, mint, maxt);
+    if (!read_in_order(series->querier, &view, mint, maxt, out, err))
         return err_wrap(err, "head");
-    columns_drop_intervals(out, n0, hn0, &view.deleted);
-    return read_ooo(v->q, &view, n0, hn0, mint, maxt, out, err) || err_wrap(err, "head");
+    rechunk_drop_deleted(out, first_run, first_h_run, &view.deleted);
+    return read_ooo(series->querier, &view, first_run, first_h_run, mint, maxt, out, err) ||
+           err_wrap(err, "head");
 }
 
-bool head_visit_chunk(const struct encoded_chunk *c, const struct intervals *deleted,
+bool head_visit_chunk(const struct encoded_chunk *chunk, const struct intervals *deleted,
                       chunk_visit *visit, void *arg, struct err *err)
 {
-    if (intervals_contain(deleted, c->mint, c->maxt))
+    if (intervals_contain(deleted, chunk->mint, chunk->maxt))
         return true;
-    return intervals_overlap(deleted, c->mint, c->maxt) ? chunk_without(c, deleted, visit, arg, err)
-                                                        : visit(arg, c, err);
+    return intervals_overlap(deleted, chunk->mint, chunk->maxt)
+               ? chunk_without(chunk, deleted, visit, arg, err)
+               : visit(arg, chunk, err);
 }
 
-static bool visit_mapped(struct head_querier *q, uint64_t ref, int64_t mint, int64_t maxt,
+static bool visit_mapped(struct head_querier *querier, uint64_t ref, int64_t mint, int64_t maxt,
                          const struct intervals *deleted, chunk_visit *visit, void *arg,
                          struct err *err)
 {
-    struct encoded_chunk c = { .mint = mint, .maxt = maxt };
-    return mapper_read(&q->h->mapper, ref, &q->bytes, &c.encoding, &c.bytes, err) &&
-           head_visit_chunk(&c, deleted, visit, arg, err);
+    struct encoded_chunk chunk = { .mint = mint, .maxt = maxt };
+    return mapper_read(&querier->head->mapper, ref, &querier->bytes, &chunk.encoding, &chunk.bytes,
+                       err) &&
+           head_visit_chunk(&chunk, deleted, visit, arg, err);
 }
 
 /* Visits the visible part of the full chunks in the rare case that their last samples are hidden
  * from the reader. The samples are decoded and encoded again. */
-static bool visit_full_hidden(struct head_querier *q, const struct series_view *v, int64_t mint,
-                              int64_t maxt, chunk_visit *visit, void *arg, struct err *err)
+static bool visit_full_hidden(struct head_querier *querier, const struct series_view *view,
+                              int64_t mint, int64_t maxt, chunk_visit *visit, void *arg,
+                              struct err *err)
 {
     struct raw_samples all = { 0 };
     bool ok = true;
-    for (size_t i = 0; ok && i < v->full_count; i++) {
-        struct encoded_chunk c = { 0 };
-        ok = mapper_read(&q->h->mapper, v->full[i].ref, &q->bytes, &c.encoding, &c.bytes, err) &&
-             raw_decode(&c, INT64_MIN, INT64_MAX, NULL, &q->scratch, &all, err);
+    for (size_t i = 0; ok && i < view->full_count; i++) {
+        struct encoded_chunk chunk = { 0 };
+        ok = mapper_read(&querier->head->mapper, view->full[i].ref, &querier->bytes,
+                         &chunk.encoding, &chunk.bytes, err) &&
+             raw_decode(&chunk, INT64_MIN, INT64_MAX, NULL, &querier->scratch, &all, err);
     }
 
-    const size_t visible = all.n > v->hidden ? all.n - v->hidden : 0;
+    const size_t visible = all.n > view->hidden ? all.n - view->hidden : 0;
     all.n = 0;
     for (size_t i = 0; i < visible; i++) {
         const int64_t t = all.v[i].t;
-        if (t >= mint && t <= maxt && !intervals_contain(&v->deleted, t, t))
+        if (t >= mint && t <= maxt && !intervals_contain(&view->deleted, t, t))
             all.v[all.n++] = all.v[i];
     }
 
@@ -242,29 +257,33 @@ static bool visit_full_hidden(struct head_querier *q, const struct series_view *
     return ok;
 }
 
+/* Visits the in-order chunks of a series and then its out-of-order chunks, which may overlap
+ * them. */
 static bool view_chunks(struct series *base, int64_t mint, int64_t maxt, chunk_visit *visit,
                         void *arg, struct err *err)
 {
-    struct head_view *v = container_of(base, struct head_view, base);
-    clamp_range(&v->q->base, &mint, &maxt);
-    const struct series_view view = load_view(v, mint, maxt);
-    bool ok = view.hidden == 0 || visit_full_hidden(v->q, &view, mint, maxt, visit, arg, err);
+    struct head_view *series = container_of(base, struct head_view, base);
+    clamp_range(&series->querier->base, &mint, &maxt);
+    const struct series_view view = load_view(series, mint, maxt);
+    bool ok =
+        view.hidden == 0 || visit_full_hidden(series->querier, &view, mint, maxt, visit, arg, err);
 
     for (size_t i = 0; ok && view.hidden == 0 && i < view.full_count; i++) {
-        const struct head_chunk *c = &view.full[i];
-        ok = visit_mapped(v->q, c->ref, c->mint, c->mint + (int64_t)c->span, &view.deleted, visit,
-                          arg, err);
+        const struct head_chunk *chunk = &view.full[i];
+        ok = visit_mapped(series->querier, chunk->ref, chunk->mint,
+                          chunk->mint + (int64_t)chunk->span, &view.deleted, visit, arg, err);
     }
 
     if (ok && view.open_encoding != CHUNK_NONE) {
-        struct encoded_chunk c = { view.open_mint, view.open_maxt, view.open_encoding, view.open };
-        ok = head_visit_chunk(&c, &view.deleted, visit, arg, err);
+        struct encoded_chunk chunk = { view.open_mint, view.open_maxt, view.open_encoding,
+                                       view.open };
+        ok = head_visit_chunk(&chunk, &view.deleted, visit, arg, err);
     }
 
     for (size_t i = 0; ok && i < view.ooo_count; i++)
-        if (view.ooo[i].ref > v->q->ooo_watermark)
-            ok = visit_mapped(v->q, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt, NULL,
-                              visit, arg, err);
+        if (view.ooo[i].ref > series->querier->ooo_watermark)
+            ok = visit_mapped(series->querier, view.ooo[i].ref, view.ooo[i].mint, view.ooo[i].maxt,
+                              NULL, visit, arg, err);
     struct raw_samples open = { .v = view.ooo_open, .n = view.ooo_open_count };
     return ok && raw_encode(&open, (struct raw_limits){ 0 }, visit, arg, err);
 }
@@ -273,29 +292,31 @@ static const struct series_ops view_ops = { .read = view_read, .chunks = view_ch
 
 /* ---- a set ---- */
 
-static bool overlaps(const struct head_series *s, int64_t mint, int64_t maxt)
+static bool overlaps(const struct head_series *series, int64_t mint, int64_t maxt)
 {
-    const struct series_extra *x = s->extra;
-    return series_overlaps(s, mint, maxt) || series_ooo_overlaps(s, mint, maxt) ||
-           (x && x->ooo.n && x->ooo.v[0].t <= maxt && x->ooo.v[x->ooo.n - 1].t >= mint);
+    const struct series_extra *extra = series->extra;
+    return series_overlaps(series, mint, maxt) || series_ooo_overlaps(series, mint, maxt) ||
+           (extra && extra->ooo.n && extra->ooo.v[0].t <= maxt &&
+            extra->ooo.v[extra->ooo.n - 1].t >= mint);
 }
 
 /* Returns whether the series has data in the querier's range. If only the newest sample is needed
- * and it requires no decoding, it is stored in v. The caller holds the stripe lock. */
-static bool prepare_view(const struct head_set *set, const struct head_series *s,
-                         struct head_view *v)
+ * and it requires no decoding, it is stored in view. The caller holds the stripe lock. */
+static bool prepare_view(const struct head_set *set, const struct head_series *series,
+                         struct head_view *view)
 {
-    struct head_querier *q = set->q;
+    struct head_querier *querier = set->querier;
     struct raw_sample newest;
-    if (!overlaps(s, q->base.mint, q->base.maxt))
+    if (!overlaps(series, querier->base.mint, querier->base.maxt))
         return false;
-    v->has_newest = set->newest && series_newest(q->h, s, v->slot, &q->user, q->base.maxt, &newest);
-    if (v->has_newest) {
-        v->newest_t = newest.t;
-        v->newest_value = f64_from_bits(newest.v);
-    } else if (set->repeats && s->bytes) {
-        __builtin_prefetch(s->bytes);
-        series_prefetch(s);
+    view->has_newest = set->newest && series_newest(querier->head, series, view->slot,
+                                                    &querier->user, querier->base.maxt, &newest);
+    if (view->has_newest) {
+        view->newest_t = newest.t;
+        view->newest_value = f64_from_bits(newest.v);
+    } else if (set->repeats && series->bytes) {
+        __builtin_prefetch(series->bytes);
+        series_prefetch(series);
     }
     return true;
 }
@@ -304,17 +325,17 @@ static bool prepare_view(const struct head_set *set, const struct head_series *s
  * that they point to. It must be inlined for the same reason as series_prefetch(). */
 static inline __attribute__((always_inline)) void prefetch(const struct head_set *set, size_t n)
 {
-    struct head *h = set->q->h;
+    struct head *head = set->querier->head;
     const uint32_t *slots = set->slots + set->at;
     for (size_t i = 0; i < n; i++) {
-        __builtin_prefetch(head_at(h, slots[i]));
-        __builtin_prefetch(&head_at(h, slots[i])->ref);
+        __builtin_prefetch(head_at(head, slots[i]));
+        __builtin_prefetch(&head_at(head, slots[i])->ref);
     }
     for (size_t i = 0; i < n; i++) {
-        __builtin_prefetch(head_at(h, slots[i])->labels);
-        __builtin_prefetch(head_stripe(h, head_at(h, slots[i])), 1);
+        __builtin_prefetch(head_at(head, slots[i])->labels);
+        __builtin_prefetch(head_stripe(head, head_at(head, slots[i])), 1);
         if (set->repeats)
-            recent_prefetch(h, slots[i]);
+            recent_prefetch(head, slots[i]);
     }
 }
 
@@ -322,21 +343,23 @@ static inline __attribute__((always_inline)) void prefetch(const struct head_set
  * full. The caller holds the index lock. */
 static bool publish_views(struct head_set *set, const struct head_view *views, size_t n)
 {
-    const struct head *h = set->q->h;
+    const struct head *head = set->querier->head;
     size_t bytes = n * sizeof *views;
     for (size_t i = 0; i < n; i++)
-        bytes += head_at(h, views[i].slot)->labels_count * sizeof(struct label);
+        bytes += head_at(head, views[i].slot)->labels_count * sizeof(struct label);
 
     if (!set->base.may_reuse || !set->ready || bytes > set->ready_bytes) {
         set->ready_bytes = bytes;
-        if (!(set->ready = arena_try_alloc(set->q->base.arena, bytes)))
+        set->ready = arena_try_alloc(set->querier->base.arena, bytes);
+        if (!set->ready)
             return false;
     }
 
     struct label *labels = (struct label *)(void *)(set->ready + n);
-    for (size_t i = 0; i < n; labels += set->ready[i++].base.labels.n) {
+    for (size_t i = 0; i < n; i++) {
         set->ready[i] = views[i];
-        set->ready[i].base.labels = series_labels_in(h, head_at(h, views[i].slot), labels);
+        set->ready[i].base.labels = series_labels_in(head, head_at(head, views[i].slot), labels);
+        labels += set->ready[i].base.labels.n;
     }
     ASSERT((char *)labels == (char *)set->ready + bytes);
     return true;
@@ -346,33 +369,37 @@ static bool publish_views(struct head_set *set, const struct head_view *views, s
  * range. */
 static bool fill_ready(struct head_set *set, struct err *err)
 {
-    ASSERT(set->ready_at == set->ready_n); /* All prepared series must have been returned. */
-    struct head_querier *q = set->q;
+    ASSERT(set->ready_at == set->ready_count); /* All prepared series must have been returned. */
+    struct head_querier *querier = set->querier;
     struct stripe *held = NULL;
-    size_t n = set->n - set->at < LABELS_AHEAD ? set->n - set->at : LABELS_AHEAD;
+    size_t n = min_size(set->n - set->at, LABELS_AHEAD);
     struct head_view views[LABELS_AHEAD];
-    set->ready_n = set->ready_at = 0;
+    set->ready_count = 0;
+    set->ready_at = 0;
 
-    rwlock_read_lock(&q->h->index_lock);
+    rwlock_read_lock(&querier->head->index_lock);
     prefetch(set, n);
-    for (; n > 0 && set->ready_n < set->left; n--) {
-        struct head_view *v = &views[set->ready_n];
-        *v = (struct head_view){ .base = { .ops = &view_ops },
-                                 .q = q,
-                                 .slot = set->slots[set->at++],
-                                 .repeats = set->repeats };
-        const struct head_series *s = head_at(q->h, v->slot);
-        ASSERT(s->labels != NULL); /* The series may be dead, but it has not been freed (Q1). */
-        stripe_change(&held, head_stripe(q->h, s));
-        set->ready_n += prepare_view(set, s, v);
+    for (; n > 0 && set->ready_count < set->left; n--) {
+        struct head_view *view = &views[set->ready_count];
+        *view = (struct head_view){ .base = { .ops = &view_ops },
+                                    .querier = querier,
+                                    .slot = set->slots[set->at++],
+                                    .repeats = set->repeats };
+        const struct head_series *series = head_at(querier->head, view->slot);
+        ASSERT(series->labels !=
+               NULL); /* The series may be dead, but it has not been freed (Q1). */
+        stripe_change(&held, head_stripe(querier->head, series));
+        if (prepare_view(set, series, view))
+            set->ready_count++;
     }
     stripe_change(&held, NULL);
-    ASSERT(set->ready_n <= set->left);
-    set->left -= set->ready_n;
+    ASSERT(set->ready_count <= set->left);
+    set->left -= set->ready_count;
 
-    bool ok = publish_views(set, views, set->ready_n);
-    rwlock_read_unlock(&q->h->index_lock);
-    set->ready_n = ok ? set->ready_n : 0;
+    bool ok = publish_views(set, views, set->ready_count);
+    rwlock_read_unlock(&querier->head->index_lock);
+    if (!ok)
+        set->ready_count = 0;
     return ok || out_of_memory(err);
 }
 
@@ -380,10 +407,10 @@ static bool set_next(struct series_set *base, struct series **out, struct err *e
 {
     struct head_set *set = container_of(base, struct head_set, base);
     *out = NULL;
-    while (set->ready_at == set->ready_n && set->at < set->n && set->left)
+    while (set->ready_at == set->ready_count && set->at < set->n && set->left)
         if (!fill_ready(set, err))
             return false;
-    if (set->ready_at < set->ready_n)
+    if (set->ready_at < set->ready_count)
         *out = &set->ready[set->ready_at++].base;
     return true;
 }
@@ -392,45 +419,47 @@ static const struct series_set_ops set_ops = { .next = set_next };
 
 /* ---- selecting ---- */
 
-bool head_matching(struct head *h, const struct matchers *ms, uint32_t first_id, struct arena *a,
-                   uint32_t **slots, size_t *n, struct err *err)
+bool head_matching(struct head *head, const struct matchers *matchers, uint32_t first_id,
+                   struct arena *arena, uint32_t **slots, size_t *n, struct err *err)
 {
-    const uint32_t end_id = h->index.next_id;
-    rwlock_read_unlock(&h->index_lock);
-    struct postings *p = postings_for_matchers(&h->index.source, a, ms, err);
-    rwlock_read_lock(&h->index_lock);
-    if (!p)
+    const uint32_t end_id = head->index.next_id;
+    rwlock_read_unlock(&head->index_lock);
+    struct postings *postings = postings_for_matchers(&head->index.source, arena, matchers, err);
+    rwlock_read_lock(&head->index_lock);
+    if (!postings)
         return false;
 
-    *slots = arena_try_alloc_array(a, p->estimate + 1, sizeof **slots);
+    *slots = arena_try_alloc_array(arena, postings->estimate + 1, sizeof **slots);
     *n = 0;
     if (!*slots)
         return out_of_memory(err);
 
-    for (bool more = postings_seek(p, first_id); more && p->at < end_id; more = postings_next(p)) {
-        uint32_t slot = memindex_slot(&h->index, p->at);
+    for (bool more = postings_seek(postings, first_id); more && postings->at < end_id;
+         more = postings_next(postings)) {
+        uint32_t slot = memindex_slot(&head->index, postings->at);
         if (slot)
             (*slots)[(*n)++] = slot - 1;
     }
     return true;
 }
 
-uint32_t *head_sorted_slots(struct head *h, size_t *n)
+uint32_t *head_sorted_slots(struct head *head, size_t *n)
 {
-    rwlock_read_lock(&h->index_lock);
-    uint32_t *slots = mem_alloc_array(h->index.all.n, sizeof *slots);
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
+    rwlock_read_lock(&head->index_lock);
+    uint32_t *slots = mem_alloc_array(head->index.all.n, sizeof *slots);
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
     *n = 0;
-    for (struct postings *p = id_list_postings(&a, &h->index.all); postings_next(p);) {
-        uint32_t slot = memindex_slot(&h->index, p->at);
+    struct postings *postings = id_list_postings(&arena, &head->index.all);
+    while (postings_next(postings)) {
+        uint32_t slot = memindex_slot(&head->index, postings->at);
         if (slot)
             slots[(*n)++] = slot - 1;
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
 
-    head_sort(h, slots, *n);
-    rwlock_read_unlock(&h->index_lock);
+    head_sort(head, slots, *n);
+    rwlock_read_unlock(&head->index_lock);
     return slots;
 }
 
@@ -439,26 +468,27 @@ static struct head_querier *querier_of(struct querier *q)
     return container_of(q, struct head_querier, base);
 }
 
-static bool head_select(struct querier *base, const struct matchers *ms,
+static bool head_select(struct querier *base, const struct matchers *matchers,
                         const struct select_hints *hints, struct series_set **out, struct err *err)
 {
-    struct head_querier *q = querier_of(base);
+    struct head_querier *querier = querier_of(base);
     struct head_set *set = ARENA_NEW(base->arena, struct head_set);
     *set = (struct head_set){ .base = { .ops = &set_ops },
-                              .q = q,
+                              .querier = querier,
                               .left = hints && hints->limit ? hints->limit : SIZE_MAX,
                               .newest = hints && hints->newest };
 
-    rwlock_read_lock(&q->h->index_lock);
-    bool known = select_cache_get(q->h, ms, base->arena, &set->slots, &set->n);
-    const uint32_t end_id = q->h->index.next_id;
-    bool ok = known || head_matching(q->h, ms, 0, base->arena, &set->slots, &set->n, err);
+    rwlock_read_lock(&querier->head->index_lock);
+    bool known = select_cache_get(querier->head, matchers, base->arena, &set->slots, &set->n);
+    const uint32_t end_id = querier->head->index.next_id;
+    bool ok =
+        known || head_matching(querier->head, matchers, 0, base->arena, &set->slots, &set->n, err);
     if (ok && !known && !(hints && hints->unsorted)) {
-        head_sort(q->h, set->slots, set->n);
-        known = select_cache_put(q->h, ms, end_id, set->slots, set->n);
+        head_sort(querier->head, set->slots, set->n);
+        known = select_cache_put(querier->head, matchers, end_id, set->slots, set->n);
     }
     set->repeats = known && hints && hints->step_ms == 0 && hints->range_ms > 0;
-    rwlock_read_unlock(&q->h->index_lock);
+    rwlock_read_unlock(&querier->head->index_lock);
     *out = &set->base;
     return ok;
 }
@@ -467,34 +497,36 @@ static bool head_select(struct querier *base, const struct matchers *ms,
 
 /* Returns whether the range starts after the newest sample of the head. Out-of-order samples are
  * older than that sample. */
-static bool range_is_after_head(const struct head_querier *q)
+static bool range_is_after_head(const struct head_querier *querier)
 {
-    return time_load(&q->h->maxt) < q->base.mint;
+    return time_load(&querier->head->maxt) < querier->base.mint;
 }
 
 static int by_sym(const void *x, const void *y)
 {
     sym a = *(const sym *)x, b = *(const sym *)y;
-    return a < b ? -1 : a > b;
+    if (a == b)
+        return 0;
+    return a < b ? -1 : 1;
 }
 
 /* Converts symbols to a sorted list of distinct strings, with at most `limit` entries if that is
  * not 0. */
-static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit, struct strs *out,
-                         struct err *err)
+static bool syms_to_strs(struct head_querier *querier, sym *symbols, size_t n, size_t limit,
+                         struct strs *out, struct err *err)
 {
     size_t unique = 0;
-    mem_sort(v, n, sizeof *v, by_sym);
+    mem_sort(symbols, n, sizeof *symbols, by_sym);
     for (size_t i = 0; i < n; i++) {
-        if (unique == 0 || v[unique - 1] != v[i])
-            v[unique++] = v[i];
+        if (unique == 0 || symbols[unique - 1] != symbols[i])
+            symbols[unique++] = symbols[i];
     }
 
-    out->v = arena_try_alloc_array(q->base.arena, unique, sizeof *out->v);
+    out->v = arena_try_alloc_array(querier->base.arena, unique, sizeof *out->v);
     if (!out->v)
         return out_of_memory(err);
     for (size_t i = 0; i < unique; i++)
-        out->v[out->n++] = memindex_text(&q->h->index, v[i]);
+        out->v[out->n++] = memindex_text(&querier->head->index, symbols[i]);
 
     str_sort(out->v, out->n);
     if (limit && out->n > limit)
@@ -502,22 +534,23 @@ static bool syms_to_strs(struct head_querier *q, sym *v, size_t n, size_t limit,
     return true;
 }
 
-/* Returns the sorted values of a label that satisfy the matchers, which all refer to that label. The
- * caller holds no lock. */
-static bool values_of_name(struct head_querier *q, struct str name, const struct matchers *ms,
-                           size_t limit, struct strs *out, struct err *err)
+/* Returns the sorted values of a label that satisfy the matchers, which all refer to that label.
+ * The caller holds no lock. */
+static bool values_of_name(struct head_querier *querier, struct str name,
+                           const struct matchers *matchers, size_t limit, struct strs *out,
+                           struct err *err)
 {
-    const size_t matchers_count = ms ? ms->n : 0;
+    const size_t matchers_count = matchers ? matchers->n : 0;
     size_t count;
-    rwlock_read_lock(&q->h->index_lock);
-    struct index_entry **entries = memindex_values(&q->h->index, name, &count);
+    rwlock_read_lock(&querier->head->index_lock);
+    struct index_entry **entries = memindex_values(&querier->head->index, name, &count);
     if (limit && matchers_count == 0)
         count = min_size(count, limit);
-    out->v = arena_try_alloc_array(q->base.arena, count, sizeof *out->v);
+    out->v = arena_try_alloc_array(querier->base.arena, count, sizeof *out->v);
     for (size_t i = 0; out->v && i < count; i++)
-        out->v[i] = memindex_text(&q->h->index, entries[i]->value);
-    memindex_values_done(&q->h->index);
-    rwlock_read_unlock(&q->h->index_lock);
+        out->v[i] = memindex_text(&querier->head->index, entries[i]->value);
+    memindex_values_done(&querier->head->index);
+    rwlock_read_unlock(&querier->head->index_lock);
     if (!out->v)
         return out_of_memory(err);
 
@@ -526,7 +559,7 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
         for (size_t k = 0; wanted && k < matchers_count; k++) {
             if (!storage_may_continue(err))
                 return false;
-            wanted = matcher_matches_value(&ms->v[k], out->v[i]);
+            wanted = matcher_matches_value(&matchers->v[k], out->v[i]);
         }
         if (wanted)
             out->v[out->n++] = out->v[i];
@@ -535,108 +568,110 @@ static bool values_of_name(struct head_querier *q, struct str name, const struct
 }
 
 /* Collects from the matching series the symbols of the values of `name`, or of all label names if
- * name.p is NULL. The caller frees *v. */
-static bool gather_syms(struct head_querier *q, const struct matchers *ms, struct str name, sym **v,
-                        size_t *n, struct err *err)
+ * name.p is NULL. The caller frees *symbols. */
+static bool gather_syms(struct head_querier *querier, const struct matchers *matchers,
+                        struct str name, sym **symbols, size_t *n, struct err *err)
 {
-    struct head *h = q->h;
+    struct head *head = querier->head;
     uint32_t *slots;
     size_t slots_n, capacity = 0;
-    sym wanted = name.p ? symtab_find(h->index.symbols, name) : UINT32_MAX;
-    *v = NULL;
+    sym wanted = name.p ? symtab_find(head->index.symbols, name) : UINT32_MAX;
+    *symbols = NULL;
     *n = 0;
 
-    if (!head_matching(h, ms, 0, q->base.arena, &slots, &slots_n, err))
+    if (!head_matching(head, matchers, 0, querier->base.arena, &slots, &slots_n, err))
         return false;
     for (size_t i = 0; i < slots_n; i++) {
-        const struct head_series *s = head_at(h, slots[i]);
-        for (size_t k = 0; k < s->labels_count; k++) {
-            const struct sym_pair pair = series_pair(h, s, k);
+        const struct head_series *series = head_at(head, slots[i]);
+        for (size_t k = 0; k < series->labels_count; k++) {
+            const struct sym_pair pair = series_pair(head, series, k);
             if (name.p && pair.name != wanted)
                 continue;
-            MEM_RESERVE(*v, capacity, *n + 1);
+            MEM_RESERVE(*symbols, capacity, *n + 1);
             sym got = name.p ? pair.value : pair.name;
-            if (*n == 0 || (*v)[*n - 1] != got)
-                (*v)[(*n)++] = got;
+            if (*n == 0 || (*symbols)[*n - 1] != got)
+                (*symbols)[(*n)++] = got;
         }
     }
     return true;
 }
 
-static bool head_label_values(struct querier *base, struct str name, const struct matchers *ms,
-                              size_t limit, struct strs *out, struct err *err)
+static bool head_label_values(struct querier *base, struct str name,
+                              const struct matchers *matchers, size_t limit, struct strs *out,
+                              struct err *err)
 {
-    struct head_querier *q = querier_of(base);
-    bool others = false;
+    struct head_querier *querier = querier_of(base);
+    bool matches_other_labels = false;
     *out = (struct strs){ 0 };
-    if (range_is_after_head(q))
+    if (range_is_after_head(querier))
         return true;
 
-    for (size_t i = 0; ms && i < ms->n; i++)
-        others |= !str_eq(ms->v[i].name, name);
+    for (size_t i = 0; matchers && i < matchers->n; i++)
+        matches_other_labels |= !str_eq(matchers->v[i].name, name);
 
-    if (!others)
-        return values_of_name(q, name, ms, limit, out, err);
+    if (!matches_other_labels)
+        return values_of_name(querier, name, matchers, limit, out, err);
 
-    sym *v;
+    sym *symbols;
     size_t n;
-    rwlock_read_lock(&q->h->index_lock);
-    const bool ok = gather_syms(q, ms, name, &v, &n, err) && syms_to_strs(q, v, n, limit, out, err);
-    rwlock_read_unlock(&q->h->index_lock);
-    mem_free(v);
+    rwlock_read_lock(&querier->head->index_lock);
+    const bool ok = gather_syms(querier, matchers, name, &symbols, &n, err) &&
+                    syms_to_strs(querier, symbols, n, limit, out, err);
+    rwlock_read_unlock(&querier->head->index_lock);
+    mem_free(symbols);
     return ok;
 }
 
-static bool head_label_names(struct querier *base, const struct matchers *ms, size_t limit,
+static bool head_label_names(struct querier *base, const struct matchers *matchers, size_t limit,
                              struct strs *out, struct err *err)
 {
-    struct head_querier *q = querier_of(base);
-    sym *v = NULL;
+    struct head_querier *querier = querier_of(base);
+    sym *symbols = NULL;
     size_t n = 0;
     bool ok = true;
     *out = (struct strs){ 0 };
-    if (range_is_after_head(q))
+    if (range_is_after_head(querier))
         return true;
 
-    rwlock_read_lock(&q->h->index_lock);
-    if (ms && ms->n) {
-        ok = gather_syms(q, ms, (struct str){ 0 }, &v, &n, err);
+    rwlock_read_lock(&querier->head->index_lock);
+    if (matchers && matchers->n) {
+        ok = gather_syms(querier, matchers, (struct str){ 0 }, &symbols, &n, err);
     } else {
-        const struct name_entry *e;
-        v = mem_alloc_array(q->h->index.names.count, sizeof *v);
-        for (size_t i = 0; (e = map64_next(&q->h->index.names, &i)) != NULL;)
-            v[n++] = e->name;
+        const struct name_entry *label;
+        symbols = mem_alloc_array(querier->head->index.names.count, sizeof *symbols);
+        for (size_t i = 0; (label = map64_next(&querier->head->index.names, &i)) != NULL;)
+            symbols[n++] = label->name;
     }
-    ok = ok && syms_to_strs(q, v, n, limit, out, err);
-    rwlock_read_unlock(&q->h->index_lock);
-    mem_free(v);
+    ok = ok && syms_to_strs(querier, symbols, n, limit, out, err);
+    rwlock_read_unlock(&querier->head->index_lock);
+    mem_free(symbols);
     return ok;
 }
 
 static bool head_exemplars(struct querier *base, const struct matchers *sets, size_t sets_count,
                            struct exemplar_series **out, size_t *n, struct err *err)
 {
-    struct head_querier *q = querier_of(base);
-    return exemplar_ring_select(q->h->exemplars, sets, sets_count, base->mint, base->maxt,
+    struct head_querier *querier = querier_of(base);
+    return exemplar_ring_select(querier->head->exemplars, sets, sets_count, base->mint, base->maxt,
                                 base->arena, out, n, err);
 }
 
 static bool head_querier_metadata(struct querier *base, struct labels labels,
                                   struct series_metadata *out)
 {
-    struct head_querier *q = querier_of(base);
+    struct head_querier *querier = querier_of(base);
     bool created, found = false;
     uint32_t slot;
-    struct head_series *s = head_series_get(q->h, labels, 0, false, &created, &slot);
-    if (!s)
+    struct head_series *series = head_series_get(querier->head, labels, 0, false, &created, &slot);
+    if (!series)
         return false;
 
-    struct mutex *lock = &head_stripe(q->h, s)->lock;
+    struct mutex *lock = &head_stripe(querier->head, series)->lock;
     mutex_lock(lock);
-    if (s->extra && s->extra->metadata) {
-        const struct series_metadata *m = s->extra->metadata;
-        *out = (struct series_metadata){ m->type, arena_str(base->arena, m->unit),
-                                         arena_str(base->arena, m->help) };
+    if (series->extra && series->extra->metadata) {
+        const struct series_metadata *metadata = series->extra->metadata;
+        *out = (struct series_metadata){ metadata->type, arena_str(base->arena, metadata->unit),
+                                         arena_str(base->arena, metadata->help) };
         found = true;
     }
     mutex_unlock(lock);
@@ -645,10 +680,10 @@ static bool head_querier_metadata(struct querier *base, struct labels labels,
 
 static void head_querier_close(struct querier *base)
 {
-    struct head_querier *q = querier_of(base);
-    arena_deinit(&q->scratch);
-    buf_deinit(&q->bytes);
-    isolation_reader_close(&q->h->isolation, &q->user);
+    struct head_querier *querier = querier_of(base);
+    arena_deinit(&querier->scratch);
+    buf_deinit(&querier->bytes);
+    isolation_reader_close(&querier->head->isolation, &querier->user);
 }
 
 static const struct querier_ops querier_ops = {
@@ -660,13 +695,14 @@ static const struct querier_ops querier_ops = {
     .close = head_querier_close,
 };
 
-struct querier *head_querier(struct head *h, struct arena *a, int64_t mint, int64_t maxt)
+struct querier *head_querier(struct head *head, struct arena *arena, int64_t mint, int64_t maxt)
 {
-    struct head_querier *q = ARENA_NEW(a, struct head_querier);
-    q->base = (struct querier){ .ops = &querier_ops, .arena = a, .mint = mint, .maxt = maxt };
-    q->h = h;
-    arena_init(&q->scratch, ARENA_NO_LIMIT);
-    isolation_reader_open(&h->isolation, &q->user, mint);
-    q->ooo_watermark = atomic_load(&h->ooo_watermark);
-    return &q->base;
+    struct head_querier *querier = ARENA_NEW(arena, struct head_querier);
+    querier->base =
+        (struct querier){ .ops = &querier_ops, .arena = arena, .mint = mint, .maxt = maxt };
+    querier->head = head;
+    arena_init(&querier->scratch, ARENA_NO_LIMIT);
+    isolation_reader_open(&head->isolation, &querier->user, mint);
+    querier->ooo_watermark = atomic_load(&head->ooo.watermark);
+    return &querier->base;
 }

@@ -32,10 +32,10 @@ void recents_deinit(struct recents *r);
  * caller then reads the series in the ordinary way, which also reports errors.
  *
  * `scratch` is overwritten. Any thread may call this function without holding a stripe lock. */
-bool recent_read(struct head *h, uint32_t slot, const struct isolation_user *reader, int64_t mint,
-                 int64_t maxt, struct buf *scratch, struct columns *out);
+bool recent_read(struct head *head, uint32_t slot, const struct isolation_user *reader,
+                 int64_t mint, int64_t maxt, struct buf *scratch, struct columns *out);
 
 /* Frees the bookmark of a slot, if it has one. The caller holds the stripe lock of the series. */
-void recent_drop(struct head *h, uint32_t slot);
+void recent_drop(struct head *head, uint32_t slot);
 
 #endif

@@ -24,7 +24,7 @@
 #include "base/mem.h"
 #include "base/stopwatch.h"
 #include "tsdb/block/chunkenc/chunk.h"
-#include "tsdb/head/stage_io.h"
+#include "tsdb/head/replay_workers_io.h"
 #include "tsdb/wal/checkpoint_int.h"
 
 #include <stdlib.h>
@@ -44,9 +44,24 @@ struct found_chunks {
 /* Refs are looked up in an array as long as it needs at most this many elements per series. */
 #define DENSE_PER_SERIES 16
 
+/* The array may always have this many elements more. */
+#define DENSE_SLACK 4096
+
+/* Maps the refs of the WAL to slot + 1. */
+struct ref_table {
+    uint32_t *dense; /* Indexed by the refs below dense_count. */
+    uint64_t dense_count, series_count;
+    struct map64 sparse; /* The other refs. */
+};
+
+/* The numbers of items that refer to an unknown series (R2). */
+struct unknown_counts {
+    uint64_t samples, histograms, exemplars, tombstones, metadata, markers;
+};
+
 struct replay {
-    struct head *h;
-    struct stage *stage; /* Exists only while the WAL is read. */
+    struct head *head;
+    struct replay_workers *workers; /* Exists only while the WAL is read. */
     int64_t min_valid;
     const struct replay_filter *filter; /* NULL loads all series. */
     struct replay_survey *survey;       /* If set, it is filled in and nothing is loaded. */
@@ -54,14 +69,11 @@ struct replay {
     uint64_t found_bytes;               /* The estimated memory of `found` at its largest. */
     bool out_of_sequence;
     uint64_t last_chunk_ref; /* The reference of the newest chunk in chunks_head. */
-    uint32_t *by_ref;        /* Maps a ref below dense_n to slot + 1. */
-    uint64_t dense_n, series_n;
-    struct map64 sparse; /* Maps the other refs to slot + 1. */
+    struct ref_table refs;
     struct record record;
     struct wal_times times; /* The time index of the WAL. */
-    uint64_t unknown_samples, unknown_histograms, unknown_exemplars, unknown_tombstones,
-        unknown_metadata, unknown_markers;
-    bool wbl;
+    struct unknown_counts unknown;
+    bool in_wbl;
 
     /* Scratch space for the chunk that a marker refers to, and for its samples. */
     struct buf marked_chunk;
@@ -69,70 +81,75 @@ struct replay {
     bool lost_chunks;    /* A marker referred to a chunk that does not exist. */
     bool removed_chunks; /* Corrupt chunk files were removed. */
     uint64_t *old_refs;  /* Refs that were skipped, or superseded by a later ref. */
-    size_t old_refs_n, old_refs_capacity;
+    size_t old_refs_count, old_refs_capacity;
     uint64_t highest_ref; /* The highest ref that was read; new series get higher ones (R2). */
     struct wal_bounds seen, seen_ooo;
 };
 
 /* ---- references ---- */
 
-static void track_ref(struct replay *r, uint64_t ref)
+static void track_ref(struct replay *replay, uint64_t ref)
 {
-    if (ref > r->highest_ref && ref < REF_MAX)
-        r->highest_ref = ref;
+    if (ref > replay->highest_ref && ref < REF_MAX)
+        replay->highest_ref = ref;
 }
 
-static void ref_put(struct replay *r, uint64_t ref, uint32_t slot)
+static void ref_put(struct replay *replay, uint64_t ref, uint32_t slot)
 {
-    r->series_n++;
-    if (ref >= r->dense_n && ref < 4096 + DENSE_PER_SERIES * r->series_n) {
-        uint64_t n = ref + ref / 4 + 4096;
-        r->by_ref = mem_realloc_array(r->by_ref, (size_t)n, sizeof *r->by_ref);
-        memset(r->by_ref + r->dense_n, 0, (size_t)(n - r->dense_n) * sizeof *r->by_ref);
-        r->dense_n = n;
+    replay->refs.series_count++;
+    if (ref >= replay->refs.dense_count &&
+        ref < DENSE_SLACK + DENSE_PER_SERIES * replay->refs.series_count) {
+        uint64_t n = ref + ref / 4 + DENSE_SLACK;
+        replay->refs.dense =
+            mem_realloc_array(replay->refs.dense, (size_t)n, sizeof *replay->refs.dense);
+        memset(replay->refs.dense + replay->refs.dense_count, 0,
+               (size_t)(n - replay->refs.dense_count) * sizeof *replay->refs.dense);
+        replay->refs.dense_count = n;
     }
 
-    if (ref < r->dense_n)
-        r->by_ref[ref] = slot + 1;
+    if (ref < replay->refs.dense_count)
+        replay->refs.dense[ref] = slot + 1;
     else
-        map64_put(&r->sparse, ref, (void *)(uintptr_t)(slot + 1));
+        map64_put(&replay->refs.sparse, ref, (void *)(uintptr_t)(slot + 1));
 }
 
 /* Returns slot + 1 for a ref, or 0 if it is unknown. */
-static uint32_t ref_slot(const struct replay *r, uint64_t ref)
+static uint32_t ref_slot(const struct replay *replay, uint64_t ref)
 {
-    if (LIKELY(ref < r->dense_n && r->by_ref[ref]))
-        return r->by_ref[ref];
-    return r->sparse.count ? (uint32_t)(uintptr_t)map64_get(&r->sparse, ref) : 0;
+    if (LIKELY(ref < replay->refs.dense_count && replay->refs.dense[ref]))
+        return replay->refs.dense[ref];
+    return replay->refs.sparse.count ? (uint32_t)(uintptr_t)map64_get(&replay->refs.sparse, ref)
+                                     : 0;
 }
 
-static void keep_old_ref(struct replay *r, uint64_t ref)
+static void keep_old_ref(struct replay *replay, uint64_t ref)
 {
-    MEM_RESERVE(r->old_refs, r->old_refs_capacity, r->old_refs_n + 1);
-    r->old_refs[r->old_refs_n++] = ref;
+    MEM_RESERVE(replay->old_refs, replay->old_refs_capacity, replay->old_refs_count + 1);
+    replay->old_refs[replay->old_refs_count++] = ref;
 }
 
 /* ---- the memory budget (R5) ---- */
 
-static bool exceeds_budget(struct head *h, uint64_t bytes)
+static bool exceeds_budget(struct head *head, uint64_t bytes)
 {
     /* A running head can be slightly over its budget, because existing series can become larger. */
-    const uint64_t budget = h->o.series_max_bytes;
+    const uint64_t budget = head->options.series_max_bytes;
     if (budget && bytes > budget + budget / 16)
-        h->replay_overflowed = true;
-    return h->replay_overflowed;
+        head->replay_overflowed = true;
+    return head->replay_overflowed;
 }
 
-bool head_replay_overflows(struct head *h)
+bool head_replay_overflows(struct head *head)
 {
     /* A read-only head keeps the chunks that it cuts in memory. */
-    return exceeds_budget(h, head_series_bytes(h) +
-                                 (h->o.read_only ? mapper_pending_bytes(&h->mapper) : 0));
+    return exceeds_budget(head,
+                          head_series_bytes(head) +
+                              (head->options.read_only ? mapper_pending_bytes(&head->mapper) : 0));
 }
 
-static bool check_budget(struct head *h, struct err *err)
+static bool check_budget(struct head *head, struct err *err)
 {
-    return !head_replay_overflows(h) ||
+    return !head_replay_overflows(head) ||
            err_set(err, ERR_LIMIT, "the series in the WAL exceed the memory budget");
 }
 
@@ -141,12 +158,12 @@ static uintptr_t bit_of(uint64_t ref)
     return (uintptr_t)1 << (ref % REFS_PER_GROUP);
 }
 
-static bool is_selected(const struct replay *r, uint64_t ref)
+static bool is_selected(const struct replay *replay, uint64_t ref)
 {
-    const struct replay_filter *f = r->filter;
+    const struct replay_filter *filter = replay->filter;
     const uint64_t group = ref / REFS_PER_GROUP;
-    return !f || (group >= f->first_group && group < f->end_group &&
-                  (uintptr_t)map64_get(&f->survey->live, group) & bit_of(ref));
+    return !filter || (group >= filter->first_group && group < filter->end_group &&
+                       (uintptr_t)map64_get(&filter->survey->live, group) & bit_of(ref));
 }
 
 static void survey_mark(struct replay_survey *survey, uint64_t ref)
@@ -172,361 +189,373 @@ static bool removes_series(const struct record_tombstone *tombstone)
     return tombstone->interval.mint == INT64_MIN && tombstone->interval.maxt == INT64_MAX;
 }
 
-static void survey_sample(struct replay *r, uint64_t ref, int64_t t)
+static void survey_sample(struct replay *replay, uint64_t ref, int64_t t)
 {
-    if (!r->wbl && t < r->min_valid)
+    if (!replay->in_wbl && t < replay->min_valid)
         return;
-    survey_mark(r->survey, ref);
-    if (!r->wbl)
-        wal_bounds_add(&r->survey->times, t);
+    survey_mark(replay->survey, ref);
+    if (!replay->in_wbl)
+        wal_bounds_add(&replay->survey->times, t);
 }
 
-static void survey_record(struct replay *r)
+static void survey_record(struct replay *replay)
 {
-    const struct record *rec = &r->record;
-    if (rec->type == RECORD_SAMPLES) {
-        for (size_t i = 0; i < rec->n; i++)
-            survey_sample(r, rec->samples[i].ref, rec->samples[i].t);
-    } else if (rec->type == RECORD_HISTOGRAMS || rec->type == RECORD_FLOAT_HISTOGRAMS) {
-        for (size_t i = 0; i < rec->n; i++)
-            survey_sample(r, rec->histograms[i].ref, rec->histograms[i].t);
-    } else if (rec->type == RECORD_TOMBSTONES) {
-        for (size_t i = 0; i < rec->n; i++)
-            if (removes_series(&rec->tombstones[i]))
-                survey_unmark(r->survey, rec->tombstones[i].ref);
+    const struct record *record = &replay->record;
+    if (record->type == RECORD_SAMPLES) {
+        for (size_t i = 0; i < record->n; i++)
+            survey_sample(replay, record->samples[i].ref, record->samples[i].t);
+    } else if (record->type == RECORD_HISTOGRAMS || record->type == RECORD_FLOAT_HISTOGRAMS) {
+        for (size_t i = 0; i < record->n; i++)
+            survey_sample(replay, record->histograms[i].ref, record->histograms[i].t);
+    } else if (record->type == RECORD_TOMBSTONES) {
+        for (size_t i = 0; i < record->n; i++)
+            if (removes_series(&record->tombstones[i]))
+                survey_unmark(replay->survey, record->tombstones[i].ref);
     }
 }
 
 /* ---- chunks_head ---- */
 
-static void found_free(struct replay *r)
+static void found_free(struct replay *replay)
 {
-    struct found_chunks *f;
-    for (size_t i = 0; (f = map64_next(&r->found, &i)) != NULL;) {
-        mem_free(f->v);
-        mem_free(f);
+    struct found_chunks *found;
+    for (size_t i = 0; (found = map64_next(&replay->found, &i)) != NULL;) {
+        mem_free(found->v);
+        mem_free(found);
     }
-    map64_deinit(&r->found);
-    r->found_bytes = 0;
-    r->last_chunk_ref = 0;
+    map64_deinit(&replay->found);
+    replay->found_bytes = 0;
+    replay->last_chunk_ref = 0;
+}
+
+/* Returns whether chunk begins before the last in-order chunk of its series has ended. */
+static bool overlaps_previous(const struct found_chunks *found, const struct mapped_chunk *chunk)
+{
+    for (size_t i = found->n; i > 0; i--)
+        if (!found->v[i - 1].out_of_order)
+            return found->v[i - 1].maxt >= chunk->mint;
+    return false;
 }
 
 /* Remembers a chunk from chunks_head, unless it is invalid or already in a block, and checks that
  * the in-order chunks of its series ascend. */
-static void remember_chunk(void *arg, const struct mapped_chunk *c)
+static void remember_chunk(void *arg, const struct mapped_chunk *chunk)
 {
-    struct replay *r = arg;
-    track_ref(r, c->series_ref);
-    r->last_chunk_ref = c->ref;
-    if (!chunk_encoding_known(c->encoding) || c->maxt < c->mint)
+    struct replay *replay = arg;
+    track_ref(replay, chunk->series_ref);
+    replay->last_chunk_ref = chunk->ref;
+    if (!chunk_encoding_known(chunk->encoding) || chunk->maxt < chunk->mint)
         return;
-    if (!c->out_of_order &&
-        (c->maxt < r->min_valid || (uint64_t)c->maxt - (uint64_t)c->mint > UINT32_MAX))
-        return;
-
-    if (r->survey)
-        survey_mark(r->survey, c->series_ref);
-    if (r->survey || !is_selected(r, c->series_ref) || exceeds_budget(r->h, r->found_bytes))
+    if (!chunk->out_of_order && (chunk->maxt < replay->min_valid ||
+                                 (uint64_t)chunk->maxt - (uint64_t)chunk->mint > UINT32_MAX))
         return;
 
-    struct found_chunks *f = map64_get(&r->found, c->series_ref);
-    r->found_bytes += sizeof *c + (f ? 0 : FOUND_SERIES_BYTES);
-    if (!f) {
-        f = MEM_NEW(struct found_chunks);
-        map64_put(&r->found, c->series_ref, f);
+    if (replay->survey)
+        survey_mark(replay->survey, chunk->series_ref);
+    if (replay->survey || !is_selected(replay, chunk->series_ref) ||
+        exceeds_budget(replay->head, replay->found_bytes))
+        return;
+
+    struct found_chunks *found = map64_get(&replay->found, chunk->series_ref);
+    replay->found_bytes += sizeof *chunk + (found ? 0 : FOUND_SERIES_BYTES);
+    if (!found) {
+        found = MEM_NEW(struct found_chunks);
+        map64_put(&replay->found, chunk->series_ref, found);
     }
 
-    for (size_t i = f->n; !c->out_of_order && i-- > 0;) {
-        if (f->v[i].out_of_order)
-            continue;
-        if (f->v[i].maxt >= c->mint)
-            r->out_of_sequence = true;
-        break;
-    }
+    if (!chunk->out_of_order && overlaps_previous(found, chunk))
+        replay->out_of_sequence = true;
 
-    MEM_RESERVE(f->v, f->capacity, f->n + 1);
-    f->v[f->n++] = *c;
+    MEM_RESERVE(found->v, found->capacity, found->n + 1);
+    found->v[found->n++] = *chunk;
 }
 
 /* Removes the chunk files from number `from` onward, and all chunk snapshots. The samples of those
  * files are in the WAL before the position of a snapshot. No snapshot may be used again, not even
  * by the next startup, which would no longer see the corruption. */
-static bool remove_chunk_files(struct replay *r, uint32_t from, struct err *err)
+static bool remove_chunk_files(struct replay *replay, uint32_t from, struct err *err)
 {
-    struct head *h = r->h;
+    struct head *head = replay->head;
 
     /* No series refers to the files yet (R4). */
-    ASSERT(r->found.count == 0 && h->series_count == 0);
+    ASSERT(replay->found.count == 0 && head->series_count == 0);
     log_info("Deleting head chunk files after corruption, their samples are replayed from the WAL",
              LOG_INT("from", from));
-    counter_add(&h->stats.mmap_corruptions, 1);
-    r->removed_chunks = true;
+    counter_add(&head->stats.mmap_corruptions, 1);
+    replay->removed_chunks = true;
 
-    if (!h->o.read_only) {
-        head_snapshots_remove(h);
-        if (!h->fs->sync_dir(h->fs, buf_view(&h->dir.text), err))
+    if (!head->options.read_only) {
+        head_snapshots_remove(head);
+        if (!head->fs->sync_dir(head->fs, buf_view(&head->dir.text), err))
             return false;
     }
-    return mapper_remove_from(&h->mapper, from, err);
+    return mapper_remove_from(&head->mapper, from, err);
 }
 
-static bool load_chunks(struct replay *r, struct err *err)
+/* Lists the chunks in chunks_head by series. Removes the files from a corrupt one onward (R4), or
+ * all of them if the rest is unusable too. */
+static bool load_chunks(struct replay *replay, struct err *err)
 {
     struct err cause = { 0 };
     uint32_t bad = 0;
-    if (!mapper_walk(&r->h->mapper, remember_chunk, r, &bad, &cause)) {
+    if (!mapper_walk(&replay->head->mapper, remember_chunk, replay, &bad, &cause)) {
         log_error("Failed to load head chunk files", LOG_ERR(&cause));
-        found_free(r);
-        r->out_of_sequence = false;
-        if (!remove_chunk_files(r, bad, err))
+        found_free(replay);
+        replay->out_of_sequence = false;
+        if (!remove_chunk_files(replay, bad, err))
             return false;
 
         struct err again = { 0 };
-        if (!mapper_walk(&r->h->mapper, remember_chunk, r, &bad, &again)) {
-            found_free(r);
-            return remove_chunk_files(r, 0, err);
+        if (!mapper_walk(&replay->head->mapper, remember_chunk, replay, &bad, &again)) {
+            found_free(replay);
+            return remove_chunk_files(replay, 0, err);
         }
     }
 
-    if (r->out_of_sequence) {
+    if (replay->out_of_sequence) {
         log_error("Failed to load head chunk files",
                   LOG_CSTR("err", "out of sequence m-mapped chunk"));
-        found_free(r);
-        return remove_chunk_files(r, 0, err);
+        found_free(replay);
+        return remove_chunk_files(replay, 0, err);
     }
     return true;
 }
 
 /* ---- series ---- */
 
-/* Attaches the chunks that were found under `ref` to the series, and frees f. */
-static void attach_chunks(struct replay *r, struct head_series *s, uint64_t ref,
-                          struct found_chunks *f)
+/* Attaches the chunks that were found under `ref` to the series, and frees their list. */
+static void attach_chunks(struct replay *replay, struct head_series *series, uint64_t ref,
+                          struct found_chunks *found)
 {
-    ASSERT(f->n > 0);
+    ASSERT(found->n > 0);
 
-    for (size_t i = 0; i < f->n; i++) {
-        const struct mapped_chunk *c = &f->v[i];
-        if (!c->out_of_order && s->full_count >= FULL_CHUNKS_MAX)
+    for (size_t i = 0; i < found->n; i++) {
+        const struct mapped_chunk *chunk = &found->v[i];
+        if (!chunk->out_of_order && series->full_count >= FULL_CHUNKS_MAX)
             continue;
-        series_add_mapped(r->h, s, c);
-        wal_bounds_join(c->out_of_order ? &r->seen_ooo : &r->seen,
-                        (struct wal_bounds){ c->mint, c->maxt });
+        series_add_mapped(replay->head, series, chunk);
+        wal_bounds_join(chunk->out_of_order ? &replay->seen_ooo : &replay->seen,
+                        (struct wal_bounds){ chunk->mint, chunk->maxt });
     }
 
-    map64_remove(&r->found, ref);
-    mem_free(f->v);
-    mem_free(f);
+    map64_remove(&replay->found, ref);
+    mem_free(found->v);
+    mem_free(found);
 }
 
-void replay_loaded(struct replay *r, uint64_t ref, struct head_series *s, uint32_t slot)
+void replay_loaded(struct replay *replay, uint64_t ref, struct head_series *series, uint32_t slot)
 {
-    ASSERT(!r->stage); /* This runs before the WAL is read, so no samples are staged. */
-    struct found_chunks *f = map64_get(&r->found, ref);
-    ref_put(r, ref, slot);
-    s->unlogged_by = 0;
-    if (s->open != OPEN_NONE)
-        wal_bounds_join(&r->seen, (struct wal_bounds){ s->chunk_mint, s->floats.t });
+    ASSERT(!replay->workers); /* This runs before the WAL is read, so no samples are staged. */
+    struct found_chunks *found = map64_get(&replay->found, ref);
+    ref_put(replay, ref, slot);
+    series->unlogged_by = 0;
+    if (series->open != OPEN_NONE)
+        wal_bounds_join(&replay->seen, (struct wal_bounds){ series->chunk_mint, series->floats.t });
 
-    if (!f)
+    if (!found)
         return;
 
     /* A chunk in chunks_head that reaches the snapshot's open chunk contains all of its samples,
      * and replaces it. */
     int64_t reach = INT64_MIN;
-    for (size_t i = 0; i < f->n; i++) {
-        if (!f->v[i].out_of_order && f->v[i].maxt > reach)
-            reach = f->v[i].maxt;
+    for (size_t i = 0; i < found->n; i++) {
+        if (!found->v[i].out_of_order && found->v[i].maxt > reach)
+            reach = found->v[i].maxt;
     }
-    if (s->open != OPEN_NONE && reach >= s->chunk_mint)
-        series_drop_chunks(r->h, s);
-    attach_chunks(r, s, ref, f);
+    if (series->open != OPEN_NONE && reach >= series->chunk_mint)
+        series_drop_chunks(replay->head, series);
+    attach_chunks(replay, series, ref, found);
 }
 
 /* Switches a series to a later ref, which it got when it was removed and created again. Later
  * chunks and records use the new ref, so the order of refs remains the order of time. The data
  * under the old ref is kept if the chunks of the new ref follow it. Otherwise it is already in a
  * block and is dropped. */
-static void switch_ref(struct replay *r, struct head_series *s, uint64_t ref,
-                       const struct found_chunks *f)
+static void switch_ref(struct replay *replay, struct head_series *series, uint64_t ref,
+                       const struct found_chunks *found)
 {
     int64_t first = INT64_MAX;
-    for (size_t i = 0; f && i < f->n; i++) {
-        if (!f->v[i].out_of_order && f->v[i].mint < first)
-            first = f->v[i].mint;
+    for (size_t i = 0; found && i < found->n; i++) {
+        if (!found->v[i].out_of_order && found->v[i].mint < first)
+            first = found->v[i].mint;
     }
 
-    if (first != INT64_MAX && series_reaches(s, first))
-        series_drop_chunks(r->h, s);
+    if (first != INT64_MAX && series_reaches(series, first))
+        series_drop_chunks(replay->head, series);
     else if (first != INT64_MAX)
-        series_cut(r->h, s);
+        series_cut(replay->head, series);
 
-    keep_old_ref(r, s->ref);
-    s->ref = ref;
+    keep_old_ref(replay, series->ref);
+    series->ref = ref;
 }
 
-static void replay_series(struct replay *r)
+/* Creates the series of a series record, and attaches their chunks from chunks_head (R1). */
+static void replay_series(struct replay *replay)
 {
-    for (size_t i = 0; i < r->record.n && !head_replay_overflows(r->h); i++) {
-        const struct record_series *rec = &r->record.series[i];
-        if (!is_selected(r, rec->ref)) {
-            track_ref(r, rec->ref);
-            if (!r->h->o.read_only)
-                keep_old_ref(r, rec->ref);
+    for (size_t i = 0; i < replay->record.n && !head_replay_overflows(replay->head); i++) {
+        const struct record_series *item = &replay->record.series[i];
+        if (!is_selected(replay, item->ref)) {
+            track_ref(replay, item->ref);
+            if (!replay->head->options.read_only)
+                keep_old_ref(replay, item->ref);
             continue;
         }
 
         bool created;
         uint32_t slot;
-        struct head_series *s = head_series_get(r->h, rec->labels, rec->ref, true, &created, &slot);
-        if (!s)
+        struct head_series *series =
+            head_series_get(replay->head, item->labels, item->ref, true, &created, &slot);
+        if (!series)
             continue; /* The series limit was reached. Its samples are counted as unknown. */
 
-        if (rec->ref >= r->h->next_ref)
-            r->h->next_ref = rec->ref + 1;
-        bool again = ref_slot(r, rec->ref) == slot + 1;
-        s->unlogged_by = 0;
-        struct found_chunks *f = map64_get(&r->found, rec->ref);
-        if (!again)
-            ref_put(r, rec->ref, slot);
+        if (item->ref >= replay->head->next_ref)
+            replay->head->next_ref = item->ref + 1;
+        bool ref_is_known = ref_slot(replay, item->ref) == slot + 1;
+        series->unlogged_by = 0;
+        struct found_chunks *found = map64_get(&replay->found, item->ref);
+        if (!ref_is_known)
+            ref_put(replay, item->ref, slot);
 
         if (!created)
-            stage_flush_series(r->stage, slot);
+            replay_workers_flush_series(replay->workers, slot);
 
         /* After a rewrite from memory, the checkpoint has the newest ref and the segments repeat
          * the older ones and then the newest. The last record therefore decides. */
-        if (!created && s->ref != rec->ref)
-            switch_ref(r, s, rec->ref, f);
-        if (f)
-            attach_chunks(r, s, rec->ref, f);
+        if (!created && series->ref != item->ref)
+            switch_ref(replay, series, item->ref, found);
+        if (found)
+            attach_chunks(replay, series, item->ref, found);
     }
 }
 
 /* ---- samples ---- */
 
-static struct head_series *series_of(struct replay *r, uint64_t ref, uint32_t *slot)
+static struct head_series *series_of(struct replay *replay, uint64_t ref, uint32_t *slot)
 {
-    uint32_t at = ref_slot(r, ref);
+    uint32_t at = ref_slot(replay, ref);
     if (UNLIKELY(at == 0)) {
-        track_ref(r, ref);
+        track_ref(replay, ref);
         return NULL;
     }
     *slot = at - 1;
-    return head_at(r->h, *slot);
+    return head_at(replay->head, *slot);
 }
 
-struct head_series *replay_series_of(struct replay *r, uint64_t ref)
+struct head_series *replay_series_of(struct replay *replay, uint64_t ref)
 {
     uint32_t slot;
-    return series_of(r, ref, &slot);
+    return series_of(replay, ref, &slot);
 }
 
-static void replay_samples(struct replay *r)
+static void replay_samples(struct replay *replay)
 {
-    const struct record_sample *v = r->record.samples;
-    for (size_t i = 0; i < r->record.n; i++) {
+    const struct record_sample *samples = replay->record.samples;
+    for (size_t i = 0; i < replay->record.n; i++) {
         uint32_t slot;
-        if (UNLIKELY(!series_of(r, v[i].ref, &slot)))
-            r->unknown_samples++;
-        else if (v[i].t >= r->min_valid)
-            stage_put(r->stage, slot, v[i].t, v[i].v);
+        if (UNLIKELY(!series_of(replay, samples[i].ref, &slot)))
+            replay->unknown.samples++;
+        else if (samples[i].t >= replay->min_valid)
+            replay_workers_put(replay->workers, slot, samples[i].t, samples[i].v);
     }
 }
 
-static void replay_histograms(struct replay *r)
+static void replay_histograms(struct replay *replay)
 {
-    for (size_t i = 0; i < r->record.n; i++) {
-        const struct record_histogram *v = &r->record.histograms[i];
+    for (size_t i = 0; i < replay->record.n; i++) {
+        const struct record_histogram *item = &replay->record.histograms[i];
         uint32_t slot;
-        struct head_series *s = series_of(r, v->ref, &slot);
-        if (!s) {
-            r->unknown_histograms++;
+        struct head_series *series = series_of(replay, item->ref, &slot);
+        if (!series) {
+            replay->unknown.histograms++;
             continue;
         }
-        stage_flush_series(r->stage, slot);
-        if (v->t >= r->min_valid && series_append_histogram(r->h, s, slot, v->t, v->h, v->fh, 0))
-            wal_bounds_add(&r->seen, v->t);
+        replay_workers_flush_series(replay->workers, slot);
+        if (item->t >= replay->min_valid &&
+            series_append_histogram(replay->head, series, slot, item->t, item->h, item->fh, 0))
+            wal_bounds_add(&replay->seen, item->t);
     }
 }
 
 /* ---- other records ---- */
 
-static void replay_tombstones(struct replay *r)
+static void replay_tombstones(struct replay *replay)
 {
-    for (size_t i = 0; i < r->record.n; i++) {
-        const struct record_tombstone *v = &r->record.tombstones[i];
-        r->h->wal_has_removals |= removes_series(v);
+    for (size_t i = 0; i < replay->record.n; i++) {
+        const struct record_tombstone *item = &replay->record.tombstones[i];
+        replay->head->wal_has_removals |= removes_series(item);
         uint32_t slot;
-        struct head_series *s = series_of(r, v->ref, &slot);
-        if (!s) {
-            r->unknown_tombstones++;
+        struct head_series *series = series_of(replay, item->ref, &slot);
+        if (!series) {
+            replay->unknown.tombstones++;
             continue;
         }
-        stage_flush_series(r->stage, slot);
-        if (removes_series(v)) {
-            series_drop_chunks(r->h, s);
-            if (s->extra)
-                intervals_cut(&s->extra->deleted, INT64_MAX);
-        } else if (v->interval.maxt >= r->min_valid) {
-            intervals_add(&series_extra(s)->deleted, v->interval);
+        replay_workers_flush_series(replay->workers, slot);
+        if (removes_series(item)) {
+            series_drop_chunks(replay->head, series);
+            if (series->extra)
+                intervals_cut(&series->extra->deleted, INT64_MAX);
+        } else if (item->interval.maxt >= replay->min_valid) {
+            intervals_add(&series_extra(series)->deleted, item->interval);
         }
     }
 }
 
-static void replay_exemplars(struct replay *r)
+static void replay_exemplars(struct replay *replay)
 {
-    for (size_t i = 0; i < r->record.n; i++) {
-        struct record_exemplar *v = &r->record.exemplars[i];
+    for (size_t i = 0; i < replay->record.n; i++) {
+        struct record_exemplar *item = &replay->record.exemplars[i];
         uint32_t slot;
-        struct head_series *s = series_of(r, v->ref, &slot);
-        if (!s) {
-            r->unknown_exemplars++;
+        struct head_series *series = series_of(replay, item->ref, &slot);
+        if (!series) {
+            replay->unknown.exemplars++;
             continue;
         }
-        if (v->e.t >= r->min_valid)
-            (void)exemplar_ring_add(r->h->exemplars, series_labels(r->h, s, &r->record.arena),
-                                    &v->e, time_load(&r->h->ooo_window));
+        if (item->exemplar.t >= replay->min_valid)
+            (void)exemplar_ring_add(replay->head->exemplars,
+                                    series_labels(replay->head, series, &replay->record.arena),
+                                    &item->exemplar, time_load(&replay->head->ooo.window_ms));
     }
 }
 
-static void replay_metadata(struct replay *r)
+static void replay_metadata(struct replay *replay)
 {
-    for (size_t i = 0; i < r->record.n; i++) {
-        const struct record_metadata *v = &r->record.metadata[i];
+    for (size_t i = 0; i < replay->record.n; i++) {
+        const struct record_metadata *item = &replay->record.metadata[i];
         uint32_t slot;
-        struct head_series *s = series_of(r, v->ref, &slot);
-        if (!s) {
-            r->unknown_metadata++;
+        struct head_series *series = series_of(replay, item->ref, &slot);
+        if (!series) {
+            replay->unknown.metadata++;
             continue;
         }
-        stage_flush_series(r->stage, slot);
-        series_set_metadata(r->h, s, &v->m);
+        replay_workers_flush_series(replay->workers, slot);
+        series_set_metadata(replay->head, series, &item->metadata);
     }
 }
 
-static void replay_ooo(struct replay *r, uint64_t ref, const struct raw_sample *sample)
+static void replay_ooo(struct replay *replay, uint64_t ref, const struct raw_sample *sample)
 {
     uint32_t slot;
-    struct head_series *s = series_of(r, ref, &slot);
-    if (!s)
-        r->unknown_samples++;
-    else if (series_append_ooo(r->h, s, sample, NULL))
-        wal_bounds_add(&r->seen_ooo, sample->t);
+    struct head_series *series = series_of(replay, ref, &slot);
+    if (!series)
+        replay->unknown.samples++;
+    else if (series_append_ooo(replay->head, series, sample, NULL))
+        wal_bounds_add(&replay->seen_ooo, sample->t);
 }
 
 /* Removes from the open out-of-order samples those that the marked chunk contains, and nothing if
  * the chunk is unreadable. It cannot simply remove all of them: after an interrupted rewrite of the
- * WBL, the samples before a marker include the newest ones of the old WBL, which are in no chunk.
- */
-static void drop_mapped(struct replay *r, struct raw_samples *ooo, uint64_t chunk_ref)
+ * WBL, the samples before a marker include the newest ones of the old WBL, which are in no
+ * chunk. */
+static void drop_mapped(struct replay *replay, struct raw_samples *ooo, uint64_t chunk_ref)
 {
-    struct encoded_chunk c = { 0 };
+    struct encoded_chunk chunk = { 0 };
     struct err ignored = { 0 };
-    struct raw_samples *mapped = &r->marked_samples;
+    struct raw_samples *mapped = &replay->marked_samples;
     mapped->n = 0;
 
-    if (!mapper_read(&r->h->mapper, chunk_ref, &r->marked_chunk, &c.encoding, &c.bytes, &ignored) ||
-        !raw_decode(&c, INT64_MIN, INT64_MAX, NULL, &r->record.arena, mapped, &ignored))
+    if (!mapper_read(&replay->head->mapper, chunk_ref, &replay->marked_chunk, &chunk.encoding,
+                     &chunk.bytes, &ignored) ||
+        !raw_decode(&chunk, INT64_MIN, INT64_MAX, NULL, &replay->record.arena, mapped, &ignored))
         return;
 
     size_t kept = 0;
@@ -543,89 +572,91 @@ static void drop_mapped(struct replay *r, struct raw_samples *ooo, uint64_t chun
 }
 
 /* Drops the out-of-order chunks that are in blocks (O2 in out_of_order.c). */
-static void replay_watermark(struct replay *r, uint64_t watermark)
+static void replay_watermark(struct replay *replay, uint64_t watermark)
 {
     /* If the newest chunks are gone, new ones reuse their references and must not be covered. */
-    if (watermark > r->last_chunk_ref) {
-        watermark = r->last_chunk_ref;
-        r->lost_chunks = true;
+    if (watermark > replay->last_chunk_ref) {
+        watermark = replay->last_chunk_ref;
+        replay->lost_chunks = true;
     }
 
     /* This also stores the time range of the remaining samples in the head. */
-    head_set_ooo_watermark(r->h, watermark);
-    r->seen_ooo = WAL_BOUNDS_NONE;
+    head_set_ooo_watermark(replay->head, watermark);
+    replay->seen_ooo = WAL_BOUNDS_NONE;
 }
 
 /* Replays WBL markers. A marker names the chunk to which the preceding samples of a series were
  * written. */
-static void replay_markers(struct replay *r)
+static void replay_markers(struct replay *replay)
 {
-    for (size_t i = 0; i < r->record.n; i++) {
-        const struct record_marker *m = &r->record.markers[i];
-        if (m->ref == WATERMARK_SERIES_REF) {
-            replay_watermark(r, m->chunk_ref);
+    for (size_t i = 0; i < replay->record.n; i++) {
+        const struct record_marker *marker = &replay->record.markers[i];
+        if (marker->ref == WATERMARK_SERIES_REF) {
+            replay_watermark(replay, marker->chunk_ref);
             continue;
         }
 
         uint32_t slot;
-        struct head_series *s = series_of(r, m->ref, &slot);
-        if (!s) {
-            r->unknown_markers++;
+        struct head_series *series = series_of(replay, marker->ref, &slot);
+        if (!series) {
+            replay->unknown.markers++;
             continue;
         }
 
-        struct series_extra *x = s->extra;
-        if (!x || m->chunk_ref == 0)
+        struct series_extra *extra = series->extra;
+        if (!extra || marker->chunk_ref == 0)
             continue;
 
         bool known = false;
-        for (size_t k = 0; !known && k < x->ooo_chunks_count; k++)
-            known = x->ooo_chunks[k].ref == m->chunk_ref;
+        for (size_t k = 0; !known && k < extra->ooo_chunks_count; k++)
+            known = extra->ooo_chunks[k].ref == marker->chunk_ref;
         if (known)
-            drop_mapped(r, &x->ooo, m->chunk_ref);
+            drop_mapped(replay, &extra->ooo, marker->chunk_ref);
         else
-            r->lost_chunks = true;
+            replay->lost_chunks = true;
     }
 }
 
-static void replay_wbl_record(struct replay *r)
+static void replay_wbl_record(struct replay *replay)
 {
-    struct record *rec = &r->record;
-    if (rec->type == RECORD_SAMPLES) {
-        for (size_t i = 0; i < rec->n; i++)
-            replay_ooo(r, rec->samples[i].ref,
-                       &(struct raw_sample){ .t = rec->samples[i].t, .v = rec->samples[i].v });
-    } else if (rec->type == RECORD_HISTOGRAMS || rec->type == RECORD_FLOAT_HISTOGRAMS) {
-        for (size_t i = 0; i < rec->n; i++) {
-            const struct record_histogram *v = &rec->histograms[i];
-            replay_ooo(r, v->ref, &(struct raw_sample){ .t = v->t, .h = v->h, .fh = v->fh });
+    struct record *record = &replay->record;
+    if (record->type == RECORD_SAMPLES) {
+        for (size_t i = 0; i < record->n; i++)
+            replay_ooo(
+                replay, record->samples[i].ref,
+                &(struct raw_sample){ .t = record->samples[i].t, .v = record->samples[i].v });
+    } else if (record->type == RECORD_HISTOGRAMS || record->type == RECORD_FLOAT_HISTOGRAMS) {
+        for (size_t i = 0; i < record->n; i++) {
+            const struct record_histogram *item = &record->histograms[i];
+            replay_ooo(replay, item->ref,
+                       &(struct raw_sample){ .t = item->t, .h = item->h, .fh = item->fh });
         }
-    } else if (rec->type == RECORD_MMAP_MARKERS) {
-        replay_markers(r);
+    } else if (record->type == RECORD_MMAP_MARKERS) {
+        replay_markers(replay);
     }
 }
 
-static void replay_wal_record(struct replay *r)
+static void replay_wal_record(struct replay *replay)
 {
-    switch (r->record.type) {
+    switch (replay->record.type) {
     case RECORD_SERIES:
-        replay_series(r);
+        replay_series(replay);
         break;
     case RECORD_SAMPLES:
-        replay_samples(r);
+        replay_samples(replay);
         break;
     case RECORD_TOMBSTONES:
-        replay_tombstones(r);
+        replay_tombstones(replay);
         break;
     case RECORD_EXEMPLARS:
-        replay_exemplars(r);
+        replay_exemplars(replay);
         break;
     case RECORD_METADATA:
-        replay_metadata(r);
+        replay_metadata(replay);
         break;
     case RECORD_HISTOGRAMS:
     case RECORD_FLOAT_HISTOGRAMS:
-        replay_histograms(r);
+        replay_histograms(replay);
         break;
     case RECORD_UNKNOWN:
     case RECORD_MMAP_MARKERS:
@@ -649,40 +680,41 @@ struct corruption {
 
 /* Publishes the range of segments for the progress report. It starts at the checkpoint and ends at
  * the segment that is created after replay. */
-static void report_progress_range(const struct replay *r, uint32_t first,
-                                  const struct wal_segments *s)
+static void report_progress_range(const struct replay *replay, uint32_t first,
+                                  const struct wal_segments *segments)
 {
-    struct storage_opening *progress = r->h->o.replay;
+    struct storage_opening *progress = replay->head->options.replay;
     if (!progress)
         return;
     atomic_store(&progress->first, first);
     atomic_store(&progress->current, first);
-    atomic_store(&progress->last, s->n ? s->v[s->n - 1] + 1 : first);
+    atomic_store(&progress->last, segments->n ? segments->v[segments->n - 1] + 1 : first);
 }
 
-static void report_progress(const struct replay *r, uint32_t segment)
+static void report_progress(const struct replay *replay, uint32_t segment)
 {
-    if (r->h->o.replay)
-        atomic_store(&r->h->o.replay->current, segment);
+    if (replay->head->options.replay)
+        atomic_store(&replay->head->options.replay->current, segment);
 }
 
-static void report_progress_done(const struct replay *r)
+static void report_progress_done(const struct replay *replay)
 {
-    if (r->h->o.replay)
-        report_progress(r, atomic_load(&r->h->o.replay->last));
+    if (replay->head->options.replay)
+        report_progress(replay, atomic_load(&replay->head->options.replay->last));
 }
 
 /* Replays the segments first to last and adds their time ranges to *times. Corruption stops the
  * replay and is reported in *corruption, but is not an error. The function fails only on other
  * errors. */
-static bool replay_segments(struct replay *r, struct str dir, uint32_t first, uint32_t last,
+static bool replay_segments(struct replay *replay, struct str dir, uint32_t first, uint32_t last,
                             uint64_t offset, struct wal_times *times, struct corruption *corruption,
                             struct err *err)
 {
     struct wal_reader reader;
     struct str bytes;
     struct err cause = { 0 };
-    bool got = true, ok = wal_reader_open(&reader, r->h->fs, dir, first, last, offset, err);
+    bool got = true;
+    bool ok = wal_reader_open(&reader, replay->head->fs, dir, first, last, offset, err);
     if (!ok)
         return false;
 
@@ -694,28 +726,29 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
         uint64_t before = reader.record_end;
         uint32_t segment = reader.segment;
         ok = wal_reader_next(&reader, &bytes, &got, &cause);
-        if (reader.segment != segment && times != &r->h->checkpoint_times)
-            report_progress(r, reader.segment);
+        if (reader.segment != segment && times != &replay->head->checkpoint_times)
+            report_progress(replay, reader.segment);
 
-        if (ok && (reader.segment != segment || !got) && r->h->o.replay)
+        if (ok && (reader.segment != segment || !got) && replay->head->options.replay)
             log_info("WAL segment loaded", LOG_STR("dir", dir), LOG_INT("segment", segment),
                      LOG_INT("maxSegment", last));
 
-        if (ok && got && !record_decode(&r->record, bytes, &cause)) {
+        if (ok && got && !record_decode(&replay->record, bytes, &cause)) {
             ok = false;
             reader.record_end = segment == reader.segment ? before : 0;
             err_wrap(&cause, "corruption in segment %u", reader.segment);
         }
 
-        if (ok && got)
-            wal_times_add(times, reader.segment, reader.record_at, record_bounds(&r->record));
-        if (ok && got && r->survey)
-            survey_record(r);
-        else if (ok && got && r->wbl)
-            replay_wbl_record(r);
-        else if (ok && got)
-            replay_wal_record(r);
-        ok = ok && check_budget(r->h, &cause);
+        if (ok && got) {
+            wal_times_add(times, reader.segment, reader.record_at, record_bounds(&replay->record));
+            if (replay->survey)
+                survey_record(replay);
+            else if (replay->in_wbl)
+                replay_wbl_record(replay);
+            else
+                replay_wal_record(replay);
+        }
+        ok = ok && check_budget(replay->head, &cause);
     }
 
     if (!ok && cause.code == ERR_CORRUPT) {
@@ -728,238 +761,250 @@ static bool replay_segments(struct replay *r, struct str dir, uint32_t first, ui
     return ok;
 }
 
-static bool replay_checkpoint(struct replay *r, struct str wal_dir, uint32_t number,
+static bool replay_checkpoint(struct replay *replay, struct str wal_dir, uint32_t number,
                               struct err *err)
 {
-    struct wal_segments s = { 0 };
+    struct wal_segments segments = { 0 };
     struct corruption corruption = { 0 };
     struct str dir = CHECKPOINT_PATH(wal_dir, number);
-    bool ok = wal_segments_list(r->h->fs, dir, &s, err);
-    if (ok && s.n)
-        ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &r->h->checkpoint_times, &corruption,
-                             err);
+    bool ok = wal_segments_list(replay->head->fs, dir, &segments, err);
+    if (ok && segments.n)
+        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], 0,
+                             &replay->head->checkpoint_times, &corruption, err);
     if (ok && corruption.found)
         ok = err_copy(err, &corruption.err) || err_wrap(err, "backfill checkpoint");
-    wal_segments_deinit(&s);
+    wal_segments_deinit(&segments);
     return ok;
 }
 
-static bool repair(struct replay *r, struct str dir, const struct corruption *d,
+static bool repair(struct replay *replay, struct str dir, const struct corruption *corruption,
                    struct counter *count, struct err *err)
 {
-    ASSERT(!r->h->has_wal && !r->h->has_wbl); /* The files must not be open for writing. */
-    log_warn("Encountered WAL read error, attempting repair", LOG_ERR(&d->err),
+    ASSERT(!replay->head->has_wal &&
+           !replay->head->has_wbl); /* The files must not be open for writing. */
+    log_warn("Encountered WAL read error, attempting repair", LOG_ERR(&corruption->err),
              LOG_STR("dir", dir));
     counter_add(count, 1);
-    if (r->h->o.read_only)
+    if (replay->head->options.read_only)
         return true;
     log_warn("Starting corruption repair: WAL data after this position is lost",
-             LOG_INT("segment", d->segment), LOG_INT("offset", d->record_end));
-    return wal_repair(r->h->fs, dir, d->segment, d->record_end, err) ||
+             LOG_INT("segment", corruption->segment), LOG_INT("offset", corruption->record_end));
+    return wal_repair(replay->head->fs, dir, corruption->segment, corruption->record_end, err) ||
            err_wrap(err, "repair corrupted WAL");
 }
 
 /* Replays the checkpoint and the WAL, starting at the position of the chunk snapshot if `from` is
  * not NULL. */
-static bool replay_wal(struct replay *r, const struct snapshot_position *from, struct err *err)
+static bool replay_wal(struct replay *replay, const struct snapshot_position *from, struct err *err)
 {
-    struct head *h = r->h;
-    struct wal_segments s = { 0 };
+    struct head *head = replay->head;
+    struct wal_segments segments = { 0 };
     struct corruption corruption = { 0 };
-    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
-    bool found;
-    uint32_t number = 0, first = 0;
+    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&head->dir.text)));
+    bool has_checkpoint;
+    uint32_t checkpoint = 0, first = 0;
 
-    bool ok =
-        checkpoint_last(h->fs, dir, &found, &number, err) && wal_segments_list(h->fs, dir, &s, err);
-    report_progress_range(r, found ? number : 0, &s);
+    bool ok = checkpoint_last(head->fs, dir, &has_checkpoint, &checkpoint, err) &&
+              wal_segments_list(head->fs, dir, &segments, err);
+    report_progress_range(replay, has_checkpoint ? checkpoint : 0, &segments);
 
-    r->stage = stage_new(h, h->o.replay_threads);
-    if (ok && found && (!from || number >= from->segment))
-        ok = replay_checkpoint(r, dir, number, err);
+    replay->workers = replay_workers_start(head, head->options.replay_threads);
+    if (ok && has_checkpoint && (!from || checkpoint >= from->segment))
+        ok = replay_checkpoint(replay, dir, checkpoint, err);
 
-    if (found)
-        first = number + 1;
+    if (has_checkpoint)
+        first = checkpoint + 1;
     uint64_t offset = 0;
     if (from && from->segment >= first) {
         first = from->segment;
         offset = from->offset;
     }
 
-    if (ok && s.n && first <= s.v[s.n - 1]) {
-        ok = replay_segments(r, dir, first, s.v[s.n - 1], offset, &r->times, &corruption, err);
+    if (ok && segments.n && first <= segments.v[segments.n - 1]) {
+        ok = replay_segments(replay, dir, first, segments.v[segments.n - 1], offset, &replay->times,
+                             &corruption, err);
         if (!ok && err->code == ERR_NOT_FOUND)
             ok = err_wrap(err, "repair corrupted WAL: cannot handle error");
     }
 
-    stage_free(r->stage, &r->seen);
-    r->stage = NULL;
+    replay_workers_finish(replay->workers, &replay->seen);
+    replay->workers = NULL;
     if (ok && corruption.found)
-        ok = repair(r, dir, &corruption, &h->stats.wal_corruptions, err);
+        ok = repair(replay, dir, &corruption, &head->stats.wal_corruptions, err);
 
-    report_progress_done(r);
-    wal_segments_deinit(&s);
+    report_progress_done(replay);
+    wal_segments_deinit(&segments);
     return ok;
 }
 
-static bool replay_wbl(struct replay *r, struct err *err)
+static bool replay_wbl(struct replay *replay, struct err *err)
 {
     /* The workers must have exited, because series are modified here without their stripe locks. */
-    ASSERT(!r->stage);
-    struct head *h = r->h;
-    struct wal_segments s = { 0 };
+    ASSERT(!replay->workers);
+    struct head *head = replay->head;
+    struct wal_segments segments = { 0 };
     struct corruption corruption = { 0 };
-    struct str dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
-    r->wbl = true;
+    struct str dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&head->dir.text)));
+    replay->in_wbl = true;
     struct wal_times unused = { 0 };
 
-    bool ok = wal_segments_list(h->fs, dir, &s, err);
-    if (ok && s.n)
-        ok = replay_segments(r, dir, s.v[0], s.v[s.n - 1], 0, &unused, &corruption, err);
+    bool ok = wal_segments_list(head->fs, dir, &segments, err);
+    if (ok && segments.n)
+        ok = replay_segments(replay, dir, segments.v[0], segments.v[segments.n - 1], 0, &unused,
+                             &corruption, err);
     wal_times_deinit(&unused);
     if (ok && corruption.found)
-        ok = repair(r, dir, &corruption, &h->stats.wbl_corruptions, err);
-    wal_segments_deinit(&s);
+        ok = repair(replay, dir, &corruption, &head->stats.wbl_corruptions, err);
+    wal_segments_deinit(&segments);
     return ok;
 }
 
-static bool open_logs(struct replay *r, struct err *err)
+static bool open_logs(struct replay *replay, struct err *err)
 {
-    struct head *h = r->h;
-    ASSERT(!h->has_wal && !h->has_wbl);
-    struct wal_options o = { .segment_bytes = h->o.wal_segment_bytes,
-                             .pending_max_bytes = h->o.stalled_max_bytes };
-    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&h->dir.text)));
-    o.times = &r->times;
-    bool ok = h->o.read_only || wal_open(&h->wal, h->fs, dir, &o, err);
-    h->has_wal = ok && !h->o.read_only;
+    struct head *head = replay->head;
+    ASSERT(!head->has_wal && !head->has_wbl);
+    struct wal_options options = { .segment_bytes = head->options.wal_segment_bytes,
+                                   .pending_max_bytes = head->options.stalled_max_bytes };
+    struct str dir = PATH("%.*s/" NAME_WAL, STR_ARG(buf_view(&head->dir.text)));
+    options.times = &replay->times;
+    bool ok = head->options.read_only || wal_open(&head->wal, head->fs, dir, &options, err);
+    head->has_wal = ok && !head->options.read_only;
 
-    checkpoint_files_of(h->fs, dir, &h->checkpoint);
+    checkpoint_files_of(head->fs, dir, &head->checkpoint);
 
     /* Segments between the checkpoint and the WAL are missing, and only a snapshot covered them.
      * Record a wrong fingerprint, so that maintenance rewrites the checkpoint as if it had been
      * removed. */
-    if (h->wal.left_first > h->checkpoint.next_segment)
-        h->checkpoint = (struct checkpoint_files){ h->wal.left_first, ~h->checkpoint.hash };
+    if (head->wal.inherited_first > head->checkpoint.next_segment)
+        head->checkpoint =
+            (struct checkpoint_files){ head->wal.inherited_first, ~head->checkpoint.hash };
 
-    o.times = NULL;
-    dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&h->dir.text)));
-    if (ok && !h->o.read_only && (h->o.out_of_order_ms > 0 || fs_exists(h->fs, dir)))
-        ok = h->has_wbl = wal_open(&h->wbl, h->fs, dir, &o, err);
+    options.times = NULL;
+    dir = PATH("%.*s/" NAME_WBL, STR_ARG(buf_view(&head->dir.text)));
+    if (ok && !head->options.read_only &&
+        (head->options.out_of_order_ms > 0 || fs_exists(head->fs, dir))) {
+        ok = wal_open(&head->wbl, head->fs, dir, &options, err);
+        head->has_wbl = ok;
+    }
     return ok;
 }
 
-static void report_unknown(const struct replay *r)
+static void report_unknown(const struct replay *replay)
 {
-    struct head_stats *st = &r->h->stats;
-    uint64_t all = r->unknown_samples + r->unknown_histograms + r->unknown_exemplars +
-                   r->unknown_tombstones + r->unknown_metadata + r->unknown_markers;
-    if (all == 0 || r->filter) /* The series that a filter skips are unknown by design. */
+    struct head_stats *stats = &replay->head->stats;
+    uint64_t all = replay->unknown.samples + replay->unknown.histograms +
+                   replay->unknown.exemplars + replay->unknown.tombstones +
+                   replay->unknown.metadata + replay->unknown.markers;
+    if (all == 0 || replay->filter) /* The series that a filter skips are unknown by design. */
         return;
-    counter_add(&st->unknown_refs, all);
+    counter_add(&stats->unknown_refs, all);
     log_warn("WAL replay skipped records that refer to unknown series",
-             LOG_INT("samples", r->unknown_samples), LOG_INT("exemplars", r->unknown_exemplars),
-             LOG_INT("histograms", r->unknown_histograms), LOG_INT("metadata", r->unknown_metadata),
-             LOG_INT("tombstones", r->unknown_tombstones),
-             LOG_INT("mmap_markers", r->unknown_markers));
+             LOG_INT("samples", replay->unknown.samples),
+             LOG_INT("exemplars", replay->unknown.exemplars),
+             LOG_INT("histograms", replay->unknown.histograms),
+             LOG_INT("metadata", replay->unknown.metadata),
+             LOG_INT("tombstones", replay->unknown.tombstones),
+             LOG_INT("mmap_markers", replay->unknown.markers));
 }
 
 /* Stores the time ranges and refs that replay has seen in the head. */
-static void finish_replay(struct replay *r)
+static void finish_replay(struct replay *replay)
 {
-    struct head *h = r->h;
-    if (r->highest_ref >= h->next_ref)
-        h->next_ref = r->highest_ref + 1;
+    struct head *head = replay->head;
+    if (replay->highest_ref >= head->next_ref)
+        head->next_ref = replay->highest_ref + 1;
 
     /* The head spans the time of the skipped samples, so that their series records are kept for as
      * long as the WAL has those samples. */
-    if (r->filter)
-        wal_bounds_join(&r->seen, r->filter->survey->times);
+    if (replay->filter)
+        wal_bounds_join(&replay->seen, replay->filter->survey->times);
 
     /* The head begins where the blocks end, even if it is empty. */
-    if (r->min_valid != INT64_MIN) {
-        if (r->seen.mint < r->min_valid || r->seen.mint == INT64_MAX)
-            r->seen.mint = r->min_valid;
-        if (r->seen.maxt < r->min_valid)
-            r->seen.maxt = r->min_valid;
-        atomic_store(&h->min_valid, r->min_valid);
+    if (replay->min_valid != INT64_MIN) {
+        if (replay->seen.mint < replay->min_valid || replay->seen.mint == INT64_MAX)
+            replay->seen.mint = replay->min_valid;
+        if (replay->seen.maxt < replay->min_valid)
+            replay->seen.maxt = replay->min_valid;
+        atomic_store(&head->min_valid, replay->min_valid);
     }
 
-    if (r->seen.maxt != INT64_MIN && r->seen.mint != INT64_MAX)
-        head_observe_times(h, r->seen.mint, r->seen.maxt);
-    if (r->seen_ooo.maxt != INT64_MIN)
-        head_observe_ooo_times(h, r->seen_ooo.mint, r->seen_ooo.maxt);
+    if (replay->seen.maxt != INT64_MIN && replay->seen.mint != INT64_MAX)
+        head_observe_times(head, replay->seen.mint, replay->seen.maxt);
+    if (replay->seen_ooo.maxt != INT64_MIN)
+        head_observe_ooo_times(head, replay->seen_ooo.mint, replay->seen_ooo.maxt);
 
-    for (size_t i = 0; i < r->old_refs_n; i++)
-        head_keep_ref(h, r->old_refs[i]);
+    for (size_t i = 0; i < replay->old_refs_count; i++)
+        head_keep_ref(head, replay->old_refs[i]);
 }
 
-static bool replay_files(struct head *h, int64_t min_valid, const struct replay_filter *filter,
+/* Implements head_replay() and, if survey is not NULL, head_survey(). */
+static bool replay_files(struct head *head, int64_t min_valid, const struct replay_filter *filter,
                          struct replay_survey *survey, struct err *err)
 {
-    ASSERT(h->series_count == 0 && head_is_empty(h));
-    struct replay r = { .h = h,
-                        .min_valid = min_valid,
-                        .filter = filter,
-                        .survey = survey,
-                        .seen = WAL_BOUNDS_NONE,
-                        .seen_ooo = WAL_BOUNDS_NONE };
-    struct stopwatch w = stopwatch_start();
+    ASSERT(head->series_count == 0 && head_is_empty(head));
+    struct replay replay = { .head = head,
+                             .min_valid = min_valid,
+                             .filter = filter,
+                             .survey = survey,
+                             .seen = WAL_BOUNDS_NONE,
+                             .seen_ooo = WAL_BOUNDS_NONE };
+    struct stopwatch watch = stopwatch_start();
     struct snapshot_position from = { 0 };
     bool loaded = false;
 
-    struct str dir = PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&h->dir.text)));
-    bool ok = mapper_open(&h->mapper, h->fs, dir, h->o.read_only, err);
+    struct str dir = PATH("%.*s/" NAME_CHUNKS_HEAD, STR_ARG(buf_view(&head->dir.text)));
+    bool ok = mapper_open(&head->mapper, head->fs, dir, head->options.read_only, err);
     if (!ok)
-        h->mapper.fs = NULL;
-    h->opening = true;
-    h->replay_start = min_valid;
+        head->mapper.fs = NULL;
+    head->opening = true;
+    head->replay_start = min_valid;
 
-    ok = ok && load_chunks(&r, err) && check_budget(h, err);
+    ok = ok && load_chunks(&replay, err) && check_budget(head, err);
 
     /* The samples of removed chunk files are in the WAL before the snapshot's position, so the
      * snapshot cannot be used. A snapshot also cannot be loaded in part. */
-    if (ok && !r.removed_chunks && !filter && !survey)
-        ok = head_snapshot_load(h, &r, &loaded, &from, err);
-    h->wal_has_removals = loaded; /* The part before the snapshot is not read. */
-    ok = ok && replay_wal(&r, loaded ? &from : NULL, err) && replay_wbl(&r, err) &&
-         open_logs(&r, err);
+    if (ok && !replay.removed_chunks && !filter && !survey)
+        ok = head_snapshot_load(head, &replay, &loaded, &from, err);
+    head->wal_has_removals = loaded; /* The part before the snapshot is not read. */
+    ok = ok && replay_wal(&replay, loaded ? &from : NULL, err) && replay_wbl(&replay, err) &&
+         open_logs(&replay, err);
     struct err rewrite_err = { 0 };
 
     /* Some markers refer to chunks that were lost in a crash. New chunks may get the same
      * references, so the markers must be removed. */
-    if (ok && r.lost_chunks && h->has_wbl && !head_rewrite_wbl(h, &rewrite_err))
+    if (ok && replay.lost_chunks && head->has_wbl && !head_rewrite_wbl(head, &rewrite_err))
         log_warn("Failed to rewrite the WAL for out-of-order samples (WBL)", LOG_ERR(&rewrite_err));
 
     if (ok) {
-        report_unknown(&r);
-        finish_replay(&r);
-        head_truncate(h, min_valid == INT64_MIN ? INT64_MIN + 1 : min_valid);
-        head_collect(h);
+        report_unknown(&replay);
+        finish_replay(&replay);
+        head_truncate(head, min_valid == INT64_MIN ? INT64_MIN + 1 : min_valid);
+        head_collect(head);
     }
-    h->opening = false;
+    head->opening = false;
 
-    found_free(&r);
-    mem_free(r.by_ref);
-    mem_free(r.old_refs);
-    map64_deinit(&r.sparse);
-    wal_times_deinit(&r.times);
-    record_deinit(&r.record);
-    buf_deinit(&r.marked_chunk);
-    raw_samples_deinit(&r.marked_samples);
-    gauge_set(&h->stats.replay_seconds, stopwatch_seconds(w));
+    found_free(&replay);
+    mem_free(replay.refs.dense);
+    mem_free(replay.old_refs);
+    map64_deinit(&replay.refs.sparse);
+    wal_times_deinit(&replay.times);
+    record_deinit(&replay.record);
+    buf_deinit(&replay.marked_chunk);
+    raw_samples_deinit(&replay.marked_samples);
+    gauge_set(&head->stats.replay_seconds, stopwatch_seconds(watch));
     return ok;
 }
 
-bool head_replay(struct head *h, int64_t min_valid, const struct replay_filter *filter,
+bool head_replay(struct head *head, int64_t min_valid, const struct replay_filter *filter,
                  struct err *err)
 {
-    return replay_files(h, min_valid, filter, NULL, err);
+    return replay_files(head, min_valid, filter, NULL, err);
 }
 
-bool head_survey(struct head *h, int64_t min_valid, struct replay_survey *survey, struct err *err)
+bool head_survey(struct head *head, int64_t min_valid, struct replay_survey *survey,
+                 struct err *err)
 {
-    ASSERT(h->o.read_only);
+    ASSERT(head->options.read_only);
     *survey = (struct replay_survey){ .times = WAL_BOUNDS_NONE };
-    return replay_files(h, min_valid, NULL, survey, err);
+    return replay_files(head, min_valid, NULL, survey, err);
 }

@@ -9,7 +9,7 @@
 #include "tsdb/block/chunkenc/chunk.h"
 
 struct rewriter {
-    struct head *h;
+    struct head *head;
     struct wal *out;
     int64_t mint;
     struct arena arena; /* Reset for each series. */
@@ -19,166 +19,173 @@ struct rewriter {
     struct err *err;
 };
 
-/* Writes the record in r->record unless it has no items, and clears it. */
-static void flush_record(struct rewriter *r)
+/* Writes the record in rewriter->record unless it has no items, and clears it. */
+static void flush_record(struct rewriter *rewriter)
 {
-    if (r->ok && r->record.n > 1) {
-        struct wal_item item = wal_pack(buf_view(&r->record), WAL_SNAPPY, &r->packed);
-        r->ok = wal_log(r->out, &item, 1, r->err) &&
-                (!atomic_load(&r->out->is_stalled) || wal_flush(r->out, r->err));
+    if (rewriter->ok && rewriter->record.n > 1) {
+        struct wal_item item = wal_pack(buf_view(&rewriter->record), WAL_SNAPPY, &rewriter->packed);
+        rewriter->ok =
+            wal_log(rewriter->out, &item, 1, rewriter->err) &&
+            (!atomic_load(&rewriter->out->is_stalled) || wal_flush(rewriter->out, rewriter->err));
     }
-    buf_reset(&r->record);
-    buf_reset(&r->packed);
+    buf_reset(&rewriter->record);
+    buf_reset(&rewriter->packed);
 }
 
-static void write_samples(struct rewriter *r, uint64_t ref, const struct raw_samples *samples)
+static void write_samples(struct rewriter *rewriter, uint64_t ref,
+                          const struct raw_samples *samples)
 {
-    ASSERT(r->record.n == 0);
-    int64_t t0 = 0;
+    ASSERT(rewriter->record.n == 0);
+    int64_t base_t = 0;
     for (size_t i = 0; i < samples->n; i++) {
-        const struct raw_sample *x = &samples->v[i];
-        enum record_type type = x->h    ? RECORD_HISTOGRAMS
-                                : x->fh ? RECORD_FLOAT_HISTOGRAMS
-                                        : RECORD_SAMPLES;
+        const struct raw_sample *sample = &samples->v[i];
+        enum record_type type = head_record_type(sample);
 
-        if (i == 0 || (uint8_t)r->record.p[0] != type) {
-            flush_record(r);
-            t0 = x->t;
-            record_samples_begin(&r->record, type, ref, t0);
+        if (i == 0 || (uint8_t)rewriter->record.p[0] != type) {
+            flush_record(rewriter);
+            base_t = sample->t;
+            record_samples_begin(&rewriter->record, type, ref, base_t);
         }
 
         if (type == RECORD_SAMPLES)
-            record_sample_item(&r->record, ref, t0, ref, x->t, x->v);
+            record_sample_item(&rewriter->record, ref, base_t, ref, sample->t, sample->v);
         else
-            record_histogram_item(&r->record, ref, t0, ref, x->t, x->h, x->fh);
+            record_histogram_item(&rewriter->record, ref, base_t, ref, sample->t, sample->h,
+                                  sample->fh);
     }
-    flush_record(r);
+    flush_record(rewriter);
 }
 
-static void write_chunk(struct rewriter *r, uint64_t ref, const struct encoded_chunk *c)
+static void write_chunk(struct rewriter *rewriter, uint64_t ref, const struct encoded_chunk *chunk)
 {
-    r->samples.n = 0;
-    r->ok = r->ok && raw_decode(c, r->mint, INT64_MAX, NULL, &r->arena, &r->samples, r->err);
-    write_samples(r, ref, &r->samples);
+    rewriter->samples.n = 0;
+    rewriter->ok = rewriter->ok && raw_decode(chunk, rewriter->mint, INT64_MAX, NULL,
+                                              &rewriter->arena, &rewriter->samples, rewriter->err);
+    write_samples(rewriter, ref, &rewriter->samples);
 }
 
 /* Writes the samples of a chunk in chunks_head. If that chunk is unreadable too, they are lost. */
-static void write_mapped_chunk(struct rewriter *r, uint64_t ref, uint64_t chunk_ref)
+static void write_mapped_chunk(struct rewriter *rewriter, uint64_t ref, uint64_t chunk_ref)
 {
-    struct encoded_chunk c = { 0 };
+    struct encoded_chunk chunk = { 0 };
     struct err ignored = { 0 };
-    if (mapper_read(&r->h->mapper, chunk_ref, &r->chunk, &c.encoding, &c.bytes, &ignored))
-        write_chunk(r, ref, &c);
+    if (mapper_read(&rewriter->head->mapper, chunk_ref, &rewriter->chunk, &chunk.encoding,
+                    &chunk.bytes, &ignored))
+        write_chunk(rewriter, ref, &chunk);
 }
 
-static void write_series(struct rewriter *r, struct head_series *s, uint32_t slot)
+static void write_series(struct rewriter *rewriter, struct head_series *series, uint32_t slot)
 {
-    struct mutex *lock = &head_stripe(r->h, s)->lock;
+    struct mutex *lock = &head_stripe(rewriter->head, series)->lock;
 
-    rwlock_read_lock(&r->h->index_lock);
-    record_begin(&r->record, RECORD_SERIES);
-    record_series_item(&r->record, s->ref, series_labels(r->h, s, &r->arena));
-    rwlock_read_unlock(&r->h->index_lock);
+    rwlock_read_lock(&rewriter->head->index_lock);
+    record_begin(&rewriter->record, RECORD_SERIES);
+    record_series_item(&rewriter->record, series->ref,
+                       series_labels(rewriter->head, series, &rewriter->arena));
+    rwlock_read_unlock(&rewriter->head->index_lock);
 
-    const struct series_view v =
-        series_get_view(r->h, s, slot, NULL, INT64_MIN, INT64_MAX, &r->arena);
-    flush_record(r);
+    const struct series_view view =
+        series_get_view(rewriter->head, series, slot, NULL, INT64_MIN, INT64_MAX, &rewriter->arena);
+    flush_record(rewriter);
 
-    for (size_t i = 0; i < v.full_count; i++)
-        write_mapped_chunk(r, s->ref, v.full[i].ref);
-    if (v.open_encoding != CHUNK_NONE)
-        write_chunk(r, s->ref,
-                    &(struct encoded_chunk){ .encoding = v.open_encoding, .bytes = v.open });
+    for (size_t i = 0; i < view.full_count; i++)
+        write_mapped_chunk(rewriter, series->ref, view.full[i].ref);
+    if (view.open_encoding != CHUNK_NONE)
+        write_chunk(rewriter, series->ref,
+                    &(struct encoded_chunk){ .encoding = view.open_encoding, .bytes = view.open });
 
-    record_begin(&r->record, RECORD_TOMBSTONES);
-    for (size_t i = 0; i < v.deleted.n; i++)
-        record_tombstone_item(&r->record, s->ref, v.deleted.v[i]);
-    flush_record(r);
+    record_begin(&rewriter->record, RECORD_TOMBSTONES);
+    for (size_t i = 0; i < view.deleted.n; i++)
+        record_tombstone_item(&rewriter->record, series->ref, view.deleted.v[i]);
+    flush_record(rewriter);
 
-    record_begin(&r->record, RECORD_METADATA);
+    record_begin(&rewriter->record, RECORD_METADATA);
     mutex_lock(lock);
-    if (s->extra && s->extra->metadata)
-        record_metadata_item(&r->record, s->ref, s->extra->metadata);
+    if (series->extra && series->extra->metadata)
+        record_metadata_item(&rewriter->record, series->ref, series->extra->metadata);
     mutex_unlock(lock);
-    flush_record(r);
+    flush_record(rewriter);
 }
 
 /* Writes the out-of-order samples of a series, with a marker after each full chunk. The stripe lock
  * is held throughout, because a marker would otherwise also cover a sample that an appender logged
  * in between. */
-static void write_ooo(struct rewriter *r, struct head_series *s, uint32_t slot)
+static void write_ooo(struct rewriter *rewriter, struct head_series *series, uint32_t slot)
 {
     (void)slot;
-    struct mutex *lock = &head_stripe(r->h, s)->lock;
+    struct mutex *lock = &head_stripe(rewriter->head, series)->lock;
     mutex_lock(lock);
-    const struct series_extra *x = s->extra;
+    const struct series_extra *extra = series->extra;
 
-    for (size_t i = 0; x && i < x->ooo_chunks_count; i++) {
-        if (x->ooo_chunks[i].ref <= atomic_load(&r->h->ooo_watermark))
+    for (size_t i = 0; extra && i < extra->ooo_chunks_count; i++) {
+        if (extra->ooo_chunks[i].ref <= atomic_load(&rewriter->head->ooo.watermark))
             continue;
-        write_mapped_chunk(r, s->ref, x->ooo_chunks[i].ref);
-        record_begin(&r->record, RECORD_MMAP_MARKERS);
-        record_marker_item(&r->record, s->ref, x->ooo_chunks[i].ref);
-        flush_record(r);
+        write_mapped_chunk(rewriter, series->ref, extra->ooo_chunks[i].ref);
+        record_begin(&rewriter->record, RECORD_MMAP_MARKERS);
+        record_marker_item(&rewriter->record, series->ref, extra->ooo_chunks[i].ref);
+        flush_record(rewriter);
     }
-    if (x)
-        write_samples(r, s->ref, &x->ooo);
+    if (extra)
+        write_samples(rewriter, series->ref, &extra->ooo);
     mutex_unlock(lock);
 }
 
-static void write_exemplar(void *arg, struct labels labels, const struct exemplar *e)
+static void write_exemplar(void *arg, struct labels labels, const struct exemplar *exemplar)
 {
-    struct rewriter *r = arg;
+    struct rewriter *rewriter = arg;
     bool created;
     uint32_t slot;
-    const struct head_series *s = head_series_get(r->h, labels, 0, false, &created, &slot);
-    if (!s || e->t < r->mint)
+    const struct head_series *series =
+        head_series_get(rewriter->head, labels, 0, false, &created, &slot);
+    if (!series || exemplar->t < rewriter->mint)
         return;
-    record_samples_begin(&r->record, RECORD_EXEMPLARS, s->ref, e->t);
-    record_exemplar_item(&r->record, s->ref, e->t, s->ref, e);
-    flush_record(r);
+    record_samples_begin(&rewriter->record, RECORD_EXEMPLARS, series->ref, exemplar->t);
+    record_exemplar_item(&rewriter->record, series->ref, exemplar->t, series->ref, exemplar);
+    flush_record(rewriter);
 }
 
-static void for_each_series(struct rewriter *r,
-                            void (*write_one)(struct rewriter *r, struct head_series *s,
+static void for_each_series(struct rewriter *rewriter,
+                            void (*write_one)(struct rewriter *rewriter, struct head_series *series,
                                               uint32_t slot))
 {
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    for (uint32_t slot = 0, n = head_slots(r->h); r->ok && slot < n; slot++) {
-        struct head_series *s = head_at(r->h, slot);
-        arena_reset(&r->arena);
-        if (series_ref_load(s) &&
-            atomic_load_explicit(&s->state, memory_order_relaxed) != SERIES_DEAD)
-            write_one(r, s, slot);
+    arena_init(&rewriter->arena, ARENA_NO_LIMIT);
+    for (uint32_t slot = 0, n = head_slots(rewriter->head); rewriter->ok && slot < n; slot++) {
+        struct head_series *series = head_at(rewriter->head, slot);
+        arena_reset(&rewriter->arena);
+        if (series_ref_load(series) &&
+            atomic_load_explicit(&series->state, memory_order_relaxed) != SERIES_DEAD)
+            write_one(rewriter, series, slot);
     }
-    arena_deinit(&r->arena);
+    arena_deinit(&rewriter->arena);
 }
 
-static bool finish(struct rewriter *r)
+static bool finish(struct rewriter *rewriter)
 {
-    ASSERT(r->record.n == 0); /* Every record must have been written. */
-    raw_samples_deinit(&r->samples);
-    buf_deinit(&r->chunk);
-    buf_deinit(&r->record);
-    buf_deinit(&r->packed);
-    return r->ok;
+    ASSERT(rewriter->record.n == 0); /* Every record must have been written. */
+    raw_samples_deinit(&rewriter->samples);
+    buf_deinit(&rewriter->chunk);
+    buf_deinit(&rewriter->record);
+    buf_deinit(&rewriter->packed);
+    return rewriter->ok;
 }
 
-bool head_rewrite(struct head *h, struct wal *out, int64_t mint, struct err *err)
+bool head_rewrite(struct head *head, struct wal *out, int64_t mint, struct err *err)
 {
-    struct rewriter r = { .h = h, .out = out, .mint = mint, .ok = true, .err = err };
-    for_each_series(&r, write_series);
-    exemplar_ring_walk(h->exemplars, write_exemplar, &r);
-    return finish(&r);
+    struct rewriter rewriter = { .head = head, .out = out, .mint = mint, .ok = true, .err = err };
+    for_each_series(&rewriter, write_series);
+    exemplar_ring_walk(head->exemplars, write_exemplar, &rewriter);
+    return finish(&rewriter);
 }
 
-bool head_rewrite_wbl(struct head *h, struct err *err)
+bool head_rewrite_wbl(struct head *head, struct err *err)
 {
-    ASSERT(h->has_wbl);
-    struct rewriter r = { .h = h, .out = &h->wbl, .mint = INT64_MIN, .ok = true, .err = err };
-    const uint32_t segment = atomic_load(&h->wbl.current_segment);
-    r.ok = head_log_ooo_watermark(h, atomic_load(&h->ooo_watermark), err);
-    for_each_series(&r, write_ooo);
-    return finish(&r) && wal_cut(&h->wbl, err) && wal_maintain(&h->wbl, err) &&
-           wal_truncate(&h->wbl, segment, err);
+    ASSERT(head->has_wbl);
+    struct rewriter rewriter = {
+        .head = head, .out = &head->wbl, .mint = INT64_MIN, .ok = true, .err = err
+    };
+    const uint32_t segment = atomic_load(&head->wbl.current_segment);
+    rewriter.ok = head_log_ooo_watermark(head, atomic_load(&head->ooo.watermark), err);
+    for_each_series(&rewriter, write_ooo);
+    return finish(&rewriter) && wal_cut(&head->wbl, err) && wal_maintain(&head->wbl, err) &&
+           wal_truncate(&head->wbl, segment, err);
 }

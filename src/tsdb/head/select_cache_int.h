@@ -37,17 +37,17 @@ struct select_cache {
     size_t ids, text_bytes; /* The totals of all entries. */
     struct buf text;
 };
-void select_cache_init(struct select_cache *s);
-void select_cache_deinit(struct select_cache *s);
+void select_cache_init(struct select_cache *cache);
+void select_cache_deinit(struct select_cache *cache);
 
 /* Returns the slots of the matching series in label order, allocated in the arena. Returns false on
  * a cache miss or a failure. Like head_matching(), it may release the index lock temporarily. */
-bool select_cache_get(struct head *h, const struct matchers *ms, struct arena *a, uint32_t **slots,
-                      size_t *n);
+bool select_cache_get(struct head *head, const struct matchers *matchers, struct arena *arena,
+                      uint32_t **slots, size_t *n);
 
 /* Offers a freshly computed, sorted result to the cache, which copies it if the selector was
  * requested before. Returns whether it was. The result covers the series with ids below end_id. */
-bool select_cache_put(struct head *h, const struct matchers *ms, uint32_t end_id,
+bool select_cache_put(struct head *head, const struct matchers *matchers, uint32_t end_id,
                       const uint32_t *slots, size_t n);
 
 #endif

@@ -7,72 +7,74 @@
 #define GROWTH_BYTES_MIN 1024
 #define REJECTED         ((uintptr_t)1)
 
-void series_budget_deinit(struct series_budget *b)
+void series_budget_deinit(struct series_budget *budget)
 {
-    map64_deinit(&b->growth);
+    map64_deinit(&budget->growth);
 }
 
-enum memory_verdict series_budget_admit(struct series_budget *b, struct series_origin origin,
+enum memory_verdict series_budget_admit(struct series_budget *budget, struct series_origin origin,
                                         uint64_t head_bytes)
 {
-    if (!b->memory)
+    if (!budget->memory)
         return MEMORY_GRANT;
 
-    const uintptr_t entry = (uintptr_t)map64_get(&b->growth, origin.source);
+    const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, origin.source);
     const uint64_t growth_bytes = entry >> 1;
 
     /* Replay needs another eighth for staged samples. */
-    const struct memory_usage estimate = { .limit_bytes = memory_limit_bytes(b->memory),
+    const struct memory_usage estimate = { .limit_bytes = memory_limit_bytes(budget->memory),
                                            .used_bytes = head_bytes + head_bytes / 8 };
     enum memory_verdict verdict = memory_decide(origin.class, growth_bytes, 0, estimate);
 
-    /* The head keeps the memory of removed series for new ones, so it is measured although it is free.
-     * Above the head's previous size, the last series is added to the use, now that its size is known. */
-    if (verdict == MEMORY_GRANT && head_bytes < b->head_bytes_peak) {
-        verdict = memory_admit(b->memory, MEMORY_RULES, growth_bytes, 0);
+    /* The head keeps the memory of removed series for new ones, so it is measured although it is
+     * free. Above the head's previous size, the last series is added to the use, now that its size
+     * is known. */
+    if (verdict == MEMORY_GRANT && head_bytes < budget->head_bytes_peak) {
+        verdict = memory_admit(budget->memory, MEMORY_RULES, growth_bytes, 0);
     } else if (verdict == MEMORY_GRANT) {
-        verdict = memory_admit(b->memory, origin.class, growth_bytes, b->last_series_bytes);
-        b->head_bytes_peak = head_bytes;
-        b->last_series_bytes = 0;
+        verdict =
+            memory_admit(budget->memory, origin.class, growth_bytes, budget->last_series_bytes);
+        budget->head_bytes_peak = head_bytes;
+        budget->last_series_bytes = 0;
     }
 
     if (verdict != MEMORY_GRANT) {
-        memory_count_rejection(b->memory, MEMORY_SERIES);
+        memory_count_rejection(budget->memory, MEMORY_SERIES);
         if (entry)
-            map64_put(&b->growth, origin.source, (void *)(entry | REJECTED));
+            map64_put(&budget->growth, origin.source, (void *)(entry | REJECTED));
     }
     return verdict;
 }
 
-void series_budget_charge(struct series_budget *b, uint64_t source, uint64_t bytes)
+void series_budget_charge(struct series_budget *budget, uint64_t source, uint64_t bytes)
 {
-    if (!b->memory || bytes == 0)
+    if (!budget->memory || bytes == 0)
         return;
 
-    const uintptr_t entry = (uintptr_t)map64_get(&b->growth, source);
-    b->last_series_bytes = bytes;
-    map64_put(&b->growth, source, (void *)(entry + ((uintptr_t)bytes << 1)));
+    const uintptr_t entry = (uintptr_t)map64_get(&budget->growth, source);
+    budget->last_series_bytes = bytes;
+    map64_put(&budget->growth, source, (void *)(entry + ((uintptr_t)bytes << 1)));
 }
 
-void series_budget_age(struct series_budget *b, wall_ms now)
+void series_budget_age(struct series_budget *budget, wall_ms now)
 {
     /* The first call, and a clock that was set back, start a new period. */
-    if (b->aged_at == 0 || now < b->aged_at)
-        b->aged_at = now;
-    if (now - b->aged_at < SERIES_BUDGET_HALF_LIFE_MS)
+    if (budget->aged_at == 0 || now < budget->aged_at)
+        budget->aged_at = now;
+    if (now - budget->aged_at < SERIES_BUDGET_HALF_LIFE_MS)
         return;
-    b->aged_at = now;
+    budget->aged_at = now;
 
     struct map64 kept = { 0 };
     void *value;
-    for (size_t i = 0; (value = map64_next(&b->growth, &i)) != NULL;) {
+    for (size_t i = 0; (value = map64_next(&budget->growth, &i)) != NULL;) {
         uintptr_t bytes = (uintptr_t)value >> 1;
         if (!((uintptr_t)value & REJECTED))
             bytes /= 2;
         if (bytes >= GROWTH_BYTES_MIN)
-            map64_put(&kept, map64_key_at(&b->growth, i), (void *)(bytes << 1));
+            map64_put(&kept, map64_key_at(&budget->growth, i), (void *)(bytes << 1));
     }
 
-    map64_deinit(&b->growth);
-    b->growth = kept;
+    map64_deinit(&budget->growth);
+    budget->growth = kept;
 }

@@ -32,17 +32,18 @@ struct series_budget {
     struct map64 growth; /* Maps a source to its growth in bytes << 1 | recently rejected. */
     wall_ms aged_at;
 };
-void series_budget_deinit(struct series_budget *b);
+void series_budget_deinit(struct series_budget *budget);
 
-/* Decides on a new series while the estimated size of the head is head_bytes, and counts a rejection. */
-enum memory_verdict series_budget_admit(struct series_budget *b, struct series_origin origin,
+/* Decides on a new series while the estimated size of the head is head_bytes, and counts a
+ * rejection. */
+enum memory_verdict series_budget_admit(struct series_budget *budget, struct series_origin origin,
                                         uint64_t head_bytes);
 
 /* Adds to the growth of a source. */
-void series_budget_charge(struct series_budget *b, uint64_t source, uint64_t bytes);
+void series_budget_charge(struct series_budget *budget, uint64_t source, uint64_t bytes);
 
 /* Halves the growth of the sources if that is due, and forgets those that have little left. Call it
  * regularly. */
-void series_budget_age(struct series_budget *b, wall_ms now);
+void series_budget_age(struct series_budget *budget, wall_ms now);
 
 #endif

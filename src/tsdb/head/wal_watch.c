@@ -15,75 +15,76 @@
 /* Prepares a rewrite: flushes buffered records, and starts a new segment if the current one is
  * corrupt. Returns false if that fails, for example on a full disk; the next maintenance run tries
  * again. */
-static bool begin_rewrite(struct head *h, struct wal *w, uint32_t corrupt_segment,
+static bool begin_rewrite(struct head *head, struct wal *wal, uint32_t corrupt_segment,
                           struct counter *count)
 {
-    struct str dir = buf_view(&w->dir.text);
+    struct str dir = buf_view(&wal->dir.text);
     struct err err = { 0 };
     counter_add(count, 1);
     log_error("WAL files are corrupt or missing, rewriting them from memory", LOG_STR("dir", dir),
               LOG_INT("segment", corrupt_segment));
 
-    if (fs_mkdir_all(h->fs, dir, &err) && wal_flush(w, &err) &&
-        (corrupt_segment < atomic_load(&w->current_segment) || wal_cut(w, &err)))
+    if (fs_mkdir_all(head->fs, dir, &err) && wal_flush(wal, &err) &&
+        (corrupt_segment < atomic_load(&wal->current_segment) || wal_cut(wal, &err)))
         return true;
     log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
     return false;
 }
 
 /* Waits until the running commits have finished, because a commit reaches the WAL before it reaches
- * memory. pools_lock keeps new appenders from opening, which could starve this thread. */
-static void wait_for_commits(struct head *h)
+ * memory. The lock of the appenders keeps new ones from opening, which could starve this thread. */
+static void wait_for_commits(struct head *head)
 {
-    mutex_lock(&h->pools_lock);
-    rwlock_write_lock(&h->committing);
-    rwlock_write_unlock(&h->committing);
-    mutex_unlock(&h->pools_lock);
+    mutex_lock(&head->appenders.lock);
+    rwlock_write_lock(&head->committing);
+    rwlock_write_unlock(&head->committing);
+    mutex_unlock(&head->appenders.lock);
 }
 
 /* Returns true, and plans the truncation, if a segment or the checkpoint has changed. */
-static bool check_wal(struct head *h, enum wal_check how, struct wal_truncation *cut)
+static bool check_wal(struct head *head, enum wal_check how, struct wal_truncation *truncation)
 {
     struct checkpoint_files now;
     uint32_t upto;
-    if (!h->has_wal || !checkpoint_files_of(h->fs, buf_view(&h->wal.dir.text), &now))
+    if (!head->has_wal || !checkpoint_files_of(head->fs, buf_view(&head->wal.dir.text), &now))
         return false;
 
-    if (!wal_find_corruption(&h->wal, how, &upto)) {
-        if (now.hash == h->checkpoint.hash)
+    if (!wal_find_corruption(&head->wal, how, &upto)) {
+        if (now.hash == head->checkpoint.hash)
             return false;
-        upto = h->checkpoint.next_segment;
+        upto = head->checkpoint.next_segment;
     }
 
-    const uint32_t current = atomic_load(&h->wal.current_segment);
+    const uint32_t current = atomic_load(&head->wal.current_segment);
 
     /* The new checkpoint must have a higher number than any existing one. */
     if (upto < now.next_segment && now.next_segment <= current)
         upto = now.next_segment;
-    if (h->wal_has_removals && upto < h->wal.left_end)
-        upto = h->wal.left_end;
+    if (head->wal_has_removals && upto < head->wal.inherited_end)
+        upto = head->wal.inherited_end;
 
-    if (!begin_rewrite(h, &h->wal, upto, &h->stats.wal_corruptions))
+    if (!begin_rewrite(head, &head->wal, upto, &head->stats.wal_corruptions))
         return false;
-    wait_for_commits(h);
-    *cut = (struct wal_truncation){ .upto = upto, .rewrite = true };
+    wait_for_commits(head);
+    *truncation = (struct wal_truncation){ .upto = upto, .rewrite = true };
     return true;
 }
 
-bool head_watch_files(struct head *h, enum wal_check how, struct wal_truncation *cut)
+bool head_watch_files(struct head *head, enum wal_check how, struct wal_truncation *truncation)
 {
     struct err err = { 0 };
     uint32_t corrupt_segment = 0;
 
-    /* After a power failure or a repair, the chunk files may have held more than the WAL and WBL.
-     */
-    const bool chunks_removed = mapper_watch(&h->mapper) && !h->o.agent_mode;
+    /* After a power failure or a repair, the chunk files may have held more than the WAL and
+     * WBL. */
+    const bool chunks_removed = mapper_watch(&head->mapper) && !head->options.agent_mode;
     if (chunks_removed)
-        h->checkpoint.hash++; /* Changing the fingerprint forces a rewrite of the WAL. */
+        head->checkpoint.hash++; /* Changing the fingerprint forces a rewrite of the WAL. */
 
-    if (h->has_wbl && (wal_find_corruption(&h->wbl, how, &corrupt_segment) || chunks_removed) &&
-        begin_rewrite(h, &h->wbl, corrupt_segment, &h->stats.wbl_corruptions) &&
-        !head_rewrite_wbl(h, &err))
+    if (head->has_wbl &&
+        (wal_find_corruption(&head->wbl, how, &corrupt_segment) || chunks_removed) &&
+        begin_rewrite(head, &head->wbl, corrupt_segment, &head->stats.wbl_corruptions) &&
+        !head_rewrite_wbl(head, &err))
         log_error("Failed to rewrite the WAL from memory", LOG_ERR(&err));
-    return check_wal(h, how, cut);
+    return check_wal(head, how, truncation);
 }

@@ -14,6 +14,7 @@
 #include "base/log.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "tsdb/wal/record_int.h"
 
 #define WRITE_BYTES (1u << 20)
@@ -53,22 +54,23 @@ bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *numbe
 
 bool checkpoint_files_of(struct fs *fs, struct str dir, struct checkpoint_files *out)
 {
-    struct wal_segments s = { 0 };
+    struct wal_segments segments = { 0 };
     struct err err = { 0 };
     uint32_t number = 0;
-    bool found, ok = checkpoint_last(fs, dir, &found, &number, &err);
+    bool found;
+    bool ok = checkpoint_last(fs, dir, &found, &number, &err);
     struct str last = CHECKPOINT_PATH(dir, number);
     *out = (struct checkpoint_files){ .next_segment = found ? number + 1 : 0 };
-    ok = ok && (!found || wal_segments_list_with_gaps(fs, last, &s, &err));
+    ok = ok && (!found || wal_segments_list_with_gaps(fs, last, &segments, &err));
 
-    for (size_t i = 0; ok && i < s.n; i++) {
+    for (size_t i = 0; ok && i < segments.n; i++) {
         struct fs_stat st = { 0 };
-        ok = fs->stat(fs, WAL_SEGMENT_PATH(last, s.v[i]), &st, &err);
-        const uint64_t fields[] = { number, s.v[i], st.size_bytes, (uint64_t)st.mtime_ms };
+        ok = fs->stat(fs, WAL_SEGMENT_PATH(last, segments.v[i]), &st, &err);
+        const uint64_t fields[] = { number, segments.v[i], st.size_bytes, (uint64_t)st.mtime_ms };
         out->hash = str_hash(str_of((const char *)fields, sizeof fields), out->hash);
     }
 
-    wal_segments_deinit(&s);
+    wal_segments_deinit(&segments);
     return ok;
 }
 
@@ -108,17 +110,18 @@ bool checkpoint_put(struct wal *out, struct wal_item item, struct err *err)
     return ok;
 }
 
-/* Writes the record in w->bytes unless it has no items. Its time range is that of w->record,
- * clipped to mint. */
-static bool write_record(struct checkpoint_writer *w, struct err *err)
+/* Writes the record in writer->bytes unless it has no items. Its time range is that of
+ * writer->record, clipped to mint. */
+static bool write_record(struct checkpoint_writer *writer, struct err *err)
 {
-    if (w->bytes.n <= 1)
+    if (writer->bytes.n <= 1)
         return true;
-    buf_reset(&w->packed);
-    struct wal_bounds bounds = record_bounds(&w->record);
-    bounds.mint = bounds.mint < w->mint ? w->mint : bounds.mint;
-    struct wal_item item = wal_pack(buf_view(&w->bytes), WAL_SNAPPY, &w->packed);
-    return checkpoint_put(&w->out, (struct wal_item){ item.bytes, item.compression, &bounds }, err);
+    buf_reset(&writer->packed);
+    struct wal_bounds bounds = record_bounds(&writer->record);
+    bounds.mint = max_i64(bounds.mint, writer->mint);
+    struct wal_item item = wal_pack(buf_view(&writer->bytes), WAL_SNAPPY, &writer->packed);
+    return checkpoint_put(&writer->out, (struct wal_item){ item.bytes, item.compression, &bounds },
+                          err);
 }
 
 static enum record_type histogram_type(const struct record_histogram *h)
@@ -130,102 +133,105 @@ static enum record_type histogram_type(const struct record_histogram *h)
                                                     : RECORD_FLOAT_HISTOGRAMS;
 }
 
-/* Writes the histograms from mint onward, starting a new record whenever the record type changes.
- */
-static bool write_histograms(struct checkpoint_writer *w, struct err *err)
+/* Writes the histograms from mint onward, starting a new record whenever the record type
+ * changes. */
+static bool write_histograms(struct checkpoint_writer *writer, struct err *err)
 {
-    ASSERT(w->bytes.n == 0);
-    const struct record *r = &w->record;
+    ASSERT(writer->bytes.n == 0);
+    const struct record *record = &writer->record;
     const struct record_histogram *first = NULL;
 
-    for (size_t i = 0; i < r->n; i++) {
-        const struct record_histogram *h = &r->histograms[i];
-        if (h->t < w->mint)
+    for (size_t i = 0; i < record->n; i++) {
+        const struct record_histogram *h = &record->histograms[i];
+        if (h->t < writer->mint)
             continue;
         if (first && histogram_type(first) != histogram_type(h)) {
-            if (!write_record(w, err))
+            if (!write_record(writer, err))
                 return false;
-            buf_reset(&w->bytes);
+            buf_reset(&writer->bytes);
             first = NULL;
         }
 
         if (!first) {
             first = h;
-            record_samples_begin(&w->bytes, histogram_type(h), h->ref, h->t);
+            record_samples_begin(&writer->bytes, histogram_type(h), h->ref, h->t);
         }
-        record_histogram_item(&w->bytes, first->ref, first->t, h->ref, h->t, h->h, h->fh);
+        record_histogram_item(&writer->bytes, first->ref, first->t, h->ref, h->t, h->h, h->fh);
     }
 
-    return write_record(w, err);
+    return write_record(writer, err);
 }
 
-static void encode_samples(struct checkpoint_writer *w)
+static void encode_samples(struct checkpoint_writer *writer)
 {
-    const struct record *r = &w->record;
+    const struct record *record = &writer->record;
     const struct record_sample *first = NULL;
-    for (size_t i = 0; i < r->n; i++) {
-        const struct record_sample *s = &r->samples[i];
-        if (s->t < w->mint)
+    for (size_t i = 0; i < record->n; i++) {
+        const struct record_sample *s = &record->samples[i];
+        if (s->t < writer->mint)
             continue;
         if (!first) {
             first = s;
-            record_samples_begin(&w->bytes, RECORD_SAMPLES, s->ref, s->t);
+            record_samples_begin(&writer->bytes, RECORD_SAMPLES, s->ref, s->t);
         }
-        record_sample_item(&w->bytes, first->ref, first->t, s->ref, s->t, s->v);
+        record_sample_item(&writer->bytes, first->ref, first->t, s->ref, s->t, s->v);
     }
 }
 
-static void encode_exemplars(struct checkpoint_writer *w)
+static void encode_exemplars(struct checkpoint_writer *writer)
 {
-    const struct record *r = &w->record;
+    const struct record *record = &writer->record;
     const struct record_exemplar *first = NULL;
-    for (size_t i = 0; i < r->n; i++) {
-        const struct record_exemplar *e = &r->exemplars[i];
-        if (e->e.t < w->mint)
+    for (size_t i = 0; i < record->n; i++) {
+        const struct record_exemplar *item = &record->exemplars[i];
+        if (item->exemplar.t < writer->mint)
             continue;
         if (!first) {
-            first = e;
-            record_samples_begin(&w->bytes, RECORD_EXEMPLARS, e->ref, e->e.t);
+            first = item;
+            record_samples_begin(&writer->bytes, RECORD_EXEMPLARS, item->ref, item->exemplar.t);
         }
-        record_exemplar_item(&w->bytes, first->ref, first->e.t, e->ref, &e->e);
+        record_exemplar_item(&writer->bytes, first->ref, first->exemplar.t, item->ref,
+                             &item->exemplar);
     }
 }
 
-/* Writes the items of w->record that must be kept. Metadata is only collected here, and is written
- * at the end. */
-static bool filter_record(struct checkpoint_writer *w, struct err *err)
+/* Writes the items of writer->record that must be kept. Metadata is only collected here, and is
+ * written at the end. */
+static bool filter_record(struct checkpoint_writer *writer, struct err *err)
 {
-    const struct record *r = &w->record;
-    buf_reset(&w->bytes);
-    switch (r->type) {
+    const struct record *record = &writer->record;
+    buf_reset(&writer->bytes);
+    switch (record->type) {
     case RECORD_SERIES:
-        record_begin(&w->bytes, RECORD_SERIES);
-        for (size_t i = 0; i < r->n; i++) {
-            if (w->keep(w->arg, r->series[i].ref))
-                record_series_item(&w->bytes, r->series[i].ref, r->series[i].labels);
+        record_begin(&writer->bytes, RECORD_SERIES);
+        for (size_t i = 0; i < record->n; i++) {
+            if (writer->keep(writer->arg, record->series[i].ref))
+                record_series_item(&writer->bytes, record->series[i].ref, record->series[i].labels);
         }
         break;
     case RECORD_SAMPLES:
-        encode_samples(w);
+        encode_samples(writer);
         break;
     case RECORD_TOMBSTONES:
-        record_begin(&w->bytes, RECORD_TOMBSTONES);
-        for (size_t i = 0; i < r->n; i++) {
-            if (r->tombstones[i].interval.maxt >= w->mint && w->keep(w->arg, r->tombstones[i].ref))
-                record_tombstone_item(&w->bytes, r->tombstones[i].ref, r->tombstones[i].interval);
+        record_begin(&writer->bytes, RECORD_TOMBSTONES);
+        for (size_t i = 0; i < record->n; i++) {
+            if (record->tombstones[i].interval.maxt >= writer->mint &&
+                writer->keep(writer->arg, record->tombstones[i].ref))
+                record_tombstone_item(&writer->bytes, record->tombstones[i].ref,
+                                      record->tombstones[i].interval);
         }
         break;
     case RECORD_EXEMPLARS:
-        encode_exemplars(w);
+        encode_exemplars(writer);
         break;
     case RECORD_HISTOGRAMS:
     case RECORD_FLOAT_HISTOGRAMS:
-        return write_histograms(w, err);
+        return write_histograms(writer, err);
     case RECORD_METADATA:
-        for (size_t i = 0; i < r->n; i++) {
-            if (w->keep(w->arg, r->metadata[i].ref))
-                mem_free(map64_put(&w->metadata, r->metadata[i].ref,
-                                   record_metadata_dup(&r->metadata[i].m)));
+        for (size_t i = 0; i < record->n; i++) {
+            if (writer->keep(writer->arg, record->metadata[i].ref))
+                mem_free(map64_put(&writer->metadata, record->metadata[i].ref,
+                                   record_metadata_dup(&record->metadata[i].metadata)));
         }
         return true;
     case RECORD_UNKNOWN:
@@ -237,150 +243,161 @@ static bool filter_record(struct checkpoint_writer *w, struct err *err)
     case RECORD_FLOAT_HISTOGRAMS_V2:
         return true;
     }
-    return write_record(w, err);
+    return write_record(writer, err);
 }
 
 /* Drops or copies a whole record if its time range allows that, and stores the result in *ok.
  * Returns false if the range straddles mint, so that the items must be filtered individually. */
-static bool try_drop_or_copy(struct checkpoint_writer *w, const struct wal_reader *r,
+static bool try_drop_or_copy(struct checkpoint_writer *writer, const struct wal_reader *reader,
                              struct str packed, struct wal_bounds bounds, bool *ok, struct err *err)
 {
     *ok = true;
-    if (bounds.maxt < w->mint)
+    if (bounds.maxt < writer->mint)
         return true;
-    if (bounds.mint < w->mint)
+    if (bounds.mint < writer->mint)
         return false;
-    *ok = checkpoint_put(&w->out, (struct wal_item){ packed, r->compression, &bounds }, err);
+    *ok = checkpoint_put(&writer->out, (struct wal_item){ packed, reader->compression, &bounds },
+                         err);
     return true;
 }
 
-/* Processes one compressed record, and decodes it only if the time index does not decide it (K3).
- */
-static bool process_record(struct checkpoint_writer *w, struct wal_reader *r, struct str packed,
-                           const struct wal_times *times, struct err *err)
+/* Processes one compressed record, and decodes it only if the time index does not decide it
+ * (K3). */
+static bool process_record(struct checkpoint_writer *writer, struct wal_reader *reader,
+                           struct str packed, const struct wal_times *times, struct err *err)
 {
     struct str record = packed;
     bool ok;
 
-    if (record_has_times(wal_reader_type(r, packed)) &&
-        try_drop_or_copy(w, r, packed, wal_times_get(times, r->segment, r->record_at), &ok, err))
+    if (record_has_times(wal_reader_type(reader, packed)) &&
+        try_drop_or_copy(writer, reader, packed,
+                         wal_times_get(times, reader->segment, reader->record_at), &ok, err))
         return ok;
 
-    if (!wal_reader_unpack(r, &record, err) || !record_decode(&w->record, record, err))
+    if (!wal_reader_unpack(reader, &record, err) || !record_decode(&writer->record, record, err))
         return false;
     if (record.n && record_has_times((uint8_t)record.p[0]) &&
-        try_drop_or_copy(w, r, packed, record_bounds(&w->record), &ok, err))
+        try_drop_or_copy(writer, reader, packed, record_bounds(&writer->record), &ok, err))
         return ok;
-    return filter_record(w, err);
+    return filter_record(writer, err);
 }
 
-static bool process_segments(struct checkpoint_writer *w, struct fs *fs, struct str dir,
+static bool process_segments(struct checkpoint_writer *writer, struct fs *fs, struct str dir,
                              uint32_t first, uint32_t last, const struct wal_times *times,
                              struct err *err)
 {
-    struct wal_reader r;
+    struct wal_reader reader;
     struct str packed;
-    bool got = true;
-    if (!wal_reader_open(&r, fs, dir, first, last, 0, err))
+    if (!wal_reader_open(&reader, fs, dir, first, last, 0, err))
         return false;
 
     bool ok = true;
-    while (ok && (ok = wal_reader_next_packed(&r, &packed, &got, err)) && got)
-        ok = process_record(w, &r, packed, times, err);
-    wal_reader_close(&r);
+    while (ok) {
+        bool got;
+        ok = wal_reader_next_packed(&reader, &packed, &got, err);
+        if (!ok || !got)
+            break;
+        ok = process_record(writer, &reader, packed, times, err);
+    }
+    wal_reader_close(&reader);
     return ok;
 }
 
 /* Processes the previous checkpoint and then the segments after it. */
-static bool process_wal(struct checkpoint_writer *w, const struct checkpoint_plan *p,
+static bool process_wal(struct checkpoint_writer *writer, const struct checkpoint_plan *plan,
                         struct err *err)
 {
-    uint32_t first = p->first;
-    struct wal_segments s = { 0 };
+    uint32_t first = plan->first;
+    struct wal_segments segments = { 0 };
     uint32_t number = 0;
-    bool found = false, ok = checkpoint_last(p->fs, p->dir, &found, &number, err);
+    bool found = false;
+    bool ok = checkpoint_last(plan->fs, plan->dir, &found, &number, err);
 
     if (ok && found) {
         if (first > number + 1)
             ok = err_set(err, ERR_CORRUPT,
                          "unexpected gap to last checkpoint. expected:%u, requested:%u", number + 1,
                          first);
-        struct str last = CHECKPOINT_PATH(p->dir, number);
-        ok = ok && wal_segments_list(p->fs, last, &s, err) &&
-             (s.n == 0 ||
-              process_segments(w, p->fs, last, s.v[0], s.v[s.n - 1], p->checkpoint_times, err));
+        struct str last = CHECKPOINT_PATH(plan->dir, number);
+        ok = ok && wal_segments_list(plan->fs, last, &segments, err) &&
+             (segments.n == 0 ||
+              process_segments(writer, plan->fs, last, segments.v[0], segments.v[segments.n - 1],
+                               plan->checkpoint_times, err));
         if (first <= number)
             first = number + 1;
     }
 
-    wal_segments_deinit(&s);
-    return ok && process_segments(w, p->fs, p->dir, first, p->upto, p->wal_times, err);
+    wal_segments_deinit(&segments);
+    return ok &&
+           process_segments(writer, plan->fs, plan->dir, first, plan->upto, plan->wal_times, err);
 }
 
-static bool write_metadata(struct checkpoint_writer *w, struct err *err)
+static bool write_metadata(struct checkpoint_writer *writer, struct err *err)
 {
-    const struct series_metadata *m;
-    w->record.n = 0;
-    buf_reset(&w->bytes);
-    record_begin(&w->bytes, RECORD_METADATA);
-    for (size_t i = 0; (m = map64_next(&w->metadata, &i)) != NULL;)
-        record_metadata_item(&w->bytes, map64_key_at(&w->metadata, i), m);
-    return write_record(w, err);
+    const struct series_metadata *metadata;
+    writer->record.n = 0;
+    buf_reset(&writer->bytes);
+    record_begin(&writer->bytes, RECORD_METADATA);
+    for (size_t i = 0; (metadata = map64_next(&writer->metadata, &i)) != NULL;)
+        record_metadata_item(&writer->bytes, map64_key_at(&writer->metadata, i), metadata);
+    return write_record(writer, err);
 }
 
 /* Fills the checkpoint from the WAL, and falls back to memory after a read error (K2). */
-static bool write_contents(struct checkpoint_writer *w, const struct checkpoint_plan *p,
+static bool write_contents(struct checkpoint_writer *writer, const struct checkpoint_plan *plan,
                            struct err *err)
 {
     struct err cause = { 0 };
 
-    bool whole = process_wal(w, p, &cause);
-    if (!whole && (!p->write_from_memory || atomic_load(&w->out.is_stalled)))
+    bool read_all = process_wal(writer, plan, &cause);
+    if (!read_all && (!plan->write_from_memory || atomic_load(&writer->out.is_stalled)))
         return err_copy(err, &cause);
-    if (!whole && !p->all_from_memory)
+    if (!read_all && !plan->all_from_memory)
         log_error("Failed to read part of the WAL, writing the checkpoint from memory",
                   LOG_ERR(&cause));
 
-    return write_metadata(w, err) &&
-           ((whole && !p->all_from_memory) || p->write_from_memory(p->arg, &w->out, err));
+    return write_metadata(writer, err) && ((read_all && !plan->all_from_memory) ||
+                                           plan->write_from_memory(plan->arg, &writer->out, err));
 }
 
-static void writer_deinit(struct checkpoint_writer *w)
+static void writer_deinit(struct checkpoint_writer *writer)
 {
     void *m;
-    for (size_t i = 0; (m = map64_next(&w->metadata, &i)) != NULL;)
+    for (size_t i = 0; (m = map64_next(&writer->metadata, &i)) != NULL;)
         mem_free(m);
-    map64_deinit(&w->metadata);
-    record_deinit(&w->record);
-    buf_deinit(&w->bytes);
-    buf_deinit(&w->packed);
+    map64_deinit(&writer->metadata);
+    record_deinit(&writer->record);
+    buf_deinit(&writer->bytes);
+    buf_deinit(&writer->packed);
 }
 
-bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
+bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err)
 {
-    ASSERT(p->write_from_memory || !p->all_from_memory);
-    struct checkpoint_writer w = { .mint = p->all_from_memory ? INT64_MAX : p->mint,
-                                   .keep = p->keep,
-                                   .arg = p->arg };
-    struct wal_options o = { .write_bytes = WRITE_BYTES };
+    ASSERT(plan->write_from_memory || !plan->all_from_memory);
+    struct checkpoint_writer writer = { .mint = plan->all_from_memory ? INT64_MAX : plan->mint,
+                                        .keep = plan->keep,
+                                        .arg = plan->arg };
+    struct wal_options options = { .write_bytes = WRITE_BYTES };
     struct wal_times times = { 0 };
-    struct fs *fs = p->fs;
+    struct fs *fs = plan->fs;
     struct err ignored;
-    struct str final = CHECKPOINT_PATH(p->dir, p->upto), tmp_path = PATH("%s" SUFFIX_TMP, final.p);
+    struct str final = CHECKPOINT_PATH(plan->dir, plan->upto);
+    struct str tmp_path = PATH("%s" SUFFIX_TMP, final.p);
 
-    bool ok = fs_remove_tree(fs, tmp_path, err) && wal_open(&w.out, fs, tmp_path, &o, err);
+    bool ok =
+        fs_remove_tree(fs, tmp_path, err) && wal_open(&writer.out, fs, tmp_path, &options, err);
     if (ok) {
-        ok = write_contents(&w, p, err) && wal_maintain(&w.out, err);
-        wal_times_now(&w.out, &times);
-        wal_close(&w.out);
+        ok = write_contents(&writer, plan, err) && wal_maintain(&writer.out, err);
+        wal_times_now(&writer.out, &times);
+        wal_close(&writer.out);
 
         /* Every segment must have been synced. */
-        if (ok && atomic_load(&w.out.stats.syncs) <= w.out.segment)
+        if (ok && atomic_load(&writer.out.stats.syncs) <= writer.out.segment)
             ok = err_set(err, ERR_IO, "sync %.*s failed", STR_ARG(tmp_path));
     }
 
     ok = ok && fs->sync_dir(fs, tmp_path, err) && fs->rename(fs, tmp_path, final, err) &&
-         fs->sync_dir(fs, p->dir, err);
+         fs->sync_dir(fs, plan->dir, err);
 
     /* If the removal fails too, the next startup removes the directory because of its suffix. */
     if (!ok)
@@ -388,12 +405,12 @@ bool checkpoint_write(const struct checkpoint_plan *p, struct err *err)
 
     /* After a failure it is unknown which of the two checkpoints is on disk, so the old index is
      * discarded in either case. */
-    wal_times_deinit(p->checkpoint_times);
+    wal_times_deinit(plan->checkpoint_times);
     if (ok)
-        *p->checkpoint_times = times;
+        *plan->checkpoint_times = times;
     else
         wal_times_deinit(&times);
 
-    writer_deinit(&w);
+    writer_deinit(&writer);
     return ok;
 }

@@ -1,7 +1,7 @@
 /* WAL checkpoints. The directory checkpoint.N replaces the segments up to N and contains those of
  * their records that are still needed (docs/formats/tsdb.md). Prometheus implements the format in
- * tsdb/wlog/checkpoint.go. Only one thread at a time may write or remove the checkpoints of a WAL.
- */
+ * tsdb/wlog/checkpoint.go. Only one thread at a time may write or remove the checkpoints of a
+ * WAL. */
 #ifndef TOCSIN_TSDB_WAL_CHECKPOINT_INT_H
 #define TOCSIN_TSDB_WAL_CHECKPOINT_INT_H
 
@@ -14,8 +14,8 @@ MUST_CHECK bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint
 #define CHECKPOINT_PATH(dir, number)                                                               \
     PATH("%.*s/" NAME_CHECKPOINT "%08u", STR_ARG(dir), (uint32_t)(number))
 
-/* A fingerprint of the newest checkpoint. It changes when the checkpoint is replaced or modified.
- */
+/* A fingerprint of the newest checkpoint. It changes when the checkpoint is replaced or
+ * modified. */
 struct checkpoint_files {
     /* The first segment after the checkpoint; 0 if there is no checkpoint. */
     uint32_t next_segment;
@@ -56,7 +56,7 @@ struct checkpoint_plan {
 /* Writes checkpoint.<upto> from the previous checkpoint and the segments first to upto. It keeps
  * the series that keep() accepts, their newest metadata, and the samples, exemplars and tombstones
  * that reach mint or later. It removes no segment and no older checkpoint. */
-MUST_CHECK bool checkpoint_write(const struct checkpoint_plan *p, struct err *err);
+MUST_CHECK bool checkpoint_write(const struct checkpoint_plan *plan, struct err *err);
 
 /* Removes the checkpoints whose number is less than `number`. */
 MUST_CHECK bool checkpoints_remove_below(struct fs *fs, struct str dir, uint32_t number,

@@ -26,61 +26,69 @@ struct block {
 
 /* Reserves n literal bytes, 1 to 20, and returns their address. Extends the current literal if
  * possible. */
-static inline uint8_t *emit_literal(struct block *b, size_t n)
+static inline uint8_t *emit_literal(struct block *block, size_t n)
 {
-    if (!b->tag || b->p - b->tag > LITERAL_FULL)
-        b->tag = b->p++;
-    b->p += n;
-    *b->tag = (uint8_t)((b->p - b->tag - 2) << 2);
-    return b->p - n;
+    if (!block->tag || block->p - block->tag > LITERAL_FULL)
+        block->tag = block->p++;
+    block->p += n;
+    /* The tag holds the length minus 1 above the element type 0. */
+    *block->tag = (uint8_t)((block->p - block->tag - 2) << 2);
+    return block->p - n;
 }
 
-static inline void emit_copy(struct block *b, size_t n, size_t distance)
+/* Emits a two-byte copy: the high 3 bits of the distance, 3 bits of length and the element type 1,
+ * followed by the low byte of the distance. */
+static inline void emit_copy(struct block *block, size_t n, size_t distance)
 {
-    *b->p++ = (uint8_t)(distance >> 8 << 5 | (n - COPY_MIN) << 2 | 1);
-    *b->p++ = (uint8_t)distance;
-    b->tag = NULL;
+    *block->p++ = (uint8_t)(distance >> 8 << 5 | (n - COPY_MIN) << 2 | 1);
+    *block->p++ = (uint8_t)distance;
+    block->tag = NULL;
 }
 
+/* Returns the number of significant bits divided by 7, rounded up. */
 static inline size_t varint_bytes(uint64_t v)
 {
     return (size_t)(70 - __builtin_clzll(v | 1)) / 7;
 }
 
 /* Emits the bytes of v from index `from` onward. `differs` is the nonzero XOR of v and the value
- * `distance` bytes earlier. If the last four or more bytes are equal, they are emitted as a copy.
- */
-static inline void emit_value_suffix(struct block *b, uint64_t v, size_t from, uint64_t differs,
+ * `distance` bytes earlier. If the last four or more bytes are equal, they are emitted as a
+ * copy. */
+static inline void emit_value_suffix(struct block *block, uint64_t v, size_t from, uint64_t differs,
                                      size_t distance)
 {
-    const size_t same = (uint32_t)differs ? 0 : (size_t)__builtin_ctzll(differs) / 8;
-    put_be64(emit_literal(b, sizeof v - from - same), v << 8 * from);
-    if (same)
-        emit_copy(b, same, distance);
+    const size_t equal_bytes = (uint32_t)differs ? 0 : (size_t)__builtin_ctzll(differs) / 8;
+    put_be64(emit_literal(block, sizeof v - from - equal_bytes), v << 8 * from);
+    if (equal_bytes)
+        emit_copy(block, equal_bytes, distance);
 }
 
 /* Emits the samples and returns the uncompressed length of the record. */
-static inline size_t emit_samples(struct block *b, const struct record_sample *v, size_t n)
+static inline size_t emit_samples(struct block *block, const struct record_sample *samples,
+                                  size_t n)
 {
     struct {
         uint64_t v;
         size_t end; /* The end offset of the value in the record; 0 if unused. */
     } seen[1 << SEEN_BITS] = { 0 };
-    const struct record_sample first = v[0];
+    const struct record_sample first = samples[0];
 
     /* A run is a sequence of samples whose prefixes differ only in the first byte. */
-    uint64_t last = (uint64_t)first.t, run_ref = UINT64_MAX, run_t = 0;
+    uint64_t last_value = (uint64_t)first.t;
+    uint64_t run_ref = UINT64_MAX;
+    uint64_t run_t = 0;
 
     /* run_end is the end offset of the first sample of the run. */
     size_t end = HEADER_BYTES, run_end = 0, prefix_bytes = 0;
 
-    for (const struct record_sample *s = v; s < v + n; last = s++->v) {
-        const uint64_t ref = zigzag((int64_t)(s->ref - first.ref)),
-                       t = (uint64_t)s->t - (uint64_t)first.t, value = s->v;
-        if (UNLIKELY(ref >> 7 != run_ref || t != run_t)) {
-            run_ref = ref >> 7;
-            run_t = t;
-            prefix_bytes = varint_bytes(ref) + varint_bytes(zigzag((int64_t)t));
+    for (const struct record_sample *s = samples; s < samples + n; s++) {
+        const uint64_t ref_delta = zigzag((int64_t)(s->ref - first.ref));
+        const uint64_t t_delta = (uint64_t)s->t - (uint64_t)first.t;
+        const uint64_t value = s->v;
+        if (UNLIKELY(ref_delta >> 7 != run_ref || t_delta != run_t)) {
+            run_ref = ref_delta >> 7;
+            run_t = t_delta;
+            prefix_bytes = varint_bytes(ref_delta) + varint_bytes(zigzag((int64_t)t_delta));
             run_end = end + prefix_bytes + sizeof value;
         }
         end += prefix_bytes + sizeof value;
@@ -89,7 +97,7 @@ static inline size_t emit_samples(struct block *b, const struct record_sample *v
          * previous sample. */
         const size_t slot = value * UINT64_C(0x9e3779b97f4a7c15) >> (64 - SEEN_BITS);
         size_t distance = prefix_bytes + sizeof value;
-        uint64_t differs = value ^ last;
+        uint64_t differs = value ^ last_value;
         if (seen[slot].v == value && seen[slot].end && end - seen[slot].end <= DISTANCE_MAX) {
             distance = end - seen[slot].end;
             differs = 0;
@@ -99,39 +107,45 @@ static inline size_t emit_samples(struct block *b, const struct record_sample *v
 
         /* Within a run, one copy can cover the rest of the prefix and the equal leading bytes of
          * the value. */
-        size_t same = differs ? (size_t)__builtin_clzll(differs) / 8 : sizeof value;
-        if (end - distance >= run_end && prefix_bytes - 1 + same >= COPY_MIN &&
-            prefix_bytes - 1 + same <= COPY_MAX) {
-            *emit_literal(b, 1) = (uint8_t)(run_ref ? ref | 0x80 : ref);
-            emit_copy(b, prefix_bytes - 1 + same, distance);
+        size_t equal_bytes = differs ? (size_t)__builtin_clzll(differs) / 8 : sizeof value;
+        if (end - distance >= run_end && prefix_bytes - 1 + equal_bytes >= COPY_MIN &&
+            prefix_bytes - 1 + equal_bytes <= COPY_MAX) {
+            *emit_literal(block, 1) = (uint8_t)(run_ref ? ref_delta | 0x80 : ref_delta);
+            emit_copy(block, prefix_bytes - 1 + equal_bytes, distance);
         } else {
-            uint8_t *p = emit_literal(b, prefix_bytes);
-            put_uvarint(p + put_uvarint(p, ref), zigzag((int64_t)t));
-            same = same < COPY_MIN ? 0 : same;
-            if (same)
-                emit_copy(b, same, distance);
+            uint8_t *p = emit_literal(block, prefix_bytes);
+            p += put_uvarint(p, ref_delta);
+            put_uvarint(p, zigzag((int64_t)t_delta));
+            equal_bytes = equal_bytes < COPY_MIN ? 0 : equal_bytes;
+            if (equal_bytes)
+                emit_copy(block, equal_bytes, distance);
         }
 
         if (differs)
-            emit_value_suffix(b, value, same, differs, distance);
+            emit_value_suffix(block, value, equal_bytes, differs, distance);
+        last_value = s->v;
     }
     return end;
 }
 
-void packed_samples_write(struct buf *out, const struct record_sample *v, size_t n)
+void packed_samples_write(struct buf *out, const struct record_sample *samples, size_t n)
 {
     ASSERT(n > 0 && n <= PACKED_SAMPLES_MAX);
     buf_reserve(out, LENGTH_BYTES + 1 + HEADER_BYTES + n * SAMPLE_ROOM);
     uint8_t *start = (uint8_t *)out->p + out->n;
-    struct block b = { .p = start + LENGTH_BYTES };
+    struct block block = { .p = start + LENGTH_BYTES };
 
-    uint8_t *head = emit_literal(&b, HEADER_BYTES);
-    head[0] = RECORD_SAMPLES;
-    put_be64(head + 1, v[0].ref);
-    put_be64(head + 9, (uint64_t)v[0].t);
+    uint8_t *header = emit_literal(&block, HEADER_BYTES);
+    header[0] = RECORD_SAMPLES;
+    put_be64(header + 1, samples[0].ref);
+    put_be64(header + 9, (uint64_t)samples[0].t);
 
-    const size_t length_bytes = put_uvarint(start, emit_samples(&b, v, n)),
-                 rest = (size_t)(b.p - start) - LENGTH_BYTES;
+    const size_t record_bytes = emit_samples(&block, samples, n);
+
+    /* The length precedes the elements but is known only now, so unused room for it is closed
+     * up. */
+    const size_t length_bytes = put_uvarint(start, record_bytes);
+    const size_t rest = (size_t)(block.p - start) - LENGTH_BYTES;
     ASSERT(length_bytes <= LENGTH_BYTES);
     if (length_bytes < LENGTH_BYTES)
         memmove(start + length_bytes, start + LENGTH_BYTES, rest);

@@ -11,20 +11,22 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/crc.h"
 #include "base/wire/snappy.h"
 #include "base/wire/zstd.h"
 
 #define WAL_READ_BYTES (8u * WAL_PAGE_BYTES)
 
-enum fragment { FRAGMENT_PAD, FRAGMENT_FULL, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
-
 /* ---- segments ---- */
 
 static int compare_numbers(const void *x, const void *y)
 {
-    uint32_t a = *(const uint32_t *)x, b = *(const uint32_t *)y;
-    return a < b ? -1 : a > b;
+    uint32_t a = *(const uint32_t *)x;
+    uint32_t b = *(const uint32_t *)y;
+    if (a == b)
+        return 0;
+    return a < b ? -1 : 1;
 }
 
 bool wal_segments_list_with_gaps(struct fs *fs, struct str dir, struct wal_segments *out,
@@ -66,248 +68,259 @@ bool wal_segments_list(struct fs *fs, struct str dir, struct wal_segments *out, 
     return true;
 }
 
-void wal_segments_deinit(struct wal_segments *s)
+void wal_segments_deinit(struct wal_segments *segments)
 {
-    mem_free(s->v);
-    *s = (struct wal_segments){ 0 };
+    mem_free(segments->v);
+    *segments = (struct wal_segments){ 0 };
 }
 
 /* ---- reading ---- */
 
-/* Closes the current segment and opens the next at `offset`. After the last one, r->file is NULL.
- */
-static bool next_segment(struct wal_reader *r, uint64_t offset, struct err *err)
+/* Closes the current segment and opens the next at `offset`. After the last one, reader->file is
+ * NULL. */
+static bool next_segment(struct wal_reader *reader, uint64_t offset, struct err *err)
 {
-    ASSERT(!r->in_record); /* L1 */
-    if (r->file)
-        r->fs->close(r->fs, r->file);
-    r->file = NULL;
-    if (r->next_segment > r->last_segment)
+    ASSERT(!reader->in_record); /* L1 */
+    if (reader->file)
+        reader->fs->close(reader->fs, reader->file);
+    reader->file = NULL;
+    if (reader->next_segment > reader->last_segment)
         return true;
 
-    uint32_t number = r->next_segment++;
-    if (!r->fs->open(r->fs, WAL_SEGMENT_PATH(r->dir, number), FS_READ, &r->file, err))
+    uint32_t number = reader->next_segment++;
+    if (!reader->fs->open(reader->fs, WAL_SEGMENT_PATH(reader->dir, number), FS_READ, &reader->file,
+                          err))
         return err_wrap(err, "open WAL segment: %u", number);
 
-    r->segment = number;
-    r->offset = r->record_end = offset;
-    wal_reader_refresh(r);
+    reader->segment = number;
+    reader->offset = offset;
+    reader->record_end = offset;
+    wal_reader_refresh(reader);
     return true;
 }
 
-bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first,
+bool wal_reader_open(struct wal_reader *reader, struct fs *fs, struct str dir, uint32_t first,
                      uint32_t last, uint64_t offset, struct err *err)
 {
-    *r = (struct wal_reader){ .fs = fs, .dir = dir, .next_segment = first, .last_segment = last };
-    if (!next_segment(r, offset, err))
+    *reader =
+        (struct wal_reader){ .fs = fs, .dir = dir, .next_segment = first, .last_segment = last };
+    if (!next_segment(reader, offset, err))
         return false;
-    r->page = mem_alloc(WAL_READ_BYTES + WAL_PAGE_BYTES);
+    reader->buffer = mem_alloc(WAL_READ_BYTES + WAL_PAGE_BYTES);
     return true;
 }
 
-void wal_reader_close(struct wal_reader *r)
+void wal_reader_close(struct wal_reader *reader)
 {
-    if (r->file)
-        r->fs->close(r->fs, r->file);
-    mem_free(r->page);
-    buf_deinit(&r->joined);
-    buf_deinit(&r->plain);
-    r->file = NULL;
-    r->page = NULL;
+    if (reader->file)
+        reader->fs->close(reader->fs, reader->file);
+    mem_free(reader->buffer);
+    buf_deinit(&reader->joined);
+    buf_deinit(&reader->plain);
+    reader->file = NULL;
+    reader->buffer = NULL;
 }
 
-void wal_reader_refresh(struct wal_reader *r)
+void wal_reader_refresh(struct wal_reader *reader)
 {
-    r->buffer_at = r->offset;
-    r->buffer_n = 0;
-    r->file_ended = false;
+    reader->buffer_at = reader->offset;
+    reader->buffer_bytes = 0;
+    reader->file_ended = false;
 }
 
-/* Makes n bytes at r->offset available at *p, and sets *have to the number of buffered bytes, which
- * is less than n only at the end of the segment. The n bytes must not cross a page boundary. */
-static bool peek(struct wal_reader *r, size_t n, const uint8_t **p, size_t *have, struct err *err)
+/* Makes n bytes at reader->offset available at *p, and sets *have to the number of buffered bytes,
+ * which is less than n only at the end of the segment. The n bytes must not cross a page
+ * boundary. */
+static bool peek(struct wal_reader *reader, size_t n, const uint8_t **p, size_t *have,
+                 struct err *err)
 {
-    ASSERT(r->offset >= r->buffer_at && n <= WAL_PAGE_BYTES - r->offset % WAL_PAGE_BYTES);
-    uint64_t end = r->buffer_at + r->buffer_n;
-    if (r->offset + n > end && !r->file_ended) {
+    ASSERT(reader->offset >= reader->buffer_at &&
+           n <= WAL_PAGE_BYTES - reader->offset % WAL_PAGE_BYTES);
+    uint64_t end = reader->buffer_at + reader->buffer_bytes;
+    if (reader->offset + n > end && !reader->file_ended) {
         size_t got = 0;
-        if (!r->fs->read(r->fs, r->file, r->offset, r->page, WAL_READ_BYTES, &got, err))
+        if (!reader->fs->read(reader->fs, reader->file, reader->offset, reader->buffer,
+                              WAL_READ_BYTES, &got, err))
             return false;
-        r->file_ended = got < WAL_READ_BYTES;
-        size_t pad = got && r->file_ended ? (size_t)(-(r->offset + got) % WAL_PAGE_BYTES) : 0;
-        memset(r->page + got, 0, pad);
-        r->buffer_at = r->offset;
-        r->buffer_n = got + pad;
-        end = r->buffer_at + r->buffer_n;
+        reader->file_ended = got < WAL_READ_BYTES;
+        size_t pad =
+            got && reader->file_ended ? (size_t)(-(reader->offset + got) % WAL_PAGE_BYTES) : 0;
+        memset(reader->buffer + got, 0, pad);
+        reader->buffer_at = reader->offset;
+        reader->buffer_bytes = got + pad;
+        end = reader->buffer_at + reader->buffer_bytes;
     }
 
-    *have = r->offset < end ? (size_t)(end - r->offset) : 0;
-    *p = r->page + (r->offset < end ? r->offset - r->buffer_at : 0);
+    *have = reader->offset < end ? (size_t)(end - reader->offset) : 0;
+    *p = reader->buffer + (reader->offset < end ? reader->offset - reader->buffer_at : 0);
     return true;
 }
 
-static bool report_corruption(struct wal_reader *r, struct err *err, const char *fmt, ...)
+static bool report_corruption(struct wal_reader *reader, struct err *err, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
-static bool report_corruption(struct wal_reader *r, struct err *err, const char *fmt, ...)
+static bool report_corruption(struct wal_reader *reader, struct err *err, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
     err_vset(err, ERR_CORRUPT, fmt, ap);
     va_end(ap);
-    return err_wrap(err, "corruption in segment %s at %llu", WAL_SEGMENT_PATH(r->dir, r->segment).p,
-                    (unsigned long long)r->offset);
+    return err_wrap(err, "corruption in segment %s at %llu",
+                    WAL_SEGMENT_PATH(reader->dir, reader->segment).p,
+                    (unsigned long long)reader->offset);
 }
 
 /* Skips to the next page, and fails if the rest of this page is not zero. */
-static bool skip_padding(struct wal_reader *r, size_t left, struct err *err)
+static bool skip_padding(struct wal_reader *reader, size_t left, struct err *err)
 {
     const uint8_t *p;
     size_t have;
-    if (!peek(r, left, &p, &have, err))
+    if (!peek(reader, left, &p, &have, err))
         return false;
-    size_t n = have < left ? have : left;
+    size_t n = min_size(have, left);
 
     for (size_t i = 0; i < n; i++) {
         if (p[i] != 0) {
-            r->offset += left;
-            return report_corruption(r, err, "unexpected non-zero byte in padded page");
+            reader->offset += left;
+            return report_corruption(reader, err, "unexpected non-zero byte in padded page");
         }
     }
-    r->offset += n;
+    reader->offset += n;
     return true;
 }
 
-/* Reads the fragment at r->offset; `left` is the number of bytes to the end of the page. If the
- * fragment completes a record, sets *whole and returns the record in *record. */
-static bool read_fragment(struct wal_reader *r, size_t left, bool *whole, struct str *record,
+/* Reads the fragment at reader->offset; `left` is the number of bytes to the end of the page. If
+ * the fragment completes a record, sets *whole and returns the record in *record. */
+static bool read_fragment(struct wal_reader *reader, size_t left, bool *whole, struct str *record,
                           struct err *err)
 {
     ASSERT(left >= WAL_FRAGMENT_HEADER);
-    const uint8_t *p;
+    const uint8_t *header;
     size_t have;
-    if (!peek(r, left, &p, &have, err))
+    if (!peek(reader, left, &header, &have, err))
         return false;
 
     /* The buffer is padded to a full page (L1), so the file must have been truncated while it was
      * being read. */
     if (have < left)
-        return report_corruption(r, err, "last record is torn");
+        return report_corruption(reader, err, "last record is torn");
 
-    unsigned type = p[0] & 7u;
-    size_t n = get_be16(p + 1);
-    uint32_t want = get_be32(p + 3);
+    unsigned type = header[0] & WAL_FRAGMENT_TYPE_MASK;
+    size_t length = get_be16(header + 1);
+    uint32_t stored_crc = get_be32(header + 3);
     if (type > FRAGMENT_LAST)
-        return report_corruption(r, err, "unexpected record type %u", type);
-    if (n > left - WAL_FRAGMENT_HEADER)
-        return report_corruption(r, err, "invalid record size %zu", n);
+        return report_corruption(reader, err, "unexpected record type %u", type);
+    if (length > left - WAL_FRAGMENT_HEADER)
+        return report_corruption(reader, err, "invalid record size %zu", length);
 
-    uint32_t got = crc32c(0, p + WAL_FRAGMENT_HEADER, n);
-    if (got != want) {
-        r->offset += WAL_FRAGMENT_HEADER + n;
-        return report_corruption(r, err, "unexpected checksum %x, expected %x", got, want);
+    uint32_t actual_crc = crc32c(0, header + WAL_FRAGMENT_HEADER, length);
+    if (actual_crc != stored_crc) {
+        reader->offset += WAL_FRAGMENT_HEADER + length;
+        return report_corruption(reader, err, "unexpected checksum %x, expected %x", actual_crc,
+                                 stored_crc);
     }
 
     bool first = type == FRAGMENT_FULL || type == FRAGMENT_FIRST;
-    if (first && r->in_record)
-        return report_corruption(r, err, "unexpected %s record",
+    if (first && reader->in_record)
+        return report_corruption(reader, err, "unexpected %s record",
                                  type == FRAGMENT_FULL ? "full" : "first");
-    if (!first && !r->in_record)
-        return report_corruption(r, err, "unexpected %s record, dropping buffer",
+    if (!first && !reader->in_record)
+        return report_corruption(reader, err, "unexpected %s record, dropping buffer",
                                  type == FRAGMENT_LAST ? "last" : "middle");
 
-    struct str data = str_of((const char *)p + WAL_FRAGMENT_HEADER, n);
-    r->offset += WAL_FRAGMENT_HEADER + n;
+    struct str data = str_of((const char *)header + WAL_FRAGMENT_HEADER, length);
+    reader->offset += WAL_FRAGMENT_HEADER + length;
     *whole = type == FRAGMENT_FULL || type == FRAGMENT_LAST;
     if (first) {
-        r->record_at = r->offset - WAL_FRAGMENT_HEADER - n;
-        r->compression = p[0] & (WAL_SNAPPY | WAL_ZSTD);
-        buf_reset(&r->joined);
+        reader->record_at = reader->offset - WAL_FRAGMENT_HEADER - length;
+        reader->compression = header[0] & (WAL_SNAPPY | WAL_ZSTD);
+        buf_reset(&reader->joined);
     }
-    r->in_record = !*whole;
+    reader->in_record = !*whole;
 
     if (type == FRAGMENT_FULL) {
         *record = data;
         return true;
     }
-    buf_str(&r->joined, data);
-    *record = buf_view(&r->joined);
+    buf_str(&reader->joined, data);
+    *record = buf_view(&reader->joined);
     return true;
 }
 
-uint8_t wal_reader_type(const struct wal_reader *r, struct str packed)
+uint8_t wal_reader_type(const struct wal_reader *reader, struct str packed)
 {
     uint8_t type = 0;
-    if (r->compression == WAL_PLAIN && packed.n)
+    if (reader->compression == WAL_PLAIN && packed.n)
         return (uint8_t)packed.p[0];
-    return r->compression == WAL_SNAPPY && snappy_first_byte(packed, &type) ? type : 0;
+    return reader->compression == WAL_SNAPPY && snappy_first_byte(packed, &type) ? type : 0;
 }
 
-bool wal_reader_unpack(struct wal_reader *r, struct str *record, struct err *err)
+bool wal_reader_unpack(struct wal_reader *reader, struct str *record, struct err *err)
 {
     struct err cause = { 0 };
     bool ok = true;
-    if (r->compression == 0 || record->n == 0)
+    if (reader->compression == WAL_PLAIN || record->n == 0)
         return true;
 
-    buf_reset(&r->plain);
-    if (r->compression & WAL_SNAPPY)
-        ok = snappy_decode(*record, WAL_RECORD_BYTES_MAX, &r->plain, &cause);
+    buf_reset(&reader->plain);
+    if (reader->compression & WAL_SNAPPY)
+        ok = snappy_decode(*record, WAL_RECORD_BYTES_MAX, &reader->plain, &cause);
     else
-        ok = zstd_decode(*record, WAL_RECORD_BYTES_MAX, &r->plain, &cause);
+        ok = zstd_decode(*record, WAL_RECORD_BYTES_MAX, &reader->plain, &cause);
     if (!ok)
-        return report_corruption(r, err, "%s", cause.text);
-    *record = buf_view(&r->plain);
+        return report_corruption(reader, err, "%s", cause.text);
+    *record = buf_view(&reader->plain);
     return true;
 }
 
-bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got, struct err *err)
+bool wal_reader_next_packed(struct wal_reader *reader, struct str *packed, bool *got,
+                            struct err *err)
 {
     const uint8_t *p;
     size_t have;
     bool whole = false;
     *got = false;
-    while (r->file) {
-        size_t left = WAL_PAGE_BYTES - (size_t)(r->offset % WAL_PAGE_BYTES);
-        if (!peek(r, 1, &p, &have, err))
+    while (reader->file) {
+        size_t left = WAL_PAGE_BYTES - (size_t)(reader->offset % WAL_PAGE_BYTES);
+        if (!peek(reader, 1, &p, &have, err))
             return false;
         if (have == 0) { /* The end of the segment has been reached. */
-            if (r->in_record)
-                return report_corruption(r, err, "last record is torn");
-            if (!next_segment(r, 0, err))
+            if (reader->in_record)
+                return report_corruption(reader, err, "last record is torn");
+            if (!next_segment(reader, 0, err))
                 return false;
             continue;
         }
 
-        if ((p[0] & 7) == FRAGMENT_PAD || left < WAL_FRAGMENT_HEADER) {
-            if (!skip_padding(r, left, err))
+        if ((p[0] & WAL_FRAGMENT_TYPE_MASK) == FRAGMENT_PAD || left < WAL_FRAGMENT_HEADER) {
+            if (!skip_padding(reader, left, err))
                 return false;
             continue;
         }
 
-        if (!read_fragment(r, left, &whole, packed, err))
+        if (!read_fragment(reader, left, &whole, packed, err))
             return false;
         if (!whole)
             continue;
 
-        r->record_end = r->offset;
-        ASSERT(r->record_at < r->record_end); /* L1, L3 */
+        reader->record_end = reader->offset;
+        ASSERT(reader->record_at < reader->record_end); /* L1, L3 */
         *got = true;
         return true;
     }
     return true;
 }
 
-bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got, struct err *err)
+bool wal_reader_next(struct wal_reader *reader, struct str *record, bool *got, struct err *err)
 {
-    uint64_t before = r->record_end;
-    uint32_t segment = r->segment;
-    if (!wal_reader_next_packed(r, record, got, err))
+    uint64_t before = reader->record_end;
+    uint32_t segment = reader->segment;
+    if (!wal_reader_next_packed(reader, record, got, err))
         return false;
-    if (!*got || wal_reader_unpack(r, record, err))
+    if (!*got || wal_reader_unpack(reader, record, err))
         return true;
 
     /* A record that cannot be decompressed is corrupt, so a repair must not keep it. */
-    r->record_end = segment == r->segment ? before : 0;
+    reader->record_end = segment == reader->segment ? before : 0;
     *got = false;
     return false;
 }

@@ -20,26 +20,26 @@ enum {
 };
 
 /* Returns the array, grown if necessary to hold one more item. */
-static void *reserve_item(struct record *r, unsigned slot, void *array, size_t size)
+static void *reserve_item(struct record *record, unsigned slot, void *array, size_t size)
 {
-    ASSERT(r->n <= r->capacity[slot]);
-    if (r->n < r->capacity[slot])
+    ASSERT(record->n <= record->capacity[slot]);
+    if (record->n < record->capacity[slot])
         return array;
-    r->capacity[slot] = mem_grow(r->capacity[slot], r->n + 1);
-    return mem_realloc_array(array, r->capacity[slot], size);
+    record->capacity[slot] = mem_grow(record->capacity[slot], record->n + 1);
+    return mem_realloc_array(array, record->capacity[slot], size);
 }
 
-void record_deinit(struct record *r)
+void record_deinit(struct record *record)
 {
-    mem_free(r->series);
-    mem_free(r->samples);
-    mem_free(r->histograms);
-    mem_free(r->tombstones);
-    mem_free(r->exemplars);
-    mem_free(r->markers);
-    mem_free(r->metadata);
-    arena_deinit(&r->arena);
-    *r = (struct record){ 0 };
+    mem_free(record->series);
+    mem_free(record->samples);
+    mem_free(record->histograms);
+    mem_free(record->tombstones);
+    mem_free(record->exemplars);
+    mem_free(record->markers);
+    mem_free(record->metadata);
+    arena_deinit(&record->arena);
+    *record = (struct record){ 0 };
 }
 
 /* ---- labels and histograms ---- */
@@ -63,10 +63,10 @@ void record_put_labels(struct buf *b, struct labels ls)
     }
 }
 
-bool record_read_labels(struct cursor *c, struct arena *a, struct labels *out)
+bool record_read_labels(struct cursor *c, struct arena *arena, struct labels *out)
 {
     const size_t n = read_count(c, 2);
-    struct label *v = arena_alloc_array(a, n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         v[i].name = take_str(c);
         v[i].value = take_str(c);
@@ -145,10 +145,10 @@ void record_put_histogram(struct buf *b, const struct int_histogram *h,
         write_float_histogram(b, fh);
 }
 
-static const struct histogram_span *read_spans(struct cursor *c, struct arena *a, size_t *n)
+static const struct histogram_span *read_spans(struct cursor *c, struct arena *arena, size_t *n)
 {
     *n = read_count(c, 2);
-    struct histogram_span *s = arena_alloc_array(a, *n, sizeof *s);
+    struct histogram_span *s = arena_alloc_array(arena, *n, sizeof *s);
     for (size_t i = 0; i < *n; i++) {
         int64_t offset = take_varint(c);
         uint64_t length = take_uvarint(c);
@@ -159,10 +159,10 @@ static const struct histogram_span *read_spans(struct cursor *c, struct arena *a
     return s;
 }
 
-static int64_t *read_deltas(struct cursor *c, struct arena *a, size_t *n)
+static int64_t *read_deltas(struct cursor *c, struct arena *arena, size_t *n)
 {
     *n = read_count(c, 1);
-    int64_t *v = arena_alloc_array(a, *n, sizeof *v);
+    int64_t *v = arena_alloc_array(arena, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = take_varint(c);
     return v;
@@ -173,10 +173,10 @@ static double read_f64(struct cursor *c)
     return f64_from_bits(take_be64(c));
 }
 
-static double *read_f64s(struct cursor *c, struct arena *a, size_t *n)
+static double *read_f64s(struct cursor *c, struct arena *arena, size_t *n)
 {
     *n = read_count(c, 8);
-    double *v = arena_alloc_array(a, *n, sizeof *v);
+    double *v = arena_alloc_array(arena, *n, sizeof *v);
     for (size_t i = 0; i < *n; i++)
         v[i] = read_f64(c);
     return v;
@@ -194,110 +194,120 @@ static int32_t read_schema(struct cursor *c)
     return s < INT32_MIN || s > INT32_MAX ? INT32_MAX : (int32_t)s;
 }
 
-struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *a)
+struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *arena)
 {
-    struct int_histogram *h = ARENA_NEW(a, struct int_histogram);
+    struct int_histogram *h = ARENA_NEW(arena, struct int_histogram);
     h->hint = read_hint(c);
     h->schema = read_schema(c);
     h->zero_threshold = read_f64(c);
     h->zero_count = take_uvarint(c);
     h->count = take_uvarint(c);
     h->sum = read_f64(c);
-    h->positive.spans = read_spans(c, a, &h->positive.spans_count);
-    h->negative.spans = read_spans(c, a, &h->negative.spans_count);
-    h->positive.deltas = read_deltas(c, a, &h->positive.deltas_count);
-    h->negative.deltas = read_deltas(c, a, &h->negative.deltas_count);
+    h->positive.spans = read_spans(c, arena, &h->positive.spans_count);
+    h->negative.spans = read_spans(c, arena, &h->negative.spans_count);
+    h->positive.deltas = read_deltas(c, arena, &h->positive.deltas_count);
+    h->negative.deltas = read_deltas(c, arena, &h->negative.deltas_count);
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        h->custom_values = read_f64s(c, a, &h->custom_values_count);
+        h->custom_values = read_f64s(c, arena, &h->custom_values_count);
     return h;
 }
 
-struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *a)
+struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *arena)
 {
-    struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
+    struct float_histogram *h = ARENA_NEW(arena, struct float_histogram);
     h->hint = read_hint(c);
     h->schema = read_schema(c);
     h->zero_threshold = read_f64(c);
     h->zero_count = read_f64(c);
     h->count = read_f64(c);
     h->sum = read_f64(c);
-    h->positive.spans = read_spans(c, a, &h->positive.spans_count);
-    h->negative.spans = read_spans(c, a, &h->negative.spans_count);
-    h->positive.buckets = read_f64s(c, a, &h->positive.buckets_count);
-    h->negative.buckets = read_f64s(c, a, &h->negative.buckets_count);
+    h->positive.spans = read_spans(c, arena, &h->positive.spans_count);
+    h->negative.spans = read_spans(c, arena, &h->negative.spans_count);
+    h->positive.buckets = read_f64s(c, arena, &h->positive.buckets_count);
+    h->negative.buckets = read_f64s(c, arena, &h->negative.buckets_count);
     if (h->schema == HISTOGRAM_SCHEMA_CUSTOM)
-        h->custom_values = read_f64s(c, a, &h->custom_values_count);
+        h->custom_values = read_f64s(c, arena, &h->custom_values_count);
     return h;
 }
 
 /* ---- decoding ---- */
 
-static void decode_series(struct record *r, struct cursor *c)
+static void decode_series(struct record *record, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->series = reserve_item(r, SLOT_SERIES, r->series, sizeof *r->series);
-        struct record_series *s = &r->series[r->n];
+        record->series = reserve_item(record, SLOT_SERIES, record->series, sizeof *record->series);
+        struct record_series *s = &record->series[record->n];
         s->ref = take_be64(c);
-        if (record_read_labels(c, &r->arena, &s->labels))
-            r->n++;
+        if (record_read_labels(c, &record->arena, &s->labels))
+            record->n++;
     }
 }
 
-static void decode_samples(struct record *r, struct cursor *c)
+static void decode_samples(struct record *record, struct cursor *c)
 {
     if (!cursor_more(c))
         return;
-    uint64_t ref0 = take_be64(c), t0 = take_be64(c);
+    uint64_t base_ref = take_be64(c);
+    uint64_t base_t = take_be64(c);
     size_t max_samples = cursor_left(c) / 10 + 1; /* The shortest encoded sample has 10 bytes. */
-    MEM_RESERVE(r->samples, r->capacity[SLOT_SAMPLES], max_samples);
-    struct record_sample *s = r->samples;
+    MEM_RESERVE(record->samples, record->capacity[SLOT_SAMPLES], max_samples);
+    struct record_sample *s = record->samples;
 
     while (cursor_more(c)) {
         const uint8_t *p = c->p;
 
         /* This loop is a fast path for most samples of a scrape: a two-byte reference delta and a
          * timestamp delta of zero. */
-        for (const uint8_t *end = c->end; end - p > 11 && p[0] >= 0x80 && p[1] < 0x80 && p[2] == 0;
-             p += 11)
-            *s++ = (struct record_sample){ ref0 + (uint64_t)unzigzag((p[0] & 0x7fu) | (uint64_t)p[1]
-                                                                                          << 7),
-                                           (int64_t)t0, get_be64(p + 3) };
-
+        enum { USUAL_BYTES = 2 + 1 + 8 };
+        const uint8_t *end = c->end;
+        while (end - p > USUAL_BYTES && p[0] >= 0x80 && p[1] < 0x80 && p[2] == 0) {
+            const int64_t ref_delta = unzigzag((p[0] & 0x7fu) | (uint64_t)p[1] << 7);
+            *s++ = (struct record_sample){ base_ref + (uint64_t)ref_delta, (int64_t)base_t,
+                                           get_be64(p + 3) };
+            p += USUAL_BYTES;
+        }
         c->p = p;
-        s->ref = ref0 + (uint64_t)take_varint(c);
-        s->t = (int64_t)(t0 + (uint64_t)take_varint(c));
+        s->ref = base_ref + (uint64_t)take_varint(c);
+        s->t = (int64_t)(base_t + (uint64_t)take_varint(c));
         s->v = take_be64(c);
-        s += !c->bad;
+        if (!c->bad)
+            s++;
     }
 
-    r->n = (size_t)(s - r->samples);
-    ASSERT(r->n < max_samples); /* R2 */
+    record->n = (size_t)(s - record->samples);
+    ASSERT(record->n < max_samples); /* R2 */
 }
 
 struct prefix_v2 {
     bool follows; /* Set after the first item. */
     uint64_t ref;
-    int64_t t0, t;
+    int64_t base_t, t;
 };
 
 /* Reads the reference and timestamp of an item in a V2 record. The reference is relative to the
  * previous item and the timestamp to the first. Start timestamps are discarded. */
-static void read_prefix_v2(struct cursor *c, struct prefix_v2 *p)
+static void read_prefix_v2(struct cursor *c, struct prefix_v2 *prefix)
 {
-    p->ref += (uint64_t)take_varint(c);
-    p->t = (int64_t)((uint64_t)p->t0 + (uint64_t)take_varint(c));
-    if (!p->follows || get_u8(c) == 2)
+    prefix->ref += (uint64_t)take_varint(c);
+    prefix->t = (int64_t)((uint64_t)prefix->base_t + (uint64_t)take_varint(c));
+
+    /* The first item always has a start timestamp. A later one announces it with a marker byte. */
+    enum { START_FOLLOWS = 2 };
+    if (!prefix->follows || get_u8(c) == START_FOLLOWS)
         take_varint(c);
-    p->t0 = p->follows ? p->t0 : p->t;
-    p->follows = true;
+    if (!prefix->follows)
+        prefix->base_t = prefix->t;
+    prefix->follows = true;
 }
 
-static void decode_samples_v2(struct record *r, struct cursor *c)
+static void decode_samples_v2(struct record *record, struct cursor *c)
 {
-    for (struct prefix_v2 p = { 0 }; cursor_more(c); r->n++) {
-        read_prefix_v2(c, &p);
-        r->samples = reserve_item(r, SLOT_SAMPLES, r->samples, sizeof *r->samples);
-        r->samples[r->n] = (struct record_sample){ p.ref, p.t, take_be64(c) };
+    struct prefix_v2 prefix = { 0 };
+    while (cursor_more(c)) {
+        read_prefix_v2(c, &prefix);
+        record->samples =
+            reserve_item(record, SLOT_SAMPLES, record->samples, sizeof *record->samples);
+        record->samples[record->n++] = (struct record_sample){ prefix.ref, prefix.t, take_be64(c) };
     }
 }
 
@@ -331,119 +341,132 @@ static bool layout_fits(const struct int_histogram *h, const struct float_histog
 
 /* Decodes one histogram and adds it to the record, unless its schema or layout is invalid. A
  * resolution that is too high is reduced. */
-static void push_histogram(struct record *r, struct cursor *c, uint64_t ref, int64_t t,
+static void push_histogram(struct record *record, struct cursor *c, uint64_t ref, int64_t t,
                            bool is_float)
 {
-    r->histograms = reserve_item(r, SLOT_HISTOGRAMS, r->histograms, sizeof *r->histograms);
-    struct record_histogram *s = &r->histograms[r->n];
-    *s = (struct record_histogram){ .ref = ref, .t = t };
+    record->histograms =
+        reserve_item(record, SLOT_HISTOGRAMS, record->histograms, sizeof *record->histograms);
+    struct record_histogram *item = &record->histograms[record->n];
+    *item = (struct record_histogram){ .ref = ref, .t = t };
     if (is_float)
-        s->fh = record_read_float_histogram(c, &r->arena);
+        item->fh = record_read_float_histogram(c, &record->arena);
     else
-        s->h = record_read_int_histogram(c, &r->arena);
+        item->h = record_read_int_histogram(c, &record->arena);
 
     if (c->bad)
         return;
-    int32_t schema = is_float ? s->fh->schema : s->h->schema;
-    if (!schema_known(schema) || !layout_fits(s->h, s->fh))
+    int32_t schema = is_float ? item->fh->schema : item->h->schema;
+    if (!schema_known(schema) || !layout_fits(item->h, item->fh))
         return;
 
     if (schema > HISTOGRAM_SCHEMA_MAX && is_float)
-        float_histogram_reduce(&r->arena, s->fh, HISTOGRAM_SCHEMA_MAX);
+        float_histogram_reduce(&record->arena, item->fh, HISTOGRAM_SCHEMA_MAX);
     else if (schema > HISTOGRAM_SCHEMA_MAX)
-        int_histogram_reduce(&r->arena, s->h, HISTOGRAM_SCHEMA_MAX);
-    r->n++;
+        int_histogram_reduce(&record->arena, item->h, HISTOGRAM_SCHEMA_MAX);
+    record->n++;
 }
 
-static void decode_histograms(struct record *r, struct cursor *c, bool is_float)
+static void decode_histograms(struct record *record, struct cursor *c, bool is_float)
 {
     if (!cursor_more(c))
         return;
-    uint64_t ref0 = take_be64(c), t0 = take_be64(c);
+    uint64_t base_ref = take_be64(c);
+    uint64_t base_t = take_be64(c);
     while (cursor_more(c)) {
-        uint64_t ref = ref0 + (uint64_t)take_varint(c);
-        int64_t t = (int64_t)(t0 + (uint64_t)take_varint(c));
-        push_histogram(r, c, ref, t, is_float);
+        uint64_t ref = base_ref + (uint64_t)take_varint(c);
+        int64_t t = (int64_t)(base_t + (uint64_t)take_varint(c));
+        push_histogram(record, c, ref, t, is_float);
     }
 }
 
-static void decode_histograms_v2(struct record *r, struct cursor *c, bool is_float)
+static void decode_histograms_v2(struct record *record, struct cursor *c, bool is_float)
 {
-    for (struct prefix_v2 p = { 0 }; cursor_more(c);) {
-        read_prefix_v2(c, &p);
-        push_histogram(r, c, p.ref, p.t, is_float);
+    struct prefix_v2 prefix = { 0 };
+    while (cursor_more(c)) {
+        read_prefix_v2(c, &prefix);
+        push_histogram(record, c, prefix.ref, prefix.t, is_float);
     }
 }
 
-static void decode_tombstones(struct record *r, struct cursor *c)
+static void decode_tombstones(struct record *record, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->tombstones = reserve_item(r, SLOT_TOMBSTONES, r->tombstones, sizeof *r->tombstones);
-        struct record_tombstone *t = &r->tombstones[r->n];
-        t->ref = take_be64(c);
-        t->interval.mint = take_varint(c);
-        t->interval.maxt = take_varint(c);
-        r->n += !c->bad;
+        record->tombstones =
+            reserve_item(record, SLOT_TOMBSTONES, record->tombstones, sizeof *record->tombstones);
+        struct record_tombstone *item = &record->tombstones[record->n];
+        item->ref = take_be64(c);
+        item->interval.mint = take_varint(c);
+        item->interval.maxt = take_varint(c);
+        if (!c->bad)
+            record->n++;
     }
 }
 
-static void decode_exemplars(struct record *r, struct cursor *c)
+static void decode_exemplars(struct record *record, struct cursor *c)
 {
     if (!cursor_more(c))
         return;
-    uint64_t ref0 = take_be64(c), t0 = take_be64(c);
+    uint64_t base_ref = take_be64(c);
+    uint64_t base_t = take_be64(c);
     while (cursor_more(c)) {
-        r->exemplars = reserve_item(r, SLOT_EXEMPLARS, r->exemplars, sizeof *r->exemplars);
-        struct record_exemplar *e = &r->exemplars[r->n];
-        e->ref = ref0 + (uint64_t)take_varint(c);
-        e->e.t = (int64_t)(t0 + (uint64_t)take_varint(c));
-        e->e.has_t = true;
-        e->e.value = read_f64(c);
-        if (record_read_labels(c, &r->arena, &e->e.labels))
-            r->n++;
+        record->exemplars =
+            reserve_item(record, SLOT_EXEMPLARS, record->exemplars, sizeof *record->exemplars);
+        struct record_exemplar *item = &record->exemplars[record->n];
+        item->ref = base_ref + (uint64_t)take_varint(c);
+        item->exemplar.t = (int64_t)(base_t + (uint64_t)take_varint(c));
+        item->exemplar.has_t = true;
+        item->exemplar.value = read_f64(c);
+        if (record_read_labels(c, &record->arena, &item->exemplar.labels))
+            record->n++;
     }
 }
 
-static void decode_markers(struct record *r, struct cursor *c)
+static void decode_markers(struct record *record, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->markers = reserve_item(r, SLOT_MARKERS, r->markers, sizeof *r->markers);
-        struct record_marker *m = &r->markers[r->n];
+        record->markers =
+            reserve_item(record, SLOT_MARKERS, record->markers, sizeof *record->markers);
+        struct record_marker *m = &record->markers[record->n];
         m->ref = take_be64(c);
         m->chunk_ref = take_be64(c);
-        r->n += !c->bad;
+        if (!c->bad)
+            record->n++;
     }
 }
 
-static void decode_metadata(struct record *r, struct cursor *c)
+static void decode_metadata(struct record *record, struct cursor *c)
 {
     while (cursor_more(c)) {
-        r->metadata = reserve_item(r, SLOT_METADATA, r->metadata, sizeof *r->metadata);
-        struct record_metadata *m = &r->metadata[r->n];
-        *m = (struct record_metadata){ .ref = take_uvarint(c) };
+        record->metadata =
+            reserve_item(record, SLOT_METADATA, record->metadata, sizeof *record->metadata);
+        struct record_metadata *item = &record->metadata[record->n];
+        *item = (struct record_metadata){ .ref = take_uvarint(c) };
         uint8_t type = get_u8(c);
-        m->m.type = type <= SERIES_STATESET ? (enum series_type)type : SERIES_UNKNOWN;
-        m->m.unit = m->m.help = STR_EMPTY;
+        item->metadata.type = type <= SERIES_STATESET ? (enum series_type)type : SERIES_UNKNOWN;
+        item->metadata.unit = STR_EMPTY;
+        item->metadata.help = STR_EMPTY;
 
         uint64_t fields = take_uvarint(c);
         for (uint64_t i = 0; i < fields && !c->bad; i++) {
-            struct str name = take_str(c), value = take_str(c);
+            struct str name = take_str(c);
+            struct str value = take_str(c);
             if (str_eq(name, STR("UNIT")))
-                m->m.unit = value;
+                item->metadata.unit = value;
             else if (str_eq(name, STR("HELP")))
-                m->m.help = value;
+                item->metadata.help = value;
         }
-        r->n += !c->bad;
+        if (!c->bad)
+            record->n++;
     }
 }
 
-bool record_decode(struct record *r, struct str bytes, struct err *err)
+bool record_decode(struct record *record, struct str bytes, struct err *err)
 {
-    r->n = 0;
-    if (r->arena.limit_bytes == 0) /* The arena is initialized on first use. */
-        arena_init(&r->arena, ARENA_NO_LIMIT);
-    arena_reset(&r->arena);
-    r->type = RECORD_UNKNOWN;
+    record->n = 0;
+    if (record->arena.limit_bytes == 0) /* The arena is initialized on first use. */
+        arena_init(&record->arena, ARENA_NO_LIMIT);
+    arena_reset(&record->arena);
+    record->type = RECORD_UNKNOWN;
 
     if (bytes.n == 0)
         return true;
@@ -452,46 +475,46 @@ bool record_decode(struct record *r, struct str bytes, struct err *err)
 
     switch (type) {
     case RECORD_SERIES:
-        decode_series(r, &c);
+        decode_series(record, &c);
         break;
     case RECORD_SAMPLES:
-        decode_samples(r, &c);
+        decode_samples(record, &c);
         break;
     case RECORD_TOMBSTONES:
-        decode_tombstones(r, &c);
+        decode_tombstones(record, &c);
         break;
     case RECORD_EXEMPLARS:
-        decode_exemplars(r, &c);
+        decode_exemplars(record, &c);
         break;
     case RECORD_MMAP_MARKERS:
-        decode_markers(r, &c);
+        decode_markers(record, &c);
         break;
     case RECORD_METADATA:
-        decode_metadata(r, &c);
+        decode_metadata(record, &c);
         break;
     case RECORD_HISTOGRAMS:
     case RECORD_CUSTOM_HISTOGRAMS:
-        decode_histograms(r, &c, false);
+        decode_histograms(record, &c, false);
         break;
     case RECORD_FLOAT_HISTOGRAMS:
     case RECORD_CUSTOM_FLOAT_HISTOGRAMS:
-        decode_histograms(r, &c, true);
+        decode_histograms(record, &c, true);
         break;
     case RECORD_SAMPLES_V2:
-        decode_samples_v2(r, &c);
+        decode_samples_v2(record, &c);
         break;
     case RECORD_HISTOGRAMS_V2:
-        decode_histograms_v2(r, &c, false);
+        decode_histograms_v2(record, &c, false);
         break;
     case RECORD_FLOAT_HISTOGRAMS_V2:
-        decode_histograms_v2(r, &c, true);
+        decode_histograms_v2(record, &c, true);
         break;
     default:
         return true;
     }
 
     if (c.bad) {
-        r->n = 0;
+        record->n = 0;
         return err_set(err, ERR_CORRUPT, "decode record of type %u: invalid size", type);
     }
     ASSERT(cursor_left(&c) == 0); /* R1 */
@@ -503,21 +526,24 @@ bool record_decode(struct record *r, struct str bytes, struct err *err)
         [RECORD_HISTOGRAMS_V2] = RECORD_HISTOGRAMS,
         [RECORD_FLOAT_HISTOGRAMS_V2] = RECORD_FLOAT_HISTOGRAMS,
     };
-    r->type = plain[type] ? plain[type] : (enum record_type)type;
+    record->type = plain[type] ? plain[type] : (enum record_type)type;
     return true;
 }
 
-struct wal_bounds record_bounds(const struct record *r)
+struct wal_bounds record_bounds(const struct record *record)
 {
-    struct wal_bounds b = WAL_BOUNDS_NONE;
-    for (size_t i = 0; i < r->n && r->type == RECORD_SAMPLES; i++)
-        wal_bounds_add(&b, r->samples[i].t);
-    for (size_t i = 0;
-         i < r->n && (r->type == RECORD_HISTOGRAMS || r->type == RECORD_FLOAT_HISTOGRAMS); i++)
-        wal_bounds_add(&b, r->histograms[i].t);
-    for (size_t i = 0; i < r->n && r->type == RECORD_EXEMPLARS; i++)
-        wal_bounds_add(&b, r->exemplars[i].e.t);
-    return b;
+    struct wal_bounds bounds = WAL_BOUNDS_NONE;
+    if (record->type == RECORD_SAMPLES) {
+        for (size_t i = 0; i < record->n; i++)
+            wal_bounds_add(&bounds, record->samples[i].t);
+    } else if (record->type == RECORD_HISTOGRAMS || record->type == RECORD_FLOAT_HISTOGRAMS) {
+        for (size_t i = 0; i < record->n; i++)
+            wal_bounds_add(&bounds, record->histograms[i].t);
+    } else if (record->type == RECORD_EXEMPLARS) {
+        for (size_t i = 0; i < record->n; i++)
+            wal_bounds_add(&bounds, record->exemplars[i].exemplar.t);
+    }
+    return bounds;
 }
 
 bool record_has_times(uint8_t type)
@@ -558,34 +584,35 @@ void record_series_item(struct buf *b, uint64_t ref, struct labels ls)
     record_put_labels(b, ls);
 }
 
-void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0)
+void record_samples_begin(struct buf *b, enum record_type type, uint64_t base_ref, int64_t base_t)
 {
     ASSERT(record_has_times((uint8_t)type));
     buf_byte(b, (char)type);
-    buf_be64(b, ref0);
-    buf_be64(b, (uint64_t)t0);
+    buf_be64(b, base_ref);
+    buf_be64(b, (uint64_t)base_t);
 }
 
-static void write_prefix(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t)
+static void write_prefix(struct buf *b, uint64_t base_ref, int64_t base_t, uint64_t ref, int64_t t)
 {
-    buf_varint(b, (int64_t)(ref - ref0));
-    buf_varint(b, (int64_t)((uint64_t)t - (uint64_t)t0));
+    buf_varint(b, (int64_t)(ref - base_ref));
+    buf_varint(b, (int64_t)((uint64_t)t - (uint64_t)base_t));
 }
 
-void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t,
-                           const struct int_histogram *h, const struct float_histogram *fh)
+void record_histogram_item(struct buf *b, uint64_t base_ref, int64_t base_t, uint64_t ref,
+                           int64_t t, const struct int_histogram *h,
+                           const struct float_histogram *fh)
 {
-    write_prefix(b, ref0, t0, ref, t);
+    write_prefix(b, base_ref, base_t, ref, t);
     record_put_histogram(b, h, fh);
 }
 
-void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
-                          const struct exemplar *e)
+void record_exemplar_item(struct buf *b, uint64_t base_ref, int64_t base_t, uint64_t ref,
+                          const struct exemplar *exemplar)
 {
     ASSERT(b->n > 0 && b->p[0] == RECORD_EXEMPLARS);
-    write_prefix(b, ref0, t0, ref, e->t);
-    write_f64(b, e->value);
-    record_put_labels(b, e->labels);
+    write_prefix(b, base_ref, base_t, ref, exemplar->t);
+    write_f64(b, exemplar->value);
+    record_put_labels(b, exemplar->labels);
 }
 
 void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i)
@@ -596,29 +623,29 @@ void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i)
     buf_varint(b, i.maxt);
 }
 
-void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m)
+void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *metadata)
 {
     ASSERT(b->n > 0 && b->p[0] == RECORD_METADATA);
     buf_uvarint(b, ref);
-    buf_byte(b, (char)m->type);
-    buf_uvarint(b, 2);
+    buf_byte(b, (char)metadata->type);
+    buf_uvarint(b, 2); /* The number of named fields. */
     buf_uvarint_str(b, STR("UNIT"));
-    buf_uvarint_str(b, m->unit);
+    buf_uvarint_str(b, metadata->unit);
     buf_uvarint_str(b, STR("HELP"));
-    buf_uvarint_str(b, m->help);
+    buf_uvarint_str(b, metadata->help);
 }
 
-struct series_metadata *record_metadata_dup(const struct series_metadata *m)
+struct series_metadata *record_metadata_dup(const struct series_metadata *metadata)
 {
-    struct series_metadata *copy = mem_alloc(sizeof *copy + m->unit.n + m->help.n);
+    struct series_metadata *copy = mem_alloc(sizeof *copy + metadata->unit.n + metadata->help.n);
     char *text = (char *)(copy + 1);
-    *copy = (struct series_metadata){ m->type, str_of(text, m->unit.n),
-                                      str_of(text + m->unit.n, m->help.n) };
+    *copy = (struct series_metadata){ metadata->type, str_of(text, metadata->unit.n),
+                                      str_of(text + metadata->unit.n, metadata->help.n) };
 
-    if (m->unit.n)
-        memcpy(text, m->unit.p, m->unit.n);
-    if (m->help.n)
-        memcpy(text + m->unit.n, m->help.p, m->help.n);
+    if (metadata->unit.n)
+        memcpy(text, metadata->unit.p, metadata->unit.n);
+    if (metadata->help.n)
+        memcpy(text + metadata->unit.n, metadata->help.p, metadata->help.n);
     return copy;
 }
 

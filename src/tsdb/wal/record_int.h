@@ -48,14 +48,14 @@ struct record_tombstone {
 };
 struct record_exemplar {
     uint64_t ref;
-    struct exemplar e;
+    struct exemplar exemplar;
 };
 struct record_marker {
     uint64_t ref, chunk_ref;
 };
 struct record_metadata {
     uint64_t ref;
-    struct series_metadata m;
+    struct series_metadata metadata;
 };
 
 /* A decoded record with n items in the array that corresponds to its type. Zero-initialize it
@@ -73,22 +73,22 @@ struct record {
     struct record_exemplar *exemplars;
     struct record_marker *markers;
     struct record_metadata *metadata;
-    size_t capacity[8];
+    size_t capacity[8]; /* Of each array. */
     struct arena arena; /* Holds the labels and histograms of this record. */
 };
 
 /* Decodes an uncompressed record. Fails with ERR_CORRUPT if the body is malformed. An unknown type
  * is not an error and yields RECORD_UNKNOWN. Histograms with an unknown schema, or whose spans do
  * not match their buckets, are omitted. */
-MUST_CHECK bool record_decode(struct record *r, struct str bytes, struct err *err);
+MUST_CHECK bool record_decode(struct record *record, struct str bytes, struct err *err);
 
 /* Returns the time range of the samples, histograms or exemplars in the record. */
-struct wal_bounds record_bounds(const struct record *r);
+struct wal_bounds record_bounds(const struct record *record);
 
 /* Returns whether records with this on-disk type byte hold samples, histograms or exemplars, which
  * checkpoints filter by time. */
 bool record_has_times(uint8_t type);
-void record_deinit(struct record *r);
+void record_deinit(struct record *record);
 
 /* ---- Encoding: call a begin function, then one item function per item. ---- */
 
@@ -96,40 +96,41 @@ void record_deinit(struct record *r);
 void record_begin(struct buf *b, enum record_type type);
 void record_series_item(struct buf *b, uint64_t ref, struct labels ls);
 
-/* Starts a record of samples, histograms or exemplars. Items are encoded relative to ref0 and t0,
- * normally those of the first item. Each item function must get the same two values. */
-void record_samples_begin(struct buf *b, enum record_type type, uint64_t ref0, int64_t t0);
-static inline void record_sample_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
-                                      int64_t t, uint64_t v)
+/* Starts a record of samples, histograms or exemplars. Items are encoded relative to ref0 and
+ * base_t, normally those of the first item. Each item function must get the same two values. */
+void record_samples_begin(struct buf *b, enum record_type type, uint64_t base_ref, int64_t base_t);
+static inline void record_sample_item(struct buf *b, uint64_t base_ref, int64_t base_t,
+                                      uint64_t ref, int64_t t, uint64_t v)
 {
     enum { ITEM_BYTES_MAX = 2 * UVARINT_MAX + 8 };
     if (UNLIKELY(b->capacity - b->n <= ITEM_BYTES_MAX))
         buf_reserve(b, ITEM_BYTES_MAX);
     uint8_t *p = (uint8_t *)b->p + b->n;
-    size_t n = put_uvarint(p, zigzag((int64_t)(ref - ref0)));
-    n += put_uvarint(p + n, zigzag((int64_t)((uint64_t)t - (uint64_t)t0)));
+    size_t n = put_uvarint(p, zigzag((int64_t)(ref - base_ref)));
+    n += put_uvarint(p + n, zigzag((int64_t)((uint64_t)t - (uint64_t)base_t)));
     put_be64(p + n, v);
     p[n + 8] = 0;
     b->n += n + 8;
 }
-void record_histogram_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref, int64_t t,
-                           const struct int_histogram *h, const struct float_histogram *fh);
-void record_exemplar_item(struct buf *b, uint64_t ref0, int64_t t0, uint64_t ref,
-                          const struct exemplar *e);
+void record_histogram_item(struct buf *b, uint64_t base_ref, int64_t base_t, uint64_t ref,
+                           int64_t t, const struct int_histogram *h,
+                           const struct float_histogram *fh);
+void record_exemplar_item(struct buf *b, uint64_t base_ref, int64_t base_t, uint64_t ref,
+                          const struct exemplar *exemplar);
 void record_tombstone_item(struct buf *b, uint64_t ref, struct interval i);
-void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *m);
+void record_metadata_item(struct buf *b, uint64_t ref, const struct series_metadata *metadata);
 void record_marker_item(struct buf *b, uint64_t ref, uint64_t chunk_ref);
 
 /* Copies metadata and its strings into one allocation, which the caller frees with mem_free(). */
-struct series_metadata *record_metadata_dup(const struct series_metadata *m);
+struct series_metadata *record_metadata_dup(const struct series_metadata *metadata);
 
 /* The following functions encode and decode parts of records that chunk snapshots also use. The
  * decoders allocate in the arena and mark the cursor as bad on malformed input. */
 void record_put_labels(struct buf *b, struct labels ls);
-bool record_read_labels(struct cursor *c, struct arena *a, struct labels *out);
+bool record_read_labels(struct cursor *c, struct arena *arena, struct labels *out);
 void record_put_histogram(struct buf *b, const struct int_histogram *h,
                           const struct float_histogram *fh);
-struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *a);
-struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *a);
+struct int_histogram *record_read_int_histogram(struct cursor *c, struct arena *arena);
+struct float_histogram *record_read_float_histogram(struct cursor *c, struct arena *arena);
 
 #endif

@@ -1,5 +1,5 @@
 /* Records which time range each part of a WAL covers, so that a checkpoint can drop or copy records
- * without decoding them. The time index of a WAL, stored as a sorted array of stretches. Adding a
+ * without decoding them. The index is a sorted array of stretches. Adding a
  * record takes amortized constant time, because it either falls into the last stretch or starts a
  * new one. Lookups use binary search. */
 #include "tsdb/wal/times_int.h"
@@ -13,45 +13,45 @@ static bool is_before(const struct wal_stretch *s, uint32_t segment, uint32_t nu
     return s->segment != segment ? s->segment < segment : s->number < number;
 }
 
-void wal_times_add(struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds bounds)
+void wal_times_add(struct wal_times *times, uint32_t segment, uint64_t at, struct wal_bounds bounds)
 {
     uint32_t number = (uint32_t)(at / WAL_STRETCH_BYTES);
-    if (t->n == 0 || is_before(&t->v[t->n - 1], segment, number)) {
-        MEM_RESERVE(t->v, t->capacity, t->n + 1);
-        t->v[t->n++] = (struct wal_stretch){ segment, number, WAL_BOUNDS_NONE };
+    if (times->n == 0 || is_before(&times->v[times->n - 1], segment, number)) {
+        MEM_RESERVE(times->v, times->capacity, times->n + 1);
+        times->v[times->n++] = (struct wal_stretch){ segment, number, WAL_BOUNDS_NONE };
     }
 
-    struct wal_stretch *last = &t->v[t->n - 1];
+    struct wal_stretch *last = &times->v[times->n - 1];
     ASSERT(last->segment == segment && last->number == number);
     if (bounds.mint <= bounds.maxt)
         wal_bounds_join(&last->bounds, bounds);
 }
 
-struct wal_bounds wal_times_get(const struct wal_times *t, uint32_t segment, uint64_t at)
+struct wal_bounds wal_times_get(const struct wal_times *times, uint32_t segment, uint64_t at)
 {
     uint32_t number = (uint32_t)(at / WAL_STRETCH_BYTES);
-    size_t low = 0, high = t->n;
+    size_t low = 0, high = times->n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        if (is_before(&t->v[mid], segment, number))
+        if (is_before(&times->v[mid], segment, number))
             low = mid + 1;
         else
             high = mid;
     }
 
-    if (low < t->n && t->v[low].segment == segment && t->v[low].number == number)
-        return t->v[low].bounds;
+    if (low < times->n && times->v[low].segment == segment && times->v[low].number == number)
+        return times->v[low].bounds;
     return WAL_BOUNDS_UNKNOWN;
 }
 
-void wal_times_forget(struct wal_times *t, uint32_t below)
+void wal_times_forget(struct wal_times *times, uint32_t below)
 {
     size_t n = 0;
-    while (n < t->n && t->v[n].segment < below)
+    while (n < times->n && times->v[n].segment < below)
         n++;
     if (n)
-        memmove(t->v, t->v + n, (t->n - n) * sizeof *t->v);
-    t->n -= n;
+        memmove(times->v, times->v + n, (times->n - n) * sizeof *times->v);
+    times->n -= n;
 }
 
 void wal_times_copy(const struct wal_times *from, struct wal_times *to)
@@ -59,8 +59,8 @@ void wal_times_copy(const struct wal_times *from, struct wal_times *to)
     *to = (struct wal_times){ mem_dup(from->v, from->n * sizeof *from->v), from->n, from->n };
 }
 
-void wal_times_deinit(struct wal_times *t)
+void wal_times_deinit(struct wal_times *times)
 {
-    mem_free(t->v);
-    *t = (struct wal_times){ 0 };
+    mem_free(times->v);
+    *times = (struct wal_times){ 0 };
 }

@@ -7,6 +7,8 @@
 #ifndef TOCSIN_TSDB_WAL_TIMES_INT_H
 #define TOCSIN_TSDB_WAL_TIMES_INT_H
 
+#include "base/minmax.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -18,15 +20,15 @@ struct wal_bounds { /* An inclusive time range. It is empty if mint > maxt. */
 };
 #define WAL_BOUNDS_NONE    ((struct wal_bounds){ INT64_MAX, INT64_MIN })
 #define WAL_BOUNDS_UNKNOWN ((struct wal_bounds){ INT64_MIN, INT64_MAX })
-static inline void wal_bounds_add(struct wal_bounds *b, int64_t t)
+static inline void wal_bounds_add(struct wal_bounds *bounds, int64_t t)
 {
-    b->mint = t < b->mint ? t : b->mint;
-    b->maxt = t > b->maxt ? t : b->maxt;
+    bounds->mint = min_i64(t, bounds->mint);
+    bounds->maxt = max_i64(t, bounds->maxt);
 }
-static inline void wal_bounds_join(struct wal_bounds *b, struct wal_bounds more)
+static inline void wal_bounds_join(struct wal_bounds *bounds, struct wal_bounds more)
 {
-    b->mint = more.mint < b->mint ? more.mint : b->mint;
-    b->maxt = more.maxt > b->maxt ? more.maxt : b->maxt;
+    bounds->mint = min_i64(more.mint, bounds->mint);
+    bounds->maxt = max_i64(more.maxt, bounds->maxt);
 }
 
 struct wal_stretch {
@@ -40,19 +42,20 @@ struct wal_times {
 
 /* Adds the time range of a record that starts at byte `at` of the segment. Records must be added in
  * WAL order. */
-void wal_times_add(struct wal_times *t, uint32_t segment, uint64_t at, struct wal_bounds bounds);
+void wal_times_add(struct wal_times *times, uint32_t segment, uint64_t at,
+                   struct wal_bounds bounds);
 
 /* Returns the range of the stretch that contains the position, or WAL_BOUNDS_UNKNOWN if it has no
  * entry. */
-struct wal_bounds wal_times_get(const struct wal_times *t, uint32_t segment, uint64_t at);
+struct wal_bounds wal_times_get(const struct wal_times *times, uint32_t segment, uint64_t at);
 
 /* Removes the entries of segments whose number is less than `below`. */
-void wal_times_forget(struct wal_times *t, uint32_t below);
+void wal_times_forget(struct wal_times *times, uint32_t below);
 
 /* Initializes *to with a copy, which the caller releases. */
 void wal_times_copy(const struct wal_times *from, struct wal_times *to);
 
 /* Frees the entries and leaves the index empty. */
-void wal_times_deinit(struct wal_times *t);
+void wal_times_deinit(struct wal_times *times);
 
 #endif

@@ -7,11 +7,11 @@
  *   corruption.
  * - C2: Each check reads the new part of the current segment, which detects truncation and
  *   replacement. The whole segment is read at intervals that average out to CHECK_BYTES per check.
- * - C3: Every check reports the same corruption again until wal_truncate() has removed the segment.
- */
+ * - C3: Every check reports the same corruption again until wal_truncate() has removed the segment. */
 #include "tsdb/wal/wal_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/crc.h"
 
 /* Reading this much takes a few milliseconds. At one check per minute, a full segment is verified
@@ -40,8 +40,7 @@ static enum check_result read_back(struct fs *fs, struct str path, struct wal_su
 
     uint8_t *p = mem_alloc(READ_BYTES);
     for (size_t got; from.bytes < to.bytes; from.bytes += got) {
-        size_t n =
-            to.bytes - from.bytes < READ_BYTES ? (size_t)(to.bytes - from.bytes) : READ_BYTES;
+        size_t n = (size_t)min_u64(to.bytes - from.bytes, READ_BYTES);
         if (!fs->read(fs, f, from.bytes, p, n, &got, &err) || got < n)
             break;
         from.crc = crc32c(from.crc, p, got);
@@ -52,65 +51,74 @@ static enum check_result read_back(struct fs *fs, struct str path, struct wal_su
     return from.bytes == to.bytes && from.crc == to.crc ? CHECK_INTACT : CHECK_CORRUPT;
 }
 
-static enum check_result check_finished(struct fs *fs, struct str path, struct wal_finished *f)
+static enum check_result check_finished(struct fs *fs, struct str path,
+                                        struct wal_finished *finished)
 {
     struct fs_stat st;
     struct err err = { 0 };
 
     if (!fs->stat(fs, path, &st, &err))
         return result_for_error(&err);
-    if (st.size_bytes != f->sum.bytes)
+    if (st.size_bytes != finished->sum.bytes)
         return CHECK_CORRUPT;
-    if (st.mtime_ms == f->mtime_ms)
+    if (st.mtime_ms == finished->mtime_ms)
         return CHECK_INTACT;
 
-    enum check_result v =
-        f->inherited ? CHECK_CORRUPT : read_back(fs, path, (struct wal_sum){ 0 }, f->sum);
-    if (v == CHECK_INTACT)
-        f->mtime_ms = st.mtime_ms;
-    return v;
+    enum check_result result = finished->inherited
+                                   ? CHECK_CORRUPT
+                                   : read_back(fs, path, (struct wal_sum){ 0 }, finished->sum);
+    if (result == CHECK_INTACT)
+        finished->mtime_ms = st.mtime_ms;
+    return result;
 }
 
-static enum check_result check_current(struct wal *w, struct str path, struct wal_sum now,
+static enum check_result check_current(struct wal *wal, struct str path, struct wal_sum written,
                                        enum wal_check how)
 {
-    if (how == WAL_CHECK_FINAL || w->checked.segment != now.segment ||
-        ++w->checks % (now.bytes / CHECK_BYTES + 1) == 0)
-        w->checked = (struct wal_sum){ 0 };
+    bool from_start = how == WAL_CHECK_FINAL || wal->checked.segment != written.segment;
+    if (!from_start) {
+        wal->checks++;
+        from_start = wal->checks % (written.bytes / CHECK_BYTES + 1) == 0; /* C2 */
+    }
+    if (from_start)
+        wal->checked = (struct wal_sum){ 0 };
 
-    enum check_result v = read_back(w->fs, path, w->checked, now);
-    if (v == CHECK_INTACT)
-        w->checked = now;
-    return v;
+    enum check_result result = read_back(wal->fs, path, wal->checked, written);
+    if (result == CHECK_INTACT)
+        wal->checked = written;
+    return result;
 }
 
-bool wal_find_corruption(struct wal *w, enum wal_check how, uint32_t *segment)
+bool wal_find_corruption(struct wal *wal, enum wal_check how, uint32_t *segment)
 {
-    struct str dir = buf_view(&w->dir.text);
-    mutex_lock(&w->lock);
-    const struct wal_sum now = { w->segment, w->crc, w->at };
-    size_t n = w->finished_count;
-    mutex_unlock(&w->lock);
+    struct str dir = buf_view(&wal->dir.text);
+    mutex_lock(&wal->lock);
+    const struct wal_sum written = { wal->segment, wal->crc, wal->at };
+    size_t n = wal->finished_count;
+    mutex_unlock(&wal->lock);
 
-    *segment = now.segment;
-    bool found = check_current(w, WAL_SEGMENT_PATH(dir, now.segment), now, how) == CHECK_CORRUPT;
+    *segment = written.segment;
+    bool found =
+        check_current(wal, WAL_SEGMENT_PATH(dir, written.segment), written, how) == CHECK_CORRUPT;
 
-    while (!found && n-- > 0) {
+    while (!found && n > 0) {
+        n--;
         /* The lock is needed because finishing a segment may reallocate the array. */
-        mutex_lock(&w->lock);
-        struct wal_finished f = w->finished[n];
-        mutex_unlock(&w->lock);
-        ASSERT(f.sum.segment < now.segment);
+        mutex_lock(&wal->lock);
+        struct wal_finished finished = wal->finished[n];
+        mutex_unlock(&wal->lock);
+        ASSERT(finished.sum.segment < written.segment);
 
-        *segment = f.sum.segment;
-        found = check_finished(w->fs, WAL_SEGMENT_PATH(dir, *segment), &f) == CHECK_CORRUPT;
+        *segment = finished.sum.segment;
+        found =
+            check_finished(wal->fs, WAL_SEGMENT_PATH(dir, *segment), &finished) == CHECK_CORRUPT;
 
-        mutex_lock(&w->lock);
+        mutex_lock(&wal->lock);
 
         /* Only this thread removes entries. */
-        ASSERT(w->finished[n].sum.segment == f.sum.segment);
-        w->finished[n] = f;
-        mutex_unlock(&w->lock);
+        ASSERT(wal->finished[n].sum.segment == finished.sum.segment);
+        wal->finished[n] = finished;
+        mutex_unlock(&wal->lock);
     }
     return found;
 }

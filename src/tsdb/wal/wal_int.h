@@ -23,6 +23,9 @@
 /* The limit for the decompressed size of a record. */
 #define WAL_RECORD_BYTES_MAX (512u << 20)
 
+/* A fragment header is one byte for the type and the compression, a 16-bit length and a CRC-32C. */
+enum wal_fragment { FRAGMENT_PAD, FRAGMENT_FULL, FRAGMENT_FIRST, FRAGMENT_MIDDLE, FRAGMENT_LAST };
+#define WAL_FRAGMENT_TYPE_MASK 7u
 enum wal_compression { WAL_PLAIN = 0, WAL_SNAPPY = 0x08, WAL_ZSTD = 0x10 };
 
 /* ---- segments of a directory ---- */
@@ -41,7 +44,7 @@ MUST_CHECK bool wal_segments_list(struct fs *fs, struct str dir, struct wal_segm
 /* Like wal_segments_list(), but allows gaps. */
 MUST_CHECK bool wal_segments_list_with_gaps(struct fs *fs, struct str dir, struct wal_segments *out,
                                             struct err *err);
-void wal_segments_deinit(struct wal_segments *s);
+void wal_segments_deinit(struct wal_segments *segments);
 #define WAL_SEGMENT_PATH(dir, number) PATH("%.*s/%08u", STR_ARG(dir), (uint32_t)(number))
 
 /* ---- reading ---- */
@@ -55,9 +58,9 @@ struct wal_reader {
     uint64_t offset;     /* The offset of the next fragment. */
     uint64_t record_at;  /* The offset at which the most recent record starts. */
     uint64_t record_end; /* The end of the last complete record in this segment. */
-    uint8_t *page;       /* The read buffer. */
-    uint64_t buffer_at;  /* The file offset of the buffer. */
-    size_t buffer_n;
+    uint8_t *buffer;
+    uint64_t buffer_at; /* The file offset of the buffer. */
+    size_t buffer_bytes;
     bool file_ended;
     struct buf joined, plain; /* The reassembled fragments, and the decompressed record. */
     bool in_record;
@@ -66,29 +69,29 @@ struct wal_reader {
 
 /* Opens a reader for the segments first to last, starting at byte `offset` of the first. dir must
  * stay valid until wal_reader_close(). */
-MUST_CHECK bool wal_reader_open(struct wal_reader *r, struct fs *fs, struct str dir, uint32_t first,
-                                uint32_t last, uint64_t offset, struct err *err);
+MUST_CHECK bool wal_reader_open(struct wal_reader *reader, struct fs *fs, struct str dir,
+                                uint32_t first, uint32_t last, uint64_t offset, struct err *err);
 
 /* Returns the next record, decompressed and valid until the next call. Sets *got to false at the
- * end. ERR_CORRUPT means that r->segment is corrupt after r->record_end; other codes are I/O
- * errors. */
-MUST_CHECK bool wal_reader_next(struct wal_reader *r, struct str *record, bool *got,
+ * end. ERR_CORRUPT means that reader->segment is corrupt after reader->record_end; other codes are
+ * I/O errors. */
+MUST_CHECK bool wal_reader_next(struct wal_reader *reader, struct str *record, bool *got,
                                 struct err *err);
 
-/* Like wal_reader_next(), but leaves the record compressed as r->compression indicates. */
-MUST_CHECK bool wal_reader_next_packed(struct wal_reader *r, struct str *packed, bool *got,
+/* Like wal_reader_next(), but leaves the record compressed as reader->compression indicates. */
+MUST_CHECK bool wal_reader_next_packed(struct wal_reader *reader, struct str *packed, bool *got,
                                        struct err *err);
 
 /* Returns the type byte of the most recent record without decompressing it, or 0 if that is not
  * possible. */
-uint8_t wal_reader_type(const struct wal_reader *r, struct str packed);
+uint8_t wal_reader_type(const struct wal_reader *reader, struct str packed);
 
 /* Replaces *record, the most recent record, by its decompressed form. Fails with ERR_CORRUPT. */
-MUST_CHECK bool wal_reader_unpack(struct wal_reader *r, struct str *record, struct err *err);
-void wal_reader_close(struct wal_reader *r);
+MUST_CHECK bool wal_reader_unpack(struct wal_reader *reader, struct str *record, struct err *err);
+void wal_reader_close(struct wal_reader *reader);
 
 /* Discards the read-ahead buffer. Call it when the segment has grown. */
-void wal_reader_refresh(struct wal_reader *r);
+void wal_reader_refresh(struct wal_reader *reader);
 
 /* Truncates a corrupt segment to record_end and removes all later segments. Both values come from
  * the reader that failed. The segment is not padded to a full page, because a full disk is the
@@ -121,25 +124,26 @@ struct wal {
     uint64_t at;        /* The number of bytes written to it. */
     uint32_t crc;       /* The CRC-32C of those bytes. */
     struct buf pending; /* Framed records that are not yet written. */
-    uint64_t segment_bytes;
-    uint64_t pending_max_bytes;
-    uint64_t write_bytes;
+    uint64_t segment_bytes, pending_max_bytes, write_bytes; /* See struct wal_options. */
     struct wal_times times;
-    uint32_t skip;               /* The number of batches until the next retry while stalled. */
+    uint32_t batches_until_retry; /* Used while the WAL is stalled. */
+
     struct fs_file *unsynced[8]; /* Finished segments that wal_maintain() has to sync. */
     size_t unsynced_count;
 
-    /* The segments [left_first, left_end) were left by an earlier process and may be unsynced.
-     * wal_maintain() syncs them. */
-    uint32_t left_first, left_end;
+    /* The segments [inherited_first, inherited_end) were left by an earlier process and may be
+     * unsynced. wal_maintain() syncs them. */
+    uint32_t inherited_first, inherited_end;
+
     struct wal_finished *finished; /* In ascending order. */
     size_t finished_count, finished_capacity;
 
     /* The prefix of the current segment that wal_find_corruption() has verified. */
     struct wal_sum checked;
     uint64_t checks;
-    _Atomic uint32_t current_segment;
-    _Atomic bool is_stalled; /* The last write failed. Changed only under the lock. */
+
+    _Atomic uint32_t current_segment; /* A copy of `segment` that needs no lock. */
+    _Atomic bool is_stalled;          /* The last write failed. Changed only under the lock. */
     struct wal_stats stats;
     struct err last_error;
 };
@@ -156,12 +160,12 @@ struct wal_options {
 };
 
 /* Opens dir for writing, creating it if necessary, and starts a new segment after the last segment
- * and the last checkpoint. o may be NULL. On failure, w needs no cleanup. */
-MUST_CHECK bool wal_open(struct wal *w, struct fs *fs, struct str dir, const struct wal_options *o,
-                         struct err *err);
+ * and the last checkpoint. options may be NULL. On failure, wal needs no cleanup. */
+MUST_CHECK bool wal_open(struct wal *wal, struct fs *fs, struct str dir,
+                         const struct wal_options *options, struct err *err);
 
-/* Pads the last page, syncs the files and releases w. Write errors are ignored. */
-void wal_close(struct wal *w);
+/* Pads the last page, syncs the files and releases wal. Write errors are ignored. */
+void wal_close(struct wal *wal);
 
 struct wal_item {
     struct str bytes;
@@ -176,29 +180,29 @@ struct wal_item wal_pack(struct str record, enum wal_compression how, struct buf
 /* Appends a batch of records. If the write fails, the batch is buffered and the call still
  * succeeds. It fails with ERR_LIMIT, and accepts no record of the batch, if the buffer is full as
  * well. */
-MUST_CHECK bool wal_log(struct wal *w, const struct wal_item *items, size_t n, struct err *err);
+MUST_CHECK bool wal_log(struct wal *wal, const struct wal_item *items, size_t n, struct err *err);
 
 /* Finishes the current segment and starts the next one. */
-MUST_CHECK bool wal_cut(struct wal *w, struct err *err);
+MUST_CHECK bool wal_cut(struct wal *wal, struct err *err);
 
 /* Writes the buffered records. Returns false if the write fails. */
-MUST_CHECK bool wal_flush(struct wal *w, struct err *err);
+MUST_CHECK bool wal_flush(struct wal *wal, struct err *err);
 
 /* Writes the buffered records, and syncs finished segments and those that existed at wal_open().
  * Returns false if the write fails or one of the latter cannot be synced. */
-bool wal_maintain(struct wal *w, struct err *err);
+bool wal_maintain(struct wal *wal, struct err *err);
 
 /* Returns the position of the next record, counting buffered records. */
-void wal_position(struct wal *w, uint32_t *segment, uint64_t *offset);
+void wal_position(struct wal *wal, uint32_t *segment, uint64_t *offset);
 
 /* Returns the current segment and the number of bytes that have been written to its file. */
-void wal_written(struct wal *w, uint32_t *segment, uint64_t *bytes);
+void wal_written(struct wal *wal, uint32_t *segment, uint64_t *bytes);
 
 /* Copies the time index to *out, which the caller releases. */
-void wal_times_now(struct wal *w, struct wal_times *out);
+void wal_times_now(struct wal *wal, struct wal_times *out);
 
 /* Removes the segments whose number is less than `number`. */
-MUST_CHECK bool wal_truncate(struct wal *w, uint32_t number, struct err *err);
+MUST_CHECK bool wal_truncate(struct wal *wal, uint32_t number, struct err *err);
 
 /* A periodic check spreads the reading over several calls. The final check, at shutdown, reads the
  * whole current segment. */
@@ -206,7 +210,7 @@ enum wal_check { WAL_CHECK_PERIODIC, WAL_CHECK_FINAL };
 
 /* Finds the newest segment that is missing or differs from what was written. Returns false if there
  * is none or the files cannot be examined. Must be called on the thread that truncates the WAL. */
-bool wal_find_corruption(struct wal *w, enum wal_check how, uint32_t *segment);
+bool wal_find_corruption(struct wal *wal, enum wal_check how, uint32_t *segment);
 
 /* Returns the total size of the files in dir and its direct subdirectories. Errors are ignored. */
 uint64_t wal_dir_bytes(struct fs *fs, struct str dir);

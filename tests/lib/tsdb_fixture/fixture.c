@@ -401,9 +401,9 @@ static void head(void)
         buf_printf(&out, " from %s to %s", store_time(h->mint), store_time(h->maxt));
     if (h->min_valid > INT64_MIN + 1)
         buf_printf(&out, ", valid from %s", store_time(h->min_valid));
-    if (h->ooo_maxt != TIME_NONE_MAX)
-        buf_printf(&out, ", late ones from %s to %s", store_time(h->ooo_mint),
-                   store_time(h->ooo_maxt));
+    if (h->ooo.maxt != TIME_NONE_MAX)
+        buf_printf(&out, ", late ones from %s to %s", store_time(h->ooo.mint),
+                   store_time(h->ooo.maxt));
     if (h->free_count)
         buf_printf(&out, ", %zu slots free", h->free_count);
     buf_c(&out, tsdb_wants_maintenance(store.db) ? ", wants maintenance" : "");
@@ -421,7 +421,7 @@ static void kept(void)
     for (size_t i = 0; i < STRIPES; i++)
         pushed_out += h->stripes[i].old_count;
     scenario_print("%zu commits in series and %zu beside them, %zu dropped files, %zu references",
-                   commits, pushed_out, h->mapper.dropped_count, (size_t)h->kept_refs.count);
+                   commits, pushed_out, h->mapper.dropped_count, (size_t)h->gc.kept_refs.count);
 }
 
 static void blocks(void)

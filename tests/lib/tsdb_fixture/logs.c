@@ -52,12 +52,12 @@ static void write_item(struct buf *out, const struct record *r, size_t i)
                    store_time(r->tombstones[i].interval.mint),
                    store_time(r->tombstones[i].interval.maxt));
     else if (r->type == RECORD_EXEMPLARS)
-        write_exemplar(out, r->exemplars[i].ref, &r->exemplars[i].e);
+        write_exemplar(out, r->exemplars[i].ref, &r->exemplars[i].exemplar);
     else if (r->type == RECORD_MMAP_MARKERS)
         buf_printf(out, " %llu@%u:%u", (unsigned long long)r->markers[i].ref,
                    (uint32_t)(r->markers[i].chunk_ref >> 32), (uint32_t)r->markers[i].chunk_ref);
     else if (r->type == RECORD_METADATA)
-        write_metadata(out, r->metadata[i].ref, &r->metadata[i].m);
+        write_metadata(out, r->metadata[i].ref, &r->metadata[i].metadata);
     else
         write_sample(out, r->histograms[i].ref,
                      (struct raw_sample){ .t = r->histograms[i].t,

@@ -159,7 +159,7 @@ static void tsdb_fails_when_appenders_or_series_ids_are_exhausted(void **state)
     struct appender *a, *other;
     struct err err = { 0 };
     (void)state;
-    w.db->head.appenders_made = UNLOGGED_UNASSIGNED - 3;
+    w.db->head.appenders.created = UNLOGGED_UNASSIGNED - 3;
     assert_true(storage_appender(tsdb_storage(w.db), NULL, &a, &err));
     for (int i = 0; i < 3; i++) {
         assert_false(storage_appender(tsdb_storage(w.db), NULL, &other, &err));
@@ -189,7 +189,7 @@ static void label_hash_collision_creates_separate_series(void **state)
     (void)state;
     struct head_series *s = head_series_get(h, (struct labels){ v, 2 }, 0, true, &created, &slot);
     for (size_t i = 0; i < ARRAY_LEN(others); i++) {
-        s->hash = labels_hash32(others[i]);
+        s->hash = memindex_hash_labels(others[i]);
         memindex_add(&h->index, 0, s->hash, NULL, 0);
         assert_null(head_series_get(h, others[i], 0, false, &created, &slot));
         assert_false(created);

@@ -117,7 +117,8 @@ static void head_reader_sees_completed_commits_across_id_wraparound(void **state
             check_commits(&m);
             check_users(&m, m.epoch - rng_below(&r, 2), (int64_t)rng_below(&r, 5));
         }
-        m.iso.readers = m.iso.appenders = NULL;
+        LIST_INIT(&m.iso.readers);
+        LIST_INIT(&m.iso.appenders);
         isolation_deinit(&m.iso);
     }
 }

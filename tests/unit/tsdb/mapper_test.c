@@ -285,7 +285,7 @@ static void head_chunk_file_is_synced_before_next_is_created(void **state)
     (void)state;
     assert_true(start(false));
     assert_true(memfs_fs(disk)->sync_dir(memfs_fs(disk), STR("."), &err));
-    m.file_bytes = 8 + CHUNK_BYTES + 3 + 34;
+    m.file_bytes_max = 8 + CHUNK_BYTES + 3 + 34;
     put(3);
     assert_true(mapper_flush(&m, &err));
     assert_int_equal(put(3), at(1, 8 + CHUNK_BYTES));

@@ -275,14 +275,14 @@ static void label_hash_depends_on_every_name_and_value(void **state)
                                { STR("a"), STR("b") },
                                { STR("a"), STR("b") } };
     (void)state;
-    assert_int_equal(labels_hash32((struct labels){ v, 1 }),
-                     labels_hash32((struct labels){ v + 4, 1 }));
-    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }),
-                         labels_hash32((struct labels){ v + 1, 1 }));
-    assert_int_not_equal(labels_hash32((struct labels){ v, 1 }),
-                         labels_hash32((struct labels){ v + 2, 1 }));
-    assert_int_not_equal(labels_hash32((struct labels){ v, 2 }),
-                         labels_hash32((struct labels){ v + 3, 2 }));
+    assert_int_equal(memindex_hash_labels((struct labels){ v, 1 }),
+                     memindex_hash_labels((struct labels){ v + 4, 1 }));
+    assert_int_not_equal(memindex_hash_labels((struct labels){ v, 1 }),
+                         memindex_hash_labels((struct labels){ v + 1, 1 }));
+    assert_int_not_equal(memindex_hash_labels((struct labels){ v, 1 }),
+                         memindex_hash_labels((struct labels){ v + 2, 1 }));
+    assert_int_not_equal(memindex_hash_labels((struct labels){ v, 2 }),
+                         memindex_hash_labels((struct labels){ v + 3, 2 }));
 }
 
 int main(void)

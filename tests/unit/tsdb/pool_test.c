@@ -20,24 +20,24 @@ static void head_allocator_uses_smallest_fitting_size_class(void **state)
     size_t got;
     (void)state;
     memset(&p, 0xa5, sizeof p);
-    pool_init(&p);
-    pool_free(&p, NULL, 16);
+    head_pool_init(&p);
+    head_pool_free(&p, NULL, 16);
     for (size_t size = 0, k = 0; size <= POOL_BLOCK_MAX + 1; size++) {
         k += size > classes[k];
-        void *first = pool_alloc(&p, size, &got), *second = pool_alloc(&p, size, &got);
+        void *first = head_pool_alloc(&p, size, &got), *second = head_pool_alloc(&p, size, &got);
         assert_int_equal(got, classes[k]);
         memset(second, 1, got);
-        pool_free(&p, first, got);
-        pool_free(&p, second, got);
+        head_pool_free(&p, first, got);
+        head_pool_free(&p, second, got);
         if (size <= POOL_BLOCK_MAX) {
-            assert_ptr_equal(pool_alloc(&p, size, &got), second);
-            assert_ptr_equal(pool_alloc(&p, size, &got), first);
-            pool_free(&p, first, got);
-            pool_free(&p, second, got);
+            assert_ptr_equal(head_pool_alloc(&p, size, &got), second);
+            assert_ptr_equal(head_pool_alloc(&p, size, &got), first);
+            head_pool_free(&p, first, got);
+            head_pool_free(&p, second, got);
         }
     }
     assert_int_equal(p.slabs_count, POOL_CLASSES);
-    pool_deinit(&p);
+    head_pool_deinit(&p);
 }
 
 static void head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib(void **state)
@@ -52,9 +52,9 @@ static void head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib(void **st
     struct pool p;
     size_t got;
     (void)state;
-    pool_init(&p);
+    head_pool_init(&p);
     for (size_t i = 0; i < ALL; i++) {
-        blocks[i] = pool_alloc(&p, 1024, &got);
+        blocks[i] = head_pool_alloc(&p, 1024, &got);
         blocks[i][0] = blocks[i][1024 / sizeof(size_t) - 1] = i;
         assert_int_equal((uintptr_t)blocks[i] % POOL_LINE, 0);
         assert_int_equal(p.slabs_count, i < SMALL ? i / PER_SLAB + 1 : 65 + (i - SMALL) / PER_HUGE);
@@ -62,7 +62,7 @@ static void head_allocator_fills_slabs_and_uses_huge_pages_after_4_mib(void **st
     for (size_t i = 0; i < ALL; i++)
         assert_true(blocks[i][0] == i && blocks[i][1024 / sizeof(size_t) - 1] == i);
     assert_int_equal((uintptr_t)p.slabs[64] % MEM_HUGE_BYTES, 0);
-    pool_deinit(&p);
+    head_pool_deinit(&p);
 }
 
 static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **state)
@@ -70,7 +70,7 @@ static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **stat
     uint8_t bytes[700], copy[sizeof bytes];
     struct pool p;
     (void)state;
-    pool_init(&p);
+    head_pool_init(&p);
     for (size_t step = 2; step < 300; step++) {
         struct piece *newest = NULL;
         for (size_t had = 0, at = 0; at + step <= sizeof bytes;
@@ -92,7 +92,7 @@ static void head_chunk_buffer_grows_by_any_step_and_frees_everything(void **stat
     }
     assert_int_equal(p.classes[3].slab_left, SLAB_BYTES - POOL_LINE);
     assert_int_equal(p.classes[7].slab_left, SLAB_BYTES - 6 * 2 * POOL_LINE);
-    pool_deinit(&p);
+    head_pool_deinit(&p);
 }
 
 int main(void)

@@ -174,7 +174,7 @@ static void table_init(struct table *t, struct rng *r)
                 (struct label){ str_c(names[k]), str_c(values[rng_below(r, ARRAY_LEN(values))]) };
         t->sets[i] = labels_normalize(t->labels[i], n);
         memindex_intern(&t->ix, t->sets[i], t->pairs[i]);
-        memindex_add(&t->ix, i, labels_hash32(t->sets[i]), t->pairs[i], t->sets[i].n);
+        memindex_add(&t->ix, i, memindex_hash_labels(t->sets[i]), t->pairs[i], t->sets[i].n);
     }
 }
 
@@ -247,7 +247,7 @@ static void removed_series_leave_nothing_in_the_head_index(void **state)
     table_init(&t, &r);
     for (uint32_t i = 0; i < SERIES; i++) {
         if (i % 2)
-            memindex_remove(&t.ix, i, i, labels_hash32(t.sets[i]), t.pairs[i], t.sets[i].n);
+            memindex_remove(&t.ix, i, i, memindex_hash_labels(t.sets[i]), t.pairs[i], t.sets[i].n);
     }
     memindex_sweep(&t.ix);
     struct arena a;
@@ -261,7 +261,7 @@ static void removed_series_leave_nothing_in_the_head_index(void **state)
     }
     assert_int_equal(left, SERIES / 2);
     for (uint32_t i = 0; i < SERIES; i += 2) {
-        memindex_remove(&t.ix, i, i, labels_hash32(t.sets[i]), t.pairs[i], t.sets[i].n);
+        memindex_remove(&t.ix, i, i, memindex_hash_labels(t.sets[i]), t.pairs[i], t.sets[i].n);
         memindex_release_symbols(&t.ix, t.pairs[i], t.sets[i].n);
         memindex_release_symbols(&t.ix, t.pairs[i + 1], t.sets[i + 1].n);
     }

@@ -68,15 +68,15 @@ static void write_item(struct buf *out, struct record *r, size_t i)
         buf_printf(out, " %d@%d..%d", (int)r->tombstones[i].ref,
                    (int)r->tombstones[i].interval.mint, (int)r->tombstones[i].interval.maxt);
     } else if (r->type == RECORD_EXEMPLARS) {
-        assert_true(r->exemplars[i].e.has_t);
-        buf_printf(out, " %d@%d=%g", (int)r->exemplars[i].ref, (int)r->exemplars[i].e.t,
-                   r->exemplars[i].e.value);
-        labels_write(out, r->exemplars[i].e.labels);
+        assert_true(r->exemplars[i].exemplar.has_t);
+        buf_printf(out, " %d@%d=%g", (int)r->exemplars[i].ref, (int)r->exemplars[i].exemplar.t,
+                   r->exemplars[i].exemplar.value);
+        labels_write(out, r->exemplars[i].exemplar.labels);
     } else if (r->type == RECORD_MMAP_MARKERS) {
         buf_printf(out, " %d@%llx", (int)r->markers[i].ref,
                    (unsigned long long)r->markers[i].chunk_ref);
     } else if (r->type == RECORD_METADATA) {
-        const struct series_metadata *m = &r->metadata[i].m;
+        const struct series_metadata *m = &r->metadata[i].metadata;
         assert_true(m->unit.p && m->help.p);
         buf_printf(out, " %d@%d/%.*s/%.*s", (int)r->metadata[i].ref, m->type, STR_ARG(m->unit),
                    STR_ARG(m->help));
@@ -117,11 +117,11 @@ static void encode_item(struct buf *b, const struct record *r, size_t i)
     else if (r->type == RECORD_TOMBSTONES)
         record_tombstone_item(b, r->tombstones[i].ref, r->tombstones[i].interval);
     else if (r->type == RECORD_EXEMPLARS)
-        record_exemplar_item(b, 5, 100, r->exemplars[i].ref, &r->exemplars[i].e);
+        record_exemplar_item(b, 5, 100, r->exemplars[i].ref, &r->exemplars[i].exemplar);
     else if (r->type == RECORD_MMAP_MARKERS)
         record_marker_item(b, r->markers[i].ref, r->markers[i].chunk_ref);
     else if (r->type == RECORD_METADATA)
-        record_metadata_item(b, r->metadata[i].ref, &r->metadata[i].m);
+        record_metadata_item(b, r->metadata[i].ref, &r->metadata[i].metadata);
     else
         record_histogram_item(b, 5, 100, r->histograms[i].ref, r->histograms[i].t,
                               r->histograms[i].h, r->histograms[i].fh);

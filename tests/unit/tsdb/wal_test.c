@@ -571,9 +571,9 @@ static struct kept kept_in(struct memfs *m, struct str dir, int64_t mint)
         assert_true(record_decode(&rec, bytes, &err));
         k.records++;
         for (size_t i = 0; i < rec.n; i++) {
-            int64_t t = rec.type == RECORD_SAMPLES ? rec.samples[i].t : rec.exemplars[i].e.t;
-            uint64_t v =
-                rec.type == RECORD_SAMPLES ? rec.samples[i].v : f64_bits(rec.exemplars[i].e.value);
+            int64_t t = rec.type == RECORD_SAMPLES ? rec.samples[i].t : rec.exemplars[i].exemplar.t;
+            uint64_t v = rec.type == RECORD_SAMPLES ? rec.samples[i].v
+                                                    : f64_bits(rec.exemplars[i].exemplar.value);
             uint64_t ref = rec.type == RECORD_SAMPLES ? rec.samples[i].ref : rec.exemplars[i].ref;
             k.n += t >= mint;
             k.sum +=

@@ -9,16 +9,16 @@
 void aggr_chunk_encode(const struct aggr_chunk *c, struct buf *out)
 {
     for (size_t i = 0; i < AGGREGATES; i++) {
-        const struct aggr_part *p = &c->parts[i];
-        if (p->encoding == CHUNK_NONE) {
+        const struct aggr_part *part = &c->parts[i];
+        if (part->encoding == CHUNK_NONE) {
             buf_byte(out, 0);
             continue;
         }
 
-        ASSERT(p->bytes.n > 0);
-        buf_uvarint(out, p->bytes.n);
-        buf_byte(out, (char)p->encoding);
-        buf_str(out, p->bytes);
+        ASSERT(part->bytes.n > 0);
+        buf_uvarint(out, part->bytes.n);
+        buf_byte(out, (char)part->encoding);
+        buf_str(out, part->bytes);
     }
 }
 
@@ -40,31 +40,31 @@ bool aggr_chunk_decode(struct str bytes, struct aggr_chunk *c, struct err *err)
     return !in.bad || err_set(err, ERR_CORRUPT, "aggregate chunk is cut short");
 }
 
-bool aggr_part_read(const struct aggr_part *p, struct columns *out, struct err *err)
+bool aggr_part_read(const struct aggr_part *part, struct columns *out, struct err *err)
 {
     bool ascends;
-    if (p->encoding == CHUNK_NONE)
+    if (part->encoding == CHUNK_NONE)
         return true;
 
-    /* Only counters repeat a timestamp, which chunk_decode() would reject, and they always use XOR.
-     */
-    if (p->encoding != CHUNK_XOR)
-        return chunk_decode(p->encoding, p->bytes, INT64_MIN, INT64_MAX, out, err);
+    /* Only counters repeat a timestamp, which chunk_decode() would reject, and they always use
+     * XOR. */
+    if (part->encoding != CHUNK_XOR)
+        return chunk_decode(part->encoding, part->bytes, INT64_MIN, INT64_MAX, out, err);
 
-    size_t n = chunk_samples(p->encoding, p->bytes);
+    size_t n = chunk_samples(part->encoding, part->bytes);
     if (n == 0)
         return true;
     columns_reserve(out, n);
-    if (!xor_decode((const uint8_t *)p->bytes.p, p->bytes.n, out->t + out->n, out->v + out->n,
+    if (!xor_decode((const uint8_t *)part->bytes.p, part->bytes.n, out->t + out->n, out->v + out->n,
                     &ascends, err))
         return false;
     out->n += n;
     return true;
 }
 
-void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t from)
+void counter_replay_columns(struct counter_replay *replay, struct columns *c, size_t from)
 {
-    struct counter_replay state = *r; /* A local copy stays in registers. */
+    struct counter_replay state = *replay; /* A local copy stays in registers. */
     int64_t *t = c->t;
     double *v = c->v;
     size_t n = from;
@@ -73,7 +73,8 @@ void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t 
         if (LIKELY(state.began && t[i] > state.t && v[i] >= state.last)) {
             state.total += v[i] - state.last;
             state.last = v[i];
-            t[n] = state.t = t[i];
+            state.t = t[i];
+            t[n] = state.t;
             v[n++] = state.total;
         } else if (counter_replay_step(&state, t[i], v[i], &v[n])) {
             t[n++] = state.t;
@@ -81,5 +82,5 @@ void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t 
     }
 
     c->n = n;
-    *r = state;
+    *replay = state;
 }

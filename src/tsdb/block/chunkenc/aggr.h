@@ -54,24 +54,30 @@ struct counter_replay {
 /* Processes one point. Returns true and sets *total to the value at t. Returns false if the point
  * produces no output because it is NaN, is older than the previous one, or is the last raw value of
  * a chunk. */
-static inline bool counter_replay_step(struct counter_replay *r, int64_t t, double v, double *total)
+static inline bool counter_replay_step(struct counter_replay *replay, int64_t t, double v,
+                                       double *total)
 {
-    if (isnan(v) || (r->began && t < r->t))
+    if (isnan(v) || (replay->began && t < replay->t))
         return false;
 
-    bool is_new = !r->began || t > r->t;
+    bool is_new = !replay->began || t > replay->t;
     if (is_new) {
-        r->total = !r->began ? v : v >= r->last ? r->total + (v - r->last) : r->total + v;
-        r->t = t;
-        r->began = true;
-        *total = r->total;
+        if (!replay->began)
+            replay->total = v;
+        else if (v >= replay->last)
+            replay->total += v - replay->last;
+        else
+            replay->total += v; /* The counter was reset. */
+        replay->t = t;
+        replay->began = true;
+        *total = replay->total;
     }
 
-    r->last = v;
+    replay->last = v;
     return is_new;
 }
 
 /* Applies counter_replay_step() in place to the floats from index `from` on. */
-void counter_replay_columns(struct counter_replay *r, struct columns *c, size_t from);
+void counter_replay_columns(struct counter_replay *replay, struct columns *c, size_t from);
 
 #endif

@@ -6,6 +6,8 @@
  *   all 64 bits. */
 #include "tsdb/block/chunkenc/bits_int.h"
 
+#include "base/minmax.h"
+
 const uint8_t varbit_widths[9] = { 0, 3, 6, 9, 12, 18, 25, 56, 64 };
 
 /* Writes the prefix for width class k and then the payload. The prefix is k ones and a zero, or
@@ -23,8 +25,9 @@ void bit_writer_varbit_int(struct bit_writer *w, int64_t v)
 {
     unsigned k = 0;
     if (v != 0) {
-        for (k = 1; k < 8 && !bits_fit(v, varbit_widths[k]); k++)
-            ;
+        k = 1;
+        while (k < 8 && !bits_fit(v, varbit_widths[k]))
+            k++;
     }
     put_class(w, k, (uint64_t)v);
 }
@@ -33,37 +36,38 @@ void bit_writer_varbit_uint(struct bit_writer *w, uint64_t v)
 {
     unsigned k = 0;
     if (v != 0) {
-        for (k = 1; k < 8 && v >> varbit_widths[k] != 0; k++)
-            ;
+        k = 1;
+        while (k < 8 && v >> varbit_widths[k] != 0)
+            k++;
     }
     put_class(w, k, v);
 }
 
 void xor_column_write(struct xor_column *c, struct bit_writer *w, uint64_t v)
 {
-    uint64_t x = v ^ c->v;
+    uint64_t changed = v ^ c->v;
     c->v = v;
-    if (x == 0) {
+    if (changed == 0) {
         bit_writer_put(w, 0, 1);
         return;
     }
 
-    unsigned lead = (unsigned)__builtin_clzll(x), trail = (unsigned)__builtin_ctzll(x);
-    if (lead > 31)
-        lead = 31;
+    unsigned lead = (unsigned)__builtin_clzll(changed);
+    unsigned trail = (unsigned)__builtin_ctzll(changed);
+    lead = min_u32(lead, XOR_LEAD_MAX);
 
     /* Reuse the current window if the changed bits fit into it. */
     if (c->lead != XOR_NO_WINDOW && lead >= c->lead && trail >= c->trail) {
-        bit_writer_put(w, 2, 2);
-        bit_writer_put(w, x >> c->trail, 64u - c->lead - c->trail);
+        bit_writer_put(w, XOR_SAME_WINDOW, XOR_SAME_WINDOW_BITS);
+        bit_writer_put(w, changed >> c->trail, 64u - c->lead - c->trail);
         return;
     }
 
     unsigned meaningful = 64 - lead - trail;
     c->lead = (uint8_t)lead;
     c->trail = (uint8_t)trail;
-    bit_writer_put(w, 3u << 11 | lead << 6 | (meaningful & 63), 13);
-    bit_writer_put(w, x >> trail, meaningful);
+    bit_writer_put(w, xor_new_window(lead, meaningful), XOR_NEW_WINDOW_BITS);
+    bit_writer_put(w, changed >> trail, meaningful);
 }
 
 void xor_column_read(struct xor_column *c, struct bit_reader *r)
@@ -72,8 +76,8 @@ void xor_column_read(struct xor_column *c, struct bit_reader *r)
         return;
 
     if (bit_reader_take(r, 1)) {
-        unsigned lead = (unsigned)bit_reader_take(r, 5),
-                 meaningful = (unsigned)bit_reader_take(r, 6);
+        unsigned lead = (unsigned)bit_reader_take(r, 5);
+        unsigned meaningful = (unsigned)bit_reader_take(r, 6);
         if (meaningful == 0)
             meaningful = 64;
         if (lead + meaningful > 64) {

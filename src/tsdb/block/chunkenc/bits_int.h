@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -18,9 +19,9 @@
 static inline void bits_put56(uint8_t *p, size_t pos, uint64_t v, unsigned n)
 {
     size_t at = pos >> 3;
-    unsigned off = (unsigned)(pos & 7);
-    uint64_t keep = off ? (uint64_t)(p[at] & (0xff00u >> off)) << 56 : 0;
-    put_be64(p + at, keep | (n ? (v << (64 - n)) >> off : 0));
+    unsigned bit_offset = (unsigned)(pos & 7);
+    uint64_t keep = bit_offset ? (uint64_t)(p[at] & (0xff00u >> bit_offset)) << 56 : 0;
+    put_be64(p + at, keep | (n ? (v << (64 - n)) >> bit_offset : 0));
 }
 
 /* Like bits_put56(), for up to 64 bits. */
@@ -77,22 +78,22 @@ static inline uint64_t bit_reader_take(struct bit_reader *r, unsigned n)
     }
 
     size_t at = r->pos >> 3;
-    unsigned off = (unsigned)(r->pos & 7);
+    unsigned bit_offset = (unsigned)(r->pos & 7);
     r->pos += n;
     if (LIKELY(at + 9 <= r->bytes)) {
-        uint64_t w = get_be64(r->p + at) << off;
-        if (off)
-            w |= (uint64_t)(r->p[at + 8] >> (8 - off));
-        return w >> (64 - n);
+        uint64_t word = get_be64(r->p + at) << bit_offset;
+        if (bit_offset)
+            word |= (uint64_t)(r->p[at + 8] >> (8 - bit_offset));
+        return word >> (64 - n);
     }
 
     /* Near the end of the input, read from a padded copy. */
     uint8_t tail[16] = { 0 };
-    memcpy(tail, r->p + at, r->bytes - at < 16 ? r->bytes - at : 16);
-    uint64_t w = get_be64(tail) << off;
-    if (off)
-        w |= (uint64_t)(tail[8] >> (8 - off));
-    return w >> (64 - n);
+    memcpy(tail, r->p + at, min_size(r->bytes - at, 16));
+    uint64_t word = get_be64(tail) << bit_offset;
+    if (bit_offset)
+        word |= (uint64_t)(tail[8] >> (8 - bit_offset));
+    return word >> (64 - n);
 }
 
 static inline uint64_t bit_reader_uvarint(struct bit_reader *r)
@@ -136,10 +137,10 @@ static inline bool bits_fit(int64_t x, unsigned n)
 extern const uint8_t varbit_widths[9];
 static inline unsigned bit_reader_varbit_width(struct bit_reader *r)
 {
-    unsigned k = 0;
-    while (k < 8 && bit_reader_take(r, 1))
-        k++;
-    return varbit_widths[k];
+    unsigned ones = 0;
+    while (ones < 8 && bit_reader_take(r, 1))
+        ones++;
+    return varbit_widths[ones];
 }
 
 static inline uint64_t bit_reader_varbit_uint(struct bit_reader *r)
@@ -156,6 +157,20 @@ void bit_writer_varbit_int(struct bit_writer *w, int64_t v);
 void bit_writer_varbit_uint(struct bit_writer *w, uint64_t v);
 
 /* ---- Float values that are XORed with their predecessor ---- */
+
+/* A value is stored as its XOR with the previous one. The window is the range of bits between the
+ * leading and the trailing zeros. There are three codes:
+ *
+ *   0                  the value is unchanged
+ *   10 bits            the XOR fits the current window
+ *   11 lead width bits a new window; lead has 5 bits, and width has 6 bits with 0 for 64 */
+enum { XOR_SAME_WINDOW = 2, XOR_SAME_WINDOW_BITS = 2, XOR_NEW_WINDOW_BITS = 13, XOR_LEAD_MAX = 31 };
+
+/* Returns the XOR_NEW_WINDOW_BITS bits that announce a new window. */
+static inline unsigned xor_new_window(unsigned lead, unsigned width)
+{
+    return 3u << 11 | lead << 6 | (width & 63);
+}
 
 #define XOR_NO_WINDOW 0xff
 struct xor_column {

@@ -32,9 +32,12 @@ size_t chunk_samples(uint8_t encoding, struct str bytes)
     if (bytes.n < 2)
         return 0;
     size_t n = get_be16(bytes.p);
-    return encoding == CHUNK_HISTOGRAM_ST || encoding == CHUNK_FLOAT_HISTOGRAM_ST ? n & 0x3fff : n;
+    return encoding == CHUNK_HISTOGRAM_ST || encoding == CHUNK_FLOAT_HISTOGRAM_ST
+               ? n & CHUNK_ST_COUNT_MASK
+               : n;
 }
 
+/* Decodes the whole chunk behind the samples of `out`, and keeps those in the range (D1). */
 static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
                           struct columns *out, struct err *err)
 {
@@ -47,8 +50,9 @@ static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int6
     double *v = out->v + out->n;
     const uint8_t *p = (const uint8_t *)bytes.p;
     bool ascends = false;
-    if (encoding == CHUNK_XOR ? !xor_decode(p, bytes.n, t, v, &ascends, err)
-                              : !xor2_decode(p, bytes.n, t, v, err))
+    const bool ok = encoding == CHUNK_XOR ? xor_decode(p, bytes.n, t, v, &ascends, err)
+                                          : xor2_decode(p, bytes.n, t, v, err);
+    if (!ok)
         return false;
 
     for (size_t i = 1; !ascends && i < n; i++) {
@@ -76,25 +80,25 @@ static bool decode_floats(uint8_t encoding, struct str bytes, int64_t mint, int6
 static bool decode_histograms(uint8_t encoding, struct str bytes, int64_t mint, int64_t maxt,
                               struct columns *out, struct err *err)
 {
-    struct histogram_reader r;
+    struct histogram_reader reader;
     struct err read_err = { 0 };
-    size_t hn0 = out->hn;
-    if (!histogram_reader_init(&r, encoding, (const uint8_t *)bytes.p, bytes.n, columns_arena(out),
-                               err))
+    size_t count_before = out->hn;
+    if (!histogram_reader_init(&reader, encoding, (const uint8_t *)bytes.p, bytes.n,
+                               columns_arena(out), err))
         return false;
 
-    while (histogram_reader_next(&r, &read_err)) {
-        if (r.t < mint)
+    while (histogram_reader_next(&reader, &read_err)) {
+        if (reader.t < mint)
             continue;
-        if (r.t > maxt)
+        if (reader.t > maxt)
             return true;
         struct float_histogram *h = ARENA_NEW(columns_arena(out), struct float_histogram);
-        histogram_reader_float(&r, h);
-        columns_push_histogram(out, r.t, h);
+        histogram_reader_float(&reader, h);
+        columns_push_histogram(out, reader.t, h);
     }
 
     if (read_err.code != ERR_NONE) {
-        out->hn = hn0;
+        out->hn = count_before;
         return err_copy(err, &read_err);
     }
     return true;

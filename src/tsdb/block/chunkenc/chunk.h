@@ -11,6 +11,15 @@ enum {
     CHUNK_FLOAT_HISTOGRAM_ST = 6,
 };
 
+enum {
+    /* In a histogram chunk with start timestamps, the reset flag takes two bits of the count. */
+    CHUNK_ST_COUNT_MASK = 0x3fff,
+    /* The third byte of a chunk with start timestamps says whether the first sample has one, and
+     * from which index on the later samples have one (0 for never). */
+    CHUNK_ST_ON_FIRST = 0x80,
+    CHUNK_ST_FROM_MASK = 0x7f,
+};
+
 bool chunk_encoding_known(uint8_t encoding);
 bool chunk_encoding_is_float(uint8_t encoding);
 

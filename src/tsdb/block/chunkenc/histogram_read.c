@@ -10,6 +10,7 @@
 
 #include "base/bytes.h"
 #include "model/sample.h"
+#include "tsdb/block/chunkenc/chunk.h"
 
 #include <math.h>
 
@@ -20,138 +21,143 @@ static bool corrupt_error(struct err *err, const char *what)
 
 /* Reads the zero threshold. One byte encodes zero or a power of two, and 255 announces a full
  * float. */
-static double read_threshold(struct bit_reader *r)
+static double read_threshold(struct bit_reader *bits)
 {
-    unsigned b = (unsigned)bit_reader_take(r, 8);
+    unsigned b = (unsigned)bit_reader_take(bits, 8);
     if (b == 0)
         return 0;
-    if (b == 255)
-        return f64_from_bits(bit_reader_take(r, 64));
-    return ldexp(0.5, (int)b - 243);
+    if (b == HISTOGRAM_THRESHOLD_FULL)
+        return f64_from_bits(bit_reader_take(bits, 64));
+    return ldexp(0.5, (int)b - HISTOGRAM_THRESHOLD_BIAS);
 }
 
-static bool read_spans(struct histogram_reader *h, struct histogram_span **spans, size_t *count,
-                       size_t *buckets, struct err *err)
+/* Reads the spans of one sign, and sets *buckets to the sum of their lengths. */
+static bool read_spans(struct histogram_reader *reader, struct histogram_span **spans,
+                       size_t *count, size_t *buckets, struct err *err)
 {
-    uint64_t n = bit_reader_varbit_uint(&h->r);
-    if (h->r.bad || n > bit_reader_left(&h->r)) /* A span takes at least two bits. */
+    uint64_t n = bit_reader_varbit_uint(&reader->bits);
+    if (reader->bits.bad ||
+        n > bit_reader_left(&reader->bits)) /* A span takes at least two bits. */
         return corrupt_error(err, "more spans than bytes");
 
-    *spans = arena_try_alloc_array(h->arena, (size_t)n + 1, sizeof **spans);
+    *spans = arena_try_alloc_array(reader->arena, (size_t)n + 1, sizeof **spans);
     if (!*spans)
         return err_set(err, ERR_LIMIT, "histogram chunk: too large for the query's memory");
     *count = (size_t)n;
     *buckets = 0;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t length = bit_reader_varbit_uint(&h->r);
-        int64_t offset = bit_reader_varbit_int(&h->r);
+        uint64_t length = bit_reader_varbit_uint(&reader->bits);
+        int64_t offset = bit_reader_varbit_int(&reader->bits);
         if (length > UINT32_MAX || offset < INT32_MIN || offset > INT32_MAX ||
             (i > 0 && offset < 0))
             return corrupt_error(err, "a span is out of range");
         (*spans)[i] =
             (struct histogram_span){ .offset = (int32_t)offset, .length = (uint32_t)length };
         *buckets += length;
-        if (*buckets > bit_reader_left(&h->r))
+        if (*buckets > bit_reader_left(&reader->bits))
             return corrupt_error(err, "more buckets than bytes");
     }
-    return !h->r.bad || corrupt_error(err, "ends inside its layout");
+    return !reader->bits.bad || corrupt_error(err, "ends inside its layout");
 }
 
 /* Reads the custom bucket bounds. Each is stored as thousandths plus 1, or as 0 followed by a full
  * float. */
-static bool read_custom(struct histogram_reader *h, struct err *err)
+static bool read_custom_bounds(struct histogram_reader *reader, struct err *err)
 {
-    uint64_t n = bit_reader_varbit_uint(&h->r);
-    if (h->r.bad || n > bit_reader_left(&h->r))
+    uint64_t n = bit_reader_varbit_uint(&reader->bits);
+    if (reader->bits.bad || n > bit_reader_left(&reader->bits))
         return corrupt_error(err, "more bounds than bytes");
 
-    h->custom = arena_try_alloc_array(h->arena, (size_t)n + 1, sizeof *h->custom);
-    if (!h->custom)
+    reader->custom = arena_try_alloc_array(reader->arena, (size_t)n + 1, sizeof *reader->custom);
+    if (!reader->custom)
         return err_set(err, ERR_LIMIT, "histogram chunk: too large for the query's memory");
-    h->custom_count = (size_t)n;
+    reader->custom_count = (size_t)n;
 
     for (size_t i = 0; i < n; i++) {
-        uint64_t x = bit_reader_varbit_uint(&h->r);
-        h->custom[i] = x ? (double)(x - 1) / 1000 : f64_from_bits(bit_reader_take(&h->r, 64));
+        uint64_t x = bit_reader_varbit_uint(&reader->bits);
+        reader->custom[i] =
+            x ? (double)(x - 1) / 1000 : f64_from_bits(bit_reader_take(&reader->bits, 64));
     }
-    return !h->r.bad || corrupt_error(err, "ends inside its bounds");
+    return !reader->bits.bad || corrupt_error(err, "ends inside its bounds");
 }
 
-static bool read_layout(struct histogram_reader *h, struct err *err)
+static bool read_layout(struct histogram_reader *reader, struct err *err)
 {
     size_t negative = 0;
-    h->zero_threshold = read_threshold(&h->r);
-    int64_t schema = bit_reader_varbit_int(&h->r);
+    reader->zero_threshold = read_threshold(&reader->bits);
+    int64_t schema = bit_reader_varbit_int(&reader->bits);
     if (schema != HISTOGRAM_SCHEMA_CUSTOM &&
         (schema < HISTOGRAM_SCHEMA_MIN || schema > HISTOGRAM_SCHEMA_STORED_MAX))
         return corrupt_error(err, "unknown schema");
-    h->schema = (int32_t)schema;
+    reader->schema = (int32_t)schema;
 
-    if (!read_spans(h, &h->positive_spans, &h->positive_spans_count, &h->positive_buckets, err) ||
-        !read_spans(h, &h->negative_spans, &h->negative_spans_count, &negative, err))
+    if (!read_spans(reader, &reader->positive_spans, &reader->positive_spans_count,
+                    &reader->positive_buckets, err) ||
+        !read_spans(reader, &reader->negative_spans, &reader->negative_spans_count, &negative, err))
         return false;
 
-    h->buckets = h->positive_buckets + negative;
-    if (h->buckets > bit_reader_left(&h->r))
+    reader->buckets = reader->positive_buckets + negative;
+    if (reader->buckets > bit_reader_left(&reader->bits))
         return corrupt_error(err, "more buckets than bytes");
-    return h->schema != HISTOGRAM_SCHEMA_CUSTOM || read_custom(h, err);
+    return reader->schema != HISTOGRAM_SCHEMA_CUSTOM || read_custom_bounds(reader, err);
 }
 
-bool histogram_reader_init(struct histogram_reader *h, uint8_t encoding, const uint8_t *p, size_t n,
-                           struct arena *arena, struct err *err)
+bool histogram_reader_init(struct histogram_reader *reader, uint8_t encoding, const uint8_t *p,
+                           size_t n, struct arena *arena, struct err *err)
 {
-    bool st = encoding == 5 || encoding == 6;
-    *h = (struct histogram_reader){ .arena = arena,
-                                    .is_float = encoding == 3 || encoding == 6,
-                                    .has_st = st };
+    bool has_st = encoding == CHUNK_HISTOGRAM_ST || encoding == CHUNK_FLOAT_HISTOGRAM_ST;
+    *reader = (struct histogram_reader){ .arena = arena,
+                                         .is_float = encoding == CHUNK_FLOAT_HISTOGRAM ||
+                                                     encoding == CHUNK_FLOAT_HISTOGRAM_ST,
+                                         .has_st = has_st };
 
-    if (n < 3)
+    if (n < HISTOGRAM_HEADER_BYTES)
         return corrupt_error(err, "shorter than its header");
 
-    h->n = get_be16(p);
-    h->flag = (enum reset_flag)(p[2] & 0xc0);
-    if (st) {
-        h->flag = (enum reset_flag)(p[0] & 0xc0);
-        h->n &= 0x3fff;
-        h->first_st = p[2];
+    reader->n = get_be16(p);
+    reader->flag = (enum reset_flag)(p[2] & HISTOGRAM_FLAG_MASK);
+    if (has_st) {
+        reader->flag = (enum reset_flag)(p[0] & HISTOGRAM_FLAG_MASK);
+        reader->n &= CHUNK_ST_COUNT_MASK;
+        reader->st_header = p[2];
     }
 
-    if (h->n == 0)
+    if (reader->n == 0)
         return true;
-    h->r = (struct bit_reader){ .p = p, .bytes = n, .pos = 24 };
-    if (!read_layout(h, err))
+    reader->bits = (struct bit_reader){ .p = p, .bytes = n, .pos = 8 * HISTOGRAM_HEADER_BYTES };
+    if (!read_layout(reader, err))
         return false;
 
-    size_t size = h->is_float ? sizeof *h->columns : 2 * sizeof *h->ints;
-    void *state = arena_try_alloc_array(arena, h->buckets + 1, size);
+    size_t size = reader->is_float ? sizeof *reader->columns : 2 * sizeof *reader->ints;
+    void *state = arena_try_alloc_array(arena, reader->buckets + 1, size);
     if (!state)
         return err_set(err, ERR_LIMIT, "histogram chunk: too large for the query's memory");
-    if (h->is_float) {
-        h->columns = state;
+    if (reader->is_float) {
+        reader->columns = state;
     } else {
-        h->ints = state;
-        h->int_deltas = h->ints + h->buckets;
+        reader->ints = state;
+        reader->int_deltas = reader->ints + reader->buckets;
     }
     return true;
 }
 
-static void read_first_sample(struct histogram_reader *h)
+static void read_first_sample(struct histogram_reader *reader)
 {
-    struct bit_reader *r = &h->r;
-    h->t = bit_reader_varbit_int(r);
-    if (h->is_float) {
-        h->fcount.v = bit_reader_take(r, 64);
-        h->fzero.v = bit_reader_take(r, 64);
-        h->sum.v = bit_reader_take(r, 64);
-        for (size_t i = 0; i < h->buckets; i++)
-            h->columns[i].v = bit_reader_take(r, 64);
+    struct bit_reader *bits = &reader->bits;
+    reader->t = bit_reader_varbit_int(bits);
+    if (reader->is_float) {
+        reader->float_count.v = bit_reader_take(bits, 64);
+        reader->float_zero_count.v = bit_reader_take(bits, 64);
+        reader->sum.v = bit_reader_take(bits, 64);
+        for (size_t i = 0; i < reader->buckets; i++)
+            reader->columns[i].v = bit_reader_take(bits, 64);
     } else {
-        h->count = bit_reader_varbit_uint(r);
-        h->zero_count = bit_reader_varbit_uint(r);
-        h->sum.v = bit_reader_take(r, 64);
-        for (size_t i = 0; i < h->buckets; i++)
-            h->ints[i] = bit_reader_varbit_int(r);
+        reader->count = bit_reader_varbit_uint(bits);
+        reader->zero_count = bit_reader_varbit_uint(bits);
+        reader->sum.v = bit_reader_take(bits, 64);
+        for (size_t i = 0; i < reader->buckets; i++)
+            reader->ints[i] = bit_reader_varbit_int(bits);
     }
 }
 
@@ -160,139 +166,146 @@ static int64_t add_wrap(int64_t a, int64_t b)
     return (int64_t)((uint64_t)a + (uint64_t)b);
 }
 
-static void read_later_sample(struct histogram_reader *h)
+/* Applies the deltas of a sample after the first (R1). */
+static void read_later_sample(struct histogram_reader *reader)
 {
-    struct bit_reader *r = &h->r;
-    h->t_delta = add_wrap(h->t_delta, bit_reader_varbit_int(r));
-    h->t = add_wrap(h->t, h->t_delta);
-    if (h->is_float) {
-        xor_column_read(&h->fcount, r);
-        xor_column_read(&h->fzero, r);
-        xor_column_read(&h->sum, r);
+    struct bit_reader *bits = &reader->bits;
+    reader->t_delta = add_wrap(reader->t_delta, bit_reader_varbit_int(bits));
+    reader->t = add_wrap(reader->t, reader->t_delta);
+    if (reader->is_float) {
+        xor_column_read(&reader->float_count, bits);
+        xor_column_read(&reader->float_zero_count, bits);
+        xor_column_read(&reader->sum, bits);
     } else {
-        h->count_delta = add_wrap(h->count_delta, bit_reader_varbit_int(r));
-        h->count += (uint64_t)h->count_delta;
-        h->zero_delta = add_wrap(h->zero_delta, bit_reader_varbit_int(r));
-        h->zero_count += (uint64_t)h->zero_delta;
-        xor_column_read(&h->sum, r);
+        reader->count_delta = add_wrap(reader->count_delta, bit_reader_varbit_int(bits));
+        reader->count += (uint64_t)reader->count_delta;
+        reader->zero_delta = add_wrap(reader->zero_delta, bit_reader_varbit_int(bits));
+        reader->zero_count += (uint64_t)reader->zero_delta;
+        xor_column_read(&reader->sum, bits);
     }
 
-    if (h->sum.v == STALE_NAN_BITS)
+    if (reader->sum.v == STALE_NAN_BITS)
         return;
-    for (size_t i = 0; i < h->buckets; i++) {
-        if (h->is_float) {
-            xor_column_read(&h->columns[i], r);
+    for (size_t i = 0; i < reader->buckets; i++) {
+        if (reader->is_float) {
+            xor_column_read(&reader->columns[i], bits);
         } else {
-            h->int_deltas[i] = add_wrap(h->int_deltas[i], bit_reader_varbit_int(r));
-            h->ints[i] = add_wrap(h->ints[i], h->int_deltas[i]);
+            reader->int_deltas[i] = add_wrap(reader->int_deltas[i], bit_reader_varbit_int(bits));
+            reader->ints[i] = add_wrap(reader->ints[i], reader->int_deltas[i]);
         }
     }
 }
 
-bool histogram_reader_next(struct histogram_reader *h, struct err *err)
+bool histogram_reader_next(struct histogram_reader *reader, struct err *err)
 {
-    if (h->i == h->n)
+    if (reader->samples_read == reader->n)
         return false;
 
-    int64_t before = h->t;
-    if (h->i == 0)
-        read_first_sample(h);
+    int64_t before = reader->t;
+    if (reader->samples_read == 0)
+        read_first_sample(reader);
     else
-        read_later_sample(h);
-    h->stale = h->sum.v == STALE_NAN_BITS;
+        read_later_sample(reader);
+    reader->stale = reader->sum.v == STALE_NAN_BITS;
 
     /* Skip the start timestamp. */
-    if (h->has_st) {
-        unsigned from = h->first_st & 0x7f;
-        if (h->i == 0 && h->first_st & 0x80)
-            bit_reader_varint(&h->r);
-        else if (h->i > 0 && from && h->i >= from)
-            bit_reader_varbit_int(&h->r);
+    if (reader->has_st) {
+        unsigned from = reader->st_header & CHUNK_ST_FROM_MASK;
+        if (reader->samples_read == 0 && reader->st_header & CHUNK_ST_ON_FIRST)
+            bit_reader_varint(&reader->bits);
+        else if (reader->samples_read > 0 && from && reader->samples_read >= from)
+            bit_reader_varbit_int(&reader->bits);
     }
 
-    h->i++;
-    if (h->r.bad)
+    reader->samples_read++;
+    if (reader->bits.bad)
         return corrupt_error(err, "ends inside a sample");
-    return h->i == 1 || h->t > before || corrupt_error(err, "times do not ascend");
+    return reader->samples_read == 1 || reader->t > before ||
+           corrupt_error(err, "times do not ascend");
 }
 
 /* Returns the reset hint of the current sample. The first sample has no predecessor in the chunk. A
  * later one cannot be a reset, because a reset starts a new chunk. */
-static enum counter_reset_hint hint(const struct histogram_reader *h)
+static enum counter_reset_hint current_hint(const struct histogram_reader *reader)
 {
-    if (h->flag == FLAG_GAUGE)
+    if (reader->flag == FLAG_GAUGE)
         return RESET_GAUGE;
-    return h->i <= 1 ? RESET_UNKNOWN : RESET_NO;
+    return reader->samples_read <= 1 ? RESET_UNKNOWN : RESET_NO;
 }
 
-static void *copy_of(struct arena *a, const void *p, size_t n)
+static void *copy_of(struct arena *arena, const void *p, size_t n)
 {
-    void *q = arena_alloc(a, n ? n : 1);
+    void *q = arena_alloc(arena, n ? n : 1);
     if (n)
         memcpy(q, p, n);
     return q;
 }
 
-void histogram_reader_int(const struct histogram_reader *h, struct int_histogram *out)
+void histogram_reader_int(const struct histogram_reader *reader, struct int_histogram *out)
 {
-    ASSERT(!h->is_float);
-    *out = (struct int_histogram){ .hint = hint(h), .sum = f64_from_bits(h->sum.v) };
-    if (h->stale)
+    ASSERT(!reader->is_float);
+    *out =
+        (struct int_histogram){ .hint = current_hint(reader), .sum = f64_from_bits(reader->sum.v) };
+    if (reader->stale)
         return;
 
-    size_t negative = h->buckets - h->positive_buckets;
-    out->schema = h->schema;
-    out->zero_threshold = h->zero_threshold;
-    out->zero_count = h->zero_count;
-    out->count = h->count;
-    out->positive =
-        (struct int_side){ h->positive_spans, h->positive_spans_count,
-                           copy_of(h->arena, h->ints, h->positive_buckets * sizeof(int64_t)),
-                           h->positive_buckets };
-    out->negative = (struct int_side){
-        h->negative_spans, h->negative_spans_count,
-        copy_of(h->arena, h->ints + h->positive_buckets, negative * sizeof(int64_t)), negative
-    };
-    out->custom_values = h->custom;
-    out->custom_values_count = h->custom_count;
+    size_t negative = reader->buckets - reader->positive_buckets;
+    out->schema = reader->schema;
+    out->zero_threshold = reader->zero_threshold;
+    out->zero_count = reader->zero_count;
+    out->count = reader->count;
+    out->positive = (struct int_side){ reader->positive_spans, reader->positive_spans_count,
+                                       copy_of(reader->arena, reader->ints,
+                                               reader->positive_buckets * sizeof(int64_t)),
+                                       reader->positive_buckets };
+    out->negative =
+        (struct int_side){ reader->negative_spans, reader->negative_spans_count,
+                           copy_of(reader->arena, reader->ints + reader->positive_buckets,
+                                   negative * sizeof(int64_t)),
+                           negative };
+    out->custom_values = reader->custom;
+    out->custom_values_count = reader->custom_count;
 }
 
 /* Returns the absolute counts of n buckets, starting at index `from`. */
-static double *absolute_counts(const struct histogram_reader *h, size_t from, size_t n)
+static double *absolute_counts(const struct histogram_reader *reader, size_t from, size_t n)
 {
-    double *v = arena_alloc_array(h->arena, n + 1, sizeof *v);
+    double *v = arena_alloc_array(reader->arena, n + 1, sizeof *v);
     int64_t sum = 0;
     for (size_t i = 0; i < n; i++) {
-        if (h->is_float) {
-            v[i] = f64_from_bits(h->columns[from + i].v);
+        if (reader->is_float) {
+            v[i] = f64_from_bits(reader->columns[from + i].v);
         } else {
-            sum = add_wrap(sum, h->ints[from + i]);
+            sum = add_wrap(sum, reader->ints[from + i]);
             v[i] = (double)sum;
         }
     }
     return v;
 }
 
-void histogram_reader_float(const struct histogram_reader *h, struct float_histogram *out)
+void histogram_reader_float(const struct histogram_reader *reader, struct float_histogram *out)
 {
-    *out = (struct float_histogram){ .hint = hint(h), .sum = f64_from_bits(h->sum.v) };
-    if (h->stale)
+    *out = (struct float_histogram){ .hint = current_hint(reader),
+                                     .sum = f64_from_bits(reader->sum.v) };
+    if (reader->stale)
         return;
 
-    size_t negative = h->buckets - h->positive_buckets;
-    out->schema = h->schema;
-    out->zero_threshold = h->zero_threshold;
-    out->count = h->is_float ? f64_from_bits(h->fcount.v) : (double)h->count;
-    out->zero_count = h->is_float ? f64_from_bits(h->fzero.v) : (double)h->zero_count;
-    out->positive =
-        (struct float_side){ h->positive_spans, h->positive_spans_count,
-                             absolute_counts(h, 0, h->positive_buckets), h->positive_buckets };
+    size_t negative = reader->buckets - reader->positive_buckets;
+    out->schema = reader->schema;
+    out->zero_threshold = reader->zero_threshold;
+    out->count = reader->is_float ? f64_from_bits(reader->float_count.v) : (double)reader->count;
+    out->zero_count =
+        reader->is_float ? f64_from_bits(reader->float_zero_count.v) : (double)reader->zero_count;
+    out->positive = (struct float_side){ reader->positive_spans, reader->positive_spans_count,
+                                         absolute_counts(reader, 0, reader->positive_buckets),
+                                         reader->positive_buckets };
     out->negative =
-        (struct float_side){ h->negative_spans, h->negative_spans_count,
-                             absolute_counts(h, h->positive_buckets, negative), negative };
-    out->custom_values = h->custom;
-    out->custom_values_count = h->custom_count;
+        (struct float_side){ reader->negative_spans, reader->negative_spans_count,
+                             absolute_counts(reader, reader->positive_buckets, negative),
+                             negative };
+    out->custom_values = reader->custom;
+    out->custom_values_count = reader->custom_count;
 
-    if (h->schema > HISTOGRAM_SCHEMA_MAX)
-        float_histogram_reduce(h->arena, out, HISTOGRAM_SCHEMA_MAX);
+    if (reader->schema > HISTOGRAM_SCHEMA_MAX)
+        float_histogram_reduce(reader->arena, out, HISTOGRAM_SCHEMA_MAX);
 }

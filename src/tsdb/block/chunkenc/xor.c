@@ -20,6 +20,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "tsdb/block/bytes.h"
 #include "tsdb/block/chunkenc/bits_int.h"
 
@@ -35,136 +36,140 @@ struct sink {
     unsigned used;    /* The number of those bits. */
 };
 
-/* Returns the position after the last bit of s. `partial` is the last byte unless that byte is
+/* Returns the position after the last bit of state. `partial` is the last byte unless that byte is
  * full. */
-static inline struct sink sink_at(uint8_t *p, const struct xor_state *s, uint8_t partial)
+static inline struct sink sink_at(uint8_t *p, const struct xor_state *state, uint8_t partial)
 {
-    const unsigned used = s->bits & 7;
+    const unsigned used = state->bits & 7;
     return (struct sink){ p, (uint64_t)(partial & (0xff00u >> used)) << 56, used };
 }
 
 /* Writes n bits, from 1 to 56. v must have no higher bits set. */
-static inline void put56(struct sink *k, uint64_t v, unsigned n)
+static inline void put56(struct sink *sink, uint64_t v, unsigned n)
 {
-    const unsigned used = k->used + n;
-    k->pending |= v << (64 - used);
-    put_be64(k->p, k->pending);
-    k->p += used >> 3;
-    k->pending <<= used & ~7u;
-    k->used = used & 7;
+    const unsigned used = sink->used + n;
+    sink->pending |= v << (64 - used);
+    put_be64(sink->p, sink->pending);
+    sink->p += used >> 3;
+    sink->pending <<= used & ~7u;
+    sink->used = used & 7;
 }
 
 /* Writes a prefix of at most 24 bits and a field of 1 to 64 bits. */
-static inline void put_field(struct sink *k, uint64_t prefix, unsigned prefix_bits, uint64_t v,
+static inline void put_field(struct sink *sink, uint64_t prefix, unsigned prefix_bits, uint64_t v,
                              unsigned n)
 {
     if (prefix_bits + n <= 56) {
-        put56(k, prefix << n | v, prefix_bits + n);
+        put56(sink, prefix << n | v, prefix_bits + n);
     } else {
-        put56(k, prefix << (n - 32) | v >> 32, prefix_bits + n - 32);
-        put56(k, v & UINT32_MAX, 32);
+        put56(sink, prefix << (n - 32) | v >> 32, prefix_bits + n - 32);
+        put56(sink, v & UINT32_MAX, 32);
     }
 }
 
-static inline void put_dod(struct sink *k, int64_t dod)
+/* Writes a delta of deltas. The prefixes 0, 10, 110, 1110 and 1111 select the width (X1). */
+static inline void put_dod(struct sink *sink, int64_t dod)
 {
     if (dod == 0)
-        put56(k, 0, 1);
+        put56(sink, 0, 1);
     else if (bits_fit(dod, 14))
-        put_field(k, 2, 2, (uint64_t)dod & 0x3fff, 14);
+        put_field(sink, 2, 2, (uint64_t)dod & 0x3fff, 14);
     else if (bits_fit(dod, 17))
-        put_field(k, 6, 3, (uint64_t)dod & 0x1ffff, 17);
+        put_field(sink, 6, 3, (uint64_t)dod & 0x1ffff, 17);
     else if (bits_fit(dod, 20))
-        put_field(k, 14, 4, (uint64_t)dod & 0xfffff, 20);
+        put_field(sink, 14, 4, (uint64_t)dod & 0xfffff, 20);
     else
-        put_field(k, 15, 4, (uint64_t)dod, 64);
+        put_field(sink, 15, 4, (uint64_t)dod, 64);
 }
 
-static inline void put_value(struct xor_state *s, struct sink *k, uint64_t v)
+/* Writes a value with the codes that bits_int.h describes (X2). */
+static inline void put_value(struct xor_state *state, struct sink *sink, uint64_t v)
 {
-    uint64_t x = v ^ s->v;
-    if (x == 0) {
-        put56(k, 0, 1);
+    uint64_t changed = v ^ state->v;
+    if (changed == 0) {
+        put56(sink, 0, 1);
         return;
     }
 
-    unsigned lead = (unsigned)__builtin_clzll(x), trail = (unsigned)__builtin_ctzll(x);
-    if (lead >= s->lead && trail >= s->trail) { /* XOR_NO_WINDOW never passes this test. */
-        put_field(k, 2, 2, x >> s->trail, 64u - s->lead - s->trail);
+    unsigned lead = (unsigned)__builtin_clzll(changed);
+    unsigned trail = (unsigned)__builtin_ctzll(changed);
+    if (lead >= state->lead && trail >= state->trail) { /* XOR_NO_WINDOW never passes this test. */
+        put_field(sink, XOR_SAME_WINDOW, XOR_SAME_WINDOW_BITS, changed >> state->trail,
+                  64u - state->lead - state->trail);
         return;
     }
 
-    if (lead > 31)
-        lead = 31;
-    unsigned n = 64 - lead - trail;
-    s->lead = (uint8_t)lead;
-    s->trail = (uint8_t)trail;
-    put_field(k, 3u << 11 | lead << 6 | (n & 63), 13, x >> trail, n);
+    lead = min_u32(lead, XOR_LEAD_MAX);
+    unsigned width = 64 - lead - trail;
+    state->lead = (uint8_t)lead;
+    state->trail = (uint8_t)trail;
+    put_field(sink, xor_new_window(lead, width), XOR_NEW_WINDOW_BITS, changed >> trail, width);
 }
 
-/* Encodes one sample, but leaves s->bits for the caller to update. The first two samples start on
- * byte boundaries. The function is inlined so that the state and the sink stay in registers. */
-static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *s,
-                                                                      struct sink *k, int64_t t,
+/* Encodes one sample, but leaves state->bits for the caller to update. The first two samples start
+ * on byte boundaries. The function is inlined so that the state and the sink stay in registers. */
+static inline __attribute__((always_inline, flatten)) void put_sample(struct xor_state *state,
+                                                                      struct sink *sink, int64_t t,
                                                                       uint64_t v)
 {
-    if (UNLIKELY(s->n == 0)) {
-        k->p += put_uvarint(k->p, zigzag(t));
-        put_field(k, 0, 0, v, 64);
+    if (UNLIKELY(state->n == 0)) {
+        sink->p += put_uvarint(sink->p, zigzag(t));
+        put_field(sink, 0, 0, v, 64);
     } else {
-        ASSERT(t >= s->t);
-        uint64_t delta = (uint64_t)t - (uint64_t)s->t;
-        if (UNLIKELY(s->n == 1))
-            k->p += put_uvarint(k->p, delta);
+        ASSERT(t >= state->t);
+        uint64_t delta = (uint64_t)t - (uint64_t)state->t;
+        if (UNLIKELY(state->n == 1))
+            sink->p += put_uvarint(sink->p, delta);
         else
-            put_dod(k, (int64_t)(delta - s->delta));
-        put_value(s, k, v);
-        s->delta = delta;
+            put_dod(sink, (int64_t)(delta - state->delta));
+        put_value(state, sink, v);
+        state->delta = delta;
     }
 
-    s->t = t;
-    s->v = v;
-    s->n++;
+    state->t = t;
+    state->v = v;
+    state->n++;
 }
 
 static const struct xor_state initial_state = { .bits = 16, .lead = XOR_NO_WINDOW };
 
-void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step)
+void xor_append(struct xor_state *state, uint8_t partial, int64_t t, uint64_t v,
+                struct xor_step *step)
 {
-    ASSERT(s->n < XOR_SAMPLES_MAX);
-    if (s->n == 0)
-        *s = initial_state;
+    ASSERT(state->n < XOR_SAMPLES_MAX);
+    if (state->n == 0)
+        *state = initial_state;
 
-    struct sink k = sink_at(step->bytes, s, partial);
-    step->at = s->bits >> 3;
-    put_sample(s, &k, t, v);
+    struct sink sink = sink_at(step->bytes, state, partial);
+    step->at = state->bits >> 3;
+    put_sample(state, &sink, t, v);
 
-    const uint32_t bits = (uint32_t)(k.p - step->bytes) * 8 + k.used;
-    s->bits = step->at * 8 + bits;
+    const uint32_t bits = (uint32_t)(sink.p - step->bytes) * 8 + sink.used;
+    state->bits = step->at * 8 + bits;
     step->n = (bits + 7) >> 3;
 }
 
 /* Appends n samples. Each value is 8 bytes, which are copied as bits. */
 static void put_samples(struct xor_chunk *c, const int64_t *t, const void *values, size_t n)
 {
-    struct xor_state s = c->state.n ? c->state : initial_state;
-    ASSERT(n <= (size_t)XOR_SAMPLES_MAX - s.n);
-    const size_t at = s.bits >> 3, room = at + n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES;
+    struct xor_state state = c->state.n ? c->state : initial_state;
+    ASSERT(n <= (size_t)XOR_SAMPLES_MAX - state.n);
+    const size_t at = state.bits >> 3, room = at + n * XOR_SAMPLE_BYTES_MAX + XOR_STEP_BYTES;
     if (room > c->capacity) {
         c->capacity = mem_grow(c->capacity, room);
         c->bytes = mem_realloc(c->bytes, c->capacity);
     }
 
-    struct sink k = sink_at(c->bytes + at, &s, s.bits & 7 ? c->bytes[at] : 0);
+    struct sink sink = sink_at(c->bytes + at, &state, state.bits & 7 ? c->bytes[at] : 0);
     for (size_t i = 0; i < n; i++) {
         uint64_t v;
         memcpy(&v, (const char *)values + i * sizeof v, sizeof v);
-        put_sample(&s, &k, t[i], v);
+        put_sample(&state, &sink, t[i], v);
     }
 
-    s.bits = (uint32_t)(k.p - c->bytes) * 8 + k.used;
-    c->state = s;
-    put_be16(c->bytes, s.n);
+    state.bits = (uint32_t)(sink.p - c->bytes) * 8 + sink.used;
+    c->state = state;
+    put_be16(c->bytes, state.n);
 }
 
 void xor_chunk_put(struct xor_chunk *c, int64_t t, uint64_t v)
@@ -200,7 +205,7 @@ struct decoder {
     /* The bitwise OR of each delta minus 1. It exceeds DELTA_SAFE_MAX if any delta is zero,
      * negative or too large. */
     uint64_t delta_bits;
-    unsigned lead, shift; /* The window, as numbers of leading and trailing zeros. */
+    unsigned lead, trail; /* The window, as numbers of leading and trailing zeros. */
 };
 
 static inline uint64_t load(const uint8_t *p, size_t pos)
@@ -214,50 +219,55 @@ static inline uint64_t load64(const uint8_t *p, size_t pos)
     return off ? get_be64(q) << off | (uint64_t)(q[8] >> (8 - off)) : get_be64(q);
 }
 
-/* Decodes the nonzero delta of deltas at the top of w, and sets *used to its length in bits. */
-static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t w, unsigned *used)
+/* The longest timestamp field, which is a 4-bit prefix and 64 bits. It does not fit one load. */
+#define LONG_DOD_BITS 68
+
+/* Decodes the nonzero delta of deltas at the top of word, and sets *used to its length in bits. */
+static inline uint64_t read_dod(const uint8_t *p, size_t pos, uint64_t word, unsigned *used)
 {
-    if (!(w >> 62 & 1)) {
+    if (!(word >> 62 & 1)) {
         *used = 16;
-        return (uint64_t)bits_signed(w >> 48 & 0x3fff, 14);
+        return (uint64_t)bits_signed(word >> 48 & 0x3fff, 14);
     }
-    if (!(w >> 61 & 1)) {
+    if (!(word >> 61 & 1)) {
         *used = 20;
-        return (uint64_t)bits_signed(w >> 44 & 0x1ffff, 17);
+        return (uint64_t)bits_signed(word >> 44 & 0x1ffff, 17);
     }
-    if (!(w >> 60 & 1)) {
+    if (!(word >> 60 & 1)) {
         *used = 24;
-        return (uint64_t)bits_signed(w >> 40 & 0xfffff, 20);
+        return (uint64_t)bits_signed(word >> 40 & 0xfffff, 20);
     }
-    *used = 68;
+    *used = LONG_DOD_BITS;
     return load64(p, pos + 4);
 }
 
-/* Decodes the value that starts `used` bits into w, which was loaded from bit `pos`. Returns the
+/* Decodes the value that starts `used` bits into word, which was loaded from bit `pos`. Returns the
  * number of bits from `pos` to the end of the value, or 0 for an invalid window. */
-static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t pos, uint64_t w,
-                                  unsigned used)
+static inline unsigned read_value(struct decoder *decoder, const uint8_t *p, size_t pos,
+                                  uint64_t word, unsigned used)
 {
-    uint64_t c = w << used;
-    if (!(c >> 63))
+    uint64_t code = word << used;
+    if (!(code >> 63))
         return used + 1;
 
-    if (c >> 62 & 1) {
-        unsigned lead = (unsigned)(c >> 57 & 31), n = (unsigned)(c >> 51 & 63);
-        n = n ? n : 64;
-        if (UNLIKELY(lead + n > 64))
+    if (code >> 62 & 1) {
+        unsigned lead = (unsigned)(code >> 57 & 31);
+        unsigned width = (unsigned)(code >> 51 & 63);
+        width = width ? width : 64;
+        if (UNLIKELY(lead + width > 64))
             return 0;
-        s->lead = lead;
-        s->shift = 64 - lead - n;
-        used += 13;
+        decoder->lead = lead;
+        decoder->trail = 64 - lead - width;
+        used += XOR_NEW_WINDOW_BITS;
     } else {
-        used += 2;
+        used += XOR_SAME_WINDOW_BITS;
     }
 
-    unsigned n = 64 - s->lead - s->shift;
-    uint64_t x = used + n <= 57 ? (w << used) >> (64 - n) : load64(p, pos + used) >> (64 - n);
-    s->v ^= x << s->shift;
-    return used + n;
+    unsigned width = 64 - decoder->lead - decoder->trail;
+    uint64_t changed =
+        used + width <= 57 ? (word << used) >> (64 - width) : load64(p, pos + used) >> (64 - width);
+    decoder->v ^= changed << decoder->trail;
+    return used + width;
 }
 
 /* The widest window on the fast path. With 14 header bits and the 14 of the next sample it fits one
@@ -270,68 +280,79 @@ static inline unsigned read_value(struct decoder *s, const uint8_t *p, size_t po
  * The CPU cannot predict whether a slow counter has changed, so there is no branch on that. The
  * header of the next sample comes from the load of the current one, so it does not wait for its own
  * load. */
-static inline size_t decode_fast(struct decoder *s, const uint8_t *p, size_t *pos, size_t i,
+static inline size_t decode_fast(struct decoder *decoder, const uint8_t *p, size_t *pos, size_t i,
                                  size_t n, int64_t *t, double *v)
 {
-    uint64_t width = 64 - s->lead - s->shift, field = ~(UINT64_MAX << width), head = load(p, *pos);
+    uint64_t width = 64 - decoder->lead - decoder->trail;
+    uint64_t field_mask = ~(UINT64_MAX << width);
+    uint64_t header = load(p, *pos);
     for (; i < n; i++) {
-        const uint64_t w = load(p, *pos);
-        uint64_t changed_mask = (uint64_t)((int64_t)(head << 1) >> 63),
-                 used = 2 + ((1 + width) & changed_mask);
-        if (UNLIKELY(head >= UINT64_C(3) << 61)) {
-            const uint64_t lead = head >> 56 & 31;
-            width = head >> 50 & 63;
-            if (head >> 63 || width - 1 >= NARROW_BITS)
+        const uint64_t word = load(p, *pos);
+        /* The sample starts with 00 if its value is unchanged, and with 010 if it uses the current
+         * window. The second bit, spread over a word, tells these apart. */
+        uint64_t changed_mask = (uint64_t)((int64_t)(header << 1) >> 63);
+        uint64_t used = 2 + ((1 + width) & changed_mask);
+        /* 011 starts a new window, and 1 a changed interval. */
+        if (UNLIKELY(header >= UINT64_C(3) << 61)) {
+            const uint64_t lead = header >> 56 & 31;
+            width = header >> 50 & 63;
+            if (header >> 63 || width - 1 >= NARROW_BITS)
                 break;
-            s->lead = (unsigned)lead;
-            s->shift = (unsigned)(64 - lead - width);
-            field = ~(UINT64_MAX << width);
+            decoder->lead = (unsigned)lead;
+            decoder->trail = (unsigned)(64 - lead - width);
+            field_mask = ~(UINT64_MAX << width);
             used = 14 + width;
         }
 
         *pos += used;
 
         /* The rotation moves this sample's field to the bottom. */
-        head = w << used | w >> (-used & 63);
-        s->v ^= (head & field & changed_mask) << s->shift;
-        memcpy(&v[i], &s->v, sizeof *v);
-        t[i] = s->t = (int64_t)((uint64_t)s->t + s->delta);
+        header = word << used | word >> (-used & 63);
+        decoder->v ^= (header & field_mask & changed_mask) << decoder->trail;
+        memcpy(&v[i], &decoder->v, sizeof *v);
+        decoder->t = (int64_t)((uint64_t)decoder->t + decoder->delta);
+        t[i] = decoder->t;
     }
     return i;
 }
 
 /* Decodes the samples i to n - 1, starting at bit `pos`. Returns the bit position after them, or 0
  * for an invalid window. */
-static __attribute__((noinline)) size_t decode_run(struct decoder *d, const uint8_t *p, size_t pos,
-                                                   size_t i, size_t n, int64_t *t, double *v)
+static __attribute__((noinline)) size_t decode_run(struct decoder *decoder, const uint8_t *p,
+                                                   size_t pos, size_t i, size_t n, int64_t *t,
+                                                   double *v)
 {
-    struct decoder s = *d;
+    struct decoder local = *decoder;
     for (; i < n; i++) {
-        if (64 - s.lead - s.shift <= NARROW_BITS && (i = decode_fast(&s, p, &pos, i, n, t, v)) == n)
-            break;
+        if (64 - local.lead - local.trail <= NARROW_BITS) {
+            i = decode_fast(&local, p, &pos, i, n, t, v);
+            if (i == n)
+                break;
+        }
 
-        uint64_t w = load(p, pos);
+        uint64_t word = load(p, pos);
         unsigned used = 1;
         if (UNLIKELY(i == 1)) { /* The caller has already read the second timestamp. */
             used = 0;
-        } else if (w >> 63) {
-            s.delta += read_dod(p, pos, w, &used);
-            s.delta_bits |= s.delta - 1;
-            if (UNLIKELY(used == 68)) {
-                pos += 68;
+        } else if (word >> 63) {
+            local.delta += read_dod(p, pos, word, &used);
+            local.delta_bits |= local.delta - 1;
+            if (UNLIKELY(used == LONG_DOD_BITS)) {
+                pos += LONG_DOD_BITS;
                 used = 0;
-                w = load(p, pos);
+                word = load(p, pos);
             }
         }
 
-        used = read_value(&s, p, pos, w, used);
+        used = read_value(&local, p, pos, word, used);
         if (UNLIKELY(used == 0))
             return 0;
         pos += used;
-        t[i] = s.t = (int64_t)((uint64_t)s.t + s.delta);
-        memcpy(&v[i], &s.v, sizeof v[i]);
+        local.t = (int64_t)((uint64_t)local.t + local.delta);
+        t[i] = local.t;
+        memcpy(&v[i], &local.v, sizeof v[i]);
     }
-    *d = s;
+    *decoder = local;
     return pos;
 }
 
@@ -351,25 +372,26 @@ bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *asce
         return true;
 
     struct cursor c = cursor_of(p + 2, size - 2);
-    struct decoder d = { .t = take_varint(&c) };
-    d.v = take_be64(&c);
-    d.delta = n > 1 ? take_uvarint(&c) : 1;
+    struct decoder decoder = { .t = take_varint(&c) };
+    decoder.v = take_be64(&c);
+    decoder.delta = n > 1 ? take_uvarint(&c) : 1;
     if (c.bad)
         return truncated_error(err);
 
-    d.delta_bits = d.delta - 1;
-    t[0] = d.t;
-    memcpy(&v[0], &d.v, sizeof v[0]);
+    decoder.delta_bits = decoder.delta - 1;
+    t[0] = decoder.t;
+    memcpy(&v[0], &decoder.v, sizeof v[0]);
 
     /* Decode the remaining samples in runs, each from a padded copy (X5). */
     for (size_t i = 1, pos = (size_t)(c.p - p) * 8; i < n; i += RUN_SAMPLES) {
         uint8_t run[RUN_BYTES + RUN_PADDING];
-        const size_t at = pos >> 3, bytes = size - at < RUN_BYTES ? size - at : RUN_BYTES;
+        const size_t at = pos >> 3;
+        const size_t bytes = min_size(size - at, RUN_BYTES);
         memcpy(run, p + at, bytes);
         memset(run + bytes, 0, RUN_PADDING);
 
         const size_t end =
-            decode_run(&d, run, pos & 7, i, n - i < RUN_SAMPLES ? n : i + RUN_SAMPLES, t, v);
+            decode_run(&decoder, run, pos & 7, i, min_size(n, i + RUN_SAMPLES), t, v);
         if (end > bytes * 8)
             return truncated_error(err);
         if (end == 0)
@@ -377,7 +399,8 @@ bool xor_decode(const uint8_t *p, size_t size, int64_t *t, double *v, bool *asce
         pos = at * 8 + end;
     }
 
-    *ascends = d.delta_bits <= DELTA_SAFE_MAX && t[0] <= TIME_SAFE_MAX && t[0] >= -TIME_SAFE_MAX;
+    *ascends =
+        decoder.delta_bits <= DELTA_SAFE_MAX && t[0] <= TIME_SAFE_MAX && t[0] >= -TIME_SAFE_MAX;
     return true;
 }
 
@@ -385,39 +408,41 @@ bool xor_resume(struct xor_state *position, const uint8_t *chunk, size_t size, s
                 int64_t *t, double *v)
 {
     ASSERT(end <= XOR_RESUME_SAMPLES_MAX);
-    size_t i = position->n, pos = i ? position->bits : 16;
+    size_t i = position->n;
+    size_t pos = i ? position->bits : 16;
     if (end < i || pos > size * 8)
         return false;
-    struct decoder d = { .t = position->t,
-                         .delta = position->delta,
-                         .v = position->v,
-                         .lead = position->lead,
-                         .shift = position->trail };
+    struct decoder decoder = { .t = position->t,
+                               .delta = position->delta,
+                               .v = position->v,
+                               .lead = position->lead,
+                               .trail = position->trail };
 
     /* The first sample and the first delta are whole bytes (X1). */
     if (i < 2) {
         struct cursor c = cursor_of(chunk + pos / 8, size - pos / 8);
         if (i == 0 && end > 0) {
-            t[0] = d.t = take_varint(&c);
-            d.v = take_be64(&c);
-            memcpy(&v[i++], &d.v, sizeof *v);
+            decoder.t = take_varint(&c);
+            t[0] = decoder.t;
+            decoder.v = take_be64(&c);
+            memcpy(&v[i++], &decoder.v, sizeof *v);
         }
         if (end > 1)
-            d.delta = take_uvarint(&c);
+            decoder.delta = take_uvarint(&c);
         if (c.bad)
             return false;
         pos = (size_t)(c.p - chunk) * 8;
     }
 
-    pos = decode_run(&d, chunk, pos, i, end, t, v);
+    pos = decode_run(&decoder, chunk, pos, i, end, t, v);
     if (pos == 0 || pos > size * 8)
         return false;
-    *position = (struct xor_state){ .t = d.t,
-                                    .v = d.v,
-                                    .delta = d.delta,
+    *position = (struct xor_state){ .t = decoder.t,
+                                    .v = decoder.v,
+                                    .delta = decoder.delta,
                                     .bits = u32_from_size(pos),
                                     .n = u16_from_size(end),
-                                    .lead = (uint8_t)d.lead,
-                                    .trail = (uint8_t)d.shift };
+                                    .lead = (uint8_t)decoder.lead,
+                                    .trail = (uint8_t)decoder.trail };
     return true;
 }

@@ -26,9 +26,9 @@ struct xor_state {
     uint8_t lead, trail;
 };
 
-static inline size_t xor_bytes(const struct xor_state *s)
+static inline size_t xor_bytes(const struct xor_state *state)
 {
-    return (s->bits + 7u) >> 3;
+    return (state->bits + 7u) >> 3;
 }
 
 #define XOR_STEP_BYTES 40
@@ -41,10 +41,11 @@ struct xor_step {
     uint8_t bytes[XOR_STEP_BYTES];
 };
 
-/* Encodes one sample into *step and advances *s. `partial` is the last byte of the chunk, and is
- * ignored if that byte is full or the chunk is empty. t must be greater than s->t, except that the
- * counters of aggr.h may repeat it. s->n must be below XOR_SAMPLES_MAX. */
-void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, struct xor_step *step);
+/* Encodes one sample into *step and advances *state. `partial` is the last byte of the chunk, and
+ * is ignored if that byte is full or the chunk is empty. t must be greater than state->t, except
+ * that the counters of aggr.h may repeat it. state->n must be below XOR_SAMPLES_MAX. */
+void xor_append(struct xor_state *state, uint8_t partial, int64_t t, uint64_t v,
+                struct xor_step *step);
 
 #define XOR_FAST_PATH_ROOM 8
 
@@ -52,36 +53,42 @@ void xor_append(struct xor_state *s, uint8_t partial, int64_t t, uint64_t v, str
  * value is unchanged or fits the current window. `last` points to the last byte of the chunk, and
  * XOR_FAST_PATH_ROOM bytes must be writable from there.
  *
- * It advances *s except for s->t and s->v, which the caller sets because other threads may read
- * them. For any other sample, it returns false and changes nothing. */
-static inline bool xor_append_fast(struct xor_state *s, uint8_t *last, int64_t t, uint64_t v)
+ * It advances *state except for state->t and state->v, which the caller sets because other threads
+ * may read them. For any other sample, it returns false and changes nothing. */
+static inline bool xor_append_fast(struct xor_state *state, uint8_t *last, int64_t t, uint64_t v)
 {
-    const uint64_t x = v ^ s->v, delta = (uint64_t)t - (uint64_t)s->t, dod = delta - s->delta;
+    const uint64_t changed = v ^ state->v;
+    const uint64_t delta = (uint64_t)t - (uint64_t)state->t;
+    const uint64_t dod = delta - state->delta;
     uint64_t code = 0; /* The timestamp field and the bit for a changed value. */
-    unsigned length = 2, used = ((s->bits - 1) & 7) + 1;
-    if (s->n < 2)
+    unsigned length = 2;
+    unsigned used = ((state->bits - 1) & 7) + 1;
+    if (state->n < 2)
         return false;
 
     if (dod != 0) {
+        /* The code is the prefix 10 and a 14-bit field, which holds -0x1fff to 0x2000. */
         if (dod + 0x1fff > 0x3fff)
             return false;
         code = (0x8000 | (dod & 0x3fff)) << 1;
         length = 17;
     }
 
-    if (x != 0) {
+    if (changed != 0) {
         /* Without a window, `lead` exceeds any count of leading zeros, so the test below fails. */
-        unsigned width = 64u - s->lead - s->trail;
-        if (__builtin_clzll(x) < s->lead || __builtin_ctzll(x) < s->trail || length + width > 55)
+        unsigned width = 64u - state->lead - state->trail;
+        if (__builtin_clzll(changed) < state->lead || __builtin_ctzll(changed) < state->trail ||
+            length + width > 55)
             return false;
-        code = (code | 1) << (1 + width) | x >> s->trail;
+        /* Append the prefix 10 and the window. With the last byte, the code must fit one store. */
+        code = (code | 1) << (1 + width) | changed >> state->trail;
         length += 1 + width;
     }
 
-    s->delta = delta;
+    state->delta = delta;
     put_be64(last, (uint64_t)*last << 56 | code << (64 - used - length));
-    s->bits += length;
-    s->n++;
+    state->bits += length;
+    state->n++;
     return true;
 }
 
@@ -112,9 +119,9 @@ MUST_CHECK bool xor_decode(const uint8_t *p, size_t n, int64_t *t, double *v, bo
 #define XOR_RESUME_SAMPLES_MAX 256
 #define XOR_RESUME_PADDING     (XOR_SAMPLE_BYTES_MAX + XOR_RESUME_SAMPLES_MAX / 4 + 9)
 
-/* Continues to decode a chunk of `size` bytes at *position, which is zeroed or was set by an earlier
- * call for the same chunk. It decodes the samples with the indexes from position->n to end - 1 into
- * the same indexes of t and v, and advances *position. `end` must not exceed
+/* Continues to decode a chunk of `size` bytes at *position, which is zeroed or was set by an
+ * earlier call for the same chunk. It decodes the samples with the indexes from position->n to end
+ * - 1 into the same indexes of t and v, and advances *position. `end` must not exceed
  * XOR_RESUME_SAMPLES_MAX.
  *
  * The bytes before position->bits / 8 are not read. XOR_RESUME_PADDING zero bytes must follow the

@@ -8,4 +8,18 @@
 #define INDEX_TOC_BYTES    52
 #define INDEX_SERIES_ALIGN 16
 
+/* The byte offsets of the entries in the table of contents. */
+enum {
+    TOC_SYMBOLS = 0,
+    TOC_SERIES = 8,
+    TOC_LABEL_INDICES = 16,
+    TOC_LABEL_TABLE = 24,
+    TOC_POSTINGS = 32,
+    TOC_POSTINGS_TABLE = 40,
+    TOC_CHECKSUM = 48,
+};
+
+/* An entry of the postings offset table starts with its number of strings: a name and a value. */
+#define INDEX_TABLE_ENTRY_STRINGS 2
+
 #endif

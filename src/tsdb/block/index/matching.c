@@ -9,9 +9,9 @@
  * The result is the intersection of the sets of the first kind, or all series if there are none,
  * minus the sets of the second kind.
  *
- * A short selector on an immutable index is evaluated lazily. Any other is evaluated in steps, each of
- * which narrows an array of series. The memory then does not grow with the number of matchers, and the
- * source's lock is released between the steps. */
+ * A short selector on an immutable index is evaluated lazily. Any other is evaluated in steps, each
+ * of which narrows an array of series. The memory then does not grow with the number of matchers,
+ * and the source's lock is released between the steps. */
 #include "tsdb/block/index/postings.h"
 
 #include "base/minmax.h"
@@ -48,7 +48,7 @@ struct selection {
 
 static struct term term_of(const struct matcher *m)
 {
-    struct term t = {
+    struct term term = {
         .matcher = m,
         .excludes = matcher_matches_value(m, STR_EMPTY),
         .lookup = LOOKUP_SCAN,
@@ -56,63 +56,67 @@ static struct term term_of(const struct matcher *m)
     };
 
     if (m->op == MATCH_EQ || m->op == MATCH_NE) {
-        t.lookup = m->value.n > 0 ? LOOKUP_VALUE : LOOKUP_ANY;
+        term.lookup = m->value.n > 0 ? LOOKUP_VALUE : LOOKUP_ANY;
     } else if (str_eq(m->value, STR(".*"))) {
-        t.lookup = LOOKUP_NOTHING;
+        term.lookup = LOOKUP_NOTHING;
     } else if (str_eq(m->value, STR(".+"))) {
-        t.lookup = LOOKUP_ANY;
-    } else if (t.excludes == (m->op == MATCH_NRE)) {
+        term.lookup = LOOKUP_ANY;
+    } else if (term.excludes == (m->op == MATCH_NRE)) {
         /* The expression does not match the empty value, so the exceptions are its matches. */
-        t.prefix = regex_prefix(m->re);
-        t.literals.n = regex_literals(m->re, &t.literals.v);
-        if (t.literals.n > 0)
-            t.lookup = LOOKUP_LITERALS;
+        term.prefix = regex_prefix(m->re);
+        term.literals.n = regex_literals(m->re, &term.literals.v);
+        if (term.literals.n > 0)
+            term.lookup = LOOKUP_LITERALS;
     }
-    return t;
+    return term;
 }
 
-static bool is_exception(const void *term, struct str value)
+static bool is_exception(const void *arg, struct str value)
 {
-    const struct term *t = term;
-    return matcher_matches_value(t->matcher, value) != t->excludes;
+    const struct term *term = arg;
+    return matcher_matches_value(term->matcher, value) != term->excludes;
 }
 
 /* Returns the series whose label value is an exception of the term, or NULL on failure. */
-static struct postings *find_exceptions(struct selection *s, const struct term *t, struct err *err)
+static struct postings *find_exceptions(struct selection *selection, const struct term *term,
+                                        struct err *err)
 {
-    const struct postings_source_ops *ops = s->source->ops;
-    struct str name = t->matcher->name;
-    struct value_list lists = { .arena = s->arena };
+    const struct postings_source_ops *ops = selection->source->ops;
+    struct str name = term->matcher->name;
+    struct value_list lists = { .arena = selection->arena };
     bool ok = true;
 
-    switch (t->lookup) {
+    switch (term->lookup) {
     case LOOKUP_NOTHING:
         break;
     case LOOKUP_VALUE:
-        return ops->equal(s->source, s->arena, name, t->matcher->value, err);
+        return ops->equal(selection->source, selection->arena, name, term->matcher->value, err);
     case LOOKUP_LITERALS:
-        for (size_t i = 0; ok && i < t->literals.n; i++)
-            ok = value_list_add(&lists,
-                                ops->equal(s->source, s->arena, name, t->literals.v[i], err), err);
+        for (size_t i = 0; ok && i < term->literals.n; i++)
+            ok = value_list_add(
+                &lists,
+                ops->equal(selection->source, selection->arena, name, term->literals.v[i], err),
+                err);
         break;
     case LOOKUP_ANY:
     case LOOKUP_SCAN:
-        ok = ops->values(s->source, name, t->prefix, t->lookup == LOOKUP_SCAN ? is_exception : NULL,
-                         t, &lists, err);
+        ok = ops->values(selection->source, name, term->prefix,
+                         term->lookup == LOOKUP_SCAN ? is_exception : NULL, term, &lists, err);
         break;
     }
-    return ok ? postings_union(s->arena, lists.v, lists.n, err) : NULL;
+    return ok ? postings_union(selection->arena, lists.v, lists.n, err) : NULL;
 }
 
 /* Returns the intersection of the included sets without the excluded ones, or NULL on failure. */
-static struct postings *combine(const struct selection *s, struct err *err)
+static struct postings *combine(const struct selection *selection, struct err *err)
 {
-    struct postings *result = s->included_count > 0
-                                  ? postings_and(s->arena, s->included, s->included_count)
-                                  : s->source->ops->all(s->source, s->arena, err);
+    struct postings *result =
+        selection->included_count > 0
+            ? postings_and(selection->arena, selection->included, selection->included_count)
+            : selection->source->ops->all(selection->source, selection->arena, err);
 
-    for (size_t i = 0; result && i < s->excluded_count; i++)
-        result = postings_without(s->arena, result, s->excluded[i]);
+    for (size_t i = 0; result && i < selection->excluded_count; i++)
+        result = postings_without(selection->arena, result, selection->excluded[i]);
     return result;
 }
 
@@ -121,22 +125,22 @@ static struct postings *combine(const struct selection *s, struct err *err)
 static struct postings *select_lazily(struct postings_source *source, struct arena *arena,
                                       const struct term *terms, size_t count, struct err *err)
 {
-    struct selection s = {
+    struct selection selection = {
         .source = source,
         .arena = arena,
         .included = arena_alloc_array(arena, count, sizeof(struct postings *)),
         .excluded = arena_alloc_array(arena, count, sizeof(struct postings *)),
     };
     for (size_t i = 0; i < count; i++) {
-        struct postings *series = find_exceptions(&s, &terms[i], err);
+        struct postings *series = find_exceptions(&selection, &terms[i], err);
         if (!series || (series->kind == POSTINGS_EMPTY && !terms[i].excludes))
             return series;
         if (terms[i].excludes)
-            s.excluded[s.excluded_count++] = series;
+            selection.excluded[selection.excluded_count++] = series;
         else
-            s.included[s.included_count++] = series;
+            selection.included[selection.included_count++] = series;
     }
-    return combine(&s, err);
+    return combine(&selection, err);
 }
 
 /* The series that satisfy the terms so far. */
@@ -167,7 +171,8 @@ static bool keep_selected(struct candidates *candidates, struct postings *select
     return true;
 }
 
-/* Performs one step. A term that scans must be alone in its step, because a scan releases the lock. */
+/* Performs one step. A term that scans must be alone in its step, because a scan releases the
+ * lock. */
 static bool apply_terms(struct postings_source *source, const struct term *terms, size_t count,
                         struct candidates *candidates, struct err *err)
 {
@@ -181,8 +186,8 @@ static bool apply_terms(struct postings_source *source, const struct term *terms
     return ok;
 }
 
-/* Like select_lazily(), but the result is an array in the arena. The first cheap_count terms need at
- * most one lookup each. */
+/* Like select_lazily(), but the result is an array in the arena. The first cheap_count terms need
+ * at most one lookup each. */
 static struct postings *select_in_steps(struct postings_source *source, struct arena *arena,
                                         struct term *terms, size_t count, size_t cheap_count,
                                         struct err *err)
@@ -203,28 +208,30 @@ static struct postings *select_in_steps(struct postings_source *source, struct a
     return ok ? postings_list(arena, candidates.refs, candidates.count) : NULL;
 }
 
-struct postings *postings_for_matchers(struct postings_source *source, struct arena *a,
-                                       const struct matchers *ms, struct err *err)
+struct postings *postings_for_matchers(struct postings_source *source, struct arena *arena,
+                                       const struct matchers *matchers, struct err *err)
 {
-    if (ms->n > MATCHERS_MAX) {
+    if (matchers->n > MATCHERS_MAX) {
         err_set(err, ERR_LIMIT, "a selector has more than %d matchers", MATCHERS_MAX);
         return NULL;
     }
 
     /* An empty included set decides the result. Terms that can show this with at most one lookup
      * go first, so that they can make the scans unnecessary. */
-    struct term *terms = arena_alloc_array(a, ms->n, sizeof *terms);
+    struct term *terms = arena_alloc_array(arena, matchers->n, sizeof *terms);
     size_t cheap_count = 0;
-    for (size_t i = 0; i < ms->n; i++) {
-        const struct term t = term_of(&ms->v[i]);
-        size_t at = !t.excludes && t.lookup <= LOOKUP_VALUE ? cheap_count++ : i;
+    for (size_t i = 0; i < matchers->n; i++) {
+        const struct term term = term_of(&matchers->v[i]);
+        size_t at = i;
+        if (!term.excludes && term.lookup <= LOOKUP_VALUE)
+            at = cheap_count++;
         memmove(&terms[at + 1], &terms[at], (i - at) * sizeof *terms);
-        terms[at] = t;
+        terms[at] = term;
     }
 
-    if (source->lock || ms->n > TERMS_AT_ONCE_MAX)
-        return select_in_steps(source, a, terms, ms->n, cheap_count, err);
-    return select_lazily(source, a, terms, ms->n, err);
+    if (source->lock || matchers->n > TERMS_AT_ONCE_MAX)
+        return select_in_steps(source, arena, terms, matchers->n, cheap_count, err);
+    return select_lazily(source, arena, terms, matchers->n, err);
 }
 
 void postings_source_lock(struct postings_source *source)

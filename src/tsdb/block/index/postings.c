@@ -9,44 +9,47 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <stdlib.h>
 
 #define UNION_ARRAY_MAX   4096 /* Up to this many references, sorting is faster than a bitmap. */
 #define UNION_SPARSE_BITS 256  /* With more bitmap bits per reference, an array is used. */
 
-static struct postings *postings_alloc(struct arena *a, enum postings_kind kind, size_t estimate)
+static struct postings *postings_alloc(struct arena *arena, enum postings_kind kind,
+                                       size_t estimate)
 {
-    struct postings *p = ARENA_NEW(a, struct postings);
+    struct postings *p = ARENA_NEW(arena, struct postings);
     p->kind = kind;
     p->estimate = estimate;
     return p;
 }
 
-struct postings *postings_empty(struct arena *a)
+struct postings *postings_empty(struct arena *arena)
 {
-    return postings_alloc(a, POSTINGS_EMPTY, 0);
+    return postings_alloc(arena, POSTINGS_EMPTY, 0);
 }
 
-struct postings *postings_be(struct arena *a, const uint8_t *list, size_t n)
+struct postings *postings_be(struct arena *arena, const uint8_t *list, size_t n)
 {
-    struct postings *p = postings_alloc(a, n ? POSTINGS_BE : POSTINGS_EMPTY, n);
+    struct postings *p = postings_alloc(arena, n ? POSTINGS_BE : POSTINGS_EMPTY, n);
     p->u.be.p = list;
     p->u.be.n = n;
     return p;
 }
 
-struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n)
+struct postings *postings_list(struct arena *arena, const uint32_t *v, size_t n)
 {
-    struct postings *p = postings_alloc(a, n ? POSTINGS_LIST : POSTINGS_EMPTY, n);
+    struct postings *p = postings_alloc(arena, n ? POSTINGS_LIST : POSTINGS_EMPTY, n);
     p->u.list.v = v;
     p->u.list.n = n;
     return p;
 }
 
-struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t words_count, size_t n)
+struct postings *postings_runs(struct arena *arena, const uint32_t *words, size_t words_count,
+                               size_t n)
 {
-    struct postings *p = postings_alloc(a, n ? POSTINGS_RUNS : POSTINGS_EMPTY, n);
+    struct postings *p = postings_alloc(arena, n ? POSTINGS_RUNS : POSTINGS_EMPTY, n);
     p->u.list.v = words;
     p->u.list.n = words_count;
     return p;
@@ -55,10 +58,12 @@ struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t wo
 static int by_estimate(const void *x, const void *y)
 {
     const struct postings *const *a = x, *const *b = y;
-    return (*a)->estimate<(*b)->estimate ? -1 : (*a)->estimate>(*b)->estimate;
+    if ((*a)->estimate == (*b)->estimate)
+        return 0;
+    return (*a)->estimate < (*b)->estimate ? -1 : 1;
 }
 
-struct postings *postings_and(struct arena *a, struct postings **v, size_t n)
+struct postings *postings_and(struct arena *arena, struct postings **v, size_t n)
 {
     ASSERT(n > 0);
     if (n == 1)
@@ -68,18 +73,18 @@ struct postings *postings_and(struct arena *a, struct postings **v, size_t n)
     if (v[0]->kind == POSTINGS_EMPTY)
         return v[0];
 
-    struct postings *p = postings_alloc(a, POSTINGS_AND, v[0]->estimate);
+    struct postings *p = postings_alloc(arena, POSTINGS_AND, v[0]->estimate);
     p->u.many.v = v;
     p->u.many.n = n;
     return p;
 }
 
-struct postings *postings_without(struct arena *a, struct postings *from, struct postings *drop)
+struct postings *postings_without(struct arena *arena, struct postings *from, struct postings *drop)
 {
     if (from->kind == POSTINGS_EMPTY || drop->kind == POSTINGS_EMPTY)
         return from;
-    struct postings *p = postings_alloc(a, POSTINGS_WITHOUT, from->estimate);
-    p->u.many.v = arena_alloc_array(a, 2, sizeof(struct postings *));
+    struct postings *p = postings_alloc(arena, POSTINGS_WITHOUT, from->estimate);
+    p->u.many.v = arena_alloc_array(arena, 2, sizeof(struct postings *));
     p->u.many.v[0] = from;
     p->u.many.v[1] = drop;
     return p;
@@ -87,12 +92,12 @@ struct postings *postings_without(struct arena *a, struct postings *from, struct
 
 /* ---- Iteration ---- */
 
-/* Seeks by doubling the step until it passes v, and then by binary search. */
-static bool be_seek(struct postings *p, uint32_t v)
+/* Seeks by doubling the step until it passes target, and then by binary search. */
+static bool be_seek(struct postings *p, uint32_t target)
 {
     const uint8_t *list = p->u.be.p;
     size_t low = p->u.be.i, n = p->u.be.n, step = 1, high = low;
-    while (high < n && get_be32(list + 4 * high) < v) {
+    while (high < n && get_be32(list + 4 * high) < target) {
         low = high + 1;
         high += step;
         step *= 2;
@@ -102,7 +107,7 @@ static bool be_seek(struct postings *p, uint32_t v)
         high = n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        if (get_be32(list + 4 * mid) < v)
+        if (get_be32(list + 4 * mid) < target)
             low = mid + 1;
         else
             high = mid;
@@ -115,11 +120,11 @@ static bool be_seek(struct postings *p, uint32_t v)
     return true;
 }
 
-static bool list_seek(struct postings *p, uint32_t v)
+static bool list_seek(struct postings *p, uint32_t target)
 {
     const uint32_t *list = p->u.list.v;
     size_t low = p->u.list.i, n = p->u.list.n, step = 1, high = low;
-    while (high < n && list[high] < v) {
+    while (high < n && list[high] < target) {
         low = high + 1;
         high += step;
         step *= 2;
@@ -129,7 +134,7 @@ static bool list_seek(struct postings *p, uint32_t v)
         high = n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        if (list[mid] < v)
+        if (list[mid] < target)
             low = mid + 1;
         else
             high = mid;
@@ -154,7 +159,7 @@ static bool runs_enter(struct postings *p, size_t i)
     p->u.list.i = i;
     if (i >= p->u.list.n)
         return false;
-    p->at = p->u.list.v[i + starts_run(p, i)];
+    p->at = p->u.list.v[starts_run(p, i) ? i + 1 : i];
     return true;
 }
 
@@ -164,17 +169,17 @@ static bool runs_next(struct postings *p)
     if (i >= p->u.list.n)
         return false;
     if (p->at == p->u.list.v[i])
-        return runs_enter(p, i + 1 + starts_run(p, i));
+        return runs_enter(p, starts_run(p, i) ? i + 2 : i + 1);
     p->at++;
     return true;
 }
 
 /* Both words of a run have the same postings_run_last(), so the search ends on the first. */
-static bool runs_seek(struct postings *p, uint32_t v)
+static bool runs_seek(struct postings *p, uint32_t target)
 {
     const uint32_t *words = p->u.list.v;
     size_t low = p->u.list.i, n = p->u.list.n, step = 1, high = low;
-    while (high < n && postings_run_last(words, high) < v) {
+    while (high < n && postings_run_last(words, high) < target) {
         low = high + 1;
         high += step;
         step *= 2;
@@ -184,7 +189,7 @@ static bool runs_seek(struct postings *p, uint32_t v)
         high = n;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        if (postings_run_last(words, mid) < v)
+        if (postings_run_last(words, mid) < target)
             low = mid + 1;
         else
             high = mid;
@@ -192,7 +197,7 @@ static bool runs_seek(struct postings *p, uint32_t v)
 
     if (!runs_enter(p, low))
         return false;
-    p->at = v > p->at ? v : p->at;
+    p->at = max_u32(target, p->at);
     return true;
 }
 
@@ -200,7 +205,8 @@ static bool runs_seek(struct postings *p, uint32_t v)
 static bool bits_find_next(struct postings *p)
 {
     while (p->u.bits.rest == 0) {
-        if (++p->u.bits.i >= p->u.bits.n)
+        p->u.bits.i++;
+        if (p->u.bits.i >= p->u.bits.n)
             return false;
         p->u.bits.rest = p->u.bits.words[p->u.bits.i];
     }
@@ -209,10 +215,10 @@ static bool bits_find_next(struct postings *p)
     return true;
 }
 
-static bool bits_seek(struct postings *p, uint32_t v)
+static bool bits_seek(struct postings *p, uint32_t target)
 {
-    if (v > p->u.bits.base) {
-        size_t bit = v - p->u.bits.base, word = bit / 64;
+    if (target > p->u.bits.base) {
+        size_t bit = target - p->u.bits.base, word = bit / 64;
         if (word >= p->u.bits.n) {
             p->u.bits.i = p->u.bits.n;
             p->u.bits.rest = 0;
@@ -231,14 +237,15 @@ static bool bits_seek(struct postings *p, uint32_t v)
 /* Moves all operands to the first common reference that is at least `at`. */
 static bool and_align(struct postings *p, uint32_t at)
 {
-    struct postings **v = p->u.many.v;
+    struct postings **operands = p->u.many.v;
     for (size_t i = 0; i < p->u.many.n;) {
-        if (!postings_seek(v[i], at))
+        if (!postings_seek(operands[i], at))
             return false;
-        if (v[i]->at == at) {
+        if (operands[i]->at == at) {
             i++;
         } else {
-            at = v[i]->at;
+            /* This operand overshot, so the others have to catch up with it. */
+            at = operands[i]->at;
             i = i == 0 ? 1 : 0;
         }
     }
@@ -268,13 +275,15 @@ bool postings_next(struct postings *p)
     case POSTINGS_EMPTY:
         return false;
     case POSTINGS_BE:
-        p->u.be.i += !first;
+        if (!first)
+            p->u.be.i++;
         if (p->u.be.i >= p->u.be.n)
             return false;
         p->at = get_be32(p->u.be.p + 4 * p->u.be.i);
         return true;
     case POSTINGS_LIST:
-        p->u.list.i += !first;
+        if (!first)
+            p->u.list.i++;
         if (p->u.list.i >= p->u.list.n)
             return false;
         p->at = p->u.list.v[p->u.list.i];
@@ -295,9 +304,9 @@ bool postings_next(struct postings *p)
     return false;
 }
 
-bool postings_seek(struct postings *p, uint32_t v)
+bool postings_seek(struct postings *p, uint32_t target)
 {
-    if (p->started && p->at >= v && p->kind != POSTINGS_EMPTY) {
+    if (p->started && p->at >= target && p->kind != POSTINGS_EMPTY) {
         /* The iterator is already there unless it is exhausted, which a list's index shows. */
         switch (p->kind) {
         case POSTINGS_BE:
@@ -320,19 +329,19 @@ bool postings_seek(struct postings *p, uint32_t v)
     case POSTINGS_EMPTY:
         return false;
     case POSTINGS_BE:
-        return be_seek(p, v);
+        return be_seek(p, target);
     case POSTINGS_LIST:
-        return list_seek(p, v);
+        return list_seek(p, target);
     case POSTINGS_RUNS:
-        return runs_seek(p, v);
+        return runs_seek(p, target);
     case POSTINGS_BITS:
         if (first)
             p->u.bits.rest = p->u.bits.words[0];
-        return p->u.bits.i < p->u.bits.n && bits_seek(p, v);
+        return p->u.bits.i < p->u.bits.n && bits_seek(p, target);
     case POSTINGS_AND:
-        return and_align(p, v);
+        return and_align(p, target);
     case POSTINGS_WITHOUT:
-        return without_skip_dropped(p, postings_seek(p->u.many.v[0], v));
+        return without_skip_dropped(p, postings_seek(p->u.many.v[0], target));
     }
     return false;
 }
@@ -341,14 +350,18 @@ bool postings_seek(struct postings *p, uint32_t v)
 
 static int by_number(const void *x, const void *y)
 {
-    uint32_t a = *(const uint32_t *)x, b = *(const uint32_t *)y;
-    return a < b ? -1 : a > b;
+    uint32_t a = *(const uint32_t *)x;
+    uint32_t b = *(const uint32_t *)y;
+    if (a == b)
+        return 0;
+    return a < b ? -1 : 1;
 }
 
-static struct postings *union_array(struct arena *a, struct postings **v, size_t n, size_t total,
-                                    struct err *err)
+/* Builds a union as a sorted array. total is the sum of the lengths of the lists. */
+static struct postings *union_array(struct arena *arena, struct postings **lists, size_t n,
+                                    size_t total, struct err *err)
 {
-    uint32_t *out = arena_try_alloc_array(a, total, sizeof *out);
+    uint32_t *out = arena_try_alloc_array(arena, total, sizeof *out);
     size_t count = 0, unique = 0;
     if (!out) {
         err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
@@ -356,8 +369,8 @@ static struct postings *union_array(struct arena *a, struct postings **v, size_t
     }
 
     for (size_t i = 0; i < n; i++) {
-        while (postings_next(v[i]))
-            out[count++] = v[i]->at;
+        while (postings_next(lists[i]))
+            out[count++] = lists[i]->at;
     }
     ASSERT(count <= total);
 
@@ -366,7 +379,7 @@ static struct postings *union_array(struct arena *a, struct postings **v, size_t
         if (unique == 0 || out[unique - 1] != out[i])
             out[unique++] = out[i];
     }
-    return postings_list(a, out, unique);
+    return postings_list(arena, out, unique);
 }
 
 /* Sets the first and the last reference of a plain list. */
@@ -380,78 +393,80 @@ static void list_bounds(const struct postings *p, uint32_t *first, uint32_t *las
         *last = p->u.list.v[p->u.list.n - 1];
     } else {
         ASSERT(p->kind == POSTINGS_RUNS);
-        *first = p->u.list.v[starts_run(p, 0)];
+        *first = p->u.list.v[starts_run(p, 0) ? 1 : 0];
         *last = postings_run_last(p->u.list.v, p->u.list.n - 1);
     }
 }
 
-struct postings *postings_union(struct arena *a, struct postings **v, size_t n, struct err *err)
+struct postings *postings_union(struct arena *arena, struct postings **lists, size_t n,
+                                struct err *err)
 {
     size_t total = 0, live = 0;
     uint32_t least = UINT32_MAX, most = 0;
 
     /* Drop the empty lists, and find the size and range of the others. */
     for (size_t i = 0; i < n; i++) {
-        if (v[i]->kind == POSTINGS_EMPTY)
+        if (lists[i]->kind == POSTINGS_EMPTY)
             continue;
-        ASSERT(!v[i]->started);
+        ASSERT(!lists[i]->started);
         uint32_t first, last;
-        list_bounds(v[i], &first, &last);
-        least = first < least ? first : least;
-        most = last > most ? last : most;
-        total += v[i]->estimate;
-        v[live++] = v[i];
+        list_bounds(lists[i], &first, &last);
+        least = min_u32(first, least);
+        most = max_u32(last, most);
+        total += lists[i]->estimate;
+        lists[live++] = lists[i];
     }
 
     if (live == 0)
-        return postings_empty(a);
+        return postings_empty(arena);
     if (live == 1)
-        return v[0];
+        return lists[0];
 
     uint32_t base = least & ~63u;
     size_t words = most < base ? 1 : ((size_t)(most - base) >> 6) + 1;
     if (total <= UNION_ARRAY_MAX || words * 64 / UNION_SPARSE_BITS > total)
-        return union_array(a, v, live, total, err);
+        return union_array(arena, lists, live, total, err);
 
-    uint64_t *bits = arena_try_alloc_array(a, words, sizeof *bits);
+    uint64_t *bits = arena_try_alloc_array(arena, words, sizeof *bits);
     if (!bits) {
         err_set(err, ERR_LIMIT, "too many series: the query's memory is full");
         return NULL;
     }
 
     for (size_t i = 0; i < live; i++) {
-        while (postings_next(v[i])) {
-            uint32_t bit = v[i]->at - base;
+        while (postings_next(lists[i])) {
+            uint32_t bit = lists[i]->at - base;
             if (bit >> 6 < words) /* A corrupt list may be unsorted. */
                 bits[bit >> 6] |= UINT64_C(1) << (bit & 63);
         }
     }
 
-    struct postings *p = postings_alloc(a, POSTINGS_BITS, total);
+    struct postings *p = postings_alloc(arena, POSTINGS_BITS, total);
     p->u.bits.words = bits;
     p->u.bits.base = base;
     p->u.bits.n = words;
     return p;
 }
 
-bool value_list_add(struct value_list *l, struct postings *p, struct err *err)
+bool value_list_add(struct value_list *list, struct postings *p, struct err *err)
 {
     if (!p)
         return false;
     if (p->kind == POSTINGS_EMPTY)
         return true;
 
-    if (l->n == l->capacity) {
-        size_t capacity = l->capacity ? l->capacity * 2 : 16;
-        struct postings **v = arena_try_alloc_array(l->arena, capacity, sizeof(struct postings *));
+    if (list->n == list->capacity) {
+        size_t capacity = list->capacity ? list->capacity * 2 : 16;
+        struct postings **v =
+            arena_try_alloc_array(list->arena, capacity, sizeof(struct postings *));
         if (!v)
             return err_set(err, ERR_LIMIT, "too many label values: the query's memory is full");
-        if (l->n)
-            memcpy(v, l->v, l->n * sizeof(struct postings *));
-        l->v = v;
-        l->capacity = capacity;
+        if (list->n)
+            memcpy(v, list->v, list->n * sizeof(struct postings *));
+        list->v = v;
+        list->capacity = capacity;
     }
 
-    l->v[l->n++] = p;
+    list->v[list->n++] = p;
     return true;
 }

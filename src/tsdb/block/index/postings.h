@@ -1,8 +1,8 @@
 /* Postings, which are ascending lists of 32-bit series references, and iterators that combine them.
  *
  * Intersections and differences are evaluated lazily. The lists of a block are read in place from
- * the mapped index, and those of the head are run-length encoded. A union is materialized as an array or a
- * bitmap.
+ * the mapped index, and those of the head are run-length encoded. A union is materialized as an
+ * array or a bitmap.
  *
  * An iterator tree is allocated in an arena, borrows the underlying lists and belongs to one
  * thread. Iterators take no locks, so the caller must hold the head's lock while it reads the
@@ -57,16 +57,16 @@ struct postings {
     } u;
 };
 
-struct postings *postings_empty(struct arena *a);
+struct postings *postings_empty(struct arena *arena);
 
 /* Return an iterator over n borrowed references, which are big-endian or in host order. */
-struct postings *postings_be(struct arena *a, const uint8_t *p, size_t n);
-struct postings *postings_list(struct arena *a, const uint32_t *v, size_t n);
+struct postings *postings_be(struct arena *arena, const uint8_t *p, size_t n);
+struct postings *postings_list(struct arena *arena, const uint32_t *v, size_t n);
 
 /* Returns an iterator over n references that are encoded in `words_count` borrowed words. The words
  * ascend, except that a run of consecutive references is stored as its last reference followed by
  * its first. For example, the words 2, 9, 5, 12 stand for 2, 5, 6, 7, 8, 9 and 12. */
-struct postings *postings_runs(struct arena *a, const uint32_t *words, size_t words_count,
+struct postings *postings_runs(struct arena *arena, const uint32_t *words, size_t words_count,
                                size_t n);
 
 /* Returns the highest reference of the run or the single reference to which words[i] belongs. */
@@ -76,15 +76,16 @@ static inline uint32_t postings_run_last(const uint32_t *words, size_t i)
 }
 
 /* Returns the intersection of n > 0 iterators. It reorders the array v and keeps using it. */
-struct postings *postings_and(struct arena *a, struct postings **v, size_t n);
+struct postings *postings_and(struct arena *arena, struct postings **v, size_t n);
 
 /* Returns the union of n plain lists that have not been advanced, and overwrites the array v.
  * Returns NULL with ERR_LIMIT if the arena is full. */
-MUST_CHECK struct postings *postings_union(struct arena *a, struct postings **v, size_t n,
+MUST_CHECK struct postings *postings_union(struct arena *arena, struct postings **v, size_t n,
                                            struct err *err);
 
 /* Returns the references in `from` that are not in `drop`. */
-struct postings *postings_without(struct arena *a, struct postings *from, struct postings *drop);
+struct postings *postings_without(struct arena *arena, struct postings *from,
+                                  struct postings *drop);
 
 /* Advances to the next reference. Returns false at the end. */
 bool postings_next(struct postings *p);
@@ -107,8 +108,9 @@ typedef bool value_wanted(const void *arg, struct str value);
 struct postings_source {
     const struct postings_source_ops *ops;
 
-    /* Protects the lists of a source that changes, or is NULL. The operations are called with it held
-     * for reading. `values` releases it while `wanted` runs, which invalidates earlier results. */
+    /* Protects the lists of a source that changes, or is NULL. The operations are called with it
+     * held for reading. `values` releases it while `wanted` runs, which invalidates earlier
+     * results. */
     struct rwlock *lock;
 };
 
@@ -133,14 +135,15 @@ struct postings_source_ops {
 
 /* Adds p unless it is empty. Returns false if p is NULL, leaving `err` unchanged, or with ERR_LIMIT
  * if the arena is full. */
-MUST_CHECK bool value_list_add(struct value_list *l, struct postings *p, struct err *err);
+MUST_CHECK bool value_list_add(struct value_list *list, struct postings *p, struct err *err);
 
 /* Returns the series that satisfy all matchers, or NULL on failure. A missing label counts as the
  * empty value. The call can be interrupted (model/storage/interrupt.h).
  *
  * The caller must not hold the source's lock, and does not need it for the result. The result is
  * unspecified for series that are added during the call. */
-MUST_CHECK struct postings *postings_for_matchers(struct postings_source *s, struct arena *a,
-                                                  const struct matchers *ms, struct err *err);
+MUST_CHECK struct postings *postings_for_matchers(struct postings_source *source,
+                                                  struct arena *arena,
+                                                  const struct matchers *matchers, struct err *err);
 
 #endif

@@ -10,6 +10,7 @@
 
 #include "base/bytes.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/crc.h"
 #include "model/storage/interrupt.h"
 #include "tsdb/block/bytes.h"
@@ -24,44 +25,44 @@ static bool corrupt_error(struct err *err, const char *what)
 }
 
 /* Sets *out to the body of the section at offset `at`. A section is a 32-bit big-endian length, the
- * body and a CRC-32C, which is verified if `check` is true. */
-static bool open_section(const struct index_reader *r, uint64_t at, bool check, struct cursor *out,
+ * body and a CRC-32C, which is verified. */
+static bool open_section(const struct index_reader *reader, uint64_t at, struct cursor *out,
                          struct err *err)
 {
-    if (at > r->n || r->n - at < 8)
+    if (at > reader->size || reader->size - at < 8)
         return corrupt_error(err, "a section starts past the end");
-    size_t n = get_be32(r->p + at);
-    if (r->n - at - 8 < n)
+    size_t n = get_be32(reader->data + at);
+    if (reader->size - at - 8 < n)
         return corrupt_error(err, "a section ends past the end");
-    if (check && crc32c(0, r->p + at + 4, n) != get_be32(r->p + at + 4 + n))
+    if (crc32c(0, reader->data + at + 4, n) != get_be32(reader->data + at + 4 + n))
         return corrupt_error(err, "invalid checksum");
-    *out = cursor_of(r->p + at + 4, n);
+    *out = cursor_of(reader->data + at + 4, n);
     return true;
 }
 
 /* Validates the header and reads the section offsets from the table of contents. */
-static bool open_toc(struct index_reader *r, struct err *err)
+static bool open_toc(struct index_reader *reader, struct err *err)
 {
-    if (r->n < INDEX_HEADER_BYTES + INDEX_TOC_BYTES)
+    if (reader->size < INDEX_HEADER_BYTES + INDEX_TOC_BYTES)
         return corrupt_error(err, "invalid size");
-    if (get_be32(r->p) != INDEX_MAGIC)
-        return err_set(err, ERR_CORRUPT, "invalid magic number %x", get_be32(r->p));
-    r->version = r->p[4];
-    if (r->version < 1 || r->version > 3)
-        return err_set(err, ERR_INVALID, "unknown index file version %u", r->version);
+    if (get_be32(reader->data) != INDEX_MAGIC)
+        return err_set(err, ERR_CORRUPT, "invalid magic number %x", get_be32(reader->data));
+    reader->version = reader->data[4];
+    if (reader->version < 1 || reader->version > 3)
+        return err_set(err, ERR_INVALID, "unknown index file version %u", reader->version);
 
-    const uint8_t *toc = r->p + r->n - INDEX_TOC_BYTES;
-    if (crc32c(0, toc, INDEX_TOC_BYTES - 4) != get_be32(toc + INDEX_TOC_BYTES - 4))
+    const uint8_t *toc = reader->data + reader->size - INDEX_TOC_BYTES;
+    if (crc32c(0, toc, TOC_CHECKSUM) != get_be32(toc + TOC_CHECKSUM))
         return corrupt_error(err, "read TOC: invalid checksum");
 
-    r->symbols_at = get_be64(toc);
-    r->series_at = get_be64(toc + 8);
-    r->series_end = get_be64(toc + 16);
-    r->table_at = get_be64(toc + 40);
-    if (r->series_end > r->n)
+    reader->symbols_at = get_be64(toc + TOC_SYMBOLS);
+    reader->series_at = get_be64(toc + TOC_SERIES);
+    reader->series_end = get_be64(toc + TOC_LABEL_INDICES);
+    reader->table_at = get_be64(toc + TOC_POSTINGS_TABLE);
+    if (reader->series_end > reader->size)
         return corrupt_error(err, "series end past the end");
-    uint64_t postings_at = get_be64(toc + 32);
-    r->postings_bytes = r->table_at > postings_at ? r->table_at - postings_at : 0;
+    uint64_t postings_at = get_be64(toc + TOC_POSTINGS);
+    reader->postings_bytes = reader->table_at > postings_at ? reader->table_at - postings_at : 0;
     return true;
 }
 
@@ -74,62 +75,63 @@ static bool open_toc(struct index_reader *r, struct err *err)
 /* Consumes n strings, at least one, and returns the last of them. */
 static struct str read_symbols(struct cursor *c, uint32_t n)
 {
-    while (--n > 0)
+    for (uint32_t i = 1; i < n; i++)
         (void)take_str(c);
     return take_str(c);
 }
 
-/* Verifies the symbol section and fills r->symbol_groups. */
-static bool open_symbols(struct index_reader *r, struct err *err)
+/* Verifies the symbol section and fills reader->symbol_groups. */
+static bool open_symbols(struct index_reader *reader, struct err *err)
 {
     struct cursor c;
-    if (!open_section(r, r->symbols_at, true, &c, err))
+    if (!open_section(reader, reader->symbols_at, &c, err))
         return err_wrap(err, "read symbols");
     const uint8_t *body = c.p;
-    r->symbols_end = (size_t)(c.end - r->p);
+    reader->symbols_end = (size_t)(c.end - reader->data);
 
     /* A string takes at least one byte, which bounds the allocation by the size of the file. */
-    r->symbols_count = take_be32(&c);
-    if (c.bad || r->symbols_count > cursor_left(&c))
+    reader->symbols_count = take_be32(&c);
+    if (c.bad || reader->symbols_count > cursor_left(&c))
         return corrupt_error(err, "more symbols than bytes");
-    r->symbol_groups =
-        mem_realloc_array(NULL, r->symbols_count / SYMBOL_STEP + 1, sizeof(uint32_t));
+    reader->symbol_groups =
+        mem_realloc_array(NULL, reader->symbols_count / SYMBOL_STEP + 1, sizeof(uint32_t));
 
-    uint32_t *group = r->symbol_groups;
-    for (uint32_t left = r->symbols_count, n; left > 0; left -= n) {
-        n = left < SYMBOL_STEP ? left : SYMBOL_STEP;
+    uint32_t *group = reader->symbol_groups;
+    for (uint32_t left = reader->symbols_count, n; left > 0; left -= n) {
+        n = min_u32(left, SYMBOL_STEP);
         *group++ = (uint32_t)(c.p - body);
         (void)read_symbols(&c, n);
     }
     return !c.bad || corrupt_error(err, "symbols end inside one");
 }
 
-bool index_symbol(const struct index_reader *r, uint32_t symbol, struct str *out, struct err *err)
+bool index_symbol(const struct index_reader *reader, uint32_t symbol, struct str *out,
+                  struct err *err)
 {
     /* A reference is a file offset in version 1 of the format, and an ordinal in later versions. */
     uint64_t offset = symbol;
     uint32_t strings = 1;
-    if (r->version > 1) {
-        if (symbol >= r->symbols_count)
+    if (reader->version > 1) {
+        if (symbol >= reader->symbols_count)
             return corrupt_error(err, "unknown symbol");
-        offset = r->symbols_at + 4 + r->symbol_groups[symbol / SYMBOL_STEP];
+        offset = reader->symbols_at + 4 + reader->symbol_groups[symbol / SYMBOL_STEP];
         strings += symbol % SYMBOL_STEP;
     }
-    if (offset < r->symbols_at || offset >= r->symbols_end)
+    if (offset < reader->symbols_at || offset >= reader->symbols_end)
         return corrupt_error(err, "unknown symbol offset");
 
-    struct cursor c = { .p = r->p + offset, .end = r->p + r->symbols_end };
+    struct cursor c = { .p = reader->data + offset, .end = reader->data + reader->symbols_end };
     *out = read_symbols(&c, strings);
     return !c.bad || corrupt_error(err, "symbols end inside one");
 }
 
-struct str index_symbol_after(const struct index_reader *r, uint32_t i, struct str before)
+struct str index_symbol_after(const struct index_reader *reader, uint32_t i, struct str before)
 {
-    struct cursor c = { .p = i ? (const uint8_t *)before.p + before.n : r->p + r->symbols_at + 8,
-                        .end = r->p + r->symbols_end };
-    return i < r->symbols_count ? take_str(&c)
-                                /* open_symbols() has verified that the strings are complete. */
-                                : (struct str){ NULL, 0 };
+    struct cursor c = { .p = i ? (const uint8_t *)before.p + before.n
+                               : reader->data + reader->symbols_at + 8,
+                        .end = reader->data + reader->symbols_end };
+    /* open_symbols() has verified that the strings are complete. */
+    return i < reader->symbols_count ? take_str(&c) : (struct str){ NULL, 0 };
 }
 
 /* ---- The postings offset table ---- */
@@ -140,115 +142,120 @@ struct table_entry {
     uint64_t list_at;
 };
 
-static bool read_table_entry(const struct index_reader *r, struct cursor *c, struct table_entry *e)
+static bool read_table_entry(const struct index_reader *reader, struct cursor *c,
+                             struct table_entry *entry)
 {
     if (!cursor_more(c))
         return false;
-    e->at = (uint32_t)(c->p - (r->p + r->table_at));
-    if (take_uvarint(c) != 2)
+    entry->at = (uint32_t)(c->p - (reader->data + reader->table_at));
+    if (take_uvarint(c) != INDEX_TABLE_ENTRY_STRINGS)
         cursor_fail(c);
-    e->name = take_str(c);
-    e->value = take_str(c);
-    e->list_at = take_uvarint(c);
+    entry->name = take_str(c);
+    entry->value = take_str(c);
+    entry->list_at = take_uvarint(c);
     return !c->bad;
 }
 
-static void sample_push(struct index_name *n, size_t *capacity, const struct table_entry *e)
+static void sample_push(struct index_name *label, size_t *capacity, const struct table_entry *entry)
 {
-    MEM_RESERVE(n->samples, *capacity, n->samples_count + 1);
-    n->samples[n->samples_count++] = (struct index_sample){ .value = e->value, .at = e->at };
+    MEM_RESERVE(label->samples, *capacity, label->samples_count + 1);
+    label->samples[label->samples_count++] =
+        (struct index_sample){ .value = entry->value, .at = entry->at };
 }
 
-static void name_finish(struct index_name *n, size_t *capacity, const struct table_entry *last,
+/* Ends the entries of a label name at the table offset `end`. Its last entry is always sampled. */
+static void name_finish(struct index_name *label, size_t *capacity, const struct table_entry *last,
                         uint32_t end)
 {
-    if (n->samples[n->samples_count - 1].at != last->at)
-        sample_push(n, capacity, last);
-    n->end = end;
+    if (label->samples[label->samples_count - 1].at != last->at)
+        sample_push(label, capacity, last);
+    label->end = end;
 }
 
 /* Verifies the postings offset table and builds the sampled entries of each label name. */
-static bool open_table(struct index_reader *r, struct err *err)
+static bool open_table(struct index_reader *reader, struct err *err)
 {
     struct cursor c;
-    if (!open_section(r, r->table_at, true, &c, err))
+    if (!open_section(reader, reader->table_at, &c, err))
         return err_wrap(err, "read postings table");
     uint32_t count = take_be32(&c);
-    struct table_entry e, last = { 0 };
+    struct table_entry entry, last = { 0 };
     size_t capacity = 0, names_capacity = 0;
-    struct index_name *n = NULL;
-    r->table_end = (size_t)(c.end - r->p);
+    struct index_name *label = NULL;
+    reader->table_end = (size_t)(c.end - reader->data);
 
-    for (uint32_t i = 0; i < count && read_table_entry(r, &c, &e); i++) {
-        if (e.name.n == 0 && e.value.n == 0) {
-            r->all_at = e.list_at;
+    for (uint32_t i = 0; i < count && read_table_entry(reader, &c, &entry); i++) {
+        if (entry.name.n == 0 && entry.value.n == 0) {
+            reader->all_at = entry.list_at;
             continue;
         }
 
-        if (!n || !str_eq(n->name, e.name)) {
-            if (n)
-                name_finish(n, &capacity, &last, e.at);
-            if (n && str_cmp(n->name, e.name) > 0)
+        if (!label || !str_eq(label->name, entry.name)) {
+            if (label)
+                name_finish(label, &capacity, &last, entry.at);
+            if (label && str_cmp(label->name, entry.name) > 0)
                 return corrupt_error(err, "postings table is not sorted");
-            MEM_RESERVE(r->names, names_capacity, r->names_count + 1);
-            n = &r->names[r->names_count++];
-            *n = (struct index_name){ .name = e.name };
+            MEM_RESERVE(reader->names, names_capacity, reader->names_count + 1);
+            label = &reader->names[reader->names_count++];
+            *label = (struct index_name){ .name = entry.name };
             capacity = 0;
         }
 
-        if (n->values_count++ % TABLE_STEP == 0)
-            sample_push(n, &capacity, &e);
-        last = e;
+        if (label->values_count % TABLE_STEP == 0)
+            sample_push(label, &capacity, &entry);
+        label->values_count++;
+        last = entry;
     }
 
     if (c.bad)
         return corrupt_error(err, "postings table ends inside an entry");
-    if (n)
-        name_finish(n, &capacity, &last, (uint32_t)(c.p - (r->p + r->table_at)));
+    if (label)
+        name_finish(label, &capacity, &last, (uint32_t)(c.p - (reader->data + reader->table_at)));
     return true;
 }
 
 static const struct postings_source_ops source_ops;
 
-bool index_reader_open(struct index_reader *r, const uint8_t *p, size_t n, struct err *err)
+bool index_reader_open(struct index_reader *reader, const uint8_t *p, size_t n, struct err *err)
 {
-    *r = (struct index_reader){ .source = { .ops = &source_ops }, .p = p, .n = n };
-    if (open_toc(r, err) && open_symbols(r, err) && open_table(r, err))
+    *reader = (struct index_reader){ .source = { .ops = &source_ops }, .data = p, .size = n };
+    if (open_toc(reader, err) && open_symbols(reader, err) && open_table(reader, err))
         return true;
-    index_reader_close(r);
+    index_reader_close(reader);
     return false;
 }
 
-void index_reader_close(struct index_reader *r)
+void index_reader_close(struct index_reader *reader)
 {
-    for (size_t i = 0; i < r->names_count; i++)
-        mem_free(r->names[i].samples);
-    mem_free(r->names);
-    mem_free(r->symbol_groups);
-    *r = (struct index_reader){ 0 };
+    for (size_t i = 0; i < reader->names_count; i++)
+        mem_free(reader->names[i].samples);
+    mem_free(reader->names);
+    mem_free(reader->symbol_groups);
+    *reader = (struct index_reader){ 0 };
 }
 
 /* ---- Series ---- */
 
-void index_series_deinit(struct index_series *s)
+void index_series_deinit(struct index_series *series)
 {
-    mem_free(s->symbols);
-    mem_free(s->chunks);
-    mem_free(s->texts.v);
-    *s = (struct index_series){ 0 };
+    mem_free(series->symbols);
+    mem_free(series->chunks);
+    mem_free(series->texts.v);
+    *series = (struct index_series){ 0 };
 }
 
-static void reserve_labels(struct index_series *s, size_t n)
+static void reserve_labels(struct index_series *series, size_t n)
 {
-    if (n > s->labels_capacity) {
-        s->labels_capacity = mem_grow(s->labels_capacity, n);
-        s->symbols = mem_realloc_array(s->symbols, 2 * s->labels_capacity, sizeof *s->symbols);
+    if (n > series->labels_capacity) {
+        series->labels_capacity = mem_grow(series->labels_capacity, n);
+        series->symbols = mem_realloc_array(series->symbols, 2 * series->labels_capacity,
+                                            sizeof *series->symbols);
     }
 }
 
-/* Decodes the chunk metadata of a series. After the first chunk, times and references are deltas.
- */
-static void read_chunk_metas(struct cursor *c, struct index_series *s)
+/* Decodes the chunk metadata of a series. After the first chunk, times and references are
+ * deltas. */
+static void read_chunk_metas(struct cursor *c, struct index_series *series)
 {
     uint64_t n = take_uvarint(c);
     if (n > cursor_left(c)) { /* Each chunk takes at least three bytes. */
@@ -256,44 +263,45 @@ static void read_chunk_metas(struct cursor *c, struct index_series *s)
         return;
     }
 
-    MEM_RESERVE(s->chunks, s->chunks_capacity, (size_t)n + 1);
+    MEM_RESERVE(series->chunks, series->chunks_capacity, (size_t)n + 1);
     int64_t last_maxt = 0;
     uint64_t last_ref = 0;
     for (uint64_t i = 0; i < n && !c->bad; i++) {
-        struct index_chunk *k = &s->chunks[i];
-        k->mint = i == 0 ? take_varint(c) : (int64_t)((uint64_t)last_maxt + take_uvarint(c));
-        k->maxt = (int64_t)((uint64_t)k->mint + take_uvarint(c));
-        k->ref = i == 0 ? take_uvarint(c) : last_ref + (uint64_t)take_varint(c);
-        last_maxt = k->maxt;
-        last_ref = k->ref;
+        struct index_chunk *chunk = &series->chunks[i];
+        chunk->mint = i == 0 ? take_varint(c) : (int64_t)((uint64_t)last_maxt + take_uvarint(c));
+        chunk->maxt = (int64_t)((uint64_t)chunk->mint + take_uvarint(c));
+        chunk->ref = i == 0 ? take_uvarint(c) : last_ref + (uint64_t)take_varint(c);
+        last_maxt = chunk->maxt;
+        last_ref = chunk->ref;
     }
-    s->chunks_count = c->bad ? 0 : (size_t)n;
+    series->chunks_count = c->bad ? 0 : (size_t)n;
 }
 
-uint64_t index_series_offset(const struct index_reader *r, uint32_t ref)
+uint64_t index_series_offset(const struct index_reader *reader, uint32_t ref)
 {
-    return r->version == 1 ? ref : (uint64_t)ref * INDEX_SERIES_ALIGN;
+    return reader->version == 1 ? ref : (uint64_t)ref * INDEX_SERIES_ALIGN;
 }
 
-bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_series *out,
+bool index_series_read(const struct index_reader *reader, uint32_t ref, struct index_series *out,
                        struct err *err)
 {
-    uint64_t at = index_series_offset(r, ref);
-    out->labels_count = out->chunks_count = 0;
-    if (at >= r->series_end)
+    uint64_t at = index_series_offset(reader, ref);
+    out->labels_count = 0;
+    out->chunks_count = 0;
+    if (at >= reader->series_end)
         return corrupt_error(err, "series reference past the series");
 
-    struct cursor c = cursor_of(r->p + at, r->n - at);
-    uint64_t n = take_uvarint(&c);
+    struct cursor c = cursor_of(reader->data + at, reader->size - at);
+    uint64_t length = take_uvarint(&c);
     const uint8_t *body = c.p;
-    if (c.bad || cursor_left(&c) < 4 || n > cursor_left(&c) - 4)
+    if (c.bad || cursor_left(&c) < 4 || length > cursor_left(&c) - 4)
         return corrupt_error(err, "series ends past the end");
-    if (crc32c(0, body, (size_t)n) != get_be32(body + n))
+    if (crc32c(0, body, (size_t)length) != get_be32(body + length))
         return corrupt_error(err, "read series: invalid checksum");
 
-    c = cursor_of(body, (size_t)n);
+    c = cursor_of(body, (size_t)length);
     uint64_t labels = take_uvarint(&c);
-    if (labels > n)
+    if (labels > length)
         return corrupt_error(err, "series has more labels than bytes");
     reserve_labels(out, (size_t)labels + 1);
     for (uint64_t i = 0; i < 2 * labels; i++) {
@@ -309,55 +317,56 @@ bool index_series_read(const struct index_reader *r, uint32_t ref, struct index_
 }
 
 /* Gives the string cache n slots, and empties it if it was filled from another index. */
-static void reserve_text_cache(struct index_texts *x, const struct index_reader *r, size_t n)
+static void reserve_text_cache(struct index_texts *cache, const struct index_reader *reader,
+                               size_t n)
 {
-    if (x->of != r) {
-        x->of = r;
-        mem_free(x->v);
-        x->v = NULL;
-        x->capacity = 0;
+    if (cache->reader != reader) {
+        cache->reader = reader;
+        mem_free(cache->v);
+        cache->v = NULL;
+        cache->capacity = 0;
     }
 
-    if (n <= x->capacity)
+    if (n <= cache->capacity)
         return;
-    size_t capacity = mem_grow(x->capacity, n);
-    x->v = mem_realloc_array(x->v, capacity, sizeof *x->v);
-    memset(x->v + x->capacity, 0, (capacity - x->capacity) * sizeof *x->v);
-    x->capacity = capacity;
+    size_t capacity = mem_grow(cache->capacity, n);
+    cache->v = mem_realloc_array(cache->v, capacity, sizeof *cache->v);
+    memset(cache->v + cache->capacity, 0, (capacity - cache->capacity) * sizeof *cache->v);
+    cache->capacity = capacity;
 }
 
-bool index_series_labels(const struct index_reader *r, struct index_series *s, struct label *v,
-                         struct err *err)
+bool index_series_labels(const struct index_reader *reader, struct index_series *series,
+                         struct label *v, struct err *err)
 {
-    reserve_text_cache(&s->texts, r, 2 * s->labels_count);
-    struct index_text *x = s->texts.v;
+    reserve_text_cache(&series->texts, reader, 2 * series->labels_count);
+    struct index_text *cached = series->texts.v;
 
-    for (size_t i = 0, n = 2 * s->labels_count; i < n; i++) {
-        if (x[i].symbol == s->symbols[i] && x[i].text.p)
+    for (size_t i = 0, n = 2 * series->labels_count; i < n; i++) {
+        if (cached[i].symbol == series->symbols[i] && cached[i].text.p)
             continue;
-        x[i].symbol = s->symbols[i];
-        if (!index_symbol(r, s->symbols[i], &x[i].text, err)) {
-            x[i].text = (struct str){ NULL, 0 };
+        cached[i].symbol = series->symbols[i];
+        if (!index_symbol(reader, series->symbols[i], &cached[i].text, err)) {
+            cached[i].text = (struct str){ NULL, 0 };
             return false;
         }
     }
 
-    for (size_t i = 0, n = s->labels_count; i < n; i++)
-        v[i] = (struct label){ x[2 * i].text, x[2 * i + 1].text };
+    for (size_t i = 0, n = series->labels_count; i < n; i++)
+        v[i] = (struct label){ cached[2 * i].text, cached[2 * i + 1].text };
     return true;
 }
 
 /* ---- Label values and postings lists ---- */
 
-static const struct index_name *find_name(const struct index_reader *r, struct str name)
+static const struct index_name *find_name(const struct index_reader *reader, struct str name)
 {
-    size_t low = 0, high = r->names_count;
+    size_t low = 0, high = reader->names_count;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        int c = str_cmp(r->names[mid].name, name);
-        if (c == 0)
-            return &r->names[mid];
-        if (c < 0)
+        int order = str_cmp(reader->names[mid].name, name);
+        if (order == 0)
+            return &reader->names[mid];
+        if (order < 0)
             low = mid + 1;
         else
             high = mid;
@@ -367,48 +376,49 @@ static const struct index_name *find_name(const struct index_reader *r, struct s
 
 /* Returns a cursor at the last sampled entry that is not after `value`, or at the first entry. No
  * match can precede it. */
-static struct cursor seek_table(const struct index_reader *r, const struct index_name *n,
+static struct cursor seek_table(const struct index_reader *reader, const struct index_name *label,
                                 struct str value)
 {
-    size_t low = 0, high = n->samples_count;
+    size_t low = 0, high = label->samples_count;
     while (low < high) {
         size_t mid = low + (high - low) / 2;
-        if (str_cmp(n->samples[mid].value, value) <= 0)
+        if (str_cmp(label->samples[mid].value, value) <= 0)
             low = mid + 1;
         else
             high = mid;
     }
 
-    const uint8_t *table = r->p + r->table_at;
-    return (struct cursor){ .p = table + n->samples[low ? low - 1 : 0].at, .end = table + n->end };
+    const uint8_t *table = reader->data + reader->table_at;
+    return (struct cursor){ .p = table + label->samples[low ? low - 1 : 0].at,
+                            .end = table + label->end };
 }
 
-bool index_values(const struct index_reader *r, struct str name, struct str prefix,
+bool index_values(const struct index_reader *reader, struct str name, struct str prefix,
                   index_value_visit *visit, void *arg, struct err *err)
 {
-    const struct index_name *n = find_name(r, name);
-    struct table_entry e;
-    if (!n)
+    const struct index_name *label = find_name(reader, name);
+    struct table_entry entry;
+    if (!label)
         return true;
 
-    struct cursor c = seek_table(r, n, prefix);
-    while (read_table_entry(r, &c, &e)) {
-        if (prefix.n && !str_starts(e.value, prefix)) {
-            if (str_cmp(e.value, prefix) > 0)
+    struct cursor c = seek_table(reader, label, prefix);
+    while (read_table_entry(reader, &c, &entry)) {
+        if (prefix.n && !str_starts(entry.value, prefix)) {
+            if (str_cmp(entry.value, prefix) > 0)
                 break;
             continue;
         }
-        if (!visit(arg, e.value, e.list_at))
+        if (!visit(arg, entry.value, entry.list_at))
             break;
     }
     return !c.bad || corrupt_error(err, "postings table ends inside an entry");
 }
 
-bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list, size_t *n,
+bool index_list(const struct index_reader *reader, uint64_t at, const uint8_t **list, size_t *n,
                 struct err *err)
 {
     struct cursor c;
-    if (!open_section(r, at, true, &c, err))
+    if (!open_section(reader, at, &c, err))
         return err_wrap(err, "read postings");
     *n = take_be32(&c);
     if (c.bad || *n > cursor_left(&c) / 4)
@@ -417,12 +427,12 @@ bool index_list(const struct index_reader *r, uint64_t at, const uint8_t **list,
     return true;
 }
 
-static struct postings *list_of(const struct index_reader *r, struct arena *a, uint64_t at,
+static struct postings *list_of(const struct index_reader *reader, struct arena *arena, uint64_t at,
                                 struct err *err)
 {
     const uint8_t *list;
     size_t n;
-    return index_list(r, at, &list, &n, err) ? postings_be(a, list, n) : NULL;
+    return index_list(reader, at, &list, &n, err) ? postings_be(arena, list, n) : NULL;
 }
 
 /* ---- The postings_source interface ---- */
@@ -432,35 +442,37 @@ static const struct index_reader *reader_of(struct postings_source *s)
     return container_of(s, struct index_reader, source);
 }
 
-static struct postings *source_equal(struct postings_source *s, struct arena *a, struct str name,
-                                     struct str value, struct err *err)
+static struct postings *source_equal(struct postings_source *source, struct arena *arena,
+                                     struct str name, struct str value, struct err *err)
 {
-    const struct index_reader *r = reader_of(s);
-    const struct index_name *n = find_name(r, name);
-    struct table_entry e;
-    if (!n)
-        return postings_empty(a);
+    const struct index_reader *reader = reader_of(source);
+    const struct index_name *label = find_name(reader, name);
+    struct table_entry entry;
+    if (!label)
+        return postings_empty(arena);
 
-    struct cursor c = seek_table(r, n, value);
+    struct cursor c = seek_table(reader, label, value);
     int order = -1;
-    while (order < 0 && read_table_entry(r, &c, &e))
-        order = str_cmp(e.value, value);
+    while (order < 0 && read_table_entry(reader, &c, &entry))
+        order = str_cmp(entry.value, value);
 
     if (c.bad) {
         corrupt_error(err, "postings table ends inside an entry");
         return NULL;
     }
-    return order == 0 && e.list_at ? list_of(r, a, e.list_at, err) : postings_empty(a);
+    return order == 0 && entry.list_at ? list_of(reader, arena, entry.list_at, err)
+                                       : postings_empty(arena);
 }
 
-static struct postings *source_all(struct postings_source *s, struct arena *a, struct err *err)
+static struct postings *source_all(struct postings_source *source, struct arena *arena,
+                                   struct err *err)
 {
-    const struct index_reader *r = reader_of(s);
-    return r->all_at ? list_of(r, a, r->all_at, err) : postings_empty(a);
+    const struct index_reader *reader = reader_of(source);
+    return reader->all_at ? list_of(reader, arena, reader->all_at, err) : postings_empty(arena);
 }
 
 struct gather {
-    const struct index_reader *r;
+    const struct index_reader *reader;
     value_wanted *wanted;
     const void *arg;
     struct value_list *out;
@@ -469,22 +481,26 @@ struct gather {
 
 static bool gather_visit(void *arg, struct str value, uint64_t list_at)
 {
-    struct gather *g = arg;
-    if (!storage_may_continue(&g->err))
+    struct gather *gather = arg;
+    if (!storage_may_continue(&gather->err))
         return false;
-    if (g->wanted && !g->wanted(g->arg, value))
+    if (gather->wanted && !gather->wanted(gather->arg, value))
         return true;
-    return value_list_add(g->out, list_of(g->r, g->out->arena, list_at, &g->err), &g->err);
+    return value_list_add(gather->out,
+                          list_of(gather->reader, gather->out->arena, list_at, &gather->err),
+                          &gather->err);
 }
 
-static bool source_values(struct postings_source *s, struct str name, struct str prefix,
+static bool source_values(struct postings_source *source, struct str name, struct str prefix,
                           value_wanted *wanted_value, const void *arg, struct value_list *out,
                           struct err *err)
 {
-    struct gather g = { .r = reader_of(s), .wanted = wanted_value, .arg = arg, .out = out };
-    if (!index_values(g.r, name, prefix, gather_visit, &g, err))
+    struct gather gather = {
+        .reader = reader_of(source), .wanted = wanted_value, .arg = arg, .out = out
+    };
+    if (!index_values(gather.reader, name, prefix, gather_visit, &gather, err))
         return false;
-    return g.err.code == ERR_NONE || err_copy(err, &g.err);
+    return gather.err.code == ERR_NONE || err_copy(err, &gather.err);
 }
 
 static const struct postings_source_ops source_ops = {

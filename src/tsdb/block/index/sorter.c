@@ -1,5 +1,5 @@
-/* Sorts the postings of a new block index in bounded memory. Sorts postings in fixed-size runs and
- * merges the runs with a heap.
+/* Sorts the postings of a new block index in bounded memory. They are sorted in runs of a fixed
+ * size, which a heap then merges.
  *
  * - P1: While a run is collected, a hash table maps each key to its list, which is a linked chain
  *   of entries.
@@ -42,34 +42,32 @@ struct postings_sorter {
     uint32_t lists_count, entries_count;
     struct run *runs;
     size_t runs_count, runs_capacity;
-    struct run **heap,
-        /* `heap` is a min-heap of the waiting runs, and `current` holds the runs with the current
-         * key. */
-        **current;
+    struct run **heap;    /* A min-heap of the waiting runs. */
+    struct run **current; /* The runs with the current key. */
     size_t heap_count, current_count, current_at;
 };
 
 struct postings_sorter *sorter_new(struct file_out *spill)
 {
-    struct postings_sorter *s = MEM_NEW(struct postings_sorter);
-    s->spill = spill;
-    s->lists = mem_alloc(RUN_LISTS * sizeof *s->lists);
-    s->entries = mem_alloc(RUN_ENTRIES * sizeof *s->entries);
-    return s;
+    struct postings_sorter *sorter = MEM_NEW(struct postings_sorter);
+    sorter->spill = spill;
+    sorter->lists = mem_alloc(RUN_LISTS * sizeof *sorter->lists);
+    sorter->entries = mem_alloc(RUN_ENTRIES * sizeof *sorter->entries);
+    return sorter;
 }
 
-void sorter_free(struct postings_sorter *s)
+void sorter_free(struct postings_sorter *sorter)
 {
-    if (!s)
+    if (!sorter)
         return;
-    for (size_t i = 0; i < s->runs_count; i++)
-        mem_free(s->runs[i].memory);
-    mem_free(s->lists);
-    mem_free(s->entries);
-    mem_free(s->runs);
-    mem_free(s->heap);
-    mem_free(s->current);
-    mem_free(s);
+    for (size_t i = 0; i < sorter->runs_count; i++)
+        mem_free(sorter->runs[i].memory);
+    mem_free(sorter->lists);
+    mem_free(sorter->entries);
+    mem_free(sorter->runs);
+    mem_free(sorter->heap);
+    mem_free(sorter->current);
+    mem_free(sorter);
 }
 
 /* ---- Building runs ---- */
@@ -77,75 +75,84 @@ void sorter_free(struct postings_sorter *s)
 static int by_key(const void *x, const void *y)
 {
     const struct list *a = x, *b = y;
-    return a->key < b->key ? -1 : a->key > b->key;
+    if (a->key == b->key)
+        return 0;
+    return a->key < b->key ? -1 : 1;
 }
 
-static void spill_list(struct postings_sorter *s, const struct list *l)
+static void spill_list(struct postings_sorter *sorter, const struct list *list)
 {
     uint8_t bytes[1024];
     size_t n = LIST_HEAD_BYTES;
-    put_be64(bytes, l->key);
-    put_be32(bytes + 8, l->count);
+    put_be64(bytes, list->key);
+    put_be32(bytes + 8, list->count);
 
-    for (uint32_t i = 0, at = l->first; i < l->count; i++, at = s->entries[at].next, n += 4) {
+    uint32_t at = list->first;
+    for (uint32_t i = 0; i < list->count; i++) {
         if (n == sizeof bytes) {
-            file_out_append(s->spill, bytes, n);
+            file_out_append(sorter->spill, bytes, n);
             n = 0;
         }
-        put_be32(bytes + n, s->entries[at].ref);
+        put_be32(bytes + n, sorter->entries[at].ref);
+        n += 4;
+        at = sorter->entries[at].next;
     }
-    file_out_append(s->spill, bytes, n);
+    file_out_append(sorter->spill, bytes, n);
 }
 
 /* Sorts the collected lists, appends them to the spill file as a run, and empties the table. */
-static void spill_run(struct postings_sorter *s)
+static void spill_run(struct postings_sorter *sorter)
 {
-    ASSERT(!s->heap); /* The heap would point into the array of runs, which may move. */
-    ASSERT(s->lists_count <= s->entries_count); /* No list is empty (P1). */
+    ASSERT(!sorter->heap); /* The heap would point into the array of runs, which may move. */
+    ASSERT(sorter->lists_count <= sorter->entries_count); /* No list is empty (P1). */
 
-    const uint64_t at = file_out_size(s->spill);
-    qsort(s->lists, s->lists_count, sizeof *s->lists, by_key);
-    for (size_t i = 0; i < s->lists_count; i++)
-        spill_list(s, &s->lists[i]);
+    const uint64_t at = file_out_size(sorter->spill);
+    qsort(sorter->lists, sorter->lists_count, sizeof *sorter->lists, by_key);
+    for (size_t i = 0; i < sorter->lists_count; i++)
+        spill_list(sorter, &sorter->lists[i]);
 
-    MEM_RESERVE(s->runs, s->runs_capacity, s->runs_count + 1);
-    s->runs[s->runs_count++] = (struct run){ .at = at, .end = file_out_size(s->spill) };
-    s->lists_count = s->entries_count = 0;
-    memset(s->slots, 0, sizeof s->slots);
+    MEM_RESERVE(sorter->runs, sorter->runs_capacity, sorter->runs_count + 1);
+    sorter->runs[sorter->runs_count++] =
+        (struct run){ .at = at, .end = file_out_size(sorter->spill) };
+    sorter->lists_count = 0;
+    sorter->entries_count = 0;
+    memset(sorter->slots, 0, sizeof sorter->slots);
 }
 
-void sorter_add(struct postings_sorter *s, uint64_t key, uint32_t ref)
+void sorter_add(struct postings_sorter *sorter, uint64_t key, uint32_t ref)
 {
-    if (s->entries_count == RUN_ENTRIES || s->lists_count == RUN_LISTS)
-        spill_run(s);
+    if (sorter->entries_count == RUN_ENTRIES || sorter->lists_count == RUN_LISTS)
+        spill_run(sorter);
 
-    const uint32_t entry = s->entries_count++;
+    const uint32_t entry = sorter->entries_count++;
+    /* Fibonacci hashing, with linear probing. */
     size_t slot = (size_t)(key * UINT64_C(0x9E3779B97F4A7C15) >> (64 - SLOT_BITS));
-    while (s->slots[slot] && s->lists[s->slots[slot] - 1].key != key)
-        slot = (slot + 1) % ARRAY_LEN(s->slots);
-    if (!s->slots[slot]) {
-        s->lists[s->lists_count++] = (struct list){ .key = key, .first = entry, .last = entry };
-        s->slots[slot] = (uint16_t)s->lists_count;
+    while (sorter->slots[slot] && sorter->lists[sorter->slots[slot] - 1].key != key)
+        slot = (slot + 1) % ARRAY_LEN(sorter->slots);
+    if (!sorter->slots[slot]) {
+        sorter->lists[sorter->lists_count++] =
+            (struct list){ .key = key, .first = entry, .last = entry };
+        sorter->slots[slot] = (uint16_t)sorter->lists_count;
     }
 
-    struct list *l = &s->lists[s->slots[slot] - 1];
-    s->entries[entry] = (struct entry){ .ref = ref };
-    s->entries[l->last].next = entry;
-    l->last = entry;
-    l->count++;
+    struct list *list = &sorter->lists[sorter->slots[slot] - 1];
+    sorter->entries[entry] = (struct entry){ .ref = ref };
+    sorter->entries[list->last].next = entry;
+    list->last = entry;
+    list->count++;
 }
 
 /* ---- Merging runs ---- */
 
 /* Consumes up to n bytes of a run, and at most WINDOW_BYTES. Returns an empty string after a read
  * error. */
-static struct str read_run(struct postings_sorter *s, struct run *r, size_t n)
+static struct str read_run(struct postings_sorter *sorter, struct run *run, size_t n)
 {
-    if (r->window.n < n)
-        r->window = file_out_read(s->spill, r->at, r->memory, WINDOW_BYTES);
-    const struct str bytes = str_sub(r->window, 0, n);
-    r->window = str_from(r->window, bytes.n);
-    r->at += bytes.n;
+    if (run->window.n < n)
+        run->window = file_out_read(sorter->spill, run->at, run->memory, WINDOW_BYTES);
+    const struct str bytes = str_sub(run->window, 0, n);
+    run->window = str_from(run->window, bytes.n);
+    run->at += bytes.n;
     return bytes;
 }
 
@@ -155,76 +162,82 @@ static bool is_before(const struct run *a, const struct run *b)
 }
 
 /* Reads the header of the run's next list, if there is one, and adds the run to the heap. */
-static void enqueue(struct postings_sorter *s, struct run *r)
+static void enqueue(struct postings_sorter *sorter, struct run *run)
 {
     /* The previous list must be consumed, and the run must not be in the heap. */
-    ASSERT(r->left == 0 && s->heap_count < s->runs_count);
+    ASSERT(run->left == 0 && sorter->heap_count < sorter->runs_count);
 
-    const struct str header = r->at < r->end ? read_run(s, r, LIST_HEAD_BYTES) : STR_EMPTY;
+    const struct str header =
+        run->at < run->end ? read_run(sorter, run, LIST_HEAD_BYTES) : STR_EMPTY;
     if (header.n < LIST_HEAD_BYTES)
         return;
-    r->key = get_be64(header.p);
-    r->left = 4 * (size_t)get_be32(header.p + 8);
+    run->key = get_be64(header.p);
+    run->left = 4 * (size_t)get_be32(header.p + 8);
 
-    size_t at = s->heap_count++;
-    for (; at && is_before(r, s->heap[(at - 1) / 2]); at = (at - 1) / 2)
-        s->heap[at] = s->heap[(at - 1) / 2];
-    s->heap[at] = r;
+    size_t at = sorter->heap_count++;
+    for (; at && is_before(run, sorter->heap[(at - 1) / 2]); at = (at - 1) / 2)
+        sorter->heap[at] = sorter->heap[(at - 1) / 2];
+    sorter->heap[at] = run;
 }
 
-static struct run *dequeue(struct postings_sorter *s)
+static struct run *dequeue(struct postings_sorter *sorter)
 {
-    ASSERT(s->heap_count > 0);
-    struct run *least = s->heap[0], *last = s->heap[--s->heap_count];
+    ASSERT(sorter->heap_count > 0);
+    struct run *least = sorter->heap[0], *last = sorter->heap[--sorter->heap_count];
     size_t at = 0;
-    for (size_t child; (child = 2 * at + 1) < s->heap_count; at = child) {
-        child += child + 1 < s->heap_count && is_before(s->heap[child + 1], s->heap[child]);
-        if (is_before(last, s->heap[child]))
+    while (2 * at + 1 < sorter->heap_count) {
+        size_t child = 2 * at + 1;
+        if (child + 1 < sorter->heap_count &&
+            is_before(sorter->heap[child + 1], sorter->heap[child]))
+            child++;
+        if (is_before(last, sorter->heap[child]))
             break;
-        s->heap[at] = s->heap[child];
+        sorter->heap[at] = sorter->heap[child];
+        at = child;
     }
-    s->heap[at] = last;
+    sorter->heap[at] = last;
     return least;
 }
 
-void sorter_sort(struct postings_sorter *s)
+void sorter_sort(struct postings_sorter *sorter)
 {
-    spill_run(s);
-    s->heap = mem_alloc_array(s->runs_count, sizeof(struct run *));
-    s->current = mem_alloc_array(s->runs_count, sizeof(struct run *));
-    for (size_t i = 0; i < s->runs_count; i++) {
-        s->runs[i].memory = mem_alloc(WINDOW_BYTES);
-        enqueue(s, &s->runs[i]);
+    spill_run(sorter);
+    sorter->heap = mem_alloc_array(sorter->runs_count, sizeof(struct run *));
+    sorter->current = mem_alloc_array(sorter->runs_count, sizeof(struct run *));
+    for (size_t i = 0; i < sorter->runs_count; i++) {
+        sorter->runs[i].memory = mem_alloc(WINDOW_BYTES);
+        enqueue(sorter, &sorter->runs[i]);
     }
 }
 
-bool sorter_next(struct postings_sorter *s, uint64_t *key, uint32_t *count)
+bool sorter_next(struct postings_sorter *sorter, uint64_t *key, uint32_t *count)
 {
-    if (s->heap_count == 0 || s->spill->err.code != ERR_NONE)
+    if (sorter->heap_count == 0 || sorter->spill->err.code != ERR_NONE)
         return false;
 
-    ASSERT(s->current_at == s->current_count);
-    s->current_at = s->current_count = 0;
-    *key = s->heap[0]->key;
+    ASSERT(sorter->current_at == sorter->current_count);
+    sorter->current_at = 0;
+    sorter->current_count = 0;
+    *key = sorter->heap[0]->key;
     *count = 0;
 
-    while (s->heap_count && s->heap[0]->key == *key) {
-        *count += u32_from_size(s->heap[0]->left / 4);
-        s->current[s->current_count++] = dequeue(s);
+    while (sorter->heap_count && sorter->heap[0]->key == *key) {
+        *count += u32_from_size(sorter->heap[0]->left / 4);
+        sorter->current[sorter->current_count++] = dequeue(sorter);
     }
     return true;
 }
 
-struct str sorter_refs(struct postings_sorter *s)
+struct str sorter_refs(struct postings_sorter *sorter)
 {
-    for (; s->current_at < s->current_count; s->current_at++) {
-        struct run *r = s->current[s->current_at];
-        if (r->left) {
-            const struct str refs = read_run(s, r, r->left);
-            r->left -= refs.n;
+    for (; sorter->current_at < sorter->current_count; sorter->current_at++) {
+        struct run *run = sorter->current[sorter->current_at];
+        if (run->left) {
+            const struct str refs = read_run(sorter, run, run->left);
+            run->left -= refs.n;
             return refs;
         }
-        enqueue(s, r);
+        enqueue(sorter, run);
     }
     return STR_EMPTY;
 }

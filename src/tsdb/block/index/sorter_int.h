@@ -14,20 +14,20 @@ struct postings_sorter;
 struct postings_sorter *sorter_new(struct file_out *spill);
 
 /* Frees the sorter. Accepts NULL. */
-void sorter_free(struct postings_sorter *s);
+void sorter_free(struct postings_sorter *sorter);
 
 /* Adds a reference to the list of `key`. References must be added in non-decreasing order. */
-void sorter_add(struct postings_sorter *s, uint64_t key, uint32_t ref);
+void sorter_add(struct postings_sorter *sorter, uint64_t key, uint32_t ref);
 
 /* Ends the input and prepares the merge. */
-void sorter_sort(struct postings_sorter *s);
+void sorter_sort(struct postings_sorter *sorter);
 
 /* Advances to the next list in ascending key order, or returns false at the end. The caller must
  * read all references of a list before it advances again. */
-bool sorter_next(struct postings_sorter *s, uint64_t *key, uint32_t *count);
+bool sorter_next(struct postings_sorter *sorter, uint64_t *key, uint32_t *count);
 
 /* Returns the next batch of references of the current list, as 32-bit big-endian numbers, or an
  * empty string at its end. The bytes are valid until the next call. */
-struct str sorter_refs(struct postings_sorter *s);
+struct str sorter_refs(struct postings_sorter *sorter);
 
 #endif

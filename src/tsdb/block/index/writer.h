@@ -24,25 +24,25 @@ struct index_writer {
 };
 
 /* Creates the index file and the spill file. A failed call needs no cleanup. */
-MUST_CHECK bool index_writer_open(struct index_writer *w, struct fs *fs, struct str path,
+MUST_CHECK bool index_writer_open(struct index_writer *writer, struct fs *fs, struct str path,
                                   struct err *err);
 
 /* Writes the symbol table, once and before any series. The strings must be sorted and unique. They
  * and the array are borrowed until index_writer_finish(). */
-void index_writer_symbols(struct index_writer *w, const struct str *symbols, size_t n);
+void index_writer_symbols(struct index_writer *writer, const struct str *symbols, size_t n);
 
 /* Writes the next series. `symbols` holds labels_count pairs of symbol numbers. The chunks must be
  * in time order, and their references must not decrease throughout the file. Fails with ERR_LIMIT
  * if the index would exceed 64 GiB, or with ERR_CORRUPT if series or chunks are out of order. */
-MUST_CHECK bool index_writer_series(struct index_writer *w, const uint32_t *symbols,
+MUST_CHECK bool index_writer_series(struct index_writer *writer, const uint32_t *symbols,
                                     size_t labels_count, const struct index_chunk *chunks,
                                     size_t chunks_count, struct err *err);
 
 /* Writes the postings and the tables, syncs the index and removes the spill file. Frees the writer
  * even on failure. */
-MUST_CHECK bool index_writer_finish(struct index_writer *w, struct err *err);
+MUST_CHECK bool index_writer_finish(struct index_writer *writer, struct err *err);
 
 /* Frees the writer without removing its files. */
-void index_writer_abandon(struct index_writer *w);
+void index_writer_abandon(struct index_writer *writer);
 
 #endif

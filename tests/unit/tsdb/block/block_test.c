@@ -26,7 +26,7 @@ static void block_size_is_sum_of_its_files(void **state)
     b = opened('A');
     assert_int_equal(b->size_bytes, size);
     block_release(b);
-    tombstones_release(NULL);
+    block_tombstones_release(NULL);
 }
 
 static void block_open_error_names_block_and_cause(void **state)
@@ -64,7 +64,7 @@ static const char *deleted(struct block *b)
     struct shared_tombstones *t = block_tombstones(b);
     struct buf text = { 0 };
     for (uint64_t ref = 0; ref < 9; ref++) {
-        const struct intervals *s = tombstones_get(&t->t, ref);
+        const struct intervals *s = tombstones_get(&t->set, ref);
         for (size_t i = 0; s && i < s->n; i++)
             buf_printf(&text, "%s%lld..%lld",
                        i        ? ","
@@ -72,7 +72,7 @@ static const char *deleted(struct block *b)
                                 : "",
                        (long long)s->v[i].mint, (long long)s->v[i].maxt);
     }
-    tombstones_release(t);
+    block_tombstones_release(t);
     return taken(&text);
 }
 
@@ -130,8 +130,8 @@ static void series_deletion_is_visible_only_to_new_block_readers(void **state)
     struct shared_tombstones *before = block_tombstones(block);
     assert_int_equal(check_each_fault_is_reported(delete_more), 2 * 4);
     assert_string_equal(deleted(block), "10..12,30..32");
-    assert_int_equal(tombstones_count(&before->t), 1);
-    tombstones_release(before);
+    assert_int_equal(tombstones_count(&before->set), 1);
+    block_tombstones_release(before);
     block_release(block);
 }
 

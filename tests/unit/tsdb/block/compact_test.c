@@ -204,7 +204,7 @@ static void compaction_evicts_mapped_index_pages(void **state)
                        2, 65536, "00000000", taken(&series),
                        "00000007 00001000 00002000 00003000 00007000 00009000 00040000 00041000",
                        "00000001 02 00 00 88808402" });
-    const size_t size = blocks[0]->index.n;
+    const size_t size = blocks[0]->index.size;
     assert_string_equal(merged(0, 10, plain), "nothing");
     assert_string_equal(taken(&w.forgotten),
                         text_of("0+%zu 0+196608 0+458752 196608+393216 0+%zu ", size, size).p);
@@ -215,7 +215,7 @@ static void compaction_evicts_chunk_pages_after_writing_a_series(void **state)
     (void)state;
     w.padding_bytes = 70000 - 19;
     given("a=1: 1=1|2=1|3=1; a=2: 1=1; a=3: 1=1");
-    const size_t size = blocks[0]->index.n;
+    const size_t size = blocks[0]->index.size;
     assert_string_equal(merged(0, 10, plain), "a=1: 1=1|2=1|3=1; a=2: 1=1; a=3: 1=1");
     assert_string_equal(taken(&w.forgotten), text_of("0+%zu 0+210008 0+280008 ", size).p);
 }

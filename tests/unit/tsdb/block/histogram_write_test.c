@@ -53,7 +53,7 @@ static const char *read_back(enum kind kind, struct str bytes)
     while (histogram_reader_next(&r, &w.err)) {
         histogram_reader_float(&r, &h);
         h.hint = h.hint == RESET_NO ? RESET_UNKNOWN : h.hint;
-        buf_printf(&b, "%s%s", r.i > 1 ? " | " : "", shown_histogram(&h));
+        buf_printf(&b, "%s%s", r.samples_read > 1 ? " | " : "", shown_histogram(&h));
     }
     assert_int_equal(w.err.code, ERR_NONE);
     return taken(&b);

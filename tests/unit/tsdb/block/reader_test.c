@@ -86,7 +86,7 @@ static void small_block_index_is_read_completely(void **state)
     assert_null(index_symbol_after(&r, 4, symbol).p);
     index_series_deinit(&s);
     index_reader_close(&r);
-    assert_true(!s.symbols && !r.p);
+    assert_true(!s.symbols && !r.data);
 }
 
 static void block_index_version_1_references_are_offsets(void **state)
@@ -121,7 +121,7 @@ static void symbol_cache_is_not_shared_between_block_indexes(void **state)
     struct index_reader first = r;
     assert_true(index_series_read(&first, 2, &s, &w.err) &&
                 index_series_labels(&first, &s, v, &w.err));
-    assert_true(s.texts.of == &first && open_index(index_of(other)));
+    assert_true(s.texts.reader == &first && open_index(index_of(other)));
     assert_string_equal(shown_series(&s, 2), "c=e -1..1@8 3..7@6");
     index_series_deinit(&s);
     index_reader_close(&first);
@@ -225,7 +225,7 @@ static void block_index_series_is_checked_when_it_is_read(void **state)
     const struct str good = index_of((struct index_parts)SMALL_INDEX);
     assert_true(open_index(corrupted(good, 34)));
     assert_string_equal(shown_series(&s, 2), "index: read series: invalid checksum");
-    for (r.n = 48; r.n < 62; r.n++)
+    for (r.size = 48; r.size < 62; r.size++)
         assert_string_equal(shown_series(&s, 3), "index: series ends past the end");
     assert_string_equal(shown_series(&s, 3), "a=y,b=x 10..10@32");
     index_reader_close(&r);

@@ -253,10 +253,10 @@ static void sample_arrays_drop_deleted_samples_from_given_offset(void **state)
         columns_push(&c, t, (double)t);
         columns_push_histogram(&c, t, histogram_of(text_of("count=%lld", (long long)t)));
     }
-    columns_drop_intervals(&c, 0, 0, NULL);
-    columns_drop_intervals(&c, 1, 2, &gone);
+    rechunk_drop_deleted(&c, 0, 0, NULL);
+    rechunk_drop_deleted(&c, 1, 2, &gone);
     assert_string_equal(shown_columns(&c), "20=20 40=40 60=60 20=f20 30=f30 40=f40 60=f60");
-    columns_drop_intervals(&c, 0, 0, &(struct intervals){ holes, 1, 1 });
+    rechunk_drop_deleted(&c, 0, 0, &(struct intervals){ holes, 1, 1 });
     assert_string_equal(shown_columns(&c), "40=40 60=60 40=f40 60=f60");
     columns_deinit(&c);
 }
