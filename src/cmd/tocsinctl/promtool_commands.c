@@ -536,7 +536,12 @@ static const struct command tsdb_commands[] = {
         COMMANDS(backfill_commands),
         .help =
             "Write blocks of historical data.\n\n"
-            "Move the new blocks into a server's TSDB directory to make them available to queries.",
+            "Move the new blocks into a server's TSDB directory to make them available to queries."
+            "\n\n"
+            "Warning: backfill only times before the start of the server's head, which holds "
+            "about the last three hours (see prometheus_tsdb_head_min_time_seconds). If a new "
+            "block overlaps the head, the next restart drops the head's samples up to the end of "
+            "that block, for all series. Prometheus does the same.",
         .examples = "% tsdb create-blocks-from -r openmetrics samples.om new-blocks",
     },
 };
