@@ -26,7 +26,8 @@ static struct str subcommand_hint(struct arena *a, struct str word)
     struct str role = roles_similar(word);
     if (role.n)
         return arena_printf(a, "Did you mean \"tocsin %.*s\"?", STR_ARG(role));
-    if (command_child(&amtool_program, word) || command_child(&promtool_program, word))
+    if (command_line_find_child(&amtool_program, word) ||
+        command_line_find_child(&promtool_program, word))
         return arena_printf(a, "Did you mean \"tocsinctl %.*s\"?", STR_ARG(word));
     if (str_eq(word, STR("help")) || str_eq(word, STR("version")))
         return arena_printf(a, "Did you mean --%.*s?", STR_ARG(word));

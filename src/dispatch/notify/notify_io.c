@@ -31,8 +31,8 @@
 #include "io/http_client/http_client.h"
 #include "io/net/dns.h"
 #include "io/os/clock_io.h"
+#include "io/os/fd_limit.h"
 #include "io/os/file_set.h"
-#include "io/os/systemd.h"
 #include "io/smtp_client/smtp_client.h"
 
 #define READY_MAX     32 /* Per integration; as many as the client starts per loop iteration. */

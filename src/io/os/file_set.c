@@ -147,7 +147,8 @@ static void finish_read(struct file *file)
     struct entry *entry;
     while ((entry = LIST_FIRST(&file->waiters))) {
         refcount_retain(&result->refs);
-        file_release(file); /* The reference of the read keeps the file allocated. */
+        const bool was_last = refcount_release(&file->refs);
+        ASSERT(!was_last); /* The read still has its reference. */
         entry->file = result;
         entry->state = ENTRY_READ;
         stop_waiting(entry);

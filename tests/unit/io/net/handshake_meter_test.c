@@ -50,8 +50,8 @@ static void flood_from_many_addresses_spares_a_known_sender(void **state)
     struct handshake_meter meter = { 0 };
     handshake_meter_trust(&meter, &sender);
     for (unsigned i = 0; i < 5000; i++) {
-        const struct ip stranger = { .b = { 10, 1, (uint8_t)(i >> 8), (uint8_t)i }, .n = 4 };
-        handshake_meter_charge(&meter, &stranger, 10 * MS, 0);
+        const struct ip untrusted = { .b = { 10, 1, (uint8_t)(i >> 8), (uint8_t)i }, .n = 4 };
+        handshake_meter_charge(&meter, &untrusted, 10 * MS, 0);
     }
     assert_false(handshake_meter_allows(&meter, &flooder, 0));
     assert_true(handshake_meter_allows(&meter, &sender, 0));
