@@ -1,8 +1,8 @@
 /* Implements the list and watch protocol of the Kubernetes API.
  *
  * Invariants:
- * - W1: For a leader, exactly one of these holds: a request is in flight, the watch waits for the credential
- *   plugin, or `retry` is the time of the next request.
+ * - W1: For a leader, exactly one of these holds: a request is in flight, the watch waits for the
+ *   credential plugin, or `retry` is the time of the next request.
  * - W2: An object that is missing from a list is deleted only when the list is complete.
  * - W3: The resource version advances only with an event that is handled, so a broken watch skips
  *   nothing.

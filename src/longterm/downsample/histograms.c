@@ -2,9 +2,11 @@
  * sum, and a running total that continues across counter resets. Each aggregate is computed by its
  * own pass over its input, which is the raw samples or the same aggregate at a finer resolution.
  *
- * H1  All histograms of a chunk have one schema, the coarsest of the batch, so that each can join the chunk.
- * H2  Where zero threshold or custom bounds change, the batch is cut, for the same reason.
- * H3  Intermediate histograms are freed after each window, so a long series needs the memory of one window. */
+ * - H1: All histograms of a chunk have one schema, the coarsest of the batch, so that each can join
+ *   the chunk.
+ * - H2: Where zero threshold or custom bounds change, the batch is cut, for the same reason.
+ * - H3: Intermediate histograms are freed after each window, so a long series needs the memory of
+ *   one window. */
 #include "longterm/downsample/downsample_int.h"
 
 #include "base/minmax.h"

@@ -3,8 +3,8 @@
  * decoded only when needed, as for new series and error messages.
  *
  * Invariants:
- * - W1: The labels of a TimeSeries are contiguous and precede its other fields. gather_labels() normalizes
- *   a message in which they are not.
+ * - W1: The labels of a TimeSeries are contiguous and precede its other fields. gather_labels()
+ *   normalizes a message in which they are not.
  * - W2: The cache key determines the series. It covers the encoded labels in 1.0, and the
  *   referenced strings and the metadata in 2.0. A cached series was therefore validated when it was
  *   inserted. */
