@@ -448,6 +448,7 @@ static bool create_node(struct gossip_io *io, const struct gossip_io_options *op
     gossip.label = options->label;
     gossip.peers_configured = options->peers_count;
     gossip.backlog_bytes_max = options->backlog_bytes_max;
+    gossip.memory_limit_bytes = options->memory_limit_bytes;
     gossip.unverified_burst = options->authenticated ? 0 : UNVERIFIED_BURST;
     gossip.gossip_interval_ms = options->gossip_interval_ms;
     gossip.probe_interval_ms = options->probe_interval_ms;

@@ -9,7 +9,7 @@
  *   effect mentions its ID.
  * - E2: A responder sends its node list before it merges the list of the request.
  * - E3: At most GOSSIP_STREAMS_MAX accepted streams are open. A new one evicts a stream that has
- *   not sent a complete request. All streams together buffer at most GOSSIP_STREAMS_BYTES_MAX, and
+ *   not sent a complete request. All streams together buffer at most buffer_limit_bytes(), and
  *   a stream that would exceed this is aborted.
  * - E4: A user message counts as sent when the peer closes the connection, which it does after
  *   reading the message. */
@@ -62,6 +62,17 @@ static struct stream *dial(struct gossip *gossip, enum stream_role role, struct 
     effect->stream = stream->id;
     effect->addr = to;
     return stream;
+}
+
+/* Returns how much all streams may buffer (E3). A message is buffered before it can be authenticated,
+ * so anyone who reaches the port can use this much. The largest state of an Alertmanager always fits,
+ * both encoded and decoded. */
+static uint64_t buffer_limit_bytes(const struct gossip *gossip)
+{
+    if (gossip->config.memory_limit_bytes == 0)
+        return GOSSIP_STREAMS_BYTES_MAX;
+    const uint64_t share = min_u64(gossip->config.memory_limit_bytes / 4, GOSSIP_STREAMS_BYTES_MAX);
+    return max_u64(share, 3 * (uint64_t)GOSSIP_STATE_BYTES_MAX);
 }
 
 static size_t buffered_bytes(const struct stream *stream)
@@ -625,7 +636,7 @@ static void decode_input(struct gossip *gossip, struct stream *stream)
     gossip->tcp.buffered_bytes -= before;
 
     /* E3: decompression can greatly increase the size. */
-    if (gossip->tcp.buffered_bytes > GOSSIP_STREAMS_BYTES_MAX) {
+    if (gossip->tcp.buffered_bytes > buffer_limit_bytes(gossip)) {
         reject_stream(gossip, stream, STR("too many bytes in all streams"));
         return;
     }
@@ -673,7 +684,7 @@ void stream_handle_bytes(struct gossip *gossip, uint64_t id, struct str bytes)
         return;
     }
 
-    if (gossip->tcp.buffered_bytes + bytes.n > GOSSIP_STREAMS_BYTES_MAX) {
+    if (gossip->tcp.buffered_bytes + bytes.n > buffer_limit_bytes(gossip)) {
         reject_stream(gossip, stream, STR("too many bytes in all streams"));
         return;
     }

@@ -484,6 +484,20 @@ static void total_stream_memory_is_bounded(void **state)
     buf_deinit(&b);
 }
 
+static void stream_memory_follows_the_memory_limit(void **state)
+{
+    (void)state;
+    o.g->config.memory_limit_bytes = 256u << 20;
+    msg_push_pull_encode(&b,
+                         &(struct msg_push_pull){ .user_state_bytes = GOSSIP_STREAM_BYTES_MAX });
+    buf_fill(&b, 'x', 30u << 20);
+    for (unsigned i = 0; i < 3; i++) {
+        one_stream(&o, GOSSIP_STREAM_BYTES, one_accept(&o, 2), buf_view(&b));
+        assert_int_equal(one_effects(&o, GOSSIP_ABORT), i < 2 ? 0 : 1);
+    }
+    buf_deinit(&b);
+}
+
 static void late_state_is_dropped(void **state)
 {
     (void)state;
@@ -1101,6 +1115,7 @@ int main(void)
         T(user_messages_by_tcp_are_delivered),
         T(accepted_streams_are_bounded_in_number_and_time),
         T(total_stream_memory_is_bounded),
+        T(stream_memory_follows_the_memory_limit),
         T(late_state_is_dropped),
         T(push_pulls_follow_their_interval),
         T(recovered_node_triggers_push_pull),
