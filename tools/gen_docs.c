@@ -134,8 +134,7 @@ static void write_type(struct buf *out, const struct bind *f)
             }
         return;
     }
-    const bool is_list = f->scalar && f->scalar->go_type && f->scalar->go_type[0] == '[' &&
-                         f->kind == BIND_KIND_SCALAR;
+    const bool is_list = f->scalar && f->scalar->is_list && f->kind == BIND_KIND_SCALAR;
     buf_c(out, kind_text(is_list ? BIND_KIND_STRS : f->kind));
 }
 

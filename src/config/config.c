@@ -1,14 +1,8 @@
 /* Combines the binding tables of all modules into one table for the file, and performs the checks
- * that involve several sections. Users see only the first error, so the checks run in upstream's
- * order:
+ * that involve several sections.
  *
- * 1. Decoding: all type errors together, or the first failed check of an object in document order.
- * 2. Mutually exclusive keys of `global`.
- * 3. Each receiver: its name is unique, and each integration inherits defaults and is valid.
- * 4. The root route exists and is valid, and all routes name defined receivers.
- * 5. Time interval names are unique, and all routes name defined intervals.
- * 6. The root route does not set `continue`.
- * 7. Heartbeat names are unique.
+ * Errors are collected in the binding, and the checks run even if decoding found some. A check is
+ * skipped only if it depends on an object that failed to decode, so that one mistake yields one error.
  *
  * The loader maintains these invariants:
  *
@@ -26,16 +20,15 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/url/url.h"
-#include "config/locate.h"
+#include "config/lint.h"
 
 /* ---- receivers ---- */
 
-#define KIND(kind_, row_, built_, checked_, key_, go_type_, doc_)                                  \
+#define KIND(kind_, row_, built_, key_, doc_)                                                      \
     { .kind = BIND_KIND_LIST,                                                                      \
       .key = (key_),                                                                               \
       .doc = (doc_),                                                                               \
       .type = &(row_).bind,                                                                        \
-      .go_type = "[]*" go_type_,                                                                   \
       .offset = offsetof(struct config_receiver, kinds[kind_].v),                                  \
       .count_offset = offsetof(struct config_receiver, kinds[kind_].n) },
 
@@ -77,7 +70,7 @@ static bool receiver_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type config_receiver_bind =
-    BIND_TYPE("config.plain", struct config_receiver, receiver_fields, .title = "receivers",
+    BIND_TYPE(struct config_receiver, receiver_fields, .title = "receivers",
               .check = receiver_check, .line_offset = offsetof(struct config_receiver, line),
               .null_offset = offsetof(struct config_receiver, is_null));
 
@@ -92,20 +85,17 @@ const struct bind_type config_receiver_bind =
         BIND_POINTER(struct config, route, "route", "The routing tree for notifications.",         \
                      &route_config_bind),                                                          \
         BIND_LIST(struct config, inhibit_rules, "inhibit_rules",                                   \
-                  "Rules by which alerts mute other alerts.", &inhibit_rule_config_bind,           \
-                  .go_type = "[]config.InhibitRule"),                                              \
+                  "Rules by which alerts mute other alerts.", &inhibit_rule_config_bind),          \
         BIND_LIST(struct config, receivers, "receivers", "Notification receivers.",                \
-                  &config_receiver_bind, .go_type = "[]config.Receiver"),                          \
+                  &config_receiver_bind),                                                          \
         BIND_STRS(struct config, templates, "templates", "Globs of template files.",               \
                   .always = true),                                                                 \
         BIND_LIST(struct config, mute_time_intervals, "mute_time_intervals",                       \
-                  "Deprecated form of time_intervals.", &mute_named_interval_bind,                 \
-                  .go_type = "[]config.MuteTimeInterval"),                                         \
+                  "Deprecated form of time_intervals.", &mute_named_interval_bind),                \
         BIND_LIST(struct config, time_intervals, "time_intervals", "Named intervals, for routes.", \
-                  &named_interval_bind, .go_type = "[]config.TimeInterval"),                       \
+                  &named_interval_bind),                                                           \
         BIND_LIST(struct config, heartbeats, "heartbeats",                                         \
-                  "Signals whose absence raises an alert.", &heartbeat_config_bind,                \
-                  .go_type = "[]config.Heartbeat"),                                                \
+                  "Signals whose absence raises an alert.", &heartbeat_config_bind),               \
         TRACING_FIELD,                                                                             \
         BIND_POINTER(struct config, event_recorder, "event_recorder",                              \
                      "Record of events (feature event-recorder).", &event_recorder_config_bind)
@@ -126,11 +116,10 @@ static const struct bind prometheus_config_fields[] = {
     BIND_INLINE(struct config, prometheus, &prometheus_remote_bind),
 };
 const struct bind_type config_bind =
-    BIND_TYPE("config.plain", struct config, config_fields, .title = "configuration file");
+    BIND_TYPE(struct config, config_fields, .title = "configuration file");
 const struct bind_type alertmanager_config_bind =
-    BIND_TYPE("config.plain", struct config, alertmanager_config_fields);
-const struct bind_type prometheus_config_bind =
-    BIND_TYPE("config.plain", struct config, prometheus_config_fields);
+    BIND_TYPE(struct config, alertmanager_config_fields);
+const struct bind_type prometheus_config_bind = BIND_TYPE(struct config, prometheus_config_fields);
 
 /* ---- Detecting the components ---- */
 
@@ -168,118 +157,190 @@ static bool has_prometheus_section(const struct yaml_node *root)
 
 /* ---- Checks across sections ---- */
 
-static bool finish_integrations(struct config *c, struct config_receiver *r,
-                                enum receiver_kind kind, struct str base, struct err *err)
+/* Applies the global defaults to the integrations of one kind, and validates them. */
+static void finish_integrations(struct config *c, struct config_receiver *r,
+                                enum receiver_kind kind, struct str base,
+                                struct config_cursor *cursor)
 {
     const struct receiver_type *type = receiver_types[kind];
     for (size_t i = 0; i < r->kinds[kind].n; i++) {
         void *integration = (char *)r->kinds[kind].v + i * type->bind.size;
         struct receiver_common *common = integration;
-        uint32_t line = common->line;
         if (common->is_null)
-            return err_set_at(err, ERR_INVALID, line, 0, "missing %s config", type->name);
+            config_cursor_fail(cursor, common->line, "missing %s config", type->name);
+        if (common->is_null || bind_failed(cursor->binding, integration))
+            continue;
+
         if (common->http_config && !type->keeps_paths)
             http_client_config_resolve(common->http_config, base, &c->arena);
-        if (!type->finish(integration, &c->global.receivers, &c->arena, err)) {
-            err->line = line;
-            return false;
-        }
+        struct err err = { 0 };
+        if (!type->finish(integration, &c->global.receivers, &c->arena, &err))
+            config_cursor_fail(cursor, common->line, "%s", err.text);
     }
-    return true;
 }
 
-static bool finish_receivers(struct config *c, struct str base, struct err *err)
-{
-    for (size_t i = 0; i < c->receivers_count; i++) {
-        struct config_receiver *r = &c->receivers[i];
-        if (map_put(&c->receivers_by_name, r->name, r))
-            return err_set_at(err, ERR_INVALID, r->line, 0,
-                              "notification config name %s is not unique",
-                              bind_quote(r->name).text);
-        for (size_t k = 0; k < RECEIVER_KINDS; k++)
-            if (!finish_integrations(c, r, receiver_check_order[k], base, err))
-                return false;
-    }
-    return true;
-}
-
-/* Checks that each chain of fallbacks names defined receivers and comes to an end. */
-static bool check_fallbacks(const struct config *c, struct err *err)
-{
-    for (size_t k = 0; k < c->receivers_count; k++) {
-        const struct config_receiver *r = &c->receivers[k];
-        const struct config_receiver *chain[FALLBACK_CHAIN_MAX + 1] = { r };
-        for (size_t n = 1; chain[n - 1]->fallback; n++) {
-            const struct delayed_receiver *fallback = chain[n - 1]->fallback;
-            const struct config_receiver *next = config_receiver_find(c, fallback->receiver);
-            if (!next)
-                return err_set_at(err, ERR_INVALID, fallback->line, 0,
-                                  "undefined receiver %s used in fallback",
-                                  bind_quote(fallback->receiver).text);
-            for (size_t i = 0; i < n; i++)
-                if (chain[i] == next)
-                    return err_set_at(err, ERR_INVALID, fallback->line, 0,
-                                      "fallbacks form a cycle that leads back to receiver %s",
-                                      bind_quote(next->name).text);
-            if (n == ARRAY_LEN(chain))
-                return err_set_at(err, ERR_INVALID, r->fallback->line, 0,
-                                  "receiver %s has a chain of more than %d fallbacks",
-                                  bind_quote(r->name).text, FALLBACK_CHAIN_MAX);
-            chain[n] = next;
-        }
-    }
-    return true;
-}
-
-static bool unique_intervals(const struct named_interval_config *v, size_t n, const char *what,
-                             struct map *names, struct err *err)
-{
-    for (size_t i = 0; i < n; i++)
-        if (map_put(names, v[i].name, names))
-            return err_set_at(err, ERR_INVALID, v[i].line, 0, "%s %s is not unique", what,
-                              bind_quote(v[i].name).text);
-    return true;
-}
+/* The names that the receivers or the time intervals define. */
+struct names {
+    struct map *defined;
+    bool incomplete; /* An error may have hidden a definition. */
+};
 
 static bool name_is_known(const void *arg, struct str name)
 {
-    return map_get(arg, name) != NULL;
+    const struct names *names = arg;
+    return names->incomplete || map_get(names->defined, name);
 }
 
-static bool check_alertmanager_config(struct config *c, struct config_cursor *cursor,
-                                      struct map *intervals, struct err *err)
+/* Adds the name of an object. Returns false if it is already defined. */
+static bool define_name(struct names *names, const struct binding *b, struct str name, void *object)
 {
-    config_cursor_set(cursor, NULL); /* The keys of `global` may come from several files. */
-    if (!receiver_defaults_check(&c->global.receivers, err) ||
-        !finish_receivers(c, config_cursor_section(cursor, "receivers"), err) ||
-        !check_fallbacks(c, err))
-        return false;
+    if (name.n == 0 && bind_failed(b, object)) {
+        names->incomplete = true;
+        return true;
+    }
+    return !map_put(names->defined, name, object);
+}
 
-    config_cursor_section(cursor, "route");
-    if (!c->route)
-        return err_set(err, ERR_INVALID, "no routes provided");
-    if (!route_config_check_root(c->route, err) ||
-        !route_config_check_receivers(c->route, name_is_known, &c->receivers_by_name, err))
-        return false;
+/* Checks that a receiver's chain of fallbacks begins with a defined receiver and comes to an end. */
+static void check_fallback(const struct config *c, const struct config_receiver *r,
+                           const struct names *receivers, struct config_cursor *cursor)
+{
+    if (!r->fallback || bind_failed(cursor->binding, r->fallback))
+        return;
+    const uint32_t line = r->fallback->line;
+    if (!name_is_known(receivers, r->fallback->receiver))
+        config_cursor_fail(cursor, line, "undefined receiver %s used in fallback",
+                           bind_quote(r->fallback->receiver).text);
 
+    const struct config_receiver *next = r;
+    for (size_t length = 1; next && next->fallback; length++) {
+        next = config_receiver_find(c, next->fallback->receiver);
+        if (next == r) {
+            config_cursor_fail(cursor, line,
+                               "fallbacks form a cycle that leads back to receiver %s",
+                               bind_quote(r->name).text);
+            return;
+        }
+        if (length > FALLBACK_CHAIN_MAX) {
+            config_cursor_fail(cursor, line, "receiver %s has a chain of more than %d fallbacks",
+                               bind_quote(r->name).text, FALLBACK_CHAIN_MAX);
+            return;
+        }
+    }
+}
+
+static void finish_receivers(struct config *c, struct names *receivers,
+                             struct config_cursor *cursor)
+{
+    /* The keys of `global` may come from several files. */
+    config_cursor_set(cursor, NULL);
+    if (cursor->count == 1)
+        config_cursor_section(cursor, "global");
+    struct err err = { 0 };
+    if (cursor->has_defaults && !receiver_defaults_check(&c->global.receivers, &err))
+        config_cursor_report(cursor, &err);
+    const bool has_defaults = cursor->has_defaults && err.code == ERR_NONE;
+
+    const struct str base = config_cursor_section(cursor, "receivers");
+    for (size_t i = 0; i < c->receivers_count; i++) {
+        struct config_receiver *r = &c->receivers[i];
+        if (!define_name(receivers, cursor->binding, r->name, r))
+            config_cursor_fail(cursor, r->line, "notification config name %s is not unique",
+                               bind_quote(r->name).text);
+        for (enum receiver_kind kind = 0; has_defaults && kind < RECEIVER_KINDS; kind++)
+            finish_integrations(c, r, kind, base, cursor);
+    }
+    for (size_t i = 0; i < c->receivers_count; i++)
+        check_fallback(c, &c->receivers[i], receivers, cursor);
+}
+
+static void define_intervals(struct named_interval_config *intervals, size_t count,
+                             const char *noun, struct names *names, struct config_cursor *cursor)
+{
+    for (size_t i = 0; i < count; i++)
+        if (!define_name(names, cursor->binding, intervals[i].name, &intervals[i]))
+            config_cursor_fail(cursor, intervals[i].line, "%s %s is not unique", noun,
+                               bind_quote(intervals[i].name).text);
+}
+
+static void check_interval_names(const struct route_config *route, struct str_list used,
+                                 const struct names *intervals, struct config_cursor *cursor)
+{
+    for (size_t i = 0; i < used.n; i++)
+        if (!name_is_known(intervals, used.v[i]))
+            config_cursor_fail(cursor, route->line, "undefined time interval %s used in route",
+                               bind_quote(used.v[i]).text);
+}
+
+/* Checks the names that a route and its descendants use, and their escalation steps. */
+static void check_routes(const struct route_config *route, const struct names *receivers,
+                         const struct names *intervals, struct config_cursor *cursor)
+{
+    if (route->receiver.n && !name_is_known(receivers, route->receiver))
+        config_cursor_fail(cursor, route->line, "undefined receiver %s used in route",
+                           bind_quote(route->receiver).text);
+    check_interval_names(route, route->active_time_intervals, intervals, cursor);
+    check_interval_names(route, route->mute_time_intervals, intervals, cursor);
+
+    struct err err = { 0 };
+    if (!bind_failed(cursor->binding, route) &&
+        !route_config_check_escalation(route, name_is_known, receivers, &err))
+        config_cursor_report(cursor, &err);
+
+    for (size_t i = 0; i < route->routes_count; i++)
+        check_routes(&route->routes[i], receivers, intervals, cursor);
+}
+
+/* The root route must deliver every alert at all times. */
+static void check_root_route(const struct route_config *root, struct config_cursor *cursor)
+{
+    if (root->receiver.n == 0 && !bind_failed(cursor->binding, root))
+        config_cursor_fail(cursor, root->line, "root route must specify a default receiver");
+    if (root->matchers.n || root->match.texts.n || root->match_re.texts.n)
+        config_cursor_fail(cursor, root->line, "root route must not have any matchers");
+    if (root->mute_time_intervals.n)
+        config_cursor_fail(cursor, root->line, "root route must not have any mute time intervals");
+    if (root->active_time_intervals.n)
+        config_cursor_fail(cursor, root->line,
+                           "root route must not have any active time intervals");
+    if (root->continues)
+        config_cursor_fail(cursor, root->line, "cannot have continue in root route");
+}
+
+static void check_alertmanager_config(struct config *c, struct config_cursor *cursor)
+{
+    /* After an error, an absent section may just be misspelled or malformed. */
+    const bool had_errors = cursor->binding->errors.total > 0;
+    struct map intervals_by_name = { 0 };
+    struct names receivers = { &c->receivers_by_name, .incomplete = had_errors && !c->receivers };
+    struct names intervals = { &intervals_by_name, .incomplete = had_errors && !c->time_intervals &&
+                                                                 !c->mute_time_intervals };
+
+    finish_receivers(c, &receivers, cursor);
     config_cursor_section(cursor, "mute_time_intervals");
-    if (!unique_intervals(c->mute_time_intervals, c->mute_time_intervals_count,
-                          "mute time interval", intervals, err))
-        return false;
+    define_intervals(c->mute_time_intervals, c->mute_time_intervals_count, "mute time interval",
+                     &intervals, cursor);
     config_cursor_section(cursor, "time_intervals");
-    if (!unique_intervals(c->time_intervals, c->time_intervals_count, "time interval", intervals,
-                          err))
-        return false;
+    define_intervals(c->time_intervals, c->time_intervals_count, "time interval", &intervals,
+                     cursor);
 
     config_cursor_section(cursor, "route");
-    if (!route_config_check_intervals(c->route, name_is_known, intervals, err))
-        return false;
-    if (c->route->continues)
-        return err_set_at(err, ERR_INVALID, c->route->line, 0,
-                          "cannot have continue in root route");
+    if (c->route) {
+        check_root_route(c->route, cursor);
+        check_routes(c->route, &receivers, &intervals, cursor);
+    } else if (!had_errors) {
+        const bool is_empty = !c->root || bind_is_null(c->root);
+        config_cursor_fail(cursor, 0, "%s",
+                           is_empty ? "no route provided in config" : "no routes provided");
+    }
+    map_deinit(&intervals_by_name);
 
+    struct err err = { 0 };
     config_cursor_section(cursor, "heartbeats");
-    return heartbeat_config_check_all(c->heartbeats, c->heartbeats_count, err);
+    if (!bind_any_failed(cursor->binding, c->heartbeats, c->heartbeats_count,
+                         sizeof *c->heartbeats) &&
+        !heartbeat_config_check_all(c->heartbeats, c->heartbeats_count, &err))
+        config_cursor_report(cursor, &err);
 }
 
 /* ---- Finishing ---- */
@@ -362,21 +423,18 @@ static void prepare(struct config *c, const struct config_options *options,
     global_config_fill(&c->global);
 }
 
-static bool finish_alertmanager_config(struct config *c, struct config_cursor *cursor,
-                                       struct err *err)
+static void finish_alertmanager_config(struct config *c, struct config_cursor *cursor)
 {
-    struct map intervals = { 0 };
-    bool ok = check_alertmanager_config(c, cursor, &intervals, err);
-    if (ok) {
-        mark_used(c->route, &c->receivers_by_name);
-        for (size_t i = 0; i < c->receivers_count; i++)
-            if (c->receivers[i].used)
-                use_integrations(c, &c->receivers[i]);
-        config_cursor_section(cursor, "inhibit_rules");
-        notice_rule_names(c, cursor->binding->notices);
-    }
-    map_deinit(&intervals);
-    return ok;
+    check_alertmanager_config(c, cursor);
+    if (cursor->binding->errors.total)
+        return;
+
+    mark_used(c->route, &c->receivers_by_name);
+    for (size_t i = 0; i < c->receivers_count; i++)
+        if (c->receivers[i].used)
+            use_integrations(c, &c->receivers[i]);
+    config_cursor_section(cursor, "inhibit_rules");
+    notice_rule_names(c, cursor->binding->notices);
 }
 
 /* ---- Loading ---- */
@@ -404,12 +462,13 @@ static void adopt_sections(struct config *c, const struct config *sections)
     atomic_init(&c->refs, 1);
 }
 
-static bool finish_prometheus_config(struct config *c, const struct yaml_node *root,
+static void finish_prometheus_config(struct config *c, const struct config *decoded,
                                      const struct config_options *options,
-                                     struct config_cursor *cursor, struct err *err)
+                                     struct config_cursor *cursor)
 {
-    const struct yaml_node *global = yaml_get(root, STR("global"));
+    const struct yaml_node *global = yaml_get(c->root, STR("global"));
     const struct prometheus_compose with = { .global = &c->global.prometheus,
+                                             .decoded = &decoded->prometheus,
                                              .cursor = cursor,
                                              .fs = options->fs,
                                              .environment = options->environment,
@@ -423,33 +482,28 @@ static bool finish_prometheus_config(struct config *c, const struct yaml_node *r
     if (c->tracing && c->tracing->tls_config)
         http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"),
                                 &c->arena);
-    return prometheus_config_finish(&c->prometheus, &with, err);
+    prometheus_config_finish(&c->prometheus, &with);
 }
 
-static bool bind_sections(struct binding *b, const struct yaml_node *root, struct config *sections,
-                          struct err *err)
-{
-    bool ok = bind_document(b, &config_bind, root, sections, err);
-    if (!ok)
-        config_locate_error(b, STR_EMPTY, err);
-    return ok;
-}
-
-/* Binds the cursor's file on its own and discards the result. The binder's errors and notices carry only a line number, so this is
- * how they are attributed to one of several files. */
-static bool check_source(const struct config_cursor *cursor, struct err *err)
+/* Binds the cursor's file on its own and discards the result. Nodes do not know their file, so this
+ * is how errors and notices are attributed to one of several files. */
+static void check_source(const struct config_cursor *cursor)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct binding b = { .arena = &arena,
-                         .notices = cursor->binding->notices,
-                         .env = cursor->binding->env };
+    struct binding scratch = { .arena = &arena,
+                               .notices = cursor->binding->notices,
+                               .env = cursor->binding->env };
     struct config sections = { 0 };
-    bool ok = bind_sections(&b, cursor->current->doc.root, &sections, err);
-
-    bind_cleanups_run(b.cleanups);
+    bind_read_document(&scratch, &config_bind, cursor->current->doc.root, &sections);
+    bind_cleanups_run(scratch.cleanups);
     arena_deinit(&arena);
-    return ok;
+
+    /* The messages must outlive the scratch arena, so an invalid file is bound again. */
+    if (scratch.errors.total) {
+        cursor->binding->notices = NULL;
+        bind_read_document(cursor->binding, &config_bind, cursor->current->doc.root, &sections);
+    }
 }
 
 /* Attributes the files that have sections of both components or of neither (config/scope.h). */
@@ -532,48 +586,70 @@ enum config_scope config_find_components(const struct config_input *inputs, size
     return components;
 }
 
-/* Rejects a key of a component that does not read this file. */
-static bool check_no_foreign_key(const struct config_source *source, struct err *err)
+/* Rejects a key of a component that does not read the cursor's file. */
+static void reject_foreign_key(struct config_cursor *cursor)
 {
-    const enum config_scope other = CONFIG_BOTH ^ source->scope;
-    const struct yaml_node *key = other ? config_scope_find_key(source->doc.root, other) : NULL;
-    return !key || err_set_at(err, ERR_INVALID, key->line, 0,
-                              "%.*s belongs in the file of the %s component", STR_ARG(key->text),
-                              config_scope_name(other));
+    const enum config_scope other = CONFIG_BOTH ^ cursor->current->scope;
+    const struct yaml_node *key =
+        other ? config_scope_find_key(cursor->current->doc.root, other) : NULL;
+    if (key)
+        config_cursor_fail(cursor, key->line, "%.*s belongs in the file of the %s component",
+                           STR_ARG(key->text), config_scope_name(other));
 }
 
-/* Removes the parts of the excluded component from the sources, and sets *root to the tree that
- * combines the rest. */
-static bool combine_sources(struct config *c, enum config_scope excluded,
-                            struct config_cursor *cursor, const struct yaml_node **root,
-                            struct err *err)
+/* Removes the parts of the excluded component from the sources, and records the errors that concern
+ * a single file. Returns false if the files are too damaged to be checked against each other. */
+static bool select_sources(struct config *c, enum config_scope excluded,
+                           struct config_cursor *cursor)
 {
+    struct binding *b = cursor->binding;
+    bool usable = true;
     for (size_t i = 0; i < cursor->count; i++) {
         struct config_source *source = &c->sources[i];
-
-        /* The error of a failed read already names the file. */
-        config_cursor_set(cursor, cursor->inputs[i].read_error ? NULL : source);
-        if (source->error && source->scope != excluded) {
-            config_locate_error(cursor->binding, STR_EMPTY, source->error);
-            return err_copy(err, source->error);
+        config_cursor_set(cursor, source);
+        if (source->scope == excluded) {
+            source->doc.root = NULL;
+        } else if (source->error) {
+            if (cursor->inputs[i].read_error) /* Its text already names the file. */
+                b->file = STR_EMPTY;
+            bind_error_add_syntax(b, source->error);
+            usable = false;
+        } else {
+            reject_foreign_key(cursor);
+            if (excluded)
+                source->doc.root = config_scope_exclude(source->doc.root, excluded, &c->arena);
+            if (cursor->count > 1)
+                check_source(cursor);
         }
+    }
+    return usable && b->errors.total < BIND_ERRORS_MAX;
+}
 
-        if (source->scope != excluded && !check_no_foreign_key(source, err))
-            return false;
-        if (excluded)
-            source->doc.root =
-                config_scope_exclude(source->doc.root, source->scope, excluded, &c->arena);
-        if (cursor->count > 1 && source->doc.root && !check_source(cursor, err))
-            return false;
+/* Decodes the sources into *sections, and sets sections->root. Returns false if they conflict. */
+static bool decode_sources(struct config_cursor *cursor, struct config *sections)
+{
+    struct binding *b = cursor->binding;
+    if (cursor->count == 1) {
+        bind_read_document(b, &config_bind, cursor->sources[0].doc.root, sections);
+        sections->root = cursor->sources[0].doc.root;
+        return true;
     }
 
-    *root = c->sources[0].doc.root;
-    if (cursor->count == 1)
-        return true;
+    const size_t errors_before = b->errors.total;
+    const struct yaml_node *root = config_sources_merge(cursor);
+    if (b->errors.total != errors_before)
+        return false;
 
-    config_cursor_set(cursor, NULL);
-    cursor->binding->notices = NULL; /* check_source() has already reported them. */
-    return config_sources_merge(c->sources, c->sources_count, &c->arena, root, err);
+    /* check_source() has reported the notices and errors of each file. Unless the files are valid
+     * by themselves, the errors of this pass would only repeat them. */
+    const struct bind_errors reported = b->errors;
+    b->notices = NULL;
+    b->errors = (struct bind_errors){ 0 };
+    bind_read_document(b, &config_bind, root, sections);
+    if (reported.total && b->errors.total <= BIND_ERRORS_MAX)
+        b->errors = reported;
+    sections->root = root;
+    return true;
 }
 
 /* Computes config.hash, as described in config.h. */
@@ -592,38 +668,41 @@ static double hash_inputs(const struct config_cursor *cursor)
     return hash;
 }
 
-static bool load(struct config *c, const struct config_options *options,
-                 struct config_cursor *cursor, struct err *err)
+/* Builds the snapshot from its sources. Errors are recorded in the cursor's binding. */
+static void load(struct config *c, const struct config_options *options,
+                 struct config_cursor *cursor)
 {
-    const struct yaml_node *root;
-    struct config sections = { 0 };
     const enum config_scope components = components_of(c, options);
-    if (!combine_sources(c, options->excluded, cursor, &root, err) ||
-        !bind_sections(cursor->binding, root, &sections, err))
-        return false;
-    adopt_sections(c, &sections);
-    c->root = root;
-    c->hash = hash_inputs(cursor);
+    if (!select_sources(c, options->excluded, cursor))
+        return;
 
+    struct config sections = { 0 };
+    if (!decode_sources(cursor, &sections))
+        return;
+    adopt_sections(c, &sections);
+    c->hash = hash_inputs(cursor);
     c->excluded = options->excluded;
     c->has_alertmanager = components & CONFIG_ALERTMANAGER;
     c->prometheus.present = components & CONFIG_PROMETHEUS;
 
-    const enum config_scope loaded = components & ~options->excluded;
-    if ((loaded & CONFIG_ALERTMANAGER) && (!root || bind_is_null(root)))
-        return err_set(err, ERR_INVALID, "no route provided in config");
+    cursor->has_defaults = !bind_failed(cursor->binding, &sections.global);
+    if (cursor->has_defaults)
+        prepare(c, options, cursor);
 
-    prepare(c, options, cursor);
-    if (((loaded & CONFIG_ALERTMANAGER) && !finish_alertmanager_config(c, cursor, err)) ||
-        ((loaded & CONFIG_PROMETHEUS) &&
-         !finish_prometheus_config(c, root, options, cursor, err))) {
-        if (err->line)
-            notice_add(cursor->binding->notices, NOTICE_LOCATION, err->line, NULL, 0, "%s",
-                       err->text);
-        return false;
-    }
-    resolve_paths(c, cursor);
-    return true;
+    const enum config_scope loaded = components & ~options->excluded;
+    if (loaded & CONFIG_ALERTMANAGER)
+        finish_alertmanager_config(c, cursor);
+    if (loaded & CONFIG_PROMETHEUS)
+        finish_prometheus_config(c, &sections, options, cursor);
+    if (cursor->binding->errors.total == 0)
+        resolve_paths(c, cursor);
+}
+
+static void record_finding(void *arg, const struct config_finding *finding)
+{
+    struct binding *b = arg;
+    b->file = finding->file;
+    bind_error_add(b, finding->line, finding->field, finding->message);
 }
 
 bool config_load_files(const struct config_input *inputs, size_t count,
@@ -639,15 +718,17 @@ bool config_load_files(const struct config_input *inputs, size_t count,
     struct config_cursor cursor = {
         .inputs = inputs, .sources = c->sources, .count = count, .binding = &b
     };
-    bool ok = load(c, options, &cursor, err);
+    load(c, options, &cursor);
     c->cleanups = b.cleanups;
-    if (ok) {
+    if (bind_errors_check(&b.errors, err)) {
         *out = c;
         return true;
     }
 
-    if (count > 1 && cursor.current)
-        err_wrap(err, "%.*s", STR_ARG(cursor.current->path));
+    if (options->lints_on_failure)
+        config_lint(c, options->fs, record_finding, &b);
+    if (options->errors)
+        bind_errors_write(&b.errors, SIZE_MAX, options->errors);
     config_free(c);
     return false;
 }

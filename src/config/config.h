@@ -3,7 +3,7 @@
  * are present decide which components run.
  *
  * Each module defines its own struct and binding table. This module combines them, checks them
- * against each other in upstream's order, applies inherited defaults and resolves relative paths.
+ * against each other, applies inherited defaults and resolves relative paths.
  *
  *      struct config *c;
  *      if (config_load(text, &options, &c, &notices, &err)) { ...; config_release(c); }
@@ -56,6 +56,10 @@ struct config_options {
 
     /* A component whose sections are neither checked nor loaded, or CONFIG_NEITHER. */
     enum config_scope excluded;
+
+    /* If set, a failed load appends all its errors, one per line. A struct err holds only a few. */
+    struct buf *errors;
+    bool lints_on_failure; /* The errors of a failed load include the findings of config_lint(). */
 
     /* Resolves $NAME in external labels and returns an empty string if it is unset. If the callback
      * is NULL, all variables are unset. */
@@ -119,13 +123,13 @@ struct config {
     double hash;
 };
 
-/* Loads a configuration from one file's text. On success, *out holds one reference. Warnings and
- * hints are appended to notices, which may be NULL, even on failure. Fails with ERR_INVALID and
- * upstream's error text, or with ERR_LIMIT. */
+/* Loads a configuration from one file's text. On success, *out holds one reference. Warnings are
+ * appended to notices, which may be NULL, even on failure. Fails with ERR_INVALID and one line for
+ * each mistake (see struct bind_errors). */
 MUST_CHECK bool config_load(struct str text, const struct config_options *options,
                             struct config **out, struct notices *notices, struct err *err);
 /* Loads `count` files, at least one, as one configuration. The inputs are copied. The result and the errors are those of
- * config_load(). With more than one file, an error message begins with the file that it concerns, if there is one. */
+ * config_load(). */
 MUST_CHECK bool config_load_files(const struct config_input *inputs, size_t count,
                                   const struct config_options *options, struct config **out,
                                   struct err *err);

@@ -11,7 +11,7 @@ static const struct bind file_fields[] = {
              .required = "event_recorder file output requires a path"),
 };
 static const struct bind_type file_bind =
-    BIND_TYPE("config.plain", struct event_file_output, file_fields, .title = "file_outputs");
+    BIND_TYPE(struct event_file_output, file_fields, .title = "file_outputs");
 
 #define WEBHOOK(kind_, field_, ...) kind_(struct event_webhook_output, field_, #field_, __VA_ARGS__)
 #define DURATION(field_, ...)                                                                      \
@@ -52,8 +52,8 @@ static bool webhook_check(struct binding *b, void *object, struct err *err)
 }
 
 static const struct bind_type webhook_bind =
-    BIND_TYPE("config.plain", struct event_webhook_output, webhook_fields,
-              .title = "webhook_outputs", .check = webhook_check);
+    BIND_TYPE(struct event_webhook_output, webhook_fields, .title = "webhook_outputs",
+              .check = webhook_check);
 
 #define KAFKA(kind_, field_, ...) kind_(struct event_kafka_output, field_, #field_, __VA_ARGS__)
 
@@ -109,26 +109,25 @@ static bool kafka_check(struct binding *b, void *object, struct err *err)
 }
 
 static const struct bind_type kafka_bind =
-    BIND_TYPE("config.plain", struct event_kafka_output, kafka_fields, .title = "kafka_outputs",
+    BIND_TYPE(struct event_kafka_output, kafka_fields, .title = "kafka_outputs",
               .check = kafka_check, .line_offset = offsetof(struct event_kafka_output, line));
 
 static const struct bind stdout_fields[] = {
     BIND_BOOL(struct event_stdout_output, present, "", "No keys.", .never = true),
 };
 static const struct bind_type stdout_bind =
-    BIND_TYPE("config.plain", struct event_stdout_output, stdout_fields, .title = "stdout_outputs");
+    BIND_TYPE(struct event_stdout_output, stdout_fields, .title = "stdout_outputs");
 
 static const struct bind fields[] = {
-    BIND_LIST(struct event_recorder_config, file_outputs, "file_outputs", "Files.", &file_bind,
-              .go_type = "[]*config.FileOutput"),
+    BIND_LIST(struct event_recorder_config, file_outputs, "file_outputs", "Files.", &file_bind),
     BIND_LIST(struct event_recorder_config, webhook_outputs, "webhook_outputs", "Webhooks.",
-              &webhook_bind, .go_type = "[]*config.WebhookOutput"),
+              &webhook_bind),
     BIND_LIST(struct event_recorder_config, kafka_outputs, "kafka_outputs", "Kafka topics.",
-              &kafka_bind, .go_type = "[]*config.KafkaOutput"),
+              &kafka_bind),
     BIND_LIST(struct event_recorder_config, stdout_outputs, "stdout_outputs", "Standard output.",
-              &stdout_bind, .go_type = "[]*config.StdoutOutput"),
+              &stdout_bind),
 };
 
 const struct bind_type event_recorder_config_bind =
-    BIND_TYPE("config.plain", struct event_recorder_config, fields, .title = "event_recorder",
+    BIND_TYPE(struct event_recorder_config, fields, .title = "event_recorder",
               .line_offset = offsetof(struct event_recorder_config, line));

@@ -13,16 +13,14 @@
 #define FIELD(kind_, field_, key_, ...)                                                            \
     kind_(struct prometheus_global_config, field_, key_, __VA_ARGS__)
 #define PROMETHEUS_KEY(type_, member_, kind_, ...) FIELD(kind_, member_, __VA_ARGS__),
-#define LIMIT(field_, key_, doc_)                                                                  \
-    FIELD(BIND_U64, scrape.limits.field_, key_, doc_, .go_type = "uint")
+#define LIMIT(field_, key_, doc_)                  FIELD(BIND_U64, scrape.limits.field_, key_, doc_)
 
 static const struct bind prometheus_fields[] = {
     FIELD(BIND_SCALAR, scrape.interval_ms, "scrape_interval", "How often targets are scraped.",
           &duration_scalar, .fallback = "1m"),
     FIELD(BIND_SCALAR, scrape.timeout_ms, "scrape_timeout",
           "Timeout of a scrape. Defaults to 10s and cannot exceed the interval.", &duration_scalar),
-    FIELD(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first.",
-          .go_type = "[]config.ScrapeProtocol"),
+    FIELD(BIND_STRS, scrape.protocols, "scrape_protocols", "Formats to negotiate, best first."),
     PROMETHEUS_GLOBAL_KEYS(PROMETHEUS_KEY)
         FIELD(BIND_STR, scrape.failure_log_file, "scrape_failure_log_file",
               "File of the scrape failure log."),
@@ -55,7 +53,7 @@ static const struct bind prometheus_fields[] = {
           "Report limits and timeouts of scrapes as series."),
 };
 static const struct bind_type prometheus_global_bind =
-    BIND_TYPE("config.plain", struct prometheus_global_config, prometheus_fields);
+    BIND_TYPE(struct prometheus_global_config, prometheus_fields);
 
 #define ALERTMANAGER_KEY(type_, member_, kind_, ...)                                               \
     kind_(struct global_config, member_, __VA_ARGS__),
@@ -174,9 +172,9 @@ void prometheus_global_expand(struct prometheus_global_config *g,
 }
 
 const struct bind_type global_config_bind =
-    BIND_TYPE("config.plain", struct global_config, global_fields, .title = "global",
-              .check = global_check, .null_defaults = true);
+    BIND_TYPE(struct global_config, global_fields, .title = "global", .check = global_check,
+              .null_defaults = true);
 const struct bind_type alertmanager_global_config_bind =
-    BIND_TYPE("config.plain", struct global_config, alertmanager_fields, .title = "global");
+    BIND_TYPE(struct global_config, alertmanager_fields, .title = "global");
 const struct bind_type prometheus_global_config_bind =
-    BIND_TYPE("config.plain", struct global_config, prometheus_only_fields, .title = "global");
+    BIND_TYPE(struct global_config, prometheus_only_fields, .title = "global");

@@ -1,15 +1,14 @@
-/* Binds and checks the sections of prometheus.yml. Users see only the first error, so the checks
- * run in upstream's order: file patterns, jobs and their names, alerting, remote write and read,
- * external labels, otlp, paths, and finally scrape_config_files. */
+/* Binds and checks the sections of prometheus.yml. */
 #include "config/prometheus_config.h"
 
 #include "base/glob.h"
 #include "base/map.h"
 #include "config/config.h"
 #include "config/environment.h"
-#include "config/locate.h"
 #include "model/config_types.h"
 #include "model/sizes.h"
+
+#define GOGC_DEFAULT 75 /* It only appears in the dump. */
 
 /* ---- storage ---- */
 
@@ -45,9 +44,8 @@ static bool retention_check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-static const struct bind_type retention_bind =
-    BIND_TYPE("config.plain", struct tsdb_retention_config, retention_fields, .title = "retention",
-              .check = retention_check);
+static const struct bind_type retention_bind = BIND_TYPE(
+    struct tsdb_retention_config, retention_fields, .title = "retention", .check = retention_check);
 
 struct chunk_encoding {
     struct str floats;
@@ -55,8 +53,8 @@ struct chunk_encoding {
 static const struct bind chunk_encoding_fields[] = {
     BIND_STR(struct chunk_encoding, floats, "floats", "Encoding of float chunks: xor or xor2."),
 };
-static const struct bind_type chunk_encoding_bind = BIND_TYPE(
-    "config.plain", struct chunk_encoding, chunk_encoding_fields, .title = "chunk_encoding");
+static const struct bind_type chunk_encoding_bind =
+    BIND_TYPE(struct chunk_encoding, chunk_encoding_fields, .title = "chunk_encoding");
 
 static const struct bind tsdb_fields[] = {
     /* Prometheus has this field next to out_of_order_time_window and shows it in its dump. */
@@ -93,8 +91,8 @@ static bool tsdb_check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-static const struct bind_type tsdb_bind = BIND_TYPE("config.plain", struct tsdb_config, tsdb_fields,
-                                                    .title = "tsdb", .check = tsdb_check);
+static const struct bind_type tsdb_bind =
+    BIND_TYPE(struct tsdb_config, tsdb_fields, .title = "tsdb", .check = tsdb_check);
 
 /* Limits max_exemplars. The buffer is allocated all at once, and a reload must not abort the
  * process because memory runs out. */
@@ -109,11 +107,10 @@ static bool exemplars_check(struct binding *b, void *object, struct err *err)
 
 static const struct bind exemplars_fields[] = {
     BIND_I64(struct exemplars_config, max_exemplars, "max_exemplars",
-             "How many exemplars are kept; 100,000 without `exemplars`.", .go_type = "int64"),
+             "How many exemplars are kept; 100,000 without `exemplars`."),
 };
-static const struct bind_type exemplars_bind =
-    BIND_TYPE("config.ExemplarsConfig", struct exemplars_config, exemplars_fields,
-              .title = "exemplars", .check = exemplars_check);
+static const struct bind_type exemplars_bind = BIND_TYPE(
+    struct exemplars_config, exemplars_fields, .title = "exemplars", .check = exemplars_check);
 
 static const struct bind storage_fields[] = {
     BIND_POINTER(struct storage_config, tsdb, "tsdb", "The time series database.", &tsdb_bind,
@@ -121,7 +118,7 @@ static const struct bind storage_fields[] = {
     BIND_POINTER(struct storage_config, exemplars, "exemplars", "Exemplars.", &exemplars_bind),
 };
 static const struct bind_type storage_bind =
-    BIND_TYPE("config.StorageConfig", struct storage_config, storage_fields, .title = "storage");
+    BIND_TYPE(struct storage_config, storage_fields, .title = "storage");
 
 /* ---- The sections ---- */
 
@@ -130,7 +127,7 @@ static const struct bind runtime_fields[] = {
              "Percentage of Go's garbage collector; 75 if absent or 0."),
 };
 static const struct bind_type runtime_bind =
-    BIND_TYPE("config.RuntimeConfig", struct runtime_config, runtime_fields, .title = "runtime");
+    BIND_TYPE(struct runtime_config, runtime_fields, .title = "runtime");
 
 #define SECTION(kind_, field_, ...) kind_(struct prometheus_config, field_, #field_, __VA_ARGS__)
 
@@ -142,23 +139,19 @@ static const struct bind sections_fields[] = {
     SECTION(BIND_STRS, rule_files, "Files of rules; the last part of a path may be a pattern."),
     SECTION(BIND_STRS, scrape_config_files,
             "Files of scrape_configs; the last part of a path may be a pattern."),
-    SECTION(BIND_LIST, scrape_configs, "Scrape jobs.", &scrape_config_bind,
-            .go_type = "[]*config.ScrapeConfig"),
+    SECTION(BIND_LIST, scrape_configs, "Scrape jobs.", &scrape_config_bind),
     SECTION(BIND_OBJECT, storage, "Storage settings that can be reloaded.", &storage_bind),
 };
 const struct bind_type prometheus_sections_bind =
-    BIND_TYPE("config.plain", struct prometheus_config, sections_fields);
+    BIND_TYPE(struct prometheus_config, sections_fields);
 
 static const struct bind remote_fields[] = {
-    SECTION(BIND_LIST, remote_write, "Remote write endpoints.", &remote_write_config_bind,
-            .go_type = "[]*config.RemoteWriteConfig"),
-    SECTION(BIND_LIST, remote_read, "Remote read endpoints.", &remote_read_config_bind,
-            .go_type = "[]*config.RemoteReadConfig"),
+    SECTION(BIND_LIST, remote_write, "Remote write endpoints.", &remote_write_config_bind),
+    SECTION(BIND_LIST, remote_read, "Remote read endpoints.", &remote_read_config_bind),
     SECTION(BIND_OBJECT, otlp, "Settings of the OTLP receiver.", &otlp_config_bind,
             .replaces = true),
 };
-const struct bind_type prometheus_remote_bind =
-    BIND_TYPE("config.plain", struct prometheus_config, remote_fields);
+const struct bind_type prometheus_remote_bind = BIND_TYPE(struct prometheus_config, remote_fields);
 
 /* ---- scrape_config_files ---- */
 
@@ -167,102 +160,102 @@ struct scrape_file {
     size_t scrape_configs_count;
 };
 static const struct bind scrape_file_fields[] = {
-    BIND_LIST(struct scrape_file, scrape_configs, "scrape_configs", "Jobs.", &scrape_config_bind,
-              .go_type = "[]*config.ScrapeConfig"),
+    BIND_LIST(struct scrape_file, scrape_configs, "scrape_configs", "Jobs.", &scrape_config_bind),
 };
-static const struct bind_type scrape_file_bind =
-    BIND_TYPE("config.ScrapeConfigs", struct scrape_file, scrape_file_fields);
+static const struct bind_type scrape_file_bind = BIND_TYPE(struct scrape_file, scrape_file_fields);
 
 /* The jobs gathered so far. */
 struct jobs {
     struct prometheus_config *p;
     const struct prometheus_compose *with;
 
-    /* Maps a job name to a C string that names its file, for error messages. */
-    struct map files_by_name;
+    /* Maps a job name to the C string "file:line", for error messages. */
+    struct map positions_by_name;
     size_t capacity;
 };
 
-static void add_job(struct jobs *j, const struct scrape_config *job)
+/* Applies the global defaults to the jobs of the cursor's file, validates them and adds them to the
+ * list of all jobs. Their relative paths are resolved against the directory `base`. */
+static void add_jobs(struct jobs *j, struct scrape_config *configs, size_t count, struct str base)
 {
     struct prometheus_config *p = j->p;
-    ARENA_RESERVE(j->with->binding->arena, p->jobs, j->capacity, p->jobs_count + 1);
-    p->jobs[p->jobs_count++] = job;
-}
+    struct config_cursor *cursor = j->with->cursor;
+    struct binding *b = cursor->binding;
 
-static bool add_file_jobs(struct jobs *j, struct str path, struct scrape_file *f, struct err *err)
-{
-    struct arena *a = j->with->binding->arena;
-    struct str base = fs_dir_of(path);
-    for (size_t i = 0; i < f->scrape_configs_count; i++) {
-        struct scrape_config *job = &f->scrape_configs[i];
-        if (!scrape_config_finish(job, &j->with->global->scrape, base, a, err))
-            return false;
+    for (size_t i = 0; i < count; i++) {
+        struct scrape_config *job = &configs[i];
+        struct err err = { 0 };
+        if (cursor->has_defaults && !bind_failed(b, job) &&
+            !scrape_config_finish(job, &j->with->global->scrape, base, b->arena, &err))
+            config_cursor_report(cursor, &err);
 
-        const char *first = map_get(&j->files_by_name, job->job_name);
+        const char *first = map_get(&j->positions_by_name, job->job_name);
         if (first)
-            return err_set_at(err, ERR_INVALID, job->line, 0,
-                              "found multiple scrape configs with job name %s, first found in %s",
-                              bind_quote(job->job_name).text, first);
-        map_put(&j->files_by_name, job->job_name,
-                (void *)(uintptr_t)arena_printf(a, "%s", bind_quote(path).text).p);
-        add_job(j, job);
+            config_cursor_fail(cursor, job->line,
+                               "found multiple scrape configs with job name %s, first found in %s",
+                               bind_quote(job->job_name).text, first);
+        else if (job->job_name.n)
+            map_put(&j->positions_by_name, job->job_name,
+                    (void *)(uintptr_t)arena_printf(b->arena, "%.*s%s%u", STR_ARG(b->file),
+                                                    b->file.n ? ":" : "line ", job->line)
+                        .p);
+
+        ARENA_RESERVE(b->arena, p->jobs, j->capacity, p->jobs_count + 1);
+        p->jobs[p->jobs_count++] = job;
     }
-    return true;
 }
 
-static bool read_scrape_file(struct jobs *j, struct str path, struct err *err)
+/* Adds the jobs of one file of scrape_config_files, and leaves the cursor on that file. */
+static void add_file_jobs(struct jobs *j, struct str path, struct str text)
 {
     struct binding *b = j->with->binding;
     struct config_file *file = ARENA_NEW(b->arena, struct config_file);
-    struct scrape_file *f = ARENA_NEW(b->arena, struct scrape_file);
-    struct buf text = { 0 };
     file->next = *j->with->files;
     *j->with->files = file;
+    b->file = arena_str(b->arena, path);
 
-    bool ok = fs_read_file(j->with->fs, path, CONFIG_BYTES_MAX, &text, err) &&
-              yaml_parse(&file->doc, buf_view(&text), err) &&
-              bind_document(b, &scrape_file_bind, file->doc.root, f, err) &&
-              add_file_jobs(j, arena_str(b->arena, path), f, err);
-    buf_deinit(&text);
-    if (!ok) {
-        config_locate_error(b, path, err);
-        err->line = 0; /* The line number refers to this file, not to the main file. */
+    struct err err = { 0 };
+    if (!yaml_parse(&file->doc, text, &err)) {
+        bind_error_add_syntax(b, &err);
+        return;
     }
-    return ok || err_wrap(err, "%s", bind_quote(path).text);
+
+    struct scrape_file decoded = { 0 };
+    const struct yaml_node *root = file->doc.root;
+    bind_read_document(b, &scrape_file_bind, root, &decoded);
+    if (decoded.scrape_configs_count == 0)
+        return;
+
+    for (size_t i = 0; i < root->n; i++)
+        if (str_eq(root->pairs[i].key->text, STR("scrape_configs")))
+            j->with->cursor->section = &root->pairs[i];
+    add_jobs(j, decoded.scrape_configs, decoded.scrape_configs_count, fs_dir_of(b->file));
 }
 
-static bool read_scrape_files(struct jobs *j, struct err *err)
+/* Adds the jobs of the files that match one entry of scrape_config_files. */
+static void read_scrape_files(struct jobs *j, struct str glob)
 {
-    const struct str_list *globs = &j->p->scrape_config_files;
-    struct buf names = { 0 };
-    bool ok = true;
-    for (size_t i = 0; ok && i < globs->n && j->with->fs; i++) {
-        buf_reset(&names);
-        if (!glob_list(j->with->fs, globs->v[i], &names, err))
-            ok = err_wrap(err, "error retrieving scrape config files for %s",
-                          bind_quote(globs->v[i]).text);
-        struct str rest = buf_view(&names), name;
-        while (ok && rest.n && str_split(&rest, '\0', &name))
-            ok = read_scrape_file(j, name, err);
+    struct config_cursor *cursor = j->with->cursor;
+    struct buf names = { 0 }, text = { 0 };
+    struct err err = { 0 };
+    if (!glob_list(j->with->fs, glob, &names, &err))
+        config_cursor_fail(cursor, 0, "error retrieving scrape config files for %s: %s",
+                           bind_quote(glob).text, err.text);
+
+    struct str rest = buf_view(&names), name;
+    while (rest.n && str_split(&rest, '\0', &name)) {
+        buf_reset(&text);
+        if (fs_read_file(j->with->fs, name, CONFIG_BYTES_MAX, &text, &err))
+            add_file_jobs(j, name, buf_view(&text));
+        else
+            config_cursor_report(cursor, &err);
+        config_cursor_section(cursor, "scrape_config_files");
     }
     buf_deinit(&names);
-    return ok;
+    buf_deinit(&text);
 }
 
 /* ---- Finishing ---- */
-
-/* Only the last part of a path may be a pattern. */
-static bool check_globs(struct str_list globs, const char *what, struct err *err)
-{
-    for (size_t i = 0; i < globs.n; i++) {
-        size_t star = str_find_byte(globs.v[i], '*');
-        if (star != STR_NPOS && str_find_byte(str_from(globs.v[i], star), '/') != STR_NPOS)
-            return err_set(err, ERR_INVALID, "invalid %s file path %s", what,
-                           bind_quote(globs.v[i]).text);
-    }
-    return true;
-}
 
 struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs)
 {
@@ -272,76 +265,82 @@ struct str_list config_resolve_globs(struct arena *a, struct str base, struct st
     return (struct str_list){ globs.v ? v : NULL, globs.n };
 }
 
-static bool finish_jobs(struct jobs *j, struct err *err)
+/* Checks and resolves the patterns of a section. Only the last part of a path may be a pattern. */
+static void finish_globs(struct config_cursor *cursor, const char *section, const char *noun,
+                         struct str_list *globs)
 {
-    static const char main_file[] = "main config file";
-    const struct prometheus_compose *context = j->with;
-    struct str base = config_cursor_section(context->cursor, "scrape_configs");
-    for (size_t i = 0; i < j->p->scrape_configs_count; i++) {
-        struct scrape_config *job = &j->p->scrape_configs[i];
-        if (!scrape_config_finish(job, &context->global->scrape, base, context->binding->arena,
-                                  err))
-            return false;
-        if (map_put(&j->files_by_name, job->job_name, (void *)(uintptr_t)main_file))
-            return err_set_at(err, ERR_INVALID, job->line, 0,
-                              "found multiple scrape configs with job name %s",
-                              bind_quote(job->job_name).text);
-        add_job(j, job);
+    const struct str base = config_cursor_section(cursor, section);
+    for (size_t i = 0; i < globs->n; i++) {
+        const size_t star = str_find_byte(globs->v[i], '*');
+        if (star != STR_NPOS && str_find_byte(str_from(globs->v[i], star), '/') != STR_NPOS)
+            config_cursor_fail(cursor, 0, "invalid %s file path %s", noun,
+                               bind_quote(globs->v[i]).text);
     }
-    return true;
+    *globs = config_resolve_globs(cursor->binding->arena, base, *globs);
 }
 
-static bool finish(struct jobs *j, struct err *err)
+/* Finishes the sections that exchange data with other servers. */
+static void finish_endpoints(struct prometheus_config *p, const struct prometheus_compose *context)
 {
-    struct prometheus_config *p = j->p;
-    const struct prometheus_compose *context = j->with;
-    struct arena *a = context->binding->arena;
-    enum name_validation names =
-        str_eq(context->global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
     struct config_cursor *cursor = context->cursor;
+    const struct binding *b = context->binding;
+    const enum name_validation names =
+        str_eq(context->global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
+    struct err err = { 0 };
 
-    struct str rules_base = config_cursor_section(cursor, "rule_files");
-    if (!check_globs(p->rule_files, "rule", err))
-        return false;
-    config_cursor_section(cursor, "scrape_config_files");
-    if (!check_globs(p->scrape_config_files, "scrape config", err) || !finish_jobs(j, err) ||
-        !alerting_config_finish(&p->alerting, names, config_cursor_section(cursor, "alerting"), a,
-                                err) ||
-        !remote_writes_finish(p->remote_write, p->remote_write_count, names,
-                              config_cursor_section(cursor, "remote_write"), a, err) ||
-        !remote_reads_finish(p->remote_read, p->remote_read_count,
-                             config_cursor_section(cursor, "remote_read"), a, err))
-        return false;
+    struct str base = config_cursor_section(cursor, "alerting");
+    if (!bind_failed(b, &context->decoded->alerting) &&
+        !alerting_config_finish(&p->alerting, names, base, b->arena, &err))
+        config_cursor_report(cursor, &err);
 
-    config_cursor_global(cursor, "external_labels");
-    prometheus_global_expand(context->global, context->environment, a, context->binding->notices);
+    base = config_cursor_section(cursor, "remote_write");
+    if (!bind_any_failed(b, p->remote_write, p->remote_write_count, sizeof *p->remote_write) &&
+        !remote_writes_finish(p->remote_write, p->remote_write_count, names, base, b->arena, &err))
+        config_cursor_report(cursor, &err);
+
+    base = config_cursor_section(cursor, "remote_read");
+    if (!bind_any_failed(b, p->remote_read, p->remote_read_count, sizeof *p->remote_read) &&
+        !remote_reads_finish(p->remote_read, p->remote_read_count, base, b->arena, &err))
+        config_cursor_report(cursor, &err);
+
     config_cursor_section(cursor, "otlp");
-    if (!otlp_config_finish(&p->otlp, names, err))
-        return false;
-
-    p->rule_files = config_resolve_globs(a, rules_base, p->rule_files);
-    p->scrape_config_files = config_resolve_globs(
-        a, config_cursor_section(cursor, "scrape_config_files"), p->scrape_config_files);
-    return read_scrape_files(j, err);
+    if (!otlp_config_finish(&p->otlp, names, &err))
+        config_cursor_report(cursor, &err);
 }
 
-bool prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *context,
-                              struct err *err)
+static void finish_global(const struct prometheus_compose *context)
 {
-    struct jobs j = { .p = p, .with = context };
-    if (p->runtime.gogc == 0)
-        p->runtime.gogc = 75;
     struct prometheus_global_config *global = context->global;
-    struct arena *a = context->binding->arena;
-    global->query_log_file = http_join_dir(
-        a, config_cursor_global(context->cursor, "query_log_file"), global->query_log_file);
-    global->scrape.failure_log_file =
-        http_join_dir(a, config_cursor_global(context->cursor, "scrape_failure_log_file"),
-                      global->scrape.failure_log_file);
+    struct arena *arena = context->binding->arena;
 
-    bool ok = finish(&j, err);
-    map_deinit(&j.files_by_name);
-    return ok;
+    struct str base = config_cursor_global(context->cursor, "query_log_file");
+    global->query_log_file = http_join_dir(arena, base, global->query_log_file);
+    base = config_cursor_global(context->cursor, "scrape_failure_log_file");
+    global->scrape.failure_log_file = http_join_dir(arena, base, global->scrape.failure_log_file);
+
+    config_cursor_global(context->cursor, "external_labels");
+    prometheus_global_expand(global, context->environment, arena, context->binding->notices);
+}
+
+void prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *context)
+{
+    struct config_cursor *cursor = context->cursor;
+    if (p->runtime.gogc == 0)
+        p->runtime.gogc = GOGC_DEFAULT;
+    if (cursor->has_defaults)
+        finish_global(context);
+    finish_globs(cursor, "rule_files", "rule", &p->rule_files);
+
+    struct jobs j = { .p = p, .with = context };
+    const struct str base = config_cursor_section(cursor, "scrape_configs");
+    add_jobs(&j, p->scrape_configs, p->scrape_configs_count, base);
+    finish_endpoints(p, context);
+
+    /* Included files come last, because bind_failed() knows only the last document. */
+    finish_globs(cursor, "scrape_config_files", "scrape config", &p->scrape_config_files);
+    for (size_t i = 0; context->fs && i < p->scrape_config_files.n; i++)
+        read_scrape_files(&j, p->scrape_config_files.v[i]);
+    map_deinit(&j.positions_by_name);
 }
 
 bool prometheus_config_check_agent(const struct prometheus_config *p, struct err *err)

@@ -72,8 +72,10 @@ struct config_file {
 /* The context that prometheus_config_finish() needs. */
 struct prometheus_compose {
     struct prometheus_global_config *global;
-    struct config_cursor *cursor;                /* Finds the file that defines each section. */
-    struct fs *fs;                               /* If NULL, scrape_config_files are not read. */
+    const struct prometheus_config
+        *decoded;                 /* The copy that the binder filled, for bind_failed(). */
+    struct config_cursor *cursor; /* Finds the file that defines each section. */
+    struct fs *fs;                /* If NULL, scrape_config_files are not read. */
     struct str (*environment)(const char *name); /* If NULL, all variables are unset. */
     struct binding *binding;                     /* Provides the arena, notices and cleanups. */
 
@@ -84,10 +86,10 @@ struct prometheus_compose {
 /* Returns a copy of globs with relative patterns resolved against the directory base. */
 struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs);
 
-/* Checks the sections against each other in upstream's order, applies defaults, resolves paths and
- * loads scrape_config_files. */
-MUST_CHECK bool prometheus_config_finish(struct prometheus_config *p,
-                                         const struct prometheus_compose *with, struct err *err);
+/* Checks the sections against each other, applies defaults, resolves paths and loads
+ * scrape_config_files. Errors are recorded in the binding. */
+void prometheus_config_finish(struct prometheus_config *p,
+                              const struct prometheus_compose *context);
 
 /* Rejects the sections that agent mode does not support: alerting, rule_files and remote_read.
  * Fails with ERR_INVALID and names the section. */

@@ -129,8 +129,8 @@ static const struct yaml_node *exclude_keys(const struct level *level, const str
     return copy;
 }
 
-const struct yaml_node *config_scope_exclude(const struct yaml_node *root, enum config_scope file,
+const struct yaml_node *config_scope_exclude(const struct yaml_node *root,
                                              enum config_scope excluded, struct arena *arena)
 {
-    return file == excluded ? NULL : exclude_keys(&root_level, root, excluded, arena);
+    return exclude_keys(&root_level, root, excluded, arena);
 }

@@ -45,9 +45,9 @@ enum config_scope config_scope_of_main_file(const struct yaml_node *root);
 const struct yaml_node *config_scope_find_key(const struct yaml_node *root,
                                               enum config_scope component);
 
-/* Returns a file's tree without the parts that belong only to the component `excluded`. `file` is the
- * scope of the whole file. The result is in the arena, borrows the nodes of root, and may be NULL. */
-const struct yaml_node *config_scope_exclude(const struct yaml_node *root, enum config_scope file,
+/* Returns a file's tree without the parts that belong only to the component `excluded`.
+ * The result is in the arena, borrows the nodes of root, and may be NULL. */
+const struct yaml_node *config_scope_exclude(const struct yaml_node *root,
                                              enum config_scope excluded, struct arena *arena);
 
 #endif

@@ -41,11 +41,15 @@ void config_cursor_set(struct config_cursor *cursor, const struct config_source 
     cursor->current = cursor->count == 1 ? cursor->sources : source;
     size_t index = source ? (size_t)(source - cursor->sources) : 0;
     cursor->binding->notices = cursor->inputs[index].notices;
+    cursor->binding->file = cursor->current ? cursor->current->path : STR_EMPTY;
+    cursor->section = NULL;
 }
 
 static struct str move_to_key(struct config_cursor *cursor, enum level level, const char *key)
 {
     config_cursor_set(cursor, find_source(cursor->sources, cursor->count, level, str_c(key)));
+    if (cursor->current && level == LEVEL_ROOT)
+        cursor->section = find_entry(cursor->current, level, str_c(key));
     return cursor->current ? cursor->current->base : cursor->sources[0].base;
 }
 
@@ -57,6 +61,63 @@ struct str config_cursor_section(struct config_cursor *cursor, const char *secti
 struct str config_cursor_global(struct config_cursor *cursor, const char *key)
 {
     return move_to_key(cursor, LEVEL_GLOBAL, key);
+}
+
+/* Appends the key path from node to the object that starts at `line`, and returns whether there is
+ * one. If several start there, the path ends at the node that contains them all. */
+static bool find_path(const struct yaml_node *node, uint32_t line, struct buf *path)
+{
+    const bool is_mapping = node->kind == YAML_MAPPING;
+    if (node->line == line && (is_mapping || bind_is_null(node)))
+        return true;
+
+    const size_t node_length = path->n;
+    bool found = false;
+    for (size_t i = 0; i < node->n; i++) {
+        const size_t length = path->n;
+        if (is_mapping)
+            buf_printf(path, ".%.*s",
+                       STR_ARG(str_sub(node->pairs[i].key->text, 0, BIND_QUOTE_MAX)));
+        else
+            buf_printf(path, "[%zu]", i);
+
+        if (!find_path(is_mapping ? node->pairs[i].value : node->items[i], line, path)) {
+            buf_truncate(path, length);
+        } else if (found) {
+            buf_truncate(path, node_length);
+            break;
+        } else {
+            found = true;
+        }
+    }
+    return found;
+}
+
+void config_cursor_report(struct config_cursor *cursor, const struct err *err)
+{
+    const struct yaml_pair *section = cursor->section;
+    uint32_t line = err->line;
+    struct buf path = { 0 };
+    if (section && cursor->binding->errors.count < BIND_ERRORS_MAX) {
+        buf_str(&path, section->key->text);
+        if (line)
+            find_path(section->value, line, &path);
+        else
+            line = section->key->line;
+    }
+    bind_error_add(cursor->binding, line, buf_view(&path), err_text(err));
+    buf_deinit(&path);
+}
+
+void config_cursor_fail(struct config_cursor *cursor, uint32_t line, const char *fmt, ...)
+{
+    struct err err;
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+    err.line = line;
+    config_cursor_report(cursor, &err);
 }
 
 /* A mapping that is being assembled. */
@@ -79,9 +140,10 @@ static const struct yaml_node *merged_finish(const struct merged *m, struct aren
 }
 
 /* Appends the entries that the files define at one level. At the root it leaves out `global`. */
-static bool merge_level(const struct config_source *sources, size_t count, enum level level,
-                        struct arena *arena, struct merged *out, struct err *err)
+static void merge_level(struct config_cursor *cursor, enum level level, struct merged *out)
 {
+    const struct config_source *sources = cursor->sources;
+    const size_t count = cursor->count;
     for (const struct config_source *source = sources; source < sources + count; source++) {
         const struct yaml_node *mapping = mapping_at(source, level);
         for (size_t i = 0; mapping && i < mapping->n; i++) {
@@ -92,33 +154,31 @@ static bool merge_level(const struct config_source *sources, size_t count, enum 
 
             const struct config_source *last = find_source(sources, count, level, key);
             if (last == source)
-                merged_add(out, arena, mapping->pairs[i]);
+                merged_add(out, cursor->binding->arena, mapping->pairs[i]);
             else if (!str_eq(key, STR("tracing")))
-                return err_set(err, ERR_INVALID, "%s%.*s is defined in both %.*s:%u and %.*s:%u",
-                               level == LEVEL_GLOBAL ? "global." : "", STR_ARG(key),
-                               STR_ARG(source->path), entry->key->line, STR_ARG(last->path),
-                               find_entry(last, level, key)->key->line);
+                config_cursor_fail(cursor, 0, "%s%.*s is defined in both %.*s:%u and %.*s:%u",
+                                   level == LEVEL_GLOBAL ? "global." : "", STR_ARG(key),
+                                   STR_ARG(source->path), entry->key->line, STR_ARG(last->path),
+                                   find_entry(last, level, key)->key->line);
         }
     }
-    return true;
 }
 
-bool config_sources_merge(const struct config_source *sources, size_t count, struct arena *arena,
-                          const struct yaml_node **root, struct err *err)
+const struct yaml_node *config_sources_merge(struct config_cursor *cursor)
 {
+    struct arena *arena = cursor->binding->arena;
     struct merged sections = { 0 }, global = { 0 };
-    if (!merge_level(sources, count, LEVEL_GLOBAL, arena, &global, err) ||
-        !merge_level(sources, count, LEVEL_ROOT, arena, &sections, err))
-        return false;
+    config_cursor_set(cursor, NULL);
+    merge_level(cursor, LEVEL_GLOBAL, &global);
+    merge_level(cursor, LEVEL_ROOT, &sections);
 
     const struct config_source *with_global =
-        find_source(sources, count, LEVEL_ROOT, STR("global"));
+        find_source(cursor->sources, cursor->count, LEVEL_ROOT, STR("global"));
     if (with_global) {
         const struct yaml_node *key = find_entry(with_global, LEVEL_ROOT, STR("global"))->key;
         merged_add(&sections, arena,
                    (struct yaml_pair){ .key = key, .value = merged_finish(&global, arena) });
     }
 
-    *root = merged_finish(&sections, arena);
-    return true;
+    return merged_finish(&sections, arena);
 }

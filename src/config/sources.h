@@ -19,7 +19,7 @@
 struct config_input {
     struct str path; /* Its directory is the base of relative paths. Empty means ".". */
     struct str text;
-    struct notices *notices;      /* Receives the warnings and hints for this file. May be NULL. */
+    struct notices *notices;      /* Receives the warnings for this file. May be NULL. */
     const struct err *read_error; /* Why the file could not be read, or NULL. */
 };
 
@@ -40,10 +40,12 @@ struct config_cursor {
     size_t count;
     struct binding *binding;
     const struct config_source *current; /* NULL if the work concerns no single file. */
+    const struct yaml_pair *section;     /* The top-level entry that is being checked, or NULL. */
+    bool has_defaults; /* `global` was decoded without an error, so sections can inherit from it. */
 };
 
 /* Moves the cursor to `source`, which is one of cursor->sources or NULL, and directs the binding's
- * notices to that file. With a single file the cursor always stays on it. */
+ * notices and errors to that file. With a single file the cursor always stays on it. */
 void config_cursor_set(struct config_cursor *cursor, const struct config_source *source);
 
 /* Moves the cursor to the file that defines a top-level section, or a key of `global`. Returns the
@@ -51,12 +53,17 @@ void config_cursor_set(struct config_cursor *cursor, const struct config_source 
 struct str config_cursor_section(struct config_cursor *cursor, const char *section);
 struct str config_cursor_global(struct config_cursor *cursor, const char *key);
 
-/* Combines the documents into one mapping, which is allocated in `arena` and borrows their nodes.
- *
- * Each document must already have been bound successfully on its own. If two files define the same
- * section or key, returns false with ERR_INVALID; the message names both files and lines. */
-MUST_CHECK bool config_sources_merge(const struct config_source *sources, size_t count,
-                                     struct arena *arena, const struct yaml_node **root,
-                                     struct err *err);
+/* Records an error for the object of the current section that starts at `line`. If line is 0, the
+ * error concerns the whole section. */
+void config_cursor_fail(struct config_cursor *cursor, uint32_t line, const char *fmt, ...)
+    PRINTF_LIKE(3, 4);
+
+/* Like config_cursor_fail(), with the line and text of err. */
+void config_cursor_report(struct config_cursor *cursor, const struct err *err);
+
+/* Combines the cursor's documents into one mapping, which is allocated in the binding's arena and
+ * borrows their nodes. If two files define the same section or key, it records an error that names
+ * both. */
+const struct yaml_node *config_sources_merge(struct config_cursor *cursor);
 
 #endif

@@ -43,7 +43,7 @@ static bool header_emit_text(struct yaml_emitter *e, const void *object)
 }
 
 static const struct bind_type header_bind =
-    BIND_TYPE("config.Header", struct tracing_header, header_fields, .title = "headers",
+    BIND_TYPE(struct tracing_header, header_fields, .title = "headers",
               .parse_short = header_read_text, .emit_short = header_emit_text);
 
 #define FIELD(kind_, field_, ...) kind_(struct tracing_config, field_, #field_, __VA_ARGS__)
@@ -55,8 +55,7 @@ static const struct bind fields[] = {
     FIELD(BIND_F64, sampling_fraction, "Fraction of traces to sample, from 0 to 1."),
     FIELD(BIND_BOOL, insecure, "No TLS."),
     FIELD(BIND_POINTER, tls_config, "TLS settings.", &http_tls_config_bind),
-    FIELD(BIND_MAP, headers, "Additional headers.", &header_bind,
-          .go_type = "map[string]config.Header"),
+    FIELD(BIND_MAP, headers, "Additional headers.", &header_bind),
     FIELD(BIND_STR, compression, "gzip."),
     BIND_SCALAR(struct tracing_config, timeout_ms, "timeout", "Timeout of one export.",
                 &duration_scalar),
@@ -84,5 +83,5 @@ static bool check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type tracing_config_bind =
-    BIND_TYPE("tracing.plain", struct tracing_config, fields, .title = "tracing", .check = check,
+    BIND_TYPE(struct tracing_config, fields, .title = "tracing", .check = check,
               .line_offset = offsetof(struct tracing_config, line));

@@ -7,74 +7,58 @@
 #include "discovery/discovery_config_int.h"
 #include "discovery/providers/registry.h"
 
-#define ENTRY(slot, key_, kind_, go_type_, doc_)                                                   \
+#define ENTRY(slot, key_, kind_, doc_)                                                             \
     { .kind = BIND_KIND_LIST,                                                                      \
       .key = (key_),                                                                               \
       .offset = offsetof(struct discovery_configs, kinds[slot].v),                                 \
       .count_offset = offsetof(struct discovery_configs, kinds[slot].n),                           \
       .doc = (doc_),                                                                               \
-      .type = &(kind_)->bind,                                                                      \
-      .go_type = (go_type_) }
+      .type = &(kind_)->bind }
 
 static const struct bind fields[] = {
-    ENTRY(0, "aws_sd_configs", &aws_kind, "[]*aws.SDConfig", "Services of AWS, by role."),
-    ENTRY(1, "azure_sd_configs", &azure_kind, "[]*azure.SDConfig", "Virtual machines of Azure."),
-    ENTRY(2, "consul_sd_configs", &consul_kind, "[]*consul.SDConfig",
-          "Services of a Consul catalog."),
-    ENTRY(3, "digitalocean_sd_configs", &digitalocean_kind, "[]*digitalocean.SDConfig",
+    ENTRY(0, "aws_sd_configs", &aws_kind, "Services of AWS, by role."),
+    ENTRY(1, "azure_sd_configs", &azure_kind, "Virtual machines of Azure."),
+    ENTRY(2, "consul_sd_configs", &consul_kind, "Services of a Consul catalog."),
+    ENTRY(3, "digitalocean_sd_configs", &digitalocean_kind,
           "Droplets and databases of DigitalOcean."),
-    ENTRY(4, "dns_sd_configs", &dns_kind, "[]*dns.SDConfig", "Targets from DNS records."),
-    ENTRY(5, "docker_sd_configs", &docker_kind, "[]*moby.DockerSDConfig",
-          "Containers of a Docker engine."),
-    ENTRY(6, "dockerswarm_sd_configs", &dockerswarm_kind, "[]*moby.DockerSwarmSDConfig",
+    ENTRY(4, "dns_sd_configs", &dns_kind, "Targets from DNS records."),
+    ENTRY(5, "docker_sd_configs", &docker_kind, "Containers of a Docker engine."),
+    ENTRY(6, "dockerswarm_sd_configs", &dockerswarm_kind,
           "Services, tasks and nodes of a Docker swarm."),
-    ENTRY(7, "ec2_sd_configs", &ec2_kind, "[]*aws.EC2SDConfig", "Virtual machines of AWS EC2."),
-    ENTRY(8, "ecs_sd_configs", &ecs_kind, "[]*aws.ECSSDConfig", "Tasks of AWS ECS."),
-    ENTRY(9, "elasticache_sd_configs", &elasticache_kind, "[]*aws.ElasticacheSDConfig",
-          "Caches of AWS ElastiCache."),
-    ENTRY(10, "eureka_sd_configs", &eureka_kind, "[]*eureka.SDConfig",
-          "Instances of a Eureka registry."),
-    ENTRY(11, "file_sd_configs", &file_kind, "[]*file.SDConfig", "Lists of targets in files."),
-    ENTRY(12, "gce_sd_configs", &gce_kind, "[]*gce.SDConfig",
-          "Virtual machines of Google Compute Engine."),
-    ENTRY(13, "hetzner_sd_configs", &hetzner_kind, "[]*hetzner.SDConfig", "Servers of Hetzner."),
-    ENTRY(14, "http_sd_configs", &http_kind, "[]*http.SDConfig", "A list of targets at a URL."),
-    ENTRY(15, "ionos_sd_configs", &ionos_kind, "[]*ionos.SDConfig", "Servers of IONOS."),
-    ENTRY(16, "kubernetes_sd_configs", &kubernetes_kind, "[]*kubernetes.SDConfig",
-          "Objects of a Kubernetes cluster."),
-    ENTRY(17, "kuma_sd_configs", &kuma_kind, "[]*xds.KumaSDConfig", "Data planes of a Kuma mesh."),
-    ENTRY(18, "lightsail_sd_configs", &lightsail_kind, "[]*aws.LightsailSDConfig",
-          "Instances of AWS Lightsail."),
-    ENTRY(19, "linode_sd_configs", &linode_kind, "[]*linode.SDConfig", "Instances of Linode."),
-    ENTRY(20, "marathon_sd_configs", &marathon_kind, "[]*marathon.SDConfig", "Tasks of Marathon."),
-    ENTRY(21, "msk_sd_configs", &msk_kind, "[]*aws.MSKSDConfig", "Brokers of AWS MSK."),
-    ENTRY(22, "nerve_sd_configs", &nerve_kind, "[]*zookeeper.NerveSDConfig",
-          "Nerve's entries in ZooKeeper."),
-    ENTRY(23, "nomad_sd_configs", &nomad_kind, "[]*nomad.SDConfig", "Services of Nomad."),
-    ENTRY(24, "oci_sd_configs", &oci_kind, "[]*oci.SDConfig", "Instances of Oracle Cloud."),
-    ENTRY(25, "openstack_sd_configs", &openstack_kind, "[]*openstack.SDConfig",
+    ENTRY(7, "ec2_sd_configs", &ec2_kind, "Virtual machines of AWS EC2."),
+    ENTRY(8, "ecs_sd_configs", &ecs_kind, "Tasks of AWS ECS."),
+    ENTRY(9, "elasticache_sd_configs", &elasticache_kind, "Caches of AWS ElastiCache."),
+    ENTRY(10, "eureka_sd_configs", &eureka_kind, "Instances of a Eureka registry."),
+    ENTRY(11, "file_sd_configs", &file_kind, "Lists of targets in files."),
+    ENTRY(12, "gce_sd_configs", &gce_kind, "Virtual machines of Google Compute Engine."),
+    ENTRY(13, "hetzner_sd_configs", &hetzner_kind, "Servers of Hetzner."),
+    ENTRY(14, "http_sd_configs", &http_kind, "A list of targets at a URL."),
+    ENTRY(15, "ionos_sd_configs", &ionos_kind, "Servers of IONOS."),
+    ENTRY(16, "kubernetes_sd_configs", &kubernetes_kind, "Objects of a Kubernetes cluster."),
+    ENTRY(17, "kuma_sd_configs", &kuma_kind, "Data planes of a Kuma mesh."),
+    ENTRY(18, "lightsail_sd_configs", &lightsail_kind, "Instances of AWS Lightsail."),
+    ENTRY(19, "linode_sd_configs", &linode_kind, "Instances of Linode."),
+    ENTRY(20, "marathon_sd_configs", &marathon_kind, "Tasks of Marathon."),
+    ENTRY(21, "msk_sd_configs", &msk_kind, "Brokers of AWS MSK."),
+    ENTRY(22, "nerve_sd_configs", &nerve_kind, "Nerve's entries in ZooKeeper."),
+    ENTRY(23, "nomad_sd_configs", &nomad_kind, "Services of Nomad."),
+    ENTRY(24, "oci_sd_configs", &oci_kind, "Instances of Oracle Cloud."),
+    ENTRY(25, "openstack_sd_configs", &openstack_kind,
           "Instances, hypervisors and load balancers of OpenStack."),
-    ENTRY(26, "outscale_sd_configs", &outscale_kind, "[]*outscale.SDConfig",
-          "Virtual machines of Outscale."),
-    ENTRY(27, "ovhcloud_sd_configs", &ovhcloud_kind, "[]*ovhcloud.SDConfig",
-          "Servers of OVHcloud."),
-    ENTRY(28, "puppetdb_sd_configs", &puppetdb_kind, "[]*puppetdb.SDConfig",
-          "Resources that PuppetDB finds."),
-    ENTRY(29, "rds_sd_configs", &rds_kind, "[]*aws.RDSSDConfig", "Databases of AWS RDS."),
-    ENTRY(30, "scaleway_sd_configs", &scaleway_kind, "[]*scaleway.SDConfig",
-          "Instances and bare metal of Scaleway."),
-    ENTRY(31, "serverset_sd_configs", &serverset_kind, "[]*zookeeper.ServersetSDConfig",
-          "Serversets in ZooKeeper."),
-    ENTRY(32, "stackit_sd_configs", &stackit_kind, "[]*stackit.SDConfig", "Servers of STACKIT."),
+    ENTRY(26, "outscale_sd_configs", &outscale_kind, "Virtual machines of Outscale."),
+    ENTRY(27, "ovhcloud_sd_configs", &ovhcloud_kind, "Servers of OVHcloud."),
+    ENTRY(28, "puppetdb_sd_configs", &puppetdb_kind, "Resources that PuppetDB finds."),
+    ENTRY(29, "rds_sd_configs", &rds_kind, "Databases of AWS RDS."),
+    ENTRY(30, "scaleway_sd_configs", &scaleway_kind, "Instances and bare metal of Scaleway."),
+    ENTRY(31, "serverset_sd_configs", &serverset_kind, "Serversets in ZooKeeper."),
+    ENTRY(32, "stackit_sd_configs", &stackit_kind, "Servers of STACKIT."),
     BIND_LIST(struct discovery_configs, statics, "static_configs", "Statically configured targets.",
-              &static_config_bind, .go_type = "[]*targetgroup.Group"),
-    ENTRY(33, "triton_sd_configs", &triton_kind, "[]*triton.SDConfig",
-          "Containers and compute nodes of Triton."),
-    ENTRY(34, "uyuni_sd_configs", &uyuni_kind, "[]*uyuni.SDConfig", "Systems that Uyuni manages."),
-    ENTRY(35, "vultr_sd_configs", &vultr_kind, "[]*vultr.SDConfig", "Instances of Vultr."),
+              &static_config_bind),
+    ENTRY(33, "triton_sd_configs", &triton_kind, "Containers and compute nodes of Triton."),
+    ENTRY(34, "uyuni_sd_configs", &uyuni_kind, "Systems that Uyuni manages."),
+    ENTRY(35, "vultr_sd_configs", &vultr_kind, "Instances of Vultr."),
 };
-const struct bind_type discovery_configs_bind =
-    BIND_TYPE("discovery.Configs", struct discovery_configs, fields);
+const struct bind_type discovery_configs_bind = BIND_TYPE(struct discovery_configs, fields);
 
 /* ---- Iteration ---- */
 

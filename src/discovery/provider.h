@@ -51,9 +51,8 @@ struct discovery_kind {
 };
 
 /* Initializes the `bind` member of a struct discovery_kind. */
-#define PROVIDER_BIND(go_type, struct_, fields_, title_, check_)                                   \
-    { .name = (go_type),                                                                           \
-      .title = (title_),                                                                           \
+#define PROVIDER_BIND(struct_, fields_, title_, check_)                                            \
+    { .title = (title_),                                                                           \
       .size = sizeof(struct_),                                                                     \
       .fields = (fields_),                                                                         \
       .fields_count = ARRAY_LEN(fields_),                                                          \

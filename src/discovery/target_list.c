@@ -1,17 +1,10 @@
-/* Parses target lists from JSON and YAML and converts their items to target groups. The error texts
- * follow those of Go's decoders. */
+/* Parses target lists from JSON and YAML and converts their items to target groups. */
 #include "discovery/target_list.h"
 
 #include "base/json/tree.h"
 #include "base/yaml/doc.h"
 
 /* ---- JSON ---- */
-
-static bool type_error(struct err *err, const char *what, const char *go_type)
-{
-    return err_set(err, ERR_INVALID, "json: cannot unmarshal %s into Go value of type %s", what,
-                   go_type);
-}
 
 static struct str copy_text(struct arena *a, const json_t *value)
 {
@@ -24,13 +17,13 @@ static bool read_targets(struct arena *a, const json_t *value, struct static_con
     if (json_is_null(value))
         return true;
     if (!json_is_array(value))
-        return type_error(err, "value", "[]string");
+        return err_set(err, ERR_INVALID, "targets: expected a list of strings");
 
     struct str *v = arena_alloc_array(a, json_array_size(value), sizeof *v);
     for (size_t i = 0; i < json_array_size(value); i++) {
         const json_t *target = json_array_get(value, i);
         if (!json_is_string(target) && !json_is_null(target))
-            return type_error(err, "value", "string");
+            return err_set(err, ERR_INVALID, "targets: expected a list of strings");
         v[i] = copy_text(a, target);
     }
     out->targets = (struct str_list){ v, json_array_size(value) };
@@ -45,7 +38,7 @@ static bool read_labels(struct arena *a, json_t *value, struct static_config *ou
     if (json_is_null(value))
         return true;
     if (!json_is_object(value))
-        return type_error(err, "value", "model.LabelSet");
+        return err_set(err, ERR_INVALID, "labels: expected an object");
 
     struct label *v = arena_alloc_array(a, json_object_size(value), sizeof *v);
     json_object_keylen_foreach (value, key, key_bytes, text) {
@@ -53,7 +46,7 @@ static bool read_labels(struct arena *a, json_t *value, struct static_config *ou
         if (!label_name_is_utf8(name))
             return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(name).text);
         if (!json_is_string(text) && !json_is_null(text))
-            return type_error(err, "value", "model.LabelValue");
+            return err_set(err, ERR_INVALID, "labels: expected strings as values");
         v[n++] = (struct label){ arena_str(a, name), copy_text(a, text) };
     }
 
@@ -69,7 +62,7 @@ static bool read_item(struct arena *a, json_t *item, struct static_config *out, 
     if (json_is_null(item))
         return err_set(err, ERR_INVALID, "nil target group item found");
     if (!json_is_object(item))
-        return type_error(err, "value", "targetgroup.Group");
+        return err_set(err, ERR_INVALID, "expected an object with targets and labels");
 
     json_object_keylen_foreach (item, key, key_bytes, value) {
         /* Go's decoder matches field names case-insensitively. */
@@ -95,7 +88,7 @@ bool target_list_read_json(struct arena *a, struct str text, struct target_list 
         return false;
 
     bool ok = json_is_array(document) || json_is_null(document) ||
-              type_error(err, "value", "[]*targetgroup.Group");
+              err_set(err, ERR_INVALID, "expected a list of target groups");
     *out = (struct target_list){ 0 };
     out->v = arena_alloc_array(a, json_array_size(document), sizeof *out->v);
     for (; ok && out->n < json_array_size(document); out->n++)
@@ -114,16 +107,16 @@ static enum bind_result read_list(struct binding *b, const struct yaml_node *nod
     struct target_list *l = object;
     *taken = true;
     if (node->kind != YAML_SEQUENCE)
-        return bind_type_error(b, node, "[]*targetgroup.Group");
+        return bind_type_error(b, node, "a list of target groups");
     l->v = arena_alloc_array(b->arena, node->n, sizeof *l->v);
+    enum bind_result result = BIND_OK;
     for (; l->n < node->n; l->n++)
-        if (bind_read_object(b, &static_config_bind, node->items[l->n], &l->v[l->n]) == BIND_FAIL)
-            return BIND_FAIL;
-    return BIND_OK;
+        if (bind_read_object(b, &static_config_bind, node->items[l->n], &l->v[l->n]) != BIND_OK)
+            result = BIND_FAIL;
+    return result;
 }
 
 static const struct bind_type list_bind = {
-    .name = "[]*targetgroup.Group",
     .size = sizeof(struct target_list),
     .parse_short = read_list,
 };

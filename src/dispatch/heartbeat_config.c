@@ -58,7 +58,7 @@ static bool heartbeat_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type heartbeat_config_bind =
-    BIND_TYPE("config.Heartbeat", struct heartbeat_config, heartbeat_fields, .title = "heartbeats",
+    BIND_TYPE(struct heartbeat_config, heartbeat_fields, .title = "heartbeats",
               .check = heartbeat_check, .line_offset = offsetof(struct heartbeat_config, line));
 
 bool heartbeat_config_check_all(const struct heartbeat_config *v, size_t n, struct err *err)

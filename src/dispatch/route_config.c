@@ -13,7 +13,7 @@ static const struct bind escalation_step_fields[] = {
     BIND_STR(struct delayed_receiver, receiver, "receiver", "Name of the receiver to notify."),
 };
 const struct bind_type escalation_step_bind =
-    BIND_TYPE("config.EscalationStep", struct delayed_receiver, escalation_step_fields,
+    BIND_TYPE(struct delayed_receiver, escalation_step_fields,
               .line_offset = offsetof(struct delayed_receiver, line));
 
 static bool fallback_check(struct binding *b, void *object, struct err *err)
@@ -33,7 +33,7 @@ static const struct bind fallback_fields[] = {
                 &duration_scalar),
 };
 const struct bind_type fallback_bind =
-    BIND_TYPE("config.Fallback", struct delayed_receiver, fallback_fields, .check = fallback_check,
+    BIND_TYPE(struct delayed_receiver, fallback_fields, .check = fallback_check,
               .line_offset = offsetof(struct delayed_receiver, line));
 
 static const struct bind route_fields[] = {
@@ -55,8 +55,7 @@ static const struct bind route_fields[] = {
     BIND_BOOL(struct route_config, continues, "continue",
               "Whether later siblings are tried after this one matched.", .always = true),
     BIND_LIST(struct route_config, routes, "routes",
-              "Child routes; the first that matches is taken.", &route_config_bind,
-              .go_type = "[]*config.Route"),
+              "Child routes; the first that matches is taken.", &route_config_bind),
     BIND_SCALAR(struct route_config, group_wait, "group_wait",
                 "How long a new group waits for more alerts; 30s.", &opt_duration_scalar,
                 .inherit = true),
@@ -71,7 +70,7 @@ static const struct bind route_fields[] = {
                  .templated = true),
     BIND_LIST(struct route_config, escalation, "escalation",
               "Further receivers for alerts that stay unacknowledged; [] for none.",
-              &escalation_step_bind, .go_type = "[]config.EscalationStep", .inherit = true),
+              &escalation_step_bind, .inherit = true),
 };
 
 /* Validates group_by and derives group_by_labels. As in Alertmanager, a root route that is decoded
@@ -148,21 +147,14 @@ static bool route_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type route_config_bind =
-    BIND_TYPE("config.plain", struct route_config, route_fields, .title = "route",
-              .check = route_check, .line_offset = offsetof(struct route_config, line),
+    BIND_TYPE(struct route_config, route_fields, .title = "route", .check = route_check,
+              .line_offset = offsetof(struct route_config, line),
               .null_offset = offsetof(struct route_config, is_null));
 
-/* ---- The tree ---- */
+/* ---- Escalation ---- */
 
-static bool name_fail(const struct route_config *r, const char *what, struct str name,
-                      struct err *err)
-{
-    return err_set_at(err, ERR_INVALID, r->line, 0, "undefined %s %s used in route", what,
-                      bind_quote(name).text);
-}
-
-static bool check_escalation(const struct route_config *r, route_name_known *known, const void *arg,
-                             struct err *err)
+bool route_config_check_escalation(const struct route_config *r, route_name_known *known,
+                                   const void *arg, struct err *err)
 {
     if (r->escalation_count > ESCALATION_STEPS_MAX)
         return err_set_at(err, ERR_INVALID, r->line, 0, "escalation has more than %d steps",
@@ -187,51 +179,5 @@ static bool check_escalation(const struct route_config *r, route_name_known *kno
                               "than in step %zu",
                               i + 1, i);
     }
-    return true;
-}
-
-bool route_config_check_receivers(const struct route_config *r, route_name_known *known,
-                                  const void *arg, struct err *err)
-{
-    for (size_t i = 0; i < r->routes_count; i++)
-        if (!route_config_check_receivers(&r->routes[i], known, arg, err))
-            return false;
-    if (r->receiver.n && !known(arg, r->receiver))
-        return name_fail(r, "receiver", r->receiver, err);
-    return check_escalation(r, known, arg, err);
-}
-
-static bool check_names(const struct route_config *r, struct str_list names,
-                        route_name_known *known, const void *arg, struct err *err)
-{
-    for (size_t i = 0; i < names.n; i++)
-        if (!known(arg, names.v[i]))
-            return name_fail(r, "time interval", names.v[i], err);
-    return true;
-}
-
-bool route_config_check_intervals(const struct route_config *r, route_name_known *known,
-                                  const void *arg, struct err *err)
-{
-    for (size_t i = 0; i < r->routes_count; i++)
-        if (!route_config_check_intervals(&r->routes[i], known, arg, err))
-            return false;
-    return check_names(r, r->active_time_intervals, known, arg, err) &&
-           check_names(r, r->mute_time_intervals, known, arg, err);
-}
-
-bool route_config_check_root(const struct route_config *r, struct err *err)
-{
-    if (r->receiver.n == 0)
-        return err_set_at(err, ERR_INVALID, r->line, 0,
-                          "root route must specify a default receiver");
-    if (r->all_matchers.n)
-        return err_set_at(err, ERR_INVALID, r->line, 0, "root route must not have any matchers");
-    if (r->mute_time_intervals.n)
-        return err_set_at(err, ERR_INVALID, r->line, 0,
-                          "root route must not have any mute time intervals");
-    if (r->active_time_intervals.n)
-        return err_set_at(err, ERR_INVALID, r->line, 0,
-                          "root route must not have any active time intervals");
     return true;
 }

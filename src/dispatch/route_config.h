@@ -48,18 +48,12 @@ struct route_config {
 };
 extern const struct bind_type route_config_bind;
 
-/* Returns true if the configuration defines a receiver or time interval with this name. */
+/* Returns true if the configuration defines a receiver with this name. */
 typedef bool route_name_known(const void *arg, struct str name);
 
-/* These two functions check that the receivers and time intervals used in the tree exist, children
- * before parents. They fail with ERR_INVALID and Alertmanager's error text. The first one also validates the escalation steps. */
-MUST_CHECK bool route_config_check_receivers(const struct route_config *r, route_name_known *known,
-                                             const void *arg, struct err *err);
-MUST_CHECK bool route_config_check_intervals(const struct route_config *r, route_name_known *known,
-                                             const void *arg, struct err *err);
-
-/* Checks that the root has a receiver, no matchers and no time intervals. Fails with ERR_INVALID.
- * The caller checks `continue`, after everything else. */
-MUST_CHECK bool route_config_check_root(const struct route_config *r, struct err *err);
+/* Checks the escalation steps of one route. Fails with ERR_INVALID and sets err->line. */
+MUST_CHECK bool route_config_check_escalation(const struct route_config *route,
+                                              route_name_known *known, const void *arg,
+                                              struct err *err);
 
 #endif

@@ -67,18 +67,21 @@ static void go_duration_emit(struct yaml_emitter *e, const void *value)
 }
 
 const struct bind_scalar duration_scalar = {
+    .expected = "a duration such as 30s or 1h30m",
     .size = sizeof(int64_t),
     .parse = duration_read,
     .emit = duration_emit,
     .is_zero = config_i64_is_zero,
 };
 const struct bind_scalar opt_duration_scalar = {
+    .expected = "a duration such as 30s or 1h30m",
     .size = sizeof(struct opt_i64),
     .parse = opt_duration_read,
     .emit = opt_duration_emit,
     .is_zero = config_opt_is_zero,
 };
 const struct bind_scalar go_duration_scalar = {
+    .expected = "a duration such as 30s or 1h30m",
     .size = sizeof(int64_t),
     .parse = go_ns_read,
     .emit = go_duration_emit,
@@ -169,11 +172,12 @@ static enum bind_result matchers_read(struct binding *b, const struct yaml_node 
     lists[0] = out; /* A YAML merge key may already have added matchers. They are kept. */
 
     for (size_t i = 0; i < node->n; i++) {
-        r = read_matcher_string(b, node->items[i], &each[i]);
-        if (r != BIND_OK)
-            return r;
+        if (read_matcher_string(b, node->items[i], &each[i]) != BIND_OK)
+            r = BIND_FAIL;
         lists[i + 1] = &each[i];
     }
+    if (r != BIND_OK)
+        return r;
 
     *(struct matchers *)out = matchers_merge(b->arena, lists, node->n + 1);
     return BIND_OK;
@@ -197,7 +201,7 @@ static bool matchers_is_zero(const void *value)
 }
 
 const struct bind_scalar matchers_scalar = {
-    .go_type = "[]string",
+    .is_list = true,
     .size = sizeof(struct matchers),
     .parse_node = matchers_read,
     .emit = matchers_emit,
@@ -230,7 +234,7 @@ static void sort_matches(struct binding *b, struct match_map *m)
 
 static enum bind_result match_read(struct binding *b, const struct yaml_node *node, void *out)
 {
-    return bind_read_str_map(b, node, "map[string]string", &((struct match_map *)out)->texts);
+    return bind_read_str_map(b, node, &((struct match_map *)out)->texts);
 }
 
 bool match_map_check(struct binding *b, struct match_map *m, struct err *err)
@@ -266,7 +270,7 @@ static enum bind_result match_re_read(struct binding *b, const struct yaml_node 
     struct match_map *m = out;
     enum bind_result r = node->kind == YAML_MAPPING ? match_re_compile(b, node) : BIND_OK;
     if (r == BIND_OK)
-        r = bind_read_str_map(b, node, "config.plain", &m->texts);
+        r = bind_read_str_map(b, node, &m->texts);
     if (r != BIND_OK)
         return r;
 
@@ -297,14 +301,12 @@ static bool match_is_zero(const void *value)
 }
 
 const struct bind_scalar match_scalar = {
-    .go_type = "map[string]string",
     .size = sizeof(struct match_map),
     .parse_node = match_read,
     .emit = match_emit,
     .is_zero = match_is_zero,
 };
 const struct bind_scalar match_re_scalar = {
-    .go_type = "config.plain",
     .size = sizeof(struct match_map),
     .parse_node = match_re_read,
     .emit = match_emit,

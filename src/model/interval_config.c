@@ -103,8 +103,8 @@ static bool time_emit(struct yaml_emitter *e, const void *object)
 }
 
 static const struct bind_type time_bind =
-    BIND_TYPE("timeinterval.yamlTimeRange", struct interval_time_config, time_fields,
-              .title = "times", .check = time_check, .emit_short = time_emit);
+    BIND_TYPE(struct interval_time_config, time_fields, .title = "times", .check = time_check,
+              .emit_short = time_emit);
 
 /* ---- One interval ---- */
 
@@ -137,24 +137,21 @@ static const struct bind_scalar location_scalar = {
 };
 
 static const struct bind interval_fields[] = {
-    BIND_LIST(struct interval_config, times, "times", "Times of day.", &time_bind,
-              .go_type = "[]timeinterval.TimeRange"),
+    BIND_LIST(struct interval_config, times, "times", "Times of day.", &time_bind),
     BIND_SCALARS(struct interval_config, weekdays, "weekdays",
-                 "Names of days, or ranges such as monday:friday.", &weekdays_scalar, .flow = true,
-                 .go_type = "[]timeinterval.WeekdayRange"),
+                 "Names of days, or ranges such as monday:friday.", &weekdays_scalar, .flow = true),
     BIND_SCALARS(struct interval_config, days_of_month, "days_of_month",
-                 "1 to 31, negative from the month's end, or ranges.", &days_scalar, .flow = true,
-                 .go_type = "[]timeinterval.DayOfMonthRange"),
+                 "1 to 31, negative from the month's end, or ranges.", &days_scalar, .flow = true),
     BIND_SCALARS(struct interval_config, months, "months", "Names or numbers of months, or ranges.",
-                 &months_scalar, .flow = true, .go_type = "[]timeinterval.MonthRange"),
+                 &months_scalar, .flow = true),
     BIND_SCALARS(struct interval_config, years, "years", "Years, or ranges.", &years_scalar,
-                 .flow = true, .go_type = "[]timeinterval.YearRange"),
+                 .flow = true),
     BIND_SCALAR(struct interval_config, location, "location",
                 "Time zone: an IANA name, Local or UTC (default).", &location_scalar),
 };
 
-static const struct bind_type interval_bind = BIND_TYPE(
-    "timeinterval.TimeInterval", struct interval_config, interval_fields, .title = "time_interval");
+static const struct bind_type interval_bind =
+    BIND_TYPE(struct interval_config, interval_fields, .title = "time_interval");
 
 /* ---- Named lists ---- */
 
@@ -163,7 +160,7 @@ static const struct bind named_fields[] = {
              "The name by which routes refer to this interval.", .always = true),
     BIND_LIST(struct named_interval_config, intervals, "time_intervals",
               "A time matches if any of these intervals contains it.", &interval_bind,
-              .always = true, .go_type = "[]timeinterval.TimeInterval"),
+              .always = true),
 };
 
 static struct interval_ranges make_ranges(const struct interval_range *v, size_t n)
@@ -214,8 +211,8 @@ static bool mute_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type named_interval_bind =
-    BIND_TYPE("config.plain", struct named_interval_config, named_fields, .title = "time_intervals",
+    BIND_TYPE(struct named_interval_config, named_fields, .title = "time_intervals",
               .check = interval_check, .line_offset = offsetof(struct named_interval_config, line));
-const struct bind_type mute_named_interval_bind = BIND_TYPE(
-    "config.plain", struct named_interval_config, named_fields, .title = "mute_time_intervals",
-    .check = mute_check, .line_offset = offsetof(struct named_interval_config, line));
+const struct bind_type mute_named_interval_bind =
+    BIND_TYPE(struct named_interval_config, named_fields, .title = "mute_time_intervals",
+              .check = mute_check, .line_offset = offsetof(struct named_interval_config, line));

@@ -71,8 +71,7 @@ static const struct bind_scalar label_name_scalar = {
 
 static const struct bind rule_fields[] = {
     BIND_SCALARS(struct relabel_rule, source_labels, "source_labels",
-                 "Labels whose values are joined.", &label_name_scalar,
-                 .go_type = "model.LabelNames", .flow = true),
+                 "Labels whose values are joined.", &label_name_scalar, .flow = true),
     BIND_STR(struct relabel_rule, separator, "separator",
              "The string that separates the joined values.", .fallback = ";", .always = true),
     BIND_SCALAR(
@@ -111,10 +110,10 @@ static bool rule_check(struct binding *b, void *object, struct err *err)
     return r->re != NULL;
 }
 
-const struct bind_type relabel_rule_bind = BIND_TYPE(
-    "relabel.plain", struct relabel_rule, rule_fields, .title = "relabel_config", .init = rule_init,
-    .check = rule_check, .line_offset = offsetof(struct relabel_rule, line),
-    .null_offset = offsetof(struct relabel_rule, is_null));
+const struct bind_type relabel_rule_bind =
+    BIND_TYPE(struct relabel_rule, rule_fields, .title = "relabel_config", .init = rule_init,
+              .check = rule_check, .line_offset = offsetof(struct relabel_rule, line),
+              .null_offset = offsetof(struct relabel_rule, is_null));
 
 bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n, const char *text,
                               struct err *err)

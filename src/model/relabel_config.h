@@ -13,7 +13,7 @@
 /* Declares a field that is a list of rules: `struct relabel_rule *relabel; size_t relabel_count;`.
  */
 #define BIND_RELABEL(struct_, field_, key_, doc_)                                                  \
-    BIND_LIST(struct_, field_, key_, doc_, &relabel_rule_bind, .go_type = "[]*relabel.Config")
+    BIND_LIST(struct_, field_, key_, doc_, &relabel_rule_bind)
 
 extern const struct bind_type relabel_rule_bind;
 

@@ -51,13 +51,7 @@ static bool read_integer(struct str text, int64_t *value, struct err *err)
     if (num_parse_i64(text, 10, value))
         return true;
 
-    struct str digits =
-        str_starts(text, STR("-")) || str_starts(text, STR("+")) ? str_from(text, 1) : text;
-    bool all_digits = digits.n > 0;
-    for (size_t i = 0; i < digits.n; i++)
-        all_digits = all_digits && ascii_is_digit(digits.p[i]);
-    return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: %s", go_quoted(text).text,
-                   all_digits ? "value out of range" : "invalid syntax");
+    return err_set(err, ERR_INVALID, "expected an integer, got %s", go_quoted(text).text);
 }
 
 static bool read_weekday(struct str text, int64_t *value, struct err *err)

@@ -1,5 +1,5 @@
-/* Parses rule files in two passes, like Prometheus. The first pass binds the YAML structure, and
- * the second validates each group and rule. An error in the first pass skips the second. */
+/* Parses rule files in two passes. The first binds the YAML structure, and the second validates
+ * each group and rule as far as the first could read it. */
 #include "rules/rule_file.h"
 #include "rules/rules_int.h"
 
@@ -55,7 +55,7 @@ static const struct bind rule_fields[] = {
          "Descriptive text for the rule's alerts. The values are templates."),
 };
 static const struct bind_type rule_bind =
-    BIND_TYPE("rulefmt.Rule", struct rule_file_rule, rule_fields, .title = "rule",
+    BIND_TYPE(struct rule_file_rule, rule_fields, .title = "rule",
               .line_offset = offsetof(struct rule_file_rule, line),
               .null_offset = offsetof(struct rule_file_rule, is_null));
 
@@ -73,11 +73,11 @@ static const struct bind_type rule_bind =
             &opt_duration_scalar),                                                                 \
         GROUP(BIND_I64, limit, "Maximum number of series or alerts per rule. 0 means no limit."),  \
         GROUP(BIND_LIST, rules, "Rules of the group, which are evaluated in order.", &rule_bind,   \
-              .go_type = "[]rulefmt.Rule", .always = true),                                        \
+              .always = true),                                                                     \
         GROUP(BIND_STR_MAP, labels,                                                                \
               "Labels to add to all rules. The labels of a rule take precedence.")
 #define GROUP_TYPE(fields)                                                                         \
-    BIND_TYPE("rulefmt.RuleGroup", struct rule_file_group, fields, .title = "group",               \
+    BIND_TYPE(struct rule_file_group, fields, .title = "group",                                    \
               .line_offset = offsetof(struct rule_file_group, line),                               \
               .null_offset = offsetof(struct rule_file_group, is_null))
 
@@ -91,63 +91,52 @@ static const struct bind ruler_group_fields[] = {
 static const struct bind_type ruler_group_bind = GROUP_TYPE(ruler_group_fields);
 
 #define GROUPS_FIELD(type)                                                                         \
-    BIND_LIST(struct rule_file, groups, "groups", "Groups of rules.", type,                        \
-              .go_type = "[]rulefmt.RuleGroup", .always = true)
+    BIND_LIST(struct rule_file, groups, "groups", "Groups of rules.", type, .always = true)
 static const struct bind file_fields[] = { GROUPS_FIELD(&group_bind) };
 const struct bind_type rule_file_bind =
-    BIND_TYPE("rulefmt.RuleGroups", struct rule_file, file_fields, .title = "rule file");
+    BIND_TYPE(struct rule_file, file_fields, .title = "rule file");
 static const struct bind ruler_file_fields[] = { GROUPS_FIELD(&ruler_group_bind) };
-static const struct bind_type ruler_file_bind =
-    BIND_TYPE("rulefmt.RuleGroups", struct rule_file, ruler_file_fields);
+static const struct bind_type ruler_file_bind = BIND_TYPE(struct rule_file, ruler_file_fields);
 
 /* ---- Checks ---- */
 
 struct check {
     struct rule_file *f;
     const struct rule_file_options *options;
+    struct binding binding; /* Collects the errors. */
     const struct rule_file_group *group;
-    const struct rule_file_rule *rule;
-    size_t rule_number; /* Starts at 1. */
+    const struct rule_file_rule *rule; /* NULL while the group itself is checked. */
 
     /* The cost of compiling regular expressions. It is limited per rule in a file, and for the
      * whole group if a client posted it. */
     size_t effort;
 };
 
-/* Records an error, unless the limit has been reached. */
-static void PRINTF_LIKE(2, 3) add_error(struct check *c, const char *fmt, ...)
+/* Records an error for a key of the current rule or group. If line is 0, it uses their first line. */
+static void PRINTF_LIKE(4, 5)
+    add_error(struct check *c, uint32_t line, const char *key, const char *fmt, ...)
 {
-    struct rule_file *f = c->f;
-    if (f->errors_count == RULE_FILE_ERRORS_MAX)
-        return;
-    if (!f->errors)
-        f->errors = arena_alloc_array(&f->arena, RULE_FILE_ERRORS_MAX, sizeof *f->errors);
+    struct buf path = { 0 }, text = { 0 };
+    if (!c->options->is_group)
+        buf_printf(&path, "groups[%td].", c->group - c->f->groups);
+    if (c->rule) {
+        const struct str name = c->rule->alert.s.n ? c->rule->alert.s : c->rule->record.s;
+        buf_printf(&path, "rules[%td].", c->rule - c->group->rules);
+        if (name.n)
+            buf_printf(&text, "rule %s: ", bind_quote(name).text);
+    }
+    buf_c(&path, key);
+
     va_list ap;
     va_start(ap, fmt);
-    f->errors[f->errors_count++] = arena_vprintf(&f->arena, fmt, ap);
+    buf_vprintf(&text, fmt, ap);
     va_end(ap);
-}
 
-static struct str quoted(struct check *c, struct str s)
-{
-    return go_quote_in(&c->f->arena, s);
-}
-
-/* Records an error for the current rule, prefixed with the positions of `at` and `other`. They are
- * NULL where Prometheus reports no position. */
-static void add_rule_error(struct check *c, const struct rule_text *at,
-                           const struct rule_text *other, struct str why)
-{
-    const struct rule_file_rule *r = c->rule;
-    struct str position = STR_EMPTY;
-    if (other)
-        position = arena_printf(&c->f->arena, "%u:%u: %u:%u: ", at->line, at->column, other->line,
-                                other->column);
-    else if (at)
-        position = arena_printf(&c->f->arena, "%u:%u: ", at->line, at->column);
-    add_error(c, "%.*sgroup %.*s, rule %zu, %.*s: %.*s", STR_ARG(position),
-              STR_ARG(quoted(c, c->group->name)), c->rule_number,
-              STR_ARG(quoted(c, r->alert.s.n ? r->alert.s : r->record.s)), STR_ARG(why));
+    if (line == 0)
+        line = c->rule ? c->rule->line : c->group->line;
+    bind_error_add(&c->binding, line, buf_view(&path), buf_view(&text));
+    buf_deinit(&path);
+    buf_deinit(&text);
 }
 
 static bool is_label_name(const struct check *c, struct str name)
@@ -156,9 +145,15 @@ static bool is_label_name(const struct check *c, struct str name)
                                              : label_name_is_utf8(name);
 }
 
-static bool is_rule_label(const struct check *c, struct str name)
+static void check_labels(struct check *c, const struct str_map *labels)
 {
-    return is_label_name(c, name) && !str_eq(name, STR("__name__"));
+    for (size_t i = 0; i < labels->n; i++) {
+        const struct str_pair *label = &labels->v[i];
+        if (!is_label_name(c, label->key) || str_eq(label->key, STR("__name__")))
+            add_error(c, 0, "labels", "invalid label name: %.*s", STR_ARG(label->key));
+        if (!utf8_valid(label->value))
+            add_error(c, 0, "labels", "invalid label value: %.*s", STR_ARG(label->value));
+    }
 }
 
 static void check_expression(struct check *c)
@@ -166,7 +161,8 @@ static void check_expression(struct check *c)
     const struct rule_text *expr = &c->rule->expr;
     struct err err;
     if (expr->s.n == 0) {
-        add_rule_error(c, expr, NULL, STR("field 'expr' must be set in rule"));
+        if (!bind_failed(&c->binding, c->rule))
+            add_error(c, expr->line, "expr", "field 'expr' must be set in rule");
         return;
     }
 
@@ -177,8 +173,7 @@ static void check_expression(struct check *c)
 
     struct promql_expr *e = promql_parse_within(expr->s, c->options->features, &c->effort, &err);
     if (!e)
-        add_rule_error(c, expr, NULL,
-                       arena_printf(&c->f->arena, "could not parse expression: %s", err.text));
+        add_error(c, expr->line, "expr", "could not parse expression: %s", err.text);
     promql_expr_free(e);
 }
 
@@ -186,27 +181,24 @@ static void check_recording(struct check *c)
 {
     const struct rule_file_rule *r = c->rule;
     const struct rule_text *record = &r->record;
-    struct arena *a = &c->f->arena;
     if (r->annotations.n)
-        add_rule_error(c, record, NULL, STR("invalid field 'annotations' in recording rule"));
+        add_error(c, 0, "annotations", "invalid field 'annotations' in recording rule");
     if (r->for_ms)
-        add_rule_error(c, record, NULL, STR("invalid field 'for' in recording rule"));
+        add_error(c, 0, "for", "invalid field 'for' in recording rule");
     if (r->keep_firing_for_ms)
-        add_rule_error(c, record, NULL, STR("invalid field 'keep_firing_for' in recording rule"));
+        add_error(c, 0, "keep_firing_for", "invalid field 'keep_firing_for' in recording rule");
 
     if (!(c->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s)
                                             : label_name_is_utf8(record->s)))
-        add_rule_error(c, record, NULL,
-                       arena_printf(a, "invalid recording rule name: %.*s", STR_ARG(record->s)));
+        add_error(c, record->line, "record", "invalid recording rule name: %.*s",
+                  STR_ARG(record->s));
     if (str_find_byte(record->s, '{') != STR_NPOS || str_find_byte(record->s, '}') != STR_NPOS)
-        add_rule_error(
-            c, record, NULL,
-            arena_printf(a,
-                         "braces present in the recording rule name; should it be in expr?: %.*s",
-                         STR_ARG(record->s)));
+        add_error(c, record->line, "record",
+                  "braces present in the recording rule name; should it be in expr?: %.*s",
+                  STR_ARG(record->s));
 }
 
-static void check_templates(struct check *c, const struct str_map *texts, const char *what)
+static void check_templates(struct check *c, const struct str_map *texts, const char *key)
 {
     struct arena *a = &c->f->arena;
     for (size_t i = 0; i < texts->n; i++) {
@@ -218,9 +210,7 @@ static void check_templates(struct check *c, const struct str_map *texts, const 
         struct str text = arena_printf(a, TEMPLATE_VARIABLES "%.*s", STR_ARG(texts->v[i].value));
         if (!template_set_parse(set, arena_printf(a, "__alert_%.*s", STR_ARG(c->rule->alert.s)),
                                 text, &err))
-            add_rule_error(c, NULL, NULL,
-                           arena_printf(a, "%s %.*s: %s", what, STR_ARG(quoted(c, texts->v[i].key)),
-                                        err.text));
+            add_error(c, 0, key, "%s: %s", bind_quote(texts->v[i].key).text, err.text);
         template_set_release(set);
     }
 }
@@ -228,37 +218,24 @@ static void check_templates(struct check *c, const struct str_map *texts, const 
 static void check_rule(struct check *c)
 {
     const struct rule_file_rule *r = c->rule;
-    struct arena *a = &c->f->arena;
     if (r->record.s.n && r->alert.s.n)
-        add_rule_error(c, &r->record, &r->alert,
-                       STR("only one of 'record' and 'alert' must be set"));
-    if (!r->record.s.n && !r->alert.s.n)
-        add_rule_error(c, &r->record, &r->alert, STR("one of 'record' or 'alert' must be set"));
+        add_error(c, r->record.line, "record", "only one of 'record' and 'alert' must be set");
+    if (!r->record.s.n && !r->alert.s.n && !bind_failed(&c->binding, r))
+        add_error(c, 0, "alert", "one of 'record' or 'alert' must be set");
 
     check_expression(c);
     if (r->record.s.n)
         check_recording(c);
 
-    for (size_t i = 0; i < r->labels.n; i++) {
-        if (!is_rule_label(c, r->labels.v[i].key))
-            add_rule_error(
-                c, NULL, NULL,
-                arena_printf(a, "invalid label name: %.*s", STR_ARG(r->labels.v[i].key)));
-        if (!utf8_valid(r->labels.v[i].value))
-            add_rule_error(
-                c, NULL, NULL,
-                arena_printf(a, "invalid label value: %.*s", STR_ARG(r->labels.v[i].value)));
-    }
-
+    check_labels(c, &r->labels);
     for (size_t i = 0; i < r->annotations.n; i++)
         if (!is_label_name(c, r->annotations.v[i].key))
-            add_rule_error(
-                c, NULL, NULL,
-                arena_printf(a, "invalid annotation name: %.*s", STR_ARG(r->annotations.v[i].key)));
+            add_error(c, 0, "annotations", "invalid annotation name: %.*s",
+                      STR_ARG(r->annotations.v[i].key));
 
     if (r->alert.s.n) {
-        check_templates(c, &r->labels, "label");
-        check_templates(c, &r->annotations, "annotation");
+        check_templates(c, &r->labels, "labels");
+        check_templates(c, &r->annotations, "annotations");
     }
 }
 
@@ -267,33 +244,26 @@ static bool is_partial(const struct rule_file_group *g)
     return str_eq_nocase(g->partial_response_strategy, STR("warn"));
 }
 
-/* Validates a group and its rules. Prometheus reports the position 0:0 for errors in the name. */
+/* Validates the current group and its rules. `names` holds the names of the earlier groups. */
 static void check_group(struct check *c, struct map *names)
 {
-    const struct rule_file_group *g = c->group;
-    if (g->name.n == 0)
-        add_error(c, "0:0: Groupname must not be empty");
-    if (map_put(names, g->name, names))
-        add_error(c, "0:0: groupname: \"%.*s\" is repeated in the same file", STR_ARG(g->name));
+    const struct rule_file_group *group = c->group;
+    c->rule = NULL;
+    if (group->name.n == 0 && !bind_failed(&c->binding, group))
+        add_error(c, 0, "name", "Groupname must not be empty");
+    if (group->name.n && map_put(names, group->name, names))
+        add_error(c, 0, "name", "%s is repeated in the same file", bind_quote(group->name).text);
+    check_labels(c, &group->labels);
 
-    for (size_t i = 0; i < g->labels.n; i++) {
-        if (!is_rule_label(c, g->labels.v[i].key))
-            add_error(c, "invalid label name: %.*s", STR_ARG(g->labels.v[i].key));
-        if (!utf8_valid(g->labels.v[i].value))
-            add_error(c, "invalid label value: %.*s", STR_ARG(g->labels.v[i].value));
-    }
+    const struct str strategy = group->partial_response_strategy;
+    if (strategy.n && !is_partial(group) && !str_eq_nocase(strategy, STR("abort")))
+        add_error(c, 0, "partial_response_strategy", "expected warn or abort, got %s",
+                  bind_quote(strategy).text);
 
-    if (g->partial_response_strategy.n && !is_partial(g) &&
-        !str_eq_nocase(g->partial_response_strategy, STR("abort")))
-        add_error(c,
-                  "failed to unmarshal %.*s as 'partial_response_strategy'. Possible values are "
-                  "WARN,ABORT",
-                  STR_ARG(quoted(c, g->partial_response_strategy)));
-
-    for (size_t i = 0; i < g->rules_count; i++) {
-        c->rule = &g->rules[i];
-        c->rule_number = i + 1;
-        check_rule(c);
+    for (size_t i = 0; i < group->rules_count; i++) {
+        c->rule = &group->rules[i];
+        if (!c->rule->is_null)
+            check_rule(c);
     }
 }
 
@@ -316,67 +286,48 @@ static void drop_nulls(struct rule_file *f)
     f->groups_count = groups;
 }
 
-/* Binds the document to f->groups. The binder zeroes its target, so it cannot write directly to *f,
- * which holds the arena. */
-static bool bind_groups(struct rule_file *f, const struct bind_type *type, bool ignores_unknown,
-                        struct err *err)
-{
-    struct binding b = { .arena = &f->arena, .ignores_unknown = ignores_unknown };
-    struct rule_file *groups = ARENA_NEW(&f->arena, struct rule_file);
-    if (type == &group_bind) {
-        f->groups = ARENA_NEW(&f->arena, struct rule_file_group);
-        f->groups_count = 1;
-        bool ok = bind_document(&b, type, f->doc.root, f->groups, err);
-        f->groups->is_null = false;
-        return ok;
-    }
-
-    if (!bind_document(&b, type, f->doc.root, groups, err))
-        return false;
-    f->groups = groups->groups;
-    f->groups_count = groups->groups_count;
-    return true;
-}
-
-/* Parses and binds the text. Prometheus reads a file a second time to obtain positions, and accepts
- * unknown fields in that pass. To match its output, every other error is recorded twice. */
+/* Parses the text and binds it to the groups of the file. */
 static void read_groups(struct check *c, struct str text)
 {
     struct rule_file *f = c->f;
-    const struct bind_type *type = c->options->is_group   ? &group_bind
-                                   : c->options->of_ruler ? &ruler_file_bind
-                                                          : &rule_file_bind;
-    struct err err = { 0 }, again = { 0 };
-
+    struct err err = { 0 };
     if (!yaml_parse_v3(&f->doc, text, &err)) {
-        add_error(c, "%s", err.text);
-        add_error(c, "%s", err.text);
-        return;
+        bind_error_add_syntax(&c->binding, &err);
+    } else if (c->options->is_group) {
+        f->groups = ARENA_NEW(&f->arena, struct rule_file_group);
+        f->groups_count = 1;
+        bind_read_document(&c->binding, &group_bind, f->doc.root, f->groups);
+    } else {
+        /* The binder zeroes its target, so it cannot write to the struct that holds the arena. */
+        struct rule_file decoded = { 0 };
+        bind_read_document(&c->binding, c->options->of_ruler ? &ruler_file_bind : &rule_file_bind,
+                           f->doc.root, &decoded);
+        f->groups = decoded.groups;
+        f->groups_count = decoded.groups_count;
     }
-
-    if (bind_groups(f, type, c->options->ignores_unknown, &err))
-        return;
-    add_error(c, "%s", err.text);
-    if (!bind_groups(f, type, true, &again))
-        add_error(c, "%s", again.text);
-    f->groups_count = 0;
 }
 
 bool rule_file_parse(struct rule_file *f, struct str text, const struct rule_file_options *options)
 {
-    struct check c = { .f = f, .options = options };
+    struct check c = { .f = f,
+                       .options = options,
+                       .binding = { .arena = &f->arena,
+                                    .ignores_unknown = options->ignores_unknown } };
     struct map names = { 0 };
     *f = (struct rule_file){ 0 };
     arena_init(&f->arena, ARENA_NO_LIMIT);
 
     read_groups(&c, text);
-    drop_nulls(f);
-
     for (size_t i = 0; i < f->groups_count; i++) {
         c.group = &f->groups[i];
-        check_group(&c, &names);
+        if (!c.group->is_null)
+            check_group(&c, &names);
     }
     map_deinit(&names);
+    drop_nulls(f);
+
+    f->errors = c.binding.errors.messages;
+    f->errors_count = c.binding.errors.count;
     return f->errors_count == 0;
 }
 

@@ -7,7 +7,7 @@
  *         report each of f.errors
  *     rule_file_deinit(&f);
  *
- * Like promtool, the parser reports all errors at once, up to RULE_FILE_ERRORS_MAX. The rule_file
+ * Like promtool, the parser reports all errors at once, up to BIND_ERRORS_MAX. The rule_file
  * owns the parsed data. The size and depth of the input are limited by base/yaml/doc.h. The
  * functions may be called on any thread. */
 #ifndef TOCSIN_RULES_RULE_FILE_H
@@ -17,8 +17,6 @@
 #include "base/yaml/doc.h"
 #include "model/relabel.h"
 #include "rules/rules.h"
-
-#define RULE_FILE_ERRORS_MAX 1000
 
 /* A string and its 1-based position in the file. The position is 0 if the field is absent. */
 struct rule_text {
@@ -47,7 +45,7 @@ struct rule_file_group {
 struct rule_file {
     struct rule_file_group *groups;
     size_t groups_count;
-    struct str *errors; /* Worded as in Prometheus. */
+    struct str *errors; /* As in "line 5: groups[0].rules[1].expr: text". */
     size_t errors_count;
     struct arena arena;
     struct yaml_doc doc;

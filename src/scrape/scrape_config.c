@@ -34,8 +34,7 @@ struct str scrape_escaping_text(enum name_escaping e)
 #define SETTING(kind_, field_, key_, ...)                                                          \
     kind_(struct scrape_config, settings.field_, key_, __VA_ARGS__)
 #define LIMIT(field_, key_, doc_)                                                                  \
-    BIND_U64(struct scrape_config, settings.limits.field_, key_, doc_, .go_type = "uint",          \
-             .inherit = true)
+    BIND_U64(struct scrape_config, settings.limits.field_, key_, doc_, .inherit = true)
 
 static const struct bind scrape_fields[] = {
     BIND_STR(struct scrape_config, job_name, "job_name",
@@ -47,17 +46,15 @@ static const struct bind scrape_fields[] = {
               "Use the timestamps that the target exposes.", .fallback = "true", .always = true),
     BIND_BOOL(struct scrape_config, track_timestamps_staleness, "track_timestamps_staleness",
               "Also write staleness markers for series with explicit timestamps.", .always = true),
-    BIND_STR_LISTS(struct scrape_config, params, "params", "Query parameters.",
-                   .go_type = "url.Values"),
+    BIND_STR_LISTS(struct scrape_config, params, "params", "Query parameters."),
     SETTING(BIND_SCALAR, interval_ms, "scrape_interval", "Time between scrapes.", &duration_scalar,
             .inherit = true),
     SETTING(BIND_SCALAR, timeout_ms, "scrape_timeout", "Time after which a scrape fails.",
             &duration_scalar, .inherit = true),
     SETTING(BIND_STRS, protocols, "scrape_protocols", "Formats to negotiate, best first.",
-            .inherit = true, .go_type = "[]config.ScrapeProtocol"),
+            .inherit = true),
     BIND_STR(struct scrape_config, fallback_protocol_text, "fallback_scrape_protocol",
-             "Format to assume if the Content-Type is missing or unsupported.",
-             .go_type = "config.ScrapeProtocol"),
+             "Format to assume if the Content-Type is missing or unsupported."),
     SETTING(BIND_TRISTATE, native_histograms, "scrape_native_histograms",
             "Ingest native histograms.", .inherit = true),
     SETTING(BIND_TRISTATE, always_classic_histograms, "always_scrape_classic_histograms",
@@ -75,8 +72,7 @@ static const struct bind scrape_fields[] = {
             "Maximum response size; 0 sets no limit for this job.", &size_scalar, .inherit = true),
     LIMIT(samples, "sample_limit", "Maximum samples per scrape; 0 sets no limit for this job."),
     BIND_U64(struct scrape_config, settings.limits.series, "series_limit",
-             "Maximum series per target; further new series are dropped. 0 means no limit.",
-             .go_type = "uint"),
+             "Maximum series per target; further new series are dropped. 0 means no limit."),
     LIMIT(targets, "target_limit", "Maximum number of targets; 0 sets no limit for this job."),
     LIMIT(labels, "label_limit", "Maximum labels per sample; 0 sets no limit for this job."),
     LIMIT(label_name_length, "label_name_length_limit",
@@ -85,8 +81,7 @@ static const struct bind scrape_fields[] = {
           "Maximum label value length; 0 sets no limit for this job."),
     BIND_U64(struct scrape_config, settings.limits.native_histogram_buckets,
              "native_histogram_bucket_limit",
-             "Maximum buckets per native histogram; more are merged. 0 means no limit.",
-             .go_type = "uint"),
+             "Maximum buckets per native histogram; more are merged. 0 means no limit."),
     BIND_F64(struct scrape_config, settings.limits.native_histogram_min_bucket_factor,
              "native_histogram_min_bucket_factor",
              "Buckets are merged until their growth factor is at least this."),
@@ -119,8 +114,8 @@ static bool scrape_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type scrape_config_bind =
-    BIND_TYPE("config.ScrapeConfig", struct scrape_config, scrape_fields, .title = "scrape_config",
-              .check = scrape_check, .line_offset = offsetof(struct scrape_config, line),
+    BIND_TYPE(struct scrape_config, scrape_fields, .title = "scrape_config", .check = scrape_check,
+              .line_offset = offsetof(struct scrape_config, line),
               .null_offset = offsetof(struct scrape_config, is_null));
 
 /* ---- Protocols ---- */

@@ -18,17 +18,9 @@
 
 /* ---- loading ---- */
 
-/* Returns whether a notice explains the error of a failed load. */
-static bool explains_error(const struct notice *n)
-{
-    return n->kind == NOTICE_LOCATION || n->kind == NOTICE_HINT;
-}
-
 static void log_notices(const struct notices *ns, struct str file)
 {
     for (size_t i = 0; i < ns->n; i++) {
-        if (explains_error(&ns->v[i]))
-            continue;
         struct buf line = { 0 };
         notice_write(&line, &ns->v[i]);
         log_warn("configuration", LOG_STR("file", file), LOG_STR("notice", buf_view(&line)));
@@ -42,20 +34,6 @@ static void warn_of_finding(void *arg, const struct config_finding *finding)
     log_warn("Found a mistake in the configuration", LOG_STR("file", finding->file),
              LOG_INT("line", finding->line), LOG_STR("field", finding->field),
              LOG_STR("err", finding->message));
-}
-
-/* Appends a line to the error for its location and for each suggestion, if the loader has any. */
-static void append_explanation(struct err *err, const struct config_input *input)
-{
-    for (size_t i = 0; i < input->notices->n; i++) {
-        struct buf line = { 0 };
-        if (!explains_error(&input->notices->v[i]))
-            continue;
-        notice_write(&line, &input->notices->v[i]);
-        err_set(err, err->code, "%s\n%.*s: %.*s", err->text, STR_ARG(input->path),
-                STR_ARG(buf_view(&line)));
-        buf_deinit(&line);
-    }
 }
 
 /* Returns one input for each configuration file, in the arena and without notices. */
@@ -124,6 +102,7 @@ static bool load(const struct app *a, struct fs *fs, enum config_scope component
         notices_init(inputs[i].notices);
     }
 
+    struct buf errors = { 0 };
     const struct config_options options = {
         .matcher_mode = features_matcher_mode(&a->process.features),
         .fs = mode == LOAD_SHALLOW ? NULL : fs,
@@ -132,6 +111,8 @@ static bool load(const struct app *a, struct fs *fs, enum config_scope component
         .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
         .tsdb_path_given = a->o->tsdb_path_given || a->components == CONFIG_PROMETHEUS,
         .excluded = a->components == CONFIG_BOTH ? CONFIG_BOTH ^ component : CONFIG_NEITHER,
+        .errors = &errors,
+        .lints_on_failure = a->o->config_check,
         .environment = env_get
     };
     struct config *c = NULL;
@@ -145,12 +126,11 @@ static bool load(const struct app *a, struct fs *fs, enum config_scope component
         config_release(c);
 
     if (!ok && a->o->config_check)
-        check_print_load_errors(inputs, count, err);
+        check_print_load_errors(errors.n ? buf_view(&errors) : err_text(err), err);
+    buf_deinit(&errors);
     for (size_t i = 0; i < count; i++) {
         if (mode == LOAD_LOGGED)
             log_notices(inputs[i].notices, inputs[i].path);
-        if (!ok && !a->o->config_check)
-            append_explanation(err, &inputs[i]);
         notices_deinit(inputs[i].notices);
     }
     arena_deinit(&arena);
@@ -187,8 +167,6 @@ bool app_load_for_reload(void *arg, struct config **c, struct err *err)
         return true;
     }
 
-    if (!a->has_alerts && err->code == ERR_INVALID)
-        err_wrap(err, "parsing YAML file %.*s", STR_ARG(a->config_names));
     if (!a->has_alerts)
         err_wrap(err, "couldn't load configuration (--config.file=%s)",
                  bind_quote(a->config_names).text);

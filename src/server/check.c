@@ -33,46 +33,15 @@ static bool fail_with_count(size_t count, struct err *err)
                    count == 1 ? "" : "s");
 }
 
-/* Prints the notices of one kind as "label: FILE:LINE: text", and returns their number. */
-static size_t print_notices(const struct config_input *input, enum notice_kind kind,
-                            const char *label)
+void check_print_load_errors(struct str errors, struct err *err)
 {
     size_t count = 0;
-    for (size_t i = 0; i < input->notices->n; i++) {
-        const struct notice *n = &input->notices->v[i];
-        if (n->kind != kind)
-            continue;
-
-        /* A notice about an included file has the location in its text (config/locate.h). */
-        const struct str separator = STR(": line ");
-        size_t at = n->line ? STR_NPOS : str_find(n->text, separator);
-        if (at == STR_NPOS)
-            fprintf(stderr, "%s: %.*s:%u: %.*s\n", label, STR_ARG(input->path), n->line,
-                    STR_ARG(n->text));
-        else
-            fprintf(stderr, "%s: %.*s:%.*s\n", label, STR_ARG(str_sub(n->text, 0, at)),
-                    STR_ARG(str_from(n->text, at + separator.n)));
+    struct str line;
+    while (str_split(&errors, '\n', &line)) {
+        fprintf(stderr, "error: %.*s\n", STR_ARG(line));
         count++;
     }
-    return count;
-}
-
-void check_print_load_errors(const struct config_input *inputs, size_t count, struct err *err)
-{
-    size_t errors = 0;
-    for (size_t i = 0; i < count; i++) {
-        errors += print_notices(&inputs[i], NOTICE_LOCATION, "error");
-        print_notices(&inputs[i], NOTICE_HINT, "hint");
-    }
-
-    /* The line is unknown. If there are several files, the loader has already named the file. */
-    if (errors == 0) {
-        if (count == 1)
-            err_wrap(err, "%.*s", STR_ARG(inputs[0].path));
-        fprintf(stderr, "error: %s\n", err->text);
-        errors = 1;
-    }
-    fail_with_count(errors, err);
+    fail_with_count(count, err);
 }
 
 /* Checks only the syntax. Whether an address is local and free is known only when it is bound. */
@@ -247,12 +216,15 @@ static void print_finding(void *count, const struct config_finding *finding)
             STR_ARG(finding->field), STR_ARG(finding->message));
 }
 
-/* Most errors of the rule file parser begin with "line:column: ". */
+/* Most errors of the rule file parser begin with "line 3: ", which is printed as "file:3: ". */
 static void print_rule_error(void *count, struct str file, struct str error)
 {
     ++*(size_t *)count;
-    fprintf(stderr, "error: %.*s:%s%.*s\n", STR_ARG(file),
-            error.n && ascii_is_digit(error.p[0]) ? "" : " ", STR_ARG(error));
+    if (str_starts(error, STR("line ")))
+        fprintf(stderr, "error: %.*s:%.*s\n", STR_ARG(file),
+                STR_ARG(str_from(error, strlen("line "))));
+    else
+        fprintf(stderr, "error: %.*s: %.*s\n", STR_ARG(file), STR_ARG(error));
 }
 
 /* Prints every mistake in templates and rule files, so that one run shows all of them. */
@@ -360,8 +332,8 @@ static bool report_main_process(const struct config *c, const struct options *o,
 
     struct web_access *web = web_access_open(fs_posix(), o->web_config_file, err);
     if (!web) {
-        fprintf(stderr, "error: %s\n", err->text);
-        return fail_with_count(1, err);
+        check_print_load_errors(err_text(err), err);
+        return false;
     }
     print_addresses(o, c->has_alertmanager, c->prometheus.present, web_access_tls(web));
     const bool ok = report_alertmanager(c, o, web, err);

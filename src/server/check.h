@@ -17,9 +17,8 @@ MUST_CHECK bool check_flags(const struct config *c, const struct options *o, str
 /* Checks the log files and certificates that the Prometheus sections name. It creates nothing. */
 MUST_CHECK bool check_metrics_files(const struct config *c, struct err *err);
 
-/* Prints the reasons for a failed load to stderr, one per line, as "error: FILE:LINE: message". The
- * inputs hold the notices of that load. err is its error, and is replaced with a count. */
-void check_print_load_errors(const struct config_input *inputs, size_t count, struct err *err);
+/* Prints each line of `errors` to stderr after "error: ", and then sets err to their count. */
+void check_print_load_errors(struct str errors, struct err *err);
 
 /* Validates templates, rule files and the other files that the loaded configuration refers to, and
  * prints the components, sections and listen addresses to stdout. Returns false and sets err if a

@@ -80,8 +80,8 @@ static const struct bind client_fields[] = {
     BIND_INLINE(struct role_client, http, &http_client_config_inline_bind),
     BIND_TREE(struct role_client, transport, "transport_config", "Accepted for compatibility."),
 };
-const struct bind_type role_client_bind = BIND_TYPE(
-    "clientconfig.HTTPClientConfig", struct role_client, client_fields, .null_defaults = true);
+const struct bind_type role_client_bind =
+    BIND_TYPE(struct role_client, client_fields, .null_defaults = true);
 
 void role_client_warn(const struct role_client *client)
 {

@@ -72,8 +72,7 @@ struct selector_list {
 static const struct bind selector_fields[] = {
     BIND_RELABEL(struct selector_list, rules, "rules", "Rules."),
 };
-static const struct bind_type selector_bind =
-    BIND_TYPE("selector", struct selector_list, selector_fields);
+static const struct bind_type selector_bind = BIND_TYPE(struct selector_list, selector_fields);
 
 bool role_selector_read(struct role_selector *selector, struct str text, struct str file,
                         struct err *err)

@@ -22,30 +22,27 @@ static const struct bind files_fields[] = {
     BIND_SCALAR(struct ruler_files, refresh_ms, "refresh_interval",
                 "How often to read the files again.", &duration_scalar, .fallback = "5m"),
 };
-static const struct bind_type files_bind =
-    BIND_TYPE("clientconfig.HTTPFileSDConfig", struct ruler_files, files_fields);
+static const struct bind_type files_bind = BIND_TYPE(struct ruler_files, files_fields);
 
 #define PEERS_ROWS                                                                                 \
     BIND_OBJECT(struct ruler_peers, client, "http_config",                                         \
                 "HTTP client settings: credentials, TLS and proxy.", &role_client_bind),           \
         BIND_STRS(struct ruler_peers, addresses, "static_configs", "Addresses."),                  \
         BIND_LIST(struct ruler_peers, files, "file_sd_configs", "Files of addresses.",             \
-                  &files_bind, .go_type = "[]clientconfig.HTTPFileSDConfig"),                      \
+                  &files_bind),                                                                    \
         BIND_STR(struct ruler_peers, scheme, "scheme", "http or https.", .fallback = "http"),      \
         BIND_STR(struct ruler_peers, path_prefix, "path_prefix", "Before the path of the API.")
 
 static const struct bind grpc_fields[] = {
     BIND_STRS(struct ruler_grpc, addresses, "endpoint_addresses", "Addresses."),
 };
-static const struct bind_type grpc_bind =
-    BIND_TYPE("clientconfig.GRPCConfig", struct ruler_grpc, grpc_fields);
+static const struct bind_type grpc_bind = BIND_TYPE(struct ruler_grpc, grpc_fields);
 static const struct bind querier_fields[] = {
     PEERS_ROWS,
     BIND_OBJECT(struct ruler_peers, grpc, "grpc_config", "Queriers that are called over gRPC.",
                 &grpc_bind),
 };
-static const struct bind_type querier_bind =
-    BIND_TYPE("clientconfig.Config", struct ruler_peers, querier_fields);
+static const struct bind_type querier_bind = BIND_TYPE(struct ruler_peers, querier_fields);
 static const struct bind alertmanager_fields[] = {
     PEERS_ROWS,
     BIND_SCALAR(struct ruler_peers, timeout_ms, "timeout", "Timeout of one request.",
@@ -53,7 +50,7 @@ static const struct bind alertmanager_fields[] = {
     BIND_STR(struct ruler_peers, api_version, "api_version", "v2.", .fallback = "v2"),
 };
 static const struct bind_type alertmanager_bind =
-    BIND_TYPE("alert.AlertmanagerConfig", struct ruler_peers, alertmanager_fields);
+    BIND_TYPE(struct ruler_peers, alertmanager_fields);
 
 static bool read_list(struct arena *a, const struct bind_type *type, const struct yaml_node *list,
                       struct ruler_peers_list *out, struct err *err)

@@ -449,6 +449,7 @@ def test_amtool_prints_the_same_for_tocsin_and_alertmanager():
 # The recorded session
 
 RECORDED = os.path.join(CASES, "alertmanager", "amtool.jsonl")
+OVERRIDES = os.path.join(os.path.dirname(__file__), "..", "conformance", "overrides.json")
 A_UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 A_TIME = re.compile(r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.\d+)?(?:Z| UTC)")
 # The files that the session uses, reconstructed from the recorded output.
@@ -467,7 +468,14 @@ NEWER_FIELDS = ("mutedBy", "uptime", "versionInfo")
 
 def recorded():
     with open(RECORDED, encoding="utf-8") as f:
-        return [json.loads(line) for line in f if line.strip()]
+        rows = [json.loads(line) for line in f if line.strip()]
+    with open(OVERRIDES, encoding="utf-8") as f:
+        overrides = [entry for entry in json.load(f) if RECORDED.endswith(entry["cases"])]
+    for row in rows:
+        for entry in overrides:
+            if entry["match"].items() <= row.items():
+                row.update(entry["expect"])
+    return rows
 
 
 def seconds(found):
@@ -560,9 +568,7 @@ class Recording:
             return without_newer(json.loads(expected)) == without_newer(json.loads(out))
         if A_UUID.fullmatch(expected.strip()) and A_UUID.fullmatch(out.strip()):
             return True  # No later command refers to this ID.
-        return re.sub(r"into config\.\w+", "into TYPE", expected) == re.sub(
-            r"into config\.\w+", "into TYPE", out
-        )
+        return expected == out
 
     def repeat(self, row):
         """Runs one recorded command and returns its differences from the recording, if any."""

@@ -292,7 +292,7 @@ receivers:
         ),
         (
             "rule_files: [rules.yml]\n",
-            'rules.yml:5:11: group "g", rule 1, "A": could not parse expression',
+            'rules.yml:5: groups[0].rules[0].expr: rule "A": could not parse expression',
         ),
         (
             QUIET_ROUTE + "templates: [bad.tmpl]\n",

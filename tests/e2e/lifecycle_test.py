@@ -162,9 +162,7 @@ def test_failed_reload_keeps_old_config_and_reports_error():
     status, headers, body = call(server.port, "POST", "/-/reload")
     assert status == 500, status
     why = 'undefined receiver "nobody" used in route\n'
-    assert body.decode() == f"failed to reload config: {why}{server.config_path}: line 1: {why}", (
-        body
-    )
+    assert body.decode() == f"failed to reload config: {server.config_path}:1: route: {why}", body
     assert headers["content-type"] == "text/plain; charset=utf-8", headers
     after = samples(server.port)
     assert after["alertmanager_config_last_reload_successful"] == 0
@@ -236,14 +234,14 @@ def test_reload_and_config_check_reject_what_would_fail_at_start():
     lost = "tls_config: {ca_file: /nowhere/ca.pem}"
     write(directory + "/jobs.yml", "scrape_configs:\n- {job_name: a, scrape_interval: 5x}\n")
     for error, more in {
-        f"{server.config_path}: line 3: global.scrape_interval: unknown unit": "global: {scrape_interval: 5x}",
-        f"{directory}/jobs.yml: line 2: scrape_configs[0].scrape_interval: unknown unit": f"scrape_config_files: [{directory}/jobs.yml]",
+        f"{server.config_path}:3: global.scrape_interval: unknown unit": "global: {scrape_interval: 5x}",
+        f"{directory}/jobs.yml:2: scrape_configs[0].scrape_interval: unknown unit": f"scrape_config_files: [{directory}/jobs.yml]",
         "can't create json log file: open /nowhere/q.log: no such file": "global: {query_log_file: /nowhere/q.log}",
         "scrape_failure_log_file: open /nowhere/s.log": "scrape_configs: [{job_name: a, scrape_failure_log_file: /nowhere/s.log}]",
         "alerting.alertmanagers[0]: open /nowhere/ca.pem": f"alerting: {{alertmanagers: [{{{lost}}}]}}",
         "remote_write[0]: open /nowhere/ca.pem": f"remote_write: [{{url: 'http://h/', {lost}}}]",
         "remote_read[0]: open /nowhere/ca.pem": f"remote_read: [{{url: 'http://h/', {lost}}}]",
-        f"{server.config_path}: yaml: unmarshal errors": f"rule_files: [{server.config_path}]",
+        f"{server.config_path}: line 1: route: unknown key": f"rule_files: [{server.config_path}]",
     }.items():
         write(server.config_path, QUIET + more + "\n")
         status, _, body = call(server.port, "POST", "/-/reload")

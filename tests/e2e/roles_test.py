@@ -697,7 +697,11 @@ def test_tocsinctl_reports_mistakes_in_the_web_configuration():
     path = scratch() + "/web.yml"
     replace_file(path, "access_control:\n  users:\n  - {name: ann, roles: [write]}\n")
     code, _, error = run([TOCSINCTL, "check", "web-config", path])
-    assert code == 1 and path in error and 'line 3: roles: unknown role "write"' in error
+    assert (
+        code == 1
+        and path in error
+        and 'line 3: access_control.users[0].roles: unknown role "write"' in error
+    )
 
     replace_file(path, "access_control:\n  users:\n  - {name: ann, roles: [read]}\n")
     code, _, error = run([TOCSINCTL, "check", "web-config", path])

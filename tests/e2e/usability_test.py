@@ -159,16 +159,27 @@ def test_config_check_prints_each_error_with_file_and_line(tmp_path):
     (tmp_path / "jobs.yml").write_text("scrape_configs:\n- {job_name: a, colour: red}\n")
     (tmp_path / "other.yml").write_text("")
     for text, *expected in (
-        ("route: {receiver: x}\nreceivers: [{name: r}]", 'error: c.yml:1: undefined receiver "x"'),
+        (
+            "route: {receiver: x}\nreceivers: [{name: r}]",
+            'error: c.yml:1: route: undefined receiver "x"',
+        ),
         ("route:\n  group_wait: 30", "error: c.yml:2: route.group_wait: "),
         ("route:\n\treceiver: r", "error: c.yml:2: invalid YAML: "),
-        ("scrape_config_files: [jobs.yml]", "error: jobs.yml:2: field colour not found"),
+        (
+            "scrape_config_files: [jobs.yml]",
+            "error: jobs.yml:2: scrape_configs[0].colour: unknown key",
+        ),
         ("receivers: []", "error: "),
         (
+            "rule_files: [no.yml]\nstorage: 1",
+            "error: c.yml:2: storage: ",
+            "error: c.yml:1: rule_files",
+        ),
+        ("\n".join(f"key{i}: 1" for i in range(60)), *["error: c.yml:"] * 60),
+        (
             "rout: {}\ncolour: red",
-            "error: c.yml:1: field rout not found",
-            "error: c.yml:2: field colour not found",
-            "hint: c.yml:1: field rout: did you mean route?",
+            "error: c.yml:1: rout: unknown key; did you mean route?",
+            "error: c.yml:2: colour: unknown key",
         ),
     ):
         (tmp_path / "c.yml").write_text(text)

@@ -14,7 +14,7 @@ struct holder {
 static const struct bind fields[] = {
     BIND_TREE(struct holder, tree, "tree", "Anything."),
 };
-static const struct bind_type holder_bind = BIND_TYPE("fuzz.Holder", struct holder, fields);
+static const struct bind_type holder_bind = BIND_TYPE(struct holder, fields);
 
 /* Returns true if go-yaml would accept the tree: it has no duplicate keys and no maps as keys. */
 static bool acceptable(const struct yaml_node *root)

@@ -113,6 +113,21 @@ json_t *cases_json(const char *relative)
     return value;
 }
 
+/* Replaces the expectations of a case that tocsin changes on purpose. */
+static void apply_overrides(const json_t *overrides, const char *relative, json_t *recorded)
+{
+    for (size_t i = 0; i < json_array_size(overrides); i++) {
+        const json_t *entry = json_array_get(overrides, i);
+        bool matches = str_eq(cases_get_str(entry, "cases"), str_c(relative));
+        const char *key;
+        json_t *wanted;
+        json_object_foreach (json_object_get(entry, "match"), key, wanted)
+            matches = matches && json_equal(json_object_get(recorded, key), wanted);
+        if (matches)
+            json_object_update(recorded, json_object_get(entry, "expect"));
+    }
+}
+
 void cases_jsonl(const char *relative, case_runner *each, void *arg)
 {
     struct buf text = { 0 };
@@ -120,15 +135,22 @@ void cases_jsonl(const char *relative, case_runner *each, void *arg)
         buf_deinit(&text);
         return;
     }
+    json_error_t error;
+    json_t *overrides = json_load_file("tests/conformance/overrides.json", 0, &error);
+    if (!overrides)
+        cases_fail("overrides.json", "%s", error.text);
+
     struct str rest = buf_view(&text), line;
     for (size_t number = 1; str_split(&rest, '\n', &line); number++) {
         if (str_trim(line).n == 0)
             continue;
         json_t *value = parse(relative, number, line);
+        apply_overrides(overrides, relative, value);
         if (value)
             each(value, number, arg);
         json_decref(value);
     }
+    json_decref(overrides);
     buf_deinit(&text);
 }
 

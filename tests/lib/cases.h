@@ -46,7 +46,7 @@ bool cases_read(const char *relative, struct buf *out);
 json_t *cases_json(const char *relative);
 
 /* cases_jsonl() calls `run` for each non-empty line, with line numbers starting at 1. A line that
- * is not valid JSON counts as a failed case. */
+ * is not valid JSON counts as a failed case. tests/conformance/overrides.json is applied first. */
 typedef void case_runner(const json_t *value, size_t line, void *arg);
 void cases_jsonl(const char *relative, case_runner *run, void *arg);
 

@@ -47,5 +47,5 @@ static bool rule_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type inhibit_rule_config_bind =
-    BIND_TYPE("common.plain", struct inhibit_rule_config, rule_fields, .title = "inhibit_rules",
+    BIND_TYPE(struct inhibit_rule_config, rule_fields, .title = "inhibit_rules",
               .check = rule_check, .line_offset = offsetof(struct inhibit_rule_config, line));

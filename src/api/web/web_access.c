@@ -45,7 +45,6 @@ struct web_access {
      * unchanged. */
     bool broken;
     struct err logged_error; /* The last error that was logged. */
-    struct buf hints;        /* Advice on the error of the last load. Each item begins with "; ". */
 };
 
 static struct http_auth *make_auth(struct arena *arena, const struct web_config *config)
@@ -67,12 +66,11 @@ static struct http_auth *make_auth(struct arena *arena, const struct web_config 
                                   .policy = config->access });
 }
 
-/* Adds the file name and the hints of the last load to an error. The result is only for the
+/* Adds the file name to an error. The result is only for the
  * operator: it can contain a user name, so it must not be sent to a client. */
 static void explain_error(const struct web_access *access, struct err *err)
 {
-    err_set(err, err->code, "%.*s: %s%.*s", STR_ARG(buf_view(&access->path)), err->text,
-            STR_ARG(buf_view(&access->hints)));
+    err_wrap(err, "%.*s", STR_ARG(buf_view(&access->path)));
 }
 
 /* Parses the file. On success, the caller owns *auth and *tls. *tls is NULL without TLS. */
@@ -113,9 +111,6 @@ static bool load(struct web_access *access, struct str text, struct http_auth **
         atomic_store(&access->has_roles, config.access.control != NULL);
     }
 
-    for (size_t i = 0; !ok && i < notices.n; i++)
-        if (notices.v[i].kind == NOTICE_HINT)
-            buf_printf(&access->hints, "; %.*s", STR_ARG(notices.v[i].text));
     for (size_t i = 0; ok && i < notices.n; i++)
         if (!access->notices_logged || notices.v[i].kind == NOTICE_WARNING)
             log_warn("Ignoring setting in the web configuration", LOG_STR("file", path),
@@ -131,7 +126,6 @@ static bool read_text(struct web_access *access, struct buf *text, bool *same, s
 {
     uint8_t digest[SHA256_BYTES];
     access->read_at = clock_mono();
-    buf_reset(&access->hints);
     if (!access->fs->stat(access->fs, buf_view(&access->path), &access->last_stat, err) ||
         !fs_read_file(access->fs, buf_view(&access->path), FILE_BYTES_MAX, text, err))
         return false;
@@ -264,7 +258,6 @@ void web_access_close(struct web_access *access)
     http_auth_release(access->auth);
     tls_server_release(access->tls);
     buf_deinit(&access->path);
-    buf_deinit(&access->hints);
     mutex_deinit(&access->lock);
     mem_free(access);
 }

@@ -5,9 +5,8 @@
  * are validated first. If a merge repeats the key, the object receives the further keys and is
  * validated again.
  *
- * A type error is recorded and decoding continues, but the objects that contain it are not
- * validated. BIND_FAIL unwinds immediately, and bind_document() then reports only b->err. Nothing
- * is freed on failure, because the caller discards the arena.
+ * An error is recorded and decoding continues, but the objects that contain it are not validated.
+ * Nothing is freed on failure, because the caller discards the arena.
  *
  * The parser has already limited the depth of the tree and its size with aliases expanded. Decoding
  * time is proportional to that size times the number of descriptors in a table. */
@@ -16,13 +15,11 @@
 #include "base/go_duration.h"
 #include "base/map.h"
 #include "base/mem.h"
-#include "base/num.h"
 #include "base/spelling.h"
 #include "base/utf8.h"
 #include "base/yaml/bind_int.h"
 
 #include <math.h>
-#include <stdarg.h>
 #include <stdio.h>
 
 /* The maximum number of fields in an object, including inlined ones. */
@@ -32,63 +29,26 @@
 #define REPEATS_MAX    100
 #define HINT_EDITS_MAX 2
 
-/* ---- Errors ---- */
+#define DUPLICATE_KEY "the key is already set"
 
-static void PRINTF_LIKE(2, 3) record_type_error(struct binding *b, const char *fmt, ...)
+/* ---- Decoding state ---- */
+
+/* Extends the key path of errors until leave(). *step must live that long. */
+static void enter(struct binding *b, struct bind_step *step)
 {
-    if (b->type_errors_count == BIND_TYPE_ERRORS_MAX) {
-        b->type_errors_dropped++;
-        return;
-    }
-
-    if (!b->type_errors)
-        b->type_errors = arena_alloc_array(b->arena, BIND_TYPE_ERRORS_MAX, sizeof *b->type_errors);
-    va_list ap;
-    va_start(ap, fmt);
-    b->type_errors[b->type_errors_count++] = arena_vprintf(b->arena, fmt, ap);
-    va_end(ap);
+    step->parent = b->path;
+    b->path = step;
 }
 
-static size_t type_error_count(const struct binding *b)
+static void leave(struct binding *b)
 {
-    return b->type_errors_count + b->type_errors_dropped;
+    b->path = b->path->parent;
 }
 
-enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
-                                 const char *go_type)
+/* Returns BIND_FAIL if errors were recorded since b->errors.total was errors_before. */
+static enum bind_result result_since(const struct binding *b, size_t errors_before)
 {
-    struct str tag = node->tag.n ? node->tag : str_c(yaml_kind_name(node->kind));
-    if (node->kind == YAML_SEQUENCE || node->kind == YAML_MAPPING)
-        record_type_error(b, "line %u: cannot unmarshal %.*s into %s", node->line, STR_ARG(tag),
-                          go_type);
-    else if (node->text.n > 10)
-        record_type_error(b, "line %u: cannot unmarshal %.*s `%.*s...` into %s", node->line,
-                          STR_ARG(tag), 7, node->text.p, go_type);
-    else
-        record_type_error(b, "line %u: cannot unmarshal %.*s `%.*s` into %s", node->line,
-                          STR_ARG(tag), STR_ARG(node->text), go_type);
-    return BIND_TYPE_ERROR;
-}
-
-enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, const char *fmt, ...)
-{
-    va_list ap;
-    va_start(ap, fmt);
-    err_vset(&b->err, ERR_INVALID, fmt, ap);
-    va_end(ap);
-    b->err.line = node ? node->line : 0;
-    b->err.column = node ? node->column : 0;
-    return BIND_FAIL;
-}
-
-/* Completes the error that a hook stored in b->err with the position of the node. */
-static enum bind_result fail_at(struct binding *b, const struct yaml_node *node)
-{
-    if (b->err.line == 0) {
-        b->err.line = node->line;
-        b->err.column = node->column;
-    }
-    return BIND_FAIL;
+    return b->errors.total == errors_before ? BIND_OK : BIND_FAIL;
 }
 
 struct bind_quoted bind_quote(struct str s)
@@ -140,112 +100,120 @@ static bool is_collection(const struct yaml_node *node)
     return node->kind == YAML_SEQUENCE || node->kind == YAML_MAPPING;
 }
 
-static enum bind_result read_text(struct binding *b, const struct yaml_node *node,
-                                  const char *go_type, struct str *out)
-{
-    if (is_collection(node))
-        return bind_type_error(b, node, go_type);
-    *out = bind_is_null(node) ? STR_EMPTY : node->text;
-    return BIND_OK;
-}
-
 enum bind_result bind_read_str(struct binding *b, const struct yaml_node *node, struct str *out)
 {
-    return read_text(b, node, "string", out);
-}
-
-static enum bind_result read_strs(struct binding *b, const struct yaml_node *node,
-                                  const char *go_type, struct str_list *out)
-{
-    if (bind_is_null(node)) {
-        *out = (struct str_list){ 0 };
-        return BIND_OK;
+    if (is_collection(node)) {
+        bind_type_error(b, node, "a string");
+        return BIND_FAIL;
     }
-    if (node->kind != YAML_SEQUENCE)
-        return bind_type_error(b, node, go_type);
-
-    struct str *v = arena_alloc_array(b->arena, node->n, sizeof *v);
-    size_t n = 0;
-    for (size_t i = 0; i < node->n; i++)
-        if (bind_read_str(b, node->items[i], &v[n]) == BIND_OK)
-            n++;
-    *out = (struct str_list){ v, n };
-    return n == node->n ? BIND_OK : BIND_TYPE_ERROR;
+    *out = bind_is_null(node) ? STR_EMPTY : node->text;
+    return BIND_OK;
 }
 
 enum bind_result bind_read_strs(struct binding *b, const struct yaml_node *node,
                                 struct str_list *out)
 {
-    return read_strs(b, node, "[]string", out);
+    *out = (struct str_list){ 0 };
+    if (bind_is_null(node))
+        return BIND_OK;
+    if (node->kind != YAML_SEQUENCE)
+        return bind_type_error(b, node, "a list of strings");
+
+    struct str *strings = arena_alloc_array(b->arena, node->n, sizeof *strings);
+    size_t count = 0;
+    for (size_t i = 0; i < node->n; i++) {
+        enter(b, &(struct bind_step){ .index = i });
+        if (bind_read_str(b, node->items[i], &strings[count]) == BIND_OK)
+            count++;
+        leave(b);
+    }
+    *out = (struct str_list){ strings, count };
+    return count == node->n ? BIND_OK : BIND_FAIL;
 }
 
 static enum bind_result read_bool(struct binding *b, const struct yaml_node *node, bool *out)
 {
     if (node->kind != YAML_BOOL)
-        return bind_type_error(b, node, "bool");
+        return bind_type_error(b, node, "true or false");
     *out = node->b;
     return BIND_OK;
 }
 
-static enum bind_result read_i64(struct binding *b, const struct yaml_node *node,
-                                 const char *go_type, int64_t *out)
+static bool is_number(const struct yaml_node *node)
 {
+    return node->kind == YAML_INT || node->kind == YAML_FLOAT;
+}
+
+/* The integer readers truncate a fraction, as Prometheus does. */
+static enum bind_result read_i64(struct binding *b, const struct yaml_node *node, int64_t *out)
+{
+    if (!is_number(node))
+        return bind_type_error(b, node, "an integer");
+
     if (node->kind == YAML_INT && !node->is_u64)
         *out = node->i;
-    else if (node->kind == YAML_FLOAT && node->f < 9223372036854775808.0 &&
-             node->f >= -9223372036854775808.0)
+    else if (node->kind == YAML_FLOAT && node->f >= -0x1p63 && node->f < 0x1p63)
         *out = (int64_t)node->f;
     else
-        return bind_type_error(b, node, go_type);
+        return bind_fail(b, node, "expected an integer from -2^63 to 2^63 - 1");
     return BIND_OK;
 }
 
-static enum bind_result read_u64(struct binding *b, const struct yaml_node *node,
-                                 const char *go_type, uint64_t *out)
+static enum bind_result read_u64(struct binding *b, const struct yaml_node *node, uint64_t *out)
 {
+    if (!is_number(node))
+        return bind_type_error(b, node, "an integer");
+
     if (node->kind == YAML_INT && node->is_u64)
         *out = node->u;
     else if (node->kind == YAML_INT && node->i >= 0)
         *out = (uint64_t)node->i;
-    else if (node->kind == YAML_FLOAT && node->f >= 0 && node->f < 18446744073709551616.0)
+    else if (node->kind == YAML_FLOAT && node->f >= 0 && node->f < 0x1p64)
         *out = (uint64_t)node->f;
     else
-        return bind_type_error(b, node, go_type);
+        return bind_fail(b, node, "expected an integer from 0 to 2^64 - 1");
     return BIND_OK;
 }
 
-static enum bind_result read_f64(struct binding *b, const struct yaml_node *node,
-                                 const char *go_type, double *out)
+static enum bind_result read_f64(struct binding *b, const struct yaml_node *node, double *out)
 {
-    if (node->kind != YAML_INT && node->kind != YAML_FLOAT)
-        return bind_type_error(b, node, go_type);
+    if (!is_number(node))
+        return bind_type_error(b, node, "a number");
     *out = node->f;
     return BIND_OK;
 }
 
 static enum bind_result read_go_ns(struct binding *b, const struct yaml_node *node, int64_t *out)
 {
-    if (node->kind == YAML_STRING)
-        return go_duration_read(node->text, false, out, &(struct str){ 0 }) == GO_DURATION_OK
-                   ? BIND_OK
-                   : bind_type_error(b, node, "time.Duration");
-    return read_i64(b, node, "time.Duration", out);
+    if (is_number(node))
+        return read_i64(b, node, out);
+    if (node->kind == YAML_STRING &&
+        go_duration_read(node->text, false, out, &(struct str){ 0 }) == GO_DURATION_OK)
+        return BIND_OK;
+    return bind_fail(b, node, "expected a duration such as 30s or 1h30m");
 }
 
 static enum bind_result read_enum(struct binding *b, const struct bind *f,
                                   const struct yaml_node *node, int *out)
 {
-    struct str text = STR_EMPTY;
-    enum bind_result r = read_text(b, node, f->go_type ? f->go_type : "string", &text);
-    if (r != BIND_OK)
-        return r;
+    struct str text;
+    if (bind_read_str(b, node, &text) != BIND_OK)
+        return BIND_FAIL;
 
-    for (int i = f->names[0][0] ? 0 : 1; f->names[i]; i++)
+    const int first = f->names[0][0] ? 0 : 1; /* An empty first name stands for "not set". */
+    for (int i = first; f->names[i]; i++)
         if (str_eq(str_c(f->names[i]), text)) {
             *out = i;
             return BIND_OK;
         }
-    return bind_fail(b, node, "%s%.*s", f->invalid_message, STR_ARG(text));
+
+    struct buf choices = { 0 };
+    for (int i = first; f->names[i]; i++)
+        buf_printf(&choices, "%s%s", i > first ? ", " : "", f->names[i]);
+    bind_fail(b, node, "%s%.*s; expected one of %.*s", f->invalid_message, STR_ARG(text),
+              STR_ARG(buf_view(&choices)));
+    buf_deinit(&choices);
+    return BIND_FAIL;
 }
 
 /* ---- Maps ---- */
@@ -264,6 +232,17 @@ static void sort_entries(void *v, size_t n, size_t size)
 void str_map_sort(struct str_pair *v, size_t n)
 {
     sort_entries(v, n, sizeof *v);
+}
+
+/* Reads the key of a pair. Records an error and returns false if it is not a scalar. */
+static bool read_key(struct binding *b, const struct yaml_node *node, struct str *key)
+{
+    if (is_collection(node)) {
+        bind_type_error(b, node, "a string as the key");
+        return false;
+    }
+    *key = bind_is_null(node) ? STR("") : node->text;
+    return true;
 }
 
 /* Iterates over a mapping with scalar keys and detects duplicate keys. */
@@ -292,7 +271,7 @@ static bool map_walk_next(struct binding *b, struct map_walk *w)
 {
     while (w->at < w->node->n) {
         const struct yaml_pair *pair = &w->node->pairs[w->at++];
-        if (bind_read_str(b, pair->key, &w->key) != BIND_OK)
+        if (!read_key(b, pair->key, &w->key))
             continue;
         w->value = pair->value;
         return true;
@@ -300,156 +279,119 @@ static bool map_walk_next(struct binding *b, struct map_walk *w)
     return false;
 }
 
-/* Returns true if the current key is new, and otherwise records an error. Call it after reading the
- * value, so that errors appear in the same order as upstream. */
+/* Returns true if the current key is new, and otherwise records an error. */
 static bool map_walk_accept(struct binding *b, struct map_walk *w)
 {
     if (!map_put(&w->seen, w->key, w))
         return true;
-    record_type_error(b, "line %u: key %s already set in map", w->value->line,
-                      go_quoted(w->key).text);
+    bind_fail(b, w->node->pairs[w->at - 1].key, DUPLICATE_KEY);
     return false;
 }
 
 enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node,
-                                   const char *go_type, struct str_map *out)
+                                   struct str_map *out)
 {
-    size_t previous = type_error_count(b);
+    const size_t errors_before = b->errors.total;
     if (node->kind != YAML_MAPPING)
-        return bind_type_error(b, node, go_type);
+        return bind_type_error(b, node, "a mapping");
 
-    size_t n = out->n;
+    size_t count = out->n;
     struct map_walk w = { .node = node };
-    struct str_pair *v = map_walk_begin(b, &w, out->v, n, sizeof *v);
+    struct str_pair *pairs = map_walk_begin(b, &w, out->v, count, sizeof *pairs);
     while (map_walk_next(b, &w)) {
         struct str value;
-        if (bind_read_str(b, w.value, &value) == BIND_OK && map_walk_accept(b, &w))
-            v[n++] = (struct str_pair){ w.key, value };
+        enter(b, &(struct bind_step){ .key = w.key });
+        if (map_walk_accept(b, &w) && bind_read_str(b, w.value, &value) == BIND_OK)
+            pairs[count++] = (struct str_pair){ w.key, value };
+        leave(b);
     }
 
     map_deinit(&w.seen);
-    str_map_sort(v, n);
-    *out = (struct str_map){ v, n };
-    return type_error_count(b) == previous ? BIND_OK : BIND_TYPE_ERROR;
+    str_map_sort(pairs, count);
+    *out = (struct str_map){ pairs, count };
+    return result_since(b, errors_before);
 }
 
 static enum bind_result read_str_lists(struct binding *b, const struct yaml_node *node,
-                                       const struct bind *f, struct str_lists *out)
+                                       struct str_lists *out)
 {
+    const size_t errors_before = b->errors.total;
     if (node->kind != YAML_MAPPING)
-        return bind_type_error(b, node, f->go_type ? f->go_type : "map[string][]string");
+        return bind_type_error(b, node, "a mapping");
 
-    size_t n = out->n;
+    size_t count = out->n;
     struct map_walk w = { .node = node };
-    struct str_lists_entry *v = map_walk_begin(b, &w, out->v, n, sizeof *v);
+    struct str_lists_entry *entries = map_walk_begin(b, &w, out->v, count, sizeof *entries);
     while (map_walk_next(b, &w)) {
         struct str_list values;
-        if (read_strs(b, w.value, f->secret ? "[]config.Secret" : "[]string", &values) == BIND_OK &&
-            map_walk_accept(b, &w))
-            v[n++] = (struct str_lists_entry){ w.key, values };
+        enter(b, &(struct bind_step){ .key = w.key });
+        if (map_walk_accept(b, &w) && bind_read_strs(b, w.value, &values) == BIND_OK)
+            entries[count++] = (struct str_lists_entry){ w.key, values };
+        leave(b);
     }
 
     map_deinit(&w.seen);
-    sort_entries(v, n, sizeof *v);
-    *out = (struct str_lists){ v, n };
-    return BIND_OK;
+    sort_entries(entries, count, sizeof *entries);
+    *out = (struct str_lists){ entries, count };
+    return result_since(b, errors_before);
 }
 
 /* ---- Trees ---- */
 
-static enum bind_result check_tree_map(struct binding *b, const struct yaml_node *node);
+/* Returns a text that is equal for equal scalar keys: 1 and 0x1 are the same key, but "1" is not. */
+static struct str key_identity(struct arena *arena, const struct yaml_node *key)
+{
+    if (key->kind == YAML_NULL)
+        return STR("null");
+    if (key->kind == YAML_BOOL)
+        return key->b ? STR("true") : STR("false");
+    if (key->kind == YAML_FLOAT)
+        return arena_printf(arena, "%.17g", key->f);
+    if (key->kind == YAML_INT && key->is_u64)
+        return arena_printf(arena, "%llu", (unsigned long long)key->u);
+    if (key->kind == YAML_INT)
+        return arena_printf(arena, "%lld", (long long)key->i);
+    return go_quote_in(arena, key->text);
+}
 
 /* Checks an untyped value for duplicate keys and for keys that are not scalars. */
 static enum bind_result check_tree(struct binding *b, const struct yaml_node *node)
 {
-    if (node->kind == YAML_MAPPING)
-        return check_tree_map(b, node);
-    for (size_t i = 0; node->kind == YAML_SEQUENCE && i < node->n; i++)
-        if (check_tree(b, node->items[i]) == BIND_FAIL)
-            return BIND_FAIL;
-    return BIND_OK;
-}
-
-/* Appends a value in the syntax of Go's %#v, up to a limited length. The text is used in error
- * messages and to compare keys. */
-static void write_go_value(struct buf *out, const struct yaml_node *v)
-{
-    if (out->n > ERR_TEXT_MAX)
-        return;
-    switch (v->kind) {
-    case YAML_NULL:
-        buf_c(out, "interface {}(nil)");
-        return;
-    case YAML_BOOL:
-        buf_c(out, v->b ? "true" : "false");
-        return;
-    case YAML_INT:
-        if (v->is_u64)
-            buf_printf(out, "0x%llx", (unsigned long long)v->u);
-        else
-            buf_i64(out, v->i);
-        return;
-    case YAML_FLOAT:
-        num_write_f64(out, v->f, 'g', -1);
-        return;
-    case YAML_TIMESTAMP:
-    case YAML_STRING:
-        go_quote(out, v->text);
-        return;
-    case YAML_SEQUENCE:
-    case YAML_MAPPING:
-        break;
+    const size_t errors_before = b->errors.total;
+    for (size_t i = 0; node->kind == YAML_SEQUENCE && i < node->n; i++) {
+        enter(b, &(struct bind_step){ .index = i });
+        check_tree(b, node->items[i]);
+        leave(b);
     }
 
-    bool map = v->kind == YAML_MAPPING;
-    buf_c(out, map ? "map[interface {}]interface {}{" : "[]interface {}{");
-    for (size_t i = 0; i < v->n; i++) {
-        if (i)
-            buf_c(out, ", ");
-        if (map) {
-            write_go_value(out, v->pairs[i].key);
-            buf_byte(out, ':');
-        }
-        write_go_value(out, map ? v->pairs[i].value : v->items[i]);
-    }
-    buf_byte(out, '}');
-}
-
-static enum bind_result check_tree_map(struct binding *b, const struct yaml_node *node)
-{
     struct map seen = { 0 };
-    enum bind_result r = BIND_OK;
-    for (size_t i = 0; r != BIND_FAIL && i < node->n; i++) {
+    for (size_t i = 0; node->kind == YAML_MAPPING && i < node->n; i++) {
         const struct yaml_pair *pair = &node->pairs[i];
-        struct buf key = { 0 };
-        r = check_tree(b, pair->key);
-        if (bind_is_null(pair->key))
-            buf_c(&key, "<nil>");
-        else
-            write_go_value(&key, pair->key);
-        struct str text = arena_str_take(b->arena, &key);
+        struct bind_step step = { 0 };
+        if (!read_key(b, pair->key, &step.key))
+            continue;
 
-        if (r != BIND_FAIL && is_collection(pair->key))
-            r = bind_fail(b, pair->key, "yaml: invalid map key: %.*s", STR_ARG(text));
-        if (r != BIND_FAIL)
-            r = check_tree(b, pair->value);
-        if (r != BIND_FAIL && map_put(&seen, text, &seen))
-            record_type_error(b, "line %u: key %.*s already set in map", pair->value->line,
-                              STR_ARG(text));
+        enter(b, &step);
+        if (map_put(&seen, key_identity(b->arena, pair->key), &seen))
+            bind_fail(b, pair->key, DUPLICATE_KEY);
+        check_tree(b, pair->value);
+        leave(b);
     }
     map_deinit(&seen);
-    return r;
+    return result_since(b, errors_before);
 }
 
-enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
-                                const char *go_type, const struct yaml_node **out)
+/* Borrows an untyped value. */
+static enum bind_result read_tree(struct binding *b, const struct bind *f,
+                                  const struct yaml_node *node, const struct yaml_node **out)
 {
-    if (!go_type) {
+    const size_t errors_before = b->errors.total;
+    if (!f->is_mapping) {
         *out = node;
         return check_tree(b, node);
     }
     if (node->kind != YAML_MAPPING)
-        return bind_type_error(b, node, go_type);
+        return bind_type_error(b, node, "a mapping");
 
     /* Append the new pairs to those from an earlier merge, with all keys converted to strings. */
     struct yaml_node *all = ARENA_NEW(b->arena, struct yaml_node);
@@ -462,57 +404,56 @@ enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
     for (size_t i = 0; i < node->n; i++) {
         struct yaml_node *key = ARENA_NEW(b->arena, struct yaml_node);
         *key = (struct yaml_node){ .kind = YAML_STRING, .line = node->pairs[i].key->line };
-        if (bind_read_str(b, node->pairs[i].key, &key->text) == BIND_OK)
+        if (read_key(b, node->pairs[i].key, &key->text))
             pairs[all->n++] = (struct yaml_pair){ key, node->pairs[i].value, node->pairs[i].group };
     }
 
     all->pairs = pairs;
     *out = all;
-    return check_tree(b, all);
+    check_tree(b, all);
+    return result_since(b, errors_before);
 }
 
 /* ---- Scalars with hooks ---- */
 
-static enum bind_result read_scalar(struct binding *b, const struct bind *f,
+static enum bind_result read_scalar(struct binding *b, const struct bind_scalar *scalar,
                                     const struct yaml_node *node, void *out)
 {
-    const struct bind_scalar *s = f->scalar;
     if (bind_is_null(node)) {
-        memset(out, 0, s->size);
+        memset(out, 0, scalar->size);
         return BIND_OK;
     }
-    if (s->parse_node)
-        return s->parse_node(b, node, out);
+    if (scalar->parse_node)
+        return scalar->parse_node(b, node, out);
+    if (is_collection(node))
+        return bind_type_error(b, node, scalar->expected ? scalar->expected : "a string");
 
-    struct str text;
-    enum bind_result r = read_text(b, node,
-                                   f->go_type   ? f->go_type
-                                   : s->go_type ? s->go_type
-                                                : "string",
-                                   &text);
-    if (r != BIND_OK)
-        return r;
-    return s->parse(b, text, out, &b->err) ? BIND_OK : fail_at(b, node);
+    struct err err = { 0 };
+    if (scalar->parse(b, node->text, out, &err))
+        return BIND_OK;
+    if (scalar->expected)
+        return bind_fail(b, node, "%s; expected %s", err.text, scalar->expected);
+    return bind_fail(b, node, "%s", err.text);
 }
 
 static enum bind_result read_scalars(struct binding *b, const struct bind *f,
                                      const struct yaml_node *node, void *object)
 {
     if (node->kind != YAML_SEQUENCE)
-        return bind_type_error(b, node, f->go_type ? f->go_type : "[]string");
+        return bind_type_error(b, node, "a list");
 
-    char *v = arena_alloc_array(b->arena, node->n, f->scalar->size);
-    bind_pointer_set(f, object, v);
+    char *elements = arena_alloc_array(b->arena, node->n, f->scalar->size);
+    size_t count = 0;
     for (size_t i = 0; i < node->n; i++) {
-        struct bind element = { .scalar = f->scalar };
-        enum bind_result r = read_scalar(b, &element, node->items[i],
-                                         v + f->scalar->size * *bind_count_at(f, object));
-        if (r == BIND_FAIL)
-            return r;
-        if (r == BIND_OK)
-            ++*bind_count_at(f, object);
+        enter(b, &(struct bind_step){ .index = i });
+        if (read_scalar(b, f->scalar, node->items[i], elements + count * f->scalar->size) ==
+            BIND_OK)
+            count++;
+        leave(b);
     }
-    return BIND_OK;
+    bind_pointer_set(f, object, elements);
+    *bind_count_at(f, object) = count;
+    return count == node->n ? BIND_OK : BIND_FAIL;
 }
 
 /* ---- Fields ---- */
@@ -563,50 +504,45 @@ static enum bind_result read_pointer(struct binding *b, const struct bind *f,
 static enum bind_result read_list(struct binding *b, const struct bind *f,
                                   const struct yaml_node *node, void *object)
 {
+    const size_t errors_before = b->errors.total;
     if (node->kind != YAML_SEQUENCE)
-        return bind_type_error(b, node, f->go_type ? f->go_type : "[]config.plain");
+        return bind_type_error(b, node, "a list");
 
-    char *v = arena_alloc_array(b->arena, node->n, f->type->size);
-    bind_pointer_set(f, object, v);
+    char *elements = arena_alloc_array(b->arena, node->n, f->type->size);
+    bind_pointer_set(f, object, elements);
     *bind_count_at(f, object) = node->n;
-    for (size_t i = 0; i < node->n; i++)
-        if (bind_read_object(b, f->type, node->items[i], v + i * f->type->size) == BIND_FAIL) {
-            b->field =
-                arena_printf(b->arena, "[%zu]%s%.*s", i, b->field.n ? "." : "", STR_ARG(b->field));
-            return BIND_FAIL;
-        }
-    return BIND_OK;
+    for (size_t i = 0; i < node->n; i++) {
+        enter(b, &(struct bind_step){ .index = i });
+        bind_read_object(b, f->type, node->items[i], elements + i * f->type->size);
+        leave(b);
+    }
+    return result_since(b, errors_before);
 }
 
 static enum bind_result read_map(struct binding *b, const struct bind *f,
                                  const struct yaml_node *node, void *object)
 {
     if (node->kind != YAML_MAPPING)
-        return bind_type_error(b, node, f->go_type ? f->go_type : "map[string]config.plain");
+        return bind_type_error(b, node, "a mapping");
 
-    char *v = arena_alloc_array(b->arena, node->n, f->type->size);
-    size_t n = 0;
+    char *entries = arena_alloc_array(b->arena, node->n, f->type->size);
+    size_t count = 0;
     struct map_walk w = { .node = node };
-    enum bind_result r = BIND_OK;
-    while (r != BIND_FAIL && map_walk_next(b, &w)) {
-        void *entry = v + n * f->type->size;
-        r = bind_read_object(b, f->type, w.value, entry);
-        if (r == BIND_OK && map_walk_accept(b, &w)) {
+    while (map_walk_next(b, &w)) {
+        void *entry = entries + count * f->type->size;
+        enter(b, &(struct bind_step){ .key = w.key });
+        if (map_walk_accept(b, &w) && bind_read_object(b, f->type, w.value, entry) == BIND_OK) {
             memcpy(entry, &w.key, sizeof w.key);
-            n++;
+            count++;
         }
+        leave(b);
     }
 
     map_deinit(&w.seen);
-    sort_entries(v, n, f->type->size);
-    bind_pointer_set(f, object, v);
-    *bind_count_at(f, object) = n;
-    return r == BIND_FAIL ? r : BIND_OK;
-}
-
-static const char *go_type_of(const struct bind *f, const char *usual)
-{
-    return f->go_type ? f->go_type : f->secret ? "config.plain" : usual;
+    sort_entries(entries, count, f->type->size);
+    bind_pointer_set(f, object, entries);
+    *bind_count_at(f, object) = count;
+    return count == node->n ? BIND_OK : BIND_FAIL;
 }
 
 /* Decodes a node into one field of the object. */
@@ -614,9 +550,10 @@ static enum bind_result read_field(struct binding *b, const struct bind *f,
                                    const struct yaml_node *node, void *object)
 {
     void *at = bind_at(f, object);
+    if (f->kind == BIND_KIND_OBJECT && (f->replaces || bind_is_null(node)))
+        return bind_read_object(b, f->type, node, at);
     if (f->kind == BIND_KIND_OBJECT)
-        return (f->replaces || bind_is_null(node) ? bind_read_object : read_into)(b, f->type, node,
-                                                                                  at);
+        return read_into(b, f->type, node, at);
 
     /* Lists replace a merged value instead of extending it. */
     if (f->replaces || f->count_offset || bind_is_null(node))
@@ -628,44 +565,40 @@ static enum bind_result read_field(struct binding *b, const struct bind *f,
     case BIND_KIND_BOOL:
         return read_bool(b, node, at);
     case BIND_KIND_TRISTATE: {
-        bool v = false;
-        enum bind_result r = read_bool(b, node, &v);
-        *(enum tristate *)at = r != BIND_OK ? TRISTATE_ABSENT : v ? TRISTATE_TRUE : TRISTATE_FALSE;
-        return r;
+        bool value = false;
+        const enum bind_result result = read_bool(b, node, &value);
+        *(enum tristate *)at = value ? TRISTATE_TRUE : TRISTATE_FALSE;
+        return result;
     }
     case BIND_KIND_I64:
-        return read_i64(b, node, go_type_of(f, "int"), at);
+        return read_i64(b, node, at);
     case BIND_KIND_OPT_I64: {
         struct opt_i64 *opt = at;
         opt->set = true;
-        return read_i64(b, node, go_type_of(f, "int"), &opt->v);
+        return read_i64(b, node, &opt->v);
     }
     case BIND_KIND_U64:
-        return read_u64(b, node, go_type_of(f, "uint64"), at);
+        return read_u64(b, node, at);
     case BIND_KIND_F64:
-        return read_f64(b, node, go_type_of(f, "float64"), at);
+        return read_f64(b, node, at);
     case BIND_KIND_STR:
-        return read_text(b, node, go_type_of(f, "string"), at);
+        return bind_read_str(b, node, at);
     case BIND_KIND_GO_NS:
         return read_go_ns(b, node, at);
     case BIND_KIND_ENUM:
         return read_enum(b, f, node, at);
     case BIND_KIND_STRS:
-        return read_strs(b, node,
-                         f->go_type  ? f->go_type
-                         : f->secret ? "[]config.Secret"
-                                     : "[]string",
-                         at);
+        return bind_read_strs(b, node, at);
     case BIND_KIND_STR_MAP:
-        return bind_read_str_map(b, node, f->go_type ? f->go_type : "map[string]string", at);
+        return bind_read_str_map(b, node, at);
     case BIND_KIND_STR_LISTS:
-        return read_str_lists(b, node, f, at);
+        return read_str_lists(b, node, at);
     case BIND_KIND_SCALAR:
-        return read_scalar(b, f, node, at);
+        return read_scalar(b, f->scalar, node, at);
     case BIND_KIND_SCALARS:
         return read_scalars(b, f, node, object);
     case BIND_KIND_TREE:
-        return bind_read_tree(b, node, f->go_type, at);
+        return read_tree(b, f, node, at);
     case BIND_KIND_POINTER:
         return read_pointer(b, f, node, object);
     case BIND_KIND_LIST:
@@ -741,8 +674,7 @@ static void consider_fields(const struct bind_type *type, struct spelling *s)
     }
 }
 
-/* Records an unknown key, and suggests a similar known key if there is one. The suggestion is a
- * notice if the caller collects notices, and otherwise part of the error. */
+/* Records an unknown key, and suggests a similar known key if there is one. */
 static void unknown_key(struct binding *b, const struct bind_type *type,
                         const struct yaml_node *key)
 {
@@ -750,16 +682,13 @@ static void unknown_key(struct binding *b, const struct bind_type *type,
         return;
 
     struct spelling s = { .word = key->text, .edits_max = HINT_EDITS_MAX };
-    consider_fields(type, &s);
+    if (b->errors.count < BIND_ERRORS_MAX)
+        consider_fields(type, &s);
 
-    struct str suffix = STR("");
-    if (s.best.n && b->notices)
-        notice_add(b->notices, NOTICE_HINT, key->line, NULL, 0, "field %.*s: did you mean %.*s?",
-                   STR_ARG(key->text), STR_ARG(s.best));
-    else if (s.best.n)
-        suffix = arena_printf(b->arena, " (did you mean %.*s?)", STR_ARG(s.best));
-    record_type_error(b, "line %u: field %.*s not found in type %s%.*s", key->line,
-                      STR_ARG(key->text), type->name, STR_ARG(suffix));
+    if (s.best.n)
+        bind_fail(b, key, "unknown key; did you mean %.*s?", STR_ARG(s.best));
+    else
+        bind_fail(b, key, "unknown key");
 }
 
 /* Tracks which fields were set, by the mapping itself and by each merge group. */
@@ -780,59 +709,72 @@ static bool seen_before(struct seen *s, size_t ordinal, uint32_t group)
     return map64_put(&s->merged, (uint64_t)group * FIELDS_MAX + ordinal, s) != NULL;
 }
 
-/* Prepends a key to the path of the failed field. The path is built while the failure unwinds. */
-static void prepend_field_path(struct binding *b, const char *key)
+/* Decodes one pair of a mapping into the field with that key. */
+static void read_pair(struct binding *b, const struct bind_type *type, const struct yaml_pair *pair,
+                      struct seen *seen, void *object)
 {
-    const char *between = b->field.n && b->field.p[0] != '[' ? "." : "";
-    b->field = arena_printf(b->arena, "%s%s%.*s", key, between, STR_ARG(b->field));
+    size_t ordinal = 0;
+    const struct bind *f = find_field(type, pair->key->text, &object, &ordinal);
+    if (!f) {
+        unknown_key(b, type, pair->key);
+    } else if (seen_before(seen, ordinal, pair->group)) {
+        bind_fail(b, pair->key, DUPLICATE_KEY);
+    } else if (seen->times[ordinal] == REPEATS_MAX) {
+        bind_fail(b, pair->key, "the key is merged more than %d times", REPEATS_MAX);
+    } else {
+        seen->times[ordinal]++;
+        if (f->inactive)
+            notice_add(b->notices, NOTICE_INACTIVE, pair->key->line, NULL, 0, "%s: %s", f->key,
+                       f->inactive);
+        read_field(b, f, pair->value, object);
+    }
 }
 
-/* Decodes each pair of a mapping into the field with that key. */
-static enum bind_result read_pairs(struct binding *b, const struct bind_type *type,
-                                   const struct yaml_node *node, void *object)
+static void read_pairs(struct binding *b, const struct bind_type *type,
+                       const struct yaml_node *node, void *object)
 {
-    struct seen seen = { 0 };
-    enum bind_result r = BIND_OK;
-    for (size_t i = 0; r != BIND_FAIL && i < node->n; i++) {
-        const struct yaml_pair *pair = &node->pairs[i];
-        struct str key;
-        if (bind_read_str(b, pair->key, &key) != BIND_OK)
-            continue;
+    if (node->kind != YAML_MAPPING) {
+        bind_type_error(b, node, "a mapping");
+        return;
+    }
 
-        void *owner = object;
-        size_t ordinal = 0;
-        const struct bind *f = find_field(type, key, &owner, &ordinal);
-        if (!f) {
-            unknown_key(b, type, pair->key);
-        } else if (seen_before(&seen, ordinal, pair->group)) {
-            record_type_error(b, "line %u: field %s already set in type %s", pair->key->line,
-                              f->key, type->name);
-        } else if (++seen.times[ordinal] > REPEATS_MAX) {
-            r = bind_fail(b, pair->key, "field %s is merged more than %d times", f->key,
-                          REPEATS_MAX);
-        } else {
-            if (f->inactive)
-                notice_add(b->notices, NOTICE_INACTIVE, pair->key->line, NULL, 0, "%s: %s", f->key,
-                           f->inactive);
-            r = read_field(b, f, pair->value, owner);
-            if (r == BIND_FAIL)
-                prepend_field_path(b, f->key);
-        }
+    struct seen seen = { 0 };
+    for (size_t i = 0; i < node->n; i++) {
+        struct bind_step step = { 0 };
+        if (!read_key(b, node->pairs[i].key, &step.key))
+            continue;
+        enter(b, &step);
+        read_pair(b, type, &node->pairs[i], &seen, object);
+        leave(b);
     }
     map64_deinit(&seen.merged);
-    return r == BIND_FAIL ? r : BIND_OK;
 }
 
-static bool check_required(struct binding *b, const struct bind_type *type, const void *object)
+static void check_required(struct binding *b, const struct bind_type *type,
+                           const struct yaml_node *node, const void *object)
 {
     for (size_t i = 0; i < type->fields_count; i++) {
         const struct bind *f = &type->fields[i];
-        if (f->kind == BIND_KIND_INLINE && !check_required(b, f->type, bind_at_const(f, object)))
-            return false;
+        if (f->kind == BIND_KIND_INLINE)
+            check_required(b, f->type, node, bind_at_const(f, object));
         if (f->required && bind_field_is_zero(f, object))
-            return err_set(&b->err, ERR_INVALID, "%s", f->required);
+            bind_fail(b, node, "%s", f->required);
     }
-    return true;
+}
+
+/* Checks an object whose keys were read without an error. The hook may rely on the required keys. */
+static enum bind_result validate(struct binding *b, const struct bind_type *type,
+                                 const struct yaml_node *node, void *object)
+{
+    const size_t errors_before = b->errors.total;
+    check_required(b, type, node, object);
+
+    struct err err = { 0 };
+    if (b->errors.total == errors_before && type->check && !type->check(b, object, &err)) {
+        const struct yaml_node position = { .line = err.line ? err.line : node->line };
+        bind_fail(b, &position, "%s", err.text);
+    }
+    return result_since(b, errors_before);
 }
 
 enum bind_result bind_read_object(struct binding *b, const struct bind_type *type,
@@ -855,45 +797,34 @@ static enum bind_result read_into(struct binding *b, const struct bind_type *typ
     if (bind_is_null(node))
         return BIND_OK;
 
-    size_t previous = type_error_count(b);
+    const size_t errors_before = b->errors.total;
     bool handled = false;
-    enum bind_result r = type->parse_short ? type->parse_short(b, node, object, &handled) : BIND_OK;
-    if (r != BIND_OK)
-        return r;
+    if (type->parse_short && type->parse_short(b, node, object, &handled) != BIND_OK)
+        return bind_mark_failed(b, object);
+    if (!handled)
+        read_pairs(b, type, node, object);
 
-    if (!handled && node->kind != YAML_MAPPING)
-        return bind_type_error(b, node, type->name);
-    if (!handled && read_pairs(b, type, node, object) == BIND_FAIL)
+    /* The values of an earlier merge may already have left the object incomplete. */
+    if (bind_failed(b, object))
         return BIND_FAIL;
-
-    if (type_error_count(b) != previous)
-        return BIND_TYPE_ERROR;
-    if (!check_required(b, type, object) || (type->check && !type->check(b, object, &b->err)))
-        return fail_at(b, node);
+    if (b->errors.total != errors_before || validate(b, type, node, object) != BIND_OK)
+        return bind_mark_failed(b, object);
     return BIND_OK;
+}
+
+void bind_read_document(struct binding *b, const struct bind_type *type,
+                        const struct yaml_node *root, void *object)
+{
+    b->failures = NULL;
+    if (!root || bind_is_null(root))
+        bind_defaults(b, type, object);
+    else
+        bind_read_object(b, type, root, object);
 }
 
 bool bind_document(struct binding *b, const struct bind_type *type, const struct yaml_node *root,
                    void *object, struct err *err)
 {
-    b->err = (struct err){ 0 };
-    b->field = STR_EMPTY;
-    b->type_errors_count = b->type_errors_dropped = 0;
-
-    if (!root || bind_is_null(root)) {
-        bind_defaults(b, type, object);
-        return true;
-    }
-
-    if (bind_read_object(b, type, root, object) == BIND_FAIL) {
-        ASSERT(b->err.code != ERR_NONE);
-        return err_copy(err, &b->err);
-    }
-    if (type_error_count(b) == 0)
-        return true;
-
-    err_set(err, ERR_INVALID, "yaml: unmarshal errors:");
-    for (size_t i = 0; i < b->type_errors_count; i++)
-        err_set(err, ERR_INVALID, "%s\n  %.*s", err->text, STR_ARG(b->type_errors[i]));
-    return false;
+    bind_read_document(b, type, root, object);
+    return bind_errors_check(&b->errors, err);
 }

@@ -9,16 +9,14 @@
  *          BIND_LIST(struct route_config, routes, "routes", "Child routes.", &route_bind),
  *      };
  *      const struct bind_type route_bind =
- *          BIND_TYPE("config.plain", struct route_config, route_fields, .check = route_check);
+ *          BIND_TYPE(struct route_config, route_fields, .check = route_check);
  *
- * The behavior matches upstream, which uses go-yaml v2 in strict mode:
+ * The binder accepts the same documents as Prometheus and Alertmanager:
  *
  * - Defaults (`fallback`) are applied before an object is read. An explicit null sets the zero
  *   value.
- * - Type errors, unknown keys and duplicate keys are collected and reported together under "yaml:
- *   unmarshal errors:". An object with such an error is not validated.
- * - A failed check or parse hook stops decoding and is reported alone, even if type errors were
- *   found earlier.
+ * - Decoding continues after an error, so that one run finds the mistakes of the whole document.
+ *   An object that contains an error is not validated, because its values are incomplete.
  * - If a merge (<<) has already supplied a key, the new value is read into the existing one.
  *   Objects and maps gain keys, and a map rejects a key that it already has. Lists, scalars and
  *   fields with `replaces` set are replaced.
@@ -77,13 +75,20 @@ bool str_map_has(const struct str_map *m, struct str key);
 
 /* ---- Decoding state ---- */
 
-/* The number of type errors that are kept. More would not fit into a struct err. */
-#define BIND_TYPE_ERRORS_MAX 64
+#define BIND_ERRORS_MAX 100 /* Further errors are only counted. */
 
 enum bind_result {
     BIND_OK,
-    BIND_TYPE_ERROR, /* A type error was recorded, and decoding continues. */
-    BIND_FAIL,       /* b->err is set, and decoding stops. */
+    BIND_FAIL, /* An error was recorded in the binding. */
+};
+
+/* Each message has the form "file:3: route.routes[2].group_wait: text". Without a file name it
+ * begins with "line 3: ". A line or key path that is unknown is left out. */
+struct bind_errors {
+    struct str *messages; /* In the binding's arena. */
+    size_t count;
+    size_t total; /* Includes the errors beyond BIND_ERRORS_MAX. */
+    uint32_t first_line;
 };
 
 /* A resource that freeing the arena does not release, such as a reference held by a value. */
@@ -100,27 +105,26 @@ struct binding {
     /* Newest first. The owner of the arena must run them before freeing it, even if decoding
      * failed. */
     struct bind_cleanup *cleanups;
-    struct notices *notices; /* Receives warnings and hints. May be NULL. */
+    struct notices *notices; /* Receives warnings. May be NULL. */
     const void *env;         /* Context for the hooks of higher layers; see model/config_types.h. */
     bool ignores_unknown;    /* Accept keys that have no descriptor. */
+    struct str file;         /* The file name for error messages. May be empty. */
 
-    /* After BIND_FAIL, the path of the failed field, such as "route.routes[2].group_wait". */
-    struct str field;
+    struct bind_errors errors;
 
     /* The remaining fields are private to the decoder. */
-    struct err err;
-    struct str *type_errors; /* BIND_TYPE_ERRORS_MAX entries, allocated on first use. */
-    size_t type_errors_count;
-    size_t type_errors_dropped;
+    const struct bind_step *path;        /* The last step from the root to the current node. */
+    const struct bind_failure *failures; /* The objects that contain an error. */
 };
 
 /* The hooks of a custom type that is one node in YAML and one value in C. */
 struct bind_scalar {
-    /* The Go type that upstream names in type errors. NULL means "string". */
-    const char *go_type;
-    size_t size; /* Size of the value in bytes. */
+    /* Describes valid values in error messages, as in "a duration such as 5m". May be NULL. */
+    const char *expected;
+    bool is_list; /* For the reference: the value is a list of strings. */
+    size_t size;  /* Size of the value in bytes. */
 
-    /* Converts the text of a scalar node. Returning false with err set stops decoding. */
+    /* Converts the text of a scalar node. Returns false and sets err if it is invalid. */
     bool (*parse)(struct binding *b, struct str text, void *out, struct err *err);
 
     /* Replaces parse for values that are not plain text, and may call the bind_read_ functions. The
@@ -150,7 +154,7 @@ enum bind_kind {
     BIND_KIND_STR_LISTS, /* struct str_lists */
     BIND_KIND_SCALAR,    /* a custom type with struct bind_scalar hooks */
     BIND_KIND_SCALARS,   /* a list of a custom type: T *field; size_t field_count */
-    /* const struct yaml_node *, borrowed from the document; must be a mapping if go_type is set */
+    /* const struct yaml_node *, borrowed from the document */
     BIND_KIND_TREE,
     BIND_KIND_OBJECT,  /* an embedded struct */
     BIND_KIND_POINTER, /* a pointer to a struct, or NULL if absent or null */
@@ -177,7 +181,7 @@ struct bind {
     const struct bind_scalar *scalar;
     const char *const *names;    /* The NULL-terminated values of an enum. */
     const char *invalid_message; /* For an enum, the error text that precedes an unknown value. */
-    const char *go_type;         /* Overrides the Go type that type errors name. */
+    bool is_mapping;             /* A tree must be a mapping. Its keys become strings. */
 
     /* If set, the error to report when the field is empty after decoding. Required fields are
      * checked in table order, before the object's check hook. */
@@ -198,8 +202,6 @@ struct bind {
 
 /* Describes a configuration object. All hooks are optional. */
 struct bind_type {
-    const char *name; /* Upstream's Go type, for "field X not found in type NAME". */
-
     /* Its section title in the reference, or NULL to document it inside its parent. */
     const char *title;
     size_t size;
@@ -209,7 +211,7 @@ struct bind_type {
     /* Sets defaults that cannot be written as YAML text. Runs before the fallbacks are applied. */
     void (*init)(void *object);
 
-    /* Validates the object after all keys were read without a type error. */
+    /* Validates the object after all keys were read without an error. */
     bool (*check)(struct binding *b, void *object, struct err *err);
 
     /* Reads a short form of the object, such as a plain string, and sets *handled if it did. If it
@@ -322,9 +324,8 @@ struct bind_type {
       .type = (type_),                                                                             \
       __VA_ARGS__ }
 
-#define BIND_TYPE(name_, struct_, fields_, ...)                                                    \
-    { .name = (name_),                                                                             \
-      .size = sizeof(struct_),                                                                     \
+#define BIND_TYPE(struct_, fields_, ...)                                                           \
+    { .size = sizeof(struct_),                                                                     \
       .fields = (fields_),                                                                         \
       .fields_count = ARRAY_LEN(fields_),                                                          \
       __VA_ARGS__ }
@@ -335,35 +336,58 @@ struct bind_type {
 void bind_defaults(struct binding *b, const struct bind_type *type, void *object);
 
 /* Decodes a document into *object, which must be zeroed. An empty document yields the defaults.
- * Strings and subtrees are borrowed, so the tree must outlive the object. Fails with ERR_INVALID or
- * with the error of a hook. */
+ * Strings and subtrees are borrowed, so the tree must outlive the object. Errors are added to those
+ * that the binding already has, and the result is that of bind_errors_check(). */
 MUST_CHECK bool bind_document(struct binding *b, const struct bind_type *type,
                               const struct yaml_node *root, void *object, struct err *err);
 
-/* The bind_read_ functions are for hooks and record type errors themselves. Lists and maps return
- * BIND_TYPE_ERROR if an element had one. Maps, and trees with a go_type, add to the contents of
- * *out and require a node that is not null. */
+/* Like bind_document(), for a caller that runs further checks before it examines b->errors. */
+void bind_read_document(struct binding *b, const struct bind_type *type,
+                        const struct yaml_node *root, void *object);
+
+/* The bind_read_ functions are for hooks and record errors themselves. bind_read_str_map() adds to
+ * the contents of *out and requires a node that is not null. */
 enum bind_result bind_read_str(struct binding *b, const struct yaml_node *node, struct str *out);
 enum bind_result bind_read_strs(struct binding *b, const struct yaml_node *node,
                                 struct str_list *out);
 enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node,
-                                   const char *go_type, struct str_map *out);
-
-/* Borrows any value. If go_type is not NULL, the value must be a mapping with scalar keys. */
-enum bind_result bind_read_tree(struct binding *b, const struct yaml_node *node,
-                                const char *go_type, const struct yaml_node **out);
+                                   struct str_map *out);
 
 /* Zeroes *object, applies the defaults, reads the node and validates the result. */
 enum bind_result bind_read_object(struct binding *b, const struct bind_type *type,
                                   const struct yaml_node *node, void *object);
 
-/* Records "line N: cannot unmarshal !!str `x` into GO_TYPE" and returns BIND_TYPE_ERROR. */
-enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
-                                 const char *go_type);
+/* ---- Errors ---- */
 
-/* Sets b->err and returns BIND_FAIL. The node provides the position and may be NULL. */
+/* Records an error such as "expected a list, got a string" and returns BIND_FAIL. The value is not
+ * quoted, because it may be a secret. */
+enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
+                                 const char *expected);
+
+/* Records an error for the key that is being read, and returns BIND_FAIL. The node provides the
+ * line and may be NULL. */
 enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, const char *fmt, ...)
     PRINTF_LIKE(3, 4);
+
+/* Records an error that was found after decoding. line may be 0, and path may be empty. */
+void bind_error_add(struct binding *b, uint32_t line, struct str path, struct str text);
+
+/* Records the error of a failed yaml_parse(). */
+void bind_error_add_syntax(struct binding *b, const struct err *syntax_error);
+
+/* Returns true if an object of the last document contains an error, and may therefore be incomplete.
+ * Beyond BIND_ERRORS_MAX errors, it returns true for every object. */
+bool bind_failed(const struct binding *b, const void *object);
+
+/* Returns true if bind_failed() holds for one of `count` objects of `size` bytes. */
+bool bind_any_failed(const struct binding *b, const void *objects, size_t count, size_t size);
+
+/* Appends the messages, separated by newlines, as long as out stays within bytes_max. The first is
+ * always written. A last line counts the errors that were left out. */
+void bind_errors_write(const struct bind_errors *errors, size_t bytes_max, struct buf *out);
+
+/* Returns true if there are no errors. Otherwise fails with ERR_INVALID and the messages that fit. */
+MUST_CHECK bool bind_errors_check(const struct bind_errors *errors, struct err *err);
 
 #define BIND_QUOTE_MAX 320
 struct bind_quoted {

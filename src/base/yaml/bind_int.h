@@ -1,8 +1,18 @@
-/* Field accessors that bind.c and bind_write.c share. */
+/* Definitions that the source files of the binder share. */
 #ifndef TOCSIN_BASE_YAML_BIND_INT_H
 #define TOCSIN_BASE_YAML_BIND_INT_H
 
 #include "base/yaml/bind.h"
+
+/* One step of a key path. Steps live on the stack while their node is read. */
+struct bind_step {
+    const struct bind_step *parent;
+    struct str key; /* key.p is NULL for an element of a list. */
+    size_t index;
+};
+
+/* Records that an object contains an error, for bind_failed(), and returns BIND_FAIL. */
+enum bind_result bind_mark_failed(struct binding *b, const void *object);
 
 /* Returns the address of a field in its object. */
 static inline void *bind_at(const struct bind *f, void *object)

@@ -54,7 +54,7 @@ bool bind_field_is_zero(const struct bind *f, const void *object)
         return scalar_is_zero(f->scalar, at);
     case BIND_KIND_TREE: {
         const struct yaml_node *tree = bind_pointer_of(f, object);
-        return !tree || (f->go_type && tree->n == 0);
+        return !tree || (f->is_mapping && tree->n == 0);
     }
     case BIND_KIND_POINTER:
     case BIND_KIND_MAP:

@@ -15,7 +15,6 @@
 #include "base/map.h"
 #include "base/mem.h"
 
-#include <stdarg.h>
 #include <yaml.h>
 
 #define TAG_PREFIX STR("tag:yaml.org,2002:")
@@ -51,9 +50,6 @@ struct composer {
     struct arena *arena;
     yaml_parser_t parser;
     struct err *err;
-
-    /* The first semantic error. It is reported only if the document has no syntax error. */
-    struct err deferred_err;
     struct map anchors; /* Maps anchor names to struct composed. */
     struct item *items;
     size_t items_count, items_capacity;
@@ -67,43 +63,20 @@ struct composer {
 
 static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out);
 
-/* Reports the error at which libyaml stopped. err->line and err->column are the true position.
- *
- * The message carries the line number that Prometheus prints for the same file. That number is
- * absent for the first line, and it is one too low for an error in the grammar. */
+/* Reports the error at which libyaml stopped. */
 static bool fail_syntax(struct composer *c)
 {
     const yaml_parser_t *parser = &c->parser;
-    uint32_t line = (uint32_t)parser->problem_mark.line + 1;
-    uint32_t column = (uint32_t)parser->problem_mark.column + 1;
 
     /* libyaml describes every error except a failed allocation. */
-    err_set_at(c->err, ERR_INVALID, line, column, "%s",
-               parser->problem ? parser->problem : "out of memory");
-    if (line > 1)
-        err_wrap(c->err, "line %u", parser->error == YAML_PARSER_ERROR ? line - 1 : line);
-    return err_wrap(c->err, "yaml");
-}
-
-/* Records a semantic error and returns true, so that parsing continues. Upstream reports a later
- * syntax error in preference to it. */
-static bool PRINTF_LIKE(3, 4)
-    defer_error(struct composer *c, const struct yaml_node *at, const char *fmt, ...)
-{
-    if (c->deferred_err.code != ERR_NONE)
-        return true;
-    va_list ap;
-    va_start(ap, fmt);
-    err_vset(&c->deferred_err, ERR_INVALID, fmt, ap);
-    va_end(ap);
-    c->deferred_err.line = at->line;
-    c->deferred_err.column = at->column;
-    return true;
+    return err_set_at(c->err, ERR_INVALID, (uint32_t)parser->problem_mark.line + 1,
+                      (uint32_t)parser->problem_mark.column + 1, "%s",
+                      parser->problem ? parser->problem : "out of memory");
 }
 
 static bool fail_limit(struct composer *c, const char *what)
 {
-    return err_set(c->err, ERR_LIMIT, "yaml: %s", what);
+    return err_set(c->err, ERR_LIMIT, "%s", what);
 }
 
 static bool next_event(struct composer *c, yaml_event_t *ev)
@@ -202,14 +175,12 @@ static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct com
     struct composed *n = map_get(&c->anchors, name);
     uint32_t line = (uint32_t)ev->start_mark.line + 1;
     if (!n)
-        return err_set_at(c->err, ERR_INVALID, line, 0, "yaml: unknown anchor '%.*s' referenced",
+        return err_set_at(c->err, ERR_INVALID, line, 0, "unknown anchor '%.*s' referenced",
                           STR_ARG(name));
 
-    if (n->open) {
-        *out = new_node(c, ev); /* Use a placeholder so that parsing can continue. */
-        return *out && defer_error(c, &(*out)->node, "yaml: anchor '%.*s' value contains itself",
-                                   STR_ARG(name));
-    }
+    if (n->open)
+        return err_set_at(c->err, ERR_INVALID, line, 0, "anchor '%.*s' value contains itself",
+                          STR_ARG(name));
     *out = n;
     return charge_alias(c, n->size);
 }
@@ -219,7 +190,8 @@ static bool decode_binary(struct composer *c, struct yaml_node *n)
     struct buf b = { 0 };
     bool ok = base64_decode(n->text, BASE64_STD, &b)
                   ? copy_text(c, buf_view(&b), &n->text)
-                  : defer_error(c, n, "yaml: !!binary value contains invalid base64 data");
+                  : err_set_at(c->err, ERR_INVALID, n->line, n->column,
+                               "!!binary value contains invalid base64 data");
     buf_deinit(&b);
     return ok;
 }
@@ -249,8 +221,9 @@ static bool apply_tag(struct composer *c, struct yaml_node *n)
             n->kind = YAML_FLOAT;
             return true;
         }
-        return defer_error(c, n, "yaml: cannot decode %s `%.*s` as a %.*s", yaml_kind_name(n->kind),
-                           STR_ARG(n->text), STR_ARG(n->tag));
+        return err_set_at(c->err, ERR_INVALID, n->line, n->column,
+                          "cannot decode %s `%.*s` as a %.*s", yaml_kind_name(n->kind),
+                          STR_ARG(n->text), STR_ARG(n->tag));
     }
     return true; /* !!str and unknown tags yield a string. */
 }
@@ -387,8 +360,8 @@ static bool merge(struct composer *c, struct composed *n, const struct yaml_node
     for (size_t i = 0; ok && i < value->n; i++)
         ok = value->items[i]->kind == YAML_MAPPING;
     if (!ok)
-        return defer_error(c, value,
-                           "yaml: map merge requires map or sequence of maps as the value");
+        return err_set_at(c->err, ERR_INVALID, value->line, value->column,
+                          "map merge requires map or sequence of maps as the value");
 
     /* Merge in reverse order, because earlier mappings take precedence. */
     for (size_t i = value->n; ok && i-- > 0;)
@@ -485,8 +458,7 @@ static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out)
     ASSERT(ev->type == YAML_SEQUENCE_START_EVENT || ev->type == YAML_MAPPING_START_EVENT);
     if (c->depth >= YAML_DEPTH_MAX)
         return err_set_at(c->err, ERR_LIMIT, (uint32_t)ev->start_mark.line + 1, 0,
-                          "yaml: line %zu: exceeded max depth of %d", ev->start_mark.line + 1,
-                          YAML_DEPTH_MAX);
+                          "exceeded max depth of %d", YAML_DEPTH_MAX);
 
     c->depth++;
     bool ok = ev->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(c, ev, out)
@@ -501,11 +473,8 @@ static bool check_version(struct composer *c, const yaml_event_t *start)
     const yaml_version_directive_t *v = start->data.document_start.version_directive;
     if (!v || (v->major == 1 && v->minor == 1))
         return true;
-    size_t line = start->start_mark.line;
-    if (line == 0)
-        return err_set_at(c->err, ERR_INVALID, 1, 0, "yaml: found incompatible YAML document");
-    return err_set_at(c->err, ERR_INVALID, (uint32_t)line, 0,
-                      "yaml: line %zu: found incompatible YAML document", line);
+    return err_set_at(c->err, ERR_INVALID, (uint32_t)start->start_mark.line + 1, 0,
+                      "expected %%YAML 1.1");
 }
 
 /* Reads the stream start, the document start, the root node and the document end. */
@@ -550,7 +519,7 @@ static bool parse(struct yaml_doc *doc, struct str text, bool own_keys_win, stru
     arena_init(&doc->arena,
                ARENA_BYTES_BASE + ARENA_BYTES_PER_BYTE * (text.n < YAML_BYTES_MAX ? text.n : 0));
     if (text.n > YAML_BYTES_MAX)
-        return err_set(err, ERR_LIMIT, "yaml: document is larger than %d bytes", YAML_BYTES_MAX);
+        return err_set(err, ERR_LIMIT, "document is larger than %d bytes", YAML_BYTES_MAX);
 
     struct composer c = {
         .arena = &doc->arena, .err = err, .next_group = 1, .own_keys_win = own_keys_win
@@ -560,7 +529,7 @@ static bool parse(struct yaml_doc *doc, struct str text, bool own_keys_win, stru
         c.alias_budget = ALIAS_NODES_MAX;
 
     if (!yaml_parser_initialize(&c.parser))
-        return err_set(err, ERR_LIMIT, "yaml: out of memory");
+        return err_set(err, ERR_LIMIT, "out of memory");
     struct buf marked = { 0 };
     c.marked = mark_escapes(text, &marked);
     if (c.marked)
@@ -576,21 +545,26 @@ static bool parse(struct yaml_doc *doc, struct str text, bool own_keys_win, stru
     map_deinit(&c.anchors);
     mem_free(c.items);
 
-    if (ok && c.deferred_err.code != ERR_NONE)
-        return err_copy(err, &c.deferred_err);
     if (ok)
         doc->root = root;
     return ok;
 }
 
+static bool add_position(struct err *err)
+{
+    if (err->line)
+        return err_wrap(err, "line %u: invalid YAML", err->line);
+    return err_wrap(err, "invalid YAML");
+}
+
 bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err)
 {
-    return parse(doc, text, false, err);
+    return parse(doc, text, false, err) || add_position(err);
 }
 
 bool yaml_parse_v3(struct yaml_doc *doc, struct str text, struct err *err)
 {
-    return parse(doc, text, true, err);
+    return parse(doc, text, true, err) || add_position(err);
 }
 
 void yaml_doc_deinit(struct yaml_doc *doc)

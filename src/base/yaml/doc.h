@@ -70,8 +70,7 @@ struct yaml_doc {
 };
 
 /* Parses text into *doc and copies all strings. Call yaml_doc_deinit() afterwards, even on failure.
- * Fails with ERR_LIMIT, or with ERR_INVALID and a message such as "yaml: line N: ...", worded as in
- * go-yaml where known. */
+ * Fails with ERR_LIMIT or ERR_INVALID. If err->line is set, the message begins with "line N: ". */
 MUST_CHECK bool yaml_parse(struct yaml_doc *doc, struct str text, struct err *err);
 
 /* Like yaml_parse(), but a merge adds only keys that the mapping lacks. This matches go-yaml v3,

@@ -1,8 +1,8 @@
 /* Collects non-fatal diagnostics while a configuration is loaded: keys that are accepted but have
- * no effect, matchers that the two parsers interpret differently, duplicate names, and suggestions
- * for misspelled keys. The server logs them after a load, and `check-config` prints them.
+ * no effect, matchers that the two parsers interpret differently, and duplicate names.
+ * The server logs them after a load, and `check-config` prints them.
  *
- * The caller owns the list separately from the configuration, so that hints survive a failed load.
+ * The caller owns the list separately from the configuration, so that it survives a failed load.
  * Beyond NOTICES_MAX, notices are only counted. A list must be used by one thread at a time. */
 #ifndef TOCSIN_BASE_YAML_NOTICE_H
 #define TOCSIN_BASE_YAML_NOTICE_H
@@ -19,11 +19,7 @@
 
 enum notice_kind {
     NOTICE_INACTIVE, /* A key is accepted but has no effect in tocsin. */
-    NOTICE_HINT,     /* A "did you mean" suggestion that accompanies an error. */
-    /* The location of the error that ended the load, since upstream's message has no line number.
-     */
-    NOTICE_LOCATION,
-    NOTICE_WARNING, /* The configuration is valid but probably not as intended. */
+    NOTICE_WARNING,  /* The configuration is valid but probably not as intended. */
 };
 
 struct notice_field {

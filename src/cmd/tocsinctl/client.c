@@ -74,7 +74,7 @@ static void call_done(void *arg, const struct http_result *r)
 static bool load_http_config(struct ctl *c, struct ctl_client *cl)
 {
     struct str text;
-    struct binding b = { .arena = &cl->config_arena };
+    struct binding b = { .arena = &cl->config_arena, .file = c->f.http_config_file };
     struct str path = c->f.http_config_file;
     bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(&cl->doc, text, &c->err) &&
               bind_document(&b, &http_client_config_bind, cl->doc.root, &cl->config, &c->err);

@@ -48,9 +48,9 @@ static bool check_templates(const struct config *config, struct err *err)
     return ok;
 }
 
-static bool print_result(struct ctl *c, bool ok, const struct err *err)
+static bool print_result(struct ctl *c, bool ok, const char *error)
 {
-    buf_printf(&c->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : err->text);
+    buf_printf(&c->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : error);
     return ok;
 }
 
@@ -59,27 +59,29 @@ static bool check_file(struct ctl *c, struct str path)
 {
     struct notices notices;
     struct err err = { 0 };
+    struct buf errors = { 0 };
     notices_init(&notices);
     struct config *config = ctl_load_config_file(
-        c, (struct config_options){ .path = path, .fs = fs_posix() }, &notices, &err);
+        c, (struct config_options){ .path = path, .fs = fs_posix(), .errors = &errors }, &notices,
+        &err);
 
     buf_printf(&c->out, "Checking '%.*s'", STR_ARG(path));
-    bool ok = print_result(c, config != NULL, &err);
+    bool ok = print_result(c, config != NULL, errors.n ? errors.p : err.text);
+    buf_deinit(&errors);
     if (config) {
         buf_printf(&c->out,
                    "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu "
                    "templates\n",
                    config->route ? " - route\n" : "", config->inhibit_rules_count,
                    config->receivers_count, config->templates.n);
-        ok = config->templates.n == 0 || print_result(c, check_templates(config, &err), &err);
+        ok = config->templates.n == 0 || print_result(c, check_templates(config, &err), err.text);
     }
     config_release(config);
 
     for (size_t i = 0; i < notices.n; i++) {
         struct buf line = { 0 };
         notice_write(&line, &notices.v[i]);
-        const char *kind = notices.v[i].kind == NOTICE_LOCATION ? "error" : "warning";
-        fprintf(stderr, "%.*s: %s: %.*s\n", STR_ARG(path), kind, STR_ARG(buf_view(&line)));
+        fprintf(stderr, "%.*s: warning: %.*s\n", STR_ARG(path), STR_ARG(buf_view(&line)));
         buf_deinit(&line);
     }
     notices_deinit(&notices);

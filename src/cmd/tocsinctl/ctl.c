@@ -42,8 +42,8 @@ static bool check_scalar_mapping(const struct yaml_node *root, struct err *err)
     for (size_t i = 0; i < root->n; i++)
         if (root->pairs[i].value->kind == YAML_SEQUENCE ||
             root->pairs[i].value->kind == YAML_MAPPING)
-            return err_set(err, ERR_INVALID, "%.*s: expected a single value",
-                           STR_ARG(root->pairs[i].key->text));
+            return err_set(err, ERR_INVALID, "line %u: %.*s: expected a single value",
+                           root->pairs[i].key->line, STR_ARG(root->pairs[i].key->text));
     return true;
 }
 

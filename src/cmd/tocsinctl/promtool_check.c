@@ -105,29 +105,6 @@ static bool find_rule_files(struct ctl *c, struct str_list patterns, struct prom
 
 /* ---- check config ---- */
 
-/* Loads a configuration first without and then with file system access. The two steps distinguish
- * errors in the file itself from errors in the files that it includes. */
-static struct config *load_config(struct ctl *c, struct str path, struct err *err)
-{
-    struct config *text_alone = ctl_load_config_file(
-        c, (struct config_options){ .path = path, .tsdb_path_given = true }, NULL, err);
-    if (!text_alone) {
-        err_wrap(err, "parsing YAML file %.*s", STR_ARG(path));
-        return NULL;
-    }
-
-    if (c->f.p.syntax_only)
-        return text_alone;
-
-    config_release(text_alone);
-    struct config *config = ctl_load_config_file(
-        c, (struct config_options){ .path = path, .fs = fs_posix(), .tsdb_path_given = true }, NULL,
-        err);
-    if (!config)
-        err_wrap(err, "error loading scrape configs");
-    return config;
-}
-
 /* Checks agent mode restrictions, credential files and targets, and collects the rule files. */
 static bool check_parts(struct ctl *c, const struct prometheus_config *p,
                         struct promtool_files *rule_files, struct err *err)
@@ -150,7 +127,8 @@ static bool check_parts(struct ctl *c, const struct prometheus_config *p,
 
 /* What the check of one configuration file found. All memory is in the command's arena. */
 struct config_report {
-    struct err error;                 /* ERR_NONE if the file is valid */
+    struct err error;       /* ERR_NONE if the file is valid */
+    struct str load_errors; /* all errors of a failed load, of which `error` has the first few */
     struct promtool_files rule_files; /* empty if only syntax is checked */
     struct str slow_job;              /* the first job whose series go stale between scrapes */
     int64_t slow_interval_ms;         /* its scrape interval; 0 if there is no such job */
@@ -160,7 +138,13 @@ struct config_report {
 static struct config_report inspect_config(struct ctl *c, struct str path, int64_t lookback_ms)
 {
     struct config_report report = { 0 };
-    struct config *config = load_config(c, path, &report.error);
+    struct buf errors = { 0 };
+    const struct config_options options = { .path = path,
+                                            .fs = c->f.p.syntax_only ? NULL : fs_posix(),
+                                            .tsdb_path_given = true,
+                                            .errors = &errors };
+    struct config *config = ctl_load_config_file(c, options, NULL, &report.error);
+    report.load_errors = arena_str_take(c->arena, &errors);
     if (!config)
         return report;
 
@@ -182,7 +166,9 @@ static struct config_report inspect_config(struct ctl *c, struct str path, int64
 static void print_config_report(struct ctl *c, struct str path, const struct config_report *report)
 {
     if (report->error.code != ERR_NONE) {
-        promtool_eprintf(c, "  FAILED: %s\n", report->error.text);
+        const struct str text =
+            report->load_errors.n ? report->load_errors : err_text(&report->error);
+        promtool_eprintf(c, "  FAILED: %.*s\n", STR_ARG(text));
         buf_byte(&c->out, '\n');
         return;
     }

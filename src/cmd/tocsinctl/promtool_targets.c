@@ -246,8 +246,7 @@ int promtool_check_sd(struct ctl *c)
     int code = 1;
 
     if (!config) {
-        promtool_eprintf(c, "Cannot load config parsing YAML file %.*s: %s\n",
-                         STR_ARG(c->f.config_file), err.text);
+        promtool_eprintf(c, "Cannot load config: %s\n", err.text);
         return 1;
     }
 

@@ -832,9 +832,11 @@ static bool read_test_file(struct ctl *c, struct str path, struct yaml_doc *doc,
                            struct test_file *file, struct loaded_files *rules, struct err *err)
 {
     struct str text;
-    return ctl_read_file(c, path, &text, err) && yaml_parse(doc, text, err) &&
-           test_file_bind(c->arena, doc->root, file, err) &&
-           load_files(c, fs_dir_of(path), file->rule_files, rules, err);
+    if (!ctl_read_file(c, path, &text, err))
+        return false;
+    if (!yaml_parse(doc, text, err) || !test_file_bind(c->arena, doc->root, file, err))
+        return err_wrap(err, "%.*s", STR_ARG(path));
+    return load_files(c, fs_dir_of(path), file->rule_files, rules, err);
 }
 
 /* Runs the selected tests of one file and prints the results. Returns whether all passed. */

@@ -37,7 +37,7 @@ static const struct bind namespaces_fields[] = {
               "Namespaces to discover. If empty, all namespaces are used.", .always = true),
 };
 static const struct bind_type namespaces_bind =
-    BIND_TYPE("kubernetes.plain", struct kubernetes_namespaces, namespaces_fields);
+    BIND_TYPE(struct kubernetes_namespaces, namespaces_fields);
 
 static const struct bind selector_fields[] = {
     BIND_SCALAR(struct kubernetes_selector, role, "role", "Kind of object that it selects.",
@@ -47,7 +47,7 @@ static const struct bind selector_fields[] = {
              "Field selector, \"status.phase=Running\"."),
 };
 static const struct bind_type selector_bind =
-    BIND_TYPE("kubernetes.SelectorConfig", struct kubernetes_selector, selector_fields);
+    BIND_TYPE(struct kubernetes_selector, selector_fields);
 
 static const struct bind attach_fields[] = {
     BIND_BOOL(struct kubernetes_attach, node, "node",
@@ -61,8 +61,7 @@ static const struct bind attach_fields[] = {
     BIND_BOOL(struct kubernetes_attach, cronjob, "cronjob",
               "Attach the cron job name to pod targets.", .always = true),
 };
-static const struct bind_type attach_bind =
-    BIND_TYPE("kubernetes.AttachMetadataConfig", struct kubernetes_attach, attach_fields);
+static const struct bind_type attach_bind = BIND_TYPE(struct kubernetes_attach, attach_fields);
 
 static const struct bind fields[] = {
     BIND_SCALAR(struct kubernetes_config, api_server, "api_server",
@@ -78,8 +77,7 @@ static const struct bind fields[] = {
     BIND_OBJECT(struct kubernetes_config, namespaces, "namespaces", "Namespaces to discover.",
                 &namespaces_bind, .replaces = true),
     BIND_LIST(struct kubernetes_config, selectors, "selectors",
-              "Label and field selectors that limit the discovered objects.", &selector_bind,
-              .go_type = "[]kubernetes.SelectorConfig"),
+              "Label and field selectors that limit the discovered objects.", &selector_bind),
     BIND_OBJECT(struct kubernetes_config, attach, "attach_metadata", "Labels from related objects.",
                 &attach_bind),
 };
@@ -592,8 +590,7 @@ static const struct mechanism_type kubernetes_mechanism = {
 };
 
 const struct discovery_kind kubernetes_kind = {
-    PROVIDER_BIND("kubernetes.plain", struct kubernetes_config, fields, "kubernetes_sd_configs",
-                  check),
+    PROVIDER_BIND(struct kubernetes_config, fields, "kubernetes_sd_configs", check),
     .name = "kubernetes",
     .resolve = resolve,
     .check_sandbox = check_sandbox,

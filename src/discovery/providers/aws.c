@@ -7,7 +7,7 @@ static const struct bind filter_fields[] = {
     BIND_STRS(struct aws_filter, values, "values",
               "Values to match. A match with any one of them is sufficient.", .always = true),
 };
-const struct bind_type aws_filter_bind = BIND_TYPE("aws.Filter", struct aws_filter, filter_fields);
+const struct bind_type aws_filter_bind = BIND_TYPE(struct aws_filter, filter_fields);
 
 static const char *const roles[] = { "ec2", "ecs", "elasticache", "lightsail", "msk", "rds", NULL };
 
@@ -61,7 +61,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind aws_kind = {
-    PROVIDER_BIND("aws.plain", struct aws_config, aws_fields, "aws_sd_configs", aws_check),
+    PROVIDER_BIND(struct aws_config, aws_fields, "aws_sd_configs", aws_check),
     .name = "aws",
     .refresh = refresh_round,
 };

@@ -43,7 +43,7 @@ extern const struct bind_type aws_filter_bind;
                  "External identifier for assuming the role.")
 #define AWS_FILTERS(...)                                                                           \
     BIND_LIST(struct aws_config, filters, "filters", "Filters of the API.", &aws_filter_bind,      \
-              .go_type = "[]*aws.Filter", __VA_ARGS__)
+              __VA_ARGS__)
 #define AWS_CLUSTERS                                                                               \
     BIND_STRS(struct aws_config, clusters, "clusters", "Only these clusters; all if empty.")
 #define AWS_CONCURRENCY(fallback_)                                                                 \

@@ -362,7 +362,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind azure_kind = {
-    PROVIDER_BIND("azure.plain", struct azure_config, fields, "azure_sd_configs", check),
+    PROVIDER_BIND(struct azure_config, fields, "azure_sd_configs", check),
     .name = "azure",
     .keeps_paths = true,
     .refresh = refresh_round,

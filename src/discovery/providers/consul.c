@@ -509,7 +509,7 @@ static const struct mechanism_type consul_mechanism = {
 };
 
 const struct discovery_kind consul_kind = {
-    PROVIDER_BIND("consul.plain", struct consul_config, fields, "consul_sd_configs", check),
+    PROVIDER_BIND(struct consul_config, fields, "consul_sd_configs", check),
     .name = "consul",
     .mechanism = &consul_mechanism,
 };

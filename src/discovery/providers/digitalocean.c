@@ -123,8 +123,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind digitalocean_kind = {
-    PROVIDER_BIND("digitalocean.plain", struct digitalocean_config, fields,
-                  "digitalocean_sd_configs", check),
+    PROVIDER_BIND(struct digitalocean_config, fields, "digitalocean_sd_configs", check),
     .name = "digitalocean",
     .refresh = refresh_round,
 };

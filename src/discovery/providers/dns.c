@@ -121,7 +121,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind dns_kind = {
-    PROVIDER_BIND("dns.plain", struct dns_config, fields, "dns_sd_configs", check),
+    PROVIDER_BIND(struct dns_config, fields, "dns_sd_configs", check),
     .name = "dns",
     .refresh = refresh_round,
 };

@@ -13,8 +13,7 @@ static const struct bind filter_fields[] = {
     BIND_STRS(struct docker_filter, values, "values",
               "Values to match. A match with any one of them is sufficient.", .always = true),
 };
-const struct bind_type docker_filter_bind =
-    BIND_TYPE("moby.Filter", struct docker_filter, filter_fields);
+const struct bind_type docker_filter_bind = BIND_TYPE(struct docker_filter, filter_fields);
 
 static const struct bind fields[] = {
     PROVIDER_HTTP(struct docker_config),
@@ -24,7 +23,7 @@ static const struct bind fields[] = {
     PROVIDER_PORT(struct docker_config, "80"),
     BIND_LIST(struct docker_config, filters, "filters",
               "Docker API filters that select the containers.", &docker_filter_bind,
-              .go_type = "[]moby.Filter", .always = true),
+              .always = true),
     BIND_STR(struct docker_config, host_networking_host, "host_networking_host",
              "Address of containers that use the host's network.", .fallback = "localhost",
              .always = true),
@@ -270,7 +269,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind docker_kind = {
-    PROVIDER_BIND("moby.plain", struct docker_config, fields, "docker_sd_configs", check),
+    PROVIDER_BIND(struct docker_config, fields, "docker_sd_configs", check),
     .name = "docker",
     .refresh = refresh_round,
 };

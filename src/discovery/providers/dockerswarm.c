@@ -11,7 +11,7 @@ static const struct bind fields[] = {
     PROVIDER_PORT(struct docker_config, "80"),
     BIND_LIST(struct docker_config, filters, "filters",
               "Docker API filters that select the services, tasks or nodes.", &docker_filter_bind,
-              .go_type = "[]moby.Filter", .always = true),
+              .always = true),
     PROVIDER_REFRESH(struct docker_config, "1m", .always = true),
 };
 
@@ -249,7 +249,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind dockerswarm_kind = {
-    PROVIDER_BIND("moby.plain", struct docker_config, fields, "dockerswarm_sd_configs", check),
+    PROVIDER_BIND(struct docker_config, fields, "dockerswarm_sd_configs", check),
     .name = "dockerswarm",
     .refresh = refresh_round,
 };

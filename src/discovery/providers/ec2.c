@@ -236,7 +236,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind ec2_kind = {
-    PROVIDER_BIND("aws.plain", struct aws_config, fields, "ec2_sd_configs", check),
+    PROVIDER_BIND(struct aws_config, fields, "ec2_sd_configs", check),
     .name = "ec2",
     .refresh = refresh_round,
 };

@@ -310,7 +310,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind ecs_kind = {
-    PROVIDER_BIND("aws.plain", struct aws_config, fields, "ecs_sd_configs", provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "ecs_sd_configs", provider_check_http),
     .name = "ecs",
     .refresh = refresh_round,
 };

@@ -109,7 +109,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind eureka_kind = {
-    PROVIDER_BIND("eureka.plain", struct eureka_config, fields, "eureka_sd_configs", check),
+    PROVIDER_BIND(struct eureka_config, fields, "eureka_sd_configs", check),
     .name = "eureka",
     .refresh = refresh_round,
 };

@@ -304,7 +304,7 @@ static const struct mechanism_type file_mechanism = {
 };
 
 const struct discovery_kind file_kind = {
-    PROVIDER_BIND("file.plain", struct file_config, fields, "file_sd_configs", check),
+    PROVIDER_BIND(struct file_config, fields, "file_sd_configs", check),
     .name = "file",
     .resolve = resolve,
     .target_files = target_files,

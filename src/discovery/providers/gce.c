@@ -114,7 +114,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind gce_kind = {
-    PROVIDER_BIND("gce.plain", struct gce_config, fields, "gce_sd_configs", NULL),
+    PROVIDER_BIND(struct gce_config, fields, "gce_sd_configs", NULL),
     .name = "gce",
     .resolve = resolve,
     .refresh = refresh_round,

@@ -146,8 +146,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind hetzner_kind = {
-    PROVIDER_BIND("hetzner.plain", struct hetzner_config, fields, "hetzner_sd_configs",
-                  provider_check_http),
+    PROVIDER_BIND(struct hetzner_config, fields, "hetzner_sd_configs", provider_check_http),
     .name = "hetzner",
     .refresh = refresh_round,
 };

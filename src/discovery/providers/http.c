@@ -59,7 +59,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind http_kind = {
-    PROVIDER_BIND("http.plain", struct http_config, fields, "http_sd_configs", check),
+    PROVIDER_BIND(struct http_config, fields, "http_sd_configs", check),
     .name = "http",
     .refresh = refresh_round,
 };

@@ -89,8 +89,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind ionos_kind = {
-    PROVIDER_BIND("ionos.plain", struct ionos_config, fields, "ionos_sd_configs",
-                  provider_check_http),
+    PROVIDER_BIND(struct ionos_config, fields, "ionos_sd_configs", provider_check_http),
     .name = "ionos",
     .refresh = refresh_round,
 };

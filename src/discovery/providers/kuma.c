@@ -132,7 +132,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind kuma_kind = {
-    PROVIDER_BIND("xds.plainKumaConf", struct kuma_config, fields, "kuma_sd_configs", check),
+    PROVIDER_BIND(struct kuma_config, fields, "kuma_sd_configs", check),
     .name = "kuma",
     .refresh = refresh_round,
 };

@@ -47,8 +47,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind lightsail_kind = {
-    PROVIDER_BIND("aws.plain", struct aws_config, fields, "lightsail_sd_configs",
-                  provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "lightsail_sd_configs", provider_check_http),
     .name = "lightsail",
     .refresh = refresh_round,
 };

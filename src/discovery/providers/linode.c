@@ -156,8 +156,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind linode_kind = {
-    PROVIDER_BIND("linode.plain", struct linode_config, fields, "linode_sd_configs",
-                  provider_check_http),
+    PROVIDER_BIND(struct linode_config, fields, "linode_sd_configs", provider_check_http),
     .name = "linode",
     .refresh = refresh_round,
 };

@@ -185,7 +185,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind marathon_kind = {
-    PROVIDER_BIND("marathon.plain", struct marathon_config, fields, "marathon_sd_configs", check),
+    PROVIDER_BIND(struct marathon_config, fields, "marathon_sd_configs", check),
     .name = "marathon",
     .resolve = resolve,
     .refresh = refresh_round,

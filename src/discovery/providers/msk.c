@@ -106,7 +106,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind msk_kind = {
-    PROVIDER_BIND("aws.plain", struct aws_config, fields, "msk_sd_configs", provider_check_http),
+    PROVIDER_BIND(struct aws_config, fields, "msk_sd_configs", provider_check_http),
     .name = "msk",
     .refresh = refresh_round,
 };

@@ -99,7 +99,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind nomad_kind = {
-    PROVIDER_BIND("nomad.plain", struct nomad_config, fields, "nomad_sd_configs", check),
+    PROVIDER_BIND(struct nomad_config, fields, "nomad_sd_configs", check),
     .name = "nomad",
     .refresh = refresh_round,
 };

@@ -311,7 +311,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind oci_kind = {
-    PROVIDER_BIND("oci.plain", struct oci_config, fields, "oci_sd_configs", check),
+    PROVIDER_BIND(struct oci_config, fields, "oci_sd_configs", check),
     .name = "oci",
     .resolve = resolve,
     .refresh = refresh_round,

@@ -514,8 +514,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind openstack_kind = {
-    PROVIDER_BIND("openstack.plain", struct openstack_config, fields, "openstack_sd_configs",
-                  check),
+    PROVIDER_BIND(struct openstack_config, fields, "openstack_sd_configs", check),
     .name = "openstack",
     .refresh = refresh_round,
 };

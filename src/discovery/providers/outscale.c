@@ -119,7 +119,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind outscale_kind = {
-    PROVIDER_BIND("outscale.plain", struct outscale_config, fields, "outscale_sd_configs", check),
+    PROVIDER_BIND(struct outscale_config, fields, "outscale_sd_configs", check),
     .name = "outscale",
     .resolve = resolve,
     .refresh = refresh_round,

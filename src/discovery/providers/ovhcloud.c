@@ -234,7 +234,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind ovhcloud_kind = {
-    PROVIDER_BIND("ovhcloud.plain", struct ovhcloud_config, fields, "ovhcloud_sd_configs", check),
+    PROVIDER_BIND(struct ovhcloud_config, fields, "ovhcloud_sd_configs", check),
     .name = "ovhcloud",
     .refresh = refresh_round,
 };

@@ -104,7 +104,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind puppetdb_kind = {
-    PROVIDER_BIND("puppetdb.plain", struct puppetdb_config, fields, "puppetdb_sd_configs", check),
+    PROVIDER_BIND(struct puppetdb_config, fields, "puppetdb_sd_configs", check),
     .name = "puppetdb",
     .refresh = refresh_round,
 };

@@ -327,7 +327,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind scaleway_kind = {
-    PROVIDER_BIND("scaleway.plain", struct scaleway_config, fields, "scaleway_sd_configs", check),
+    PROVIDER_BIND(struct scaleway_config, fields, "scaleway_sd_configs", check),
     .name = "scaleway",
     .resolve = resolve,
     .refresh = refresh_round,

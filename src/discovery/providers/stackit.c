@@ -173,7 +173,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind stackit_kind = {
-    PROVIDER_BIND("stackit.plain", struct stackit_config, fields, "stackit_sd_configs", check),
+    PROVIDER_BIND(struct stackit_config, fields, "stackit_sd_configs", check),
     .name = "stackit",
     .refresh = refresh_round,
 };

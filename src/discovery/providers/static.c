@@ -6,7 +6,7 @@
 static const struct bind static_fields[] = {
     BIND_STRS(struct static_config, targets, "targets", "Addresses, host:port.", .always = true),
     BIND_STR_MAP(struct static_config, written_labels, "labels",
-                 "Labels to add to all targets of the group.", .go_type = "model.LabelSet"),
+                 "Labels to add to all targets of the group."),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -21,8 +21,6 @@ static bool check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type static_config_bind =
-    BIND_TYPE("struct { Targets []string \"yaml:\\\"targets\\\"\"; Labels model.LabelSet "
-              "\"yaml:\\\"labels\\\"\" }",
-              struct static_config, static_fields, .title = "static_configs", .check = check,
+    BIND_TYPE(struct static_config, static_fields, .title = "static_configs", .check = check,
               .line_offset = offsetof(struct static_config, line),
               .null_offset = offsetof(struct static_config, null));

@@ -94,7 +94,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind triton_kind = {
-    PROVIDER_BIND("triton.plain", struct triton_config, fields, "triton_sd_configs", check),
+    PROVIDER_BIND(struct triton_config, fields, "triton_sd_configs", check),
     .name = "triton",
     .refresh = refresh_round,
 };

@@ -251,7 +251,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind uyuni_kind = {
-    PROVIDER_BIND("uyuni.plain", struct uyuni_config, fields, "uyuni_sd_configs", check),
+    PROVIDER_BIND(struct uyuni_config, fields, "uyuni_sd_configs", check),
     .name = "uyuni",
     .refresh = refresh_round,
 };

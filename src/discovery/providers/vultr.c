@@ -54,8 +54,7 @@ static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)
 }
 
 const struct discovery_kind vultr_kind = {
-    PROVIDER_BIND("vultr.plain", struct vultr_config, fields, "vultr_sd_configs",
-                  provider_check_http),
+    PROVIDER_BIND(struct vultr_config, fields, "vultr_sd_configs", provider_check_http),
     .name = "vultr",
     .refresh = refresh_round,
 };

@@ -262,14 +262,12 @@ static const struct mechanism_type zookeeper_mechanism = {
 };
 
 const struct discovery_kind serverset_kind = {
-    PROVIDER_BIND("zookeeper.plain", struct zookeeper_config, fields, "serverset_sd_configs",
-                  serverset_check),
+    PROVIDER_BIND(struct zookeeper_config, fields, "serverset_sd_configs", serverset_check),
     .name = "serverset",
     .mechanism = &zookeeper_mechanism,
 };
 const struct discovery_kind nerve_kind = {
-    PROVIDER_BIND("zookeeper.plain", struct zookeeper_config, fields, "nerve_sd_configs",
-                  nerve_check),
+    PROVIDER_BIND(struct zookeeper_config, fields, "nerve_sd_configs", nerve_check),
     .name = "nerve",
     .mechanism = &zookeeper_mechanism,
 };

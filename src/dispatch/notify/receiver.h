@@ -179,6 +179,5 @@ MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct aren
 #define RECEIVER_DECLARE(kind, row, ...) extern const struct receiver_type row;
 RECEIVERS(RECEIVER_DECLARE)
 extern const struct receiver_type *const receiver_types[RECEIVER_KINDS];
-extern const enum receiver_kind receiver_check_order[RECEIVER_KINDS];
 
 #endif

@@ -107,7 +107,7 @@ static const struct bind defaults_fields[] = {
 };
 
 const struct bind_type receiver_defaults_bind =
-    BIND_TYPE("config.plain", struct receiver_defaults, defaults_fields);
+    BIND_TYPE(struct receiver_defaults, defaults_fields);
 
 bool receiver_pair(struct str a, const char *a_name, struct str b, const char *b_name,
                    struct err *err)

@@ -72,8 +72,8 @@ MUST_CHECK bool receiver_defaults_check(const struct receiver_defaults *d, struc
     BIND_POINTER(struct_, common.http_config, "http_config",                                       \
                  "HTTP client settings. They replace the global settings entirely.",               \
                  &http_client_config_bind, .inherit = true, .replaces = true)
-#define RECEIVER_TYPE(name_, struct_, fields_, ...)                                                \
-    BIND_TYPE(name_, struct_, fields_, .line_offset = offsetof(struct_, common.line),              \
+#define RECEIVER_TYPE(struct_, fields_, ...)                                                       \
+    BIND_TYPE(struct_, fields_, .line_offset = offsetof(struct_, common.line),                     \
               .null_offset = offsetof(struct_, common.is_null), __VA_ARGS__)
 
 /* Fails with ERR_INVALID if both a and b are set. The names appear in the error. */

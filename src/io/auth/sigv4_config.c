@@ -30,5 +30,5 @@ static bool sigv4_check(struct binding *binding, void *object, struct err *err)
     return true;
 }
 
-const struct bind_type sigv4_config_bind = BIND_TYPE(
-    "sigv4.plain", struct sigv4_config, sigv4_fields, .title = "sigv4", .check = sigv4_check);
+const struct bind_type sigv4_config_bind =
+    BIND_TYPE(struct sigv4_config, sigv4_fields, .title = "sigv4", .check = sigv4_check);

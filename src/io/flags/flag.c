@@ -90,10 +90,9 @@ static bool check_file(struct command_line *line, struct str path, struct err *e
            err_set(err, ERR_INVALID, "'%.*s' is a directory", STR_ARG(path));
 }
 
-static bool bad_syntax(const char *type, struct str value, struct err *err)
+static bool bad_syntax(const char *expected, struct str value, struct err *err)
 {
-    return err_set(err, ERR_INVALID, "strconv.Parse%s: parsing \"%.*s\": invalid syntax", type,
-                   STR_ARG(value));
+    return err_set(err, ERR_INVALID, "expected %s, got \"%.*s\"", expected, STR_ARG(value));
 }
 
 static int64_t saturate_to_i64(double value)
@@ -114,7 +113,7 @@ static bool parse_value(struct command_line *line, const struct flag *flag, stru
     double decimal;
     switch (flag->kind) {
     case FLAG_BOOL:
-        return num_parse_bool(value, field) || bad_syntax("Bool", value, err);
+        return num_parse_bool(value, field) || bad_syntax("true or false", value, err);
     case FLAG_STR:
     case FLAG_EXISTING_FILE:
         *(struct str *)field = value;
@@ -127,11 +126,11 @@ static bool parse_value(struct command_line *line, const struct flag *flag, stru
     case FLAG_I64: /* Parse as a decimal, because upstream writes one default limit as 5e7. */
         if (!parse_decimal(value, &decimal) || isnan(decimal))
             return flag->takes_units ? size_parse(value, field, err)
-                                     : bad_syntax("Float", value, err);
+                                     : bad_syntax("a number", value, err);
         *(int64_t *)field = saturate_to_i64(decimal);
         return true;
     case FLAG_F64:
-        return parse_decimal(value, field) || bad_syntax("Float", value, err);
+        return parse_decimal(value, field) || bad_syntax("a number", value, err);
     case FLAG_GO_DURATION:
         return flag_duration_parse(value, field, err);
     case FLAG_PROM_DURATION:

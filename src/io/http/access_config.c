@@ -22,9 +22,8 @@ static enum bind_result roles_read(struct binding *binding, const struct yaml_no
     for (size_t i = 0; result == BIND_OK && i < names.n; i++) {
         const unsigned role = access_role_parse(names.v[i]);
         if (!role)
-            return bind_fail(binding, node,
-                             "line %u: roles: unknown role %s; use read, send, silence or admin",
-                             node->line, bind_quote(names.v[i]).text);
+            return bind_fail(binding, node, "unknown role %s; use read, send, silence or admin",
+                             bind_quote(names.v[i]).text);
         *roles |= role;
     }
     return result;
@@ -46,7 +45,7 @@ static bool roles_is_zero(const void *value)
 }
 
 static const struct bind_scalar roles_scalar = {
-    .go_type = "[]string",
+    .is_list = true,
     .size = sizeof(unsigned),
     .parse_node = roles_read,
     .emit = roles_emit,
@@ -60,7 +59,7 @@ static enum bind_result hash_read(struct binding *binding, const struct yaml_nod
     struct buf bytes = { 0 };
     struct str text;
     if (bind_read_str(binding, node, &text) != BIND_OK)
-        return BIND_TYPE_ERROR;
+        return BIND_FAIL;
 
     hash->set = hex_decode(text, &bytes) && bytes.n == SHA256_BYTES;
     if (hash->set)
@@ -68,9 +67,8 @@ static enum bind_result hash_read(struct binding *binding, const struct yaml_nod
     buf_deinit(&bytes);
     return hash->set ? BIND_OK
                      : bind_fail(binding, node,
-                                 "line %u: sha256: expected 64 hexadecimal digits; create a token "
-                                 "and its hash with: tocsinctl token create",
-                                 node->line);
+                                 "expected 64 hexadecimal digits; create a token "
+                                 "and its hash with: tocsinctl token create");
 }
 
 static void hash_emit(struct yaml_emitter *emitter, const void *value)
@@ -105,7 +103,7 @@ static enum bind_result networks_read(struct binding *binding, const struct yaml
     networks->n = 0;
     for (size_t i = 0; result == BIND_OK && i < texts.n; i++)
         if (!proxy_networks_add(networks, texts.v[i], &err))
-            return bind_fail(binding, node, "line %u: trusted_addresses: %s", node->line, err.text);
+            return bind_fail(binding, node, "%s", err.text);
     return result;
 }
 
@@ -129,7 +127,7 @@ static bool networks_is_zero(const void *value)
 }
 
 static const struct bind_scalar networks_scalar = {
-    .go_type = "[]string",
+    .is_list = true,
     .size = sizeof(struct proxy_networks),
     .parse_node = networks_read,
     .emit = networks_emit,
@@ -138,17 +136,14 @@ static const struct bind_scalar networks_scalar = {
 
 /* ---- Durations ---- */
 
-/* Unlike the durations of upstream's keys, this one reports the line of an error. */
 static enum bind_result max_duration_read(struct binding *binding, const struct yaml_node *node,
                                           void *out)
 {
     struct str text;
     struct err err = { 0 };
     if (bind_read_str(binding, node, &text) != BIND_OK)
-        return BIND_TYPE_ERROR;
-    return duration_parse(text, out, &err)
-               ? BIND_OK
-               : bind_fail(binding, node, "line %u: max_duration: %s", node->line, err.text);
+        return BIND_FAIL;
+    return duration_parse(text, out, &err) ? BIND_OK : bind_fail(binding, node, "%s", err.text);
 }
 
 static void max_duration_emit(struct yaml_emitter *emitter, const void *value)
@@ -181,9 +176,8 @@ static const struct bind grant_fields[] = {
     BIND_STR(struct access_grant, name, "name", "The name, which is compared exactly."),
     ROLES_FIELD,
 };
-static const struct bind_type grant_bind =
-    BIND_TYPE("web.Grant", struct access_grant, grant_fields,
-              .line_offset = offsetof(struct access_grant, line));
+static const struct bind_type grant_bind = BIND_TYPE(
+    struct access_grant, grant_fields, .line_offset = offsetof(struct access_grant, line));
 
 static const struct bind token_fields[] = {
     BIND_STR(struct access_grant, name, "name",
@@ -192,9 +186,8 @@ static const struct bind token_fields[] = {
                 &hash_scalar),
     ROLES_FIELD,
 };
-static const struct bind_type token_bind =
-    BIND_TYPE("web.Token", struct access_grant, token_fields,
-              .line_offset = offsetof(struct access_grant, line));
+static const struct bind_type token_bind = BIND_TYPE(
+    struct access_grant, token_fields, .line_offset = offsetof(struct access_grant, line));
 
 static const struct bind proxy_fields[] = {
     BIND_SCALAR(struct access_proxy, trust.from, "trusted_addresses",
@@ -208,9 +201,8 @@ static const struct bind proxy_fields[] = {
     BIND_LIST(struct access_proxy, users, "users", "Additional roles by user.", &grant_bind),
     BIND_LIST(struct access_proxy, groups, "groups", "Additional roles by group.", &grant_bind),
 };
-static const struct bind_type proxy_bind =
-    BIND_TYPE("web.Proxy", struct access_proxy, proxy_fields,
-              .line_offset = offsetof(struct access_proxy, line));
+static const struct bind_type proxy_bind = BIND_TYPE(
+    struct access_proxy, proxy_fields, .line_offset = offsetof(struct access_proxy, line));
 
 static const struct bind grpc_fields[] = {
     BIND_SCALAR(struct access_grpc, networks, "trusted_addresses",
@@ -218,7 +210,7 @@ static const struct bind grpc_fields[] = {
     BIND_STRS(struct access_grpc, certificate_names, "client_certificates",
               "Subject alternative names of certificates from `--grpc-server-tls-client-ca`."),
 };
-static const struct bind_type grpc_bind = BIND_TYPE("web.Grpc", struct access_grpc, grpc_fields);
+static const struct bind_type grpc_bind = BIND_TYPE(struct access_grpc, grpc_fields);
 
 static const struct bind control_fields[] = {
     BIND_LIST(struct access_control, users, "users", "Roles of the `basic_auth_users`.",
@@ -232,8 +224,7 @@ static const struct bind control_fields[] = {
     BIND_OBJECT(struct access_control, grpc, "grpc",
                 "Clients that have the read role on the gRPC port without a token.", &grpc_bind),
 };
-static const struct bind_type control_bind =
-    BIND_TYPE("web.AccessControl", struct access_control, control_fields);
+static const struct bind_type control_bind = BIND_TYPE(struct access_control, control_fields);
 
 static const struct bind silence_fields[] = {
     BIND_SCALAR(struct silence_policy, max_duration_ms, "max_duration",
@@ -242,8 +233,7 @@ static const struct bind silence_fields[] = {
     BIND_STRS(struct silence_policy, required_matchers, "required_matchers",
               "Labels that every silence must match with `=` and a value."),
 };
-static const struct bind_type silence_bind =
-    BIND_TYPE("web.SilencePolicy", struct silence_policy, silence_fields);
+static const struct bind_type silence_bind = BIND_TYPE(struct silence_policy, silence_fields);
 
 static const struct bind policy_fields[] = {
     BIND_POINTER(struct access_policy, control, "access_control",
@@ -260,8 +250,7 @@ static const struct bind policy_fields[] = {
               "Log silences, acknowledgements and administrative actions. The default is true if "
               "`access_control` is present."),
 };
-const struct bind_type access_policy_bind =
-    BIND_TYPE("web.AccessPolicy", struct access_policy, policy_fields);
+const struct bind_type access_policy_bind = BIND_TYPE(struct access_policy, policy_fields);
 
 /* ---- Validation ---- */
 

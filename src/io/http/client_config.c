@@ -75,8 +75,8 @@ static bool tls_check(struct binding *binding, void *object, struct err *err)
     return true;
 }
 
-const struct bind_type http_tls_config_bind = BIND_TYPE(
-    "config.plain", struct http_tls_config, tls_fields, .title = "tls_config", .check = tls_check);
+const struct bind_type http_tls_config_bind =
+    BIND_TYPE(struct http_tls_config, tls_fields, .title = "tls_config", .check = tls_check);
 
 /* ---- Credentials ---- */
 
@@ -92,7 +92,7 @@ static const struct bind basic_auth_fields[] = {
              "Name of a secret; no secret manager is available."),
 };
 static const struct bind_type basic_auth_bind =
-    BIND_TYPE("config.plain", struct http_basic_auth, basic_auth_fields, .title = "basic_auth");
+    BIND_TYPE(struct http_basic_auth, basic_auth_fields, .title = "basic_auth");
 
 static const struct bind authorization_fields[] = {
     BIND_STR(struct http_authorization, type, "type", "Scheme; Bearer if absent."),
@@ -104,8 +104,7 @@ static const struct bind authorization_fields[] = {
              "Name of a secret; no secret manager is available."),
 };
 static const struct bind_type authorization_bind =
-    BIND_TYPE("config.Authorization", struct http_authorization, authorization_fields,
-              .title = "authorization");
+    BIND_TYPE(struct http_authorization, authorization_fields, .title = "authorization");
 
 /* ---- Proxies ---- */
 
@@ -117,11 +116,9 @@ static const struct bind proxy_fields[] = {
     BIND_BOOL(struct http_proxy_config, proxy_from_environment, "proxy_from_environment",
               "Take proxies from HTTP_PROXY, HTTPS_PROXY and NO_PROXY."),
     BIND_STR_LISTS(struct http_proxy_config, proxy_connect_header, "proxy_connect_header",
-                   "Headers sent to proxies in CONNECT requests.", .secret = true,
-                   .go_type = "config.ProxyHeader"),
+                   "Headers sent to proxies in CONNECT requests.", .secret = true),
 };
-static const struct bind_type proxy_bind =
-    BIND_TYPE("config.ProxyConfig", struct http_proxy_config, proxy_fields);
+static const struct bind_type proxy_bind = BIND_TYPE(struct http_proxy_config, proxy_fields);
 
 static bool proxy_check(const struct http_proxy_config *proxy, struct err *err)
 {
@@ -167,7 +164,7 @@ static const struct bind oauth2_fields[] = {
     BIND_STR(struct http_oauth2_config, audience, "audience",
              "Audience of the JWT; token_url if absent."),
     BIND_TREE(struct http_oauth2_config, claims, "claims", "Further claims of the JWT.",
-              .go_type = "map[string]interface {}"),
+              .is_mapping = true),
     BIND_STRS(struct http_oauth2_config, scopes, "scopes", "Scopes of the token."),
     BIND_STR(struct http_oauth2_config, token_url, "token_url", "URL of the token endpoint."),
     BIND_STR_MAP(struct http_oauth2_config, endpoint_params, "endpoint_params",
@@ -183,9 +180,8 @@ static bool oauth2_check_proxy(struct binding *binding, void *object, struct err
     return proxy_check(&((const struct http_oauth2_config *)object)->proxy, err);
 }
 
-static const struct bind_type oauth2_bind =
-    BIND_TYPE("config.plain", struct http_oauth2_config, oauth2_fields, .title = "oauth2",
-              .check = oauth2_check_proxy);
+static const struct bind_type oauth2_bind = BIND_TYPE(
+    struct http_oauth2_config, oauth2_fields, .title = "oauth2", .check = oauth2_check_proxy);
 
 static bool oauth2_check(const struct http_oauth2_config *oauth, struct err *err)
 {
@@ -225,7 +221,7 @@ static const struct bind header_fields[] = {
     BIND_STRS(struct http_header_config, files, "files", "Files of values; read for each request."),
 };
 const struct bind_type http_header_config_bind =
-    BIND_TYPE("config.Header", struct http_header_config, header_fields, .title = "http_headers");
+    BIND_TYPE(struct http_header_config, header_fields, .title = "http_headers");
 
 static bool header_is_reserved(struct str canonical)
 {
@@ -287,8 +283,7 @@ static bool headers_check(const struct http_client_config *config, struct err *e
                   .fallback = (http2_), .always = true),                                           \
         BIND_INLINE(struct http_client_config, proxy, &proxy_bind),                                \
         BIND_MAP(struct http_client_config, http_headers, "http_headers",                          \
-                 "Further request headers.", &http_header_config_bind,                             \
-                 .go_type = "map[string]config.Header")
+                 "Further request headers.", &http_header_config_bind)
 
 static const struct bind client_fields[] = { CLIENT_FIELDS("true", "true") };
 static const struct bind client_http1_fields[] = { CLIENT_FIELDS("true", "false") };
@@ -373,14 +368,14 @@ bool http_client_config_check(struct binding *binding, void *object, struct err 
 }
 
 const struct bind_type http_client_config_bind =
-    BIND_TYPE("config.plain", struct http_client_config, client_fields, .title = "http_config",
+    BIND_TYPE(struct http_client_config, client_fields, .title = "http_config",
               .check = http_client_config_check);
 const struct bind_type http_client_config_inline_bind =
-    BIND_TYPE("config.plain", struct http_client_config, client_fields);
+    BIND_TYPE(struct http_client_config, client_fields);
 const struct bind_type http_client_config_inline_http1_bind =
-    BIND_TYPE("config.plain", struct http_client_config, client_http1_fields);
+    BIND_TYPE(struct http_client_config, client_http1_fields);
 const struct bind_type http_client_config_inline_bare_bind =
-    BIND_TYPE("config.plain", struct http_client_config, client_bare_fields);
+    BIND_TYPE(struct http_client_config, client_bare_fields);
 
 void http_client_config_init(struct http_client_config *config)
 {

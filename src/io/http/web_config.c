@@ -75,14 +75,14 @@ static bool names_is_zero(const void *value)
 }
 
 static const struct bind_scalar cipher_suites_scalar = {
-    .go_type = "[]web.Cipher",
+    .is_list = true,
     .size = sizeof(struct str_list),
     .parse_node = cipher_suites_read,
     .emit = names_emit,
     .is_zero = names_is_zero,
 };
 static const struct bind_scalar curves_scalar = {
-    .go_type = "[]web.Curve",
+    .is_list = true,
     .size = sizeof(struct str_list),
     .parse_node = curves_read,
     .emit = names_emit,
@@ -120,9 +120,9 @@ static const struct bind_scalar curves_scalar = {
 static const struct bind web_tls_fields[] = { TLS_FIELDS, VERSION_FIELDS("TLS12", "TLS13") };
 static const struct bind cluster_tls_fields[] = { TLS_FIELDS, VERSION_FIELDS(NULL, NULL) };
 static const struct bind_type web_tls_bind =
-    BIND_TYPE("web.TLSConfig", struct web_tls_config, web_tls_fields, .title = "tls_server_config");
-static const struct bind_type cluster_server_bind = BIND_TYPE(
-    "web.TLSConfig", struct web_tls_config, cluster_tls_fields, .title = "tls_server_config");
+    BIND_TYPE(struct web_tls_config, web_tls_fields, .title = "tls_server_config");
+static const struct bind_type cluster_server_bind =
+    BIND_TYPE(struct web_tls_config, cluster_tls_fields, .title = "tls_server_config");
 
 static bool parse_client_auth(struct web_tls_config *config, struct err *err)
 {
@@ -200,8 +200,8 @@ static const struct bind web_http_fields[] = {
               .inactive = "accepted, but HTTP/2 is not served"),
     BIND_STR_MAP(struct web_http_config, headers, "headers", "Headers of all responses."),
 };
-static const struct bind_type web_http_bind = BIND_TYPE(
-    "web.HTTPConfig", struct web_http_config, web_http_fields, .title = "http_server_config");
+static const struct bind_type web_http_bind =
+    BIND_TYPE(struct web_http_config, web_http_fields, .title = "http_server_config");
 
 static const struct bind rate_fields[] = {
     BIND_GO_NS(struct web_rate_limit, interval_ns, "interval",
@@ -209,7 +209,7 @@ static const struct bind rate_fields[] = {
     BIND_I64(struct web_rate_limit, burst, "burst", "Maximum number of requests in a burst."),
 };
 static const struct bind_type rate_bind =
-    BIND_TYPE("web.RateLimiterConfig", struct web_rate_limit, rate_fields, .title = "rate_limit");
+    BIND_TYPE(struct web_rate_limit, rate_fields, .title = "rate_limit");
 
 static const struct bind web_fields[] = {
     BIND_OBJECT(struct web_config, tls, "tls_server_config", "TLS of the server.", &web_tls_bind),
@@ -218,12 +218,11 @@ static const struct bind web_fields[] = {
     BIND_OBJECT(struct web_config, rate_limit, "rate_limit", "Limit of the rate of requests.",
                 &rate_bind),
     BIND_STR_MAP(struct web_config, users, "basic_auth_users",
-                 "Users and the bcrypt hashes of their passwords.", .secret = true,
-                 .go_type = "map[string]config.Secret"),
+                 "Users and the bcrypt hashes of their passwords.", .secret = true),
     BIND_INLINE(struct web_config, access, &access_policy_bind),
 };
 const struct bind_type web_config_bind =
-    BIND_TYPE("web.Config", struct web_config, web_fields, .title = "web configuration file");
+    BIND_TYPE(struct web_config, web_fields, .title = "web configuration file");
 
 #define HEADER_VALUES_MAX 2
 
@@ -266,71 +265,61 @@ static bool headers_check(const struct str_map *headers, struct err *err)
 #define BCRYPT_COST_MIN  4
 #define BCRYPT_COST_MAX  31
 
-/* Checks the format of a bcrypt hash. Errors match Go's bcrypt package. */
-static bool hash_check(struct str hash, struct err *err)
+/* Checks the format of a bcrypt hash. */
+static bool is_bcrypt_hash(struct str hash)
 {
-    int64_t cost;
-    if (hash.n < BCRYPT_BYTES_MIN)
-        return err_set(err, ERR_INVALID,
-                       "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
-    if (hash.p[0] != '$')
-        return err_set(
-            err, ERR_INVALID,
-            "crypto/bcrypt: bcrypt hashes must start with '$', but hashedSecret started with '%c'",
-            hash.p[0]);
-    if (hash.p[1] > '2')
-        return err_set(err, ERR_INVALID,
-                       "crypto/bcrypt: bcrypt algorithm version '%c' requested is newer than "
-                       "current version '2'",
-                       hash.p[1]);
+    if (hash.n < BCRYPT_BYTES_MIN || hash.p[0] != '$' || hash.p[1] > '2')
+        return false;
 
-    /* The cost follows the version, as in "$2$10$" or "$2y$10$". */
-    struct str digits = str_sub(hash, hash.p[2] == '$' ? 3 : 4, 2);
-    if (!num_parse_i64(digits, 10, &cost))
-        return err_set(err, ERR_INVALID, "strconv.Atoi: parsing %s: invalid syntax",
-                       bind_quote(digits).text);
-    if (cost < BCRYPT_COST_MIN || cost > BCRYPT_COST_MAX)
-        return err_set(err, ERR_INVALID,
-                       "crypto/bcrypt: cost %lld is outside allowed range (%d,%d)", (long long)cost,
-                       BCRYPT_COST_MIN, BCRYPT_COST_MAX);
-    return true;
+    /* Two digits follow the version, as in "$2$10$" or "$2y$10$". */
+    int64_t cost;
+    const struct str digits = str_sub(hash, hash.p[2] == '$' ? 3 : 4, 2);
+    return num_parse_i64(digits, 10, &cost) && cost >= BCRYPT_COST_MIN && cost <= BCRYPT_COST_MAX;
 }
 
-/* Upstream's error names neither the user nor the remedy, so a hint accompanies it. */
-static bool users_check(const struct str_map *users, struct notices *notices, struct err *err)
+/* Records the error of a check at the top-level section that it concerns. */
+static void report_section(struct binding *binding, const struct yaml_node *root, struct str key,
+                           const struct err *err)
 {
-    for (size_t i = 0; i < users->n; i++) {
-        if (hash_check(users->v[i].value, err))
+    const struct yaml_node *section = yaml_get(root, key);
+    bind_error_add(binding, section ? section->line : 0, key, err_text(err));
+}
+
+/* The error does not quote the value, which could be the password itself. */
+static void check_users(struct binding *binding, const struct yaml_node *root,
+                        const struct str_map *users)
+{
+    const struct yaml_node *section = yaml_get(root, STR("basic_auth_users"));
+    for (size_t i = 0; i < users->n && binding->errors.count < BIND_ERRORS_MAX; i++) {
+        if (is_bcrypt_hash(users->v[i].value))
             continue;
-        notice_add(notices, NOTICE_HINT, 0, NULL, 0,
-                   "basic_auth_users.%.*s must be a bcrypt hash of the password; create one with: "
-                   "htpasswd -nBC 10 USER",
-                   STR_ARG(users->v[i].key));
-        return false;
+        const struct yaml_node *value = yaml_get(section, users->v[i].key);
+        bind_error_add(
+            binding, value ? value->line : 0,
+            arena_printf(binding->arena, "basic_auth_users.%.*s", STR_ARG(users->v[i].key)),
+            STR("expected a bcrypt hash of the password; create one with: htpasswd -nBC 10 USER"));
     }
-    return true;
 }
 
 /* ---- Files ---- */
 
 /* Parses and binds a file. The result borrows strings from *doc, so the caller must copy them
  * before freeing it. */
-static bool parse_file(struct arena *arena, struct str text, struct notices *notices,
-                       const struct bind_type *type, void *out, const struct yaml_node **root,
-                       struct yaml_doc *doc, struct err *err)
+static bool parse_file(struct binding *binding, struct str text, const struct bind_type *type,
+                       void *out, const struct yaml_node **root, struct yaml_doc *doc,
+                       struct err *err)
 {
-    struct binding binding = { .arena = arena, .notices = notices };
     if (text.n > WEB_CONFIG_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "web configuration is larger than %d bytes",
                        WEB_CONFIG_BYTES_MAX);
     if (!yaml_parse(doc, text, err))
         return false;
     if (doc->has_more_documents)
-        notice_add(notices, NOTICE_WARNING, 1, NULL, 0,
+        notice_add(binding->notices, NOTICE_WARNING, 1, NULL, 0,
                    "Only the first YAML document is used. All settings after the separator --- are "
                    "ignored");
     *root = doc->root;
-    return bind_document(&binding, type, doc->root, out, err);
+    return bind_document(binding, type, doc->root, out, err);
 }
 
 static void copy_str(struct arena *arena, struct str *text)
@@ -392,11 +381,19 @@ bool web_config_parse(struct arena *arena, struct str text, struct str base,
     const struct yaml_node *root = NULL;
     *out = (struct web_config){ 0 };
 
-    bool ok = parse_file(arena, text, notices, &web_config_bind, out, &root, &doc, err) &&
-              headers_check(&out->http.headers, err) && users_check(&out->users, notices, err);
-    out->tls_enabled = ok && tls_is_configured(&out->tls);
-    ok = ok && (!out->tls_enabled || tls_check(&out->tls, err)) &&
-         access_config_check(out, root, notices, err);
+    struct binding binding = { .arena = arena, .notices = notices };
+    bool ok = parse_file(&binding, text, &web_config_bind, out, &root, &doc, err);
+    if (root) {
+        struct err problem = { 0 };
+        if (!headers_check(&out->http.headers, &problem))
+            report_section(&binding, root, STR("http_server_config"), &problem);
+        check_users(&binding, root, &out->users);
+        out->tls_enabled = !bind_failed(&binding, &out->tls) && tls_is_configured(&out->tls);
+        if (out->tls_enabled && !tls_check(&out->tls, &problem))
+            report_section(&binding, root, STR("tls_server_config"), &problem);
+        ok = bind_errors_check(&binding.errors, err);
+    }
+    ok = ok && access_config_check(out, root, notices, err);
 
     if (ok) {
         warn_about_unused_tls(out, root, notices);
@@ -420,8 +417,8 @@ static const struct bind cluster_fields[] = {
     BIND_POINTER(struct cluster_file, client, "tls_client_config",
                  "TLS settings for outgoing connections to peers.", &http_tls_config_bind),
 };
-const struct bind_type cluster_tls_config_bind = BIND_TYPE(
-    "cluster.TLSTransportConfig", struct cluster_file, cluster_fields, .title = "cluster TLS file");
+const struct bind_type cluster_tls_config_bind =
+    BIND_TYPE(struct cluster_file, cluster_fields, .title = "cluster TLS file");
 
 static void copy_client_tls(struct arena *arena, struct http_tls_config *config)
 {
@@ -458,7 +455,8 @@ bool cluster_tls_config_parse(struct arena *arena, struct str text, struct str b
     struct cluster_file file = { 0 };
     *out = (struct cluster_tls_config){ 0 };
 
-    bool ok = parse_file(arena, text, notices, &cluster_tls_config_bind, &file, &root, &doc, err) &&
+    struct binding binding = { .arena = arena, .notices = notices };
+    bool ok = parse_file(&binding, text, &cluster_tls_config_bind, &file, &root, &doc, err) &&
               cluster_check(&file, root, out, err);
     if (ok) {
         copy_server_tls(arena, &out->server);

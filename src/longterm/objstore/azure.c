@@ -18,8 +18,7 @@ static const struct bind reader_fields[] = {
              "Retries of a read.",
              .inactive = "accepted, but reads are retried like other requests"),
 };
-static const struct bind_type reader_bind =
-    BIND_TYPE("azure.ReaderConfig", struct azure_reader_config, reader_fields);
+static const struct bind_type reader_bind = BIND_TYPE(struct azure_reader_config, reader_fields);
 
 #define TIME(field_, doc_)                                                                         \
     BIND_SCALAR(struct azure_pipeline_config, field_##_ms, #field_, doc_, &duration_scalar)
@@ -30,7 +29,7 @@ static const struct bind pipeline_fields[] = {
     TIME(max_retry_delay, "The longest."),
 };
 static const struct bind_type pipeline_bind =
-    BIND_TYPE("azure.PipelineConfig", struct azure_pipeline_config, pipeline_fields);
+    BIND_TYPE(struct azure_pipeline_config, pipeline_fields);
 
 #define TEXT(field_, doc_)   BIND_STR(struct azure_config, field_, #field_, doc_)
 #define SECRET(field_, doc_) BIND_SECRET(struct azure_config, field_, #field_, doc_)
@@ -54,7 +53,7 @@ static const struct bind fields[] = {
                 &rest_http_bind),
     TEXT(msi_resource, "Accepted; tokens are always for storage."),
 };
-const struct bind_type azure_config_bind = BIND_TYPE("azure.Config", struct azure_config, fields);
+const struct bind_type azure_config_bind = BIND_TYPE(struct azure_config, fields);
 
 static bool check_config(const struct azure_config *config, struct err *err)
 {

@@ -14,7 +14,7 @@ static const struct bind top_fields[] = {
     BIND_TREE(struct top, config, "config", "Settings for the bucket type."),
     BIND_STR(struct top, prefix, "prefix", "Prefix of all object names."),
 };
-static const struct bind_type top_bind = BIND_TYPE("client.BucketConfig", struct top, top_fields);
+static const struct bind_type top_bind = BIND_TYPE(struct top, top_fields);
 
 struct filesystem_config {
     struct str directory;
@@ -22,7 +22,7 @@ struct filesystem_config {
 static const struct bind filesystem_fields[] = { BIND_STR(
     struct filesystem_config, directory, "directory", "The directory that holds the objects.") };
 static const struct bind_type filesystem_bind =
-    BIND_TYPE("filesystem.Config", struct filesystem_config, filesystem_fields);
+    BIND_TYPE(struct filesystem_config, filesystem_fields);
 
 struct objstore {
     struct arena arena;

@@ -35,8 +35,7 @@ static const struct bind http_fields[] = {
               "Do not request compressed responses.",
               .inactive = "accepted, but responses are never compressed"),
 };
-const struct bind_type rest_http_bind =
-    BIND_TYPE("exthttp.HTTPConfig", struct rest_http_config, http_fields);
+const struct bind_type rest_http_bind = BIND_TYPE(struct rest_http_config, http_fields);
 
 void rest_header(struct rest_request *request, struct str name, struct str value)
 {

@@ -18,15 +18,13 @@ static const struct bind sse_fields[] = {
     BIND_STR(struct s3_sse_config, encryption_key, "encryption_key",
              "The file with the key of SSE-C."),
 };
-static const struct bind_type sse_bind =
-    BIND_TYPE("s3.SSEConfig", struct s3_sse_config, sse_fields);
+static const struct bind_type sse_bind = BIND_TYPE(struct s3_sse_config, sse_fields);
 
 static const struct bind trace_fields[] = {
     BIND_BOOL(struct s3_trace_config, enable, "enable", "Trace requests.",
               .inactive = "accepted, but requests are not traced"),
 };
-static const struct bind_type trace_bind =
-    BIND_TYPE("s3.TraceConfig", struct s3_trace_config, trace_fields);
+static const struct bind_type trace_bind = BIND_TYPE(struct s3_trace_config, trace_fields);
 
 #define TEXT(field_, doc_, ...) BIND_STR(struct s3_config, field_, #field_, doc_, __VA_ARGS__)
 #define FLAG(field_, doc_, ...) BIND_BOOL(struct s3_config, field_, #field_, doc_, __VA_ARGS__)
@@ -59,7 +57,7 @@ static const struct bind fields[] = {
     BIND_I64(struct s3_config, max_retries, "max_retries",
              "Maximum number of retries of a request. 0 means 10."),
 };
-const struct bind_type s3_config_bind = BIND_TYPE("s3.Config", struct s3_config, fields);
+const struct bind_type s3_config_bind = BIND_TYPE(struct s3_config, fields);
 
 static bool check_sse(const struct s3_sse_config *sse, struct err *err)
 {
@@ -141,7 +139,7 @@ static const struct bind gcs_fields[] = {
     BIND_I64(struct gcs_config, max_retries, "max_retries",
              "Maximum number of retries of a request. 0 means 10."),
 };
-const struct bind_type gcs_config_bind = BIND_TYPE("gcs.Config", struct gcs_config, gcs_fields);
+const struct bind_type gcs_config_bind = BIND_TYPE(struct gcs_config, gcs_fields);
 
 struct s3_config s3_config_from_gcs(const struct gcs_config *config, struct str emulator)
 {

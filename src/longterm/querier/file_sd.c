@@ -97,7 +97,7 @@ static const struct bind tls_fields[] = {
     BIND_STR(struct client_tls, key_file, "key_file", "As --grpc-client-tls-key."),
     BIND_STR(struct client_tls, min_version, "min_version", "As --grpc-client-tls-min-version."),
 };
-static const struct bind_type tls_bind = BIND_TYPE("tls_config", struct client_tls, tls_fields);
+static const struct bind_type tls_bind = BIND_TYPE(struct client_tls, tls_fields);
 
 struct client {
     struct client_tls tls;
@@ -109,8 +109,7 @@ static const struct bind client_fields[] = {
     BIND_STR(struct client, compression, "compression", "As --grpc-compression.",
              .inactive = "requests to endpoints are not compressed"),
 };
-static const struct bind_type client_bind =
-    BIND_TYPE("client_config", struct client, client_fields);
+static const struct bind_type client_bind = BIND_TYPE(struct client, client_fields);
 
 struct entry {
     struct str address, service_config;
@@ -127,7 +126,7 @@ static const struct bind entry_fields[] = {
     BIND_OBJECT(struct entry, client, "client_config", "Client settings for this endpoint.",
                 &client_bind),
 };
-static const struct bind_type entry_bind = BIND_TYPE("endpoint", struct entry, entry_fields);
+static const struct bind_type entry_bind = BIND_TYPE(struct entry, entry_fields);
 
 struct entries {
     struct entry *v;
@@ -139,7 +138,7 @@ static const struct bind entries_fields[] = {
     BIND_OBJECT(struct entries, client, "default_client_config",
                 "Default client settings for all endpoints.", &client_bind),
 };
-static const struct bind_type entries_bind = BIND_TYPE("endpoints", struct entries, entries_fields);
+static const struct bind_type entries_bind = BIND_TYPE(struct entries, entries_fields);
 
 bool sd_files_add_endpoint(struct arena *arena, struct str address, bool is_strict, bool is_group,
                            struct endpoint_specs *to, struct err *err)

@@ -7,19 +7,18 @@
 #define FIELD(kind_, field_, doc_) kind_(struct azuread_identity, field_, #field_, doc_)
 #define CLIENT_ID                  FIELD(BIND_STR, client_id, "Client ID of the application or identity.")
 #define TENANT_ID                  FIELD(BIND_STR, tenant_id, "ID of the Microsoft Entra tenant.")
-#define IDENTITY(name_, go_name_, ...)                                                             \
+#define IDENTITY(name_, ...)                                                                       \
     static const struct bind name_##_fields[] = { __VA_ARGS__ };                                   \
-    static const struct bind_type name_##_bind =                                                   \
-        BIND_TYPE("azuread." go_name_, struct azuread_identity, name_##_fields)
+    static const struct bind_type name_##_bind = BIND_TYPE(struct azuread_identity, name_##_fields)
 
-IDENTITY(managed, "ManagedIdentityConfig", CLIENT_ID);
-IDENTITY(workload, "WorkloadIdentityConfig", CLIENT_ID, TENANT_ID,
+IDENTITY(managed, CLIENT_ID);
+IDENTITY(workload, CLIENT_ID, TENANT_ID,
          FIELD(BIND_STR, token_file_path,
                "Path of the federated token. The default is "
                "/var/run/secrets/azure/tokens/azure-identity-token."));
-IDENTITY(oauth, "OAuthConfig", CLIENT_ID, FIELD(BIND_SECRET, client_secret, "Secret."), TENANT_ID);
-IDENTITY(sdk, "SDKConfig", TENANT_ID);
-IDENTITY(certificate, "CertificateConfig", CLIENT_ID, TENANT_ID,
+IDENTITY(oauth, CLIENT_ID, FIELD(BIND_SECRET, client_secret, "Secret."), TENANT_ID);
+IDENTITY(sdk, TENANT_ID);
+IDENTITY(certificate, CLIENT_ID, TENANT_ID,
          FIELD(BIND_STR, certificate_path, "File of the certificate."),
          FIELD(BIND_STR, certificate_key_path,
                "File that contains the private key of the certificate."),
@@ -121,5 +120,4 @@ static bool azuread_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type azuread_config_bind =
-    BIND_TYPE("azuread.plain", struct azuread_config, azuread_fields, .title = "azuread",
-              .check = azuread_check);
+    BIND_TYPE(struct azuread_config, azuread_fields, .title = "azuread", .check = azuread_check);

@@ -75,8 +75,8 @@ static const struct bind queue_fields[] = {
               "Retry requests that get status 429."),
     QUEUE_TIME(sample_age_limit, "Samples older than this are dropped; 0 disables the limit."),
 };
-static const struct bind_type queue_bind = BIND_TYPE(
-    "config.QueueConfig", struct remote_queue_config, queue_fields, .title = "queue_config");
+static const struct bind_type queue_bind =
+    BIND_TYPE(struct remote_queue_config, queue_fields, .title = "queue_config");
 
 static const struct bind metadata_fields[] = {
     BIND_BOOL(struct remote_metadata_config, send, "send",
@@ -88,15 +88,14 @@ static const struct bind metadata_fields[] = {
              "Maximum number of metric families in one request.", .fallback = "2000"),
 };
 static const struct bind_type metadata_bind =
-    BIND_TYPE("config.MetadataConfig", struct remote_metadata_config, metadata_fields,
-              .title = "metadata_config");
+    BIND_TYPE(struct remote_metadata_config, metadata_fields, .title = "metadata_config");
 
 static const struct bind google_iam_fields[] = {
     BIND_STR(struct google_iam_config, credentials_file, "credentials_file",
              "Credentials file; if empty, the default credentials are used."),
 };
-static const struct bind_type google_iam_bind = BIND_TYPE(
-    "googleiam.Config", struct google_iam_config, google_iam_fields, .title = "google_iam");
+static const struct bind_type google_iam_bind =
+    BIND_TYPE(struct google_iam_config, google_iam_fields, .title = "google_iam");
 
 #define WRITE(kind_, field_, ...) kind_(struct remote_write_config, field_, #field_, __VA_ARGS__)
 
@@ -200,7 +199,7 @@ static bool write_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type remote_write_config_bind =
-    BIND_TYPE("config.plain", struct remote_write_config, write_fields, .title = "remote_write",
+    BIND_TYPE(struct remote_write_config, write_fields, .title = "remote_write",
               .check = write_check, .line_offset = offsetof(struct remote_write_config, line),
               .null_offset = offsetof(struct remote_write_config, is_null));
 
@@ -251,8 +250,7 @@ static const struct bind read_fields[] = {
     READ(BIND_STR, name, "Unique name of the endpoint in metrics and logs."),
     BIND_INLINE(struct remote_read_config, http, &http_client_config_inline_bind),
     READ(BIND_STR_MAP, required_matchers,
-         "Query the endpoint only for selectors that have these equality matchers.",
-         .go_type = "model.LabelSet"),
+         "Query the endpoint only for selectors that have these equality matchers."),
     READ(BIND_BOOL, filter_external_labels, "Add the external labels to queries as matchers.",
          .fallback = "true"),
 };
@@ -267,8 +265,8 @@ static bool read_check(struct binding *b, void *object, struct err *err)
 }
 
 const struct bind_type remote_read_config_bind =
-    BIND_TYPE("config.plain", struct remote_read_config, read_fields, .title = "remote_read",
-              .check = read_check, .line_offset = offsetof(struct remote_read_config, line),
+    BIND_TYPE(struct remote_read_config, read_fields, .title = "remote_read", .check = read_check,
+              .line_offset = offsetof(struct remote_read_config, line),
               .null_offset = offsetof(struct remote_read_config, is_null));
 
 bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base, struct arena *a,
@@ -373,8 +371,8 @@ static bool otlp_check(struct binding *b, void *object, struct err *err)
            err_wrap(err, "invalid '%s_resource_attributes'", all ? "ignore" : "promote");
 }
 
-const struct bind_type otlp_config_bind = BIND_TYPE("config.plain", struct otlp_config, otlp_fields,
-                                                    .title = "otlp", .check = otlp_check);
+const struct bind_type otlp_config_bind =
+    BIND_TYPE(struct otlp_config, otlp_fields, .title = "otlp", .check = otlp_check);
 
 bool otlp_config_finish(struct otlp_config *c, enum name_validation names, struct err *err)
 {

@@ -63,18 +63,16 @@ static bool alertmanager_check(struct binding *b, void *object, struct err *err)
                                     "empty or null Alertmanager alert relabeling rule", err);
 }
 
-static const struct bind_type alertmanager_bind =
-    BIND_TYPE("config.AlertmanagerConfig", struct alertmanager_config, alertmanager_fields,
-              .title = "alertmanager_config", .check = alertmanager_check,
-              .line_offset = offsetof(struct alertmanager_config, line),
-              .null_offset = offsetof(struct alertmanager_config, is_null));
+static const struct bind_type alertmanager_bind = BIND_TYPE(
+    struct alertmanager_config, alertmanager_fields, .title = "alertmanager_config",
+    .check = alertmanager_check, .line_offset = offsetof(struct alertmanager_config, line),
+    .null_offset = offsetof(struct alertmanager_config, is_null));
 
 static const struct bind alerting_fields[] = {
     BIND_RELABEL(struct alerting_config, alert_relabel, "alert_relabel_configs",
                  "Relabeling rules that apply to all alerts."),
     BIND_LIST(struct alerting_config, alertmanagers, "alertmanagers",
-              "Alertmanagers that receive the alerts.", &alertmanager_bind,
-              .go_type = "config.AlertmanagerConfigs"),
+              "Alertmanagers that receive the alerts.", &alertmanager_bind),
 };
 
 static bool alerting_check(struct binding *b, void *object, struct err *err)
@@ -85,9 +83,8 @@ static bool alerting_check(struct binding *b, void *object, struct err *err)
                                     "empty or null alert relabeling rule", err);
 }
 
-const struct bind_type alerting_config_bind =
-    BIND_TYPE("config.plain", struct alerting_config, alerting_fields, .title = "alerting",
-              .check = alerting_check);
+const struct bind_type alerting_config_bind = BIND_TYPE(
+    struct alerting_config, alerting_fields, .title = "alerting", .check = alerting_check);
 
 bool alerting_config_finish(struct alerting_config *c, enum name_validation names, struct str base,
                             struct arena *a, struct err *err)

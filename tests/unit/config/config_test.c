@@ -95,7 +95,7 @@ static void config_sections_enable_alertmanager_or_prometheus(void **state)
     assert_true(c->prometheus.present && !c->has_alertmanager);
     config_release(c);
     rejects("global: {scrape_interval: 5s, scrape_timeout: 6s}\nscrape_configs: []\n",
-            "global scrape timeout greater than scrape interval");
+            "line 1: global: global scrape timeout greater than scrape interval");
 }
 
 static void null_or_absent_global_section_uses_defaults(void **state)
@@ -115,27 +115,41 @@ static void null_or_absent_global_section_uses_defaults(void **state)
     }
 }
 
-static void first_config_error_is_reported(void **state)
+static void every_failed_check_across_sections_is_reported(void **state)
 {
     (void)state;
     rejects("global: {opsgenie_api_key: a, opsgenie_api_key_file: b}\nreceivers: [{name: r}, "
             "{name: r}]\n",
-            "at most one of opsgenie_api_key & opsgenie_api_key_file must be configured");
-    rejects("receivers: [{name: r}, {name: r}]\n", "notification config name \"r\" is not unique");
+            "line 1: global: at most one of opsgenie_api_key & opsgenie_api_key_file must be "
+            "configured\n"
+            "line 2: receivers: notification config name \"r\" is not unique\n"
+            "no routes provided");
+    rejects("receivers: [{name: r}, {name: r}]\n",
+            "line 1: receivers: notification config name \"r\" is not unique\n"
+            "no routes provided");
     rejects("receivers: [{name: r, slack_configs: [{}], webhook_configs: [~]}]\n",
-            "missing webhook config");
+            "line 1: receivers[0]: missing webhook config\n"
+            "line 1: receivers[0]: no Slack API URL nor App token set either inline or in a file\n"
+            "no routes provided");
     rejects("receivers: [{name: r, pushover_configs: [~], slack_configs: [{}]}]\n",
-            "no Slack API URL nor App token set either inline or in a file");
+            "line 1: receivers[0]: no Slack API URL nor App token set either inline or in a file\n"
+            "line 1: receivers[0]: missing pushover config\n"
+            "no routes provided");
     rejects(
         "route: {receiver: x, continue: true, mute_time_intervals: [a]}\nreceivers: [{name: r}]\n",
-        "root route must not have any mute time intervals");
+        "line 1: route: root route must not have any mute time intervals\n"
+        "line 1: route: cannot have continue in root route\n"
+        "line 1: route: undefined receiver \"x\" used in route\n"
+        "line 1: route: undefined time interval \"a\" used in route");
     rejects(
         "route: {receiver: x, continue: true, routes: [{receiver: y}]}\nreceivers: [{name: r}]\n",
-        "undefined receiver \"y\" used in route");
+        "line 1: route: cannot have continue in root route\n"
+        "line 1: route: undefined receiver \"x\" used in route\n"
+        "line 1: route: undefined receiver \"y\" used in route");
     rejects("route: {receiver: r, continue: true}\nreceivers: [{name: r}]\n",
-            "cannot have continue in root route");
+            "line 1: route: cannot have continue in root route");
     rejects("route: {receiver: r, routes: [~]}\nreceivers: [{name: r}]\n",
-            "empty or null route in routes");
+            "line 1: route: empty or null route in routes");
 }
 
 static void config_errors_name_their_line(void **state)
@@ -278,7 +292,8 @@ static void config_matcher_syntax_follows_the_feature_flag(void **state)
     config_release(c);
     assert_false(load_with("route: {receiver: r, group_by: ['\xc3\xa9']}\nreceivers: [{name: r}]\n",
                            &options, &c, NULL, &err));
-    assert_string_equal(err.text, "invalid label name \"\xc3\xa9\" in group_by list");
+    assert_string_equal(err.text,
+                        "line 1: route: invalid label name \"\xc3\xa9\" in group_by list");
     notices_deinit(&notices);
 }
 
@@ -290,31 +305,44 @@ static void config_error_has_its_line_and_field(void **state)
     } cases[] = {
         { "route:\n  receiver: r\n  routes:\n  - receiver: r\n  - group_wait: 5x\nreceivers: "
           "[{name: r}]\n",
-          "line 5: route.routes[1].group_wait: unknown unit \"x\" in duration \"5x\"" },
+          "line 5: route.routes[1].group_wait: unknown unit \"x\" in duration \"5x\"; expected a "
+          "duration such as 30s or 1h30m" },
         { "route: {receiver: r}\nreceivers:\n- name: r\n  webhook_configs:\n  - {url: 'ftp://x'}\n",
           "line 5: receivers[0].webhook_configs[0].url: invalid URL: unsupported scheme \"ftp\" "
           "for URL" },
         { "route:\n  receiver: other\nreceivers: [{name: r}]\n",
-          "line 2: undefined receiver \"other\" used in route" },
+          "line 2: route: undefined receiver \"other\" used in route" },
         { "receivers:\n- name: r\n- name: r\nroute: {receiver: r}\n",
-          "line 3: notification config name \"r\" is not unique" },
+          "line 3: receivers[1]: notification config name \"r\" is not unique" },
     };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct notices notices;
-        struct config_options options = { 0 };
-        struct config *c;
-        struct err err;
-        struct buf text = { 0 };
-        notices_init(&notices);
-        assert_false(load_with(cases[i].text, &options, &c, &notices, &err));
-        assert_int_equal(notices.n, 1);
-        assert_int_equal(notices.v[0].kind, NOTICE_LOCATION);
-        notice_write(&text, &notices.v[0]);
-        assert_string_equal(text.p, cases[i].place);
-        assert_true(str_ends(buf_view(&text), err_text(&err)));
-        buf_deinit(&text);
-        notices_deinit(&notices);
-    }
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        rejects(cases[i].text, cases[i].place);
+}
+
+static void config_errors_of_all_stages_are_reported_once(void **state)
+{
+    (void)state;
+    rejects("route:\n"
+            "  receiver: nobody\n"
+            "  group_by: job\n"
+            "receivers:\n"
+            "- name: r\n"
+            "  webhook_configs: [{ulr: 'http://h/'}]\n"
+            "  email_configs: [{to: a@b}]\n"
+            "scrape_configs:\n"
+            "- {job_name: a, sample_limit: many}\n"
+            "- {job_name: a}\n",
+            "line 3: route.group_by: expected a list of strings, got a string\n"
+            "line 6: receivers[0].webhook_configs[0].ulr: unknown key; did you mean url?\n"
+            "line 9: scrape_configs[0].sample_limit: expected an integer, got a string\n"
+            "line 7: receivers[0].email_configs[0]: no global SMTP smarthost set\n"
+            "line 2: route: undefined receiver \"nobody\" used in route\n"
+            "line 10: scrape_configs[1]: found multiple scrape configs with job name \"a\", first "
+            "found in line 9");
+    rejects("route: {receiver: r}\nrecievers: [{name: r}]\n",
+            "line 2: recievers: unknown key; did you mean receivers?");
+    rejects("route: {receiver: r}\nreceivers: [{nmae: r}]\n",
+            "line 2: receivers[0].nmae: unknown key; did you mean name?");
 }
 
 static void config_syntax_and_type_errors_have_their_line(void **state)
@@ -325,23 +353,10 @@ static void config_syntax_and_type_errors_have_their_line(void **state)
     } cases[] = {
         { "route:\n\treceiver: r\n",
           "line 2: invalid YAML: found character that cannot start any token" },
-        { "route:\n  receiver: r\n  colour: red\n",
-          "line 3: field colour not found in type config.plain" },
+        { "route:\n  receiver: r\n  colour: red\n", "line 3: route.colour: unknown key" },
     };
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct notices notices;
-        struct config *c;
-        struct err err = { 0 };
-        struct buf text = { 0 };
-        notices_init(&notices);
-        assert_false(load_with(cases[i].text, &(struct config_options){ 0 }, &c, &notices, &err));
-        assert_int_equal(notices.n, 1);
-        assert_int_equal(notices.v[0].kind, NOTICE_LOCATION);
-        notice_write(&text, &notices.v[0]);
-        assert_string_equal(text.p, cases[i].place);
-        buf_deinit(&text);
-        notices_deinit(&notices);
-    }
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++)
+        rejects(cases[i].text, cases[i].place);
 }
 
 static void config_settings_without_effect_produce_warnings(void **state)
@@ -504,7 +519,7 @@ static void config_key_beside_yaml_merge_extends_merged_value(void **state)
     shows(pagerduty, "    http_config:\n      follow_redirects");
     rejects("receivers: [{name: r}]\nroute: {receiver: r, routes: [{<<: {match: {a: b}}, match: "
             "{a: c}}]}\n",
-            "yaml: unmarshal errors:\n  line 2: key \"a\" already set in map");
+            "line 2: route.routes[0].match.a: the key is already set");
 }
 
 static void jira_custom_field_keys_are_strings(void **state)
@@ -536,7 +551,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(config_sections_enable_alertmanager_or_prometheus),
         cmocka_unit_test(null_or_absent_global_section_uses_defaults),
-        cmocka_unit_test(first_config_error_is_reported),
+        cmocka_unit_test(every_failed_check_across_sections_is_reported),
         cmocka_unit_test(config_errors_name_their_line),
         cmocka_unit_test(receivers_inherit_global_defaults),
         cmocka_unit_test(http_config_is_inherited_as_a_whole),
@@ -545,6 +560,7 @@ int main(void)
         cmocka_unit_test(jira_fields_accept_string_and_object_forms),
         cmocka_unit_test(config_matcher_syntax_follows_the_feature_flag),
         cmocka_unit_test(config_error_has_its_line_and_field),
+        cmocka_unit_test(config_errors_of_all_stages_are_reported_once),
         cmocka_unit_test(config_syntax_and_type_errors_have_their_line),
         cmocka_unit_test(config_settings_without_effect_produce_warnings),
         cmocka_unit_test(config_dump_loads_to_the_same_configuration),

@@ -64,7 +64,7 @@ static void load(void)
         if (!config_load(given(i), &options, &w.config, &w.notices, &err) ||
             (scenario_has("agent") &&
              !prometheus_config_check_agent(&w.config->prometheus, &err))) {
-            scenario_print("%u:%u: %s", err.line, err.column, err.text);
+            scenario_print("%s", err.text);
         } else if (scenario_has("alertmanager")) {
             config_dump(w.config, &dump);
             print_section(&dump, scenario_option("alertmanager"));

@@ -105,9 +105,9 @@ static void scrape_config_files_add_jobs(void **state)
     config_release(c);
     memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("scrape_configs:\n- {job_name: a}\n"));
     assert_null(load_from(memfs_fs(m), text, &err));
-    assert_string_equal(err.text, "\"/etc/prom/jobs/3.yml\": found multiple scrape configs with "
-                                  "job name \"a\", first found in "
-                                  "main config file");
+    assert_string_equal(err.text,
+                        "/etc/prom/jobs/3.yml:2: scrape_configs[0]: found multiple scrape configs "
+                        "with job name \"a\", first found in /etc/prom/prometheus.yml:2");
 
     /* The partly parsed file must be freed. */
     memfs_put(m, STR("/etc/prom/jobs/3.yml"), STR("[x\n"));
@@ -121,22 +121,29 @@ static void invalid_prometheus_configs_fail_with_upstream_errors(void **state)
 {
     (void)state;
     rejects("scrape_configs:\n- {job_name: a}\n- {job_name: a}\n", 3,
-            "found multiple scrape configs with job name \"a\"");
-    rejects("scrape_configs:\n-\n", 2, "empty or null scrape config section");
+            "/etc/prom/prometheus.yml:3: scrape_configs[1]: found multiple scrape configs with job "
+            "name \"a\", first found in /etc/prom/prometheus.yml:2");
+    rejects("scrape_configs:\n-\n", 2,
+            "/etc/prom/prometheus.yml:2: scrape_configs[0]: empty or null scrape config section");
     rejects("scrape_configs:\n- {job_name: a, scrape_interval: 5s, scrape_timeout: 6s}\n", 2,
-            "scrape timeout greater than scrape interval for scrape config with job name \"a\"");
-    rejects("rule_files: ['a/*/b.yml']\n", 0, "invalid rule file path \"a/*/b.yml\"");
+            "/etc/prom/prometheus.yml:2: scrape_configs[0]: scrape timeout greater than scrape "
+            "interval for scrape config with job name \"a\"");
+    rejects("rule_files: ['a/*/b.yml']\n", 1,
+            "/etc/prom/prometheus.yml:1: rule_files: invalid rule file path \"a/*/b.yml\"");
     rejects(
         "scrape_configs:\n- job_name: a\n  relabel_configs:\n  - {action: keepequal, regex: (.*), "
         "target_label: b}\n",
         4,
-        "keepequal action requires only 'source_labels' and `target_label`, and no other fields");
+        "/etc/prom/prometheus.yml:4: scrape_configs[0].relabel_configs[0]: keepequal action "
+        "requires only 'source_labels' and `target_label`, and no other fields");
     rejects("scrape_configs:\n- job_name: a\n  static_configs: [{targets: ['http://x']}]\n", 3,
-            "\"http://x\" is not a valid hostname");
+            "/etc/prom/prometheus.yml:3: scrape_configs[0]: \"http://x\" is not a valid hostname");
     rejects("remote_write:\n- {url: 'http://a', name: x}\n- {url: 'http://a', name: x}\n", 3,
-            "found multiple remote write configs with job name \"x\"");
+            "/etc/prom/prometheus.yml:3: remote_write[1]: found multiple remote write configs with "
+            "job name \"x\"");
     rejects("alerting:\n  alertmanagers:\n  - {api_version: v1}\n", 3,
-            "expected Alertmanager api version to be one of [v2] but got v1");
+            "/etc/prom/prometheus.yml:3: alerting.alertmanagers[0].api_version: expected "
+            "Alertmanager api version to be one of [v2] but got v1");
 }
 
 static void remote_write_disables_http2_by_default(void **state)
@@ -223,9 +230,11 @@ static void empty_config_values_are_dumped_like_upstream(void **state)
     shows("storage: {exemplars: {max_exemplars: 0}}\n", "  exemplars: {}\n");
     shows("rule_files: []\ntracing: {endpoint: e, tls_config: {ca_file: ca}}\n",
           "ca_file: /etc/prom/ca\n");
-    rejects(JOB("tls_config: {min_version: ''}"), 1, "unknown TLS version: ");
+    rejects(JOB("tls_config: {min_version: ''}"), 1,
+            "/etc/prom/prometheus.yml:1: scrape_configs[0].tls_config.min_version: unknown TLS "
+            "version: ; expected one of TLS10, TLS11, TLS12, TLS13");
     rejects("remote_read: [{url: 'http://a', required_matchers: {'': a}}]\n", 1,
-            "\"\" is not a valid label name");
+            "/etc/prom/prometheus.yml:1: remote_read[0]: \"\" is not a valid label name");
 }
 
 static void consul_sd_config_dump_with_password_can_be_loaded(void **state)

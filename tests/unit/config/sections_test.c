@@ -26,7 +26,7 @@ static void print_job(const struct scrape_config *j)
         (unsigned long long)l->keep_dropped_targets, j->native_histograms,
         j->always_classic_histograms, j->classic_to_nhcb, j->extra_metrics, j->protocols_count,
         (int)j->protocols[0], j->validation == NAMES_LEGACY ? "legacy" : "utf8",
-        STR_ARG(name_escaping_text(j->escaping)), STR_ARG(j->failure_log_file),
+        STR_ARG(scrape_escaping_text(j->escaping)), STR_ARG(j->failure_log_file),
         show_path(&j->http));
 }
 
@@ -60,7 +60,7 @@ static void load_text(struct str text)
         print_sections(&c->prometheus);
         config_release(c);
     } else {
-        scenario_print("%u: %s", err.line, err.text);
+        scenario_print("%s", err.text);
     }
 }
 

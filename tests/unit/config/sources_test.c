@@ -113,16 +113,15 @@ static void tracing_null_sections_and_empty_configs_do_not_conflict(void **state
 static void config_error_names_the_file_that_causes_it(void **state)
 {
     (void)state;
-    assert_rejected(
-        ROUTE, "\nrule_file: []\n",
-        "/b/second.yml: yaml: unmarshal errors:\n"
-        "  line 2: field rule_file not found in type config.plain (did you mean rule_files?)");
+    assert_rejected(ROUTE, "\nrule_file: []\n",
+                    "/b/second.yml:2: rule_file: unknown key; did you mean rule_files?");
     assert_rejected("route: {receiver: x}\n", "receivers: [{name: r}]\n",
-                    "/a/first.yml: undefined receiver \"x\" used in route");
+                    "/a/first.yml:1: route: undefined receiver \"x\" used in route");
     assert_rejected("route: {receiver: r}\n", "receivers: [{name: r}, {name: r}]\n",
-                    "/b/second.yml: notification config name \"r\" is not unique");
+                    "/b/second.yml:1: receivers: notification config name \"r\" is not unique");
     assert_rejected("scrape_configs: [{job_name: j}, {job_name: j}]\n", ROUTE,
-                    "/a/first.yml: found multiple scrape configs with job name \"j\"");
+                    "/a/first.yml:1: scrape_configs: found multiple scrape configs with job name "
+                    "\"j\", first found in /a/first.yml:1");
 }
 
 static void config_warnings_are_reported_once_for_their_own_file(void **state)

@@ -77,8 +77,7 @@ static void null_sd_config_sections_are_rejected(void **state)
 static void sd_config_validation_matches_prometheus(void **state)
 {
     static const char *const cases[][2] = {
-        { "static_configs: [{targets: [a], x: 1}]",
-          "field x not found in type struct { Targets []string" },
+        { "static_configs: [{targets: [a], x: 1}]", "x: unknown key" },
         { "static_configs: [{targets: [a], labels: {'': x}}]", "\"\" is not a valid label name" },
         { "file_sd_configs: [{}]",
           "file service discovery config must contain at least one path name" },
@@ -101,7 +100,7 @@ static void sd_config_validation_matches_prometheus(void **state)
           "duplicated selector role: pod" },
         { "consul_sd_configs: [{token: a, authorization: {credentials: b}}]",
           "at most one of consul SD token, authorization, or oauth2" },
-        { "consult_sd_configs: []", "field consult_sd_configs not found in type" },
+        { "consult_sd_configs: []", "consult_sd_configs: unknown key" },
         { "dockerswarm_sd_configs: [{host: 'http://a', role: x}]",
           "invalid role x, expected tasks, services, or nodes" },
         { "ec2_sd_configs: [{filters: [{name: a}]}]",

@@ -429,7 +429,7 @@ static void needs(void)
     json_object_update_new(all, read_value(STR("{bearer_token: a, bearer_token_file: b}")));
     const char *of_http = outcome(scenario_word(1), encoded(all));
     scenario_print("two tokens: %s",
-                   strstr(of_http, "not found in type") ? "there is no http block" : of_http);
+                   strstr(of_http, "unknown key") ? "there is no http block" : of_http);
 }
 
 /* ---- Events ---- */

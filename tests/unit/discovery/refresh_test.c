@@ -6,7 +6,7 @@ struct config {
     struct provider_config common;
 };
 static const struct bind fields[] = { PROVIDER_REFRESH(struct config, "1m") };
-static struct discovery_kind kind = { PROVIDER_BIND("test", struct config, fields, "test", NULL),
+static struct discovery_kind kind = { PROVIDER_BIND(struct config, fields, "test", NULL),
                                       .name = "test" };
 
 static size_t requests_wanted;

@@ -321,7 +321,8 @@ static void route_errors_match_alertmanager(void **state)
         { "routes: [{routes: [{mute_time_intervals: [t, x]}]}]",
           "undefined time interval \"x\" used in route" },
         { "routes: [{mute_time_intervals: [x], active_time_intervals: [y]}]",
-          "undefined time interval \"y\" used in route" },
+          "undefined time interval \"y\" used in route\n"
+          "a.yml:1: route: undefined time interval \"x\" used in route" },
         { "match: {a: b}", "root route must not have any matchers" },
         { "mute_time_intervals: [t]", "root route must not have any mute time intervals" },
         { "active_time_intervals: [t]", "root route must not have any active time intervals" },

@@ -56,8 +56,7 @@ static bool all_check(struct binding *b, void *object, struct err *err)
                                 scenario_has("legacy") ? NAMES_LEGACY : NAMES_UTF8, err);
 }
 
-static const struct bind_type all_bind =
-    BIND_TYPE("main.plain", struct all, all_fields, .check = all_check);
+static const struct bind_type all_bind = BIND_TYPE(struct all, all_fields, .check = all_check);
 
 static struct {
     struct memfs *fs;

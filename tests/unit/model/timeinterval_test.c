@@ -31,9 +31,9 @@ static void time_interval_errors_match_alertmanager(void **state)
     error_is(interval_parse_days_of_month, "-1:5",
              "end day must be negative if start day is negative");
     error_is(interval_parse_days_of_month, "28:-1", "end day -1 is always before start day 28");
-    error_is(interval_parse_days_of_month, "X", "strconv.Atoi: parsing \"x\": invalid syntax");
+    error_is(interval_parse_days_of_month, "X", "expected an integer, got \"x\"");
     error_is(interval_parse_days_of_month, "99999999999999999999",
-             "strconv.Atoi: parsing \"99999999999999999999\": value out of range");
+             "expected an integer, got \"99999999999999999999\"");
     error_is(interval_parse_months, "Jan", "jan is not a valid month");
     error_is(interval_parse_months, "May:13:1", "couldn't parse range may:13:1, invalid format");
     error_is(interval_parse_months, "may:JANUARY", "end month january is before start month may");

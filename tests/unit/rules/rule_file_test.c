@@ -86,28 +86,29 @@ static void every_rule_file_error_is_reported_with_its_position(void **state)
     (void)state;
     rejects("groups:\n- name: a\n  rules:\n  - {record: x, expr: 'sum('}\n  - {alert: y, expr: up, "
             "annotations: {s: '{{ $x }}'}}\n",
-            "4:23: group \"a\", rule 1, \"x\": could not parse expression: 1:5: parse error: "
-            "unclosed left parenthesis|"
-            "group \"a\", rule 2, \"y\": annotation \"s\": template: __alert_y:1: undefined "
-            "variable \"$x\"");
+            "line 4: groups[0].rules[0].expr: rule \"x\": could not parse expression: 1:5: parse "
+            "error: unclosed left parenthesis|line 5: groups[0].rules[1].annotations: rule \"y\": "
+            "\"s\": template: __alert_y:1: undefined variable \"$x\"");
     rejects("groups:\n- name: a\n  rules: [{expr: up}]\n- name: a\n",
-            "0:0: 0:0: group \"a\", rule 1, \"\": one of 'record' or 'alert' must be set|"
-            "0:0: groupname: \"a\" is repeated in the same file");
+            "line 3: groups[0].rules[0].alert: one of 'record' or 'alert' must be set|line 4: "
+            "groups[1].name: \"a\" is repeated in the same file");
     rejects("groups:\n- name: a\n  rules: [{record: 'x{}', expr: up, for: 1m, labels: {__name__: "
             "y}}]\n",
-            "3:20: group \"a\", rule 1, \"x{}\": invalid field 'for' in recording rule|"
-            "3:20: group \"a\", rule 1, \"x{}\": braces present in the recording rule name; should "
-            "it be in expr?: x{}|"
-            "group \"a\", rule 1, \"x{}\": invalid label name: __name__");
-    rejects("groups:\n- nam: a\n", "yaml: unmarshal errors:\n  line 2: field nam not found in type "
-                                   "rulefmt.RuleGroup (did you mean name?)");
+            "line 3: groups[0].rules[0].for: rule \"x{}\": invalid field 'for' in recording "
+            "rule|line 3: groups[0].rules[0].record: rule \"x{}\": braces present in the recording "
+            "rule name; should it be in expr?: x{}|line 3: groups[0].rules[0].labels: rule "
+            "\"x{}\": invalid label name: __name__");
+    rejects("groups:\n- nam: a\n", "line 2: groups[0].nam: unknown key; did you mean name?");
 }
 
-static void rule_file_error_in_both_parser_passes_is_reported_twice(void **state)
+static void rule_file_errors_of_both_passes_are_reported_once(void **state)
 {
     (void)state;
-    rejects("groups:\n- name: a\n  interval: 5\n",
-            "not a valid duration string: \"5\"|not a valid duration string: \"5\"");
+    rejects("groups:\n- name: a\n  interval: 5\n  rules: [{alert: A, fro: 1m, expr: (}]\n",
+            "line 3: groups[0].interval: not a valid duration string: \"5\"; expected a duration "
+            "such as 30s or 1h30m|line 4: groups[0].rules[0].fro: unknown key; did you mean "
+            "for?|line 4: groups[0].rules[0].expr: rule \"A\": could not parse expression: 1:2: "
+            "parse error: unclosed left parenthesis");
 }
 
 static void rule_file_nulls_are_ignored_and_extra_documents_detected(void **state)
@@ -176,8 +177,8 @@ static void rule_file_errors_are_bounded(void **state)
 {
     (void)state;
     assert_int_equal(
-        errors_of("groups:\n- name: g\n  rules:\n", "alert: A", RULE_FILE_ERRORS_MAX + 1, &options),
-        RULE_FILE_ERRORS_MAX);
+        errors_of("groups:\n- name: g\n  rules:\n", "alert: A", BIND_ERRORS_MAX + 1, &options),
+        BIND_ERRORS_MAX);
 }
 
 /* An expression that fails to compile uses an eighth of the total budget. */
@@ -197,7 +198,7 @@ int main(void)
         cmocka_unit_test(parsed_rule_file_converts_to_rule_group_definitions),
         cmocka_unit_test(ruler_groups_accept_partial_response_strategy),
         cmocka_unit_test(every_rule_file_error_is_reported_with_its_position),
-        cmocka_unit_test(rule_file_error_in_both_parser_passes_is_reported_twice),
+        cmocka_unit_test(rule_file_errors_of_both_passes_are_reported_once),
         cmocka_unit_test(rule_file_nulls_are_ignored_and_extra_documents_detected),
         cmocka_unit_test(unknown_rule_file_fields_can_be_ignored),
         cmocka_unit_test(rule_group_labels_merge_and_negative_limit_is_ignored),

@@ -53,7 +53,7 @@ static void expect(const char *const (*cases)[3], size_t n)
             show_job(&got, c->prometheus.jobs[0]);
             config_release(c);
         } else {
-            buf_printf(&got, "%u: %s", err.line, err.text);
+            buf_printf(&got, "%s", err.text);
         }
         assert_string_equal(got.p, cases[i][2]);
         buf_deinit(&text);
@@ -114,28 +114,42 @@ static void invalid_scrape_job_is_rejected_with_line_number(void **state)
 {
     (void)state;
     static const char *const cases[][3] = {
-        { "", "scrape_timeout: 61s", "3: scrape timeout greater than scrape interval" OF_JOB },
-        { "", "scrape_protocols: []", "3: scrape_protocols cannot be empty" OF_JOB },
+        { "", "scrape_timeout: 61s",
+          "/etc/tocsin.yml:3: scrape_configs[0]: scrape timeout greater than scrape "
+          "interval" OF_JOB },
+        { "", "scrape_protocols: []",
+          "/etc/tocsin.yml:3: scrape_configs[0]: scrape_protocols cannot be empty" OF_JOB },
         { "", "scrape_protocols: [prometheusproto]",
-          "3: scrape_protocols: unknown scrape protocol prometheusproto" SUPPORTED OF_JOB },
+          "/etc/tocsin.yml:3: scrape_configs[0]: scrape_protocols: unknown scrape protocol "
+          "prometheusproto" SUPPORTED OF_JOB },
         { "", "scrape_protocols: [PrometheusProto, prometheusproto]",
-          "3: duplicated protocol in scrape_protocols, got [PrometheusProto "
+          "/etc/tocsin.yml:3: scrape_configs[0]: duplicated protocol in scrape_protocols, got "
+          "[PrometheusProto "
           "prometheusproto]" OF_JOB },
         { "", "fallback_scrape_protocol: x",
-          "3: invalid fallback_scrape_protocol" OF_JOB ": unknown scrape protocol x" SUPPORTED },
-        { "metric_name_escaping_scheme: x", "", "3: unknown global" ESCAPINGS },
-        { "", "metric_name_escaping_scheme: x", "3: unknown scrape config" ESCAPINGS },
+          "/etc/tocsin.yml:3: scrape_configs[0]: invalid fallback_scrape_protocol" OF_JOB
+          ": unknown scrape protocol x" SUPPORTED },
+        { "metric_name_escaping_scheme: x", "",
+          "/etc/tocsin.yml:3: scrape_configs[0]: unknown global" ESCAPINGS },
+        { "", "metric_name_escaping_scheme: x",
+          "/etc/tocsin.yml:3: scrape_configs[0]: unknown scrape config" ESCAPINGS },
         { LEGACY, "metric_name_escaping_scheme: allow-utf-8",
-          "3: utf8 metric names requested but validation scheme is not set to UTF8" },
+          "/etc/tocsin.yml:3: scrape_configs[0]: utf8 metric names requested but validation scheme "
+          "is not set to UTF8" },
         { "", "relabel_configs: [null]",
-          "4: empty or null target relabeling rule in scrape config" },
+          "/etc/tocsin.yml:4: scrape_configs[0]: empty or null target relabeling rule in scrape "
+          "config" },
         { "", "metric_relabel_configs: [null]",
-          "4: empty or null metric relabeling rule in scrape config" },
+          "/etc/tocsin.yml:4: scrape_configs[0]: empty or null metric relabeling rule in scrape "
+          "config" },
         { LEGACY, "relabel_configs: [{target_label: a.b}]",
-          "4: \"a.b\" is invalid 'target_label' for replace action" },
+          "/etc/tocsin.yml:4: scrape_configs[0].relabel_configs[0]: \"a.b\" is invalid "
+          "'target_label' for replace action" },
         { LEGACY, "metric_relabel_configs: [{target_label: a.b}]",
-          "4: \"a.b\" is invalid 'target_label' for replace action" },
-        { "", "static_configs: [{targets: [a/b]}]", "4: \"a/b\" is not a valid hostname" },
+          "/etc/tocsin.yml:4: scrape_configs[0].metric_relabel_configs[0]: \"a.b\" is invalid "
+          "'target_label' for replace action" },
+        { "", "static_configs: [{targets: [a/b]}]",
+          "/etc/tocsin.yml:4: scrape_configs[0]: \"a/b\" is not a valid hostname" },
         { "", "static_configs: [{targets: [a/b]}], relabel_configs: [{target_label: a}]", USUAL },
     };
     expect(cases, ARRAY_LEN(cases));

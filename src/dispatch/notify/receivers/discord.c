@@ -94,8 +94,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type discord_type = {
-    .bind = RECEIVER_TYPE("discord.plain", struct discord_config, fields,
-                          .title = "discord_configs", .check = check),
+    .bind =
+        RECEIVER_TYPE(struct discord_config, fields, .title = "discord_configs", .check = check),
     .name = "discord",
     .finish = receiver_finish_http,
     .step = step,

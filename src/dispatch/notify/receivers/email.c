@@ -49,8 +49,8 @@ static const struct bind threading_fields[] = {
     BIND_STR(struct email_threading, thread_by_date, "thread_by_date",
              "Start a new thread each day (daily) or never (none)."),
 };
-static const struct bind_type threading_bind = BIND_TYPE(
-    "config.ThreadingConfig", struct email_threading, threading_fields, .title = "threading");
+static const struct bind_type threading_bind =
+    BIND_TYPE(struct email_threading, threading_fields, .title = "threading");
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct email_config, "false"),
@@ -418,8 +418,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type email_type = {
-    .bind = RECEIVER_TYPE("config.plain", struct email_config, fields, .title = "email_configs",
-                          .check = check),
+    .bind = RECEIVER_TYPE(struct email_config, fields, .title = "email_configs", .check = check),
     .name = "email",
     .finish = finish,
     .step = step,

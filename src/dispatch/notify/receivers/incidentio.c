@@ -144,8 +144,8 @@ static void list_files(struct send_attempt *attempt)
 }
 
 const struct receiver_type incidentio_type = {
-    .bind = RECEIVER_TYPE("incidentio.plain", struct incidentio_config, fields,
-                          .title = "incidentio_configs", .check = check),
+    .bind = RECEIVER_TYPE(struct incidentio_config, fields, .title = "incidentio_configs",
+                          .check = check),
     .name = "incidentio",
     .finish = receiver_finish_http,
     .step = step,

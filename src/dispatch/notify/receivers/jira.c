@@ -52,11 +52,10 @@ static enum bind_result field_short(struct binding *b, const struct yaml_node *n
     }
 static const struct bind summary_fields[] = FIELD_ENTRIES("summary");
 static const struct bind description_fields[] = FIELD_ENTRIES("description");
-static const struct bind_type summary_bind =
-    BIND_TYPE("jira.plain", struct jira_field_config, summary_fields, .title = "summary",
-              .parse_short = field_short);
+static const struct bind_type summary_bind = BIND_TYPE(
+    struct jira_field_config, summary_fields, .title = "summary", .parse_short = field_short);
 static const struct bind_type description_bind =
-    BIND_TYPE("jira.plain", struct jira_field_config, description_fields, .title = "description",
+    BIND_TYPE(struct jira_field_config, description_fields, .title = "description",
               .parse_short = field_short);
 
 static const struct bind fields[] = {
@@ -86,7 +85,7 @@ static const struct bind fields[] = {
     BIND_SCALAR(struct jira_config, reopen_duration_ms, "reopen_duration",
                 "How long after its resolution an issue can be reopened.", &duration_scalar),
     BIND_TREE(struct jira_config, fields, "fields", "Further fields of the issue.",
-              .templated = true, .go_type = "map[string]interface {}"),
+              .templated = true, .is_mapping = true),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -515,8 +514,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type jira_type = {
-    .bind = RECEIVER_TYPE("jira.plain", struct jira_config, fields, .title = "jira_configs",
-                          .check = check),
+    .bind = RECEIVER_TYPE(struct jira_config, fields, .title = "jira_configs", .check = check),
     .name = "jira",
     .reads_success = true,
     .finish = finish,

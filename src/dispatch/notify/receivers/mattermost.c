@@ -48,7 +48,7 @@ static const struct bind field_fields[] = {
     BIND_TRISTATE(struct mattermost_field, is_short, "short", "Side by side with others."),
 };
 static const struct bind_type field_bind =
-    BIND_TYPE("mattermost.plain", struct mattermost_field, field_fields, .title = "fields");
+    BIND_TYPE(struct mattermost_field, field_fields, .title = "fields");
 
 #define ATTACHMENT(kind_, field_, ...)                                                             \
     kind_(struct mattermost_attachment, field_, #field_, __VA_ARGS__)
@@ -62,22 +62,21 @@ static const struct bind attachment_fields[] = {
     ATTACHMENT(BIND_STR, author_icon, "Picture of the author.", .templated = true),
     ATTACHMENT(BIND_STR, title, "Title.", .templated = true),
     ATTACHMENT(BIND_STR, title_link, "Link of the title.", .templated = true),
-    ATTACHMENT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
-               .go_type = "[]*mattermost.MattermostField"),
+    ATTACHMENT(BIND_LIST, fields, "Table of titles and values.", &field_bind),
     ATTACHMENT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
     ATTACHMENT(BIND_STR, footer, "Footer text.", .templated = true),
     ATTACHMENT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
     ATTACHMENT(BIND_STR, image_url, "URL of an image.", .templated = true),
 };
-static const struct bind_type attachment_bind = BIND_TYPE(
-    "mattermost.plain", struct mattermost_attachment, attachment_fields, .title = "attachments");
+static const struct bind_type attachment_bind =
+    BIND_TYPE(struct mattermost_attachment, attachment_fields, .title = "attachments");
 
 static const struct bind props_fields[] = {
     BIND_STR(struct mattermost_props, card, "card", "Markdown for the side bar.",
              .templated = true),
 };
-static const struct bind_type props_bind = BIND_TYPE(
-    "mattermost.MattermostProps", struct mattermost_props, props_fields, .title = "props");
+static const struct bind_type props_bind =
+    BIND_TYPE(struct mattermost_props, props_fields, .title = "props");
 
 static const struct bind priority_fields[] = {
     BIND_STR(struct mattermost_priority, priority, "priority", "standard, important or urgent.",
@@ -88,8 +87,7 @@ static const struct bind priority_fields[] = {
               "Repeat until read; urgent only."),
 };
 static const struct bind_type priority_bind =
-    BIND_TYPE("mattermost.MattermostPriority", struct mattermost_priority, priority_fields,
-              .title = "priority");
+    BIND_TYPE(struct mattermost_priority, priority_fields, .title = "priority");
 
 #define FIELD(kind_, field_, ...) kind_(struct mattermost_config, field_, #field_, __VA_ARGS__)
 #define FLAT(kind_, field_, ...)  kind_(struct mattermost_config, flat.field_, #field_, __VA_ARGS__)
@@ -115,8 +113,7 @@ static const struct bind fields[] = {
     FLAT(BIND_STR, title, "Title.", .templated = true, .fallback = TEMPLATE("title")),
     FLAT(BIND_STR, title_link, "Link of the title.", .templated = true,
          .fallback = TEMPLATE("titlelink")),
-    FLAT(BIND_LIST, fields, "Table of titles and values.", &field_bind,
-         .go_type = "[]*mattermost.MattermostField"),
+    FLAT(BIND_LIST, fields, "Table of titles and values.", &field_bind),
     FLAT(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
     FLAT(BIND_STR, footer, "Footer text.", .templated = true),
     FLAT(BIND_STR, footer_icon, "Picture of the footer.", .templated = true),
@@ -124,7 +121,7 @@ static const struct bind fields[] = {
     FIELD(BIND_STR, icon_url, "URL of the sender's picture.", .templated = true),
     FIELD(BIND_STR, icon_emoji, "Emoji as the sender's picture.", .templated = true),
     FIELD(BIND_LIST, attachments, "Attachments, instead of the one that the fields above make.",
-          &attachment_bind, .go_type = "[]*mattermost.MattermostAttachment"),
+          &attachment_bind),
     FIELD(BIND_STR, type, "Type of the post.", .templated = true),
     FIELD(BIND_POINTER, props, "Properties of the post.", &props_bind),
     FIELD(BIND_POINTER, priority, "Priority of the post.", &priority_bind),
@@ -260,8 +257,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type mattermost_type = {
-    .bind = RECEIVER_TYPE("mattermost.plain", struct mattermost_config, fields,
-                          .title = "mattermost_configs", .check = check),
+    .bind = RECEIVER_TYPE(struct mattermost_config, fields, .title = "mattermost_configs",
+                          .check = check),
     .name = "mattermost",
     .finish = finish,
     .step = step,

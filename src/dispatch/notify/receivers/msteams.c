@@ -62,8 +62,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type msteams_type = {
-    .bind = RECEIVER_TYPE("msteams.plain", struct msteams_config, fields,
-                          .title = "msteams_configs", .check = check),
+    .bind =
+        RECEIVER_TYPE(struct msteams_config, fields, .title = "msteams_configs", .check = check),
     .name = "msteams",
     .finish = receiver_finish_http,
     .step = step,

@@ -79,8 +79,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type msteamsv2_type = {
-    .bind = RECEIVER_TYPE("msteamsv2.plain", struct msteamsv2_config, fields,
-                          .title = "msteamsv2_configs", .check = check),
+    .bind = RECEIVER_TYPE(struct msteamsv2_config, fields, .title = "msteamsv2_configs",
+                          .check = check),
     .name = "msteamsv2",
     .finish = finish,
     .step = step,

@@ -36,8 +36,7 @@ static const struct bind responder_fields[] = {
              .templated = true),
 };
 static const struct bind_type responder_bind =
-    BIND_TYPE("opsgenie.OpsGenieConfigResponder", struct opsgenie_responder, responder_fields,
-              .title = "responders");
+    BIND_TYPE(struct opsgenie_responder, responder_fields, .title = "responders");
 
 static const struct bind fields[] = {
     RECEIVER_SEND_RESOLVED(struct opsgenie_config, "true"),
@@ -59,8 +58,7 @@ static const struct bind fields[] = {
     BIND_STR(struct opsgenie_config, entity, "entity", "Entity that the alert relates to.",
              .templated = true),
     BIND_LIST(struct opsgenie_config, responders, "responders",
-              "Teams, users, escalations and schedules to notify.", &responder_bind,
-              .go_type = "[]opsgenie.OpsGenieConfigResponder"),
+              "Teams, users, escalations and schedules to notify.", &responder_bind),
     BIND_STR(struct opsgenie_config, actions, "actions", "Actions, separated by commas.",
              .templated = true),
     BIND_STR(struct opsgenie_config, tags, "tags", "Tags, separated by commas.", .templated = true),
@@ -350,8 +348,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type opsgenie_type = {
-    .bind = RECEIVER_TYPE("opsgenie.plain", struct opsgenie_config, fields,
-                          .title = "opsgenie_configs", .check = check),
+    .bind =
+        RECEIVER_TYPE(struct opsgenie_config, fields, .title = "opsgenie_configs", .check = check),
     .name = "opsgenie",
     .finish = finish,
     .step = step,

@@ -81,14 +81,14 @@ static const struct bind image_fields[] = {
     BIND_STR(struct pagerduty_image, href, "href", "Link of the image.", .templated = true),
 };
 static const struct bind_type image_bind =
-    BIND_TYPE("pagerduty.PagerdutyImage", struct pagerduty_image, image_fields, .title = "images");
+    BIND_TYPE(struct pagerduty_image, image_fields, .title = "images");
 
 static const struct bind link_fields[] = {
     BIND_STR(struct pagerduty_link, href, "href", "URL.", .templated = true),
     BIND_STR(struct pagerduty_link, text, "text", "Text of the link.", .templated = true),
 };
 static const struct bind_type link_bind =
-    BIND_TYPE("pagerduty.PagerdutyLink", struct pagerduty_link, link_fields, .title = "links");
+    BIND_TYPE(struct pagerduty_link, link_fields, .title = "links");
 
 /* ---- The receiver ---- */
 
@@ -110,12 +110,9 @@ static const struct bind fields[] = {
     BIND_STR(struct pagerduty_config, description, "description", "What the incident is about.",
              .templated = true, .fallback = "{{ template \"pagerduty.default.description\" .}}"),
     BIND_TREE(struct pagerduty_config, details, "details",
-              "Key and value pairs with further detail.", .templated = true,
-              .go_type = "map[string]interface {}"),
-    BIND_LIST(struct pagerduty_config, images, "images", "Images to attach.", &image_bind,
-              .go_type = "[]pagerduty.PagerdutyImage"),
-    BIND_LIST(struct pagerduty_config, links, "links", "Links to attach.", &link_bind,
-              .go_type = "[]pagerduty.PagerdutyLink"),
+              "Key and value pairs with further detail.", .templated = true, .is_mapping = true),
+    BIND_LIST(struct pagerduty_config, images, "images", "Images to attach.", &image_bind),
+    BIND_LIST(struct pagerduty_config, links, "links", "Links to attach.", &link_bind),
     BIND_STR(struct pagerduty_config, source, "source",
              "Location of the affected system. Defaults to `client`.", .templated = true),
     BIND_STR(struct pagerduty_config, severity, "severity", "Severity; `error` if absent.",
@@ -382,8 +379,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type pagerduty_type = {
-    .bind = RECEIVER_TYPE("pagerduty.plain", struct pagerduty_config, fields,
-                          .title = "pagerduty_configs", .check = check),
+    .bind = RECEIVER_TYPE(struct pagerduty_config, fields, .title = "pagerduty_configs",
+                          .check = check),
     .name = "pagerduty",
     .finish = finish,
     .step = step,

@@ -38,12 +38,11 @@ static const struct bind fields[] = {
              .fallback = "{{ if eq .Status \"firing\" }}2{{ else }}0{{ end }}"),
     BIND_SCALAR(struct pushover_config, retry_ns, "retry",
                 "How often an emergency is repeated to the user.", &go_duration_scalar,
-                .go_type = "pushover.duration", .fallback = "1m"),
+                .fallback = "1m"),
     BIND_SCALAR(struct pushover_config, expire_ns, "expire", "How long it is repeated.",
-                &go_duration_scalar, .go_type = "pushover.duration", .fallback = "1h"),
+                &go_duration_scalar, .fallback = "1h"),
     BIND_SCALAR(struct pushover_config, ttl_ns, "ttl",
-                "Time after which the message is deleted; 0 means never.", &go_duration_scalar,
-                .go_type = "pushover.duration"),
+                "Time after which the message is deleted; 0 means never.", &go_duration_scalar),
     BIND_BOOL(struct pushover_config, html, "html", "The message is HTML."),
     BIND_BOOL(struct pushover_config, monospace, "monospace", "Monospaced text."),
 };
@@ -140,8 +139,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type pushover_type = {
-    .bind = RECEIVER_TYPE("pushover.plain", struct pushover_config, fields,
-                          .title = "pushover_configs", .check = check),
+    .bind =
+        RECEIVER_TYPE(struct pushover_config, fields, .title = "pushover_configs", .check = check),
     .name = "pushover",
     .finish = receiver_finish_http,
     .step = step,

@@ -45,8 +45,7 @@ static const struct bind field_fields[] = {
     BIND_STR(struct rocketchat_field, value, "value", "Value.", .templated = true, .always = true),
 };
 static const struct bind_type field_bind =
-    BIND_TYPE("rocketchat.RocketchatAttachmentField", struct rocketchat_field, field_fields,
-              .title = "fields");
+    BIND_TYPE(struct rocketchat_field, field_fields, .title = "fields");
 
 static const struct bind action_fields[] = {
     BIND_STR(struct rocketchat_action, type, "type", "Kind of action; button.", .templated = true,
@@ -70,8 +69,7 @@ static const struct bind action_fields[] = {
              .always = true),
 };
 static const struct bind_type action_bind =
-    BIND_TYPE("rocketchat.RocketchatAttachmentAction", struct rocketchat_action, action_fields,
-              .title = "actions");
+    BIND_TYPE(struct rocketchat_action, action_fields, .title = "actions");
 
 #define FIELD(kind_, field_, ...) kind_(struct rocketchat_config, field_, #field_, __VA_ARGS__)
 
@@ -91,8 +89,7 @@ static const struct bind fields[] = {
     FIELD(BIND_STR, title_link, "Link of the title.", .templated = true,
           .fallback = TEMPLATE("titlelink")),
     FIELD(BIND_STR, text, "Text.", .templated = true, .fallback = TEMPLATE("text")),
-    FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind,
-          .go_type = "[]*rocketchat.RocketchatAttachmentField"),
+    FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind),
     FIELD(BIND_BOOL, short_fields, "Whether fields are shown side by side by default.",
           .always = true),
     FIELD(BIND_STR, emoji, "Emoji as the sender's picture.", .templated = true,
@@ -102,8 +99,7 @@ static const struct bind fields[] = {
     FIELD(BIND_STR, image_url, "URL of an image.", .templated = true),
     FIELD(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
     FIELD(BIND_BOOL, link_names, "Turn names into links; never sent, as upstream.", .always = true),
-    FIELD(BIND_LIST, actions, "Buttons.", &action_bind,
-          .go_type = "[]*rocketchat.RocketchatAttachmentAction"),
+    FIELD(BIND_LIST, actions, "Buttons.", &action_bind),
 };
 
 static bool check(struct binding *b, void *object, struct err *err)
@@ -265,8 +261,8 @@ static void list_files(struct send_attempt *attempt)
 }
 
 const struct receiver_type rocketchat_type = {
-    .bind = RECEIVER_TYPE("rocketchat.plain", struct rocketchat_config, fields,
-                          .title = "rocketchat_configs", .check = check),
+    .bind = RECEIVER_TYPE(struct rocketchat_config, fields, .title = "rocketchat_configs",
+                          .check = check),
     .name = "rocketchat",
     .reads_success = true,
     .finish = finish,

@@ -54,7 +54,7 @@ static const struct bind field_fields[] = {
         "Whether the field is shown next to other short fields. Defaults to short_fields."),
 };
 static const struct bind_type field_bind =
-    BIND_TYPE("config.plain", struct slack_field, field_fields, .title = "fields");
+    BIND_TYPE(struct slack_field, field_fields, .title = "fields");
 
 static const struct bind confirm_fields[] = {
     BIND_STR(struct slack_confirmation, text, "text", "Question.", .templated = true,
@@ -67,7 +67,7 @@ static const struct bind confirm_fields[] = {
              .templated = true),
 };
 static const struct bind_type confirm_bind =
-    BIND_TYPE("config.plain", struct slack_confirmation, confirm_fields, .title = "confirm");
+    BIND_TYPE(struct slack_confirmation, confirm_fields, .title = "confirm");
 
 static const struct bind action_fields[] = {
     BIND_STR(struct slack_action, type, "type", "Kind of action: button.", .templated = true,
@@ -95,8 +95,8 @@ static bool action_check(struct binding *b, void *object, struct err *err)
     return true;
 }
 
-static const struct bind_type action_bind = BIND_TYPE(
-    "config.plain", struct slack_action, action_fields, .title = "actions", .check = action_check);
+static const struct bind_type action_bind =
+    BIND_TYPE(struct slack_action, action_fields, .title = "actions", .check = action_check);
 
 #define FIELD(kind_, field_, ...) kind_(struct slack_config, field_, #field_, __VA_ARGS__)
 
@@ -121,8 +121,7 @@ static const struct bind fields[] = {
     FIELD(BIND_STR, text, "Text of the attachment.", .templated = true,
           .fallback = TEMPLATE("text")),
     FIELD(BIND_STR, message_text, "Text of the message itself.", .templated = true),
-    FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind,
-          .go_type = "[]*config.SlackField"),
+    FIELD(BIND_LIST, fields, "Table of titles and values.", &field_bind),
     FIELD(BIND_BOOL, short_fields, "Whether fields are shown side by side by default.",
           .always = true),
     FIELD(BIND_STR, footer, "Footer text.", .templated = true, .fallback = TEMPLATE("footer")),
@@ -138,7 +137,7 @@ static const struct bind fields[] = {
     FIELD(BIND_STR, thumb_url, "URL of a thumbnail.", .templated = true),
     FIELD(BIND_BOOL, link_names, "Turn names into links.", .always = true),
     FIELD(BIND_STRS, mrkdwn_in, "Parts that are formatted: fallback, pretext, text."),
-    FIELD(BIND_LIST, actions, "Buttons.", &action_bind, .go_type = "[]*config.SlackAction"),
+    FIELD(BIND_LIST, actions, "Buttons.", &action_bind),
     FIELD(BIND_BOOL, update_message,
           "Change the message instead of sending another; needs a bot token.", .always = true),
     BIND_GO_NS(struct slack_config, timeout_ns, "timeout", "Bound of one attempt; 0: none.",
@@ -431,8 +430,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type slack_type = {
-    .bind = RECEIVER_TYPE("config.plain", struct slack_config, fields, .title = "slack_configs",
-                          .check = check),
+    .bind = RECEIVER_TYPE(struct slack_config, fields, .title = "slack_configs", .check = check),
     .name = "slack",
     .reads_success = true,
     .finish = finish,

@@ -274,8 +274,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type sns_type = {
-    .bind = RECEIVER_TYPE("sns.plain", struct sns_config, fields, .title = "sns_configs",
-                          .check = check),
+    .bind = RECEIVER_TYPE(struct sns_config, fields, .title = "sns_configs", .check = check),
     .name = "sns",
     .reads_success = true,
     .finish = receiver_finish_http,

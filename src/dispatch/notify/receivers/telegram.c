@@ -27,7 +27,7 @@ static const struct bind fields[] = {
                 .inherit = true),
     BIND_STR(struct telegram_config, bot_token_file, "bot_token_file",
              "File that contains the token.", .inherit = true),
-    BIND_I64(struct telegram_config, chat_id, "chat_id", "Chat to write to.", .go_type = "int64"),
+    BIND_I64(struct telegram_config, chat_id, "chat_id", "Chat to write to."),
     BIND_STR(struct telegram_config, chat_id_file, "chat_id_file", "File of the chat's number."),
     BIND_I64(struct telegram_config, message_thread_id, "message_thread_id", "Topic of the chat."),
     BIND_STR(struct telegram_config, message, "message", "Text.", .templated = true,
@@ -190,8 +190,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type telegram_type = {
-    .bind = RECEIVER_TYPE("telegram.plain", struct telegram_config, fields,
-                          .title = "telegram_configs", .check = check),
+    .bind =
+        RECEIVER_TYPE(struct telegram_config, fields, .title = "telegram_configs", .check = check),
     .name = "telegram",
     .reads_success = true,
     .finish = finish,

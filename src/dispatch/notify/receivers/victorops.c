@@ -160,8 +160,8 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type victorops_type = {
-    .bind = RECEIVER_TYPE("config.plain", struct victorops_config, fields,
-                          .title = "victorops_configs", .check = check),
+    .bind = RECEIVER_TYPE(struct victorops_config, fields, .title = "victorops_configs",
+                          .check = check),
     .name = "victorops",
     .finish = finish,
     .step = step,

@@ -67,8 +67,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type webex_type = {
-    .bind = RECEIVER_TYPE("config.plain", struct webex_config, fields, .title = "webex_configs",
-                          .check = check),
+    .bind = RECEIVER_TYPE(struct webex_config, fields, .title = "webex_configs", .check = check),
     .name = "webex",
     .finish = finish,
     .step = step,

@@ -111,8 +111,8 @@ static uint64_t alerts_max(const void *config)
 }
 
 const struct receiver_type webhook_type = {
-    .bind = RECEIVER_TYPE("webhook.plain", struct webhook_config, fields,
-                          .title = "webhook_configs", .check = check),
+    .bind =
+        RECEIVER_TYPE(struct webhook_config, fields, .title = "webhook_configs", .check = check),
     .name = "webhook",
     .finish = receiver_finish_http,
     .step = step,

@@ -247,8 +247,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 }
 
 const struct receiver_type wechat_type = {
-    .bind = RECEIVER_TYPE("config.plain", struct wechat_config, fields, .title = "wechat_configs",
-                          .check = check),
+    .bind = RECEIVER_TYPE(struct wechat_config, fields, .title = "wechat_configs", .check = check),
     .name = "wechat",
     .reads_success = true,
     .finish = finish,

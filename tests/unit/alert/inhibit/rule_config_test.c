@@ -55,10 +55,10 @@ static void first_invalid_label_name_is_reported(void **state)
 {
     (void)state;
     static const char *const cases[][2] = {
-        { "source_match: {a-b: x}\ntarget_match: {c-d: x}", "invalid label name \"a-b\"" },
-        { "target_match: {c-d: x}\nequal: ['']", "invalid label name \"c-d\"" },
-        { "equal: ['']", "invalid label name \"\" in equal list" },
-        { "equal: [a, '']", "invalid label name \"\" in equal list" },
+        { "source_match: {a-b: x}\ntarget_match: {c-d: x}", "line 1: invalid label name \"a-b\"" },
+        { "target_match: {c-d: x}\nequal: ['']", "line 1: invalid label name \"c-d\"" },
+        { "equal: ['']", "line 1: invalid label name \"\" in equal list" },
+        { "equal: [a, '']", "line 1: invalid label name \"\" in equal list" },
     };
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct loaded l;

@@ -56,17 +56,17 @@ static const struct bind item_fields[] = {
     BIND_STR(struct item, name, "name", "Name.", .required = "missing name"),
     BIND_I64(struct item, n, "n", "Number.", .fallback = "7"),
 };
-static const struct bind_type item_bind = BIND_TYPE(
-    "test.Item", struct item, item_fields, .check = item_check,
-    .line_offset = offsetof(struct item, line), .null_offset = offsetof(struct item, null));
+static const struct bind_type item_bind = BIND_TYPE(struct item, item_fields, .check = item_check,
+                                                    .line_offset = offsetof(struct item, line),
+                                                    .null_offset = offsetof(struct item, null));
 static const struct bind keyed_fields[] = {
     BIND_STRS(struct keyed, values, "values", "Values."),
 };
-static const struct bind_type keyed_bind = BIND_TYPE("test.Keyed", struct keyed, keyed_fields);
+static const struct bind_type keyed_bind = BIND_TYPE(struct keyed, keyed_fields);
 static const struct bind small_fields[] = {
     BIND_STR(struct small, text, "inner", "Text."),
 };
-static const struct bind_type small_bind = BIND_TYPE("test.Small", struct small, small_fields);
+static const struct bind_type small_bind = BIND_TYPE(struct small, small_fields);
 static const struct bind thing_fields[] = {
     BIND_BOOL(struct thing, flag, "flag", "Flag.", .fallback = "true", .always = true),
     BIND_TRISTATE(struct thing, maybe, "maybe", "Perhaps."),
@@ -85,10 +85,10 @@ static const struct bind thing_fields[] = {
     BIND_OBJECT(struct thing, object, "object", "Object.", &item_bind),
     BIND_POINTER(struct thing, pointer, "pointer", "Pointer.", &item_bind),
     BIND_INLINE(struct thing, inlined, &small_bind),
-    BIND_LIST(struct thing, items, "items", "Items.", &item_bind, .go_type = "[]test.Item"),
+    BIND_LIST(struct thing, items, "items", "Items.", &item_bind),
     BIND_MAP(struct thing, keyed, "keyed", "Keyed.", &keyed_bind, .inactive = "nobody reads it"),
 };
-static const struct bind_type thing_bind = BIND_TYPE("test.Thing", struct thing, thing_fields);
+static const struct bind_type thing_bind = BIND_TYPE(struct thing, thing_fields);
 
 struct fixture {
     struct arena arena;
@@ -187,32 +187,33 @@ static void yaml_type_errors_are_collected(void **state)
 {
     (void)state;
     rejects("flag: maybe\ntext: [a]\nfoo: 1\ncount: x\nitems: {a: b}\nlist: a=b\nwait: 1d\n",
-            "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `maybe` into bool\n"
-            "  line 2: cannot unmarshal !!seq into string\n  line 3: field foo not found in type "
-            "test.Thing\n"
-            "  line 4: cannot unmarshal !!str `x` into int\n  line 5: cannot unmarshal !!map into "
-            "[]test.Item\n"
-            "  line 6: cannot unmarshal !!str `a=b` into []string\n"
-            "  line 7: cannot unmarshal !!str `1d` into time.Duration");
+            "line 1: flag: expected true or false, got a string\n"
+            "line 2: text: expected a string, got a list\n"
+            "line 3: foo: unknown key\n"
+            "line 4: count: expected an integer, got a string\n"
+            "line 5: items: expected a list, got a mapping\n"
+            "line 6: list: expected a list of strings, got a string\n"
+            "line 7: wait: expected a duration such as 30s or 1h30m");
     rejects("text: a\ntext: b\nmap: {a: 1, a: 2}\ntree: {x: 1, x: 2}\n",
-            "yaml: unmarshal errors:\n  line 2: field text already set in type test.Thing\n"
-            "  line 3: key \"a\" already set in map\n  line 4: key \"x\" already set in map");
-    rejects(
-        "object: a long text indeed\n",
-        "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!str `a long ...` into test.Item");
+            "line 2: text: the key is already set\n"
+            "line 3: map.a: the key is already set\n"
+            "line 4: tree.x: the key is already set");
+    rejects("object: a long text indeed\n", "line 1: object: expected a mapping, got a string");
     rejects("count: -9223372036854775809\nsize: -1\n",
-            "yaml: unmarshal errors:\n  line 2: cannot unmarshal !!int `-1` into uint64");
+            "line 2: size: expected an integer from 0 to 2^64 - 1");
 }
 
-static void failed_validation_stops_yaml_decoding(void **state)
+static void yaml_decoding_continues_after_failed_validation(void **state)
 {
     (void)state;
-    rejects("flag: maybe\nobject: {name: x, n: 13}\ntext: []\n", "13 brings bad luck");
-    rejects("object: {}\n", "missing name");
-    rejects("color: blue\n", "unknown colour: blue");
+    rejects("flag: maybe\nobject: {name: x, n: 13}\ntext: []\n",
+            "line 1: flag: expected true or false, got a string\n"
+            "line 2: object: 13 brings bad luck\n"
+            "line 3: text: expected a string, got a list");
+    rejects("object: {}\n", "line 1: object: missing name");
+    rejects("color: blue\n", "line 1: color: unknown colour: blue; expected one of red, green");
     /* An object with a type error is not checked. */
-    rejects("object: {name: [], n: 13}\n",
-            "yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string");
+    rejects("object: {name: [], n: 13}\n", "line 1: object.name: expected a string, got a list");
     struct fixture f;
     assert_false(bind(&f, "flag: yes\n\nitems:\n- name: a\n- name: b\n  n: 13\n"));
     assert_int_equal(f.err.line, 5);
@@ -227,9 +228,13 @@ static void yaml_merged_keys_are_not_duplicates(void **state)
     assert_int_equal(f.thing.pointer->n, 2);
     assert_true(str_eq(f.thing.pointer->name, STR("a")));
     done(&f);
-    rejects("tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, "
-            "*b]}]\n<<: [*c, *c, *c, *c, *c]\n",
-            "field count is merged more than 100 times");
+    assert_false(
+        bind(&f, "tree: [&a {count: 1}, &b {<<: [*a, *a, *a, *a, *a]}, &c {<<: [*b, *b, *b, *b, "
+                 "*b]}]\n<<: [*c, *c, *c, *c, *a]\n"));
+    assert_string_equal(f.err.text, "line 1: tree[1].count: the key is already set\n"
+                                    "line 1: tree[2].count: the key is already set\n"
+                                    "line 1: count: the key is merged more than 100 times");
+    done(&f);
 }
 
 static void misspelt_yaml_keys_get_a_hint(void **state)
@@ -237,9 +242,9 @@ static void misspelt_yaml_keys_get_a_hint(void **state)
     (void)state;
     struct fixture f;
     assert_false(bind(&f, "txet: a\nsomething: b\n"));
-    assert_int_equal(f.notices.n, 1);
-    assert_int_equal(f.notices.v[0].kind, NOTICE_HINT);
-    assert_string_equal(f.notices.v[0].text.p, "field txet: did you mean text?");
+    assert_string_equal(
+        f.err.text,
+        "line 1: txet: unknown key; did you mean text?\nline 2: something: unknown key");
     done(&f);
 }
 
@@ -286,13 +291,13 @@ static void yaml_object_with_ignored_type_error_is_not_validated(void **state)
     struct fixture f;
     (void)state;
     buf_c(&text, "list: [");
-    for (size_t i = 0; i < BIND_TYPE_ERRORS_MAX; i++)
+    for (size_t i = 0; i < BIND_ERRORS_MAX; i++)
         buf_c(&text, "[],");
     buf_c(&text, "]\nobject: {name: [], n: 13}");
     assert_false(bind(&f, text.p));
     assert_true(
-        str_starts(err_text(&f.err),
-                   STR("yaml: unmarshal errors:\n  line 1: cannot unmarshal !!seq into string\n")));
+        str_starts(err_text(&f.err), STR("line 1: list[0]: expected a string, got a list\n")));
+    assert_true(str_ends(err_text(&f.err), STR("\nand 85 more")));
     done(&f);
     buf_deinit(&text);
 }
@@ -307,9 +312,9 @@ static void custom_yaml_decoder_receives_errors_of_list_elements(void **state)
     struct str_list list;
     struct str_map map = { 0 };
     assert_int_equal(bind_read_strs(&b, nodes[0], &list), BIND_OK);
-    assert_int_equal(bind_read_strs(&b, nodes[1], &list), BIND_TYPE_ERROR);
-    assert_int_equal(bind_read_str_map(&b, nodes[2], "", &map), BIND_OK);
-    assert_int_equal(bind_read_str_map(&b, nodes[3], "", &map), BIND_TYPE_ERROR);
+    assert_int_equal(bind_read_strs(&b, nodes[1], &list), BIND_FAIL);
+    assert_int_equal(bind_read_str_map(&b, nodes[2], &map), BIND_OK);
+    assert_int_equal(bind_read_str_map(&b, nodes[3], &map), BIND_FAIL);
     assert_true(!str_map_has(&(struct str_map){ 0 }, STR_EMPTY) &&
                 !str_map_get(&(struct str_map){ 0 }, STR_EMPTY).n);
     assert_true(str_map_has(&map, STR("a")) && !str_map_has(&map, STR("b")) &&
@@ -345,7 +350,6 @@ static void only_yaml_keys_within_two_edits_get_a_hint(void **state)
     struct fixture f;
     (void)state;
     assert_true(bind(&f, ""));
-    struct binding b = { .arena = &f.arena, .notices = &f.notices };
     for (unsigned number = 1; number <= 4 + 16 + 64 + 256 + 1024 + 4096; number++) {
         char letters[6];
         struct yaml_node key = { .kind = YAML_STRING, .text = { letters, 0 } };
@@ -354,9 +358,11 @@ static void only_yaml_keys_within_two_edits_get_a_hint(void **state)
         const struct yaml_node map = { .kind = YAML_MAPPING,
                                        .n = 1,
                                        .pairs = &(struct yaml_pair){ &key, &key, 0 } };
-        f.notices.n = 0;
+        arena_reset(&f.arena);
+        struct binding b = { .arena = &f.arena };
         bool known = bind_read_object(&b, &small_bind, &map, &f.thing.inlined) == BIND_OK;
-        if (f.notices.n != (!known && is_within(key.text, STR("inner"), 2)))
+        bool has_hint = !known && str_contains(b.errors.messages[0], STR("did you mean"));
+        if (has_hint != (!known && is_within(key.text, STR("inner"), 2)))
             fail_msg("%.*s", STR_ARG(key.text));
     }
     done(&f);
@@ -368,7 +374,7 @@ int main(void)
         cmocka_unit_test(every_yaml_field_type_is_decoded),
         cmocka_unit_test(yaml_defaults_apply_and_null_clears_them),
         cmocka_unit_test(yaml_type_errors_are_collected),
-        cmocka_unit_test(failed_validation_stops_yaml_decoding),
+        cmocka_unit_test(yaml_decoding_continues_after_failed_validation),
         cmocka_unit_test(yaml_merged_keys_are_not_duplicates),
         cmocka_unit_test(misspelt_yaml_keys_get_a_hint),
         cmocka_unit_test(yaml_dump_redacts_secrets_and_omits_zero_values),

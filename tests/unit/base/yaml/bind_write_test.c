@@ -68,9 +68,7 @@ static bool length_is_zero(const void *value)
     return *(const int64_t *)value == 0;
 }
 
-static const struct bind_scalar word = { .go_type = "Word",
-                                         .size = sizeof(struct str),
-                                         .parse = parse_word };
+static const struct bind_scalar word = { .size = sizeof(struct str), .parse = parse_word };
 static const struct bind_scalar length = { .size = sizeof(int64_t),
                                            .parse_node = parse_length,
                                            .emit = emit_length,
@@ -90,7 +88,7 @@ static enum bind_result parse_name(struct binding *b, const struct yaml_node *no
 {
     struct part *p = object;
     if (node->kind == YAML_BOOL)
-        return bind_type_error(b, node, "Name");
+        return bind_type_error(b, node, "a name");
     *taken = node->kind == YAML_STRING;
     p->number = *taken ? -1 : p->number;
     return *taken ? bind_read_str(b, node, &p->name) : BIND_OK;
@@ -106,11 +104,11 @@ static bool emit_name(struct yaml_emitter *e, const void *object)
 
 static const struct bind part_fields[] = {
     BIND_STR(struct part, name, "name", "", .required = "no name"),
-    BIND_I64(struct part, number, "number", "", .go_type = "Number"),
-    BIND_STR_MAP(struct part, map, "map", "", .go_type = "Map"),
+    BIND_I64(struct part, number, "number", ""),
+    BIND_STR_MAP(struct part, map, "map", ""),
 };
 static const struct bind_type part =
-    BIND_TYPE("Part", struct part, part_fields, .check = check_part, .parse_short = parse_name,
+    BIND_TYPE(struct part, part_fields, .check = check_part, .parse_short = parse_name,
               .emit_short = emit_name, .line_offset = offsetof(struct part, line),
               .null_offset = offsetof(struct part, null));
 
@@ -124,11 +122,11 @@ static const struct bind lenient_fields[] = {
     BIND_I64(struct part, number, "number", ""),
 };
 static const struct bind_type lenient =
-    BIND_TYPE("Lenient", struct part, lenient_fields, .init = init_part, .null_defaults = true);
+    BIND_TYPE(struct part, lenient_fields, .init = init_part, .null_defaults = true);
 
-static const struct bind_type plain_part = BIND_TYPE("Part", struct part, part_fields);
+static const struct bind_type plain_part = BIND_TYPE(struct part, part_fields);
 static const struct bind keyed_fields[] = { BIND_INLINE(struct keyed, part, &plain_part) };
-static const struct bind_type keyed = BIND_TYPE("Keyed", struct keyed, keyed_fields);
+static const struct bind_type keyed = BIND_TYPE(struct keyed, keyed_fields);
 
 static const char *const colors[] = { "", "red", "green", NULL }, *const sides[] = { "left",
                                                                                      "right",
@@ -142,20 +140,18 @@ static const struct bind_type all;
         BIND_U64(struct all, size, "size", "", __VA_ARGS__),                                       \
         BIND_F64(struct all, ratio, "ratio", "", __VA_ARGS__),                                     \
         BIND_GO_NS(struct all, wait_ns, "wait", "", __VA_ARGS__),                                  \
-        BIND_ENUM(struct all, side, "side", "", sides, "no side: ", .go_type = "Side",             \
-                  __VA_ARGS__),                                                                    \
+        BIND_ENUM(struct all, side, "side", "", sides, "no side: ", __VA_ARGS__),                  \
         BIND_STR(struct all, text, "text", "", __VA_ARGS__),                                       \
         BIND_SECRET(struct all, secret, "secret", "", __VA_ARGS__),                                \
         BIND_SCALAR(struct all, word, "word", "", &word, __VA_ARGS__),                             \
-        BIND_SCALAR(struct all, hidden, "hidden", "", &word, .secret = true, .go_type = "Hidden",  \
-                    __VA_ARGS__),                                                                  \
+        BIND_SCALAR(struct all, hidden, "hidden", "", &word, .secret = true, __VA_ARGS__),         \
         BIND_SCALAR(struct all, length, "length", "", &length, __VA_ARGS__),                       \
         BIND_SCALARS(struct all, words, "words", "", &word, __VA_ARGS__),                          \
         BIND_STRS(struct all, list, "list", "", __VA_ARGS__),                                      \
         BIND_STR_MAP(struct all, map, "map", "", __VA_ARGS__),                                     \
         BIND_STR_LISTS(struct all, lists, "lists", "", __VA_ARGS__),                               \
         BIND_TREE(struct all, tree, "tree", "", __VA_ARGS__),                                      \
-        BIND_TREE(struct all, typed, "typed", "", .go_type = "Typed", __VA_ARGS__),                \
+        BIND_TREE(struct all, typed, "typed", "", .is_mapping = true, __VA_ARGS__),                \
         BIND_POINTER(struct all, pointer, "pointer", "", &part, __VA_ARGS__),                      \
         BIND_LIST(struct all, parts, "parts", "", &part, __VA_ARGS__),                             \
         BIND_MAP(struct all, keyed, "keyed", "", &keyed, __VA_ARGS__)
@@ -175,8 +171,8 @@ static const struct bind all_fields[] = {
     BIND_BOOL(struct all, on, "a_key_of_forty_eight_letters_which_is_the_limit_", ""),
 };
 static const struct bind shown_fields[] = { ROWS(.always = true) };
-static const struct bind_type all = BIND_TYPE("All", struct all, all_fields);
-static const struct bind_type shown = BIND_TYPE("Shown", struct all, shown_fields);
+static const struct bind_type all = BIND_TYPE(struct all, all_fields);
+static const struct bind_type shown = BIND_TYPE(struct all, shown_fields);
 
 /* ---- Steps ---- */
 
@@ -235,10 +231,8 @@ static void bind(void)
         assert_true(parse(&doc, text_of(i)));
         if (bind_document(&b, type, doc.root, object, &err))
             print_emitted(type, object);
-        else if (str_starts(err_text(&err), STR("yaml: unmarshal errors:\n  ")))
-            scenario_print("%s", err.text + strlen("yaml: unmarshal errors:\n"));
         else
-            scenario_print("%u:%u: %.*s: %s", err.line, err.column, STR_ARG(b.field), err.text);
+            scenario_print("%s", err.text);
         for (size_t k = 0; k < notices.n; k++)
             scenario_print("notice of line %u: %s", notices.v[k].line, notices.v[k].text.p);
         bind_cleanups_run(b.cleanups);
@@ -297,7 +291,8 @@ static void note_row(void *arg, struct str path, const struct bind_type *owner,
                      const struct bind *field)
 {
     assert_true(str_ends(path, str_c(field->key)));
-    buf_printf(arg, "%.*s of %s, ", STR_ARG(path), owner->name);
+    assert_true(field >= owner->fields && field < owner->fields + owner->fields_count);
+    buf_printf(arg, "%.*s, ", STR_ARG(path));
 }
 
 static void walk(void)

@@ -121,16 +121,17 @@ static void yaml_merged_pairs_appear_at_position_of_merge_key(void **state)
 static void errors_use_go_yaml_wording(void **state)
 {
     (void)state;
-    rejects("a: b\nc: @x\n", "yaml: line 2: found character that cannot start any token");
-    rejects("a: [b\n", "yaml: line 1: did not find expected ',' or ']'");
-    rejects("a: b: c", "yaml: mapping values are not allowed in this context");
-    rejects("a:\n\t- b\n", "yaml: line 2: found character that cannot start any token");
-    rejects("a: *x", "yaml: unknown anchor 'x' referenced");
-    rejects("a: &x [*x]", "yaml: anchor 'x' value contains itself");
-    rejects("a: {<<: 5}", "yaml: map merge requires map or sequence of maps as the value");
-    rejects("a: !!int x", "yaml: cannot decode !!str `x` as a !!int");
-    rejects("a: !!binary '*'", "yaml: !!binary value contains invalid base64 data");
-    rejects("%YAML 1.2\n---\na: b", "yaml: found incompatible YAML document");
+    rejects("a: b\nc: @x\n", "line 2: invalid YAML: found character that cannot start any token");
+    rejects("a: [b\n", "line 2: invalid YAML: did not find expected ',' or ']'");
+    rejects("a: b: c", "line 1: invalid YAML: mapping values are not allowed in this context");
+    rejects("a:\n\t- b\n", "line 2: invalid YAML: found character that cannot start any token");
+    rejects("a: *x", "line 1: invalid YAML: unknown anchor 'x' referenced");
+    rejects("a: &x [*x]", "line 1: invalid YAML: anchor 'x' value contains itself");
+    rejects("a: {<<: 5}",
+            "line 1: invalid YAML: map merge requires map or sequence of maps as the value");
+    rejects("a: !!int x", "line 1: invalid YAML: cannot decode !!str `x` as a !!int");
+    rejects("a: !!binary '*'", "line 1: invalid YAML: !!binary value contains invalid base64 data");
+    rejects("%YAML 1.2\n---\na: b", "line 1: invalid YAML: expected %YAML 1.1");
 }
 
 static void only_the_first_yaml_document_is_read(void **state)
@@ -159,7 +160,7 @@ static void yaml_billion_laughs_attack_is_rejected(void **state)
     struct yaml_doc doc;
     struct err err = { 0 };
     assert_false(yaml_parse(&doc, buf_view(&text), &err));
-    assert_string_equal(err.text, "yaml: document contains excessive aliasing");
+    assert_string_equal(err.text, "invalid YAML: document contains excessive aliasing");
     assert_int_equal(err.code, ERR_LIMIT);
     yaml_doc_deinit(&doc);
     buf_reset(&text);
@@ -196,7 +197,7 @@ static void yaml_slash_may_not_be_escaped_in_double_quotes(void **state)
     for (size_t i = 0; i < list->n; i++)
         assert_true(str_eq(list->items[i]->text, str_c(want[i])));
     yaml_doc_deinit(&doc);
-    rejects("a: 1\nb: \"\\/\"\n", "yaml: line 2: found unknown escape character");
+    rejects("a: 1\nb: \"\\/\"\n", "line 2: invalid YAML: found unknown escape character");
 }
 
 /* Parses the text, frees it and returns the error code. */
@@ -222,13 +223,13 @@ static void yaml_depth_and_size_are_bounded(void **state)
         buf_fill(&text, ']', depth - 1);
         assert_int_equal(outcome(&text, &err), depth == YAML_DEPTH_MAX ? ERR_NONE : ERR_LIMIT);
     }
-    assert_string_equal(err.text, "yaml: line 2: exceeded max depth of 100");
+    assert_string_equal(err.text, "line 2: invalid YAML: exceeded max depth of 100");
     assert_true(err.line == 2 && err.column == 0);
     buf_fill(&text, '@', YAML_BYTES_MAX);
     assert_int_equal(outcome(&text, &err), ERR_INVALID);
     buf_fill(&text, '@', YAML_BYTES_MAX + 1);
     assert_int_equal(outcome(&text, &err), ERR_LIMIT);
-    assert_string_equal(err.text, "yaml: document is larger than 16777216 bytes");
+    assert_string_equal(err.text, "invalid YAML: document is larger than 16777216 bytes");
 }
 
 /* Parses a list that holds an anchored collection of `items` items and `aliases` aliases to it. */

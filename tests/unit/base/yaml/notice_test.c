@@ -17,9 +17,9 @@ static void config_warning_copies_its_strings_and_prints_one_line(void **state)
     (void)state;
     memset(&ns, 1, sizeof ns);
     notices_init(&ns);
-    notice_add(NULL, NOTICE_HINT, 1, NULL, 0, "nobody listens");
+    notice_add(NULL, NOTICE_INACTIVE, 1, NULL, 0, "nobody listens");
     notice_add(&ns, NOTICE_WARNING, 3, fields, 2, "%s text", "some");
-    notice_add(&ns, NOTICE_HINT, 0, NULL, 0, "; bare");
+    notice_add(&ns, NOTICE_INACTIVE, 0, NULL, 0, "; bare");
     value[0] = 'w';
     assert_true(ns.n == 2 && ns.dropped == 0 && ns.v[0].kind == NOTICE_WARNING);
     notice_write(&out, &ns.v[0]);
@@ -37,10 +37,10 @@ static void config_warnings_over_the_limit_are_only_counted(void **state)
     struct notices ns;
     (void)state;
     notices_init(&ns);
-    notice_add(&ns, NOTICE_HINT, 0, fields, 2, "with a large field");
+    notice_add(&ns, NOTICE_INACTIVE, 0, fields, 2, "with a large field");
     assert_true(ns.n == 0 && ns.dropped == 1);
     for (uint32_t line = 1; line <= NOTICES_MAX + 2; line++)
-        notice_add(&ns, NOTICE_HINT, line, NULL, 0, "text");
+        notice_add(&ns, NOTICE_INACTIVE, line, NULL, 0, "text");
     assert_true(ns.n == NOTICES_MAX && ns.dropped == 3 &&
                 ns.v[NOTICES_MAX - 1].line == NOTICES_MAX);
     notices_deinit(&ns);

@@ -33,38 +33,41 @@ static void receiver_integrations_reject_invalid_settings(void **state)
 {
     (void)state;
     expect_rejected(RECEIVER_WEBHOOK, "{url: 'http://a', url_file: b}",
-                    "at most one of url & url_file must be configured");
-    expect_rejected(RECEIVER_WEBHOOK, "{url: 'http:///x'}", "invalid URL: missing host for URL");
-    expect_rejected(RECEIVER_EMAIL, "{}", "missing to address in email config");
-    expect_rejected(
-        RECEIVER_EMAIL, "{to: x, threading: {enabled: true}, headers: {in-reply-to: x}}",
-        "conflicting configuration: threading.enabled conflicts with custom In-Reply-To header");
-    expect_rejected(RECEIVER_PAGERDUTY, "{}", "missing service or routing key in PagerDuty config");
+                    "line 1: at most one of url & url_file must be configured");
+    expect_rejected(RECEIVER_WEBHOOK, "{url: 'http:///x'}",
+                    "line 1: url: invalid URL: missing host for URL");
+    expect_rejected(RECEIVER_EMAIL, "{}", "line 1: missing to address in email config");
+    expect_rejected(RECEIVER_EMAIL,
+                    "{to: x, threading: {enabled: true}, headers: {in-reply-to: x}}",
+                    "line 1: conflicting configuration: threading.enabled conflicts with custom "
+                    "In-Reply-To header");
+    expect_rejected(RECEIVER_PAGERDUTY, "{}",
+                    "line 1: missing service or routing key in PagerDuty config");
     expect_rejected(RECEIVER_SLACK, "{api_url: 'http://a', update_message: true}",
-                    "update_message can only be used with bot tokens. api_url must be set to "
-                    "https://slack.com/api/chat.postMessage");
+                    "line 1: update_message can only be used with bot tokens. api_url must be set "
+                    "to https://slack.com/api/chat.postMessage");
     expect_rejected(RECEIVER_SLACK, "{actions: [{type: a, text: b}]}",
-                    "missing name or url in Slack action configuration");
+                    "line 1: actions[0]: missing name or url in Slack action configuration");
     expect_rejected(RECEIVER_PUSHOVER, "{user_key: a, token: b, html: true, monospace: true}",
-                    "at most one of monospace & html must be configured");
+                    "line 1: at most one of monospace & html must be configured");
     expect_rejected(RECEIVER_PUSHOVER, "{user_key: a, token: b, ttl: 5}",
-                    "time: missing unit in duration \"5\"");
-    expect_rejected(
-        RECEIVER_SNS, "{topic_arn: a, sigv4: {access_key: b}}",
-        "must provide a AWS SigV4 Access key and Secret Key if credentials are specified in "
-        "the SigV4 config");
+                    "line 1: ttl: time: missing unit in duration \"5\"; expected a duration such "
+                    "as 30s or 1h30m");
+    expect_rejected(RECEIVER_SNS, "{topic_arn: a, sigv4: {access_key: b}}",
+                    "line 1: sigv4: must provide a AWS SigV4 Access key and Secret Key if "
+                    "credentials are specified in the SigV4 config");
     expect_rejected(RECEIVER_TELEGRAM, "{chat_id: 1, chat_id_file: f}",
-                    "at most one of chat_id & chat_id_file must be configured");
+                    "line 1: at most one of chat_id & chat_id_file must be configured");
     expect_rejected(RECEIVER_DISCORD, "{webhook_url: 'http://a', webhook_url_file: b}",
-                    "at most one of webhook_url & webhook_url_file must be configured");
-    expect_rejected(RECEIVER_WEBEX, "{}", "missing room_id on webex_config");
-    expect_rejected(RECEIVER_VICTOROPS, "{}", "missing Routing key in VictorOps config");
+                    "line 1: at most one of webhook_url & webhook_url_file must be configured");
+    expect_rejected(RECEIVER_WEBEX, "{}", "line 1: missing room_id on webex_config");
+    expect_rejected(RECEIVER_VICTOROPS, "{}", "line 1: missing Routing key in VictorOps config");
     expect_rejected(RECEIVER_OPSGENIE, "{responders: [{name: a, type: TeamX}]}",
-                    "opsGenieConfig responder { a  TeamX} type does not match valid options "
-                    "^(team|teams|user|escalation|schedule)$");
+                    "line 1: opsGenieConfig responder { a  TeamX} type does not match valid "
+                    "options ^(team|teams|user|escalation|schedule)$");
     expect_rejected(
         RECEIVER_INCIDENTIO, "{url: 'http://a', alert_source_token: a, alert_source_token_file: b}",
-        "at most one of alert_source_token & alert_source_token_file must be configured");
+        "line 1: at most one of alert_source_token & alert_source_token_file must be configured");
 }
 
 static void smtp_smarthost_splits_into_host_and_port(void **state)
@@ -98,21 +101,18 @@ static void smtp_smarthost_splits_into_host_and_port(void **state)
     }
 }
 
-#define KEY(kind, row, built, checked, key, ...) [kind] = (key),
+#define KEY(kind, row, built, key, ...) [kind] = (key),
 
 static void receiver_integration_registry_is_complete(void **state)
 {
     static const char *const keys[RECEIVER_KINDS] = { RECEIVERS(KEY) };
     (void)state;
-    bool checked[RECEIVER_KINDS] = { 0 };
     for (size_t i = 0; i < RECEIVER_KINDS; i++) {
         const struct receiver_type *row = receiver_types[i];
         assert_true(str_eq(str_c(row->bind.title), str_c(keys[i])) &&
                     str_starts(str_c(keys[i]), str_c(row->name)));
         assert_non_null(row->step);
         assert_non_null(row->finish);
-        assert_false(checked[receiver_check_order[i]]);
-        checked[receiver_check_order[i]] = true;
     }
 }
 

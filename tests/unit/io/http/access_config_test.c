@@ -15,15 +15,18 @@ static void mistake_is_rejected_with_its_line_and_field(void **state)
     (void)state;
     static const char *const cases[][2] = {
         { "\naccess_control:", "access_control: the section is empty" },
-        { "access_control: {user: []}", "line 1: field user not found" },
-        { "access_control:\n users: [{name: a, roles: [probe]}]", "line 2: roles: unknown role" },
-        { "access_control:\n users: [{name: a, roles: read}]", "line 2: cannot unmarshal" },
+        { "access_control: {user: []}", "line 1: access_control.user: unknown key" },
+        { "access_control:\n users: [{name: a, roles: [probe]}]",
+          "line 2: access_control.users[0].roles: unknown role" },
+        { "access_control:\n users: [{name: a, roles: read}]",
+          "line 2: access_control.users[0].roles: expected a list" },
         { "access_control: {users: [null]}", "access_control.users[0]: name must be" },
         { "access_control:\n users:\n - name: a\n - name: a",
           "line 4: access_control.users[1]: an earlier entry has the same name" },
         { "access_control: {tokens: [{name: a}]}",
           "line 1: access_control.tokens[0]: sha256 is required" },
-        { "access_control: {tokens: [{name: a, sha256: hunter2}]}", "line 1: sha256: expected 64" },
+        { "access_control: {tokens: [{name: a, sha256: hunter2}]}",
+          "line 1: access_control.tokens[0].sha256: expected 64" },
         { "access_control: {tokens: [{name: a, sha256: " HASH "00}]}", "sha256: expected 64" },
         { "access_control: {tokens: [{name: a, sha256: " HASH "}, {name: b, sha256: " HASH "}]}",
           "tokens[1]: an earlier entry has the same sha256" },
@@ -33,7 +36,7 @@ static void mistake_is_rejected_with_its_line_and_field(void **state)
           "line 1: access_control.client_certificates: tls_server_config needs" },
         { "access_control: {proxy: {user_header: U}}", "trusted_addresses is required" },
         { "access_control: {proxy: {trusted_addresses: [host]}}",
-          "line 1: trusted_addresses: \"host\" is not an IP address" },
+          "line 1: access_control.proxy.trusted_addresses: \"host\" is not an IP address" },
         { "access_control: {proxy: {trusted_addresses: ['::1']}}", "user_header must be" },
         { "access_control: {proxy: {trusted_addresses: ['::1'], user_header: U, groups: [name: "
           "g]}}",
@@ -43,7 +46,8 @@ static void mistake_is_rejected_with_its_line_and_field(void **state)
         { "allowed_origins: ['null']", "allowed_origins" },
         { "allowed_origins: ['https://*.example.com']", "allowed_origins" },
         { "silence_policy: {required_matchers: [team=db]}", "\"team=db\" must be a label name" },
-        { "silence_policy:\n max_duration: -1h", "line 2: max_duration: not a valid duration" },
+        { "silence_policy:\n max_duration: -1h",
+          "line 2: silence_policy.max_duration: not a valid duration" },
     };
 
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

@@ -43,36 +43,37 @@ static void multiple_http_auth_methods_are_rejected(void **state)
 {
     (void)state;
     rejects("{bearer_token: a, bearer_token_file: b}",
-            "at most one of bearer_token & bearer_token_file must be configured");
-    rejects(
-        "{bearer_token: a, basic_auth: {}}",
-        "at most one of basic_auth, oauth2, bearer_token & bearer_token_file must be configured");
+            "line 1: at most one of bearer_token & bearer_token_file must be configured");
+    rejects("{bearer_token: a, basic_auth: {}}",
+            "line 1: at most one of basic_auth, oauth2, bearer_token & bearer_token_file must be "
+            "configured");
     rejects("{basic_auth: {username: a, username_ref: b}}",
-            "at most one of basic_auth username, username_file & username_ref must be configured");
+            "line 1: at most one of basic_auth username, username_file & username_ref must be "
+            "configured");
     rejects("{basic_auth: {password: a, password_file: b}}",
-            "at most one of basic_auth password, password_file & password_ref must be configured");
+            "line 1: at most one of basic_auth password, password_file & password_ref must be "
+            "configured");
     rejects("{authorization: {}, bearer_token: a}",
-            "authorization is not compatible with bearer_token & bearer_token_file");
+            "line 1: authorization is not compatible with bearer_token & bearer_token_file");
     rejects("{authorization: {type: ' bAsIc '}}",
-            "authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
+            "line 1: authorization type cannot be set to \"basic\", use \"basic_auth\" instead");
     rejects("{authorization: {}, basic_auth: {}}",
-            "at most one of basic_auth, oauth2 & authorization must be configured");
+            "line 1: at most one of basic_auth, oauth2 & authorization must be configured");
     rejects("{oauth2: {client_id: a, token_url: b}, basic_auth: {}}",
-            "at most one of basic_auth, oauth2 & authorization must be configured");
+            "line 1: at most one of basic_auth, oauth2 & authorization must be configured");
 }
 
 static void oauth2_requires_client_id_and_token_url(void **state)
 {
     (void)state;
-    rejects("{oauth2: {token_url: b}}", "oauth2 client_id must be configured");
-    rejects("{oauth2: {client_id: a}}", "oauth2 token_url must be configured");
+    rejects("{oauth2: {token_url: b}}", "line 1: oauth2 client_id must be configured");
+    rejects("{oauth2: {client_id: a}}", "line 1: oauth2 token_url must be configured");
     rejects("{oauth2: {client_id: a, token_url: b, client_secret: c, client_secret_file: d}}",
-            "at most one of oauth2 client_secret, client_secret_file & client_secret_ref must be "
-            "configured using "
-            "grant-type=client_credentials");
+            "line 1: at most one of oauth2 client_secret, client_secret_file & client_secret_ref "
+            "must be configured using grant-type=client_credentials");
     rejects("{oauth2: {client_id: a, token_url: b, grant_type: '" HTTP_OAUTH2_GRANT_JWT
             "', signature_algorithm: X}}",
-            "valid signature algorithms are RS256, RS384 and RS512");
+            "line 1: valid signature algorithms are RS256, RS384 and RS512");
     struct fixture f;
 
     /* A missing secret is not a configuration error. */
@@ -83,32 +84,34 @@ static void oauth2_requires_client_id_and_token_url(void **state)
 static void conflicting_http_proxy_settings_are_rejected(void **state)
 {
     (void)state;
-    rejects("{no_proxy: a}", "if no_proxy is configured, proxy_url must also be configured");
+    rejects("{no_proxy: a}",
+            "line 1: if no_proxy is configured, proxy_url must also be configured");
     rejects("{proxy_from_environment: true, proxy_url: 'http://p'}",
-            "if proxy_from_environment is configured, proxy_url must not be configured");
+            "line 1: if proxy_from_environment is configured, proxy_url must not be configured");
     rejects("{proxy_from_environment: true, no_proxy: a}",
-            "if proxy_from_environment is configured, no_proxy must not be configured");
+            "line 1: if proxy_from_environment is configured, no_proxy must not be configured");
     rejects("{proxy_connect_header: {A: [b]}}",
-            "if proxy_connect_header is configured, proxy_url or proxy_from_environment must also "
-            "be configured");
+            "line 1: if proxy_connect_header is configured, proxy_url or proxy_from_environment "
+            "must also be configured");
     rejects("{oauth2: {client_id: a, token_url: b, no_proxy: c}}",
-            "if no_proxy is configured, proxy_url must also be configured");
+            "line 1: oauth2: if no_proxy is configured, proxy_url must also be configured");
 }
 
 static void http_config_certificate_and_key_require_each_other(void **state)
 {
     (void)state;
     rejects("{tls_config: {ca: a, ca_file: b}}",
-            "at most one of ca, ca_file & ca_ref must be configured");
+            "line 1: tls_config: at most one of ca, ca_file & ca_ref must be configured");
     rejects("{tls_config: {cert: a, cert_ref: b}}",
-            "at most one of cert, cert_file & cert_ref must be configured");
+            "line 1: tls_config: at most one of cert, cert_file & cert_ref must be configured");
     rejects("{tls_config: {key: a, key_file: b}}",
-            "at most one of key and key_file must be configured");
-    rejects("{tls_config: {cert: a}}", "exactly one of key or key_file must be configured when a "
-                                       "client certificate is configured");
-    rejects("{tls_config: {key_file: a}}",
-            "exactly one of cert or cert_file must be configured when a client key is configured");
-    rejects("{http_headers: {host: {values: [a]}}}", "setting header \"Host\" is not allowed");
+            "line 1: tls_config: at most one of key and key_file must be configured");
+    rejects("{tls_config: {cert: a}}", "line 1: tls_config: exactly one of key or key_file must be "
+                                       "configured when a client certificate is configured");
+    rejects("{tls_config: {key_file: a}}", "line 1: tls_config: exactly one of cert or cert_file "
+                                           "must be configured when a client key is configured");
+    rejects("{http_headers: {host: {values: [a]}}}",
+            "line 1: setting header \"Host\" is not allowed");
 }
 
 static void http_config_is_checked_again_when_client_is_built(void **state)

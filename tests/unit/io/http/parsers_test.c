@@ -355,7 +355,7 @@ static void urls(void)
         BIND_SCALAR(struct two, open, "open", "", &http_url_scalar, .always = true),
         BIND_SCALAR(struct two, secret, "secret", "", &http_secret_url_scalar, .always = true),
     };
-    static const struct bind_type type = BIND_TYPE("two", struct two, fields);
+    static const struct bind_type type = BIND_TYPE(struct two, fields);
     struct err err = { 0 };
     if (words_bind(&type, scenario_word(1), &c, &err))
         print_object(&type, &c);

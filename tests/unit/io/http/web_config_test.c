@@ -66,27 +66,34 @@ static void empty_web_config_disables_all_features(void **state)
 static void web_config_errors_match_exporter_toolkit(void **state)
 {
     (void)state;
-    rejects("foo: 1", "yaml: unmarshal errors:\n  line 1: field foo not found in type web.Config");
-    rejects("tls_server_config: {foo: 1}",
-            "yaml: unmarshal errors:\n  line 1: field foo not found in type web.TLSConfig");
-    rejects("tls_server_config: {key_file: a}", "missing one of cert or cert_file");
-    rejects("tls_server_config: {cert: a}", "missing one of key or key_file");
-    rejects("tls_server_config: {cert: a, key: b, client_auth_type: X}", "Invalid ClientAuth: X");
-    rejects("tls_server_config: {cert: a, key: b, client_ca: c}",
-            "client CA's have been configured without a Client Auth Policy");
-    rejects("tls_server_config: {cipher_suites: [a]}", "unknown cipher: a");
-    rejects("tls_server_config: {curve_preferences: [a]}", "unknown curve: a");
-    rejects("tls_server_config: {min_version: TLS9}", "unknown TLS version: TLS9");
-    rejects("http_server_config: {headers: {X-Foo: a}}",
-            "HTTP header \"X-Foo\" can not be configured");
-    rejects("http_server_config: {headers: {X-Frame-Options: a}}",
-            "invalid value for X-Frame-Options. Expected one of: [\"deny\" \"sameorigin\"], but "
-            "got: \"a\"");
+    rejects("foo: 1", "line 1: foo: unknown key");
+    rejects("tls_server_config: {foo: 1}", "line 1: tls_server_config.foo: unknown key");
+    rejects("tls_server_config: {key_file: a}",
+            "line 1: tls_server_config: missing one of cert or cert_file");
+    rejects("tls_server_config: {cert: a}",
+            "line 1: tls_server_config: missing one of key or key_file");
+    rejects("tls_server_config: {cert: a, key: b, client_auth_type: X}",
+            "line 1: tls_server_config: Invalid ClientAuth: X");
     rejects(
-        "http_server_config: {headers: {X-Content-Type-Options: a}}",
-        "invalid value for X-Content-Type-Options. Expected one of: [\"nosniff\"], but got: \"a\"");
-    rejects("basic_auth_users: {a: b}",
-            "crypto/bcrypt: hashedSecret too short to be a bcrypted password");
+        "tls_server_config: {cert: a, key: b, client_ca: c}",
+        "line 1: tls_server_config: client CA's have been configured without a Client Auth Policy");
+    rejects("tls_server_config: {cipher_suites: [a]}",
+            "line 1: tls_server_config.cipher_suites: unknown cipher: a");
+    rejects("tls_server_config: {curve_preferences: [a]}",
+            "line 1: tls_server_config.curve_preferences: unknown curve: a");
+    rejects("tls_server_config: {min_version: TLS9}",
+            "line 1: tls_server_config.min_version: unknown TLS version: TLS9; expected one of "
+            "TLS10, TLS11, TLS12, TLS13");
+    rejects("http_server_config: {headers: {X-Foo: a}}",
+            "line 1: http_server_config: HTTP header \"X-Foo\" can not be configured");
+    rejects("http_server_config: {headers: {X-Frame-Options: a}}",
+            "line 1: http_server_config: invalid value for X-Frame-Options. Expected one of: "
+            "[\"deny\" \"sameorigin\"], but got: \"a\"");
+    rejects("http_server_config: {headers: {X-Content-Type-Options: a}}",
+            "line 1: http_server_config: invalid value for X-Content-Type-Options. Expected one "
+            "of: [\"nosniff\"], but got: \"a\"");
+    rejects("basic_auth_users: {a: b}", "line 1: basic_auth_users.a: expected a bcrypt hash of the "
+                                        "password; create one with: htpasswd -nBC 10 USER");
 }
 
 static void cluster_tls_requires_server_and_client_sections(void **state)

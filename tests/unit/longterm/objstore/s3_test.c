@@ -181,14 +181,13 @@ static void s3_bucket_config_is_parsed_and_validated(void **state)
                   NULL);
     expect_config(fs, "type: FILESYSTEM\nconfig: {}\n", "missing directory");
     expect_config(fs, "type: FILESYSTEM\nconfig:\n  directory: d\ncolour: red\n",
-                  "line 4: field colour not found");
+                  "line 4: colour: unknown key");
     expect_config(fs, "type: FLOPPY\n", "bucket with type FLOPPY is not supported");
     expect_config(fs, "", "empty");
     expect_config(fs, S3 "  secret_key: $(SECRET)\n", NULL);
     expect_config(fs, S3 "  secret_key: $(OTHER)\n", "unset environment variable \"OTHER\"");
     expect_config(fs, S3, "no s3 secret_key");
-    expect_config(fs, S3 "  secret_key: s\n  colour: red\n",
-                  "line 7: field colour not found in type s3.Config");
+    expect_config(fs, S3 "  secret_key: s\n  colour: red\n", "line 7: colour: unknown key");
     expect_config(fs, S3 "  secret_key: s\n  http_config:\n    idle_conn_timeout: soon\n",
                   "not a valid duration string: \"soon\"");
     expect_config(fs, S3 "  secret_key: s\n  sse_config: {type: SSE-KMS}\n",

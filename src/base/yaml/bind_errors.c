@@ -1,0 +1,146 @@
+/* Collects the errors of a binding, and gives each its file, line and key path. */
+#include "base/yaml/bind_int.h"
+
+#include "base/utf8.h"
+
+#include <stdarg.h>
+
+/* The part of a struct err that is left for the context that callers add. */
+#define CONTEXT_BYTES 256
+
+struct bind_failure {
+    const void *object;
+    const struct bind_failure *next;
+};
+
+void bind_error_add(struct binding *b, uint32_t line, struct str path, struct str text)
+{
+    struct bind_errors *errors = &b->errors;
+    errors->total++;
+    if (errors->count == BIND_ERRORS_MAX)
+        return;
+    if (errors->count == 0) {
+        errors->messages = arena_alloc_array(b->arena, BIND_ERRORS_MAX, sizeof *errors->messages);
+        errors->first_line = line;
+    }
+
+    struct buf message = { 0 };
+    if (b->file.n && line)
+        buf_printf(&message, "%.*s:%u: ", STR_ARG(b->file), line);
+    else if (b->file.n)
+        buf_printf(&message, "%.*s: ", STR_ARG(b->file));
+    else if (line)
+        buf_printf(&message, "line %u: ", line);
+    if (path.n)
+        buf_printf(&message, "%.*s: ", STR_ARG(path));
+    buf_str(&message, text);
+    errors->messages[errors->count++] = arena_str_take(b->arena, &message);
+}
+
+void bind_error_add_syntax(struct binding *b, const struct err *syntax_error)
+{
+    struct str text = err_text(syntax_error);
+    if (syntax_error->line) /* Skip "line 3: ". */
+        text = str_from(text, str_find(text, STR(": ")) + strlen(": "));
+    bind_error_add(b, syntax_error->line, STR_EMPTY, text);
+}
+
+static void write_path(struct buf *out, const struct bind_step *step)
+{
+    if (!step)
+        return;
+    write_path(out, step->parent);
+    if (step->key.p) {
+        buf_c(out, step->parent ? "." : "");
+        utf8_append_valid(out, str_sub(step->key, 0, BIND_QUOTE_MAX));
+    } else {
+        buf_printf(out, "[%zu]", step->index);
+    }
+}
+
+enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, const char *fmt, ...)
+{
+    if (b->errors.count == BIND_ERRORS_MAX) {
+        b->errors.total++;
+        return BIND_FAIL;
+    }
+
+    struct err err;
+    va_list ap;
+    va_start(ap, fmt);
+    err_vset(&err, ERR_INVALID, fmt, ap);
+    va_end(ap);
+
+    struct buf path = { 0 };
+    write_path(&path, b->path);
+    bind_error_add(b, node ? node->line : 0, buf_view(&path), err_text(&err));
+    buf_deinit(&path);
+    return BIND_FAIL;
+}
+
+enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
+                                 const char *expected)
+{
+    static const char *const kinds[] = {
+        [YAML_NULL] = "null",       [YAML_BOOL] = "a boolean",    [YAML_INT] = "a number",
+        [YAML_FLOAT] = "a number",  [YAML_STRING] = "a string",   [YAML_TIMESTAMP] = "a timestamp",
+        [YAML_SEQUENCE] = "a list", [YAML_MAPPING] = "a mapping",
+    };
+    return bind_fail(b, node, "expected %s, got %s", expected, kinds[node->kind]);
+}
+
+enum bind_result bind_mark_failed(struct binding *b, const void *object)
+{
+    if (b->errors.total <= BIND_ERRORS_MAX) {
+        struct bind_failure *failure = ARENA_NEW(b->arena, struct bind_failure);
+        *failure = (struct bind_failure){ object, b->failures };
+        b->failures = failure;
+    }
+    return BIND_FAIL;
+}
+
+bool bind_failed(const struct binding *b, const void *object)
+{
+    if (b->errors.total > BIND_ERRORS_MAX)
+        return true;
+    for (const struct bind_failure *failure = b->failures; failure; failure = failure->next)
+        if (failure->object == object)
+            return true;
+    return false;
+}
+
+bool bind_any_failed(const struct binding *b, const void *objects, size_t count, size_t size)
+{
+    for (size_t i = 0; i < count; i++)
+        if (bind_failed(b, (const char *)objects + i * size))
+            return true;
+    return false;
+}
+
+void bind_errors_write(const struct bind_errors *errors, size_t bytes_max, struct buf *out)
+{
+    size_t written = 0;
+    for (; written < errors->count; written++) {
+        const struct str message = errors->messages[written];
+        if (written > 0 && str_eq(message, errors->messages[written - 1]))
+            continue; /* Merges can repeat a mistake. */
+        if (written > 0 && out->n + message.n >= bytes_max)
+            break;
+        buf_c(out, written > 0 ? "\n" : "");
+        buf_str(out, message);
+    }
+    if (written < errors->total)
+        buf_printf(out, "\nand %zu more", errors->total - written);
+}
+
+bool bind_errors_check(const struct bind_errors *errors, struct err *err)
+{
+    if (errors->total == 0)
+        return true;
+
+    struct buf text = { 0 };
+    bind_errors_write(errors, ERR_TEXT_MAX - CONTEXT_BYTES, &text);
+    err_set_at(err, ERR_INVALID, errors->first_line, 0, "%.*s", STR_ARG(buf_view(&text)));
+    buf_deinit(&text);
+    return false;
+}
