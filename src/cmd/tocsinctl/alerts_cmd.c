@@ -12,36 +12,41 @@
 #define COMPARED_MAX      500 /* Comparing labels takes quadratic time in the number of alerts. */
 #define SHARED_BYTES_MIN  6   /* A shorter common prefix is not abbreviated. */
 
-static bool read_alert(struct ctl *c, struct json_reader *r, struct shown_alert *a)
+static bool read_alert(struct ctl *c, struct str raw, struct shown_alert *alert)
 {
-    const struct ctl_member members[] = {
-        { "labels", .labels = &a->labels },
-        { "annotations", .labels = &a->annotations },
-        { "startsAt", .time = &a->starts_at },
-        { "endsAt", .time = &a->ends_at },
-        { "generatorURL", .text = &a->generator_url },
-        { "fingerprint", .text = &a->fingerprint },
-        { "status.state", .text = &a->state },
-        { 0 },
+    json_t *object = ctl_json_parse(raw, &c->err);
+    if (!object)
+        return false;
+
+    *alert = (struct shown_alert){
+        .raw = raw,
+        .labels = ctl_json_labels(c->arena, object, "labels"),
+        .annotations = ctl_json_labels(c->arena, object, "annotations"),
+        .generator_url = js_copy(c->arena, object, "generatorURL"),
+        .fingerprint = js_copy(c->arena, object, "fingerprint"),
+        .state = js_copy(c->arena, js_at(object, "status"), "state"),
     };
-    return jr_raw(r, &a->raw) &&
-           (ctl_read_json(c->arena, a->raw, members, &c->err) || jr_fail(r, "not an alert"));
+    const bool ok = ctl_json_time(object, "startsAt", &alert->starts_at, &c->err) &&
+                    ctl_json_time(object, "endsAt", &alert->ends_at, &c->err);
+    json_decref(object);
+    return ok;
 }
 
 bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count)
 {
-    struct json_reader r;
-    size_t capacity = 0;
-    *out = NULL;
-    *count = 0;
+    struct str_list texts;
+    if (!ctl_json_split(c, body, &texts))
+        return false;
 
-    json_reader_init(&r, body, c->arena);
-    for (jr_array(&r); jr_element(&r); ++*count) {
-        ARENA_RESERVE(c->arena, *out, capacity, *count + 1);
-        (*out)[*count].position = *count;
-        read_alert(c, &r, &(*out)[*count]);
+    struct shown_alert *alerts = arena_alloc_array(c->arena, texts.n, sizeof *alerts);
+    for (size_t i = 0; i < texts.n; i++) {
+        if (!read_alert(c, texts.v[i], &alerts[i]))
+            return false;
+        alerts[i].position = i;
     }
-    return jr_finish(&r, &c->err);
+    *out = alerts;
+    *count = texts.n;
+    return true;
 }
 
 static int by_start(const void *left, const void *right)

@@ -7,8 +7,7 @@
 #include <poll.h>
 #include <signal.h>
 
-#define POLL_MS     200
-#define PERIODS_MAX 200
+#define POLL_MS 200
 
 static volatile sig_atomic_t interrupted;
 
@@ -34,24 +33,28 @@ static bool request(struct ctl *c, const char *method, struct str server, struct
                   form.n ? STR("application/x-www-form-urlencoded") : STR_EMPTY, &response))
         return false;
 
-    struct str rejection = str_trim(response.body), progress = STR("0");
-    const bool is_json = ctl_read_json(c->arena, response.body,
-                                       (struct ctl_member[]){ { "error", .text = &rejection },
-                                                              { "data.id", .text = &s->id },
-                                                              { "data.state", .text = &s->state },
-                                                              { "data.error", .text = &s->error },
-                                                              { "data.progress", .raw = &progress },
-                                                              { "data.report", .raw = &s->report },
-                                                              { 0 } },
-                                       &c->err);
-    if (response.status != 200)
-        return err_set(&c->err, ERR_INVALID, "the server responded with status %d: %.*s",
-                       response.status, STR_ARG(rejection));
+    json_t *envelope = ctl_json_parse(response.body, &c->err);
+    if (response.status != 200) {
+        const struct str error = js_str(envelope, "error");
+        err_set(&c->err, ERR_INVALID, "the server responded with status %d: %.*s", response.status,
+                STR_ARG(error.n ? error : str_trim(response.body)));
+        json_decref(envelope);
+        return false;
+    }
+    if (!envelope)
+        return false;
 
-    struct json_reader r;
-    json_reader_init(&r, progress, c->arena);
-    jr_f64(&r, &s->progress);
-    return is_json;
+    const json_t *data = js_at(envelope, "data");
+    const struct str data_text = ctl_json_member_text(c->arena, response.body, "data", STR_EMPTY);
+    *s = (struct status){
+        .id = js_copy(c->arena, data, "id"),
+        .state = js_copy(c->arena, data, "state"),
+        .error = js_copy(c->arena, data, "error"),
+        .progress = json_number_value(js_at(data, "progress")),
+        .report = ctl_json_member_text(c->arena, data_text, "report", STR_EMPTY),
+    };
+    json_decref(envelope);
+    return true;
 }
 
 static bool add_file(struct ctl *c, struct buf *form, const char *name, struct str path)
@@ -80,141 +83,126 @@ static bool build_form(struct ctl *c, struct buf *form)
 
 /* ---- Printing ---- */
 
-struct printer {
-    struct ctl *c;
-    struct ctl_table table;
-};
+/* The two configurations that a row of the report compares. */
+static const char *const sides[] = { "current", "proposed" };
 
-/* One side of a row. */
-struct figures {
-    struct str count; /* Empty if the side lacks the row. */
-    int64_t timeline[PERIODS_MAX], peak;
-    size_t periods;
-};
-
-static void read_period(struct json_reader *r, void *arg)
+/* Returns the highest value in the timelines of a row. */
+static int64_t peak_of(const json_t *row)
 {
-    struct figures *f = arg;
-    int64_t value;
-    if (!jr_i64(r, &value) || f->periods == PERIODS_MAX)
-        return;
-    f->timeline[f->periods++] = value;
-    f->peak = value > f->peak ? value : f->peak;
+    int64_t peak = 0;
+    for (size_t side = 0; side < ARRAY_LEN(sides); side++) {
+        const json_t *timeline = js_at(js_at(row, sides[side]), "timeline");
+        for (size_t i = 0; i < json_array_size(timeline); i++) {
+            const int64_t value = json_integer_value(json_array_get(timeline, i));
+            if (value > peak)
+                peak = value;
+        }
+    }
+    return peak;
 }
 
 /* Draws one character for each period. The height is relative to `peak`. */
-static struct str draw_timeline(struct ctl *c, const struct figures *f, int64_t peak)
+static struct str draw_timeline(struct ctl *c, const json_t *timeline, int64_t peak)
 {
     static const char *const bars[] = { "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█" };
-    struct buf b = { 0 };
-    for (size_t i = 0; i < f->periods; i++)
-        buf_c(&b,
-              f->timeline[i] <= 0 ? "." : bars[(int)(7.0 * (double)f->timeline[i] / (double)peak)]);
-    return arena_str_take(c->arena, &b);
-}
-
-static void print_row(struct json_reader *r, void *arg)
-{
-    struct printer *p = arg;
-    struct str name = STR("");
-    struct figures sides[2] = { { .periods = 0 }, { .periods = 0 } };
-    ctl_read_object(
-        r, (struct ctl_member[]){ { "name", .text = &name },
-                                  { "current.count", .raw = &sides[0].count },
-                                  { "current.timeline", .each = read_period, .arg = &sides[0] },
-                                  { "proposed.count", .raw = &sides[1].count },
-                                  { "proposed.timeline", .each = read_period, .arg = &sides[1] },
-                                  { 0 } });
-
-    const int64_t peak = sides[0].peak > sides[1].peak ? sides[0].peak : sides[1].peak;
-    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
-        ctl_table_cell(&p->table, i ? STR("") : ctl_one_line(p->c->arena, name));
-        ctl_table_cell(&p->table, i ? STR("proposed") : STR("current"));
-        ctl_table_cell(&p->table, sides[i].count.n ? sides[i].count : STR("-"));
-        ctl_table_cell(&p->table, draw_timeline(p->c, &sides[i], peak));
-    }
-}
-
-static void print_notification(struct json_reader *r, void *arg)
-{
-    struct printer *p = arg;
-    struct str cells[5] = { STR(""), STR(""), STR(""), STR(""), STR("") };
-    struct go_time at = { .zone = NULL };
-    struct labels group = { 0 };
-    ctl_read_object(r, (struct ctl_member[]){ { "time", .time = &at },
-                                              { "side", .text = &cells[0] },
-                                              { "receiver", .text = &cells[1] },
-                                              { "integration", .text = &cells[2] },
-                                              { "firing", .raw = &cells[3] },
-                                              { "resolved", .raw = &cells[4] },
-                                              { "groupLabels", .labels = &group },
-                                              { 0 } });
-
+    const double highest_bar = ARRAY_LEN(bars) - 1;
     struct buf text = { 0 };
-    labels_write(&text, group);
-    ctl_table_date(p->c, &p->table, &at);
-    for (size_t i = 0; i < ARRAY_LEN(cells); i++)
-        ctl_table_cell(&p->table, ctl_one_line(p->c->arena, cells[i]));
-    ctl_table_take(&p->table, &text);
+    for (size_t i = 0; i < json_array_size(timeline); i++) {
+        const int64_t value = json_integer_value(json_array_get(timeline, i));
+        buf_c(&text, value <= 0 ? "." : bars[(int)(highest_bar * (double)value / (double)peak)]);
+    }
+    return arena_str_take(c->arena, &text);
 }
 
-/* Prints one array of the report as a table, unless it is empty. Commas separate the headings. */
-static bool print_table(struct ctl *c, struct str report, const char *member, struct str headings,
-                        size_t columns, void (*print)(struct json_reader *r, void *arg))
-{
-    struct printer p = { .c = c };
-    struct str heading;
-    ctl_table_init(&p.table, c->arena, columns);
-    while (str_split(&headings, ',', &heading))
-        ctl_table_cell(&p.table, heading);
-    if (!ctl_read_json(c->arena, report,
-                       (struct ctl_member[]){ { member, .each = print, .arg = &p }, { 0 } },
-                       &c->err))
-        return false;
+/* Adds one element of an array of the report to a table. */
+typedef bool add_row_fn(struct ctl *c, struct ctl_table *table, const json_t *row);
 
-    if (p.table.count > columns) {
-        buf_byte(&c->out, '\n');
-        ctl_table_write_plain(&p.table, 2, 0, columns - 1, &c->out);
+static bool add_comparison(struct ctl *c, struct ctl_table *table, const json_t *row)
+{
+    for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
+        const json_t *side = js_at(row, sides[i]);
+        const struct str count = js_scalar(c->arena, js_at(side, "count"));
+        ctl_table_cell(table, i == 0 ? ctl_one_line(c->arena, js_str(row, "name")) : STR(""));
+        ctl_table_cell(table, str_c(sides[i]));
+        ctl_table_cell(table, count.n ? count : STR("-"));
+        ctl_table_cell(table, draw_timeline(c, js_at(side, "timeline"), peak_of(row)));
     }
     return true;
 }
 
-static void print_warning(struct json_reader *r, void *arg)
+static bool add_notification(struct ctl *c, struct ctl_table *table, const json_t *row)
 {
-    struct str text;
-    if (jr_str(r, &text))
-        ctl_warn(arg, text);
+    static const char *const keys[] = { "side", "receiver", "integration", "firing", "resolved" };
+    struct go_time time;
+    if (!ctl_json_time(row, "time", &time, &c->err))
+        return false;
+
+    ctl_table_date(c, table, &time);
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+        ctl_table_cell(table, ctl_one_line(c->arena, js_scalar(c->arena, js_at(row, keys[i]))));
+    struct buf group = { 0 };
+    labels_write(&group, ctl_json_labels(c->arena, row, "groupLabels"));
+    ctl_table_take(table, &group);
+    return true;
 }
 
-static bool print_report(struct ctl *c, struct str report)
+/* Prints one array of the report as a table, unless it is empty. Commas separate the headings. */
+static bool print_table(struct ctl *c, const json_t *rows, struct str headings, size_t columns,
+                        add_row_fn *add_row)
 {
-    struct str start = STR(""), end = STR("");
-    bool truncated = false;
-    if (!ctl_read_json(c->arena, report,
-                       (struct ctl_member[]){ { "start", .text = &start },
-                                              { "end", .text = &end },
-                                              { "truncated", .flag = &truncated },
-                                              { "warnings", .each = print_warning, .arg = c },
-                                              { 0 } },
-                       &c->err))
-        return false;
-    if (str_eq(c->f.output, STR("json"))) {
-        buf_printf(&c->out, "%.*s\n", STR_ARG(report));
+    if (json_array_size(rows) == 0)
         return true;
-    }
 
-    const bool lists = str_eq(c->f.output, STR("extended"));
-    if (lists && truncated)
+    struct ctl_table table;
+    struct str heading;
+    ctl_table_init(&table, c->arena, columns);
+    while (str_split(&headings, ',', &heading))
+        ctl_table_cell(&table, heading);
+    for (size_t i = 0; i < json_array_size(rows); i++)
+        if (!add_row(c, &table, json_array_get(rows, i)))
+            return false;
+
+    buf_byte(&c->out, '\n');
+    ctl_table_write_plain(&table, 2, 0, columns - 1, &c->out);
+    return true;
+}
+
+static bool print_tables(struct ctl *c, const json_t *report)
+{
+    const bool lists_notifications = str_eq(c->f.output, STR("extended"));
+    if (lists_notifications && js_bool(report, "truncated"))
         ctl_warn(c, STR("only the first notifications are listed; the counts include all"));
-    buf_printf(&c->out, "From %.*s to %.*s\n", STR_ARG(start), STR_ARG(end));
-    return print_table(c, report, "alerts", STR("Alert,Configuration,Fired,Timeline"), 4,
-                       print_row) &&
-           print_table(c, report, "receivers", STR("Receiver,Configuration,Notifications,Timeline"),
-                       4, print_row) &&
-           (!lists ||
-            print_table(c, report, "notifications",
-                        STR("Time,Configuration,Receiver,Integration,Firing,Resolved,Group"), 7,
-                        print_notification));
+
+    buf_printf(&c->out, "From %.*s to %.*s\n", STR_ARG(js_str(report, "start")),
+               STR_ARG(js_str(report, "end")));
+    if (!print_table(c, js_at(report, "alerts"), STR("Alert,Configuration,Fired,Timeline"), 4,
+                     add_comparison) ||
+        !print_table(c, js_at(report, "receivers"),
+                     STR("Receiver,Configuration,Notifications,Timeline"), 4, add_comparison))
+        return false;
+    return !lists_notifications ||
+           print_table(c, js_at(report, "notifications"),
+                       STR("Time,Configuration,Receiver,Integration,Firing,Resolved,Group"), 7,
+                       add_notification);
+}
+
+static bool print_report(struct ctl *c, struct str text)
+{
+    json_t *report = ctl_json_parse(text, &c->err);
+    if (!report)
+        return false;
+
+    const json_t *warnings = js_at(report, "warnings");
+    for (size_t i = 0; i < json_array_size(warnings); i++)
+        ctl_warn(c, js_text(json_array_get(warnings, i)));
+
+    bool ok = true;
+    if (str_eq(c->f.output, STR("json")))
+        buf_printf(&c->out, "%.*s\n", STR_ARG(text));
+    else
+        ok = print_tables(c, report);
+    json_decref(report);
+    return ok;
 }
 
 int ctl_backtest(struct ctl *c)

@@ -300,15 +300,16 @@ static bool fetch_archive(struct backup *b, struct str path, int64_t first_byte_
 static bool fetch_archives(struct backup *b)
 {
     struct ctl *c = b->c;
-    struct str session;
-    bool has_alerts = false, has_metrics = false;
-    const struct ctl_member members[] = { { "alerts", .flag = &has_alerts },
-                                          { "metrics", .flag = &has_metrics },
-                                          { 0 } };
+    struct str body;
     if (!ctl_api_ok(c, "GET", STR("/tocsin/session"), STR_EMPTY, "/tocsin/session", "getSession",
-                    &session) ||
-        !ctl_read_json(c->arena, session, members, &c->err))
+                    &body))
         return false;
+    json_t *session = ctl_json_parse(body, &c->err);
+    if (!session)
+        return false;
+    const bool has_alerts = js_bool(session, "alerts"), has_metrics = js_bool(session, "metrics");
+    json_decref(session);
+
     if (!has_alerts && !has_metrics)
         return err_set(&c->err, ERR_INVALID, "the server has no component with data to back up");
     if (c->f.backup_tsdb && !has_metrics)

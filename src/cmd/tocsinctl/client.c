@@ -261,19 +261,19 @@ static bool choose_server(struct ctl *c, struct ctl_response *response)
  * version that tocsin is compatible with. */
 static void check_version(struct ctl *c, struct ctl_response response)
 {
-    struct str version = { 0 }, revision = STR_EMPTY, own = STR(VERSION_OF_ALERTMANAGER),
-               prefix = STR("tocsin-");
-    const struct ctl_member members[] = { { "versionInfo.version", .text = &version },
-                                          { "versionInfo.revision", .text = &revision },
-                                          { 0 } };
-    ctl_read_json(c->arena, response.body, members, &(struct err){ 0 });
+    json_t *status = ctl_json_parse(response.body, &(struct err){ 0 });
+    struct str version = js_copy(c->arena, js_at(status, "versionInfo"), "version");
+    const struct str revision = js_copy(c->arena, js_at(status, "versionInfo"), "revision");
+    json_decref(status);
 
+    const struct str prefix = STR("tocsin-");
+    struct str own = STR(VERSION_OF_ALERTMANAGER);
     bool tocsin = str_starts(revision, prefix);
     if (tocsin) {
         version = str_from(revision, prefix.n);
         own = STR(TOCSIN_VERSION);
     }
-    if (version.p && !str_eq(minor_version(version), minor_version(own)))
+    if (version.n && !str_eq(minor_version(version), minor_version(own)))
         fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n",
                 c->name, STR_ARG(own), tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
 }
@@ -484,10 +484,11 @@ bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str b
     return true;
 }
 
-bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body)
+json_t *ctl_status(struct ctl *c, struct str *body)
 {
-    return ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body) &&
-           ctl_read_json(c->arena, *body, members, &c->err);
+    if (!ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body))
+        return NULL;
+    return ctl_json_parse(*body, &c->err);
 }
 
 void ctl_client_reset_deadline(struct ctl *c)

@@ -108,31 +108,24 @@ int ctl_check_config(struct ctl *c)
 
 int ctl_config_show(struct ctl *c)
 {
-    struct str body, original = STR_EMPTY, v[7] = { 0 };
-    const struct ctl_member members[] = {
-        /* The extended output has one line for each entry after the first. */
-        { "config.original", .text = &original },
-        { "versionInfo.buildUser", .text = &v[0] },
-        { "versionInfo.goVersion", .text = &v[1] },
-        { "versionInfo.revision", .text = &v[2] },
-        { "versionInfo.version", .text = &v[3] },
-        { "versionInfo.branch", .text = &v[4] },
-        { "versionInfo.buildDate", .text = &v[5] },
-        { "uptime", .text = &v[6] },
-        { 0 },
-    };
-
-    if (!ctl_status(c, members, &body))
+    static const char *const build_keys[] = { "buildUser", "goVersion", "revision",
+                                              "version",   "branch",    "buildDate" };
+    struct str body;
+    json_t *status = ctl_status(c, &body);
+    if (!status)
         return ctl_fail(c);
 
+    const struct str original = js_text(js_at(status, "config.original"));
     buf_str(&c->out, str_eq(c->f.output, STR("json")) ? str_trim(body) : original);
     buf_byte(&c->out, '\n');
 
-    for (const struct ctl_member *m = members + 1; m->path && str_eq(c->f.output, STR("extended"));
-         m++) {
-        const char *dot = strchr(m->path, '.');
-        buf_printf(&c->out, "%s %.*s\n", dot ? dot + 1 : m->path, STR_ARG(*m->text));
+    if (str_eq(c->f.output, STR("extended"))) {
+        const json_t *build = js_at(status, "versionInfo");
+        for (size_t i = 0; i < ARRAY_LEN(build_keys); i++)
+            buf_printf(&c->out, "%s %.*s\n", build_keys[i], STR_ARG(js_str(build, build_keys[i])));
+        buf_printf(&c->out, "uptime %.*s\n", STR_ARG(js_str(status, "uptime")));
     }
+    json_decref(status);
     return 0;
 }
 
@@ -140,10 +133,12 @@ int ctl_config_show(struct ctl *c)
 
 struct config *ctl_load_running_config(struct ctl *c)
 {
-    struct str original = STR_EMPTY, body;
-    if (!ctl_status(c, (struct ctl_member[]){ { "config.original", .text = &original }, { 0 } },
-                    &body))
+    struct str body;
+    json_t *status = ctl_status(c, &body);
+    if (!status)
         return NULL;
+    const struct str original = js_copy(c->arena, js_at(status, "config"), "original");
+    json_decref(status);
     return load_text(c, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
                      NULL, &c->err);
 }

@@ -16,6 +16,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/json/reader.h"
+#include "base/json/tree.h"
 #include "base/json/writer.h"
 #include "base/utf8.h"
 #include "io/flags/flag.h"
@@ -195,7 +196,6 @@ size_t ctl_terminal_columns(const struct ctl *c);
 
 /* ---- HTTP client (client.c) ---- */
 
-struct ctl_member;
 struct ctl_response {
     int status;
     struct str body; /* Allocated in the arena. */
@@ -247,8 +247,8 @@ struct ctl_download {
  * the end, so `receive` may see the body of an error response. The client must be connected. */
 MUST_CHECK bool ctl_download(struct ctl *c, const struct ctl_download *download);
 
-/* Requests /api/v2/status, reads the given members, and returns the whole response in *body. */
-MUST_CHECK bool ctl_status(struct ctl *c, const struct ctl_member *members, struct str *body);
+/* Requests /api/v2/status. Sets *body to the response and returns it as ctl_json_parse() does. */
+json_t *ctl_status(struct ctl *c, struct str *body);
 
 /* Sends one request to any path of a server, for promtool's subcommands. Each call has its own
  * timeout. Returns true if a response was received, whatever its status. */
@@ -294,31 +294,26 @@ void ctl_client_free(struct ctl *c);
 MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *path_pattern,
                                  const char *operation, const char *key, struct str *body);
 
-/* ---- JSON objects (members.c) ---- */
+/* ---- JSON responses (json_response.c) ---- */
 
-/* Describes a JSON member to read and where to store it. Exactly one destination is set. An array
- * of these ends with a zeroed entry. */
-struct ctl_member {
-    const char *path; /* A dotted path, such as "comment" or "status.state". */
-    struct str *text, *raw;
-    bool *flag;
+/* Parses a JSON object, which the caller releases with json_decref(). Returns NULL and sets err if
+ * the text is anything else. */
+json_t *ctl_json_parse(struct str text, struct err *err);
 
-    /* The time keeps its UTC offset, because older servers return the offset that the sender used.
-     */
-    struct go_time *time;
-    struct labels *labels;                          /* Keeps the order and empty values. */
-    void (*each)(struct json_reader *r, void *arg); /* Reads one element of an array. */
-    void *arg;
-};
+/* Divides a JSON array into the texts of its elements, which point into it. */
+MUST_CHECK bool ctl_json_split(struct ctl *c, struct str array, struct str_list *elements);
 
-/* Reads the given members of the next object and skips all others. Returns false if the reader has
- * failed. */
-bool ctl_read_object(struct json_reader *r, const struct ctl_member *members);
+/* Returns a member of an object exactly as the server wrote it, or `fallback` if it is missing. */
+struct str ctl_json_member_text(struct arena *arena, struct str object, const char *key,
+                                struct str fallback);
 
-/* Like ctl_read_object(), for a text that consists of one object. The results point into the text
- * or the arena. */
-bool ctl_read_json(struct arena *a, struct str text, const struct ctl_member *members,
-                   struct err *err);
+/* Reads an RFC 3339 member, or the Unix epoch if it is missing. The time keeps its UTC offset,
+ * because older servers return the offset that the sender used. */
+MUST_CHECK bool ctl_json_time(const json_t *object, const char *key, struct go_time *time,
+                              struct err *err);
+
+/* Copies a member that is an object of strings to the arena. Keeps the order and empty values. */
+struct labels ctl_json_labels(struct arena *arena, const json_t *object, const char *key);
 
 /* ---- Helpers for subcommands (ctl.c) ---- */
 

@@ -5,33 +5,6 @@
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 
-struct event {
-    struct go_time at;
-    struct str text, replica;
-};
-
-struct events {
-    struct event *v;
-    size_t n, capacity;
-};
-
-static void read_event(struct json_reader *r, void *arg)
-{
-    struct events *all = arg;
-    struct event e = { .text = STR_EMPTY, .replica = STR_EMPTY };
-    struct str host = STR_EMPTY;
-    ctl_read_object(r, (struct ctl_member[]){ { "at", .time = &e.at },
-                                              { "text", .text = &e.text },
-                                              { "node", .text = &e.replica },
-                                              { "host", .text = &host },
-                                              { 0 } });
-    if (host.n)
-        e.replica = host;
-
-    ARENA_RESERVE(r->arena, all->v, all->capacity, all->n + 1);
-    all->v[all->n++] = e;
-}
-
 static struct str request_path(struct ctl *c)
 {
     struct buf path = { 0 }, from = { 0 };
@@ -48,7 +21,7 @@ static struct str request_path(struct ctl *c)
 }
 
 /* Appends the table. The text is not padded, because an error message can make it very long. */
-static void print_events(struct ctl *c, const struct events *events)
+static bool print_events(struct ctl *c, const json_t *events)
 {
     struct ctl_table t;
     ctl_table_init(&t, c->arena, 3);
@@ -56,37 +29,45 @@ static void print_events(struct ctl *c, const struct events *events)
     ctl_table_cell(&t, STR("Replica"));
     ctl_table_cell(&t, STR("Event"));
 
-    for (size_t i = events->n; i-- > 0;) {
-        const struct event *e = &events->v[i];
-        ctl_table_date(c, &t, &e->at);
-        ctl_table_cell(&t, e->replica.n ? ctl_one_line(c->arena, e->replica) : STR("-"));
-        ctl_table_cell(&t, ctl_one_line(c->arena, e->text));
+    for (size_t i = json_array_size(events); i-- > 0;) {
+        const json_t *event = json_array_get(events, i);
+        struct go_time time;
+        if (!ctl_json_time(event, "at", &time, &c->err))
+            return false;
+        const struct str host = js_str(event, "host");
+        const struct str replica = host.n ? host : js_str(event, "node");
+
+        ctl_table_date(c, &t, &time);
+        ctl_table_cell(&t, replica.n ? ctl_one_line(c->arena, replica) : STR("-"));
+        ctl_table_cell(&t, ctl_one_line(c->arena, js_str(event, "text")));
     }
     ctl_table_write_plain(&t, 2, 0, 2, &c->out);
+    return true;
 }
 
 int ctl_alert_history(struct ctl *c)
 {
-    struct events events = { .n = 0 };
-    struct str body, list = STR("[]");
+    struct str body;
     if (c->f.within_ns <= 0 || c->f.limit <= 0)
         return ctl_failf(c, "--since and --limit must be greater than 0");
     if (!ctl_api_ok(c, "GET", request_path(c), STR_EMPTY, "/tocsin/events", "getEvents", &body))
         return ctl_fail(c);
 
-    if (!ctl_read_json(
-            c->arena, body,
-            (struct ctl_member[]){ { "events", .each = read_event, .arg = &events }, { 0 } },
-            &c->err) ||
-        !ctl_read_json(c->arena, body, (struct ctl_member[]){ { "events", .raw = &list }, { 0 } },
-                       &c->err))
+    json_t *response = ctl_json_parse(body, &c->err);
+    if (!response)
         return ctl_fail(c);
 
-    if (events.n == (size_t)c->f.limit)
+    const json_t *events = js_at(response, "events");
+    if (json_array_size(events) == (size_t)c->f.limit)
         ctl_warn(c, STR("older events may be missing; raise --limit to list them"));
-    if (str_eq(c->f.output, STR("json")))
-        buf_printf(&c->out, "%.*s\n", STR_ARG(list));
-    else
-        print_events(c, &events);
-    return 0;
+
+    bool ok = true;
+    if (str_eq(c->f.output, STR("json"))) {
+        buf_str(&c->out, ctl_json_member_text(c->arena, body, "events", STR("[]")));
+        buf_byte(&c->out, '\n');
+    } else {
+        ok = print_events(c, events);
+    }
+    json_decref(response);
+    return ok ? 0 : ctl_fail(c);
 }

@@ -48,49 +48,36 @@ static void append_json_line(struct buf *out, struct str json)
     buf_deinit(&line);
 }
 
-static void format_alert(struct json_reader *r, void *out)
+static void format_alert(struct arena *arena, const json_t *alert, struct buf *out)
 {
-    struct labels labels = { 0 }, annotations = { 0 };
-    struct str status = STR_EMPTY;
-    const struct ctl_member members[] = {
-        { "status", .text = &status },
-        { "labels", .labels = &labels },
-        { "annotations", .labels = &annotations },
-        { 0 },
-    };
-
-    ctl_read_object(r, members);
-    struct str summary = alerts_map_value(annotations, STR("summary"));
-    struct str names = alerts_map_text(r->arena, labels);
-    append_line(out, arena_printf(r->arena, "    %-8.*s %.*s%s%.*s", STR_ARG(status),
-                                  STR_ARG(names), summary.n ? "  " : "", STR_ARG(summary)));
+    const struct str status = js_str(alert, "status");
+    const struct str summary = js_text(js_at(alert, "annotations.summary"));
+    const struct str names = alerts_map_text(arena, ctl_json_labels(arena, alert, "labels"));
+    append_line(out, arena_printf(arena, "    %-8.*s %.*s%s%.*s", STR_ARG(status), STR_ARG(names),
+                                  summary.n ? "  " : "", STR_ARG(summary)));
 }
 
 /* Formats a webhook payload as a header line and one line per alert. */
 static bool format_notification(struct arena *a, struct str body, struct buf *out, struct err *err)
 {
-    struct str status = STR_EMPTY, receiver = STR_EMPTY, reason = STR_EMPTY;
-    struct labels group = { 0 };
-    struct buf alerts = { 0 };
-    const struct ctl_member members[] = {
-        { "status", .text = &status },
-        { "receiver", .text = &receiver },
-        { "notification_reason", .text = &reason },
-        { "groupLabels", .labels = &group },
-        { "alerts", .each = format_alert, .arg = &alerts },
-        { 0 },
-    };
+    json_t *payload = ctl_json_parse(body, err);
+    if (!payload)
+        return false;
 
-    bool ok = ctl_read_json(a, body, members, err);
+    const struct str status = js_str(payload, "status"), receiver = js_str(payload, "receiver");
+    struct str reason = js_str(payload, "notification_reason");
     go_time_format(out, STR("15:04:05"), &(struct go_time){ .t = clock_wall() });
-    struct str names = alerts_map_text(a, group);
+    struct str names = alerts_map_text(a, ctl_json_labels(a, payload, "groupLabels"));
     if (reason.n)
         reason = arena_printf(a, "  (%.*s)", STR_ARG(reason));
     append_line(out, arena_printf(a, "  NOTIFICATION  %.*s  %.*s  to %.*s%.*s", STR_ARG(status),
                                   STR_ARG(names), STR_ARG(receiver), STR_ARG(reason)));
-    buf_str(out, buf_view(&alerts));
-    buf_deinit(&alerts);
-    return ok;
+
+    const json_t *alerts = js_at(payload, "alerts");
+    for (size_t i = 0; i < json_array_size(alerts); i++)
+        format_alert(a, json_array_get(alerts, i), out);
+    json_decref(payload);
+    return true;
 }
 
 /* Counts one notification, and wakes the main thread after the last one. */

@@ -275,22 +275,32 @@ static void form_add_time(struct buf *form, const char *name, wall_ms t)
 static bool parse_response(struct ctl *c, struct str body, struct promtool_result *a)
 {
     struct str status = STR_EMPTY, error_type = STR_EMPTY, error = STR_EMPTY, data = STR_EMPTY;
-    const struct ctl_member envelope[] = {
-        { "status", .text = &status },
-        { "errorType", .text = &error_type },
-        { "error", .text = &error },
-        { "data", .raw = &data },
-        { 0 },
-    };
-    const struct ctl_member query_members[] = { { "data.resultType", .text = &a->result_type },
-                                                { "data.result", .raw = &a->result },
-                                                { 0 } };
-
-    if (!ctl_read_json(c->arena, body, envelope, &c->err) ||
-        (str_starts(data, STR("{")) && !ctl_read_json(c->arena, body, query_members, &c->err)))
+    struct str key;
+    struct json_reader reader;
+    json_reader_init(&reader, body, c->arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
+        if (str_eq(key, STR("status")))
+            jr_str(&reader, &status);
+        else if (str_eq(key, STR("errorType")))
+            jr_str(&reader, &error_type);
+        else if (str_eq(key, STR("error")))
+            jr_str(&reader, &error);
+        else if (str_eq(key, STR("data")))
+            jr_raw(&reader, &data);
+        else
+            jr_skip(&reader);
+    }
+    if (!jr_finish(&reader, &c->err))
         return err_wrap(&c->err, "bad_response");
-    if (str_starts(data, STR("[")))
+
+    if (str_starts(data, STR("["))) {
         a->result = data;
+    } else {
+        const struct str type = ctl_json_member_text(c->arena, data, "resultType", STR_EMPTY);
+        a->result_type = str_trim_set(type, STR("\""));
+        a->result = ctl_json_member_text(c->arena, data, "result", STR_EMPTY);
+    }
     return str_eq(status, STR("success")) ||
            err_set(&c->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
 }

@@ -1,11 +1,6 @@
 /* The subcommand `receiver test`, which prints the server's report of a test notification. */
 #include "cmd/tocsinctl/ctl.h"
 
-struct printer {
-    struct ctl *c;
-    size_t integrations, failed;
-};
-
 /* Appends a heading and its text. A text of several lines is indented below the heading. */
 static void print_text(struct buf *out, struct str heading, struct str text)
 {
@@ -23,55 +18,35 @@ static void print_text(struct buf *out, struct str heading, struct str text)
     buf_byte(out, '\n');
 }
 
-static void print_request(struct json_reader *r, void *arg)
+static void print_request(struct ctl *c, const json_t *request)
 {
-    struct ctl *c = arg;
-    struct str method = STR(""), url = STR(""), body = STR(""), status = STR(""),
-               response = STR("");
-    ctl_read_object(r, (struct ctl_member[]){ { "method", .text = &method },
-                                              { "url", .text = &url },
-                                              { "body", .text = &body },
-                                              { "status", .raw = &status },
-                                              { "response", .text = &response },
-                                              { 0 } });
-    buf_printf(&c->out, "  Request: %.*s %.*s\n", STR_ARG(method), STR_ARG(url));
-    print_text(&c->out, STR("Request body"), body);
-    print_text(&c->out, STR("Response status"), status);
-    print_text(&c->out, STR("Response body"), response);
+    buf_printf(&c->out, "  Request: %.*s %.*s\n", STR_ARG(js_str(request, "method")),
+               STR_ARG(js_str(request, "url")));
+    print_text(&c->out, STR("Request body"), js_str(request, "body"));
+    print_text(&c->out, STR("Response status"), js_scalar(c->arena, js_at(request, "status")));
+    print_text(&c->out, STR("Response body"), js_str(request, "response"));
 }
 
-static void print_integration(struct json_reader *r, void *arg)
+/* Prints the result of one integration, and returns whether it succeeded. */
+static bool print_integration(struct ctl *c, const json_t *integration)
 {
-    struct printer *p = arg;
-    struct ctl *c = p->c;
-    struct str name = STR(""), result = STR(""), error = STR(""), template_error = STR(""),
-               requests = STR("[]");
-    struct labels fields = { 0 };
-    bool send_resolved = true;
-    ctl_read_object(r, (struct ctl_member[]){ { "name", .text = &name },
-                                              { "result", .text = &result },
-                                              { "error", .text = &error },
-                                              { "templateError", .text = &template_error },
-                                              { "sendResolved", .flag = &send_resolved },
-                                              { "fields", .labels = &fields },
-                                              { "requests", .raw = &requests },
-                                              { 0 } });
-
-    p->failed += error.n || template_error.n;
-    buf_printf(&c->out, "%s%.*s: %.*s\n", p->integrations++ ? "\n" : "", STR_ARG(name),
-               STR_ARG(result));
+    const struct str error = js_str(integration, "error");
+    const struct str template_error = js_str(integration, "templateError");
+    buf_printf(&c->out, "%.*s: %.*s\n", STR_ARG(js_str(integration, "name")),
+               STR_ARG(js_str(integration, "result")));
     print_text(&c->out, STR("Error"), error);
     print_text(&c->out, STR("Template error"), template_error);
-    if (c->f.resolved && !send_resolved)
+    if (c->f.resolved && json_is_false(js_at(integration, "sendResolved")))
         buf_c(&c->out, "  Note: send_resolved is false, so real resolutions are not sent.\n");
-    for (size_t i = 0; i < fields.n; i++)
-        print_text(&c->out, fields.v[i].name, fields.v[i].value);
 
-    struct json_reader list;
-    json_reader_init(&list, requests, c->arena);
-    jr_array(&list);
-    while (jr_element(&list))
-        print_request(&list, c);
+    struct js_cursor field = { .object = js_at(integration, "fields") };
+    while (js_next(&field))
+        print_text(&c->out, field.name, js_text(field.value));
+
+    const json_t *requests = js_at(integration, "requests");
+    for (size_t i = 0; i < json_array_size(requests); i++)
+        print_request(c, json_array_get(requests, i));
+    return error.n == 0 && template_error.n == 0;
 }
 
 static void write_pairs(struct json_writer *w, struct str key, struct labels pairs)
@@ -103,22 +78,30 @@ int ctl_receiver_test(struct ctl *c)
     jw_object_end(&w);
 
     struct str body;
-    struct printer p = { .c = c };
     if (!ctl_api_ok(c, "POST", STR("/tocsin/receivers/test"), arena_str_take(c->arena, &request),
-                    "/tocsin/receivers/test", "testReceiver", &body) ||
-        !ctl_read_json(c->arena, body,
-                       (struct ctl_member[]){
-                           { "integrations", .each = print_integration, .arg = &p }, { 0 } },
-                       &c->err))
+                    "/tocsin/receivers/test", "testReceiver", &body))
         return ctl_fail(c);
+    json_t *report = ctl_json_parse(body, &c->err);
+    if (!report)
+        return ctl_fail(c);
+
+    const json_t *integrations = js_at(report, "integrations");
+    const size_t count = json_array_size(integrations);
+    size_t failed = 0;
+    for (size_t i = 0; i < count; i++) {
+        buf_c(&c->out, i > 0 ? "\n" : "");
+        if (!print_integration(c, json_array_get(integrations, i)))
+            failed++;
+    }
+    json_decref(report);
 
     if (str_eq(c->f.output, STR("json"))) {
         buf_reset(&c->out);
         buf_str(&c->out, body);
-    } else if (p.integrations == 0) {
+    } else if (count == 0) {
         buf_c(&c->out, "The receiver has no integrations, so it discards notifications.\n");
     } else if (!c->f.send) {
         buf_c(&c->out, "\nNothing was sent. Add --send to send this notification.\n");
     }
-    return p.failed ? ctl_failf(c, "%zu of %zu integrations failed", p.failed, p.integrations) : 0;
+    return failed ? ctl_failf(c, "%zu of %zu integrations failed", failed, count) : 0;
 }

@@ -25,32 +25,33 @@ struct view {
     size_t differences;
 };
 
-static bool read_item(struct view *v, struct item *out)
-{
-    const struct ctl_member members[] = {
-        { v->key_name, .text = &out->key },
-        { "status.state", .text = &out->state },
-        { "labels.alertname", .text = &out->name },
-        { "comment", .text = &out->name },
-        { 0 },
-    };
-    return ctl_read_json(v->c->arena, out->raw, members, &v->c->err);
-}
-
 /* Adds the items in the response of one replica. */
 static bool add_items(struct view *v, struct str body, size_t replica)
 {
-    struct json_reader r;
-    struct str raw;
-    json_reader_init(&r, body, v->c->arena);
-    if (jr_array(&r))
-        while (jr_element(&r) && jr_raw(&r, &raw)) {
-            ARENA_RESERVE(v->c->arena, v->items, v->capacity, v->count + 1);
-            v->items[v->count] = (struct item){ .raw = raw, .replica = replica };
-            if (!read_item(v, &v->items[v->count++]))
-                return false;
-        }
-    return jr_finish(&r, &v->c->err);
+    struct arena *arena = v->c->arena;
+    struct str_list texts;
+    if (!ctl_json_split(v->c, body, &texts))
+        return false;
+
+    for (size_t i = 0; i < texts.n; i++) {
+        json_t *object = ctl_json_parse(texts.v[i], &v->c->err);
+        if (!object)
+            return false;
+
+        /* Warnings describe an alert by its name and a silence by its comment. */
+        const json_t *labels = js_at(object, "labels");
+        ARENA_RESERVE(arena, v->items, v->capacity, v->count + 1);
+        v->items[v->count++] = (struct item){
+            .key = js_copy(arena, object, v->key_name),
+            .state = js_copy(arena, js_at(object, "status"), "state"),
+            .name =
+                labels ? js_copy(arena, labels, "alertname") : js_copy(arena, object, "comment"),
+            .raw = texts.v[i],
+            .replica = replica,
+        };
+        json_decref(object);
+    }
+    return true;
 }
 
 static int by_key(const void *left, const void *right)

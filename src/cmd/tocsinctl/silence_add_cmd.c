@@ -191,20 +191,19 @@ static bool post_ack(struct ctl *c, const struct shown_alert *alerts, size_t cou
     jw_array_end(&w);
     jw_object_end(&w);
 
-    struct str response, id = STR_EMPTY, covered = STR_EMPTY, expires = STR_EMPTY;
-    const struct ctl_member members[] = { { "id", .text = &id },
-                                          { "alerts", .raw = &covered },
-                                          { "expiresAt", .text = &expires },
-                                          { 0 } };
+    struct str response;
     if (!ctl_api_ok(c, "POST", STR("/tocsin/acks"), arena_str_take(c->arena, &body), "/tocsin/acks",
-                    "postAcks", &response) ||
-        !ctl_read_json(c->arena, response, members, &c->err))
+                    "postAcks", &response))
+        return false;
+    json_t *ack = ctl_json_parse(response, &c->err);
+    if (!ack)
         return false;
 
-    buf_printf(&c->out, "%.*s\n", STR_ARG(id));
+    buf_printf(&c->out, "%.*s\n", STR_ARG(js_str(ack, "id")));
     if (isatty(2) || c->f.verbose)
-        fprintf(stderr, "%s: acknowledged %.*s of %zu selected alerts until %.*s\n", c->name,
-                STR_ARG(covered), count, STR_ARG(expires));
+        fprintf(stderr, "%s: acknowledged %lld of %zu selected alerts until %.*s\n", c->name,
+                (long long)js_i64(ack, "alerts"), count, STR_ARG(js_str(ack, "expiresAt")));
+    json_decref(ack);
     return true;
 }
 

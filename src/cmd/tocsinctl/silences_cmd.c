@@ -17,68 +17,64 @@ struct shown_silence {
     struct str raw, id, state, error, created_by, comment;
     struct go_time starts_at, ends_at, updated_at;
     size_t position; /* The index in the response. It breaks ties when sorting. */
-    struct str matchers_raw, annotations_raw;
     struct matchers matchers;
 };
 
-static bool read_matchers(struct ctl *c, struct shown_silence *s)
+/* The matchers are only printed, so their regular expressions are not compiled. */
+static struct matchers read_matchers(struct arena *arena, const json_t *list)
 {
-    struct json_reader r;
-    size_t capacity = 0;
-    json_reader_init(&r, s->matchers_raw, c->arena);
-    for (jr_array(&r); jr_element(&r);) {
-        ARENA_RESERVE(c->arena, s->matchers.v, capacity, s->matchers.n + 1);
-        struct matcher *m = &s->matchers.v[s->matchers.n++];
-        bool regex = false, equal = true;
-        ctl_read_object(&r, (struct ctl_member[]){ { "name", .text = &m->name },
-                                                   { "value", .text = &m->value },
-                                                   { "isRegex", .flag = &regex },
-                                                   { "isEqual", .flag = &equal },
-                                                   { 0 } });
-        m->op = regex ? (equal ? MATCH_RE : MATCH_NRE) : (equal ? MATCH_EQ : MATCH_NE);
+    const size_t count = json_array_size(list);
+    struct matcher *matchers = arena_alloc_array(arena, count, sizeof *matchers);
+    for (size_t i = 0; i < count; i++) {
+        const json_t *object = json_array_get(list, i);
+        const bool negated = json_is_false(js_at(object, "isEqual"));
+        matchers[i].name = js_copy(arena, object, "name");
+        matchers[i].value = js_copy(arena, object, "value");
+        if (js_bool(object, "isRegex"))
+            matchers[i].op = negated ? MATCH_NRE : MATCH_RE;
+        else
+            matchers[i].op = negated ? MATCH_NE : MATCH_EQ;
     }
-    return jr_finish(&r, &c->err);
+    return (struct matchers){ matchers, count };
 }
 
-static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *s)
+static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *silence)
 {
-    const struct ctl_member members[] = {
-        { "id", .text = &s->id },
-        { "createdBy", .text = &s->created_by },
-        { "comment", .text = &s->comment },
-        { "startsAt", .time = &s->starts_at },
-        { "endsAt", .time = &s->ends_at },
-        { "updatedAt", .time = &s->updated_at },
-        { "status.state", .text = &s->state },
-        { "status.error", .text = &s->error },
-        { "matchers", .raw = &s->matchers_raw },
-        { "annotations", .raw = &s->annotations_raw },
-        { 0 },
+    json_t *object = ctl_json_parse(raw, &c->err);
+    if (!object)
+        return false;
+
+    *silence = (struct shown_silence){
+        .raw = raw,
+        .id = js_copy(c->arena, object, "id"),
+        .created_by = js_copy(c->arena, object, "createdBy"),
+        .comment = js_copy(c->arena, object, "comment"),
+        .state = js_copy(c->arena, js_at(object, "status"), "state"),
+        .error = js_copy(c->arena, js_at(object, "status"), "error"),
+        .matchers = read_matchers(c->arena, js_at(object, "matchers")),
     };
-    *s = (struct shown_silence){ .raw = raw, .matchers_raw = STR("[]") };
-    return ctl_read_json(c->arena, raw, members, &c->err) && read_matchers(c, s);
+    const bool ok = ctl_json_time(object, "startsAt", &silence->starts_at, &c->err) &&
+                    ctl_json_time(object, "endsAt", &silence->ends_at, &c->err) &&
+                    ctl_json_time(object, "updatedAt", &silence->updated_at, &c->err);
+    json_decref(object);
+    return ok;
 }
 
 static bool read_silences(struct ctl *c, struct str body, struct shown_silence **out, size_t *count)
 {
-    struct json_reader r;
-    struct str raw;
-    size_t n = 0, capacity = 64;
-    struct shown_silence *v = arena_alloc_array(c->arena, capacity, sizeof *v);
-    bool ok = true;
+    struct str_list texts;
+    if (!ctl_json_split(c, body, &texts))
+        return false;
 
-    json_reader_init(&r, body, c->arena);
-    if (jr_array(&r))
-        while (ok && jr_element(&r) && jr_raw(&r, &raw)) {
-            ARENA_RESERVE(c->arena, v, capacity, n + 1);
-            ok = read_silence(c, raw, &v[n]);
-            v[n].position = n;
-            n++;
-        }
-
-    *out = v;
-    *count = n;
-    return ok && jr_finish(&r, &c->err);
+    struct shown_silence *silences = arena_alloc_array(c->arena, texts.n, sizeof *silences);
+    for (size_t i = 0; i < texts.n; i++) {
+        if (!read_silence(c, texts.v[i], &silences[i]))
+            return false;
+        silences[i].position = i;
+    }
+    *out = silences;
+    *count = texts.n;
+    return true;
 }
 
 /* ---- Printing ---- */
@@ -257,8 +253,12 @@ bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end
 
 static bool read_new_id(struct ctl *c, struct str response, struct str *id, struct err *err)
 {
-    return ctl_read_json(c->arena, response,
-                         (struct ctl_member[]){ { "silenceID", .text = id }, { 0 } }, err);
+    json_t *object = ctl_json_parse(response, err);
+    if (!object)
+        return false;
+    *id = js_copy(c->arena, object, "silenceID");
+    json_decref(object);
+    return true;
 }
 
 bool silence_post(struct ctl *c, struct str body, struct str *id)
@@ -309,15 +309,16 @@ static struct str silence_json(struct ctl *c, const struct shown_silence *s, enu
         ctl_write_time(&w, STR("updatedAt"), &s->updated_at);
     }
 
-    if (s->annotations_raw.n) {
+    const struct str annotations = ctl_json_member_text(c->arena, s->raw, "annotations", STR_EMPTY);
+    if (annotations.n) {
         jw_key(&w, STR("annotations"));
-        jw_raw(&w, s->annotations_raw);
+        jw_raw(&w, annotations);
     }
     jw_kv(&w, STR("comment"), s->comment);
     jw_kv(&w, STR("createdBy"), s->created_by);
     ctl_write_time(&w, STR("endsAt"), &s->ends_at);
     jw_key(&w, STR("matchers"));
-    jw_raw(&w, s->matchers_raw);
+    jw_raw(&w, ctl_json_member_text(c->arena, s->raw, "matchers", STR("[]")));
     ctl_write_time(&w, STR("startsAt"), &s->starts_at);
     jw_object_end(&w);
     return arena_str_take(c->arena, &b);

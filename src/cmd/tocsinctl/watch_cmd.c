@@ -257,32 +257,29 @@ static void add_item(struct arena *a, struct items *all, struct item one)
     all->v[all->n++] = one;
 }
 
-static void read_member(struct json_reader *r, void *items)
+static struct item member_item(struct arena *arena, const json_t *peer)
 {
-    struct json_reader again = *r;
-    struct str name = STR_EMPTY, address = STR_EMPTY, raw = STR_EMPTY;
-    jr_raw(&again, &raw);
-    ctl_read_object(r, (struct ctl_member[]){
-                           { "name", .text = &name }, { "address", .text = &address }, { 0 } });
-    add_item(r->arena, items,
-             (struct item){
-                 .key = arena_printf(r->arena, "peer %.*s %.*s", STR_ARG(address), STR_ARG(name)),
-                 .raw = raw,
-                 .text = arena_printf(r->arena, "%.*s  %.*s", STR_ARG(address), STR_ARG(name)) });
+    const struct str name = js_str(peer, "name"), address = js_str(peer, "address");
+    return (struct item){
+        .key = arena_printf(arena, "peer %.*s %.*s", STR_ARG(address), STR_ARG(name)),
+        .raw = js_format(arena, peer),
+        .text = arena_printf(arena, "%.*s  %.*s", STR_ARG(address), STR_ARG(name)),
+    };
 }
 
 static bool fetch_cluster(struct ctl *c, struct items *out)
 {
-    struct str body, status = STR_EMPTY, name = STR_EMPTY;
-    const struct ctl_member members[] = {
-        { "cluster.status", .text = &status },
-        { "cluster.name", .text = &name },
-        { "cluster.peers", .each = read_member, .arg = out },
-        { 0 },
-    };
-
-    if (!ctl_status(c, members, &body))
+    struct str body;
+    json_t *response = ctl_status(c, &body);
+    if (!response)
         return false;
+
+    const json_t *cluster = js_at(response, "cluster"), *peers = js_at(cluster, "peers");
+    const struct str status = js_copy(c->arena, cluster, "status");
+    const struct str name = js_copy(c->arena, cluster, "name");
+    for (size_t i = 0; i < json_array_size(peers); i++)
+        add_item(c->arena, out, member_item(c->arena, json_array_get(peers, i)));
+    json_decref(response);
 
     buf_printf(&c->out, "Cluster Status:  %.*s\nNode Name:       %.*s\n\n", STR_ARG(status),
                STR_ARG(name));

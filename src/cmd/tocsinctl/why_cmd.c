@@ -9,39 +9,6 @@
 #define EXPLAINED_MAX 100
 #define EXPLAIN_MS    5000
 
-struct step {
-    struct str name, text;
-    bool passes, stops; /* Both are false for an informational step. */
-};
-
-struct explanation {
-    struct str summary, steps; /* steps is a JSON array. */
-    struct labels labels;
-};
-
-static bool next_step(struct json_reader *r, struct step *s)
-{
-    struct str ok = STR_EMPTY;
-    const struct ctl_member members[] = {
-        { "step", .text = &s->name }, { "text", .text = &s->text }, { "ok", .raw = &ok }, { 0 }
-    };
-    *s = (struct step){ .name = STR_EMPTY, .text = STR_EMPTY };
-    bool read = jr_element(r) && ctl_read_object(r, members);
-    s->passes = str_eq(ok, STR("true"));
-    s->stops = str_eq(ok, STR("false"));
-    return read;
-}
-
-static bool next_explanation(struct json_reader *r, struct explanation *a)
-{
-    const struct ctl_member members[] = { { "summary", .text = &a->summary },
-                                          { "labels", .labels = &a->labels },
-                                          { "steps", .raw = &a->steps },
-                                          { 0 } };
-    *a = (struct explanation){ .summary = STR_EMPTY, .steps = STR("[]") };
-    return jr_element(r) && ctl_read_object(r, members);
-}
-
 /* Requests the explanations of the alerts that the query selects. Frees the query. */
 static bool request_explanations(struct ctl *c, struct buf *query, struct str *body)
 {
@@ -86,37 +53,40 @@ static void print_with_dates(struct ctl *c, struct str text)
     buf_deinit(&line);
 }
 
-static void print_explanation(struct ctl *c, const struct explanation *a)
+/* Returns the mark of a step that lets the alert pass, stops it, or is informational. */
+static const char *step_mark(const json_t *step)
 {
-    struct json_reader r;
-    struct step s;
+    const json_t *ok = js_at(step, "ok");
+    if (!json_is_boolean(ok))
+        return ".";
+    return json_is_true(ok) ? "+" : "x";
+}
 
+static void print_explanation(struct ctl *c, const json_t *explanation)
+{
     if (c->out.n)
         buf_byte(&c->out, '\n');
-    print_with_dates(c, a->summary);
+    print_with_dates(c, js_str(explanation, "summary"));
     buf_c(&c->out, "  ");
-    print_line(c, alerts_map_text(c->arena, a->labels));
+    print_line(c, alerts_map_text(c->arena, ctl_json_labels(c->arena, explanation, "labels")));
 
-    json_reader_init(&r, a->steps, c->arena);
-    if (jr_array(&r))
-        while (next_step(&r, &s))
-            print_with_dates(c, arena_printf(c->arena, "  %s %-9.*s %.*s",
-                                             s.passes  ? "+"
-                                             : s.stops ? "x"
-                                                       : ".",
-                                             STR_ARG(s.name), STR_ARG(s.text)));
+    const json_t *steps = js_at(explanation, "steps");
+    for (size_t i = 0; i < json_array_size(steps); i++) {
+        const json_t *step = json_array_get(steps, i);
+        print_with_dates(c, arena_printf(c->arena, "  %s %-9.*s %.*s", step_mark(step),
+                                         STR_ARG(js_str(step, "step")),
+                                         STR_ARG(js_str(step, "text"))));
+    }
 }
 
 int ctl_alert_why(struct ctl *c)
 {
-    struct buf q = { 0 };
+    struct buf query = { 0 };
     struct str body;
-    struct json_reader r;
-    struct explanation a;
-
-    alerts_filter_query(c, &q);
-    if (!(q.n ? request_explanations(c, &q, &body)
-              : err_set(&c->err, ERR_INVALID, "no matchers specified")))
+    alerts_filter_query(c, &query);
+    if (query.n == 0)
+        return ctl_failf(c, "no matchers specified");
+    if (!request_explanations(c, &query, &body))
         return ctl_fail(c);
 
     if (str_eq(c->f.output, STR("json"))) {
@@ -124,56 +94,56 @@ int ctl_alert_why(struct ctl *c)
         return 0;
     }
 
-    json_reader_init(&r, body, c->arena);
-    if (jr_array(&r))
-        while (next_explanation(&r, &a))
-            print_explanation(c, &a);
-    return jr_finish(&r, &c->err) ? 0 : ctl_fail(c);
+    json_t *explanations = js_parse(body, &c->err);
+    const bool ok = explanations && js_expect(explanations, JSON_ARRAY, &c->err);
+    for (size_t i = 0; i < json_array_size(explanations); i++)
+        print_explanation(c, json_array_get(explanations, i));
+    json_decref(explanations);
+    return ok ? 0 : ctl_fail(c);
 }
 
-/* Reduces an explanation to the state that the alert table shows. */
-static struct str summarize_state(struct ctl *c, const struct explanation *a)
+/* Reduces the steps of an explanation to the state that the alert table shows. The steps of a
+ * route's integrations follow the step of that route. */
+static struct str summarize_state(const json_t *steps)
 {
-    struct json_reader r;
-    struct step s;
     bool route_is_open = true, has_integration = false, deliverable = false;
+    for (size_t i = 0; i < json_array_size(steps); i++) {
+        const json_t *step = json_array_get(steps, i);
+        const struct str name = js_str(step, "step");
+        const bool stops = json_is_false(js_at(step, "ok"));
+        if (str_eq(name, STR("route")))
+            route_is_open = !stops;
+        if (!str_eq(name, STR("sent")))
+            continue;
+        if (route_is_open && stops)
+            return STR("failing");
+        has_integration = true;
+        deliverable = deliverable || route_is_open;
+    }
 
-    json_reader_init(&r, a->steps, c->arena);
-    if (jr_array(&r))
-        /* The steps of a route's integrations follow the step of that route. */
-        while (next_step(&r, &s)) {
-            if (str_eq(s.name, STR("route")))
-                route_is_open = !s.stops;
-            if (!str_eq(s.name, STR("sent")))
-                continue;
-            if (route_is_open && s.stops)
-                return STR("failing");
-            has_integration = true;
-            deliverable = deliverable || route_is_open;
-        }
-
-    return deliverable ? STR("active") : has_integration ? STR("muted") : STR("no integration");
+    if (deliverable)
+        return STR("active");
+    return has_integration ? STR("muted") : STR("no integration");
 }
 
 /* Updates the state of one alert from its explanation. Returns false if the request fails. */
 static bool explain(struct ctl *c, struct shown_alert *alert)
 {
-    struct buf q = { 0 };
+    struct buf query = { 0 };
     struct str body;
-    struct json_reader r;
-    struct explanation a;
-
-    struct matchers ms = alerts_matchers(c, alert);
-    alerts_matchers_query(&ms, &q);
-    if (!request_explanations(c, &q, &body))
+    const struct matchers matchers = alerts_matchers(c, alert);
+    alerts_matchers_query(&matchers, &query);
+    if (!request_explanations(c, &query, &body))
         return false;
 
-    json_reader_init(&r, body, c->arena);
-    if (jr_array(&r))
-        while (next_explanation(&r, &a))
-            /* The filter also matches alerts that have additional labels. */
-            if (a.labels.n == alert->labels.n)
-                alert->state = summarize_state(c, &a);
+    /* The filter also matches alerts that have additional labels. */
+    json_t *explanations = js_parse(body, &c->err);
+    for (size_t i = 0; i < json_array_size(explanations); i++) {
+        const json_t *explanation = json_array_get(explanations, i);
+        if (json_object_size(js_at(explanation, "labels")) == alert->labels.n)
+            alert->state = summarize_state(js_at(explanation, "steps"));
+    }
+    json_decref(explanations);
     return true;
 }
 
