@@ -13,8 +13,8 @@
  *   can have a lower limit per member, because a flood of alerts would fill the outbox of a stalled
  *   one.
  *
- * As in Alertmanager, there are no retries. A later push/pull repairs a dropped or failed message.
- *
+ * As in Alertmanager, there are no retries. A later push/pull repairs a dropped or failed
+ * message. */
 #include "gossip/gossip_int.h"
 
 static void count_dropped(struct gossip *gossip, struct str key)

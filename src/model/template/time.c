@@ -350,8 +350,7 @@ METHOD(time_add_date)
 }
 
 /* Returns the nanoseconds since Go's zero time, modulo unit_ns. Go rounds times relative to that
- * instant.
- *
+ * instant. */
 static uint64_t remainder_since_zero(struct wire_time t, uint64_t unit_ns)
 {
     struct wire_time zero = WIRE_TIME_ZERO;
