@@ -11,23 +11,23 @@
 
 /* ---- Durations ---- */
 
-void config_emit_and_free(struct yaml_emitter *e, struct buf *b)
+void config_emit_and_free(struct yaml_emitter *emitter, struct buf *text)
 {
-    yaml_emit_str(e, buf_view(b));
-    buf_deinit(b);
+    yaml_emit_str(emitter, buf_view(text));
+    buf_deinit(text);
 }
 
-static bool duration_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool duration_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return duration_parse(text, out, err);
 }
 
-static void duration_emit(struct yaml_emitter *e, const void *value)
+static void duration_emit(struct yaml_emitter *emitter, const void *value)
 {
-    struct buf b = { 0 };
-    duration_write(&b, *(const int64_t *)value);
-    config_emit_and_free(e, &b);
+    struct buf text = { 0 };
+    duration_write(&text, *(const int64_t *)value);
+    config_emit_and_free(emitter, &text);
 }
 
 bool config_i64_is_zero(const void *value)
@@ -35,17 +35,17 @@ bool config_i64_is_zero(const void *value)
     return *(const int64_t *)value == 0;
 }
 
-static bool opt_duration_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool opt_duration_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
     struct opt_i64 *opt = out;
-    (void)b;
+    (void)binding;
     opt->set = true;
     return duration_parse(text, &opt->v, err);
 }
 
-static void opt_duration_emit(struct yaml_emitter *e, const void *value)
+static void opt_duration_emit(struct yaml_emitter *emitter, const void *value)
 {
-    duration_emit(e, &((const struct opt_i64 *)value)->v);
+    duration_emit(emitter, &((const struct opt_i64 *)value)->v);
 }
 
 bool config_opt_is_zero(const void *value)
@@ -53,17 +53,17 @@ bool config_opt_is_zero(const void *value)
     return !((const struct opt_i64 *)value)->set;
 }
 
-static bool go_ns_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool go_ns_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return go_duration_parse(text, out, err);
 }
 
-static void go_duration_emit(struct yaml_emitter *e, const void *value)
+static void go_duration_emit(struct yaml_emitter *emitter, const void *value)
 {
-    struct buf b = { 0 };
-    go_duration_write(&b, *(const int64_t *)value);
-    config_emit_and_free(e, &b);
+    struct buf text = { 0 };
+    go_duration_write(&text, *(const int64_t *)value);
+    config_emit_and_free(emitter, &text);
 }
 
 const struct bind_scalar duration_scalar = {
@@ -96,103 +96,105 @@ static void release_matchers(void *what)
 }
 
 /* Registers a cleanup that releases the list's regexes together with the configuration. */
-static void register_regex_cleanup(struct binding *b, struct matchers ms)
+static void register_regex_cleanup(struct binding *binding, struct matchers matchers)
 {
-    struct matchers *kept = ARENA_NEW(b->arena, struct matchers);
-    *kept = ms;
-    bind_cleanup_add(b, release_matchers, kept);
+    struct matchers *kept = ARENA_NEW(binding->arena, struct matchers);
+    *kept = matchers;
+    bind_cleanup_add(binding, release_matchers, kept);
 }
 
 /* Adds a warning if the input depends on the classic matcher syntax. */
-static void add_syntax_warning(struct binding *b, const struct yaml_node *node,
-                               const struct matcher_notice *n)
+static void add_syntax_warning(struct binding *binding, const struct yaml_node *node,
+                               const struct matcher_notice *notice)
 {
     struct notice_field fields[] = {
         { "input", node->text },
         { "origin", STR("config") },
-        { "err", err_text(&n->utf8_err) },
-        { "suggestion", n->suggestion },
+        { "err", err_text(&notice->utf8_err) },
+        { "suggestion", notice->suggestion },
     };
-    if (n->disagreement)
-        notice_add(b->notices, NOTICE_WARNING, node->line, fields, 2,
+    /* Without a parse error, only the first two fields apply. */
+    if (notice->disagreement)
+        notice_add(binding->notices, NOTICE_WARNING, node->line, fields, 2,
                    "The classic and the UTF-8 matcher syntax read this input differently; using "
                    "the classic meaning");
-    else if (n->classic_used)
+    else if (notice->classic_used)
         notice_add(
-            b->notices, NOTICE_WARNING, node->line, fields, ARRAY_LEN(fields),
+            binding->notices, NOTICE_WARNING, node->line, fields, ARRAY_LEN(fields),
             "Only the classic matcher syntax accepts this input, so it would be rejected with "
             "--enable-feature=utf8-strict-mode. Put each value in double quotes and write each "
             "backslash twice.");
 }
 
 /* Parses one element of a `matchers` list, which may contain several matchers. */
-static enum bind_result read_matcher_string(struct binding *b, const struct yaml_node *node,
+static enum bind_result read_matcher_string(struct binding *binding, const struct yaml_node *node,
                                             struct matchers *out)
 {
-    const struct config_env *env = b->env;
+    const struct config_env *env = binding->env;
     struct matcher_notice notice = { 0 };
     struct err err = { 0 };
     struct str text = bind_is_null(node) ? STR_EMPTY : node->text;
 
-    if (!matchers_parse(b->arena, env ? env->matcher_mode : MATCHER_FALLBACK, text, out, &notice,
-                        &err))
-        return bind_fail(b, node, "%s", err.text);
+    if (!matchers_parse(binding->arena, env ? env->matcher_mode : MATCHER_FALLBACK, text, out,
+                        &notice, &err))
+        return bind_fail(binding, node, "%s", err.text);
 
-    register_regex_cleanup(b, *out);
-    add_syntax_warning(b, node, &notice);
+    register_regex_cleanup(binding, *out);
+    add_syntax_warning(binding, node, &notice);
     return BIND_OK;
 }
 
-struct matchers matchers_merge(struct arena *a, const struct matchers *const *lists,
+struct matchers matchers_merge(struct arena *arena, const struct matchers *const *lists,
                                size_t lists_count)
 {
-    size_t total = 0, n = 0;
+    size_t total = 0, count = 0;
     for (size_t i = 0; i < lists_count; i++)
         total += lists[i]->n;
 
-    struct matcher *v = arena_alloc_array(a, total, sizeof *v);
+    struct matcher *merged = arena_alloc_array(arena, total, sizeof *merged);
     for (size_t i = 0; i < lists_count; i++)
         for (size_t j = 0; j < lists[i]->n; j++)
-            v[n++] = lists[i]->v[j];
+            merged[count++] = lists[i]->v[j];
 
-    struct matchers all = { v, n };
+    struct matchers all = { merged, count };
     matchers_sort(&all);
     return all;
 }
 
-static enum bind_result matchers_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result matchers_read(struct binding *binding, const struct yaml_node *node,
+                                      void *out)
 {
     struct str_list lines;
-    enum bind_result r = bind_read_strs(b, node, &lines);
-    if (r != BIND_OK)
-        return r;
+    enum bind_result result = bind_read_strs(binding, node, &lines);
+    if (result != BIND_OK)
+        return result;
 
-    struct matchers *each = arena_alloc_array(b->arena, node->n, sizeof *each);
-    const struct matchers **lists = arena_alloc_array(b->arena, node->n + 1, sizeof *lists);
+    struct matchers *each = arena_alloc_array(binding->arena, node->n, sizeof *each);
+    const struct matchers **lists = arena_alloc_array(binding->arena, node->n + 1, sizeof *lists);
     lists[0] = out; /* A YAML merge key may already have added matchers. They are kept. */
 
     for (size_t i = 0; i < node->n; i++) {
-        if (read_matcher_string(b, node->items[i], &each[i]) != BIND_OK)
-            r = BIND_FAIL;
+        if (read_matcher_string(binding, node->items[i], &each[i]) != BIND_OK)
+            result = BIND_FAIL;
         lists[i + 1] = &each[i];
     }
-    if (r != BIND_OK)
-        return r;
+    if (result != BIND_OK)
+        return result;
 
-    *(struct matchers *)out = matchers_merge(b->arena, lists, node->n + 1);
+    *(struct matchers *)out = matchers_merge(binding->arena, lists, node->n + 1);
     return BIND_OK;
 }
 
-static void matchers_emit(struct yaml_emitter *e, const void *value)
+static void matchers_emit(struct yaml_emitter *emitter, const void *value)
 {
-    const struct matchers *ms = value;
-    yaml_emit_list(e, ms->n == 0);
-    for (size_t i = 0; i < ms->n; i++) {
-        struct buf b = { 0 };
-        matcher_write(&b, &ms->v[i]);
-        config_emit_and_free(e, &b);
+    const struct matchers *matchers = value;
+    yaml_emit_list(emitter, matchers->n == 0);
+    for (size_t i = 0; i < matchers->n; i++) {
+        struct buf text = { 0 };
+        matcher_write(&text, &matchers->v[i]);
+        config_emit_and_free(emitter, &text);
     }
-    yaml_emit_list_end(e);
+    yaml_emit_list_end(emitter);
 }
 
 static bool matchers_is_zero(const void *value)
@@ -210,47 +212,48 @@ const struct bind_scalar matchers_scalar = {
 
 /* ---- match and match_re ---- */
 
-static bool add_match(struct binding *b, struct match_map *m, enum match_op op, struct str name,
-                      struct str value, struct err *err)
+static bool add_match(struct binding *binding, struct match_map *map, enum match_op op,
+                      struct str name, struct str value, struct err *err)
 {
     if (!label_name_is_classic(name))
         return err_set(err, ERR_INVALID, "invalid label name %s", bind_quote(name).text);
 
-    struct matchers one = { &m->matchers.v[m->matchers.n], 1 };
+    struct matchers one = { &map->matchers.v[map->matchers.n], 1 };
     if (!matcher_init(one.v, op, name, value, err))
         return false;
 
-    register_regex_cleanup(b, one);
-    m->matchers.n++;
+    register_regex_cleanup(binding, one);
+    map->matchers.n++;
     return true;
 }
 
 /* Sorts a copy of the matchers, because the registered cleanups point into the original array. */
-static void sort_matches(struct binding *b, struct match_map *m)
+static void sort_matches(struct binding *binding, struct match_map *map)
 {
-    const struct matchers *list = &m->matchers;
-    m->matchers = matchers_merge(b->arena, &list, 1);
+    const struct matchers *list = &map->matchers;
+    map->matchers = matchers_merge(binding->arena, &list, 1);
 }
 
-static enum bind_result match_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result match_read(struct binding *binding, const struct yaml_node *node, void *out)
 {
-    return bind_read_str_map(b, node, &((struct match_map *)out)->texts);
+    return bind_read_str_map(binding, node, &((struct match_map *)out)->texts);
 }
 
-bool match_map_check(struct binding *b, struct match_map *m, struct err *err)
+bool match_map_check(struct binding *binding, struct match_map *map, struct err *err)
 {
-    m->matchers =
-        (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
-    for (size_t i = 0; i < m->texts.n; i++)
-        if (!add_match(b, m, MATCH_EQ, m->texts.v[i].key, m->texts.v[i].value, err))
+    map->matchers =
+        (struct matchers){ arena_alloc_array(binding->arena, map->texts.n, sizeof *map->matchers.v),
+                           0 };
+    for (size_t i = 0; i < map->texts.n; i++)
+        if (!add_match(binding, map, MATCH_EQ, map->texts.v[i].key, map->texts.v[i].value, err))
             return false;
-    sort_matches(b, m);
+    sort_matches(binding, map);
     return true;
 }
 
 /* Checks that every regex compiles. Upstream reports regex errors before invalid names and null
  * values, so this is a separate first pass. */
-static enum bind_result match_re_compile(struct binding *b, const struct yaml_node *node)
+static enum bind_result match_re_compile(struct binding *binding, const struct yaml_node *node)
 {
     for (size_t i = 0; i < node->n; i++) {
         const struct yaml_node *value = node->pairs[i].value;
@@ -259,40 +262,44 @@ static enum bind_result match_re_compile(struct binding *b, const struct yaml_no
             continue;
         struct regex *re = regex_compile(value->text, REGEX_ANCHORED, &err);
         if (!re)
-            return bind_fail(b, value, "%s", err.text);
+            return bind_fail(binding, value, "%s", err.text);
         regex_release(re);
     }
     return BIND_OK;
 }
 
-static enum bind_result match_re_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result match_re_read(struct binding *binding, const struct yaml_node *node,
+                                      void *out)
 {
-    struct match_map *m = out;
-    enum bind_result r = node->kind == YAML_MAPPING ? match_re_compile(b, node) : BIND_OK;
-    if (r == BIND_OK)
-        r = bind_read_str_map(b, node, &m->texts);
-    if (r != BIND_OK)
-        return r;
+    struct match_map *map = out;
+    enum bind_result result =
+        node->kind == YAML_MAPPING ? match_re_compile(binding, node) : BIND_OK;
+    if (result == BIND_OK)
+        result = bind_read_str_map(binding, node, &map->texts);
+    if (result != BIND_OK)
+        return result;
 
-    m->matchers =
-        (struct matchers){ arena_alloc_array(b->arena, m->texts.n, sizeof *m->matchers.v), 0 };
-    for (size_t i = 0; i < m->texts.n; i++) {
+    map->matchers =
+        (struct matchers){ arena_alloc_array(binding->arena, map->texts.n, sizeof *map->matchers.v),
+                           0 };
+    for (size_t i = 0; i < map->texts.n; i++) {
         struct err err = { 0 };
-        struct str name = m->texts.v[i].key;
-        struct str value = arena_printf(b->arena, "^(?:%.*s)$", STR_ARG(m->texts.v[i].value));
+        struct str name = map->texts.v[i].key;
+        struct str value =
+            arena_printf(binding->arena, "^(?:%.*s)$", STR_ARG(map->texts.v[i].value));
         const struct yaml_node *written = yaml_get(node, name);
         if (label_name_is_classic(name) && written && bind_is_null(written))
-            return bind_fail(b, node, "invalid regexp value for %s", bind_quote(name).text);
-        if (!add_match(b, m, MATCH_RE, name, value, &err))
-            return bind_fail(b, node, "%s", err.text);
+            return bind_fail(binding, node, "invalid regexp value for %s", bind_quote(name).text);
+        if (!add_match(binding, map, MATCH_RE, name, value, &err))
+            return bind_fail(binding, node, "%s", err.text);
     }
-    sort_matches(b, m);
+    sort_matches(binding, map);
     return BIND_OK;
 }
 
-static void match_emit(struct yaml_emitter *e, const void *value)
+static void match_emit(struct yaml_emitter *emitter, const void *value)
 {
-    bind_emit_str_map(e, &((const struct match_map *)value)->texts);
+    bind_emit_str_map(emitter, &((const struct match_map *)value)->texts);
 }
 
 static bool match_is_zero(const void *value)
@@ -313,9 +320,9 @@ const struct bind_scalar match_re_scalar = {
     .is_zero = match_is_zero,
 };
 
-bool config_label_name_ok(const struct binding *b, struct str name)
+bool config_label_name_ok(const struct binding *binding, struct str name)
 {
-    const struct config_env *env = b->env;
+    const struct config_env *env = binding->env;
     return env && env->matcher_mode == MATCHER_CLASSIC ? label_name_is_classic(name)
                                                        : label_name_is_utf8(name);
 }

@@ -19,7 +19,7 @@ struct config_env {
 };
 
 /* Returns true if the label name is valid in the binding's matcher mode. */
-bool config_label_name_ok(const struct binding *b, struct str name);
+bool config_label_name_ok(const struct binding *binding, struct str name);
 
 /* Fails with ERR_INVALID if a label name is empty or is not valid UTF-8. */
 MUST_CHECK bool config_label_set_check(const struct str_map *labels, struct err *err);
@@ -48,7 +48,7 @@ extern const struct bind_scalar match_re_scalar;
 
 /* Validates the names of a `match` map and builds its matchers. The enclosing object calls this
  * from its own check, so that errors appear in upstream's order. `match_re` needs no such call. */
-MUST_CHECK bool match_map_check(struct binding *b, struct match_map *m, struct err *err);
+MUST_CHECK bool match_map_check(struct binding *binding, struct match_map *map, struct err *err);
 
 /* Concatenates the lists into one sorted list in the arena. The result borrows strings and regexes.
  */

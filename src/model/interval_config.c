@@ -7,42 +7,42 @@
 
 /* ---- Ranges ---- */
 
-static bool weekdays_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool weekdays_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return interval_parse_weekdays(text, out, err);
 }
 
-static bool days_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool days_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return interval_parse_days_of_month(text, out, err);
 }
 
-static bool months_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool months_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return interval_parse_months(text, out, err);
 }
 
-static bool years_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool years_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return interval_parse_years(text, out, err);
 }
 
-static void weekdays_emit(struct yaml_emitter *e, const void *value)
+static void weekdays_emit(struct yaml_emitter *emitter, const void *value)
 {
-    struct buf b = { 0 };
-    interval_write_weekdays(&b, *(const struct interval_range *)value);
-    config_emit_and_free(e, &b);
+    struct buf text = { 0 };
+    interval_write_weekdays(&text, *(const struct interval_range *)value);
+    config_emit_and_free(emitter, &text);
 }
 
-static void numbers_emit(struct yaml_emitter *e, const void *value)
+static void numbers_emit(struct yaml_emitter *emitter, const void *value)
 {
-    struct buf b = { 0 };
-    interval_write_numbers(&b, *(const struct interval_range *)value);
-    config_emit_and_free(e, &b);
+    struct buf text = { 0 };
+    interval_write_numbers(&text, *(const struct interval_range *)value);
+    config_emit_and_free(emitter, &text);
 }
 
 static const struct bind_scalar weekdays_scalar = {
@@ -77,28 +77,28 @@ static const struct bind time_fields[] = {
              "HH:MM, excluded; 24:00 is the end of the day."),
 };
 
-static bool time_check(struct binding *b, void *object, struct err *err)
+static bool time_check(struct binding *binding, void *object, struct err *err)
 {
-    struct interval_time_config *t = object;
-    (void)b;
-    return interval_parse_times(t->start_time, t->end_time, &t->range, err);
+    struct interval_time_config *times = object;
+    (void)binding;
+    return interval_parse_times(times->start_time, times->end_time, &times->range, err);
 }
 
-static void emit_minute(struct yaml_emitter *e, struct str key, int64_t minute)
+static void emit_minute(struct yaml_emitter *emitter, struct str key, int64_t minute)
 {
-    struct buf b = { 0 };
-    interval_write_minute(&b, minute);
-    yaml_emit_str(e, key);
-    config_emit_and_free(e, &b);
+    struct buf text = { 0 };
+    interval_write_minute(&text, minute);
+    yaml_emit_str(emitter, key);
+    config_emit_and_free(emitter, &text);
 }
 
-static bool time_emit(struct yaml_emitter *e, const void *object)
+static bool time_emit(struct yaml_emitter *emitter, const void *object)
 {
-    const struct interval_time_config *t = object;
-    yaml_emit_map(e);
-    emit_minute(e, STR("start_time"), t->range.begin);
-    emit_minute(e, STR("end_time"), t->range.end);
-    yaml_emit_map_end(e);
+    const struct interval_time_config *times = object;
+    yaml_emit_map(emitter);
+    emit_minute(emitter, STR("start_time"), times->range.begin);
+    emit_minute(emitter, STR("end_time"), times->range.end);
+    yaml_emit_map_end(emitter);
     return true;
 }
 
@@ -114,20 +114,21 @@ static void release_zone(void *what)
 }
 
 /* Reads the zone name and loads the zone, if the environment provides a file system. */
-static enum bind_result location_read(struct binding *b, const struct yaml_node *node, void *out)
+static enum bind_result location_read(struct binding *binding, const struct yaml_node *node,
+                                      void *out)
 {
-    struct interval_config *c = container_of(out, struct interval_config, location);
-    const struct config_env *env = b->env;
+    struct interval_config *config = container_of(out, struct interval_config, location);
+    const struct config_env *env = binding->env;
     struct err err = { 0 };
 
-    enum bind_result r = bind_read_str(b, node, &c->location);
-    if (r != BIND_OK || !env || !env->fs)
-        return r;
+    enum bind_result result = bind_read_str(binding, node, &config->location);
+    if (result != BIND_OK || !env || !env->fs)
+        return result;
 
-    c->zone = zone_load(env->fs, c->location, env->local, &err);
-    if (!c->zone)
-        return bind_fail(b, node, "%s", err.text);
-    bind_cleanup_add(b, release_zone, c->zone);
+    config->zone = zone_load(env->fs, config->location, env->local, &err);
+    if (!config->zone)
+        return bind_fail(binding, node, "%s", err.text);
+    bind_cleanup_add(binding, release_zone, config->zone);
     return BIND_OK;
 }
 
@@ -168,46 +169,47 @@ static struct interval_ranges make_ranges(const struct interval_range *v, size_t
     return (struct interval_ranges){ v, n, v != NULL };
 }
 
-static void compile_interval(struct arena *a, const struct interval_config *c,
+static void compile_interval(struct arena *arena, const struct interval_config *config,
                              struct time_interval *out)
 {
     struct interval_range *times =
-        c->times ? arena_alloc_array(a, c->times_count, sizeof *times) : NULL;
-    for (size_t i = 0; i < c->times_count; i++)
-        times[i] = c->times[i].range;
+        config->times ? arena_alloc_array(arena, config->times_count, sizeof *times) : NULL;
+    for (size_t i = 0; i < config->times_count; i++)
+        times[i] = config->times[i].range;
 
     *out = (struct time_interval){
-        .times = make_ranges(times, c->times_count),
-        .weekdays = make_ranges(c->weekdays, c->weekdays_count),
-        .days_of_month = make_ranges(c->days_of_month, c->days_of_month_count),
-        .months = make_ranges(c->months, c->months_count),
-        .years = make_ranges(c->years, c->years_count),
-        .zone = c->zone,
+        .times = make_ranges(times, config->times_count),
+        .weekdays = make_ranges(config->weekdays, config->weekdays_count),
+        .days_of_month = make_ranges(config->days_of_month, config->days_of_month_count),
+        .months = make_ranges(config->months, config->months_count),
+        .years = make_ranges(config->years, config->years_count),
+        .zone = config->zone,
     };
 }
 
 /* Validates a named list and builds its compiled form. `unnamed` is the error for a missing name.
  */
-static bool named_check(struct binding *b, struct named_interval_config *c, const char *unnamed,
-                        struct err *err)
+static bool named_check(struct binding *binding, struct named_interval_config *config,
+                        const char *unnamed, struct err *err)
 {
-    if (c->name.n == 0)
+    if (config->name.n == 0)
         return err_set(err, ERR_INVALID, "%s", unnamed);
 
-    c->compiled = arena_alloc_array(b->arena, c->intervals_count, sizeof *c->compiled);
-    for (size_t i = 0; i < c->intervals_count; i++)
-        compile_interval(b->arena, &c->intervals[i], &c->compiled[i]);
+    config->compiled =
+        arena_alloc_array(binding->arena, config->intervals_count, sizeof *config->compiled);
+    for (size_t i = 0; i < config->intervals_count; i++)
+        compile_interval(binding->arena, &config->intervals[i], &config->compiled[i]);
     return true;
 }
 
-static bool interval_check(struct binding *b, void *object, struct err *err)
+static bool interval_check(struct binding *binding, void *object, struct err *err)
 {
-    return named_check(b, object, "missing name in time interval", err);
+    return named_check(binding, object, "missing name in time interval", err);
 }
 
-static bool mute_check(struct binding *b, void *object, struct err *err)
+static bool mute_check(struct binding *binding, void *object, struct err *err)
 {
-    return named_check(b, object, "missing name in mute time interval", err);
+    return named_check(binding, object, "missing name in mute time interval", err);
 }
 
 const struct bind_type named_interval_bind =

@@ -11,36 +11,37 @@ static bool regex_is_default(const void *value)
     return ((const struct str *)value)->p == default_regex;
 }
 
-static bool read_text(struct binding *b, struct str text, void *out, struct err *err)
+static bool read_text(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     (void)err;
     *(struct str *)out = text;
     return true;
 }
 
-static bool read_action(struct binding *b, struct str text, void *out, struct err *err)
+static bool read_action(struct binding *binding, struct str text, void *out, struct err *err)
 {
     enum relabel_action action;
-    (void)b;
+    (void)binding;
     if (!relabel_action_parse(text, &action, err))
         return false;
     *(struct str *)out = relabel_action_text(action);
     return true;
 }
 
-static bool read_label_name(struct binding *b, struct str text, void *out, struct err *err)
+static bool read_label_name(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     if (!label_name_is_utf8(text))
         return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(text).text);
     *(struct str *)out = text;
     return true;
 }
 
-static bool read_name_validation(struct binding *b, struct str text, void *out, struct err *err)
+static bool read_name_validation(struct binding *binding, struct str text, void *out,
+                                 struct err *err)
 {
-    (void)b;
+    (void)binding;
     if (text.n && !str_eq(text, STR("utf8")) && !str_eq(text, STR("legacy")))
         return err_set(err, ERR_INVALID, "unrecognized ValidationScheme: %s",
                        bind_quote(text).text);
@@ -99,15 +100,15 @@ static void release_regex(void *re)
 }
 
 /* Compiles the regex. The other checks run later, in relabel_rules_finish(). */
-static bool rule_check(struct binding *b, void *object, struct err *err)
+static bool rule_check(struct binding *binding, void *object, struct err *err)
 {
-    struct relabel_rule *r = object;
-    r->has_regex = !regex_is_default(&r->regex_text);
-    r->has_separator = r->has_replacement = r->has_action = true;
-    r->re = regex_compile(r->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
-    if (r->re)
-        bind_cleanup_add(b, release_regex, r->re);
-    return r->re != NULL;
+    struct relabel_rule *rule = object;
+    rule->has_regex = !regex_is_default(&rule->regex_text);
+    rule->has_separator = rule->has_replacement = rule->has_action = true;
+    rule->re = regex_compile(rule->regex_text, REGEX_ANCHORED | REGEX_DOTALL | REGEX_LARGE, err);
+    if (rule->re)
+        bind_cleanup_add(binding, release_regex, rule->re);
+    return rule->re != NULL;
 }
 
 const struct bind_type relabel_rule_bind =
@@ -115,19 +116,19 @@ const struct bind_type relabel_rule_bind =
               .check = rule_check, .line_offset = offsetof(struct relabel_rule, line),
               .null_offset = offsetof(struct relabel_rule, is_null));
 
-bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n, const char *text,
+bool relabel_rules_check_null(const struct relabel_rule *rules, size_t count, const char *text,
                               struct err *err)
 {
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < count; i++)
         if (rules[i].is_null)
             return err_set_at(err, ERR_INVALID, rules[i].line, 0, "%s", text);
     return true;
 }
 
-bool relabel_rules_finish(struct relabel_rule *rules, size_t n, enum name_validation names,
+bool relabel_rules_finish(struct relabel_rule *rules, size_t count, enum name_validation names,
                           struct err *err)
 {
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < count; i++)
         if (!relabel_rule_prepare(&rules[i], names, err)) {
             err->line = rules[i].line;
             return false;

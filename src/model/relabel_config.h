@@ -21,12 +21,12 @@ extern const struct bind_type relabel_rule_bind;
 extern const struct bind_scalar name_validation_scalar;
 
 /* Fails with ERR_INVALID and the message `text` if an element of the list is null. */
-MUST_CHECK bool relabel_rules_check_null(const struct relabel_rule *rules, size_t n,
+MUST_CHECK bool relabel_rules_check_null(const struct relabel_rule *rules, size_t count,
                                          const char *text, struct err *err);
 
 /* Prepares every rule for relabel_apply(). On failure, err has Prometheus's message and the rule's
  * line. */
-MUST_CHECK bool relabel_rules_finish(struct relabel_rule *rules, size_t n,
+MUST_CHECK bool relabel_rules_finish(struct relabel_rule *rules, size_t count,
                                      enum name_validation names, struct err *err);
 
 #endif

@@ -3,6 +3,7 @@
  * the form that the scraper uses. */
 #include "scrape/scrape_config.h"
 
+#include "base/minmax.h"
 #include "discovery/target_address.h"
 #include "model/config_types.h"
 #include "model/relabel_config.h"
@@ -101,15 +102,15 @@ static const struct bind scrape_fields[] = {
     BIND_INLINE(struct scrape_config, discovery, &discovery_configs_bind),
 };
 
-static bool scrape_check(struct binding *b, void *object, struct err *err)
+static bool scrape_check(struct binding *binding, void *object, struct err *err)
 {
-    struct scrape_config *c = object;
-    return discovery_configs_check(&c->discovery, err) &&
-           http_client_config_check(b, &c->http, err) &&
-           (c->relabel_count || static_targets_check(&c->discovery, err)) &&
-           relabel_rules_check_null(c->relabel, c->relabel_count,
+    struct scrape_config *config = object;
+    return discovery_configs_check(&config->discovery, err) &&
+           http_client_config_check(binding, &config->http, err) &&
+           (config->relabel_count || static_targets_check(&config->discovery, err)) &&
+           relabel_rules_check_null(config->relabel, config->relabel_count,
                                     "empty or null target relabeling rule in scrape config", err) &&
-           relabel_rules_check_null(c->metric_relabel, c->metric_relabel_count,
+           relabel_rules_check_null(config->metric_relabel, config->metric_relabel_count,
                                     "empty or null metric relabeling rule in scrape config", err);
 }
 
@@ -120,10 +121,10 @@ const struct bind_type scrape_config_bind =
 
 /* ---- Protocols ---- */
 
-static bool find_protocol(struct str text, enum scrape_protocol *p)
+static bool find_protocol(struct str text, enum scrape_protocol *protocol)
 {
-    *p = (enum scrape_protocol)str_index(protocol_texts, SCRAPE_PROTOCOLS, text);
-    return *p < SCRAPE_PROTOCOLS;
+    *protocol = (enum scrape_protocol)str_index(protocol_texts, SCRAPE_PROTOCOLS, text);
+    return *protocol < SCRAPE_PROTOCOLS;
 }
 
 static bool unknown_protocol(struct str text, struct err *err)
@@ -157,12 +158,12 @@ bool scrape_protocols_check(struct str_list protocols, struct err *err)
         for (int k = 0; k < SCRAPE_PROTOCOLS; k++)
             if (seen[k] && str_eq_nocase(protocols.v[i], protocol_texts[k]))
                 return duplicated_protocol(protocols, err);
-        enum scrape_protocol p;
-        if (!find_protocol(protocols.v[i], &p)) {
+        enum scrape_protocol protocol;
+        if (!find_protocol(protocols.v[i], &protocol)) {
             unknown_protocol(protocols.v[i], err);
             return err_wrap(err, "scrape_protocols");
         }
-        seen[p] = true;
+        seen[protocol] = true;
     }
     return true;
 }
@@ -172,35 +173,37 @@ struct str_list scrape_protocols_from(enum scrape_protocol best)
     return (struct str_list){ protocol_texts + best, SCRAPE_PROTOCOLS - best };
 }
 
-static void inherit_protocols(struct scrape_settings *s, const struct scrape_settings *global)
+static void inherit_protocols(struct scrape_settings *settings,
+                              const struct scrape_settings *global)
 {
-    if (!s->protocols.v)
-        s->protocols = global->protocols;
-    if (!s->protocols.v)
-        s->protocols = scrape_protocols_from(
-            s->native_histograms == TRISTATE_TRUE ? SCRAPE_PROTO : SCRAPE_PROTO + 1);
+    if (!settings->protocols.v)
+        settings->protocols = global->protocols;
+    if (!settings->protocols.v)
+        settings->protocols = scrape_protocols_from(
+            settings->native_histograms == TRISTATE_TRUE ? SCRAPE_PROTO : SCRAPE_OPENMETRICS_1_0_0);
 }
 
-static bool finish_protocols(struct scrape_config *c, struct err *err)
+/* Checks the names of the protocols and of the fallback protocol, and converts them to enums. */
+static bool finish_protocols(struct scrape_config *config, struct err *err)
 {
-    struct str_list protocols = c->settings.protocols;
+    struct str_list protocols = config->settings.protocols;
     struct err why;
     if (!scrape_protocols_check(protocols, &why))
         return err_set(err, ERR_INVALID, "%s for scrape config with job name %s", why.text,
-                       bind_quote(c->job_name).text);
+                       bind_quote(config->job_name).text);
 
     ASSERT(protocols.n <= SCRAPE_PROTOCOLS); /* The check has ruled out duplicates. */
     for (size_t i = 0; i < protocols.n; i++)
-        find_protocol(protocols.v[i], &c->protocols[i]);
-    c->protocols_count = protocols.n;
+        find_protocol(protocols.v[i], &config->protocols[i]);
+    config->protocols_count = protocols.n;
 
-    struct str fallback = c->fallback_protocol_text;
-    c->has_fallback_protocol = fallback.n > 0;
-    if (fallback.n == 0 || find_protocol(fallback, &c->fallback_protocol))
+    struct str fallback = config->fallback_protocol_text;
+    config->has_fallback_protocol = fallback.n > 0;
+    if (fallback.n == 0 || find_protocol(fallback, &config->fallback_protocol))
         return true;
     unknown_protocol(fallback, err);
     return err_wrap(err, "invalid fallback_scrape_protocol for scrape config with job name %s",
-                    bind_quote(c->job_name).text);
+                    bind_quote(config->job_name).text);
 }
 
 /* ---- Names ---- */
@@ -220,27 +223,28 @@ static struct str escaping_of(struct str validation)
                                                             : ESCAPE_ALLOW_UTF8];
 }
 
-static bool finish_names(struct scrape_config *c, const struct scrape_settings *global,
+/* Inherits and checks the validation and escaping schemes for metric names. */
+static bool finish_names(struct scrape_config *config, const struct scrape_settings *global,
                          struct err *err)
 {
-    struct scrape_settings *s = &c->settings;
+    struct scrape_settings *settings = &config->settings;
     struct str inherited = global->escaping.n ? global->escaping : escaping_of(global->validation);
     if (!str_among(escaping_texts, ARRAY_LEN(escaping_texts), inherited))
         return unknown_escaping("global", inherited, err);
 
     /* A job that sets only legacy validation must not inherit an escaping scheme that legacy
      * forbids. */
-    if (s->escaping.n == 0)
-        s->escaping = s->validation.n ? escaping_of(s->validation) : inherited;
-    if (s->validation.n == 0)
-        s->validation = global->validation;
+    if (settings->escaping.n == 0)
+        settings->escaping = settings->validation.n ? escaping_of(settings->validation) : inherited;
+    if (settings->validation.n == 0)
+        settings->validation = global->validation;
 
-    c->validation = str_eq(s->validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
-    c->escaping =
-        (enum name_escaping)str_index(escaping_texts, ARRAY_LEN(escaping_texts), s->escaping);
-    if (c->escaping == ARRAY_LEN(escaping_texts))
-        return unknown_escaping("scrape config", s->escaping, err);
-    if (c->escaping == ESCAPE_ALLOW_UTF8 && c->validation != NAMES_UTF8)
+    config->validation = str_eq(settings->validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
+    config->escaping = (enum name_escaping)str_index(escaping_texts, ARRAY_LEN(escaping_texts),
+                                                     settings->escaping);
+    if (config->escaping == ARRAY_LEN(escaping_texts))
+        return unknown_escaping("scrape config", settings->escaping, err);
+    if (config->escaping == ESCAPE_ALLOW_UTF8 && config->validation != NAMES_UTF8)
         return err_set(err, ERR_INVALID,
                        "utf8 metric names requested but validation scheme is not set to UTF8");
     return true;
@@ -248,17 +252,22 @@ static bool finish_names(struct scrape_config *c, const struct scrape_settings *
 
 /* ---- Inheriting ---- */
 
-static void inherit_limits(struct scrape_limits *l, const struct scrape_limits *global)
+static void inherit_limits(struct scrape_limits *limits, const struct scrape_limits *global)
 {
-    l->body_size_bytes = l->body_size_bytes ? l->body_size_bytes : global->body_size_bytes;
-    l->samples = l->samples ? l->samples : global->samples;
-    l->targets = l->targets ? l->targets : global->targets;
-    l->labels = l->labels ? l->labels : global->labels;
-    l->label_name_length = l->label_name_length ? l->label_name_length : global->label_name_length;
-    l->label_value_length =
-        l->label_value_length ? l->label_value_length : global->label_value_length;
-    l->keep_dropped_targets =
-        l->keep_dropped_targets ? l->keep_dropped_targets : global->keep_dropped_targets;
+    if (!limits->body_size_bytes)
+        limits->body_size_bytes = global->body_size_bytes;
+    if (!limits->samples)
+        limits->samples = global->samples;
+    if (!limits->targets)
+        limits->targets = global->targets;
+    if (!limits->labels)
+        limits->labels = global->labels;
+    if (!limits->label_name_length)
+        limits->label_name_length = global->label_name_length;
+    if (!limits->label_value_length)
+        limits->label_value_length = global->label_value_length;
+    if (!limits->keep_dropped_targets)
+        limits->keep_dropped_targets = global->keep_dropped_targets;
 }
 
 /* Resolves an optional boolean and stores the result, because Prometheus always shows these
@@ -270,65 +279,68 @@ static bool inherit_bool(enum tristate *own, enum tristate global)
     return *own == TRISTATE_TRUE;
 }
 
-static bool inherit_times(struct scrape_config *c, const struct scrape_settings *global,
+static bool inherit_times(struct scrape_config *config, const struct scrape_settings *global,
                           struct err *err)
 {
-    struct scrape_settings *s = &c->settings;
-    if (s->interval_ms == 0)
-        s->interval_ms = global->interval_ms;
-    if (s->timeout_ms > s->interval_ms)
+    struct scrape_settings *settings = &config->settings;
+    if (settings->interval_ms == 0)
+        settings->interval_ms = global->interval_ms;
+    if (settings->timeout_ms > settings->interval_ms)
         return err_set(
             err, ERR_INVALID,
             "scrape timeout greater than scrape interval for scrape config with job name %s",
-            bind_quote(c->job_name).text);
+            bind_quote(config->job_name).text);
 
-    if (s->timeout_ms == 0)
-        s->timeout_ms = global->timeout_ms < s->interval_ms ? global->timeout_ms : s->interval_ms;
-    ASSERT(s->timeout_ms <= s->interval_ms);
+    if (settings->timeout_ms == 0)
+        settings->timeout_ms = min_i64(global->timeout_ms, settings->interval_ms);
+    ASSERT(settings->timeout_ms <= settings->interval_ms);
     return true;
 }
 
-static bool inherit_and_check(struct scrape_config *c, const struct scrape_settings *global,
+static bool inherit_and_check(struct scrape_config *config, const struct scrape_settings *global,
                               struct err *err)
 {
-    struct scrape_settings *s = &c->settings;
-    if (c->is_null)
+    struct scrape_settings *settings = &config->settings;
+    if (config->is_null)
         return err_set(err, ERR_INVALID, "empty or null scrape config section");
-    if (!inherit_times(c, global, err))
+    if (!inherit_times(config, global, err))
         return false;
 
-    inherit_limits(&s->limits, &global->limits);
-    if (s->failure_log_file.n == 0)
-        s->failure_log_file = global->failure_log_file;
-    c->native_histograms = inherit_bool(&s->native_histograms, global->native_histograms);
-    c->extra_metrics = inherit_bool(&s->extra_metrics, global->extra_metrics);
-    c->classic_to_nhcb = inherit_bool(&s->classic_to_nhcb, global->classic_to_nhcb);
-    c->always_classic_histograms =
-        inherit_bool(&s->always_classic_histograms, global->always_classic_histograms);
-    s->start_zeros = global->start_zeros;
+    inherit_limits(&settings->limits, &global->limits);
+    if (settings->failure_log_file.n == 0)
+        settings->failure_log_file = global->failure_log_file;
+    config->native_histograms =
+        inherit_bool(&settings->native_histograms, global->native_histograms);
+    config->extra_metrics = inherit_bool(&settings->extra_metrics, global->extra_metrics);
+    config->classic_to_nhcb = inherit_bool(&settings->classic_to_nhcb, global->classic_to_nhcb);
+    config->always_classic_histograms =
+        inherit_bool(&settings->always_classic_histograms, global->always_classic_histograms);
+    settings->start_zeros = global->start_zeros;
 
-    inherit_protocols(s, global);
-    return finish_protocols(c, err) && finish_names(c, global, err) &&
-           relabel_rules_finish(c->relabel, c->relabel_count, c->validation, err) &&
-           relabel_rules_finish(c->metric_relabel, c->metric_relabel_count, c->validation, err);
+    inherit_protocols(settings, global);
+    return finish_protocols(config, err) && finish_names(config, global, err) &&
+           relabel_rules_finish(config->relabel, config->relabel_count, config->validation, err) &&
+           relabel_rules_finish(config->metric_relabel, config->metric_relabel_count,
+                                config->validation, err);
 }
 
-bool scrape_config_finish(struct scrape_config *c, const struct scrape_settings *global,
-                          struct str base, struct arena *a, struct err *err)
+bool scrape_config_finish(struct scrape_config *config, const struct scrape_settings *global,
+                          struct str base, struct arena *arena, struct err *err)
 {
-    struct scrape_settings *s = &c->settings;
-    if (!inherit_and_check(c, global, err)) {
-        err->line = err->line ? err->line : c->line;
+    struct scrape_settings *settings = &config->settings;
+    if (!inherit_and_check(config, global, err)) {
+        if (!err->line)
+            err->line = config->line;
         return false;
     }
 
-    s->failure_log_file = http_join_dir(a, base, s->failure_log_file);
-    http_client_config_resolve(&c->http, base, a);
-    discovery_configs_resolve(&c->discovery, base, a);
+    settings->failure_log_file = http_join_dir(arena, base, settings->failure_log_file);
+    http_client_config_resolve(&config->http, base, arena);
+    discovery_configs_resolve(&config->discovery, base, arena);
 
-    c->interval_ms = s->interval_ms;
-    c->timeout_ms = s->timeout_ms;
-    c->failure_log_file = s->failure_log_file;
-    c->limits = s->limits;
+    config->interval_ms = settings->interval_ms;
+    config->timeout_ms = settings->timeout_ms;
+    config->failure_log_file = settings->failure_log_file;
+    config->limits = settings->limits;
     return true;
 }
