@@ -100,7 +100,7 @@ static void sd_config_validation_matches_prometheus(void **state)
           "duplicated selector role: pod" },
         { "consul_sd_configs: [{token: a, authorization: {credentials: b}}]",
           "at most one of consul SD token, authorization, or oauth2" },
-        { "consult_sd_configs: []", "consult_sd_configs: unknown key" },
+        { "inventory_sd_configs: []", "inventory_sd_configs: unknown key" },
         { "dockerswarm_sd_configs: [{host: 'http://a', role: x}]",
           "invalid role x, expected tasks, services, or nodes" },
         { "ec2_sd_configs: [{filters: [{name: a}]}]",
