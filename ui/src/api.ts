@@ -2,7 +2,7 @@
  * through this file. URLs are relative to the page, so any route prefix works without
  * configuration. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { now, setClock } from "./time";
+import { now, setServerTime } from "./time";
 
 export class ApiError extends Error {
   constructor(
@@ -15,20 +15,20 @@ export class ApiError extends Error {
 
 /* The request timeout, which detects a server that no longer responds. Queries are exempt,
  * because the server limits their duration. */
-const PATIENCE_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 
 async function fetchWithTimeout(
   path: string,
   options: RequestInit,
-  patient = false,
+  hasNoTimeout = false,
 ): Promise<Response> {
   const abort = new AbortController();
   const stop = () => abort.abort();
-  const timer = patient ? 0 : setTimeout(stop, PATIENCE_MS);
+  const timer = hasNoTimeout ? 0 : setTimeout(stop, TIMEOUT_MS);
   options.signal?.addEventListener("abort", stop);
   try {
     const response = await fetch(path, { ...options, signal: abort.signal });
-    setClock(Date.parse(response.headers.get("Date") ?? ""));
+    setServerTime(Date.parse(response.headers.get("Date") ?? ""));
     return response;
   } catch (e) {
     throw options.signal?.aborted ? e : new ApiError(0, "the server is not responding");
@@ -38,7 +38,9 @@ async function fetchWithTimeout(
   }
 }
 
-async function read(response: Response): Promise<unknown> {
+/* Decodes a JSON body, or throws an ApiError. A successful response that is not JSON is taken to
+ * be the login page of a proxy. */
+async function readJson(response: Response): Promise<unknown> {
   const text = await response.text();
   let body: unknown = text;
   try {
@@ -48,11 +50,13 @@ async function read(response: Response): Promise<unknown> {
       throw new ApiError(401, "unexpected response: reload the page to log in again");
   }
   if (response.ok) return body;
-  const o = (typeof body === "object" && body) as { error?: string; message?: string } | false;
-  const words = o ? (o.error ?? o.message ?? text) : typeof body === "string" ? body : text;
+
+  // The Prometheus API has `error`. The Alertmanager API has `message`, or a JSON string.
+  const fields = body as { error?: string; message?: string } | null;
+  const message = typeof body === "string" ? body : (fields?.error ?? fields?.message ?? text);
   throw new ApiError(
     response.status,
-    words
+    message
       .replace(/<[^>]*>/g, " ")
       .trim()
       .slice(0, 500) || response.statusText,
@@ -61,20 +65,20 @@ async function read(response: Response): Promise<unknown> {
 
 /* The most recent responses that had an ETag, oldest first. They are cached here because the API
  * forbids the browser to cache them. */
-const tagged = new Map<string, { tag: string; body: unknown }>();
-const TAGGED_MAX = 12;
+const etagCache = new Map<string, { tag: string; body: unknown }>();
+const ETAG_CACHE_MAX = 12;
 
 export async function get<T>(path: string, signal?: AbortSignal): Promise<T> {
-  const old = tagged.get(path);
+  const cached = etagCache.get(path);
   const response = await fetchWithTimeout(path, {
     signal,
-    headers: { Accept: "application/json", ...(old && { "If-None-Match": old.tag }) },
+    headers: { Accept: "application/json", ...(cached && { "If-None-Match": cached.tag }) },
   });
-  const body = old && response.status === 304 ? old.body : await read(response),
+  const body = cached && response.status === 304 ? cached.body : await readJson(response),
     tag = response.headers.get("ETag");
-  tagged.delete(path);
-  if (tag) tagged.set(path, { tag, body });
-  if (tagged.size > TAGGED_MAX) tagged.delete(tagged.keys().next().value!);
+  etagCache.delete(path);
+  if (tag) etagCache.set(path, { tag, body });
+  if (etagCache.size > ETAG_CACHE_MAX) etagCache.delete(etagCache.keys().next().value!);
   return body as T;
 }
 
@@ -87,15 +91,16 @@ export interface ApiResponse<T> {
   warnings?: string[];
   infos?: string[];
 }
-export function get1<T>(path: string, signal?: AbortSignal): Promise<ApiResponse<T>> {
+/* getV1() and postV1() take a path below api/v1/. */
+export function getV1<T>(path: string, signal?: AbortSignal): Promise<ApiResponse<T>> {
   return get<ApiResponse<T>>("api/v1/" + path, signal);
 }
-export async function post1<T>(
+export async function postV1<T>(
   path: string,
   params: Record<string, string>,
   signal?: AbortSignal,
 ): Promise<ApiResponse<T>> {
-  return (await read(
+  return (await readJson(
     await fetchWithTimeout(
       "api/v1/" + path,
       { method: "POST", body: new URLSearchParams(params), signal },
@@ -111,7 +116,7 @@ export async function send<T>(
   signal?: AbortSignal,
 ): Promise<T> {
   const headers = body === undefined ? undefined : { "Content-Type": "application/json" };
-  return (await read(
+  return (await readJson(
     await fetchWithTimeout(path, {
       method,
       headers,
@@ -125,25 +130,25 @@ export interface Live<T> {
   data: T | undefined;
   error: Error | undefined; // set if the last request failed; data is then stale
   at: number; // when data was received, in Unix milliseconds
-  again: () => void;
+  reload: () => void;
 }
 
 const REFRESH_MS = 10_000;
 
-/* Loads data and refreshes it every `every` milliseconds while the tab is visible. It also
- * reloads when `mark` changes or the tab becomes visible again. The previous data is kept during
- * a refresh and after a failed one. */
+/* Loads data and refreshes it every `intervalMs` (0 for never) while the tab is visible. It also
+ * reloads when `revision` changes or the tab becomes visible again. The previous data is kept during
+ * a refresh and after a failed one, but is discarded when `key` changes. */
 export function useLive<T>(
   load: ((signal: AbortSignal) => Promise<T>) | null,
   key: string,
-  every = REFRESH_MS,
-  mark = "",
+  intervalMs = REFRESH_MS,
+  revision = "",
 ): Live<T> {
-  const [state, set] = useState<{ key: string; data?: T; error?: Error; at: number }>({
+  const [state, setState] = useState<{ key: string; data?: T; error?: Error; at: number }>({
     key,
     at: 0,
   });
-  const [turn, next] = useState(0);
+  const [reloadCount, setReloadCount] = useState(0);
   const loader = useRef(load);
   loader.current = load;
   useEffect(() => {
@@ -154,71 +159,76 @@ export function useLive<T>(
       timer = 0;
       try {
         const data = await loader.current!(abort.signal);
-        if (!abort.signal.aborted) set({ key, data, at: now() });
+        if (!abort.signal.aborted) setState({ key, data, at: now() });
       } catch (e) {
         if (!abort.signal.aborted)
-          set((s) => ({ ...(s.key === key ? s : { key, at: 0 }), error: e as Error }));
+          setState((previous) => ({
+            ...(previous.key === key ? previous : { key, at: 0 }),
+            error: e as Error,
+          }));
       }
-      if (every && !abort.signal.aborted) timer = window.setTimeout(wait, every);
+      if (intervalMs && !abort.signal.aborted)
+        timer = window.setTimeout(refreshWhenIdle, intervalMs);
     };
-    const wait = () => {
+    // A refresh is postponed while it could disturb a text selection, a dialog or the menu.
+    const refreshWhenIdle = () => {
       const busy =
         document.hidden ||
         !!document.getSelection()?.toString() ||
         !!document.querySelector("dialog[open], nav.open");
-      if (busy) timer = window.setTimeout(wait, 1000);
+      if (busy) timer = window.setTimeout(refreshWhenIdle, 1000);
       else void refresh();
     };
-    const back = () => {
-      if (!timer || every > REFRESH_MS) return;
+    const onVisibilityChange = () => {
+      if (!timer || intervalMs > REFRESH_MS) return;
       clearTimeout(timer);
-      wait();
+      refreshWhenIdle();
     };
-    document.addEventListener("visibilitychange", back);
+    document.addEventListener("visibilitychange", onVisibilityChange);
     void refresh();
     return () => {
-      document.removeEventListener("visibilitychange", back);
+      document.removeEventListener("visibilitychange", onVisibilityChange);
       abort.abort();
       clearTimeout(timer);
     };
-  }, [key, turn, every, mark]);
-  const mine = state.key === key;
+  }, [key, reloadCount, intervalMs, revision]);
+  const isCurrent = state.key === key;
   return {
-    data: mine ? state.data : undefined,
-    error: mine ? state.error : undefined,
+    data: isCurrent ? state.data : undefined,
+    error: isCurrent ? state.error : undefined,
     at: state.at,
-    again: () => next((n) => n + 1),
+    reload: () => setReloadCount((n) => n + 1),
   };
 }
 
 /* Calls useLive() for a path below api/v2/tocsin/. */
-export const useOwn = <T>(path: string | null, every?: number, mark?: string) =>
+export const useTocsinApi = <T>(path: string | null, intervalMs?: number, revision?: string) =>
   useLive(
     path ? (signal) => get<T>("api/v2/tocsin/" + path, signal) : null,
     path ?? "",
-    every,
-    mark,
+    intervalMs,
+    revision,
   );
 
 /* Returns a function that runs a modifying request, and the last error message. Calls are
  * ignored while a request is in flight, so a double click has no effect. */
-export function useChange(
+export function useMutation(
   done: () => void = () => undefined,
 ): [(work: () => Promise<unknown>) => void, string] {
-  const [error, fail] = useState("");
+  const [error, setError] = useState("");
   const busy = useRef(false);
-  const change = (work: () => Promise<unknown>) => {
+  const mutate = (work: () => Promise<unknown>) => {
     if (busy.current) return;
     busy.current = true;
     work()
       .then(
-        () => fail(""),
-        (e: Error) => fail(e.message),
+        () => setError(""),
+        (e: Error) => setError(e.message),
       )
       .finally(() => {
         busy.current = false;
         done();
       });
   };
-  return [change, error];
+  return [mutate, error];
 }

@@ -2,7 +2,7 @@
  * the one that Alertmanager's UI uses, so an existing name is preserved. */
 const KEY = "defaultCreator";
 
-export function remembered(): string {
+export function loadAuthor(): string {
   try {
     const text = localStorage.getItem(KEY) ?? "";
     return text.startsWith('"') ? (JSON.parse(text) as string) : text;
@@ -10,4 +10,4 @@ export function remembered(): string {
     return "";
   }
 }
-export const remember = (author: string) => localStorage.setItem(KEY, JSON.stringify(author));
+export const saveAuthor = (author: string) => localStorage.setItem(KEY, JSON.stringify(author));

@@ -2,11 +2,11 @@
  * missing samples. */
 import uPlot from "uplot";
 import { type Heat, drawHeat, heatOf } from "./heat";
-import { clock, shifted } from "./time";
+import { DAY_MS, formatTime, inSelectedZone } from "./time";
 import { type Tip, tooltip } from "./tooltip";
 import type { Exemplar, Series } from "./types";
 
-const COLOURS = [
+const COLORS = [
   "#4c8dd6",
   "#d6844c",
   "#4caf7a",
@@ -18,102 +18,112 @@ const COLOURS = [
   "#7a8b99",
   "#c94cc0",
 ];
-const css = (name: string) =>
+const LOGARITHMIC = 3; // uPlot's code for the distribution of a scale
+const themeColor = (name: string) =>
   getComputedStyle(document.documentElement).getPropertyValue(name).trim();
-const nameOf = (m: Record<string, string>) => {
-  const { __name__: name = "", ...rest } = m;
+const seriesName = (metric: Record<string, string>) => {
+  const { __name__: name = "", ...rest } = metric;
   const labels = Object.entries(rest)
-    .map(([n, v]) => `${n}="${v}"`)
+    .map(([name, value]) => `${name}="${value}"`)
     .join(", ");
-  return name + (labels ? `{${labels}}` : name ? "" : "{}");
+  return labels ? `${name}{${labels}}` : name || "{}";
 };
 
 export interface Drawing {
   series: Series[];
   mode: string; // lines, stacked, heatmap
-  least?: number | null; // the y-axis minimum, unless a value is lower
-  from: number;
+  yMin?: number | null; // the y-axis minimum, unless a value is lower
+  from: number; // Unix milliseconds, like `to`
   to: number;
-  step: number;
-  zoom?: (a: number, b: number) => void;
-  marks?: { at: number; limit: number | null; held: Set<number> }; // firing time, threshold, steps to shade
+  step: number; // seconds
+  zoom?: (from: number, to: number) => void;
+  marks?: { at: number; limit: number | null; firingSteps: Set<number> }; // firing time, threshold, steps to shade
   exemplars?: Exemplar[];
   height?: number;
 }
 
-function drawExemplars(u: uPlot, exemplars: Exemplar[]): void {
+function drawExemplars(plot: uPlot, exemplars: Exemplar[]): void {
   const size = 5 * devicePixelRatio;
-  u.ctx.save();
-  u.ctx.fillStyle = css("--critical");
-  for (const e of exemplars) {
-    const x = u.valToPos(e.timestamp, "x", true),
-      y = u.valToPos(Number(e.value), "y", true);
-    const inside = x >= u.bbox.left && x <= u.bbox.left + u.bbox.width;
+  plot.ctx.save();
+  plot.ctx.fillStyle = themeColor("--critical");
+  for (const exemplar of exemplars) {
+    const x = plot.valToPos(exemplar.timestamp, "x", true),
+      y = plot.valToPos(Number(exemplar.value), "y", true);
+    const inside = x >= plot.bbox.left && x <= plot.bbox.left + plot.bbox.width;
     if (!inside) continue;
-    const shown = Math.max(u.bbox.top, Math.min(u.bbox.top + u.bbox.height, y));
-    u.ctx.beginPath();
+    const shown = Math.max(plot.bbox.top, Math.min(plot.bbox.top + plot.bbox.height, y));
+    plot.ctx.beginPath();
     for (const [dx, dy] of [
       [0, -size],
       [size, 0],
       [0, size],
       [-size, 0],
     ])
-      u.ctx.lineTo(x + dx, shown + dy);
-    u.ctx.fill();
+      plot.ctx.lineTo(x + dx, shown + dy);
+    plot.ctx.fill();
   }
-  u.ctx.restore();
+  plot.ctx.restore();
 }
 
 function drawMarks(
-  u: uPlot,
-  { at, limit, held }: NonNullable<Drawing["marks"]>,
+  plot: uPlot,
+  { at, limit, firingSteps }: NonNullable<Drawing["marks"]>,
   step: number,
 ): void {
-  const { left, top, width, height } = u.bbox;
-  const x = u.valToPos(at / 1000, "x", true),
-    y = limit === null ? -1 : u.valToPos(limit, "y", true);
-  u.ctx.save();
-  u.ctx.fillStyle = css("--critical") + "20";
-  for (const t of held) {
-    const from = Math.max(left, Math.round(u.valToPos(t - step, "x", true)));
-    u.ctx.fillRect(from, top, Math.round(u.valToPos(t, "x", true)) - from, height);
+  const { left, top, width, height } = plot.bbox;
+  const x = plot.valToPos(at / 1000, "x", true),
+    y = limit === null ? -1 : plot.valToPos(limit, "y", true);
+  plot.ctx.save();
+  plot.ctx.fillStyle = themeColor("--critical") + "20";
+  for (const time of firingSteps) {
+    const from = Math.max(left, Math.round(plot.valToPos(time - step, "x", true)));
+    plot.ctx.fillRect(from, top, Math.round(plot.valToPos(time, "x", true)) - from, height);
   }
-  u.ctx.strokeStyle = css("--critical");
-  u.ctx.lineWidth = devicePixelRatio;
-  u.ctx.setLineDash([4 * devicePixelRatio, 4 * devicePixelRatio]);
-  u.ctx.beginPath();
-  if (x >= left && x <= left + width) (u.ctx.moveTo(x, top), u.ctx.lineTo(x, top + height));
-  if (y >= top && y <= top + height) (u.ctx.moveTo(left, y), u.ctx.lineTo(left + width, y));
-  u.ctx.stroke();
-  u.ctx.restore();
+  plot.ctx.strokeStyle = themeColor("--critical");
+  plot.ctx.lineWidth = devicePixelRatio;
+  plot.ctx.setLineDash([4 * devicePixelRatio, 4 * devicePixelRatio]);
+  plot.ctx.beginPath();
+  if (x >= left && x <= left + width) {
+    plot.ctx.moveTo(x, top);
+    plot.ctx.lineTo(x, top + height);
+  }
+  if (y >= top && y <= top + height) {
+    plot.ctx.moveTo(left, y);
+    plot.ctx.lineTo(left + width, y);
+  }
+  plot.ctx.stroke();
+  plot.ctx.restore();
 }
 
-function rangeOf(d: Drawing, min: number, max: number): uPlot.Range.MinMax {
-  if (!min && !max && !d.marks?.limit) return [Math.min(0, d.least ?? -1), 1];
+/* Returns the range of the y-axis, which includes the threshold and the configured minimum. */
+function rangeOf(drawing: Drawing, min: number, max: number): uPlot.Range.MinMax {
+  if (!min && !max && !drawing.marks?.limit) return [Math.min(0, drawing.yMin ?? -1), 1];
   const [low, high] = uPlot.rangeNum(
-    Math.min(min, d.marks?.limit ?? d.least ?? min),
-    Math.max(max, d.marks?.limit ?? max),
+    Math.min(min, drawing.marks?.limit ?? drawing.yMin ?? min),
+    Math.max(max, drawing.marks?.limit ?? max),
     0.1,
     true,
   );
-  return [d.least != null && d.least <= min ? d.least : low, high];
+  return [drawing.yMin != null && drawing.yMin <= min ? drawing.yMin : low, high];
 }
 
 /* Returns the indexes of samples without neighbors. They form no line and are drawn as points. */
 const loneSamples = (row: (number | null)[]) =>
-  row.flatMap((v, k) => (v !== null && row[k - 1] == null && row[k + 1] == null ? k : []));
+  row.flatMap((value, index) =>
+    value !== null && row[index - 1] == null && row[index + 1] == null ? index : [],
+  );
 
 /* Formats a number with an SI prefix, such as 1.5G, so that it fits beside the axis. */
-function short(n: number | null, digits: number): string {
+function formatSi(n: number | null, digits: number): string {
   if (n === null) return "";
   const thousands = Math.abs(n) < 1e4 ? 0 : Math.min(6, Math.floor(Math.log10(Math.abs(n)) / 3));
   return Number((n / 1000 ** thousands).toPrecision(digits)) + " kMGTPE"[thousands].trim();
 }
 
 /* Describes the heatmap cell under the cursor. */
-function cellAt(u: uPlot, heat: Heat, step: number): Tip | undefined {
-  const x = u.posToVal(u.cursor.left!, "x"),
-    y = u.posToVal(u.cursor.top!, "y");
+function cellAt(plot: uPlot, heat: Heat, step: number): Tip | undefined {
+  const x = plot.posToVal(plot.cursor.left!, "x"),
+    y = plot.posToVal(plot.cursor.top!, "y");
   const cell = heat.cells.find(
     ([at, low, high]) => at <= x && x < at + step && low < y && y <= high,
   );
@@ -121,59 +131,88 @@ function cellAt(u: uPlot, heat: Heat, step: number): Tip | undefined {
     cell && {
       at: cell[0],
       value: cell[3],
-      labels: { bucket: `${short(cell[1], 3)} – ${short(cell[2], 3)}` },
+      labels: { bucket: `${formatSi(cell[1], 3)} – ${formatSi(cell[2], 3)}` },
     }
   );
 }
 
-/* Describes the sample that is drawn nearest to the cursor. `rows` has the unstacked values. */
-function sampleAt(u: uPlot, lines: Series[], rows: (number | null)[][]): Tip | undefined {
+/* Describes the sample that is drawn nearest to the cursor. `rows` has the unstacked values.
+ * Series 0 of uPlot is the time axis, so row i is its series i + 1. */
+function sampleAt(plot: uPlot, lines: Series[], rows: (number | null)[][]): Tip | undefined {
   let nearest: Tip | undefined,
-    least = Infinity;
+    minDistance = Infinity;
   rows.forEach((row, i) => {
-    const k = u.cursor.idxs?.[i + 1] ?? u.cursor.idx;
-    if (k == null || row[k] === null || !u.series[i + 1].show) return;
-    const distance = Math.abs(u.valToPos(u.data[i + 1][k]!, "y") - u.cursor.top!);
-    if (distance >= least) return;
-    least = distance;
+    const index = plot.cursor.idxs?.[i + 1] ?? plot.cursor.idx;
+    if (index == null || row[index] === null || !plot.series[i + 1].show) return;
+    const distance = Math.abs(plot.valToPos(plot.data[i + 1][index]!, "y") - plot.cursor.top!);
+    if (distance >= minDistance) return;
+    minDistance = distance;
     nearest = {
-      at: u.data[0][k],
-      value: row[k],
+      at: plot.data[0][index],
+      value: row[index],
       labels: lines[i].metric,
-      color: COLOURS[i % COLOURS.length],
+      color: COLORS[i % COLORS.length],
     };
   });
   return nearest;
 }
 
-export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
-  const start = d.from / 1000,
-    count = Math.floor((d.to - d.from) / 1000 / d.step) + 1;
-  const times = Array.from({ length: count }, (_, i) => start + i * d.step);
-  const first = d.series[0]?.values?.[0]?.[0] ?? d.series[0]?.histograms?.[0]?.[0] ?? start;
-  const shift = first - start - Math.round((first - start) / d.step) * d.step;
-  const lines: Series[] = d.mode === "heatmap" ? [{ metric: {} }] : d.series;
-  const rows = lines.map((s) => {
+/* Formats the ticks of the time axis, which are Unix seconds. The date appears at midnight and in
+ * ranges of more than two days. */
+function formatTimeTicks(ticks: number[], rangeMs: number): string[] {
+  const twoDigits = (n: number) => String(n).padStart(2, "0");
+  const showsSeconds = ticks[1] - ticks[0] < 60;
+
+  return ticks.map((tick) => {
+    const at = inSelectedZone(new Date(tick * 1000));
+    const isMidnight = at.getUTCHours() === 0 && at.getUTCMinutes() === 0;
+    let text = `${twoDigits(at.getUTCHours())}:${twoDigits(at.getUTCMinutes())}`;
+    if (showsSeconds) text += ":" + twoDigits(at.getUTCSeconds());
+    if (isMidnight || rangeMs > 2 * DAY_MS)
+      text = `${twoDigits(at.getUTCMonth() + 1)}-${twoDigits(at.getUTCDate())} ${text}`;
+    return text;
+  });
+}
+
+/* Draws a chart into `host`. It follows the size of the host and the theme until it is destroyed. */
+export function draw(host: HTMLElement, drawing: Drawing): { destroy: () => void } {
+  const start = drawing.from / 1000,
+    count = Math.floor((drawing.to - drawing.from) / 1000 / drawing.step) + 1;
+  const times = Array.from({ length: count }, (_, i) => start + i * drawing.step);
+
+  // uPlot needs one list of times for all series. The server's timestamps may be offset from the
+  // requested start, so the list is shifted to fit the first sample.
+  const first =
+    drawing.series[0]?.values?.[0]?.[0] ?? drawing.series[0]?.histograms?.[0]?.[0] ?? start;
+  const shift = first - start - Math.round((first - start) / drawing.step) * drawing.step;
+  const lines: Series[] = drawing.mode === "heatmap" ? [{ metric: {} }] : drawing.series;
+  const rows = lines.map((series) => {
     const row: (number | null)[] = new Array<number | null>(count).fill(null);
-    const put = (t: number, v: number) => {
-      const i = Math.round((t - start - shift) / d.step);
-      if (i >= 0 && i < count) row[i] = Number.isFinite(v) ? v : null;
+    const put = (time: number, value: number) => {
+      const i = Math.round((time - start - shift) / drawing.step);
+      if (i >= 0 && i < count) row[i] = Number.isFinite(value) ? value : null;
     };
-    s.values?.forEach(([t, v]) => put(t, Number(v)));
+    series.values?.forEach(([time, value]) => put(time, Number(value)));
     return row;
   });
-  const stacked = d.mode === "stacked",
+  const stacked = drawing.mode === "stacked",
     drawn = [...rows];
   for (let i = 1; stacked && i < rows.length; i++)
-    drawn[i] = rows[i].map((v, k) => (v === null ? drawn[i - 1][k] : v + (drawn[i - 1][k] ?? 0)));
-  const heat = heatOf(d.series, d.mode === "heatmap");
-  const line = { stroke: () => css("--line"), width: 1 };
-  const axis = { stroke: () => css("--dim"), grid: line, ticks: line };
+    drawn[i] = rows[i].map((value, index) =>
+      value === null ? drawn[i - 1][index] : value + (drawn[i - 1][index] ?? 0),
+    );
+  const heat = heatOf(drawing.series, drawing.mode === "heatmap");
+  const line = { stroke: () => themeColor("--line"), width: 1 };
+  const axis = { stroke: () => themeColor("--dim"), grid: line, ticks: line };
   const plot = new uPlot(
     {
       width: host.clientWidth || 600,
-      height: d.height ?? Math.max(220, Math.min(420, innerHeight / 2)),
-      plugins: [tooltip((u) => (heat && cellAt(u, heat, d.step)) ?? sampleAt(u, lines, rows))],
+      height: drawing.height ?? Math.max(220, Math.min(420, innerHeight / 2)),
+      plugins: [
+        tooltip(
+          (plot) => (heat && cellAt(plot, heat, drawing.step)) ?? sampleAt(plot, lines, rows),
+        ),
+      ],
       cursor: {
         hover: { skip: [null, undefined], prox: 12 }, // snap to a sample beside a gap
         drag: { x: true, y: false, setScale: false },
@@ -183,89 +222,81 @@ export function draw(host: HTMLElement, d: Drawing): { destroy: () => void } {
         },
       },
       scales: {
-        x: { range: [start, d.to / 1000] },
+        x: { range: [start, drawing.to / 1000] },
         y: heat
-          ? { distr: 3, range: [heat.low, heat.high] }
-          : { range: (_u, min, max) => rangeOf(d, min, max) },
+          ? { distr: LOGARITHMIC, range: [heat.low, heat.high] }
+          : { range: (_u, min, max) => rangeOf(drawing, min, max) },
       },
       axes: [
         {
           ...axis,
           space: 80,
-          values: (_u, ticks) =>
-            ticks.map((t) => {
-              const at = shifted(new Date(t * 1000));
-              const two = (n: number) => String(n).padStart(2, "0");
-              const day =
-                d.to - d.from > 2 * 86400e3 || (at.getUTCHours() === 0 && at.getUTCMinutes() === 0);
-              return (
-                (day ? `${two(at.getUTCMonth() + 1)}-${two(at.getUTCDate())} ` : "") +
-                `${two(at.getUTCHours())}:${two(at.getUTCMinutes())}` +
-                (ticks[1] - ticks[0] < 60 ? ":" + two(at.getUTCSeconds()) : "")
-              );
-            }),
+          values: (_u, ticks) => formatTimeTicks(ticks, drawing.to - drawing.from),
         },
         {
           ...axis,
-          size: (_u, texts) => 24 + 8 * Math.max(3, ...(texts ?? []).map((t) => t.length)),
-          values: (_u, ticks) => ticks.map((n) => short(n, heat ? 3 : 10)),
+          size: (_u, texts) => 24 + 8 * Math.max(3, ...(texts ?? []).map((time) => time.length)),
+          values: (_u, ticks) => ticks.map((n) => formatSi(n, heat ? 3 : 10)),
         },
       ],
       series: [
-        { value: (_u, t) => (t ? clock(t * 1000, true) : clock(times[count - 1] * 1000, true)) },
-        ...lines.map((s, i) => ({
-          label: nameOf(s.metric),
-          stroke: COLOURS[i % COLOURS.length],
+        {
+          value: (_u, time) =>
+            time ? formatTime(time * 1000, true) : formatTime(times[count - 1] * 1000, true),
+        },
+        ...lines.map((series, i) => ({
+          label: seriesName(series.metric),
+          stroke: COLORS[i % COLORS.length],
           width: 1.5,
           spanGaps: false,
-          value: (_u: uPlot, _v: number, _s: number, k: number | null) =>
-            short(rows[i][k ?? count - 1] ?? null, 4) || "–",
+          value: (_u: uPlot, _v: number, _s: number, index: number | null) =>
+            formatSi(rows[i][index ?? count - 1] ?? null, 4) || "–",
           points: { show: false, filter: () => loneSamples(drawn[i]) },
-          fill: stacked ? COLOURS[i % COLOURS.length] + "40" : undefined,
+          fill: stacked ? COLORS[i % COLORS.length] + "40" : undefined,
         })),
       ],
       bands: stacked ? rows.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
       legend: {
-        show: !d.marks && (!heat || lines.some((s) => s.values)),
+        show: !drawing.marks && (!heat || lines.some((series) => series.values)),
         isolate: !stacked,
-        live: d.series.length <= 50,
+        live: drawing.series.length <= 50,
       },
       hooks: {
         draw: [
-          (u) => {
-            if (heat) drawHeat(u, heat, d.step, css("--link"));
-            if (d.marks) drawMarks(u, d.marks, d.step);
-            if (d.exemplars) drawExemplars(u, d.exemplars);
+          (plot) => {
+            if (heat) drawHeat(plot, heat, drawing.step, themeColor("--link"));
+            if (drawing.marks) drawMarks(plot, drawing.marks, drawing.step);
+            if (drawing.exemplars) drawExemplars(plot, drawing.exemplars);
           },
         ],
         setSelect: [
-          (u) => {
-            if (u.select.width < 4 || !d.zoom) return;
-            d.zoom(
-              u.posToVal(u.select.left, "x") * 1000,
-              u.posToVal(u.select.left + u.select.width, "x") * 1000,
+          (plot) => {
+            if (plot.select.width < 4 || !drawing.zoom) return;
+            drawing.zoom(
+              plot.posToVal(plot.select.left, "x") * 1000,
+              plot.posToVal(plot.select.left + plot.select.width, "x") * 1000,
             );
           },
         ],
       },
     },
-    [times.map((t) => t + shift), ...drawn],
+    [times.map((time) => time + shift), ...drawn],
     host,
   );
-  const fit = new ResizeObserver(() =>
+  const resizeObserver = new ResizeObserver(() =>
     plot.setSize({ width: host.clientWidth, height: plot.height }),
   );
-  fit.observe(host);
+  resizeObserver.observe(host);
   const dark = matchMedia("(prefers-color-scheme: dark)"),
-    recolour = () => plot.redraw(false);
-  const theme = new MutationObserver(recolour);
-  dark.addEventListener("change", recolour);
+    recolor = () => plot.redraw(false);
+  const theme = new MutationObserver(recolor);
+  dark.addEventListener("change", recolor);
   theme.observe(document.documentElement, { attributeFilter: ["data-theme"] });
   return {
     destroy: () => {
-      fit.disconnect();
+      resizeObserver.disconnect();
       theme.disconnect();
-      dark.removeEventListener("change", recolour);
+      dark.removeEventListener("change", recolor);
       plot.destroy();
     },
   };

@@ -14,7 +14,7 @@ import { EditorView, keymap, placeholder } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
 import { type PrometheusClient, PromQLExtension } from "@prometheus-io/codemirror-promql";
 import { labelMatchersToString } from "@prometheus-io/codemirror-promql/dist/esm/parser";
-import { get1 } from "./api";
+import { getV1 } from "./api";
 import { quoteRegex } from "./matchers";
 
 const NAMES_MAX = "5000";
@@ -22,7 +22,7 @@ const fetchStrings = async (path: string, match = ""): Promise<string[]> => {
   const params = new URLSearchParams({ limit: NAMES_MAX });
   if (match && match !== "{}") params.set("match[]", match);
   try {
-    return (await get1<string[]>(`${path}?${params}`)).data;
+    return (await getV1<string[]>(`${path}?${params}`)).data;
   } catch {
     return []; /* If the request fails, offer no completions. */
   }
@@ -39,19 +39,21 @@ const client: PrometheusClient = {
       `label/${encodeURIComponent(name)}/values`,
       labelMatchersToString(metric ?? "", matchers, name),
     ),
-  metricMetadata: () =>
-    (metadata ??= get1<Record<string, { type: string; help: string; unit: string }[]>>(
+  metricMetadata: () => {
+    metadata ??= getV1<Record<string, { type: string; help: string; unit: string }[]>>(
       "metadata?limit=" + NAMES_MAX,
     ).then(
-      (a) => a.data,
+      (response) => response.data,
       () => ({}),
-    )),
+    );
+    return metadata;
+  },
   series: async (metric, matchers) =>
     (
-      await get1<Record<string, string>[]>(
+      await getV1<Record<string, string>[]>(
         `series?limit=100&match[]=${encodeURIComponent(labelMatchersToString(metric, matchers))}`,
       )
-    ).data.map((m) => new Map(Object.entries(m))),
+    ).data.map((labels) => new Map(Object.entries(labels))),
   metricNames: (typed) =>
     fetchStrings(
       "label/__name__/values",
@@ -60,7 +62,7 @@ const client: PrometheusClient = {
   flags: async () => ({}),
 };
 
-const colours = HighlightStyle.define([
+const highlighting = HighlightStyle.define([
   { tag: tags.keyword, color: "var(--link)" },
   { tag: tags.function(tags.variableName), color: "var(--link)" },
   { tag: tags.string, color: "var(--ok)" },
@@ -70,7 +72,8 @@ const colours = HighlightStyle.define([
   { tag: tags.invalid, color: "var(--critical)" },
 ]);
 
-export function edit(host: HTMLElement, text: string, run: (text: string) => void) {
+/* Mounts an editor with the initial `text`. Enter calls `run` with the current text. */
+export function createEditor(host: HTMLElement, text: string, run: (text: string) => void) {
   const shadow = host.shadowRoot ?? host.attachShadow({ mode: "open" });
   const promql = new PromQLExtension()
     .activateCompletion(true)
@@ -92,7 +95,7 @@ export function edit(host: HTMLElement, text: string, run: (text: string) => voi
         history(),
         bracketMatching(),
         closeBrackets(),
-        syntaxHighlighting(colours),
+        syntaxHighlighting(highlighting),
         promql.asExtension(),
         EditorView.lineWrapping,
         autocompletion({ override: [complete], selectOnOpen: false }), // Enter runs the query unless a name is selected
@@ -101,7 +104,13 @@ export function edit(host: HTMLElement, text: string, run: (text: string) => voi
         keymap.of([...closeBracketsKeymap, ...defaultKeymap, ...historyKeymap, ...lintKeymap]),
         Prec.high(
           keymap.of([
-            { key: "Enter", run: (v) => (run(v.state.doc.toString()), true) },
+            {
+              key: "Enter",
+              run: (target) => {
+                run(target.state.doc.toString());
+                return true;
+              },
+            },
             { key: "Shift-Enter", run: insertNewline },
           ]),
         ),

@@ -2,7 +2,7 @@
  * faults that make the rest of the page misleading, such as a configuration that was not loaded. */
 import type { ComponentChildren } from "preact";
 import { useRef } from "preact/hooks";
-import { type Live, get1, useLive, useOwn } from "./api";
+import { type Live, getV1, useLive, useTocsinApi } from "./api";
 import { replicaName } from "./pages/status";
 import { Severity, summaryOf } from "./parts";
 import { alertsLink } from "./router";
@@ -13,7 +13,7 @@ const SERVER_ALERTS = 'alertname=~"Tocsin.+"';
 const SERVER_ALERTS_MAX = 3;
 
 export const useCluster = (session: Session | undefined) =>
-  useOwn<Cluster>(session?.alerts ? "cluster" : null, 5_000);
+  useTocsinApi<Cluster>(session?.alerts ? "cluster" : null, 5_000);
 
 /* Names a replica that has a problem, or reports that there is none. */
 export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<Cluster> }) {
@@ -28,21 +28,21 @@ export function ClusterIndicator({ cluster: { data, error } }: { cluster: Live<C
       </span>
     );
   if (!data || (data.consistent && data.replicas.length < 2)) return null;
-  const odd = data.replicas.filter((r) => r.problems.length);
+  const unhealthy = data.replicas.filter((replica) => replica.problems.length);
   if (
-    odd.length &&
+    unhealthy.length &&
     responses.current[1]?.consistent &&
-    odd.every((r) => r.problems.join() === "has different silences")
+    unhealthy.every((replica) => replica.problems.join() === "has different silences")
   )
     return (
       <a class="pill" href="#/status">
         Replicas are syncing
       </a>
     );
-  return odd.length ? (
+  return unhealthy.length ? (
     <a class="pill trouble" href="#/status">
-      <span aria-hidden="true">✖</span> {replicaName(odd[0])} {odd[0].problems[0]}
-      {odd.length > 1 && `, ${odd.length - 1} more`}
+      <span aria-hidden="true">✖</span> {replicaName(unhealthy[0])} {unhealthy[0].problems[0]}
+      {unhealthy.length > 1 && `, ${unhealthy.length - 1} more`}
     </a>
   ) : (
     <a class="pill" href="#/status">
@@ -63,14 +63,14 @@ export function Banner({ session, cluster }: { session: Session; cluster: Cluste
   const runtime = useLive(
     session.alerts
       ? null
-      : (signal) => get1<{ reloadConfigSuccess: boolean }>("status/runtimeinfo", signal),
+      : (signal) => getV1<{ reloadConfigSuccess: boolean }>("status/runtimeinfo", signal),
     "reload",
   ).data?.data;
   const params = new URLSearchParams({ filter: SERVER_ALERTS, by: "alertname", silenced: "false" });
   const groups =
-    useOwn<Groups>(session.alerts ? "groups?" + params : null, 30_000).data?.groups ?? [];
+    useTocsinApi<Groups>(session.alerts ? "groups?" + params : null, 30_000).data?.groups ?? [];
 
-  const failed = cluster?.replicas.filter((r) => r.up && r.reloadFailed) ?? [];
+  const failed = cluster?.replicas.filter((replica) => replica.up && replica.reloadFailed) ?? [];
   const isCritical = (severities: string[]) => Number(severities.includes("critical"));
   const alerts = [...groups].sort((a, b) => isCritical(b.severities) - isCritical(a.severities));
   return (

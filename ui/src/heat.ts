@@ -6,12 +6,12 @@ import type { Series } from "./types";
 export interface Heat {
   low: number;
   high: number;
-  most: number;
+  maxCount: number;
   cells: [at: number, low: number, high: number, count: number][];
 }
 
 export const areBuckets = (series: Series[]) =>
-  series.length > 1 && series.every((s) => s.metric.le);
+  series.length > 1 && series.every((series) => series.metric.le);
 
 /* Converts cumulative `le` series into cells. The lowest and highest buckets are unbounded, so
  * each is drawn as spanning a factor of two. */
@@ -26,14 +26,14 @@ function classicCells(series: Series[]): Heat["cells"] {
   const bounds = [...sums.keys()].sort((a, b) => a - b);
   return bounds
     .flatMap((le, i) =>
-      [...sums.get(le)!].map(([at, n]): Heat["cells"][0] => [
+      [...sums.get(le)!].map(([at, cumulative]): Heat["cells"][0] => [
         at,
         bounds[i - 1] ?? le / 2,
         le < Infinity ? le : bounds[i - 1] * 2,
-        n - (sums.get(bounds[i - 1])?.get(at) ?? 0),
+        cumulative - (sums.get(bounds[i - 1])?.get(at) ?? 0),
       ]),
     )
-    .filter((c) => c[2] && c[3] > 0);
+    .filter(([, , high, count]) => high && count > 0);
 }
 
 /* Builds the heatmap, or returns null if it has no cells. Buckets that reach zero or below
@@ -41,30 +41,30 @@ function classicCells(series: Series[]): Heat["cells"] {
 export function heatOf(series: Series[], classic: boolean): Heat | null {
   const cells = classic ? classicCells(series) : [];
   for (const s of series)
-    for (const [at, h] of s.histograms ?? [])
-      for (const [, low, high, count] of h.buckets ?? [])
+    for (const [at, histogram] of s.histograms ?? [])
+      for (const [, low, high, count] of histogram.buckets ?? [])
         if (Number(low) > 0) cells.push([at, Number(low), Number(high), Number(count)]);
   if (!cells.length) return null;
   return {
     cells,
-    low: cells.reduce((n, c) => Math.min(n, c[1]), Infinity),
-    high: cells.reduce((n, c) => Math.max(n, c[2]), 0),
-    most: cells.reduce((n, c) => Math.max(n, c[3]), 0),
+    low: cells.reduce((min, [, low]) => Math.min(min, low), Infinity),
+    high: cells.reduce((max, [, , high]) => Math.max(max, high), 0),
+    maxCount: cells.reduce((max, [, , , count]) => Math.max(max, count), 0),
   };
 }
 
-export function drawHeat(u: uPlot, heat: Heat, step: number, colour: string): void {
-  const pixel = (value: number, scale: string) => Math.round(u.valToPos(value, scale, true));
-  u.ctx.save();
-  u.ctx.beginPath();
-  u.ctx.rect(u.bbox.left, u.bbox.top, u.bbox.width, u.bbox.height);
-  u.ctx.clip();
-  u.ctx.fillStyle = colour;
+export function drawHeat(plot: uPlot, heat: Heat, step: number, color: string): void {
+  const pixel = (value: number, scale: string) => Math.round(plot.valToPos(value, scale, true));
+  plot.ctx.save();
+  plot.ctx.beginPath();
+  plot.ctx.rect(plot.bbox.left, plot.bbox.top, plot.bbox.width, plot.bbox.height);
+  plot.ctx.clip();
+  plot.ctx.fillStyle = color;
   for (const [at, low, high, count] of heat.cells) {
     const x = pixel(at, "x"),
       top = pixel(high, "y");
-    u.ctx.globalAlpha = 0.12 + (0.88 * count) / heat.most;
-    u.ctx.fillRect(x, top, pixel(at + step, "x") - x, pixel(low, "y") - top);
+    plot.ctx.globalAlpha = 0.12 + (0.88 * count) / heat.maxCount;
+    plot.ctx.fillRect(x, top, pixel(at + step, "x") - x, pixel(low, "y") - top);
   }
-  u.ctx.restore();
+  plot.ctx.restore();
 }

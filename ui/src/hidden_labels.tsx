@@ -19,9 +19,9 @@ function load(): string[] {
 }
 
 export function useHiddenLabels(): [string[], (names: string[]) => void] {
-  const [hidden, set] = useState(load);
+  const [hidden, setHidden] = useState(load);
   const store = (names: string[]) => {
-    set(names);
+    setHidden(names);
     localStorage.setItem(STORAGE_KEY, JSON.stringify(names));
   };
   return [hidden, store];
@@ -40,14 +40,15 @@ export function HiddenLabelsMenu({
   const [open, setOpen] = useState(false);
   const menu = useRef<HTMLDivElement>(null);
   useEffect(() => {
-    const clicked = (e: Event) => menu.current?.contains(e.target as Node) || setOpen(false);
-    addEventListener("click", clicked);
-    return () => removeEventListener("click", clicked);
+    const closeIfOutside = (event: Event) =>
+      menu.current?.contains(event.target as Node) || setOpen(false);
+    addEventListener("click", closeIfOutside);
+    return () => removeEventListener("click", closeIfOutside);
   }, []);
 
   const names = new Set(hidden);
-  for (const g of open ? groups : [])
-    for (const name of Object.keys({ ...g.common, ...g.varying })) names.add(name);
+  for (const group of open ? groups : [])
+    for (const name of Object.keys({ ...group.common, ...group.varying })) names.add(name);
   names.delete("alertname");
   names.delete("severity");
   return (

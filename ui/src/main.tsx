@@ -2,7 +2,7 @@
  * Large pages are loaded on demand. */
 import { type ComponentType, render } from "preact";
 import { useEffect, useErrorBoundary, useState } from "preact/hooks";
-import { get, get1, isStarting, useLive } from "./api";
+import { get, getV1, isStarting, useLive } from "./api";
 import { Banner, ClusterIndicator, useCluster } from "./health";
 import { Empty, Loaded, Loading } from "./parts";
 import { AlertPage } from "./pages/alert";
@@ -11,138 +11,152 @@ import { NewSilencePage, SilencePage, SilencesPage } from "./pages/silence";
 import { StatusPage, StatusTabs, TsdbPage } from "./pages/status";
 import { WhyPage } from "./pages/why";
 import { MaySilence } from "./roles";
-import { type Place, go, usePlace } from "./router";
+import { type Place, navigate, usePlace } from "./router";
 import type { Session } from "./types";
 import { switchZone, zone } from "./time";
 
 interface Page {
-  show: (p: { place: Place; session: Session }) => preact.ComponentChildren;
-  half?: "alerts" | "metrics";
+  render: (props: { place: Place; session: Session }) => preact.ComponentChildren;
+  component?: "alerts" | "metrics"; // the component that must be enabled
   title: string;
-  under?: string;
-  silences?: true; // the page needs the silence role
+  section?: string; // the menu item to highlight, if it differs from the title
+  needsSilenceRole?: true;
 }
 
 /* Shows a page that is a named export of a module that is loaded on demand. */
 const onDemand =
-  (load: () => Promise<ComponentType<{ place: Place; session: Session }>>): Page["show"] =>
-  (p) => <Later load={async () => ({ default: await load() })} {...p} />;
+  (load: () => Promise<ComponentType<{ place: Place; session: Session }>>): Page["render"] =>
+  (props) => <LazyPage load={async () => ({ default: await load() })} {...props} />;
 
 const PAGES: Record<string, Page> = {
-  alerts: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
-  alert: { title: "Alert", under: "Alerts", half: "alerts", show: (p) => <AlertPage {...p} /> },
-  group: { title: "Alerts", half: "alerts", show: (p) => <AlertsPage {...p} /> },
+  alerts: { title: "Alerts", component: "alerts", render: (props) => <AlertsPage {...props} /> },
+  alert: {
+    title: "Alert",
+    section: "Alerts",
+    component: "alerts",
+    render: (props) => <AlertPage {...props} />,
+  },
+  group: { title: "Alerts", component: "alerts", render: (props) => <AlertsPage {...props} /> },
   routes: {
     title: "Routes",
-    half: "alerts",
-    show: onDemand(async () => (await import("./pages/routes")).RoutesPage),
+    component: "alerts",
+    render: onDemand(async () => (await import("./pages/routes")).RoutesPage),
   },
   receivers: {
     title: "Test a receiver",
-    under: "Routes",
-    half: "alerts",
-    show: onDemand(async () => (await import("./pages/receivers")).ReceiversPage),
+    section: "Routes",
+    component: "alerts",
+    render: onDemand(async () => (await import("./pages/receivers")).ReceiversPage),
   },
-  silences: { title: "Silences", half: "alerts", show: (p) => <SilencesPage {...p} /> },
+  silences: {
+    title: "Silences",
+    component: "alerts",
+    render: (props) => <SilencesPage {...props} />,
+  },
   silence: {
     title: "Silence",
-    under: "Silences",
-    half: "alerts",
-    show: (p) => <SilencePage {...p} />,
+    section: "Silences",
+    component: "alerts",
+    render: (props) => <SilencePage {...props} />,
   },
   "silence-edit": {
     title: "Edit silence",
-    silences: true,
-    under: "Silences",
-    half: "alerts",
-    show: (p) => <SilencePage {...p} edit />,
+    needsSilenceRole: true,
+    section: "Silences",
+    component: "alerts",
+    render: (props) => <SilencePage {...props} edit />,
   },
   "silence-new": {
     title: "New silence",
-    silences: true,
-    under: "Silences",
-    half: "alerts",
-    show: (p) => <NewSilencePage {...p} />,
+    needsSilenceRole: true,
+    section: "Silences",
+    component: "alerts",
+    render: (props) => <NewSilencePage {...props} />,
   },
   ack: {
     title: "Acknowledge",
-    under: "Alerts",
-    half: "alerts",
-    show: (p) => <Later load={() => import("./pages/ack_link")} {...p} />,
+    section: "Alerts",
+    component: "alerts",
+    render: (props) => <LazyPage load={() => import("./pages/ack_link")} {...props} />,
   },
-  why: { title: "Why", under: "Alerts", half: "alerts", show: (p) => <WhyPage {...p} /> },
+  why: {
+    title: "Why",
+    section: "Alerts",
+    component: "alerts",
+    render: (props) => <WhyPage {...props} />,
+  },
   history: {
     title: "History",
-    half: "alerts",
-    show: (p) => <Later load={() => import("./pages/history")} {...p} />,
+    component: "alerts",
+    render: (props) => <LazyPage load={() => import("./pages/history")} {...props} />,
   },
   query: {
     title: "Query",
-    half: "metrics",
-    show: (p) => <Later load={() => import("./pages/query")} {...p} />,
+    component: "metrics",
+    render: (props) => <LazyPage load={() => import("./pages/query")} {...props} />,
   },
   backtest: {
     title: "Backtest",
-    under: "Rules",
-    half: "metrics",
-    show: onDemand(async () => (await import("./pages/backtest")).BacktestPage),
+    section: "Rules",
+    component: "metrics",
+    render: onDemand(async () => (await import("./pages/backtest")).BacktestPage),
   },
   rules: {
     title: "Rules",
-    half: "metrics",
-    show: (p) => <Later load={() => import("./pages/rules")} {...p} />,
+    component: "metrics",
+    render: (props) => <LazyPage load={() => import("./pages/rules")} {...props} />,
   },
   targets: {
     title: "Targets",
-    half: "metrics",
-    show: onDemand(async () => (await import("./pages/targets")).TargetsPage),
+    component: "metrics",
+    render: onDemand(async () => (await import("./pages/targets")).TargetsPage),
   },
   discovery: {
     title: "Service discovery",
-    under: "Targets",
-    half: "metrics",
-    show: onDemand(async () => (await import("./pages/targets")).DiscoveryPage),
+    section: "Targets",
+    component: "metrics",
+    render: onDemand(async () => (await import("./pages/targets")).DiscoveryPage),
   },
   alertmanagers: {
     title: "Alertmanagers",
-    under: "Status",
-    half: "metrics",
-    show: onDemand(async () => (await import("./pages/targets")).AlertmanagersPage),
+    section: "Status",
+    component: "metrics",
+    render: onDemand(async () => (await import("./pages/targets")).AlertmanagersPage),
   },
-  tsdb: { title: "TSDB", under: "Status", half: "metrics", show: () => <TsdbPage /> },
+  tsdb: { title: "TSDB", section: "Status", component: "metrics", render: () => <TsdbPage /> },
   queries: {
     title: "Queries",
-    under: "Status",
-    half: "metrics",
-    show: (p) => <Later load={() => import("./pages/queries")} {...p} />,
+    section: "Status",
+    component: "metrics",
+    render: (props) => <LazyPage load={() => import("./pages/queries")} {...props} />,
   },
-  status: { title: "Status", show: (p) => <StatusPage {...p} /> },
+  status: { title: "Status", render: (props) => <StatusPage {...props} /> },
   config: {
     title: "Configuration",
-    under: "Status",
-    show: onDemand(async () => (await import("./pages/config")).ConfigPage),
+    section: "Status",
+    render: onDemand(async () => (await import("./pages/config")).ConfigPage),
   },
   flags: {
     title: "Flags",
-    under: "Status",
-    show: onDemand(async () => (await import("./pages/config")).FlagsPage),
+    section: "Status",
+    render: onDemand(async () => (await import("./pages/config")).FlagsPage),
   },
-  help: { title: "Shortcuts", show: () => <HelpPage /> },
+  help: { title: "Shortcuts", render: () => <HelpPage /> },
 };
-const SECTION = {
+const DISABLED_MESSAGES = {
   alerts: "The Alertmanager component is disabled: the configuration has no route.",
   metrics:
     "The Prometheus component is disabled: the configuration has no scrape_configs, rule_files or storage.",
 };
-const MENU: [string, string, "alerts" | "metrics" | null, string][] = [
-  ["#/alerts", "Alerts", "alerts", "a"],
-  ["#/silences", "Silences", "alerts", "s"],
-  ["#/history", "History", "alerts", "h"],
-  ["#/routes", "Routes", "alerts", "o"],
-  ["query", "Query", "metrics", "q"],
-  ["targets", "Targets", "metrics", "t"],
-  ["rules", "Rules", "metrics", "r"],
-  ["status", "Status", null, "i"],
+const MENU: { href: string; title: string; component?: Page["component"]; key: string }[] = [
+  { href: "#/alerts", title: "Alerts", component: "alerts", key: "a" },
+  { href: "#/silences", title: "Silences", component: "alerts", key: "s" },
+  { href: "#/history", title: "History", component: "alerts", key: "h" },
+  { href: "#/routes", title: "Routes", component: "alerts", key: "o" },
+  { href: "query", title: "Query", component: "metrics", key: "q" },
+  { href: "targets", title: "Targets", component: "metrics", key: "t" },
+  { href: "rules", title: "Rules", component: "metrics", key: "r" },
+  { href: "status", title: "Status", key: "i" },
 ];
 
 const KEYS: [string, string][] = [
@@ -154,60 +168,68 @@ const KEYS: [string, string][] = [
   ["w", "why"],
   ["x", "select a silence"],
   ["u", "UTC or local time"],
-  ...MENU.map(([, title, , key]): [string, string] => [`g ${key}`, title]),
+  ...MENU.map(({ title, key }): [string, string] => [`g ${key}`, title]),
   ["Esc", "back"],
   ["?", "this list"],
 ];
 function HelpPage() {
-  const [off, set] = useState(localStorage.getItem("keys") === "off");
-  const flip = () => {
+  const [off, setOff] = useState(localStorage.getItem("keys") === "off");
+  const toggle = () => {
     localStorage.setItem("keys", off ? "on" : "off");
-    set(!off);
+    setOff(!off);
   };
   return (
     <section class="card">
       <h1>Shortcuts</h1>
       <table class="pairs">
         <tbody>
-          {KEYS.map(([key, what]) => (
+          {KEYS.map(([key, description]) => (
             <tr>
               <th scope="row">
                 <kbd>{key}</kbd>
               </th>
-              <td>{what}</td>
+              <td>{description}</td>
             </tr>
           ))}
         </tbody>
       </table>
       <p>
         <label>
-          <input type="checkbox" checked={!off} onChange={flip} /> Enable keyboard shortcuts
+          <input type="checkbox" checked={!off} onChange={toggle} /> Enable keyboard shortcuts
         </label>
       </p>
     </section>
   );
 }
 
-function Later<P extends { place: Place }>({
+/* Downloads a page and renders it. The state wraps the component in an object, because a state
+ * setter would call a function. */
+function LazyPage<P extends { place: Place }>({
   load,
   ...rest
 }: { load: () => Promise<{ default: ComponentType<P> }> } & P) {
-  const [Page, set] = useState<{ C: ComponentType<P> } | null>(null);
+  const [Page, setPage] = useState<{ Component: ComponentType<P> } | null>(null);
   useEffect(
     () =>
       void load().then(
-        (m) => set({ C: m.default }),
-        () => set({ C: () => <Empty>This page could not be loaded. Reload to try again.</Empty> }),
+        (module) => setPage({ Component: module.default }),
+        () =>
+          setPage({
+            Component: () => <Empty>This page could not be loaded. Reload to try again.</Empty>,
+          }),
       ),
     [],
   );
-  return Page ? <Page.C {...(rest as unknown as P)} /> : <Loading />;
+  return Page ? <Page.Component {...(rest as unknown as P)} /> : <Loading />;
 }
 
-function useKeys() {
+/* The time within which the second key of a shortcut such as "g a" must follow. */
+const KEY_SEQUENCE_MS = 1500;
+
+function useKeyboardShortcuts() {
   useEffect(() => {
-    let gone = 0;
-    const pressed = (e: KeyboardEvent) => {
+    let prefixPressedAt = 0;
+    const onKeyDown = (e: KeyboardEvent) => {
       const typing = (e.target as Element).closest?.(
         "input, textarea, select, dialog, .editor, nav.open, .menu.open",
       );
@@ -216,11 +238,11 @@ function useKeys() {
       if (e.key === "/") {
         e.preventDefault();
         document.querySelector<HTMLInputElement>("input[type=search]")?.focus();
-      } else if (e.key === "g") gone = Date.now();
-      else if (Date.now() - gone < 1500) {
-        const to = MENU.find((m) => m[3] === e.key);
-        gone = 0;
-        if (to) go(to[0]);
+      } else if (e.key === "g") prefixPressedAt = Date.now();
+      else if (Date.now() - prefixPressedAt < KEY_SEQUENCE_MS) {
+        const target = MENU.find((item) => item.key === e.key);
+        prefixPressedAt = 0;
+        if (target) navigate(target.href);
       } else if (e.key === "j" || e.key === "k") {
         const all = [...document.querySelectorAll<HTMLElement>(".row .name")];
         const at = all.indexOf(document.activeElement as HTMLElement);
@@ -232,35 +254,42 @@ function useKeys() {
           ?.click();
       } else if (e.key === "u") switchZone();
       else if (e.key === "Escape") history.back();
-      else if (e.key === "?") go("#/help");
+      else if (e.key === "?") navigate("#/help");
     };
-    addEventListener("keydown", pressed);
-    return () => removeEventListener("keydown", pressed);
+    addEventListener("keydown", onKeyDown);
+    return () => removeEventListener("keydown", onKeyDown);
   }, []);
 }
 
+/* The empty name follows the setting of the system. */
+const THEMES: Record<string, { icon: string; next: string } | undefined> = {
+  "": { icon: "◐", next: "dark" },
+  dark: { icon: "☾", next: "light" },
+  light: { icon: "☀", next: "" },
+};
+
 function Theme() {
-  const [theme, set] = useState(localStorage.getItem("theme") ?? "");
+  const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "");
   useEffect(() => {
     document.documentElement.dataset.theme = theme;
     localStorage.setItem("theme", theme);
   }, [theme]);
-  const next = theme === "" ? "dark" : theme === "dark" ? "light" : "";
+  const { icon, next } = THEMES[theme] ?? { icon: "◐", next: "" };
   return (
     <button
       class="quiet"
       title={`Theme: ${theme || "system"}`}
       aria-label="Change theme"
-      onClick={() => set(next)}
+      onClick={() => setTheme(next)}
     >
-      {theme === "dark" ? "☾" : theme === "light" ? "☀" : "◐"}
+      {icon}
     </button>
   );
 }
 
 /* An error boundary. Without it, a page that failed to render would be blank, which could be
  * mistaken for "no alerts are firing". */
-function Guard({ children }: { children: preact.ComponentChildren }) {
+function ErrorBoundary({ children }: { children: preact.ComponentChildren }) {
   const [error, retry] = useErrorBoundary((e) => console.error(e));
   return error ? (
     <p class="trouble" role="alert">
@@ -277,20 +306,20 @@ function Starting({ done, children }: { done: () => void; children: preact.Compo
   const { data } = useLive(
     async (signal) =>
       (await isStarting(signal)) &&
-      (await get1<{ min: number; max: number; current: number }>("status/walreplay", signal)).data,
+      (await getV1<{ min: number; max: number; current: number }>("status/walreplay", signal)).data,
     "starting",
     1000,
   );
   useEffect(() => (data ? done : undefined), [!data]);
   if (!data) return <>{children}</>;
   const all = data.max - data.min + 1,
-    read = Math.max(0, data.current - data.min);
+    replayed = Math.max(0, data.current - data.min);
   return (
     <section class="card starting" role="status">
       <h1>Starting</h1>
-      <progress aria-label="WAL replay" max={all} value={read} />
+      <progress aria-label="WAL replay" max={all} value={replayed} />
       <p>
-        Replaying WAL segment {read + 1} of {all}. The page will load automatically.
+        Replaying WAL segment {replayed + 1} of {all}. The page will load automatically.
       </p>
     </section>
   );
@@ -298,20 +327,26 @@ function Starting({ done, children }: { done: () => void; children: preact.Compo
 
 /* The navigation menu. On a phone, only three links fit and the rest are under "More". */
 function Menu({ session, current }: { session: Session | undefined; current: string }) {
-  const [open, set] = useState(false);
-  const links = MENU.filter((m) => !m[2] || !session || session[m[2]]).map(([href, title]) => (
-    <a href={href} aria-current={title === current ? "page" : undefined} onClick={() => set(false)}>
-      {title}
-    </a>
-  ));
+  const [open, setOpen] = useState(false);
+  const links = MENU.filter(({ component }) => !component || !session || session[component]).map(
+    ({ href, title }) => (
+      <a
+        href={href}
+        aria-current={title === current ? "page" : undefined}
+        onClick={() => setOpen(false)}
+      >
+        {title}
+      </a>
+    ),
+  );
   return (
     <nav
       aria-label="Pages"
       class={open ? "open" : undefined}
-      onKeyDown={(e) => e.key === "Escape" && set(false)}
+      onKeyDown={(e) => e.key === "Escape" && setOpen(false)}
     >
       {links.slice(0, 3)}
-      <button class="quiet" aria-expanded={open} onClick={() => set(!open)}>
+      <button class="quiet" aria-expanded={open} onClick={() => setOpen(!open)}>
         More
       </button>
       <div>{links.slice(3)}</div>
@@ -328,7 +363,7 @@ function Header({ session, page }: { session: Session | undefined; page: Page })
         <a class="brand" href={session?.alerts === false ? "query" : "#/alerts"}>
           tocsin
         </a>
-        <Menu session={session} current={page.under ?? page.title} />
+        <Menu session={session} current={page.section ?? page.title} />
         <span class="user">
           <ClusterIndicator cluster={cluster} />
           {session?.user}
@@ -344,6 +379,14 @@ function Header({ session, page }: { session: Session | undefined; page: Page })
   );
 }
 
+function pageNameOf(place: Place, session: Session | undefined): string {
+  // /alerts is the Rules page in Prometheus. Without that component, it shows the alert list.
+  if (place.page === "rules" && session?.metrics === false && location.pathname.endsWith("/alerts"))
+    return "alerts";
+  if (Object.hasOwn(PAGES, place.page)) return place.page;
+  return session?.alerts === false ? "query" : "alerts";
+}
+
 function App() {
   const place = usePlace();
   const live = useLive(
@@ -351,35 +394,29 @@ function App() {
     "session",
     60_000,
   );
-  useKeys();
+  useKeyboardShortcuts();
   const session = live.data;
   const maySilence = !!session?.roles.includes("silence");
-  const wanted =
-    place.page === "rules" && session?.metrics === false && location.pathname.endsWith("/alerts")
-      ? "alerts"
-      : place.page;
-  const name = Object.hasOwn(PAGES, wanted)
-    ? wanted
-    : session?.alerts === false
-      ? "query"
-      : "alerts";
+  const name = pageNameOf(place, session);
   const page = PAGES[name];
   useEffect(() => {
     if (name !== "alerts") document.title = `${page.title} · tocsin`;
   }, [name]);
   const content = (
     <Loaded live={live}>
-      {(s) =>
-        page.half && !s[page.half] ? (
-          <Empty>{SECTION[page.half]}</Empty>
-        ) : page.silences && !maySilence ? (
-          <Empty>Creating and editing silences requires the silence role.</Empty>
-        ) : (
+      {(loadedSession) => {
+        if (page.component && !loadedSession[page.component])
+          return <Empty>{DISABLED_MESSAGES[page.component]}</Empty>;
+        if (page.needsSilenceRole && !maySilence)
+          return <Empty>Creating and editing silences requires the silence role.</Empty>;
+        return (
           <MaySilence.Provider value={maySilence}>
-            <Guard key={name + place.arg}>{page.show({ place, session: s })}</Guard>
+            <ErrorBoundary key={name + place.id}>
+              {page.render({ place, session: loadedSession })}
+            </ErrorBoundary>
           </MaySilence.Provider>
-        )
-      }
+        );
+      }}
     </Loaded>
   );
   return (
@@ -396,10 +433,10 @@ function App() {
       </a>
       <Header session={session} page={page} />
       <main id="main" tabIndex={-1}>
-        {session && (page.under ?? page.title) === "Status" && (
+        {session && (page.section ?? page.title) === "Status" && (
           <StatusTabs session={session} current={page.title} />
         )}
-        {session ? content : <Starting done={live.again}>{content}</Starting>}
+        {session ? content : <Starting done={live.reload}>{content}</Starting>}
       </main>
     </>
   );

@@ -5,10 +5,11 @@ import type { Labels, Matcher } from "./types";
 
 export interface Filter {
   matchers: Matcher[];
-  rest: string;
-} // rest is the text that could not be parsed
+  rest: string; // the text that could not be parsed
+}
 
-const NAME = /^\s*,?\s*(?:"((?:[^"\\]|\\.)*)"|([^\s{}!=~,\\"'`]+))\s*(=~|!~|!=|=)\s*/;
+/* Matches up to the value. The groups are a quoted name, an unquoted name and the operator. */
+const NAME_AND_OPERATOR = /^\s*,?\s*(?:"((?:[^"\\]|\\.)*)"|([^\s{}!=~,\\"'`]+))\s*(=~|!~|!=|=)\s*/;
 
 function unquote(text: string): string {
   try {
@@ -18,6 +19,8 @@ function unquote(text: string): string {
   }
 }
 
+/* Parses a list of matchers with optional braces and quotes. Text without any quote may come from
+ * a link that was escaped for HTML, so its entities are decoded first. */
 export function parseFilter(text: string): Filter {
   let rest = text.includes('"')
     ? text.trim()
@@ -28,15 +31,15 @@ export function parseFilter(text: string): Filter {
   if (rest.startsWith("{")) rest = rest.slice(1).replace(/}\s*$/, "");
   const matchers: Matcher[] = [];
   while (rest.replace(/[\s,]+/g, "")) {
-    const head = NAME.exec(rest);
+    const head = NAME_AND_OPERATOR.exec(rest);
     if (!head) break;
-    const after = rest.slice(head[0].length);
+    const [prefix, quotedName, unquotedName, op] = head;
+    const after = rest.slice(prefix.length);
     const quoted = /^"((?:[^"\\]|\\.)*)"/.exec(after);
     const plain = quoted ? null : /^[^,"{}]*/.exec(after);
     const value = quoted ? unquote(quoted[1]) : (plain?.[0].trim() ?? "");
-    const op = head[3];
     matchers.push({
-      name: head[1] !== undefined ? unquote(head[1]) : head[2],
+      name: quotedName !== undefined ? unquote(quotedName) : unquotedName,
       value,
       isRegex: op === "=~" || op === "!~",
       isEqual: op === "=" || op === "=~",
@@ -58,55 +61,63 @@ export function filterOf(query: string): Filter {
     .replace(/&amp;/g, "&");
   for (const part of plain.split("&")) {
     if (!part.startsWith("filter=")) continue;
-    const raw = part.slice(7).replace(/(?<![.\])])\+/g, " ");
+    const raw = part.slice("filter=".length).replace(/(?<![.\])])\+/g, " ");
     let text = raw;
     try {
       text = decodeURIComponent(raw);
     } catch {
       /* The text has an unescaped % sign, so it is used without decoding. */
     }
-    const one = parseFilter(text);
-    all.matchers.push(...one.matchers);
-    all.rest = [all.rest, one.rest].filter(Boolean).join(", ");
+    const parsed = parseFilter(text);
+    all.matchers.push(...parsed.matchers);
+    all.rest = [all.rest, parsed.rest].filter(Boolean).join(", ");
   }
   return all;
 }
 
-export const operator = (m: Matcher) =>
-  m.isEqual ? (m.isRegex ? "=~" : "=") : m.isRegex ? "!~" : "!=";
+export function operator(matcher: Matcher): string {
+  if (matcher.isRegex) return matcher.isEqual ? "=~" : "!~";
+  return matcher.isEqual ? "=" : "!=";
+}
+
 const plainName = /^[a-zA-Z_:][a-zA-Z0-9_:]*$/;
-const spell = (m: Matcher, quote: (text: string) => string) =>
-  `${plainName.test(m.name) ? m.name : quote(m.name)}${operator(m)}${quote(m.value)}`;
-export const showMatcher = (m: Matcher) => spell(m, JSON.stringify);
-export const showFilter = (ms: Matcher[]) =>
-  ms.length ? `{${ms.map(showMatcher).join(", ")}}` : "";
+const formatWithQuotes = (matcher: Matcher, quote: (text: string) => string) =>
+  `${plainName.test(matcher.name) ? matcher.name : quote(matcher.name)}${operator(matcher)}${quote(matcher.value)}`;
+export const formatMatcher = (matcher: Matcher) => formatWithQuotes(matcher, JSON.stringify);
+export const formatFilter = (matchers: Matcher[]) =>
+  matchers.length ? `{${matchers.map(formatMatcher).join(", ")}}` : "";
 export const equals = (name: string, value: string): Matcher => ({
   name,
   value,
   isRegex: false,
   isEqual: true,
 });
-export const fromLabels = (ls: Labels): Matcher[] =>
-  Object.entries(ls).map(([n, v]) => equals(n, v));
-export const same = (a: Matcher, b: Matcher) => showMatcher(a) === showMatcher(b);
+export const fromLabels = (labels: Labels): Matcher[] =>
+  Object.entries(labels).map(([name, value]) => equals(name, value));
+export const isSameMatcher = (a: Matcher, b: Matcher) => formatMatcher(a) === formatMatcher(b);
 
 /* Merges equality matchers for the same label into one regex that matches any of the values.
  * Separate matchers would match nothing. */
-export function eitherValue(ms: Matcher[]): Matcher[] {
-  const isExact = (m: Matcher) => m.isEqual && !m.isRegex;
-  return ms.flatMap((m) => {
-    const all = ms.filter((x) => isExact(x) && x.name === m.name);
-    return !isExact(m) || all.length < 2
-      ? m
-      : m === all[0]
-        ? { ...m, isRegex: true, value: all.map((x) => quoteRegex(x.value)).join("|") }
-        : [];
+export function mergeEqualities(matchers: Matcher[]): Matcher[] {
+  const isExact = (matcher: Matcher) => matcher.isEqual && !matcher.isRegex;
+  return matchers.flatMap((matcher) => {
+    const all = matchers.filter((other) => isExact(other) && other.name === matcher.name);
+    if (!isExact(matcher) || all.length < 2) return matcher;
+    if (matcher !== all[0]) return [];
+    return {
+      ...matcher,
+      isRegex: true,
+      value: all.map((other) => quoteRegex(other.value)).join("|"),
+    };
   });
 }
 
 /* Quotes a value using only the three escapes that both of the server's matcher parsers
  * interpret identically. */
-const forServer = (text: string) => `"${text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n")}"`;
-export const filterParams = (ms: Matcher[]) =>
-  new URLSearchParams(ms.map((m) => ["filter", spell(m, forServer)]));
+const quoteForServer = (text: string) =>
+  `"${text.replace(/["\\]/g, "\\$&").replace(/\n/g, "\\n")}"`;
+export const filterParams = (matchers: Matcher[]) =>
+  new URLSearchParams(
+    matchers.map((matcher) => ["filter", formatWithQuotes(matcher, quoteForServer)]),
+  );
 export const quoteRegex = (text: string) => text.replace(/[\\.+*?()|[\]{}^$]/g, "\\$&");

@@ -1,10 +1,10 @@
 /* Components and hooks that several pages share. */
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type Live, useOwn } from "./api";
-import { type Place, go, withParams } from "./router";
+import { type Live, useTocsinApi } from "./api";
+import { type Place, navigate, withParams } from "./router";
 import type { Labels } from "./types";
-import { clock, full, relative } from "./time";
+import { formatTime, formatIso, formatRelative } from "./time";
 
 /* Renders the result of useLive(): a loading indicator, the data, or an error above any stale
  * data. */
@@ -15,13 +15,13 @@ export function Loaded<T>({
   live: Live<T>;
   children: (data: T) => ComponentChildren;
 }) {
-  const { data, error, at, again } = live;
+  const { data, error, at, reload } = live;
   return (
     <>
       {error && (
         <p class="trouble" role="alert">
-          {data === undefined ? error.message : `As of ${clock(at, true)}: ${error.message}`}{" "}
-          <button onClick={again}>Retry</button>
+          {data === undefined ? error.message : `As of ${formatTime(at, true)}: ${error.message}`}{" "}
+          <button onClick={reload}>Retry</button>
         </p>
       )}
       {data === undefined ? (
@@ -61,7 +61,7 @@ export const Search = ({
     aria-label="Search"
     placeholder={hint}
     value={place.params.get(name) ?? ""}
-    onInput={(e) => go(withParams(place, { [name]: e.currentTarget.value }), true)}
+    onInput={(e) => navigate(withParams(place, { [name]: e.currentTarget.value }), true)}
   />
 );
 
@@ -74,14 +74,14 @@ export const Time = ({
   ago?: boolean;
   seconds?: boolean;
 }) => (
-  <time dateTime={full(at)} title={`${new Date(at).toString()}\n${full(at)}`}>
-    {ago ? relative(at) : clock(at, seconds)}
+  <time dateTime={formatIso(at)} title={`${new Date(at).toString()}\n${formatIso(at)}`}>
+    {ago ? formatRelative(at) : formatTime(at, seconds)}
   </time>
 );
 
 /* An external link. Only http and https URLs are linked, because labels and annotations are
  * untrusted. */
-export function Outside({ href, children }: { href: string; children: ComponentChildren }) {
+export function ExternalLink({ href, children }: { href: string; children: ComponentChildren }) {
   return /^https?:\/\//i.test(href) ? (
     <a href={href} rel="noopener noreferrer" target="_blank">
       {children}
@@ -91,29 +91,25 @@ export function Outside({ href, children }: { href: string; children: ComponentC
     <>{children}</>
   );
 }
-export function Text({ text }: { text: string }) {
+/* Renders plain text and links the URLs in it. */
+export function LinkedText({ text }: { text: string }) {
   const parts = text.split(/(https?:\/\/[^\s<>"')\]]+)/);
-  return <>{parts.map((p, i) => (i % 2 ? <Outside href={p}>{p}</Outside> : p))}</>;
+  return (
+    <>{parts.map((part, i) => (i % 2 ? <ExternalLink href={part}>{part}</ExternalLink> : part))}</>
+  );
 }
 
 /* Renders text from the server, formatting its timestamps and linking its silence IDs. */
-export function Words({ text }: { text: string }) {
+export function ServerText({ text }: { text: string }) {
   const parts = text.split(/(\d{4}-\d\d-\d\dT[\d:.]+Z|\b[\da-f]{8}-[\da-f]{4}-[\da-f-]{22}\b)/);
   return (
     <>
-      {parts.map((p, i) =>
-        i % 2 === 0 ? (
-          p
-        ) : p.includes("T") ? (
-          Date.parse(p) ? (
-            <Time at={p} seconds />
-          ) : (
-            p
-          )
-        ) : (
-          <a href={`#/silences/${p}`}>{p.slice(0, 8)}</a>
-        ),
-      )}
+      {parts.map((part, i) => {
+        // split() puts the matches at the odd indexes.
+        if (i % 2 === 0) return part;
+        if (!part.includes("T")) return <a href={`#/silences/${part}`}>{part.slice(0, 8)}</a>;
+        return Date.parse(part) ? <Time at={part} seconds /> : part;
+      })}
     </>
   );
 }
@@ -124,24 +120,24 @@ export function LabelList({
   skip,
 }: {
   labels: Labels;
-  pick?: (name: string, value: string, not: boolean) => void;
+  pick?: (name: string, value: string, negated: boolean) => void;
   skip?: string[];
 }) {
   const shown = Object.entries(labels).filter(([n]) => !skip?.includes(n));
   return (
     <span class="labels">
-      {shown.map(([n, v]) =>
+      {shown.map(([name, value]) =>
         pick ? (
           <button
             class="label"
             title="Click to filter by this label; Alt-click to exclude it"
-            onClick={(e) => pick(n, v, e.altKey)}
+            onClick={(e) => pick(name, value, e.altKey)}
           >
-            {n}=<b>{v}</b>
+            {name}=<b>{value}</b>
           </button>
         ) : (
           <span class="label">
-            {n}=<b>{v}</b>
+            {name}=<b>{value}</b>
           </span>
         ),
       )}
@@ -156,47 +152,50 @@ const LINKS: [RegExp, string][] = [
 ];
 /* Renders annotations whose values are URLs as links, labelled by their kind. */
 export function AnnotationLinks({ annotations }: { annotations: Labels }) {
-  const links = Object.entries(annotations).filter(([, v]) => /^https?:\/\/\S+$/i.test(v));
+  const links = Object.entries(annotations).filter(([, value]) => /^https?:\/\/\S+$/i.test(value));
   return (
     <>
-      {links.map(([n, v]) => (
-        <Outside href={v}>{LINKS.find(([re]) => re.test(n))?.[1] ?? n}</Outside>
+      {links.map(([name, value]) => (
+        <ExternalLink href={value}>
+          {LINKS.find(([pattern]) => pattern.test(name))?.[1] ?? name}
+        </ExternalLink>
       ))}
     </>
   );
 }
-export const summaryOf = (a: Labels) => a.summary ?? a.message ?? a.description ?? a.title ?? "";
+export const summaryOf = (annotations: Labels) =>
+  annotations.summary ?? annotations.message ?? annotations.description ?? annotations.title ?? "";
 
 /* Maps the value of a severity label to one of three styles. */
-export const severityStyle = (severity: string) =>
-  /crit|page|error|emerg|high/i.test(severity)
-    ? "critical"
-    : /warn|medium/i.test(severity)
-      ? "warning"
-      : "info";
+export function severityStyle(severity: string) {
+  if (/crit|page|error|emerg|high/i.test(severity)) return "critical";
+  return /warn|medium/i.test(severity) ? "warning" : "info";
+}
+
+const SEVERITY_SHAPES = { critical: "▲", warning: "◆", info: "●" };
 
 /* Shows the severity as text, a shape and a color, so that it does not depend on color alone. */
 export function Severity({ labels }: { labels: Labels }) {
-  const s = labels.severity ?? "";
-  const kind = severityStyle(s);
+  const severity = labels.severity ?? "";
+  const kind = severityStyle(severity);
   return (
     <span class={`severity ${kind}`}>
-      <span aria-hidden="true">{kind === "critical" ? "▲" : kind === "warning" ? "◆" : "●"}</span>
-      {s && " " + s}
+      <span aria-hidden="true">{SEVERITY_SHAPES[kind]}</span>
+      {severity && " " + severity}
     </span>
   );
 }
 
 export function Copy({ text, children }: { text: string; children: ComponentChildren }) {
-  const [done, set] = useState(false);
+  const [done, setDone] = useState(false);
   const copy = async () => {
     try {
       await navigator.clipboard.writeText(text);
     } catch {
       return void prompt("Copy this:", text); // the clipboard API requires HTTPS
     }
-    set(true);
-    setTimeout(() => set(false), 2000);
+    setDone(true);
+    setTimeout(() => setDone(false), 2000);
   };
   return (
     <button type="button" onClick={() => void copy()}>
@@ -217,13 +216,13 @@ export function Paged<T>({
   as?: "li" | "div" /* The element around the button. A list may contain only list items. */;
   children: (item: T, i: number) => ComponentChildren;
 }) {
-  const [shown, show] = useState(size);
+  const [shown, setShown] = useState(size);
   return (
     <>
       {items.slice(0, shown).map(children)}
       {items.length > shown && (
         <Item>
-          <button class="more" onClick={() => show(shown + size)}>
+          <button class="more" onClick={() => setShown(shown + size)}>
             {Math.min(size, items.length - shown)} more of {items.length}
           </button>
         </Item>
@@ -235,7 +234,7 @@ export function Paged<T>({
 /* Prevents rows from moving during a refresh. While the page is scrolled down, the list
  * identified by `key` keeps its order and new items are withheld. Returns the rows, and a button
  * that reveals the new ones. */
-export function useSteady<T extends { id: string }>(
+export function useStableOrder<T extends { id: string }>(
   items: T[],
   key: string,
 ): [T[], ComponentChildren] {
@@ -274,22 +273,23 @@ export const alertsCount = (n: number) => `${n} alert${n === 1 ? "" : "s"}`;
 
 /* Returns, for each group ID or fingerprint, the number of alerts that fired in each of the last
  * 24 hours. */
-export const useDay = (ids: string[]) =>
-  useOwn<Record<string, number[] | undefined>>(
+export const useHourlyActivity = (ids: string[]) =>
+  useTocsinApi<Record<string, number[] | undefined>>(
     ids.length ? "activity?ids=" + ids.slice(0, 200).sort().join(",") : null,
     60_000,
   ).data ?? {};
 
-export function DayBars({ hours }: { hours: number[] | undefined }) {
+/* Draws one bar for each of the last 24 hours. A bar is 3 units wide and up to 14 units high. */
+export function ActivityBars({ hours }: { hours: number[] | undefined }) {
   if (!hours) return <span class="day" />;
-  const most = Math.max(1, ...hours),
-    words = `fired in ${hours.filter(Boolean).length} of the last 24 hours`;
+  const maxCount = Math.max(1, ...hours),
+    description = `fired in ${hours.filter(Boolean).length} of the last 24 hours`;
   return (
-    <svg class="day" viewBox="0 0 72 14" role="img" aria-label={words}>
-      <title>{words}</title>
+    <svg class="day" viewBox="0 0 72 14" role="img" aria-label={description}>
+      <title>{description}</title>
       <path
         d={hours
-          .map((n, i) => `M${i * 3 + 1} 14v-${n ? 4 + Math.round((10 * n) / most) : 1}`)
+          .map((n, i) => `M${i * 3 + 1} 14v-${n ? 4 + Math.round((10 * n) / maxCount) : 1}`)
           .join("")}
       />
     </svg>
@@ -304,12 +304,12 @@ export function Graph({ expression, fired }: { expression: string; fired: number
       timer = 0;
     const abort = new AbortController();
     /* There may be no samples shortly after startup, so retry with backoff. */
-    const attempt = async (again: number) => {
+    const attempt = async (retryMs: number) => {
       const { drawExpression } = await import("./alert_graph");
       if (host.current && !abort.signal.aborted)
         chart = await drawExpression(host.current, expression, fired, abort.signal);
       if (!chart && !abort.signal.aborted)
-        timer = window.setTimeout(() => void attempt(again * 3), again);
+        timer = window.setTimeout(() => void attempt(retryMs * 3), retryMs);
     };
     void attempt(3000);
     return () => {

@@ -2,12 +2,13 @@
  * navigating. For compatibility with existing links, Alertmanager pages are addressed by
  * fragment and Prometheus pages by a single path segment. */
 import { useEffect, useState } from "preact/hooks";
-import { fromLabels, quoteRegex, showFilter } from "./matchers";
+import { fromLabels, quoteRegex, formatFilter } from "./matchers";
 import type { Labels } from "./types";
 
+/* The page and the parameters that a URL selects. */
 export interface Place {
   page: string;
-  arg: string; // the ID in silences/<id>
+  id: string; // the ID in silences/<id>
   query: string; // without "?"
   params: URLSearchParams;
 }
@@ -26,75 +27,88 @@ const PATHS: Record<string, string> = {
   "alertmanager-discovery": "alertmanagers",
 };
 
-export function placeOf(path: string, search: string, hash: string): Place {
-  const at = hash.lastIndexOf("#/");
+const parseQuery = (query: string) => new URLSearchParams(query.replace(/&amp;/g, "&"));
+
+/* Returns the page for the segments of a fragment such as #/silences/<id>/edit. */
+function pageOfFragment([section, id, action]: string[]): string {
+  if (section === "settings") return "status";
+  if (section !== "silences" || !id) return section || "alerts";
+  if (id === "new") return "silence-new";
+  return action === "edit" ? "silence-edit" : "silence";
+}
+
+function placeOfFragment(hash: string): Place {
+  // A template may have appended "/#/..." to a URL that already had a fragment.
   const nested = hash.lastIndexOf("/#/");
-  const fragment = at >= 0 ? hash.slice((nested > 0 ? nested + 1 : at) + 2) : null;
-  const [where, query] =
-    fragment === null
-      ? [path.slice(path.lastIndexOf("/") + 1), search.replace(/^\?/, "")]
-      : [fragment.split("?")[0], fragment.slice(fragment.split("?")[0].length + 1)];
-  const params = new URLSearchParams(query.replace(/&amp;/g, "&"));
-  if (fragment === null) {
-    const karma = params.getAll("q");
-    if (!where && karma.length) return karmaPlace(karma);
-    return { page: PATHS[where] ?? "", arg: "", query, params };
-  }
-  const [first, second, third] = where.replace(/\/$/, "").split("/");
-  const page =
-    first === "silences" && second
-      ? second === "new"
-        ? "silence-new"
-        : third === "edit"
-          ? "silence-edit"
-          : "silence"
-      : first === "settings"
-        ? "status"
-        : first || "alerts";
-  return { page, arg: second ?? "", query, params };
+  const start = nested > 0 ? nested + 1 : hash.lastIndexOf("#/");
+  const fragment = hash.slice(start + "#/".length);
+  const [path] = fragment.split("?");
+  const query = fragment.slice(path.length + 1);
+  const segments = path.replace(/\/$/, "").split("/");
+  return {
+    page: pageOfFragment(segments),
+    id: segments[1] ?? "",
+    query,
+    params: parseQuery(query),
+  };
+}
+
+/* Interprets the parts of a URL. A fragment takes precedence over the path. */
+function placeOf(path: string, search: string, hash: string): Place {
+  if (hash.includes("#/")) return placeOfFragment(hash);
+
+  const lastSegment = path.slice(path.lastIndexOf("/") + 1);
+  const query = search.replace(/^\?/, "");
+  const params = parseQuery(query);
+  if (!lastSegment && params.has("q")) return karmaPlace(params.getAll("q"));
+  return { page: PATHS[lastSegment] ?? "", id: "", query, params };
 }
 
 /* Converts a karma link, such as /?q=alertname=X&q=@receiver=Y. */
 function karmaPlace(parts: string[]): Place {
   const filter = parts
-    .filter((p) => !p.startsWith("@"))
-    .map((p) =>
-      p.replace(
+    .filter((part) => !part.startsWith("@"))
+    .map((part) =>
+      part.replace(
         /^([^=!~]+)(=~|!~|!=|=)(.*)$/,
-        (_, n: string, o: string, v: string) => n + o + JSON.stringify(v),
+        (_, name: string, operator: string, item: string) => name + operator + JSON.stringify(item),
       ),
     );
-  const receiver = parts.find((p) => p.startsWith("@receiver="))?.slice(10);
+  const receiver = parts.find((part) => part.startsWith("@receiver="))?.slice("@receiver=".length);
   const params = new URLSearchParams();
   if (filter.length) params.set("filter", `{${filter.join(", ")}}`);
   if (receiver) params.set("receiver", quoteRegex(receiver));
   if (parts.includes("@state=suppressed"))
-    for (const s of ["active", "silenced", "inhibited", "muted"])
-      params.set(s, String(s !== "active"));
-  return { page: "alerts", arg: "", query: params.toString().replace(/\+/g, "%20"), params };
+    for (const state of ["active", "silenced", "inhibited", "muted"])
+      params.set(state, String(state !== "active"));
+  return { page: "alerts", id: "", query: params.toString().replace(/\+/g, "%20"), params };
 }
 
-const here = () => placeOf(location.pathname, location.search, location.hash);
+const currentPlace = () => placeOf(location.pathname, location.search, location.hash);
 
 /* Navigates to `href`, which is a relative URL ("query?g0.expr=up") or a fragment ("#/alerts"). */
-export function go(href: string, replace = false): void {
+export function navigate(href: string, replace = false): void {
   const url = new URL(href, location.href);
   if (href.startsWith("#")) url.search = "";
   history[replace ? "replaceState" : "pushState"](null, "", url);
   dispatchEvent(new Event("place"));
 }
 
+/* Returns the current place, and follows links within the UI without loading the document again. */
 export function usePlace(): Place {
-  const [place, set] = useState(here);
+  const [place, setPlace] = useState(currentPlace);
   useEffect(() => {
-    const changed = () => set(here());
-    const clicked = (e: MouseEvent) => {
-      const a = (e.target as Element).closest?.("a[href]") as HTMLAnchorElement | null;
-      const href = a?.getAttribute("href") ?? "";
-      const ours =
-        a && !a.target && !a.hasAttribute("download") && !/^[a-z]+:|^\/|^api\/|^metrics/.test(href);
+    const onNavigation = () => setPlace(currentPlace());
+    const onClick = (e: MouseEvent) => {
+      const link = (e.target as Element).closest?.("a[href]") as HTMLAnchorElement | null;
+      const href = link?.getAttribute("href") ?? "";
+      const isInternal =
+        link &&
+        !link.target &&
+        !link.hasAttribute("download") &&
+        !/^[a-z]+:|^\/|^api\/|^metrics/.test(href);
       if (
-        !ours ||
+        !isInternal ||
         e.defaultPrevented ||
         e.button ||
         e.metaKey ||
@@ -104,14 +118,15 @@ export function usePlace(): Place {
       )
         return;
       e.preventDefault();
-      go(href);
+      navigate(href);
       scrollTo(0, 0);
     };
-    for (const name of ["popstate", "hashchange", "place"]) addEventListener(name, changed);
-    document.addEventListener("click", clicked);
+    for (const name of ["popstate", "hashchange", "place"]) addEventListener(name, onNavigation);
+    document.addEventListener("click", onClick);
     return () => {
-      for (const name of ["popstate", "hashchange", "place"]) removeEventListener(name, changed);
-      document.removeEventListener("click", clicked);
+      for (const name of ["popstate", "hashchange", "place"])
+        removeEventListener(name, onNavigation);
+      document.removeEventListener("click", onClick);
     };
   }, []);
   return place;
@@ -123,7 +138,7 @@ export function withParams(place: Place, change: Record<string, string | string[
   const params = new URLSearchParams(place.params);
   for (const [name, value] of Object.entries(change)) {
     params.delete(name);
-    for (const v of Array.isArray(value) ? value : [value]) if (v) params.append(name, v);
+    for (const item of Array.isArray(value) ? value : [value]) if (item) params.append(name, item);
   }
   const query = params.toString().replace(/\+/g, "%20");
   const base = location.hash.includes("#/")
@@ -137,5 +152,5 @@ export const alertsLink = (filter: string, more = "") =>
 export const queryLink = (expr: string, more = "") =>
   `query?g0.expr=${encodeURIComponent(expr)}&g0.tab=graph${more}`;
 export const labelsLink = (page: string, labels: Labels) =>
-  `#/${page}?filter=${encodeURIComponent(showFilter(fromLabels(labels)))}`;
+  `#/${page}?filter=${encodeURIComponent(formatFilter(fromLabels(labels)))}`;
 export const ALL_STATES = "&silenced=true&inhibited=true&muted=true";

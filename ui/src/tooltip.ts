@@ -1,7 +1,7 @@
 /* The tooltip of a graph. It describes the sample or the heatmap cell that is nearest to the
  * pointer. On a touch screen, a tap shows it. */
 import type uPlot from "uplot";
-import { clock } from "./time";
+import { formatTime } from "./time";
 import type { Labels } from "./types";
 
 export interface Tip {
@@ -14,10 +14,10 @@ export interface Tip {
 const GAP_PX = 12;
 
 function element(tag: string, className: string, ...children: (Node | string)[]): HTMLElement {
-  const e = document.createElement(tag);
-  e.className = className;
-  e.append(...children);
-  return e;
+  const node = document.createElement(tag);
+  node.className = className;
+  node.append(...children);
+  return node;
 }
 
 function contentsOf({ at, value, labels, color }: Tip): HTMLElement[] {
@@ -32,33 +32,36 @@ function contentsOf({ at, value, labels, color }: Tip): HTMLElement[] {
       "reading",
       swatch,
       element("b", "", String(rounded)),
-      element("span", "dim", clock(at * 1000, true)),
+      element("span", "dim", formatTime(at * 1000, true)),
     ),
     ...(name ? [element("b", "", name)] : []),
-    ...Object.entries(rest).map(([n, v]) => element("div", "", element("span", "dim", n + "="), v)),
+    ...Object.entries(rest).map(([label, text]) =>
+      element("div", "", element("span", "dim", label + "="), text),
+    ),
   ];
 }
 
 /* Returns a uPlot plugin that shows what `describe` returns for the cursor's position, if anything. */
-export function tooltip(describe: (u: uPlot) => Tip | undefined): uPlot.Plugin {
+export function tooltip(describe: (plot: uPlot) => Tip | undefined): uPlot.Plugin {
   const box = element("div", "tooltip");
   box.setAttribute("role", "tooltip");
   box.hidden = true;
 
-  const update = (u: uPlot) => {
-    const { left = -1, top = -1, event } = u.cursor;
+  const update = (plot: uPlot) => {
+    const { left = -1, top = -1, event } = plot.cursor;
     /* The cursor also follows the pointer on other panels. */
-    const isPointedAt = left >= 0 && u.over.contains((event?.target ?? null) as Node | null);
-    const tip = isPointedAt ? describe(u) : undefined;
+    const isPointedAt = left >= 0 && plot.over.contains((event?.target ?? null) as Node | null);
+    const tip = isPointedAt ? describe(plot) : undefined;
     box.hidden = !tip;
     if (!tip) return;
 
     box.replaceChildren(...contentsOf(tip));
     const { offsetWidth: width, offsetHeight: height } = box;
-    const fitsRight = left + GAP_PX + width <= u.over.clientWidth;
-    const x = fitsRight ? left + GAP_PX : Math.max(-u.over.offsetLeft, left - GAP_PX - width);
-    const y = top + GAP_PX + height <= u.over.clientHeight ? top + GAP_PX : top - GAP_PX - height;
+    const fitsRight = left + GAP_PX + width <= plot.over.clientWidth;
+    const x = fitsRight ? left + GAP_PX : Math.max(-plot.over.offsetLeft, left - GAP_PX - width);
+    const y =
+      top + GAP_PX + height <= plot.over.clientHeight ? top + GAP_PX : top - GAP_PX - height;
     box.style.translate = `${x}px ${y}px`;
   };
-  return { hooks: { init: (u) => u.over.append(box), setCursor: update } };
+  return { hooks: { init: (plot) => plot.over.append(box), setCursor: update } };
 }

@@ -123,7 +123,7 @@ export interface Cluster {
   components: { name: string; ok: boolean; at: string }[]; // last configuration loads
 }
 
-export interface Event {
+export interface HistoryEvent {
   at: string;
   kind: string;
   text: string;

@@ -3,9 +3,9 @@
  * The dialog loads the alerts when it opens, lists them, and sends exactly their fingerprints. An
  * alert that starts firing while the dialog is open is therefore not acknowledged. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { send, useChange, useLive } from "../api";
-import { remember, remembered } from "../author";
-import { Loaded, Text, Time, ErrorMessage, alertsCount } from "../parts";
+import { send, useMutation, useLive } from "../api";
+import { saveAuthor, loadAuthor } from "../author";
+import { Loaded, LinkedText, Time, ErrorMessage, alertsCount } from "../parts";
 import { IfMaySilence } from "../roles";
 import type { Acks, Alert, Session, Silence } from "../types";
 
@@ -16,7 +16,7 @@ export const ACK_ALERTS_MAX = 5000;
 type LoadAlerts = (signal: AbortSignal) => Promise<{ alerts: Alert[]; total: number }>;
 
 /* The server stores an acknowledgement as a silence with this annotation. */
-export const isAck = (s: Silence) => !!s.annotations?.ack_alerts;
+export const isAck = (silence: Silence) => !!silence.annotations?.ack_alerts;
 
 const removeAck = (id: string) => send("DELETE", `api/v2/silence/${id}`);
 
@@ -56,7 +56,7 @@ export function UnackButton({
   acks: Acks;
   done: () => void;
 }) {
-  const [act, error] = useChange(done);
+  const [mutate, error] = useMutation(done);
   const remove = async () => {
     const others = Object.entries(counts).reduce(
       (sum, [id, count]) => sum + acks[id].alerts - count,
@@ -71,7 +71,7 @@ export function UnackButton({
   };
   return (
     <IfMaySilence>
-      <button onClick={() => act(remove)}>Unacknowledge</button>
+      <button onClick={() => mutate(remove)}>Unacknowledge</button>
       <ErrorMessage text={error} />
     </IfMaySilence>
   );
@@ -118,10 +118,10 @@ function AckDialog({
 }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const selection = useLive(load, "ack", 0);
-  const [knownAuthor] = useState(session.user ?? remembered());
+  const [knownAuthor] = useState(session.user ?? loadAuthor());
   const [author, setAuthor] = useState(knownAuthor);
   const [comment, setComment] = useState("");
-  const [act, error] = useChange();
+  const [mutate, error] = useMutation();
   useEffect(() => {
     dialog.current?.showModal();
     addEventListener("hashchange", close);
@@ -129,9 +129,9 @@ function AckDialog({
   }, []);
 
   const submit = async () => {
-    const fingerprints = selection.data?.alerts.map((a) => a.fingerprint);
+    const fingerprints = selection.data?.alerts.map((alert) => alert.fingerprint);
     await send("POST", "api/v2/tocsin/acks", { fingerprints, createdBy: author.trim(), comment });
-    if (!session.user) remember(author.trim());
+    if (!session.user) saveAuthor(author.trim());
     close();
     done();
   };
@@ -141,7 +141,7 @@ function AckDialog({
         class="silence"
         onSubmit={(e) => {
           e.preventDefault();
-          act(submit);
+          mutate(submit);
         }}
       >
         <Loaded live={selection}>
@@ -203,8 +203,8 @@ function AckDialog({
 }
 
 /* The detail page of an acknowledgement. */
-export function AckDetails({ silence, again }: { silence: Silence; again: () => void }) {
-  const [act, error] = useChange(again);
+export function AckDetails({ silence, reload }: { silence: Silence; reload: () => void }) {
+  const [mutate, error] = useMutation(reload);
   const fingerprints = silence.annotations!.ack_alerts.split(","),
     shown = fingerprints.slice(0, 50);
   const expired = silence.status.state === "expired";
@@ -214,7 +214,7 @@ export function AckDetails({ silence, again }: { silence: Silence; again: () => 
         Acknowledgement <span class="dim">{silence.status.state}</span>
       </h1>
       <p>
-        <Text text={silence.comment} />
+        <LinkedText text={silence.comment} />
       </p>
       <p>
         Created by {silence.createdBy} at <Time at={silence.startsAt} />;{" "}
@@ -234,7 +234,7 @@ export function AckDetails({ silence, again }: { silence: Silence; again: () => 
       </p>
       {!expired && (
         <IfMaySilence>
-          <button onClick={() => act(() => removeAck(silence.id))}>Unacknowledge</button>
+          <button onClick={() => mutate(() => removeAck(silence.id))}>Unacknowledge</button>
         </IfMaySilence>
       )}{" "}
       <ErrorMessage text={error} />

@@ -3,9 +3,9 @@
  * Chat and mail programs open links on their own, so the page only shows the alerts and their
  * escalation state. The user acknowledges them in the usual dialog. */
 import { useState } from "preact/hooks";
-import { get, useLive, useOwn } from "../api";
+import { get, useLive, useTocsinApi } from "../api";
 import { filterOf, filterParams, fromLabels } from "../matchers";
-import { Empty, LabelList, Loaded, Severity, Text, Words, alertsCount } from "../parts";
+import { Empty, LabelList, Loaded, Severity, LinkedText, ServerText, alertsCount } from "../parts";
 import type { Place } from "../router";
 import type { Alert, Session } from "../types";
 import { ACK_ALERTS_MAX, AckButton } from "./ack";
@@ -21,7 +21,7 @@ export default function AckLinkPage({ place, session }: { place: Place; session:
   const [changes, setChanges] = useState(0);
   const live = useLive(async (signal) => {
     const all = await get<Alert[]>("api/v2/alerts?" + filter, signal);
-    return wanted ? all.filter((a) => wanted.includes(a.fingerprint)) : all;
+    return wanted ? all.filter((alert) => wanted.includes(alert.fingerprint)) : all;
   }, place.query);
 
   return (
@@ -45,8 +45,8 @@ export default function AckLinkPage({ place, session }: { place: Place; session:
                 />
               </div>
             </section>
-            {alerts.slice(0, SHOWN_MAX).map((a) => (
-              <AlertCard key={a.fingerprint} alert={a} changes={changes} />
+            {alerts.slice(0, SHOWN_MAX).map((alert) => (
+              <AlertCard key={alert.fingerprint} alert={alert} changes={changes} />
             ))}
             {alerts.length > SHOWN_MAX && (
               <p class="dim">The first {SHOWN_MAX} alerts are shown.</p>
@@ -60,12 +60,12 @@ export default function AckLinkPage({ place, session }: { place: Place; session:
 
 function AlertCard({ alert, changes }: { alert: Alert; changes: number }) {
   const filter = filterParams(fromLabels(alert.labels));
-  const why = useOwn<Why[]>(
+  const why = useTocsinApi<Why[]>(
     `why?${filter}&fingerprint=${alert.fingerprint}`,
     undefined,
     String(changes),
   );
-  const steps = why.data?.[0]?.steps.filter((s) => STATE_STEPS.includes(s.step)) ?? [];
+  const steps = why.data?.[0]?.steps.filter((step) => STATE_STEPS.includes(step.step)) ?? [];
   return (
     <article class="card">
       <h2>
@@ -74,13 +74,13 @@ function AlertCard({ alert, changes }: { alert: Alert; changes: number }) {
       </h2>
       {alert.annotations.summary && (
         <p>
-          <Text text={alert.annotations.summary} />
+          <LinkedText text={alert.annotations.summary} />
         </p>
       )}
       <LabelList labels={alert.labels} />
-      {steps.map((s) => (
+      {steps.map((step) => (
         <p>
-          <b>{s.step === "ack" ? "acknowledged" : s.step}</b> <Words text={s.text} />
+          <b>{step.step === "ack" ? "acknowledged" : step.step}</b> <ServerText text={step.text} />
         </p>
       ))}
     </article>

@@ -1,75 +1,88 @@
 /* The detail page of one alert, at #/alert/<fingerprint>. It also shows resolved alerts. */
-import { useOwn } from "../api";
+import { useTocsinApi } from "../api";
 import { fromLabels } from "../matchers";
-import { DayBars, Empty, LabelList, Loaded, Severity, Text, Time, useDay } from "../parts";
+import {
+  ActivityBars,
+  Empty,
+  LabelList,
+  Loaded,
+  Severity,
+  LinkedText,
+  Time,
+  useHourlyActivity,
+} from "../parts";
 import { IfMaySilence } from "../roles";
 import { ALL_STATES, type Place, labelsLink } from "../router";
-import type { Event, Groups, Session } from "../types";
+import type { HistoryEvent, Groups, Session } from "../types";
 import { AlertAckButton } from "./ack";
 import { AlertState } from "./group";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
-import { Accounts } from "./why";
+import { Explanations } from "./why";
 
 export function AlertPage({ place, session }: { place: Place; session: Session }) {
-  const which = "fingerprint=" + encodeURIComponent(place.arg || "-");
-  const live = useOwn<Groups>("groups?" + which);
-  const hours = useDay([place.arg])[place.arg];
+  const fingerprintParam = "fingerprint=" + encodeURIComponent(place.id || "-");
+  const live = useTocsinApi<Groups>("groups?" + fingerprintParam);
+  const hours = useHourlyActivity([place.id])[place.id];
   const isLocal = useIsLocal(live.data?.groups[0]?.examples ?? [], session);
   return (
     <Loaded live={live}>
       {({ groups, acks }) => {
-        const a = groups[0]?.examples[0];
+        const alert = groups[0]?.examples[0];
         const [ackId] = Object.keys(groups[0]?.ackCounts ?? {});
-        return !a ? (
-          <PastAlert which={which} />
+        return !alert ? (
+          <PastAlert fingerprintParam={fingerprintParam} />
         ) : (
           <>
             <article class="card">
               <h1>
-                <Severity labels={a.labels} /> {a.labels.alertname}
+                <Severity labels={alert.labels} /> {alert.labels.alertname}
               </h1>
               <p>
                 <AlertState
-                  a={a}
+                  alert={alert}
                   ackId={ackId}
                   acks={acks}
-                  outOfHours={groups.every((g) => g.states.muted)}
+                  mutedByInterval={groups.every((group) => group.states.muted)}
                 />
-                ; started <Time at={a.startsAt} />, last received <Time at={a.updatedAt} ago />{" "}
-                <DayBars hours={hours} />
+                ; started <Time at={alert.startsAt} />, last received{" "}
+                <Time at={alert.updatedAt} ago /> <ActivityBars hours={hours} />
               </p>
-              <LabelList labels={a.labels} />
+              <LabelList labels={alert.labels} />
               <div class="tools">
                 <AlertAckButton
-                  alert={a}
+                  alert={alert}
                   ackId={ackId}
                   acks={acks}
                   session={session}
-                  done={live.again}
+                  done={live.reload}
                 />
                 <IfMaySilence>
-                  <a class="button" href={labelsLink("silences/new", a.labels)}>
+                  <a class="button" href={labelsLink("silences/new", alert.labels)}>
                     Silence
                   </a>
                 </IfMaySilence>
                 <a class="button" href={labelsLink("alerts", groups[0].labels) + ALL_STATES}>
                   Show group
                 </a>
-                <SourceLink alert={a} isLocal={isLocal} />
+                <SourceLink alert={alert} isLocal={isLocal} />
               </div>
               <dl>
-                {Object.entries(a.annotations).map(([n, v]) => (
+                {Object.entries(alert.annotations).map(([name, value]) => (
                   <>
-                    <dt>{n}</dt>
+                    <dt>{name}</dt>
                     <dd class="description">
-                      <Text text={v} />
+                      <LinkedText text={value} />
                     </dd>
                   </>
                 ))}
               </dl>
-              <AlertGraph alerts={[a]} isLocal={isLocal} />
+              <AlertGraph alerts={[alert]} isLocal={isLocal} />
             </article>
-            <Accounts which={which} key={a.status.state + ackId} matchers={fromLabels(a.labels)} />
+            <Explanations
+              fingerprintParam={fingerprintParam}
+              key={alert.status.state + ackId}
+              matchers={fromLabels(alert.labels)}
+            />
           </>
         );
       }}
@@ -78,12 +91,12 @@ export function AlertPage({ place, session }: { place: Place; session: Session }
 }
 
 /* Shows a resolved alert, whose labels are looked up in the event history. */
-function PastAlert({ which }: { which: string }) {
+function PastAlert({ fingerprintParam }: { fingerprintParam: string }) {
   return (
-    <Loaded live={useOwn<{ events: Event[] }>("events?limit=1&" + which)}>
-      {({ events: [e] }) =>
-        e ? (
-          <Accounts which={which} matchers={fromLabels(e.labels)} />
+    <Loaded live={useTocsinApi<{ events: HistoryEvent[] }>("events?limit=1&" + fingerprintParam)}>
+      {({ events: [event] }) =>
+        event ? (
+          <Explanations fingerprintParam={fingerprintParam} matchers={fromLabels(event.labels)} />
         ) : (
           <Empty>No current or past alert has this fingerprint.</Empty>
         )

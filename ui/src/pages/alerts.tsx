@@ -1,6 +1,6 @@
 /* The alert list, to which notifications link. It has the filters and one row per group (group.tsx). */
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { get, useLive, useOwn } from "../api";
+import { get, useLive, useTocsinApi } from "../api";
 import { HiddenLabels, HiddenLabelsMenu, useHiddenLabels } from "../hidden_labels";
 import {
   equals,
@@ -9,14 +9,32 @@ import {
   fromLabels,
   parseFilter,
   quoteRegex,
-  same,
-  showFilter,
-  showMatcher,
+  isSameMatcher,
+  formatFilter,
+  formatMatcher,
 } from "../matchers";
-import { Empty, LabelList, Loaded, Paged, Time, alertsCount, useDay, useSteady } from "../parts";
-import { type Place, go, labelsLink, withParams } from "../router";
+import {
+  Empty,
+  LabelList,
+  Loaded,
+  Paged,
+  Time,
+  alertsCount,
+  useHourlyActivity,
+  useStableOrder,
+} from "../parts";
+import { type Place, navigate, labelsLink, withParams } from "../router";
 import { now } from "../time";
-import type { Event, Group, Groups, Matcher, Mutes, Session, Silence, States } from "../types";
+import type {
+  HistoryEvent,
+  Group,
+  Groups,
+  Matcher,
+  Mutes,
+  Session,
+  Silence,
+  States,
+} from "../types";
 import {
   Attempt,
   GroupRow,
@@ -27,16 +45,16 @@ import {
   titleOf,
   useLastNotifications,
 } from "./group";
-import { SilenceSheet } from "./silence";
+import { SilenceDialog } from "./silence";
 
-const STATES: [keyof States, string, string][] = [
+const STATES: [state: keyof States, shape: string, label: string][] = [
   ["active", "▲", "firing"],
   ["acknowledged", "◐", "acknowledged"],
   ["silenced", "◌", "silenced"],
   ["inhibited", "⊘", "inhibited"],
   ["muted", "◷", "muted"],
 ];
-const on = (place: Place, state: keyof States) =>
+const isStateShown = (place: Place, state: keyof States) =>
   place.params.has(state)
     ? place.params.get(state) !== "false"
     : place.page === "group" || state === "active" || state === "acknowledged";
@@ -45,24 +63,25 @@ const SOON_MS = 15 * 60_000;
 
 /* The orders of the list, by the value of the `sort` parameter. */
 type Compare = (a: Group, b: Group) => number;
-const rank = (g: Group) =>
-  (g.states.active ? 0 : 100) + severityRank(highestSeverity(g.severities));
+// Groups without an active alert come after all others.
+const rank = (group: Group) =>
+  (group.states.active ? 0 : 100) + severityRank(highestSeverity(group.severities));
 const newestFirst: Compare = (a, b) => b.since.localeCompare(a.since);
-const ORDERS: Record<string, [string, Compare]> = {
+const ORDERS: Record<string, [title: string, compare: Compare]> = {
   severity: ["Severity", (a, b) => rank(a) - rank(b)],
   newest: ["Newest", newestFirst],
   oldest: ["Oldest", (a, b) => newestFirst(b, a)],
   count: ["Most alerts", (a, b) => b.count - a.count],
   name: ["Name", (a, b) => sortName(a).localeCompare(sortName(b), "en", { numeric: true })],
 };
-const sortName = (g: Group) => [titleOf(g), ...Object.values(g.labels)].join(" ");
+const sortName = (group: Group) => [titleOf(group), ...Object.values(group.labels)].join(" ");
 
 /* Returns the matchers to suggest in the filter, ordered by their number of alerts. */
 function hintsOf(groups: Group[]): string[] {
   const counts = new Map<string, number>();
-  for (const g of groups)
-    for (const m of fromLabels({ ...g.labels, ...g.common }).map(showMatcher))
-      counts.set(m, (counts.get(m) ?? 0) + g.count);
+  for (const group of groups)
+    for (const m of fromLabels({ ...group.labels, ...group.common }).map(formatMatcher))
+      counts.set(m, (counts.get(m) ?? 0) + group.count);
   return [...counts].sort((a, b) => b[1] - a[1]).map(([m]) => m);
 }
 
@@ -70,38 +89,42 @@ function hintsOf(groups: Group[]): string[] {
  * Returns a function that restores the icon. */
 function showInTab(firing: number): () => void {
   const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]")!,
-    bell = icon.href;
+    defaultIcon = icon.href;
   document.title = (firing ? `(${firing}) ` : "") + "Alerts · tocsin";
   if (firing)
     icon.href =
       "data:image/svg+xml," +
       encodeURIComponent(`<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 32 32"><rect width="32" height="32" rx="8" fill="#b3261e"/>
     <text x="16" y="23" fill="#fff" text-anchor="middle" font-family="sans-serif" font-size="${firing > 99 ? 16 : 22}">${firing > 99 ? "99+" : firing}</text></svg>`);
-  return () => void (icon.href = bell);
+  return () => {
+    icon.href = defaultIcon;
+  };
 }
 
 export function AlertsPage({ place, session }: { place: Place; session: Session }) {
   const filter = useMemo(() => filterOf(place.query), [place.query]);
   const receiver = place.params.get("receiver") ?? "";
-  const custom = place.params.has("customGrouping") || place.params.has("group");
-  const by = custom ? (place.params.get("group") ?? "").split(",").filter(Boolean) : null;
+  const hasCustomGrouping = place.params.has("customGrouping") || place.params.has("group");
+  const by = hasCustomGrouping
+    ? (place.params.get("group") ?? "").split(",").filter(Boolean)
+    : null;
   const order = Object.keys(ORDERS).find((o) => o === place.params.get("sort")) ?? "severity";
   const [hiddenLabels, hideLabels] = useHiddenLabels();
-  const [sheet, silence] = useState<Matcher[] | null>(null);
+  const [silenceMatchers, setSilenceMatchers] = useState<Matcher[] | null>(null);
   /* The group that the user expanded. The choice is ignored when a link selects another
    * receiver. */
-  const [chosen, choose] = useState<{ receiver: string; id: string }>();
+  const [chosen, setChosen] = useState<{ receiver: string; id: string }>();
   const open = chosen?.receiver === receiver ? chosen.id : null;
 
   const groupParams = filterParams(filter.matchers);
   if (receiver) groupParams.set("receiver", receiver);
-  const words = place.params.get("search") ?? "";
-  if (words) groupParams.set("search", words);
-  for (const [s] of STATES) groupParams.set(s, String(on(place, s)));
+  const search = place.params.get("search") ?? "";
+  if (search) groupParams.set("search", search);
+  for (const [state] of STATES) groupParams.set(state, String(isStateShown(place, state)));
   if (by) groupParams.set("by", by.join(","));
-  const live = useOwn<Groups>("groups?" + groupParams);
+  const live = useTocsinApi<Groups>("groups?" + groupParams);
 
-  const [lost, sent] =
+  const [failures, notifications] =
     useLive(
       (signal) =>
         Promise.all([
@@ -110,85 +133,102 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
         ]),
       "last-notifications",
     ).data ?? [];
-  const lossOf = (g: Group) => lost?.find((e) => belongsTo(e, g));
-  const undelivered = (live.data?.groups ?? []).filter(lossOf).reduce((n, g) => n + g.count, 0);
-  const onlyLost = place.params.has("undelivered");
+  const failureOf = (group: Group) => failures?.find((event) => belongsTo(event, group));
+  const undelivered = (live.data?.groups ?? [])
+    .filter(failureOf)
+    .reduce((n, group) => n + group.count, 0);
+  const onlyUndelivered = place.params.has("undelivered");
   const groups = (live.data?.groups ?? [])
-    .filter((g) => (!onlyLost || lossOf(g)) && (!place.arg || g.id === place.arg))
+    .filter(
+      (group) => (!onlyUndelivered || failureOf(group)) && (!place.id || group.id === place.id),
+    )
     .sort((a, b) => ORDERS[order][1](a, b) || newestFirst(a, b) || a.id.localeCompare(b.id));
-  const day = useDay(by ? [] : groups.map((g) => g.id));
+  const activity = useHourlyActivity(by ? [] : groups.map((group) => group.id));
   /* A notification's link names only the receiver. Expand the group of that receiver's last
    * notification, and keep it expanded across refreshes. */
-  const paged = useMemo(
-    () => (receiver ? sent?.find((e) => groups.some((g) => belongsTo(e, g)))?.groupId : undefined),
-    [receiver, !sent, !live.data],
+  const notifiedGroupId = useMemo(
+    () =>
+      receiver
+        ? notifications?.find((event) => groups.some((group) => belongsTo(event, group)))?.groupId
+        : undefined,
+    [receiver, !notifications, !live.data],
   );
-  const opened = open ?? (groups.length === 1 ? groups[0].id : paged);
-  const [rows, updateButton] = useSteady(
-    [...groups].sort((a, b) => Number(b.id === paged) - Number(a.id === paged)),
+  const expandedId = open ?? (groups.length === 1 ? groups[0].id : notifiedGroupId);
+  const [rows, updateButton] = useStableOrder(
+    [...groups].sort((a, b) => Number(b.id === notifiedGroupId) - Number(a.id === notifiedGroupId)),
     place.query,
   );
+
+  // Suggestions come from the last list without a search, so that typing does not remove them.
   const unsearched = useRef<Group[]>([]);
-  if (live.data && !words) unsearched.current = live.data.groups;
+  if (live.data && !search) unsearched.current = live.data.groups;
   const hints = useMemo(() => hintsOf(unsearched.current), [unsearched.current]);
-  const receiverName = live.data?.receivers.find((r) => quoteRegex(r) === receiver);
+  const receiverName = live.data?.receivers.find((name) => quoteRegex(name) === receiver);
   /* The default template puts the unescaped receiver name into a regex parameter. Escape it, or
    * "Team (prod)" would match nothing. */
-  const unquoted = !receiverName && live.data?.receivers.includes(receiver);
-  useEffect(
-    () => void (unquoted && go(withParams(place, { receiver: quoteRegex(receiver) }), true)),
-    [unquoted],
-  );
+  const needsEscaping = !receiverName && live.data?.receivers.includes(receiver);
+  useEffect(() => {
+    if (needsEscaping) navigate(withParams(place, { receiver: quoteRegex(receiver) }), true);
+  }, [needsEscaping]);
   /* The group of the last notification may have resolved or been muted. In that case, point out
    * that it is not among the rows. */
   const lastNotification = receiverName
-    ? sent?.find((e) => e.receiver?.replace(/\/[^/]*$/, "") === receiverName)
+    ? notifications?.find((event) => event.receiver?.replace(/\/[^/]*$/, "") === receiverName)
     : undefined;
-  const gone =
+  const unlistedNotification =
     !filter.matchers.length &&
-    !words &&
+    !search &&
     !by &&
-    !onlyLost &&
+    !onlyUndelivered &&
     lastNotification &&
     groups.length > 0 &&
-    !groups.some((g) => g.id === lastNotification.groupId)
+    !groups.some((group) => group.id === lastNotification.groupId)
       ? lastNotification
       : undefined;
   const total = live.data?.totals.active ?? 0;
   useEffect(() => showInTab(total), [total]);
 
-  const setFilter = (ms: Matcher[], kept = words) =>
-    go(withParams(place, { search: kept, filter: ms.length ? showFilter(ms) : null }));
-  const pick = (name: string, value: string, not: boolean) => {
-    const m = { ...equals(name, value), isEqual: !not };
-    if (!filter.matchers.some((x) => same(x, m))) setFilter([...filter.matchers, m]);
+  const setFilter = (matchers: Matcher[], kept = search) =>
+    navigate(
+      withParams(place, { search: kept, filter: matchers.length ? formatFilter(matchers) : null }),
+    );
+  const pick = (name: string, value: string, negated: boolean) => {
+    const matcher = { ...equals(name, value), isEqual: !negated };
+    if (!filter.matchers.some((other) => isSameMatcher(other, matcher)))
+      setFilter([...filter.matchers, matcher]);
   };
   return (
     <>
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}
-        set={(ms) => setFilter(ms, ms.length > filter.matchers.length ? "" : words)}
+        setMatchers={(matchers) =>
+          setFilter(matchers, matchers.length > filter.matchers.length ? "" : search)
+        }
         hints={hints}
-        words={words}
-        find={(w) => go(withParams(place, { search: w }), true)}
+        search={search}
+        find={(text) => navigate(withParams(place, { search: text }), true)}
       />
       <div class="tools">
         <div class="states" role="group" aria-label="Shown states" aria-live="polite">
-          {STATES.map(([s, shape, word]) => (
+          {STATES.map(([state, shape, word]) => (
             <button
-              class={live.data?.totals[s] || s === "active" ? "" : "none"}
-              aria-pressed={on(place, s)}
-              onClick={() => go(withParams(place, { [s]: String(!on(place, s)) }))}
+              class={live.data?.totals[state] || state === "active" ? "" : "none"}
+              aria-pressed={isStateShown(place, state)}
+              onClick={() =>
+                navigate(withParams(place, { [state]: String(!isStateShown(place, state)) }))
+              }
             >
-              <span aria-hidden="true">{shape}</span> {live.data?.totals[s] ?? "–"} {word}
+              <span aria-hidden="true">{shape}</span> {live.data?.totals[state] ?? "–"} {word}
             </button>
           ))}
-          {(undelivered > 0 || onlyLost) && (
+          {(undelivered > 0 || onlyUndelivered) && (
             <button
               class="trouble"
-              aria-pressed={onlyLost}
-              onClick={() => go(withParams(place, { undelivered: onlyLost ? null : "true" }))}
+              aria-pressed={onlyUndelivered}
+              onClick={() =>
+                navigate(withParams(place, { undelivered: onlyUndelivered ? null : "true" }))
+              }
             >
               <span aria-hidden="true">✖</span> {undelivered} not delivered
             </button>
@@ -199,11 +239,11 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
             Receiver{" "}
             <select
               value={receiver}
-              onChange={(e) => go(withParams(place, { receiver: e.currentTarget.value }))}
+              onChange={(e) => navigate(withParams(place, { receiver: e.currentTarget.value }))}
             >
               <option value="">All</option>
-              {(live.data?.receivers ?? []).map((r) => (
-                <option value={quoteRegex(r)}>{r}</option>
+              {(live.data?.receivers ?? []).map((name) => (
+                <option value={quoteRegex(name)}>{name}</option>
               ))}
               {receiver && !receiverName && <option value={receiver}>{receiver}</option>}
             </select>
@@ -215,7 +255,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
               placeholder="route"
               value={by?.join(",") ?? ""}
               onChange={(e) =>
-                go(
+                navigate(
                   withParams(place, {
                     group: e.currentTarget.value || null,
                     customGrouping: e.currentTarget.value ? "true" : null,
@@ -228,7 +268,7 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
             Sort{" "}
             <select
               value={order}
-              onChange={(e) => go(withParams(place, { sort: e.currentTarget.value }))}
+              onChange={(e) => navigate(withParams(place, { sort: e.currentTarget.value }))}
             >
               {Object.entries(ORDERS).map(([value, [title]]) => (
                 <option value={value}>{title}</option>
@@ -243,54 +283,71 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
         </div>
       </div>
       {updateButton}
-      {gone && (
+      {unlistedNotification && (
         <section class="card">
           <h2>The last notification was for a group that is not shown</h2>
-          <NotificationLine e={gone} />
+          <NotificationLine event={unlistedNotification} />
         </section>
       )}
       {!!live.data?.totals.silenced && <EndingSoon />}
       <Loaded live={live}>
-        {(d) => {
-          const hidden = STATES.filter(([s]) => !on(place, s) && d.totals[s]);
-          return groups.length ? (
-            <HiddenLabels.Provider value={hiddenLabels}>
-              <ul class="rows groups">
-                <Paged items={rows} size={50}>
-                  {(g) => (
-                    <GroupRow
-                      key={g.id}
-                      g={g}
-                      last={lossOf(g) ?? sent?.find((e) => belongsTo(e, g))}
-                      hours={day[g.id]}
-                      filter={filter.matchers}
-                      acks={d.acks}
-                      open={opened === g.id}
-                      pick={pick}
-                      query={groupParams}
-                      toggle={() => choose({ receiver, id: opened === g.id ? "" : g.id })}
-                      silence={silence}
-                      session={session}
-                      reload={live.again}
-                    />
+        {(data) => {
+          const hidden = STATES.filter(
+            ([state]) => !isStateShown(place, state) && data.totals[state],
+          );
+          if (groups.length)
+            return (
+              <HiddenLabels.Provider value={hiddenLabels}>
+                <ul class="rows groups">
+                  <Paged items={rows} size={50}>
+                    {(group) => (
+                      <GroupRow
+                        key={group.id}
+                        group={group}
+                        lastNotification={
+                          failureOf(group) ??
+                          notifications?.find((event) => belongsTo(event, group))
+                        }
+                        hours={activity[group.id]}
+                        filter={filter.matchers}
+                        acks={data.acks}
+                        open={expandedId === group.id}
+                        pick={pick}
+                        query={groupParams}
+                        toggle={() =>
+                          setChosen({ receiver, id: expandedId === group.id ? "" : group.id })
+                        }
+                        silence={setSilenceMatchers}
+                        session={session}
+                        reload={live.reload}
+                      />
+                    )}
+                  </Paged>
+                </ul>
+                <p class="dim updated">
+                  Updated <Time at={live.at} seconds />
+                </p>
+              </HiddenLabels.Provider>
+            );
+          if (hidden.length)
+            return (
+              <Empty>
+                Not shown:{" "}
+                {hidden.map(([state, , word]) => `${data.totals[state]} ${word}`).join(", ")}.{" "}
+                <a
+                  href={withParams(
+                    place,
+                    Object.fromEntries(hidden.map(([state]) => [state, "true"])),
                   )}
-                </Paged>
-              </ul>
-              <p class="dim updated">
-                Updated <Time at={live.at} seconds />
-              </p>
-            </HiddenLabels.Provider>
-          ) : hidden.length ? (
-            <Empty>
-              Not shown: {hidden.map(([s, , word]) => `${d.totals[s]} ${word}`).join(", ")}.{" "}
-              <a href={withParams(place, Object.fromEntries(hidden.map(([s]) => [s, "true"])))}>
-                Show them
-              </a>
-            </Empty>
-          ) : (
+                >
+                  Show them
+                </a>
+              </Empty>
+            );
+          return (
             <>
               <Empty>
-                {filter.matchers.length || receiver || words || onlyLost || place.arg ? (
+                {filter.matchers.length || receiver || search || onlyUndelivered || place.id ? (
                   <>
                     No firing alerts match. <a href="#/alerts">Show all</a>
                   </>
@@ -298,21 +355,21 @@ export function AlertsPage({ place, session }: { place: Place; session: Session 
                   "No alerts are firing."
                 )}
               </Empty>
-              {(receiverName || place.arg) && (
-                <LastNotification
-                  query={new URLSearchParams({ receiver: receiverName ?? "", group: place.arg })}
+              {(receiverName || place.id) && (
+                <RecentNotifications
+                  query={new URLSearchParams({ receiver: receiverName ?? "", group: place.id })}
                 />
               )}
             </>
           );
         }}
       </Loaded>
-      {sheet && (
-        <SilenceSheet
-          matchers={sheet}
+      {silenceMatchers && (
+        <SilenceDialog
+          matchers={silenceMatchers}
           session={session}
-          close={() => silence(null)}
-          done={live.again}
+          close={() => setSilenceMatchers(null)}
+          done={live.reload}
         />
       )}
     </>
@@ -328,18 +385,18 @@ function EndingSoon() {
       60_000,
     ).data ?? [];
   const soon = active.filter(
-    (s) => Date.parse(s.endsAt) > now() && Date.parse(s.endsAt) < now() + SOON_MS,
+    (silence) => Date.parse(silence.endsAt) > now() && Date.parse(silence.endsAt) < now() + SOON_MS,
   );
-  const mutes = useOwn<Mutes>(soon.length ? "mutes" : null).data ?? {};
+  const mutes = useTocsinApi<Mutes>(soon.length ? "mutes" : null).data ?? {};
   return (
     <>
       {soon
-        .filter((s) => mutes[s.id])
+        .filter((silence) => mutes[silence.id])
         .slice(0, 3)
-        .map((s) => (
+        .map((silence) => (
           <p class="warn">
-            ◌ <a href={`#/silences/${s.id}`}>A silence by {s.createdBy}</a> expires{" "}
-            <Time at={s.endsAt} ago /> and still mutes {alertsCount(mutes[s.id]!)}.
+            ◌ <a href={`#/silences/${silence.id}`}>A silence by {silence.createdBy}</a> expires{" "}
+            <Time at={silence.endsAt} ago /> and still mutes {alertsCount(mutes[silence.id]!)}.
           </p>
         ))}
     </>
@@ -347,22 +404,22 @@ function EndingSoon() {
 }
 
 /* Lists recent notifications, so that a link remains useful after its alerts have resolved. */
-function LastNotification({ query }: { query: URLSearchParams }) {
+function RecentNotifications({ query }: { query: URLSearchParams }) {
   const events = useLastNotifications("limit=5&" + query);
   return events?.length ? (
     <section class="card">
       <h2>Recent notifications</h2>
-      {events.map((e) => (
-        <NotificationLine e={e} />
+      {events.map((event) => (
+        <NotificationLine event={event} />
       ))}
     </section>
   ) : null;
 }
 
-const NotificationLine = ({ e }: { e: Event }) => (
+const NotificationLine = ({ event }: { event: HistoryEvent }) => (
   <p class="head">
-    <Attempt e={e} /> <LabelList labels={e.labels} />{" "}
-    <a href={labelsLink("why", e.labels)}>Show details</a>
+    <Attempt event={event} /> <LabelList labels={event.labels} />{" "}
+    <a href={labelsLink("why", event.labels)}>Show details</a>
   </p>
 );
 
@@ -371,37 +428,37 @@ const NotificationLine = ({ e }: { e: Event }) => (
 export function FilterBox({
   matchers,
   rest,
-  set,
-  words = "",
+  setMatchers,
+  search = "",
   find,
   hints = [],
 }: {
   matchers: Matcher[];
   rest: string;
-  set: (ms: Matcher[]) => void;
-  words?: string;
-  find?: (words: string) => void;
+  setMatchers: (matchers: Matcher[]) => void;
+  search?: string;
+  find?: (search: string) => void;
   hints?: string[];
 }) {
-  const [text, type] = useState(rest || words);
-  const [bad, setBad] = useState("");
+  const [text, setText] = useState(rest || search);
+  const [error, setError] = useState("");
   useEffect(() => {
-    if (rest) type(rest);
-    setBad(rest ? `“${rest}” is not a matcher` : "");
+    if (rest) setText(rest);
+    setError(rest ? `“${rest}” is not a matcher` : "");
   }, [rest]);
   const isMatcher = /[=!~{]/.test(text);
   useEffect(() => {
-    if (!find || isMatcher || (rest && text === rest) || text.trim() === words) return;
+    if (!find || isMatcher || (rest && text === rest) || text.trim() === search) return;
     const timer = setTimeout(() => find(text.trim()), 150);
     return () => clearTimeout(timer);
   }, [text]);
   const add = () => {
     if (find && !isMatcher) return;
-    const f = parseFilter(text);
-    setBad(f.rest ? `“${f.rest}” is not a matcher: name="value"` : "");
-    if (f.rest || !f.matchers.length) return;
-    type("");
-    set([...matchers, ...f.matchers]);
+    const filter = parseFilter(text);
+    setError(filter.rest ? `“${filter.rest}” is not a matcher: name="value"` : "");
+    if (filter.rest || !filter.matchers.length) return;
+    setText("");
+    setMatchers([...matchers, ...filter.matchers]);
   };
   return (
     <form
@@ -412,13 +469,13 @@ export function FilterBox({
         add();
       }}
     >
-      {matchers.map((m, i) => (
+      {matchers.map((matcher, i) => (
         <span class="chip">
-          {showMatcher(m)}
+          {formatMatcher(matcher)}
           <button
             type="button"
-            aria-label={`Remove ${showMatcher(m)}`}
-            onClick={() => set(matchers.filter((_, k) => k !== i))}
+            aria-label={`Remove ${formatMatcher(matcher)}`}
+            onClick={() => setMatchers(matchers.filter((_, k) => k !== i))}
           >
             ✕
           </button>
@@ -430,20 +487,20 @@ export function FilterBox({
         list="hints"
         placeholder={find ? "Filter by text or label=value" : "name=value"}
         value={text}
-        aria-invalid={!!bad}
-        onInput={(e) => type(e.currentTarget.value)}
+        aria-invalid={!!error}
+        onInput={(e) => setText(e.currentTarget.value)}
       />
       <datalist id="hints">
         {hints
-          .filter((h) => h.includes(text))
+          .filter((hint) => hint.includes(text))
           .slice(0, 12)
-          .map((h) => (
-            <option value={h} />
+          .map((hint) => (
+            <option value={hint} />
           ))}
       </datalist>
-      {bad && (
+      {error && (
         <span class="trouble" role="alert">
-          {bad}
+          {error}
         </span>
       )}
     </form>

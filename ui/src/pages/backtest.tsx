@@ -1,9 +1,9 @@
 /* The Backtest page. It starts a backtest, polls its progress and compares the two configurations. */
 import { useEffect, useState } from "preact/hooks";
-import { get1, post1, send } from "../api";
+import { getV1, postV1, send } from "../api";
 import { Empty, ErrorMessage } from "../parts";
 import type { Place } from "../router";
-import { clock, now, parseSpan } from "../time";
+import { formatTime, now, parseDuration } from "../time";
 import type { Labels, Session } from "../types";
 
 const SIDES = ["current", "proposed"] as const;
@@ -61,12 +61,12 @@ function Backtest() {
   /* Leaving the page cancels the backtest, because nobody could see its report. */
   useEffect(() => {
     if (!runningId) return;
-    let left = false,
+    let hasLeftPage = false,
       running = true;
     (async () => {
-      while (running && !left) {
+      while (running && !hasLeftPage) {
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-        const { data } = await get1<Status>("backtests/" + runningId);
+        const { data } = await getV1<Status>("backtests/" + runningId);
         running = data.state === "running";
         setStatus(data);
       }
@@ -75,19 +75,19 @@ function Backtest() {
       setStatus(undefined);
     });
     return () => {
-      left = true;
+      hasLeftPage = true;
       if (running) cancel(runningId);
     };
   }, [runningId]);
 
   async function start() {
-    const ms = parseSpan(period),
+    const periodMs = parseDuration(period),
       end = now();
     setStatus(undefined);
-    setError(ms ? "" : "Period: expected a duration such as 6h or 7d");
-    if (!ms) return;
-    const params = { rules, config, all_rules: `${allRules}`, start: `${(end - ms) / 1000}` };
-    await post1<Status>("backtests", params).then(
+    setError(periodMs ? "" : "Period: expected a duration such as 6h or 7d");
+    if (!periodMs) return;
+    const params = { rules, config, all_rules: `${allRules}`, start: `${(end - periodMs) / 1000}` };
+    await postV1<Status>("backtests", params).then(
       (response) => setStatus(response.data),
       (e: Error) => setError(e.message),
     );
@@ -137,14 +137,14 @@ function Backtest() {
   );
 }
 
-const YamlField = (p: { name: string; text: string; set: (text: string) => void }) => (
+const YamlField = (props: { name: string; text: string; set: (text: string) => void }) => (
   <label>
-    {p.name}
+    {props.name}
     <textarea
       rows={7}
       spellcheck={false}
-      value={p.text}
-      onInput={(e) => p.set(e.currentTarget.value)}
+      value={props.text}
+      onInput={(e) => props.set(e.currentTarget.value)}
     />
   </label>
 );
@@ -163,10 +163,12 @@ function Result({ report }: { report: Report }) {
       <details>
         <summary>{report.truncated ? "First notifications" : "All notifications"}</summary>
         <ul>
-          {listed.map((n) => (
+          {listed.map((notification) => (
             <li>
-              {clock(n.time, true)}, {n.side}: <b>{n.receiver}</b>, {n.firing} firing and{" "}
-              {n.resolved} resolved <code>{JSON.stringify(n.groupLabels)}</code>
+              {formatTime(notification.time, true)}, {notification.side}:{" "}
+              <b>{notification.receiver}</b>, {notification.firing} firing and{" "}
+              {notification.resolved} resolved{" "}
+              <code>{JSON.stringify(notification.groupLabels)}</code>
             </li>
           ))}
         </ul>
@@ -183,7 +185,7 @@ function Comparison({ report, rows, heading }: { report: Report; rows: Row[]; he
           <th>{heading}</th>
           <th>Count</th>
           <th>
-            {clock(report.start)} to {clock(report.end)}
+            {formatTime(report.start)} to {formatTime(report.end)}
           </th>
         </tr>
       </thead>

@@ -1,7 +1,7 @@
 /* The Configuration and Flags pages. The loaded configuration is shown with a link target for
  * each line and each route. */
 import { useEffect, useRef } from "preact/hooks";
-import { get, get1, useLive, useOwn } from "../api";
+import { get, getV1, useLive, useTocsinApi } from "../api";
 import { Empty, Loaded, Search } from "../parts";
 import type { Place } from "../router";
 import type { AlertmanagerStatus, Session } from "../types";
@@ -9,17 +9,21 @@ import type { AlertmanagerStatus, Session } from "../types";
 /* Returns, for each line, the index of its route in preorder (as in the API), or -1 if the line
  * is not part of a route. */
 function routesOf(lines: string[]): number[] {
-  const open: { indent: number; key: string; route: number }[] = [];
+  const ancestors: { indent: number; key: string; route: number }[] = [];
   let routes = 0;
   return lines.map((line) => {
     const [, lead, dash, key] = /^( *(- )?)([^:]*)/.exec(line)!;
     if (!line) return -1;
     let sibling;
-    while (open.length && open.at(-1)!.indent >= lead.length) sibling = open.pop();
-    const parent = open.at(-1);
-    const begins = parent ? dash && parent.key === "routes" && parent.route >= 0 : key === "route";
-    const route = begins ? routes++ : parent ? (sibling ?? parent).route : -1;
-    open.push({ indent: lead.length, key, route });
+    while (ancestors.length && ancestors.at(-1)!.indent >= lead.length) sibling = ancestors.pop();
+    const parent = ancestors.at(-1);
+    const beginsRoute = parent
+      ? dash && parent.key === "routes" && parent.route >= 0
+      : key === "route";
+    let route = -1;
+    if (beginsRoute) route = routes++;
+    else if (parent) route = (sibling ?? parent).route;
+    ancestors.push({ indent: lead.length, key, route });
     return route;
   });
 }
@@ -28,18 +32,18 @@ function Yaml({ title, text, place }: { title: string; text: string; place: Plac
   const host = useRef<HTMLPreElement>(null);
   const lines = text.trimEnd().split("\n"),
     routes = routesOf(lines);
-  const words = (place.params.get("search") ?? "").toLowerCase();
-  const nameOf = (i: number) => `${title.toLowerCase()}-${i + 1}`;
-  const meant = (i: number) =>
-    place.params.get("line") === nameOf(i) || place.params.get("route") === String(routes[i]);
+  const search = (place.params.get("search") ?? "").toLowerCase();
+  const lineId = (i: number) => `${title.toLowerCase()}-${i + 1}`;
+  const isLinkTarget = (i: number) =>
+    place.params.get("line") === lineId(i) || place.params.get("route") === String(routes[i]);
   useEffect(
     () => void host.current?.querySelector(".meant")?.scrollIntoView({ block: "center" }),
     [place],
   );
   const shown = lines.flatMap((line, i) =>
-    line.toLowerCase().includes(words) ? (
-      <span class={meant(i) ? "meant" : undefined}>
-        <a href={"config?line=" + nameOf(i)} tabIndex={words ? 0 : -1}>
+    line.toLowerCase().includes(search) ? (
+      <span class={isLinkTarget(i) ? "meant" : undefined}>
+        <a href={"config?line=" + lineId(i)} tabIndex={search ? 0 : -1}>
           {i + 1}
         </a>
         {line}
@@ -69,7 +73,7 @@ export function ConfigPage({ place, session }: { place: Place; session: Session 
         ? (await get<AlertmanagerStatus>("api/v2/status", signal)).config.original
         : "",
       Metrics: session.metrics
-        ? (await get1<{ yaml: string }>("status/config", signal)).data.yaml
+        ? (await getV1<{ yaml: string }>("status/config", signal)).data.yaml
         : "",
     }),
     "config",
@@ -81,8 +85,8 @@ export function ConfigPage({ place, session }: { place: Place; session: Session 
         <span class="dim">Loaded configuration with defaults. Secrets are hidden.</span>
       </div>
       <Loaded live={live}>
-        {(c) =>
-          Object.entries(c).map(
+        {(configs) =>
+          Object.entries(configs).map(
             ([title, text]) => text && <Yaml title={title} text={text} place={place} />,
           )
         }
@@ -96,13 +100,14 @@ interface Flag {
   value: string;
   default: string;
 }
-const isChanged = (f: Flag) => f.value !== f.default;
+const isChanged = (flag: Flag) => flag.value !== flag.default;
 
 export function FlagsPage({ place }: { place: Place }) {
-  const words = (place.params.get("search") ?? "").toLowerCase();
-  const has = (f: Flag) => `--${f.name}=${f.value}`.toLowerCase().includes(words);
+  const search = (place.params.get("search") ?? "").toLowerCase();
+  const matchesSearch = (flag: Flag) =>
+    `--${flag.name}=${flag.value}`.toLowerCase().includes(search);
   return (
-    <Loaded live={useOwn<Flag[]>("flags", 0)}>
+    <Loaded live={useTocsinApi<Flag[]>("flags", 0)}>
       {(flags) =>
         !flags.length ? (
           <Empty>Flags are not available for this role.</Empty>
@@ -117,19 +122,19 @@ export function FlagsPage({ place }: { place: Place }) {
             <table class="pairs flags">
               <tbody>
                 {flags
-                  .filter(has)
+                  .filter(matchesSearch)
                   .sort((a, b) => Number(isChanged(b)) - Number(isChanged(a)))
-                  .map((f) => (
+                  .map((flag) => (
                     <tr>
-                      <th scope="row">--{f.name}</th>
+                      <th scope="row">--{flag.name}</th>
                       <td>
-                        {isChanged(f) ? (
+                        {isChanged(flag) ? (
                           <>
-                            <b>{f.value || "empty"}</b>{" "}
-                            <span class="dim">(default: {f.default || "empty"})</span>
+                            <b>{flag.value || "empty"}</b>{" "}
+                            <span class="dim">(default: {flag.default || "empty"})</span>
                           </>
                         ) : (
-                          f.value
+                          flag.value
                         )}
                       </td>
                     </tr>

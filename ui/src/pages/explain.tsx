@@ -1,10 +1,10 @@
 /* Shows the syntax tree of an expression with the number of series at each node. If a query
  * returns nothing, the tree shows where the series are dropped. If it fails, the tree shows the
  * error at the node that causes it. */
-import { post1, useLive } from "../api";
-import { showMatcher } from "../matchers";
+import { postV1, useLive } from "../api";
+import { formatMatcher } from "../matchers";
 import { Loaded } from "../parts";
-import { exactSpan } from "../time";
+import { formatExactDuration } from "../time";
 import type { Series } from "../types";
 
 interface Node {
@@ -52,70 +52,81 @@ const KINDS: Record<string, string> = {
   subquery: "subquery",
 };
 
-const partsOf = (n: Node) =>
-  [n.param, n.expr, n.lhs, n.rhs, ...(n.args ?? [])].filter((x): x is Node => !!x);
-const hasSeries = (n: Node): boolean =>
-  n.func ? n.func.returnType === "vector" : !!n.matchers || partsOf(n).some(hasSeries);
-/* Reports whether textOf() can format the node. It does not support experimental syntax, so such
+const childrenOf = (node: Node) =>
+  [node.param, node.expr, node.lhs, node.rhs, ...(node.args ?? [])].filter((x): x is Node => !!x);
+const hasSeries = (node: Node): boolean =>
+  node.func
+    ? node.func.returnType === "vector"
+    : !!node.matchers || childrenOf(node).some(hasSeries);
+/* Reports whether formatNode() can format the node. It does not support experimental syntax, so such
  * nodes get no count instead of a wrong one. */
-const isSpelled = (n: Node): boolean =>
-  !(n.rangeExpr || n.stepExpr || n.offsetExpr || n.anchored || n.smoothed) &&
-  (n.matching?.fillValues?.lhs ?? n.matching?.fillValues?.rhs) == null &&
-  partsOf(n).every(isSpelled);
+const canFormat = (node: Node): boolean =>
+  !(node.rangeExpr || node.stepExpr || node.offsetExpr || node.anchored || node.smoothed) &&
+  (node.matching?.fillValues?.lhs ?? node.matching?.fillValues?.rhs) == null &&
+  childrenOf(node).every(canFormat);
 
-const names = (list: string[] = []) =>
+const formatNames = (list: string[] = []) =>
   `(${list.map((name) => (/^[a-z_]\w*$/i.test(name) ? name : JSON.stringify(name))).join(", ")})`;
-const pairing = ({ matching: m }: Node) =>
-  m && (m.on || m.labels.length || GROUPS[m.card])
-    ? ` ${m.on ? "on" : "ignoring"} ${names(m.labels)}`
+const formatMatching = ({ matching }: Node) =>
+  matching && (matching.on || matching.labels.length || GROUPS[matching.card])
+    ? ` ${matching.on ? "on" : "ignoring"} ${formatNames(matching.labels)}`
     : "";
-const moment = (n: Node) =>
-  (n.startOrEnd ? ` @ ${n.startOrEnd}()` : n.timestamp != null ? ` @ ${n.timestamp / 1000}` : "") +
-  (n.offset ? ` offset ${n.offset < 0 ? "-" : ""}${exactSpan(Math.abs(n.offset))}` : "");
+
+/* Formats the @ and offset modifiers. */
+function formatModifiers(node: Node): string {
+  let text = "";
+  if (node.startOrEnd) text = ` @ ${node.startOrEnd}()`;
+  else if (node.timestamp != null) text = ` @ ${node.timestamp / 1000}`;
+  if (node.offset)
+    text += ` offset ${node.offset < 0 ? "-" : ""}${formatExactDuration(Math.abs(node.offset))}`;
+  return text;
+}
 
 /* Formats a node without its children. */
-function headOf(n: Node): string {
-  if (n.matchers) {
-    const matchers = n.matchers
-      .filter((m) => !n.name || m.name !== "__name__")
-      .map((m) => showMatcher({ ...m, isEqual: m.type[0] === "=", isRegex: m.type[1] === "~" }));
-    return `${n.name}{${matchers.join(", ")}}${n.range ? `[${exactSpan(n.range)}]` : ""}${moment(n)}`;
+function formatHead(node: Node): string {
+  if (node.matchers) {
+    const matchers = node.matchers
+      .filter((matcher) => !node.name || matcher.name !== "__name__")
+      .map((matcher) =>
+        formatMatcher({
+          ...matcher,
+          isEqual: matcher.type[0] === "=",
+          isRegex: matcher.type[1] === "~",
+        }),
+      );
+    return `${node.name}{${matchers.join(", ")}}${node.range ? `[${formatExactDuration(node.range)}]` : ""}${formatModifiers(node)}`;
   }
-  const group = GROUPS[n.matching?.card ?? ""];
-  switch (n.type) {
+  const group = GROUPS[node.matching?.card ?? ""];
+  switch (node.type) {
     case "aggregation":
       return (
-        n.op +
-        (n.without || n.grouping?.length
-          ? ` ${n.without ? "without" : "by"} ${names(n.grouping)}`
+        node.op +
+        (node.without || node.grouping?.length
+          ? ` ${node.without ? "without" : "by"} ${formatNames(node.grouping)}`
           : "")
       );
     case "binaryExpr":
       return (
-        n.op +
-        (n.bool ? " bool" : "") +
-        pairing(n) +
-        (group ? ` ${group} ${names(n.matching?.include)}` : "")
+        node.op +
+        (node.bool ? " bool" : "") +
+        formatMatching(node) +
+        (group ? ` ${group} ${formatNames(node.matching?.include)}` : "")
       );
     case "subquery":
-      return `[${exactSpan(n.range ?? 0)}:${exactSpan(n.step ?? 0)}]${moment(n)}`;
+      return `[${formatExactDuration(node.range ?? 0)}:${formatExactDuration(node.step ?? 0)}]${formatModifiers(node)}`;
     case "stringLiteral":
-      return JSON.stringify(n.val);
+      return JSON.stringify(node.val);
     default:
-      return n.func?.name ?? n.op ?? n.val ?? "";
+      return node.func?.name ?? node.op ?? node.val ?? "";
   }
 }
 
-function textOf(n: Node): string {
-  const parts = partsOf(n).map(textOf),
-    head = headOf(n);
-  return n.type === "binaryExpr"
-    ? parts.join(` ${head} `)
-    : n.type === "subquery"
-      ? parts[0] + head
-      : parts.length || n.func
-        ? `${head}(${parts.join(", ")})`
-        : head;
+function formatNode(node: Node): string {
+  const parts = childrenOf(node).map(formatNode),
+    head = formatHead(node);
+  if (node.type === "binaryExpr") return parts.join(` ${head} `);
+  if (node.type === "subquery") return parts[0] + head;
+  return parts.length || node.func ? `${head}(${parts.join(", ")})` : head;
 }
 
 /* Counts the series of an expression. The count and the error are undefined until it is evaluated. */
@@ -126,7 +137,7 @@ function useCount(expr: string | false, at: number | null): { count?: number; er
     ...(at && { time: String(at / 1000) }),
   };
   const { data: response, error } = useLive(
-    expr ? (signal) => post1<{ result: Series[] }>("query", params, signal) : null,
+    expr ? (signal) => postV1<{ result: Series[] }>("query", params, signal) : null,
     JSON.stringify(params),
     0,
   );
@@ -135,25 +146,35 @@ function useCount(expr: string | false, at: number | null): { count?: number; er
 
 /* Renders a node and its children. `partner` is the text to append after `unless` to find the
  * series that have no match in the other operand. */
-function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: string | false }) {
-  while (n.type === "parenExpr") n = n.expr!;
+function Branch({
+  node,
+  at,
+  partner,
+}: {
+  node: Node;
+  at: number | null;
+  partner?: string | false;
+}) {
+  while (node.type === "parenExpr") node = node.expr!;
   const text =
-    hasSeries(n) && isSpelled(n) && (n.range ? `last_over_time(${textOf(n)})` : textOf(n));
+    hasSeries(node) &&
+    canFormat(node) &&
+    (node.range ? `last_over_time(${formatNode(node)})` : formatNode(node));
   const { count, error } = useCount(text, at),
-    alone = useCount(text && !!partner && `(${text}) unless${partner}`, at).count;
-  const parts = partsOf(n),
-    pairs =
+    unmatchedCount = useCount(text && !!partner && `(${text}) unless${partner}`, at).count;
+  const parts = childrenOf(node),
+    matchesOperands =
       !!text &&
-      n.type === "binaryExpr" &&
+      node.type === "binaryExpr" &&
       parts.every(hasSeries) &&
-      n.op !== "or" &&
-      n.op !== "unless";
+      node.op !== "or" &&
+      node.op !== "unless";
   return (
     <li>
-      <code class="label">{headOf(n)}</code>{" "}
+      <code class="label">{formatHead(node)}</code>{" "}
       <span class="dim">
-        {KINDS[n.type]}
-        {KINDS[n.type] && count !== undefined && ", "}
+        {KINDS[node.type]}
+        {KINDS[node.type] && count !== undefined && ", "}
       </span>
       {count !== undefined && <span class={count ? "dim" : "trouble"}>{count} series</span>}
       {text && count === undefined && !error && (
@@ -162,12 +183,18 @@ function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: stri
           counting…
         </span>
       )}
-      {!!alone && <span class="warn">, {alone} without a match on the other side</span>}
+      {!!unmatchedCount && (
+        <span class="warn">, {unmatchedCount} without a match on the other side</span>
+      )}
       {error && <div class="trouble failure">{error.message}</div>}
       {parts.length > 0 && (
         <ul>
           {parts.map((part, i) => (
-            <Branch n={part} at={at} partner={pairs && `${pairing(n)} (${textOf(parts[1 - i])})`} />
+            <Branch
+              node={part}
+              at={at}
+              partner={matchesOperands && `${formatMatching(node)} (${formatNode(parts[1 - i])})`}
+            />
           ))}
         </ul>
       )}
@@ -177,7 +204,7 @@ function Branch({ n, at, partner }: { n: Node; at: number | null; partner?: stri
 
 export function Explain({ expr, at }: { expr: string; at: number | null }) {
   const live = useLive(
-    expr ? (signal) => post1<Node>("parse_query", { query: expr }, signal) : null,
+    expr ? (signal) => postV1<Node>("parse_query", { query: expr }, signal) : null,
     expr,
     0,
   );
@@ -185,7 +212,7 @@ export function Explain({ expr, at }: { expr: string; at: number | null }) {
     <Loaded live={live}>
       {({ data }) => (
         <ul class="tree">
-          <Branch n={data} at={at} />
+          <Branch node={data} at={at} />
         </ul>
       )}
     </Loaded>

@@ -4,8 +4,8 @@
  * A server may have very many names and series, so it does the searching and every request has a
  * limit. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get1, useLive } from "../api";
-import { eitherValue, equals, quoteRegex, same, showFilter } from "../matchers";
+import { getV1, useLive } from "../api";
+import { mergeEqualities, equals, quoteRegex, isSameMatcher, formatFilter } from "../matchers";
 import { Empty, Loaded, Paged } from "../parts";
 import type { Labels, Matcher } from "../types";
 
@@ -25,8 +25,8 @@ function metadataOf(all: Metadata | undefined, name: string) {
 
 const selectorOf = (name: string, matchers: Matcher[]) =>
   /^[a-z_:][\w:]*$/i.test(name)
-    ? name + showFilter(eitherValue(matchers))
-    : showFilter([equals("__name__", name), ...eitherValue(matchers)]);
+    ? name + formatFilter(mergeEqualities(matchers))
+    : formatFilter([equals("__name__", name), ...mergeEqualities(matchers)]);
 
 export function MetricsExplorer({
   insert,
@@ -37,11 +37,11 @@ export function MetricsExplorer({
 }) {
   const dialog = useRef<HTMLDialogElement>(null);
   const [text, setText] = useState("");
-  const [words, setWords] = useState("");
+  const [search, setSearch] = useState("");
   const [metric, setMetric] = useState<string | null>(null);
   useEffect(() => dialog.current?.showModal(), []);
   useEffect(() => {
-    const timer = setTimeout(() => setWords(text.trim()), 150);
+    const timer = setTimeout(() => setSearch(text.trim()), 150);
     return () => clearTimeout(timer);
   }, [text]);
 
@@ -50,14 +50,14 @@ export function MetricsExplorer({
     ...equals("__name__", `(?i).*${quoteRegex(word)}.*`),
     isRegex: true,
   });
-  if (words) params.set("match[]", showFilter(words.split(/\s+/).map(containsWord)));
+  if (search) params.set("match[]", formatFilter(search.split(/\s+/).map(containsWord)));
   const names = useLive(
-    (signal) => get1<string[]>("label/__name__/values?" + params, signal),
-    words,
+    (signal) => getV1<string[]>("label/__name__/values?" + params, signal),
+    search,
     0,
   );
   const metadata = useLive(
-    (signal) => get1<Metadata>("metadata?limit=" + METADATA_MAX, signal),
+    (signal) => getV1<Metadata>("metadata?limit=" + METADATA_MAX, signal),
     "metadata",
     0,
   ).data?.data;
@@ -123,7 +123,7 @@ export function MetricsExplorer({
                   )}
                 </ul>
               ) : (
-                <Empty>{words ? "No metric name matches." : "No metrics are stored yet."}</Empty>
+                <Empty>{search ? "No metric name matches." : "No metrics are stored yet."}</Empty>
               )
             }
           </Loaded>
@@ -159,18 +159,22 @@ function MetricLabels({
 }) {
   const [matchers, setMatchers] = useState<Matcher[]>([]);
   const params = new URLSearchParams({ "match[]": selectorOf(name, []), limit: `${SERIES_MAX}` });
-  const live = useLive((signal) => get1<Labels[]>("series?" + params, signal), name, 0);
+  const live = useLive((signal) => getV1<Labels[]>("series?" + params, signal), name, 0);
   const selector = selectorOf(name, matchers);
   const insertButton = useRef<HTMLButtonElement>(null);
   useEffect(() => insertButton.current?.focus(), []);
 
-  const valueButton = (m: Matcher, count: number) => {
-    const isChosen = matchers.some((x) => same(x, m));
+  const valueButton = (matcher: Matcher, count: number) => {
+    const isChosen = matchers.some((other) => isSameMatcher(other, matcher));
     const toggle = () =>
-      setMatchers(isChosen ? matchers.filter((x) => !same(x, m)) : [...matchers, m]);
+      setMatchers(
+        isChosen
+          ? matchers.filter((other) => !isSameMatcher(other, matcher))
+          : [...matchers, matcher],
+      );
     return (
       <button aria-pressed={isChosen} onClick={toggle}>
-        {m.value} <span class="dim">{count}</span>
+        {matcher.value} <span class="dim">{count}</span>
       </button>
     );
   };

@@ -5,31 +5,31 @@
  * group or a name only if all of those alerts share it. The server computes these summaries, and the
  * other alerts are loaded on expansion. */
 import { useContext, useState } from "preact/hooks";
-import { get, useLive, useOwn } from "../api";
+import { get, useLive, useTocsinApi } from "../api";
 import { HiddenLabels } from "../hidden_labels";
-import { equals, fromLabels, showMatcher } from "../matchers";
+import { equals, fromLabels, formatMatcher } from "../matchers";
 import {
   AnnotationLinks,
-  DayBars,
+  ActivityBars,
   LabelList,
   Loaded,
   Paged,
   Severity,
-  Text,
+  LinkedText,
   Time,
   alertsCount,
   severityStyle,
   summaryOf,
-  useDay,
+  useHourlyActivity,
 } from "../parts";
 import { IfMaySilence } from "../roles";
 import { ALL_STATES, alertsLink, labelsLink } from "../router";
-import { now, span } from "../time";
+import { now, formatDuration } from "../time";
 import type {
   Acks,
   Alert,
   AlertName,
-  Event,
+  HistoryEvent,
   Group,
   GroupAlerts,
   Labels,
@@ -41,7 +41,7 @@ import type {
 import { ACK_ALERTS_MAX, AckButton, AlertAckButton, UnackButton } from "./ack";
 import { AlertGraph, SourceLink, useIsLocal } from "./source";
 
-const PAGE = 200,
+const ALERTS_PAGE = 200,
   NAMES_PAGE = 20,
   MEMBERS_MAX = 2000;
 const TEXT_MAX = 200; // The alert's own page has the full text.
@@ -49,8 +49,10 @@ const shorten = (text: string) => (text.length > TEXT_MAX ? text.slice(0, TEXT_M
 
 /* Unknown severities rank between warning and info. */
 const SEVERITIES = ["critical", "page", "error", "warning", "info", "none"];
-export const severityRank = (severity = "") =>
-  SEVERITIES.indexOf(severity.toLowerCase()) + 1 || SEVERITIES.indexOf("warning") + 1.5;
+export function severityRank(severity = ""): number {
+  const index = SEVERITIES.indexOf(severity.toLowerCase());
+  return index >= 0 ? index : SEVERITIES.indexOf("warning") + 0.5;
+}
 export const highestSeverity = (severities: string[]) =>
   [...severities].sort((a, b) => severityRank(a) - severityRank(b))[0] ?? "";
 
@@ -74,7 +76,7 @@ const objectLabel = (labels: Labels) => OBJECT_LABELS.find((name) => labels[name
 
 export const fetchLastNotifications = async (query: string, signal: AbortSignal) =>
   (
-    await get<{ events: Event[] }>(
+    await get<{ events: HistoryEvent[] }>(
       "api/v2/tocsin/events?kind=notification&latest=true&" + query,
       signal,
     )
@@ -83,17 +85,17 @@ export const useLastNotifications = (query: string | null) =>
   useLive(query ? (signal) => fetchLastNotifications(query, signal) : null, query ?? "").data;
 
 /* Excludes the notifications of an earlier group that had the same labels. */
-export const belongsTo = (e: Event, g: Group) =>
-  e.groupId === g.id && (e.at >= g.since || Date.parse(g.since) > now());
+export const belongsTo = (event: HistoryEvent, group: Group) =>
+  event.groupId === group.id && (event.at >= group.since || Date.parse(group.since) > now());
 
-export const Attempt = ({ e }: { e: Event }) => (
-  <span class={e.ok ? "dim" : "trouble"}>
-    ✉ {e.receiver} <Time at={e.at} /> {e.ok ? "✓" : `✖ ${e.error}`}
+export const Attempt = ({ event }: { event: HistoryEvent }) => (
+  <span class={event.ok ? "dim" : "trouble"}>
+    ✉ {event.receiver} <Time at={event.at} /> {event.ok ? "✓" : `✖ ${event.error}`}
   </span>
 );
 
 interface GroupProps {
-  g: Group;
+  group: Group;
   query: URLSearchParams; // the parameters with which the list was loaded
   session: Session;
   pick: (name: string, value: string, negated: boolean) => void; // adds a matcher to the filter
@@ -101,45 +103,45 @@ interface GroupProps {
   reload: () => void;
 }
 
-function fetchAlerts({ g, query }: GroupProps, overrides: Labels, signal: AbortSignal) {
+function fetchAlerts({ group, query }: GroupProps, overrides: Labels, signal: AbortSignal) {
   const params = new URLSearchParams(query);
-  for (const [name, value] of Object.entries({ group: g.id, ...overrides }))
+  for (const [name, value] of Object.entries({ group: group.id, ...overrides }))
     params.set(name, value);
   return get<GroupAlerts>("api/v2/tocsin/alerts?" + params, signal);
 }
 
 /* Returns the alert name if all alerts share it, and otherwise the group's labels. */
-export const titleOf = (g: Group) =>
-  g.labels.alertname ??
-  g.common.alertname ??
-  (Object.entries(g.labels)
+export const titleOf = (group: Group) =>
+  group.labels.alertname ??
+  group.common.alertname ??
+  (Object.entries(group.labels)
     .map(([name, value]) => `${name}=${value}`)
     .join(", ") ||
     "Ungrouped");
 
 /* Returns the names of an alert's labels that its row does not already show, with the affected object
  * first. */
-function labelNames(alert: Alert, g: Group, hidden: string[]): string[] {
+function labelNames(alert: Alert, group: Group, hidden: string[]): string[] {
   const labels = Object.fromEntries(
     Object.entries(alert.labels).filter(
       ([name]) =>
-        !Object.hasOwn(g.labels, name) && !["alertname", "severity", ...hidden].includes(name),
+        !Object.hasOwn(group.labels, name) && !["alertname", "severity", ...hidden].includes(name),
     ),
   );
   const object = objectLabel(labels);
   return [...new Set([...(object ? [object] : []), ...Object.keys(labels)])];
 }
 
-const withoutShared = (annotations: Labels, g: Group): Labels =>
+const withoutShared = (annotations: Labels, group: Group): Labels =>
   Object.fromEntries(
-    Object.entries(annotations).filter(([name]) => !Object.hasOwn(g.annotations, name)),
+    Object.entries(annotations).filter(([name]) => !Object.hasOwn(group.annotations, name)),
   );
 
 function Summary({ annotations }: { annotations: Labels }) {
   const summary = summaryOf(annotations);
   return (
     <div class="summary">
-      {summary && <Text text={shorten(summary) + " "} />}
+      {summary && <LinkedText text={shorten(summary) + " "} />}
       <AnnotationLinks annotations={annotations} />
     </div>
   );
@@ -149,34 +151,37 @@ function Summary({ annotations }: { annotations: Labels }) {
  * the labels that distinguish the alert from the others of its name or, if there are none, of its
  * group. `annotations` are those that all `count` alerts share. */
 function FirstAlerts({
-  g,
+  group,
   of: { examples, count, annotations },
   expand,
 }: {
-  g: Group;
+  group: Group;
   of: { examples: Alert[]; count: number; annotations: Labels };
   expand: () => void;
 }) {
   const hidden = useContext(HiddenLabels);
   const distinguishes = (name: string) =>
     count > 1
-      ? examples.some((a) => a.labels[name] !== examples[0].labels[name])
-      : g.count === 1 || Object.hasOwn(g.varying, name);
+      ? examples.some((alert) => alert.labels[name] !== examples[0].labels[name])
+      : group.count === 1 || Object.hasOwn(group.varying, name);
 
-  const line = (a: Alert, i: number) => {
-    const names = labelNames(a, g, hidden).filter(
-      (name, k) => distinguishes(name) || (k === 0 && OBJECT_LABELS.includes(name)),
+  const line = (alert: Alert, i: number) => {
+    const names = labelNames(alert, group, hidden).filter(
+      (name, position) => distinguishes(name) || (position === 0 && OBJECT_LABELS.includes(name)),
     );
-    const summary = summaryOf(a.annotations) !== summaryOf(annotations) && summaryOf(a.annotations);
-    const { silencedBy, inhibitedBy } = a.status;
-    const state = silencedBy.length ? "silenced" : inhibitedBy.length ? "inhibited" : "";
-    const age = now() - Date.parse(a.startsAt);
+    const summary =
+      summaryOf(alert.annotations) !== summaryOf(annotations) && summaryOf(alert.annotations);
+    const { silencedBy, inhibitedBy } = alert.status;
+    let state = "";
+    if (silencedBy.length) state = "silenced";
+    else if (inhibitedBy.length) state = "inhibited";
+    const age = now() - Date.parse(alert.startsAt);
     return (
-      <li key={a.fingerprint}>
-        <a href={`#/alert/${a.fingerprint}`}>
-          {names.map((name, k) => (
+      <li key={alert.fingerprint}>
+        <a href={`#/alert/${alert.fingerprint}`}>
+          {names.map((name, position) => (
             <>
-              {name}={k ? shorten(a.labels[name]) : <b>{shorten(a.labels[name])}</b>}
+              {name}={position ? shorten(alert.labels[name]) : <b>{shorten(alert.labels[name])}</b>}
               {"\u2003"}
             </>
           ))}
@@ -187,9 +192,9 @@ function FirstAlerts({
             +{count - examples.length} more
           </button>
         )}
-        <span class="age" title={`Started at ${a.startsAt}`}>
+        <span class="age" title={`Started at ${alert.startsAt}`}>
           {state && state + " · "}
-          {span(age)}
+          {formatDuration(age)}
         </span>
       </li>
     );
@@ -197,30 +202,30 @@ function FirstAlerts({
   return <ul class="first">{examples.map(line)}</ul>;
 }
 
-function AlertNames({ g, pick, expand }: GroupProps & { expand: () => void }) {
-  const rank = (n: AlertName) => severityRank(highestSeverity(n.severities));
-  const names = [...g.alertNames!].sort(
+function AlertNames({ group, pick, expand }: GroupProps & { expand: () => void }) {
+  const rank = (alertName: AlertName) => severityRank(highestSeverity(alertName.severities));
+  const names = [...group.alertNames!].sort(
     (a, b) => rank(a) - rank(b) || b.count - a.count || a.name.localeCompare(b.name),
   );
-  const omitted = g.varying.alertname - names.length;
+  const omitted = group.varying.alertname - names.length;
   return (
     <ul class="names">
       <Paged items={names} size={NAMES_PAGE}>
-        {(n) => (
-          <li key={n.name} class={n.active ? "entry" : "entry handled"}>
-            <Severity labels={{ severity: highestSeverity(n.severities) }} />
+        {(alertName) => (
+          <li key={alertName.name} class={alertName.active ? "entry" : "entry handled"}>
+            <Severity labels={{ severity: highestSeverity(alertName.severities) }} />
             <div class="about">
               <button
                 class="cell"
                 title="Filter by this alert name"
-                onClick={(e) => pick("alertname", n.name, e.altKey)}
+                onClick={(e) => pick("alertname", alertName.name, e.altKey)}
               >
-                {n.name || "(no name)"}
+                {alertName.name || "(no name)"}
               </button>{" "}
-              <span class="count">{n.count}</span>
-              <Summary annotations={withoutShared(n.annotations, g)} />
+              <span class="count">{alertName.count}</span>
+              <Summary annotations={withoutShared(alertName.annotations, group)} />
             </div>
-            <FirstAlerts g={g} of={n} expand={expand} />
+            <FirstAlerts group={group} of={alertName} expand={expand} />
           </li>
         )}
       </Paged>
@@ -230,7 +235,7 @@ function AlertNames({ g, pick, expand }: GroupProps & { expand: () => void }) {
 }
 
 export function GroupRow({
-  last,
+  lastNotification,
   hours,
   filter,
   acks,
@@ -238,21 +243,24 @@ export function GroupRow({
   toggle,
   ...props
 }: GroupProps & {
-  last: Event | undefined;
+  lastNotification: HistoryEvent | undefined;
   hours: number[] | undefined;
   filter: Matcher[];
   acks: Acks;
   open: boolean;
   toggle: () => void;
 }) {
-  const { g, query, session, pick, silence, reload } = props;
-  const shared: Labels = { ...g.common, ...g.labels };
-  const severity = highestSeverity(g.severities);
+  const { group, query, session, pick, silence, reload } = props;
+  const shared: Labels = { ...group.common, ...group.labels };
+  const severity = highestSeverity(group.severities);
 
   /* The group labels alone would also silence alerts with the same labels on other routes. */
-  const matchers = [...fromLabels(shared), ...filter.filter((m) => !Object.hasOwn(shared, m.name))];
+  const matchers = [
+    ...fromLabels(shared),
+    ...filter.filter((matcher) => !Object.hasOwn(shared, matcher.name)),
+  ];
 
-  const ackCounts = g.ackCounts ?? {};
+  const ackCounts = group.ackCounts ?? {};
   const acknowledged = Object.values(ackCounts).reduce((sum, count) => sum + count, 0);
   const distinct = (field: "createdBy" | "comment") => [
     ...new Set(
@@ -267,35 +275,35 @@ export function GroupRow({
     fetchAlerts(props, { acknowledged: "false", limit: String(ACK_ALERTS_MAX) }, signal);
   return (
     <li
-      class={`row ${severityStyle(severity)} ${g.states.active ? "" : "handled"} ${open ? "open" : ""}`}
+      class={`row ${severityStyle(severity)} ${group.states.active ? "" : "handled"} ${open ? "open" : ""}`}
     >
       <div class="head">
         <button class="name" aria-expanded={open} onClick={toggle}>
-          {!g.alertNames && <Severity labels={{ severity }} />} <b>{titleOf(g)}</b>
+          {!group.alertNames && <Severity labels={{ severity }} />} <b>{titleOf(group)}</b>
         </button>
         {shared.alertname && (
-          <LabelList labels={g.labels} pick={pick} skip={["alertname", "severity"]} />
+          <LabelList labels={group.labels} pick={pick} skip={["alertname", "severity"]} />
         )}
-        <span class="count">{g.count}</span>
-        {g.states.silenced > 0 && <span>◌ {g.states.silenced} silenced</span>}
-        {g.states.inhibited > 0 && <span>⊘ {g.states.inhibited} inhibited</span>}
-        {g.states.muted > 0 && (
-          <span title="Muted by a time interval">◷ {g.states.muted} muted</span>
+        <span class="count">{group.count}</span>
+        {group.states.silenced > 0 && <span>◌ {group.states.silenced} silenced</span>}
+        {group.states.inhibited > 0 && <span>⊘ {group.states.inhibited} inhibited</span>}
+        {group.states.muted > 0 && (
+          <span title="Muted by a time interval">◷ {group.states.muted} muted</span>
         )}
         <span class="facts">
           <span class="dim">
-            {Date.parse(g.since) > now() ? "starts" : "started"} <Time at={g.since} ago />
+            {Date.parse(group.since) > now() ? "starts" : "started"} <Time at={group.since} ago />
           </span>
-          <DayBars hours={hours} />
-          {last && !open ? (
-            <Attempt e={last} />
+          <ActivityBars hours={hours} />
+          {lastNotification && !open ? (
+            <Attempt event={lastNotification} />
           ) : (
-            !query.has("by") && <span class="dim">receiver: {g.receiver}</span>
+            !query.has("by") && <span class="dim">receiver: {group.receiver}</span>
           )}
         </span>
       </div>
       <span class="actions">
-        {acknowledged === g.count ? (
+        {acknowledged === group.count ? (
           <UnackButton counts={ackCounts} acks={acks} done={reload} />
         ) : (
           <AckButton load={loadUnacknowledged} session={session} done={reload} />
@@ -308,26 +316,26 @@ export function GroupRow({
         <a
           class="button"
           data-key="w"
-          href={labelsLink("why", Object.keys(shared).length ? shared : g.examples[0].labels)}
+          href={labelsLink("why", Object.keys(shared).length ? shared : group.examples[0].labels)}
         >
           Why
         </a>
       </span>
-      {g.alertNames || open ? (
-        <Summary annotations={g.annotations} />
+      {group.alertNames || open ? (
+        <Summary annotations={group.annotations} />
       ) : (
         <div class="entry">
-          <Summary annotations={g.annotations} />
-          <FirstAlerts g={g} of={g} expand={toggle} />
+          <Summary annotations={group.annotations} />
+          <FirstAlerts group={group} of={group} expand={toggle} />
         </div>
       )}
-      {g.alertNames && !open && <AlertNames {...props} expand={toggle} />}
+      {group.alertNames && !open && <AlertNames {...props} expand={toggle} />}
       {acknowledged > 0 && (
         <div class="acked">
-          ◐ {acknowledged < g.count && acknowledged + " "}acknowledged by {authors}
+          ◐ {acknowledged < group.count && acknowledged + " "}acknowledged by {authors}
           {comments && (
             <>
-              : <Text text={shorten(comments)} />
+              : <LinkedText text={shorten(comments)} />
             </>
           )}
         </div>
@@ -338,66 +346,74 @@ export function GroupRow({
 }
 
 /* The labels that distinguish an alert within its group, with the affected object first. */
-function ownLabels(alert: Alert, g: Group, hidden: string[]): Labels {
-  const names = labelNames(alert, g, hidden).filter((name) => Object.hasOwn(g.varying, name));
+function ownLabels(alert: Alert, group: Group, hidden: string[]): Labels {
+  const names = labelNames(alert, group, hidden).filter((name) =>
+    Object.hasOwn(group.varying, name),
+  );
   return Object.fromEntries(names.map((name) => [name, alert.labels[name]]));
 }
 
+/* The details of a group: its common labels, notifications, graph and a table of its alerts. */
 function ExpandedGroup(props: GroupProps) {
-  const { g, query, session, pick, silence, reload } = props;
+  const { group, query, session, pick, silence, reload } = props;
   const hidden = useContext(HiddenLabels);
-  const [limit, setLimit] = useState(PAGE);
+  const [limit, setLimit] = useState(ALERTS_PAGE);
   const live = useLive(
     (signal) => fetchAlerts(props, { limit: String(limit) }, signal),
-    `${query} ${g.id}`,
+    `${query} ${group.id}`,
     undefined,
-    JSON.stringify([g.count, g.states, g.ackCounts, limit]),
+    JSON.stringify([group.count, group.states, group.ackCounts, limit]),
   );
   const alerts = [...(live.data?.alerts ?? [])].sort(
     (a, b) =>
       severityRank(a.labels.severity) - severityRank(b.labels.severity) ||
       (a.labels.alertname ?? "").localeCompare(b.labels.alertname ?? ""),
   );
-  const notifications = useLastNotifications(query.has("by") ? null : "group=" + g.id);
-  const day = useDay(alerts.map((a) => a.fingerprint));
-  const mutes = useOwn<Mutes>("mutes").data;
+  const notifications = useLastNotifications(query.has("by") ? null : "group=" + group.id);
+  const activity = useHourlyActivity(alerts.map((alert) => alert.fingerprint));
+  const mutes = useTocsinApi<Mutes>("mutes").data;
   const isLocal = useIsLocal(alerts, session);
-  const description = g.annotations.description;
+  const description = group.annotations.description;
 
-  const row = (a: Alert, { acks, acknowledgedBy }: GroupAlerts) => {
-    const own = withoutShared(a.annotations, g);
-    const texts = [...new Set([summaryOf(own), own.description].filter(Boolean))];
-    const ackId = acknowledgedBy[a.fingerprint],
-      inhibited = mutes?.[a.fingerprint];
+  const row = (alert: Alert, { acks, acknowledgedBy }: GroupAlerts) => {
+    const ownAnnotations = withoutShared(alert.annotations, group);
+    const texts = [
+      ...new Set([summaryOf(ownAnnotations), ownAnnotations.description].filter(Boolean)),
+    ];
+    const ackId = acknowledgedBy[alert.fingerprint],
+      inhibited = mutes?.[alert.fingerprint];
     return (
-      <tr key={a.fingerprint} class={a.status.state === "suppressed" || ackId ? "handled" : ""}>
+      <tr
+        key={alert.fingerprint}
+        class={alert.status.state === "suppressed" || ackId ? "handled" : ""}
+      >
         <td class="short">
-          <Severity labels={a.labels} />
+          <Severity labels={alert.labels} />
         </td>
         <td class="own">
           <div class="labels">
-            {g.alertNames && <b>{a.labels.alertname}</b>}
-            <LabelList labels={ownLabels(a, g, hidden)} pick={pick} />
+            {group.alertNames && <b>{alert.labels.alertname}</b>}
+            <LabelList labels={ownLabels(alert, group, hidden)} pick={pick} />
           </div>
           {texts.map((text, i) => (
             <span class={i ? "dim" : undefined}>
-              <Text text={shorten(text)} />{" "}
+              <LinkedText text={shorten(text)} />{" "}
             </span>
           ))}
-          <AnnotationLinks annotations={own} />
+          <AnnotationLinks annotations={ownAnnotations} />
         </td>
         <td class="short" data-name="since">
-          <Time at={a.startsAt} />
+          <Time at={alert.startsAt} />
         </td>
         <td class="short">
-          <DayBars hours={day[a.fingerprint]} />
+          <ActivityBars hours={activity[alert.fingerprint]} />
         </td>
         <td class="state">
           <AlertState
-            a={a}
+            alert={alert}
             ackId={ackId}
             acks={acks}
-            outOfHours={!query.has("by") && g.states.muted > 0}
+            mutedByInterval={!query.has("by") && group.states.muted > 0}
           />
           {inhibited && (
             <>
@@ -410,17 +426,23 @@ function ExpandedGroup(props: GroupProps) {
         </td>
         <td class="controls">
           <div class="actions">
-            <AlertAckButton alert={a} ackId={ackId} acks={acks} session={session} done={reload} />
+            <AlertAckButton
+              alert={alert}
+              ackId={ackId}
+              acks={acks}
+              session={session}
+              done={reload}
+            />
             <IfMaySilence>
-              <button onClick={() => silence(fromLabels(a.labels))}>Silence</button>
+              <button onClick={() => silence(fromLabels(alert.labels))}>Silence</button>
             </IfMaySilence>
-            <a class="button" href={labelsLink("why", a.labels)}>
+            <a class="button" href={labelsLink("why", alert.labels)}>
               Why
             </a>
-            <a class="button" href={`#/alert/${a.fingerprint}`}>
+            <a class="button" href={`#/alert/${alert.fingerprint}`}>
               Details
             </a>
-            <SourceLink alert={a} isLocal={isLocal} />
+            <SourceLink alert={alert} isLocal={isLocal} />
           </div>
         </td>
       </tr>
@@ -429,34 +451,34 @@ function ExpandedGroup(props: GroupProps) {
   return (
     <div class="inside">
       <LabelList
-        labels={g.alertNames ? { ...g.labels, ...g.common } : g.common}
+        labels={group.alertNames ? { ...group.labels, ...group.common } : group.common}
         pick={pick}
         skip={hidden}
       />
-      {description && description !== summaryOf(g.annotations) && (
+      {description && description !== summaryOf(group.annotations) && (
         <p class="description">
-          <Text text={description} />
+          <LinkedText text={description} />
         </p>
       )}
       {notifications && (
         <p class="notified">
-          {notifications.map((e) =>
-            belongsTo(e, g) || !e.ok ? (
-              <Attempt e={e} />
+          {notifications.map((event) =>
+            belongsTo(event, group) || !event.ok ? (
+              <Attempt event={event} />
             ) : (
-              <span class="dim">✉ {e.receiver} not notified yet</span>
+              <span class="dim">✉ {event.receiver} not notified yet</span>
             ),
           )}
           {notifications.length === 0 && (
             <span class="dim">No notification has been recorded for this group.</span>
           )}
-          <a href={`#/group/${g.id}`}>Link to this group</a>
+          <a href={`#/group/${group.id}`}>Link to this group</a>
         </p>
       )}
-      <RelatedAlerts labels={{ ...g.common, ...g.labels }} count={g.count} />
+      <RelatedAlerts labels={{ ...group.common, ...group.labels }} count={group.count} />
       <AlertGraph alerts={alerts} isLocal={isLocal} />
       <Loaded live={live}>
-        {(d) => (
+        {(data) => (
           <div class="scroll">
             <table class="members">
               <thead>
@@ -466,13 +488,13 @@ function ExpandedGroup(props: GroupProps) {
                   ))}
                 </tr>
               </thead>
-              <tbody>{alerts.map((a) => row(a, d))}</tbody>
+              <tbody>{alerts.map((alert) => row(alert, data))}</tbody>
             </table>
-            {d.total > alerts.length && (
+            {data.total > alerts.length && (
               <p class="dim">
-                Showing {alerts.length} of {d.total} alerts.{" "}
+                Showing {alerts.length} of {data.total} alerts.{" "}
                 {limit < MEMBERS_MAX ? (
-                  <button onClick={() => setLimit(limit + PAGE)}>Show more</button>
+                  <button onClick={() => setLimit(limit + ALERTS_PAGE)}>Show more</button>
                 ) : (
                   "Narrow the filter to see the others."
                 )}
@@ -498,8 +520,8 @@ function RelatedAlerts({ labels, count }: { labels: Labels; count: number }) {
     "instance",
     "job",
   ].find((n) => labels[n]);
-  const filter = name ? showMatcher(equals(name, labels[name])) : "";
-  const live = useOwn<Match>(filter && "match?" + new URLSearchParams({ filter }));
+  const filter = name ? formatMatcher(equals(name, labels[name])) : "";
+  const live = useTocsinApi<Match>(filter && "match?" + new URLSearchParams({ filter }));
   const more = (live.data?.count ?? 0) + (live.data?.alreadySilenced ?? 0) - count;
   if (more <= 0) return null;
   return (
@@ -512,17 +534,17 @@ function RelatedAlerts({ labels, count }: { labels: Labels; count: number }) {
 }
 
 export function AlertState({
-  a,
+  alert,
   ackId,
   acks,
-  outOfHours,
+  mutedByInterval,
 }: {
-  a: Alert;
+  alert: Alert;
   ackId: string | undefined;
   acks: Acks;
-  outOfHours: boolean;
+  mutedByInterval: boolean;
 }) {
-  const { silencedBy, inhibitedBy } = a.status;
+  const { silencedBy, inhibitedBy } = alert.status;
   if (silencedBy.length)
     return (
       <>
@@ -539,7 +561,7 @@ export function AlertState({
         ◐&nbsp;<a href={`#/silences/${ackId}`}>acknowledged by {createdBy}</a>
         {comment && (
           <>
-            : <Text text={shorten(comment)} />
+            : <LinkedText text={shorten(comment)} />
           </>
         )}
       </>
@@ -551,5 +573,5 @@ export function AlertState({
         ⊘&nbsp;<a href={`#/alert/${inhibitedBy[0]}`}>inhibited</a>
       </>
     );
-  return outOfHours ? <>◷&nbsp;muted by a time interval</> : <>▲&nbsp;firing</>;
+  return mutedByInterval ? <>◷&nbsp;muted by a time interval</> : <>▲&nbsp;firing</>;
 }

@@ -1,8 +1,8 @@
 /* The card of the Status page that lists the configured heartbeats. It is absent if there are none. */
-import { useOwn } from "../api";
+import { useTocsinApi } from "../api";
 import { Time } from "../parts";
 import { ALL_STATES, labelsLink } from "../router";
-import { span } from "../time";
+import { formatDuration } from "../time";
 
 interface Heartbeat {
   name: string;
@@ -12,7 +12,7 @@ interface Heartbeat {
 }
 
 export function Heartbeats() {
-  const { data } = useOwn<Heartbeat[]>("heartbeats");
+  const { data } = useTocsinApi<Heartbeat[]>("heartbeats");
   if (!data?.length) return null;
   return (
     <section class="card">
@@ -28,26 +28,30 @@ export function Heartbeats() {
             </tr>
           </thead>
           <tbody>
-            {data.map((h) => (
-              <tr key={h.name}>
-                <td>{h.name}</td>
+            {data.map((heartbeat) => (
+              <tr key={heartbeat.name}>
+                <td>{heartbeat.name}</td>
                 <td>
-                  {h.state === "missed" ? (
+                  {heartbeat.state === "missed" ? (
                     <a
                       class="trouble"
                       href={
-                        labelsLink("alerts", { alertname: "HeartbeatMissed", heartbeat: h.name }) +
-                        ALL_STATES
+                        labelsLink("alerts", {
+                          alertname: "HeartbeatMissed",
+                          heartbeat: heartbeat.name,
+                        }) + ALL_STATES
                       }
                     >
                       missed
                     </a>
                   ) : (
-                    h.state
+                    heartbeat.state
                   )}
                 </td>
-                <td>{h.lastReceivedAt ? <Time at={h.lastReceivedAt} ago /> : "never"}</td>
-                <td>{span(h.timeoutSeconds * 1000)}</td>
+                <td>
+                  {heartbeat.lastReceivedAt ? <Time at={heartbeat.lastReceivedAt} ago /> : "never"}
+                </td>
+                <td>{formatDuration(heartbeat.timeoutSeconds * 1000)}</td>
               </tr>
             ))}
           </tbody>

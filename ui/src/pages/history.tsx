@@ -2,11 +2,11 @@
  * sent, and a table below it lists the events. */
 import { useRef, useState } from "preact/hooks";
 import { get, useLive } from "../api";
-import { filterOf, filterParams, showFilter } from "../matchers";
-import { Empty, Loaded, Time, Words } from "../parts";
-import { type Place, go, withParams } from "../router";
-import { clock, full, now, parseSpan } from "../time";
-import type { Event } from "../types";
+import { filterOf, filterParams, formatFilter } from "../matchers";
+import { Empty, Loaded, Time, ServerText } from "../parts";
+import { type Place, navigate, withParams } from "../router";
+import { DAY_MS, formatTime, formatIso, now, parseDuration } from "../time";
+import type { HistoryEvent } from "../types";
 import { FilterBox } from "./alerts";
 
 const KINDS = {
@@ -18,9 +18,9 @@ const KINDS = {
 };
 const SPANS = ["1h", "6h", "1d", "1w"];
 const WIDTH = 1000,
-  LANES = 12,
+  LANES_MAX = 12,
   HEIGHT = 18,
-  ROWS = 300;
+  ROWS_MAX = 300;
 
 /* Shortens very long words by removing the middle, which is the least distinctive part. */
 const shortened = (text: string) =>
@@ -28,54 +28,69 @@ const shortened = (text: string) =>
 
 interface Lane {
   name: string;
-  fires: [number, number][];
+  periods: [number, number][];
   notifications: { at: number; ok: boolean; text: string }[];
 }
 
 /* Builds one timeline lane per alert name from events ordered newest first. A lane shows the
  * periods in which any alert with that name was firing. */
-function lanesOf(events: Event[], from: number, to: number): Lane[] {
+function lanesOf(events: HistoryEvent[], from: number, to: number): Lane[] {
   const lanes = new Map<string, Lane & { firing: Set<string>; since: number }>();
   const laneOf = (name: string) => {
     if (!lanes.has(name))
-      lanes.set(name, { name, fires: [], notifications: [], firing: new Set(), since: from });
+      lanes.set(name, { name, periods: [], notifications: [], firing: new Set(), since: from });
     return lanes.get(name)!;
   };
-  for (const e of [...events].reverse()) {
-    const at = Date.parse(e.at);
-    if (e.kind === "notification") {
+  for (const event of [...events].reverse()) {
+    const at = Date.parse(event.at);
+    if (event.kind === "notification") {
       /* The labels of a notification are those of its group, which need not include the alert name. */
-      for (const name of e.labels.alertname ? [e.labels.alertname] : (e.alertNames ?? []))
-        laneOf(name).notifications.push({ at, ok: e.ok, text: e.text });
+      for (const name of event.labels.alertname
+        ? [event.labels.alertname]
+        : (event.alertNames ?? []))
+        laneOf(name).notifications.push({ at, ok: event.ok, text: event.text });
       continue;
     }
-    if (!e.labels.alertname) continue;
-    const lane = laneOf(e.labels.alertname),
-      alertKey = JSON.stringify(e.labels);
-    if (e.text.startsWith("firing")) {
+    if (!event.labels.alertname) continue;
+    const lane = laneOf(event.labels.alertname),
+      alertKey = JSON.stringify(event.labels);
+    if (event.text.startsWith("firing")) {
       if (!lane.firing.size) lane.since = at;
       lane.firing.add(alertKey);
-    } else if (e.text.startsWith("resolved")) {
-      const was = lane.firing.delete(alertKey) || !lane.fires.length;
-      if (was && !lane.firing.size) lane.fires.push([lane.since, at]);
+    } else if (event.text.startsWith("resolved")) {
+      // The first resolution may end a period that began before the time range.
+      const wasFiring = lane.firing.delete(alertKey) || !lane.periods.length;
+      if (wasFiring && !lane.firing.size) lane.periods.push([lane.since, at]);
     }
   }
-  for (const lane of lanes.values()) if (lane.firing.size) lane.fires.push([lane.since, to]);
+  for (const lane of lanes.values()) if (lane.firing.size) lane.periods.push([lane.since, to]);
   return [...lanes.values()].sort(
-    (a, b) => b.fires.length + b.notifications.length - a.fires.length - a.notifications.length,
+    (a, b) => b.periods.length + b.notifications.length - a.periods.length - a.notifications.length,
   );
+}
+
+interface Run {
+  event: HistoryEvent; // the newest one
+  times: number;
+  since: string;
 }
 
 /* Collapses repeated identical events for one alert or notification target into one row, even if
  * unrelated events occur between them. */
-function runsOf(events: Event[]): { e: Event; times: number; since: string }[] {
-  const runs: { e: Event; times: number; since: string }[] = [];
-  const lastOf = new Map<string, number>();
-  for (const e of events) {
-    const thing = e.receiver ? e.groupId + e.receiver : JSON.stringify(e.labels);
-    const last = runs[lastOf.get(thing) ?? -1];
-    if (last?.e.text === e.text) (last.times++, (last.since = e.at));
-    else lastOf.set(thing, runs.push({ e, times: 1, since: e.at }) - 1);
+function runsOf(events: HistoryEvent[]): Run[] {
+  const runs: Run[] = [];
+  const lastRuns = new Map<string, Run>();
+  for (const event of events) {
+    const subject = event.receiver ? event.groupId + event.receiver : JSON.stringify(event.labels);
+    const last = lastRuns.get(subject);
+    if (last?.event.text === event.text) {
+      last.times++;
+      last.since = event.at;
+    } else {
+      const run = { event, times: 1, since: event.at };
+      runs.push(run);
+      lastRuns.set(subject, run);
+    }
   }
   return runs;
 }
@@ -86,39 +101,42 @@ function Lanes({
   to,
   zoom,
 }: {
-  events: Event[];
+  events: HistoryEvent[];
   from: number;
   to: number;
   zoom: (from: number, to: number) => void;
 }) {
-  const pressed = useRef(NaN);
+  const dragStart = useRef(NaN);
   const timeAt = (e: MouseEvent) =>
     from + ((to - from) * e.offsetX) / (e.currentTarget as Element).clientWidth;
-  const released = (e: MouseEvent) => {
-    const a = pressed.current,
+  const endDrag = (e: MouseEvent) => {
+    const a = dragStart.current,
       b = timeAt(e);
-    pressed.current = NaN;
+    dragStart.current = NaN;
+    // A very short drag is a click.
     if (Math.abs(a - b) > (to - from) / 200) zoom(Math.min(a, b), Math.max(a, b));
   };
   const [expanded, setExpanded] = useState(false);
   const all = lanesOf(events, from, to),
-    lanes = expanded ? all : all.slice(0, LANES);
+    lanes = expanded ? all : all.slice(0, LANES_MAX);
   const x = (at: number) => Math.max(0, Math.min(WIDTH, ((at - from) / (to - from)) * WIDTH));
   const timeline = (
     <table class="lanes" aria-hidden="true">
       <tbody>
-        {lanes.map((l) => (
+        {lanes.map((lane) => (
           <tr>
-            <th>{l.name}</th>
+            <th>{lane.name}</th>
             <td>
               <svg
                 viewBox={`0 0 ${WIDTH} ${HEIGHT}`}
                 preserveAspectRatio="none"
-                onMouseDown={(e) => (pressed.current = timeAt(e))}
-                onMouseUp={released}
+                onMouseDown={(e) => {
+                  dragStart.current = timeAt(e);
+                }}
+                onMouseUp={endDrag}
               >
                 <rect class="idle" x={0} y={HEIGHT - 2} width={WIDTH} height={1} />
-                {l.fires.map(([a, b]) => (
+                {lane.periods.map(([a, b]) => (
                   <rect
                     class="fires"
                     x={x(a)}
@@ -127,15 +145,15 @@ function Lanes({
                     height={HEIGHT - 6}
                   />
                 ))}
-                {l.notifications.map((t) => (
+                {lane.notifications.map((notification) => (
                   <rect
-                    class={t.ok ? "sent" : "refused"}
-                    x={x(t.at) - 1}
+                    class={notification.ok ? "sent" : "refused"}
+                    x={x(notification.at) - 1}
                     y={0}
                     width={3}
                     height={HEIGHT}
                   >
-                    <title>{`${clock(t.at, true)} ${t.text}`}</title>
+                    <title>{`${formatTime(notification.at, true)} ${notification.text}`}</title>
                   </rect>
                 ))}
               </svg>
@@ -145,9 +163,9 @@ function Lanes({
         <tr class="dim">
           <th />
           <td>
-            <span>{clock(from)}</span>
-            <span>{clock((from + to) / 2)}</span>
-            <span>{clock(to)}</span>
+            <span>{formatTime(from)}</span>
+            <span>{formatTime((from + to) / 2)}</span>
+            <span>{formatTime(to)}</span>
           </td>
         </tr>
       </tbody>
@@ -174,8 +192,8 @@ export default function HistoryPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
   const kind = place.params.get("kind") ?? "";
   const span = place.params.get("span") ?? "1d";
-  const given = place.params.get("to");
-  const chosen = place.params.has("span") || place.params.has("from"); // otherwise start at the first event
+  const toParam = place.params.get("to");
+  const hasRange = place.params.has("span") || place.params.has("from"); // otherwise start at the first event
   const eventParams = new URLSearchParams(place.params);
   eventParams.set("alertNames", "true");
   eventParams.delete("span");
@@ -183,13 +201,13 @@ export default function HistoryPage({ place }: { place: Place }) {
   filterParams(filter.matchers).forEach((m) => eventParams.append("filter", m));
   if (!eventParams.has("limit")) eventParams.set("limit", "1000");
   const load = async (signal: AbortSignal) => {
-    const to = given ? Date.parse(given) : now();
-    const from = Date.parse(place.params.get("from") ?? "") || to - (parseSpan(span) ?? 86400e3);
+    const to = toParam ? Date.parse(toParam) : now();
+    const from = Date.parse(place.params.get("from") ?? "") || to - (parseDuration(span) ?? DAY_MS);
     eventParams.set("from", new Date(from).toISOString());
     return {
       from,
       to,
-      ...(await get<{ events: Event[] }>("api/v2/tocsin/events?" + eventParams, signal)),
+      ...(await get<{ events: HistoryEvent[] }>("api/v2/tocsin/events?" + eventParams, signal)),
     };
   };
   const live = useLive(load, "events?" + place.params);
@@ -198,57 +216,62 @@ export default function HistoryPage({ place }: { place: Place }) {
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}
-        set={(ms) => go(withParams(place, { filter: ms.length ? showFilter(ms) : null }))}
+        setMatchers={(matchers) =>
+          navigate(withParams(place, { filter: matchers.length ? formatFilter(matchers) : null }))
+        }
       />
       <div class="tools">
-        {Object.entries(KINDS).map(([k, name]) => (
+        {Object.entries(KINDS).map(([value, name]) => (
           <button
-            aria-pressed={kind === k}
-            onClick={() => go(withParams(place, { kind: kind === k ? null : k }))}
+            aria-pressed={kind === value}
+            onClick={() => navigate(withParams(place, { kind: kind === value ? null : value }))}
           >
             {name}
           </button>
         ))}
         <span class="group" role="group" aria-label="Time range">
-          {SPANS.map((s) => (
+          {SPANS.map((option) => (
             <button
-              aria-pressed={s === span && chosen && !given}
-              onClick={() => go(withParams(place, { span: s, from: null, to: null }))}
+              aria-pressed={option === span && hasRange && !toParam}
+              onClick={() => navigate(withParams(place, { span: option, from: null, to: null }))}
             >
-              {s}
+              {option}
             </button>
           ))}
         </span>
       </div>
       <Loaded live={live}>
-        {(d) =>
-          d.events.length ? (
+        {(data) =>
+          data.events.length ? (
             <>
               <Lanes
-                events={d.events}
+                events={data.events}
                 from={
-                  chosen
-                    ? d.from
+                  hasRange
+                    ? data.from
                     : Math.max(
-                        d.from,
-                        d.to - 1.05 * Math.max(60_000, d.to - Date.parse(d.events.at(-1)!.at)),
+                        data.from,
+                        data.to -
+                          1.05 * Math.max(60_000, data.to - Date.parse(data.events.at(-1)!.at)),
                       )
                 }
-                to={d.to}
-                zoom={(a, b) => go(withParams(place, { from: full(a), to: full(b) }))}
+                to={data.to}
+                zoom={(a, b) =>
+                  navigate(withParams(place, { from: formatIso(a), to: formatIso(b) }))
+                }
               />
               <table class="events">
                 <tbody>
-                  {runsOf(d.events)
-                    .slice(0, ROWS)
-                    .map(({ e, times, since }) => (
-                      <tr class={e.ok ? "" : "bad"}>
+                  {runsOf(data.events)
+                    .slice(0, ROWS_MAX)
+                    .map(({ event, times, since }) => (
+                      <tr class={event.ok ? "" : "bad"}>
                         <td>
-                          <Time at={e.at} seconds />
+                          <Time at={event.at} seconds />
                         </td>
-                        <td>{e.kind}</td>
+                        <td>{event.kind}</td>
                         <td>
-                          <Words text={shortened(e.text)} />
+                          <ServerText text={shortened(event.text)} />
                           {times > 1 && (
                             <b>
                               {" "}
@@ -256,13 +279,13 @@ export default function HistoryPage({ place }: { place: Place }) {
                             </b>
                           )}
                         </td>
-                        <td class="dim">{e.host ?? e.node}</td>
+                        <td class="dim">{event.host ?? event.node}</td>
                       </tr>
                     ))}
                 </tbody>
               </table>
-              {(runsOf(d.events).length > ROWS ||
-                d.events.length >= Number(eventParams.get("limit"))) && (
+              {(runsOf(data.events).length > ROWS_MAX ||
+                data.events.length >= Number(eventParams.get("limit"))) && (
                 <p class="dim">More events exist. Narrow the filter or time range.</p>
               )}
             </>

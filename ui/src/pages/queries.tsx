@@ -1,10 +1,10 @@
 /* The Queries page lists the active and the most expensive queries of one server. A user with the
  * admin role can cancel an active query. */
 import { useState } from "preact/hooks";
-import { get1, send, useLive } from "../api";
+import { getV1, send, useLive } from "../api";
 import { Empty, ErrorMessage, Loaded, Time } from "../parts";
-import { type Place, go, withParams } from "../router";
-import { span } from "../time";
+import { type Place, navigate, withParams } from "../router";
+import { formatDuration } from "../time";
 import type { Session } from "../types";
 
 /* Times are Unix seconds, and the step is 0 for an instant query. */
@@ -41,28 +41,28 @@ const duration = (seconds: number) =>
 const memory = (bytes: number) =>
   bytes < 2 ** 20 ? `${Math.ceil(bytes / 2 ** 10)} KiB` : `${(bytes / 2 ** 20).toFixed(1)} MiB`;
 
-function Origin({ of: q }: { of: Query }) {
-  const kind = q.step
-    ? `Range of ${span((q.end - q.start) * 1000)} with a step of ${q.step} s`
+function Origin({ of: query }: { of: Query }) {
+  const kind = query.step
+    ? `Range of ${formatDuration((query.end - query.start) * 1000)} with a step of ${query.step} s`
     : "Instant query";
-  const source = q.ruleGroup ? `rule group ${q.ruleGroup}` : q.client;
+  const source = query.ruleGroup ? `rule group ${query.ruleGroup}` : query.client;
   return (
     <span class="dim">
       {kind}
-      {source && ` from ${source}`}, started <Time at={q.startedAt * 1000} ago />
+      {source && ` from ${source}`}, started <Time at={query.startedAt * 1000} ago />
     </span>
   );
 }
 
-const Expression = ({ of: q }: { of: Query }) => (
+const Expression = ({ of: query }: { of: Query }) => (
   <code style={{ overflowWrap: "anywhere", whiteSpace: "pre-wrap" }}>
-    {q.query}
-    {q.truncated && "…"}
+    {query.query}
+    {query.truncated && "…"}
   </code>
 );
 
-function Active(p: { queries: Queries; mayCancel: boolean; refresh: () => void }) {
-  const { active, activeCount } = p.queries;
+function Active(props: { queries: Queries; mayCancel: boolean; refresh: () => void }) {
+  const { active, activeCount } = props.queries;
   const [error, setError] = useState("");
   const cancel = (id: string) =>
     send("DELETE", `api/v1/status/queries/${id}`)
@@ -70,26 +70,26 @@ function Active(p: { queries: Queries; mayCancel: boolean; refresh: () => void }
         () => setError(""),
         (e: Error) => setError(`The query was not cancelled: ${e.message}`),
       )
-      .then(p.refresh);
+      .then(props.refresh);
   return (
     <section id="active-queries">
       <h2>Active queries</h2>
       <ErrorMessage text={error} />
       {!active.length && <Empty>No query is running.</Empty>}
       <ul class="rows">
-        {active.map((q) => (
-          <li class="row" key={q.id}>
+        {active.map((query) => (
+          <li class="row" key={query.id}>
             <div class="head">
-              <b>{duration(q.durationSeconds)}</b>
-              <span>{q.state}</span>
-              <Origin of={q} />
-              {p.mayCancel && (
-                <button disabled={q.state === "cancelling"} onClick={() => cancel(q.id)}>
+              <b>{duration(query.durationSeconds)}</b>
+              <span>{query.state}</span>
+              <Origin of={query} />
+              {props.mayCancel && (
+                <button disabled={query.state === "cancelling"} onClick={() => cancel(query.id)}>
                   Cancel
                 </button>
               )}
             </div>
-            <Expression of={q} />
+            <Expression of={query} />
           </li>
         ))}
       </ul>
@@ -110,23 +110,26 @@ function Expensive({ queries, place }: { queries: Queries; place: Place }) {
       <h2>Most expensive queries of the last hour</h2>
       <div class="tools">
         {rankings.map((sort) => (
-          <button aria-pressed={sort === chosen} onClick={() => go(withParams(place, { sort }))}>
+          <button
+            aria-pressed={sort === chosen}
+            onClick={() => navigate(withParams(place, { sort }))}
+          >
             {RANKINGS[sort]}
           </button>
         ))}
       </div>
       {!queries[chosen].length && <Empty>No query has been recorded.</Empty>}
       <ul class="rows">
-        {queries[chosen].map((q) => (
+        {queries[chosen].map((query) => (
           <li class="row">
             <div class="head">
-              <b>{duration(q.durationSeconds)}</b>
-              {q.peakMemoryBytes > 0 && <span>{memory(q.peakMemoryBytes)}</span>}
-              {q.samples > 0 && <span>{q.samples.toLocaleString()} samples</span>}
-              <Origin of={q} />
+              <b>{duration(query.durationSeconds)}</b>
+              {query.peakMemoryBytes > 0 && <span>{memory(query.peakMemoryBytes)}</span>}
+              {query.samples > 0 && <span>{query.samples.toLocaleString()} samples</span>}
+              <Origin of={query} />
             </div>
-            <Expression of={q} />
-            {q.error && <div class="trouble">{q.error}</div>}
+            <Expression of={query} />
+            {query.error && <div class="trouble">{query.error}</div>}
           </li>
         ))}
       </ul>
@@ -135,12 +138,16 @@ function Expensive({ queries, place }: { queries: Queries; place: Place }) {
 }
 
 export default function QueriesPage({ place, session }: { place: Place; session: Session }) {
-  const live = useLive((signal) => get1<Queries>("status/queries", signal), "queries", REFRESH_MS);
+  const live = useLive((signal) => getV1<Queries>("status/queries", signal), "queries", REFRESH_MS);
   return (
     <Loaded live={live}>
       {({ data }) => (
         <>
-          <Active queries={data} mayCancel={session.roles.includes("admin")} refresh={live.again} />
+          <Active
+            queries={data}
+            mayCancel={session.roles.includes("admin")}
+            refresh={live.reload}
+          />
           <Expensive queries={data} place={place} />
         </>
       )}

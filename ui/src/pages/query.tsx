@@ -1,11 +1,11 @@
 /* The Query page. Panels are stored in the same URL parameters as in Prometheus (g0.expr,
  * g0.tab, ...), so existing links keep working. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type ApiResponse, post1 } from "../api";
+import { type ApiResponse, postV1 } from "../api";
 import { areBuckets } from "../heat";
-import { Copy, Empty, LabelList, Loading, Outside, Time } from "../parts";
-import { type Place, go } from "../router";
-import { exactSpan, fromField, now, parseSpan, toField } from "../time";
+import { Copy, Empty, LabelList, Loading, ExternalLink, Time } from "../parts";
+import { type Place, navigate } from "../router";
+import { formatExactDuration, fromField, now, parseDuration, toField } from "../time";
 import type { Exemplar, Histogram, QueryResult, Series } from "../types";
 import { Explain } from "./explain";
 import { MetricsExplorer } from "./explorer";
@@ -14,78 +14,94 @@ interface Panel {
   expr: string;
   tab: string;
   tree: boolean;
-  range: number;
-  end: number | null;
+  range: number; // milliseconds
+  end: number | null; // Unix milliseconds, or null for now
   step: number | null;
   density: string; // determines the step if step (in seconds) is null
   mode: string;
-  least: number | null;
+  yMin: number | null;
   exemplars: boolean;
 }
 
 const MINUTE = 60_000,
+  PANELS_MAX = 20,
+  DRAWN_SERIES_MAX = 200,
   EXEMPLARS_MAX = 200;
 const POINTS: Record<string, number> = { low: 100, medium: 250, high: 750 };
 const MODES = ["lines", "stacked", "heatmap"],
   STEPS = [10, 30, 60, 300, 900, 3600];
-const utc = (text: string | null) =>
-  text ? Date.parse(text.replace(" ", "T") + (text.length <= 16 ? ":00Z" : "Z")) || null : null;
-const tabOf = (t: string | null) =>
-  t === "0" || t === "graph" ? "graph" : t === "explain" || t === "tree" ? "explain" : "table";
 
-export function panelsOf(params: URLSearchParams): Panel[] {
+/* Parses "2026-01-31 12:00", with optional seconds, as UTC. Returns null if it is invalid. */
+function parseUtc(text: string | null): number | null {
+  if (!text) return null;
+  const hasSeconds = text.length > "YYYY-MM-DD hh:mm".length;
+  return Date.parse(text.replace(" ", "T") + (hasSeconds ? "Z" : ":00Z")) || null;
+}
+
+function tabOf(name: string | null): string {
+  if (name === "0" || name === "graph") return "graph";
+  return name === "explain" || name === "tree" ? "explain" : "table";
+}
+
+function panelsOf(params: URLSearchParams): Panel[] {
   const panels: Panel[] = [];
-  for (let i = 0; i === 0 || (params.has(`g${i}.expr`) && i < 20); i++) {
-    const p = (name: string) => params.get(`g${i}.${name}`);
-    const step = p("res_type") === "auto" ? 0 : Number(p("res_step") ?? p("step_input")),
-      least = parseFloat(p("y_axis_min") ?? "");
+  for (let i = 0; i === 0 || (params.has(`g${i}.expr`) && i < PANELS_MAX); i++) {
+    const param = (name: string) => params.get(`g${i}.${name}`);
+    const step =
+        param("res_type") === "auto" ? 0 : Number(param("res_step") ?? param("step_input")),
+      yMin = parseFloat(param("y_axis_min") ?? "");
     panels.push({
-      expr: p("expr") ?? "",
-      tab: tabOf(p("tab")),
-      range: parseSpan(p("range_input") ?? "1h") || 60 * MINUTE,
-      end: utc(p("end_input") || p("moment_input")),
-      tree: p("show_tree") === "1",
+      expr: param("expr") ?? "",
+      tab: tabOf(param("tab")),
+      range: parseDuration(param("range_input") ?? "1h") || 60 * MINUTE,
+      end: parseUtc(param("end_input") || param("moment_input")),
+      tree: param("show_tree") === "1",
       step: step > 0 ? step : null,
-      density: Object.keys(POINTS).find((d) => d === p("res_density")) ?? "medium",
+      density: Object.keys(POINTS).find((d) => d === param("res_density")) ?? "medium",
       mode:
-        MODES.find((m) => m === p("display_mode")) ?? (p("stacked") === "1" ? "stacked" : "lines"),
-      least: Number.isFinite(least) ? least : null,
-      exemplars: p("show_exemplars") === "1",
+        MODES.find((option) => option === param("display_mode")) ??
+        (param("stacked") === "1" ? "stacked" : "lines"),
+      yMin: Number.isFinite(yMin) ? yMin : null,
+      exemplars: param("show_exemplars") === "1",
     });
   }
   return panels;
 }
 
-function addressOf(panels: Panel[]): string {
+function urlOf(panels: Panel[]): string {
   const params = new URLSearchParams();
-  panels.forEach((p, i) => {
+  panels.forEach((panel, i) => {
     const put = (name: string, value: string | null) =>
       value !== null && params.set(`g${i}.${name}`, value);
-    put("expr", p.expr);
-    put("tab", p.tab);
-    put("range_input", exactSpan(p.range));
+    put("expr", panel.expr);
+    put("tab", panel.tab);
+    put("range_input", formatExactDuration(panel.range));
     put(
-      p.tab === "table" ? "moment_input" : "end_input",
-      p.end ? new Date(p.end).toISOString().slice(0, 19).replace("T", " ") : null,
+      panel.tab === "table" ? "moment_input" : "end_input",
+      panel.end ? new Date(panel.end).toISOString().slice(0, 19).replace("T", " ") : null,
     );
-    put("res_type", p.step ? "custom" : p.density !== "medium" ? "auto" : null);
-    put("res_density", !p.step && p.density !== "medium" ? p.density : null);
-    put("res_step", p.step ? String(p.step) : null);
-    put("display_mode", p.mode !== "lines" ? p.mode : null);
-    put("y_axis_min", p.least?.toString() ?? null);
-    put("show_tree", p.tree ? "1" : null);
-    put("show_exemplars", p.exemplars ? "1" : null);
+    if (panel.step) {
+      put("res_type", "custom");
+      put("res_step", String(panel.step));
+    } else if (panel.density !== "medium") {
+      put("res_type", "auto");
+      put("res_density", panel.density);
+    }
+    put("display_mode", panel.mode !== "lines" ? panel.mode : null);
+    put("y_axis_min", panel.yMin?.toString() ?? null);
+    put("show_tree", panel.tree ? "1" : null);
+    put("show_exemplars", panel.exemplars ? "1" : null);
   });
   return "query?" + params.toString().replace(/\+/g, "%20");
 }
 
 /* The query history, newest first. The localStorage key is the one that the Prometheus UI uses,
  * so an existing history is preserved. */
-const RECENT = "queryPage.queryHistory",
-  RECENT_MAX = 50;
-function recent(): string[] {
+const HISTORY_KEY = "queryPage.queryHistory",
+  HISTORY_MAX = 50;
+function loadHistory(): string[] {
   try {
-    return (JSON.parse(localStorage.getItem(RECENT) ?? "[]") as unknown[]).map(String);
+    return (JSON.parse(localStorage.getItem(HISTORY_KEY) ?? "[]") as unknown[]).map(String);
   } catch {
     return [];
   }
@@ -93,34 +109,36 @@ function recent(): string[] {
 
 export default function QueryPage({ place }: { place: Place }) {
   const panels = panelsOf(place.params);
-  const change = (i: number, to: Partial<Panel> | null) =>
-    go(
-      addressOf(
-        to === null
+  const change = (i: number, changes: Partial<Panel> | null) =>
+    navigate(
+      urlOf(
+        changes === null
           ? panels.filter((_, k) => k !== i)
-          : panels.map((p, k) => (k === i ? { ...p, ...to } : p)),
+          : panels.map((panel, k) => (k === i ? { ...panel, ...changes } : panel)),
       ),
     );
   return (
     <>
-      {panels.map((p, i) => (
+      {panels.map((panel, i) => (
         <QueryPanel
           key={i}
-          p={p}
-          set={(to) => change(i, to)}
+          panel={panel}
+          update={(changes) => change(i, changes)}
           remove={panels.length > 1 ? () => change(i, null) : undefined}
         />
       ))}
       <div class="tools">
         <button
-          onClick={() => go(addressOf([...panels, { ...panels[panels.length - 1], expr: "" }]))}
+          onClick={() => navigate(urlOf([...panels, { ...panels[panels.length - 1], expr: "" }]))}
         >
           Add panel
         </button>
         <Copy
           text={
-            new URL(addressOf(panels.map((p) => ({ ...p, end: p.end ?? now() }))), location.href)
-              .href
+            new URL(
+              urlOf(panels.map((panel) => ({ ...panel, end: panel.end ?? now() }))),
+              location.href,
+            ).href
           }
         >
           Copy permalink
@@ -139,11 +157,19 @@ interface Outcome {
   seconds: number;
 }
 
-/* Runs a panel's query whenever its parameters or `turn` change. The outcome of an earlier run is
+/* Runs a panel's query whenever its parameters or `runCount` change. The outcome of an earlier run is
  * never returned, so a result cannot appear below an expression that did not produce it. */
-function useQuery(p: Panel, step: number, turn: number) {
-  const isWanted = !!p.expr.trim() && p.tab !== "explain";
-  const key = JSON.stringify([p.expr, p.tab, p.range, p.end, step, p.exemplars, turn]);
+function useQuery(panel: Panel, step: number, runCount: number) {
+  const isWanted = !!panel.expr.trim() && panel.tab !== "explain";
+  const key = JSON.stringify([
+    panel.expr,
+    panel.tab,
+    panel.range,
+    panel.end,
+    step,
+    panel.exemplars,
+    runCount,
+  ]);
   const [last, setLast] = useState<Outcome & { key: string }>();
   const cancel = useRef(() => {});
   useEffect(() => {
@@ -151,7 +177,7 @@ function useQuery(p: Panel, step: number, turn: number) {
     if (!isWanted) return;
     const abort = new AbortController(),
       began = performance.now(),
-      end = p.end ?? now();
+      end = panel.end ?? now();
     const finish = (result: Partial<Outcome>) =>
       abort.signal.aborted ||
       setLast({ key, end, seconds: (performance.now() - began) / 1000, ...result });
@@ -160,20 +186,24 @@ function useQuery(p: Panel, step: number, turn: number) {
       abort.abort();
     };
 
-    const range = { query: p.expr, start: String((end - p.range) / 1000), end: String(end / 1000) };
+    const range = {
+      query: panel.expr,
+      start: String((end - panel.range) / 1000),
+      end: String(end / 1000),
+    };
     const response =
-      p.tab === "graph"
-        ? post1<QueryResult>("query_range", { ...range, step: String(step) }, abort.signal)
-        : post1<QueryResult>(
+      panel.tab === "graph"
+        ? postV1<QueryResult>("query_range", { ...range, step: String(step) }, abort.signal)
+        : postV1<QueryResult>(
             "query",
-            { query: p.expr, time: range.end, limit: "10000" },
+            { query: panel.expr, time: range.end, limit: "10000" },
             abort.signal,
           );
     /* The graph is still useful if the exemplars cannot be loaded. */
     const exemplars =
-      p.tab === "graph" && p.exemplars
-        ? post1<{ exemplars: Exemplar[] }[]>("query_exemplars", range, abort.signal).then(
-            (a) => a.data.flatMap((s) => s.exemplars).slice(0, EXEMPLARS_MAX),
+      panel.tab === "graph" && panel.exemplars
+        ? postV1<{ exemplars: Exemplar[] }[]>("query_exemplars", range, abort.signal).then(
+            (response) => response.data.flatMap((s) => s.exemplars).slice(0, EXEMPLARS_MAX),
             () => [],
           )
         : [];
@@ -187,70 +217,198 @@ function useQuery(p: Panel, step: number, turn: number) {
   return { outcome, isRunning: isWanted && !outcome, cancel: () => cancel.current() };
 }
 
+/* The settings of the graph tab. `end`, `step` and `mode` are the values in effect, which the panel
+ * may leave open. */
+function GraphControls({
+  panel,
+  update,
+  end,
+  step,
+  mode,
+  hasBuckets,
+}: {
+  panel: Panel;
+  update: (changes: Partial<Panel>) => void;
+  end: number;
+  step: number;
+  mode: string;
+  hasBuckets: boolean;
+}) {
+  return (
+    <>
+      <span class="group">
+        <button
+          aria-label="Decrease range"
+          onClick={() => update({ range: Math.max(MINUTE, panel.range / 2) })}
+        >
+          −
+        </button>
+        <input
+          aria-label="Range"
+          size={5}
+          key={panel.range}
+          defaultValue={formatExactDuration(panel.range)}
+          onChange={(e) => update({ range: parseDuration(e.currentTarget.value) || panel.range })}
+        />
+        <button aria-label="Increase range" onClick={() => update({ range: panel.range * 2 })}>
+          +
+        </button>
+      </span>
+      <span class="group">
+        <button aria-label="Earlier" onClick={() => update({ end: end - panel.range / 2 })}>
+          ◂
+        </button>
+        <button onClick={() => update({ end: null })}>now</button>
+        <button
+          aria-label="Later"
+          disabled={!panel.end}
+          onClick={() =>
+            update({ end: end + panel.range / 2 > now() ? null : end + panel.range / 2 })
+          }
+        >
+          ▸
+        </button>
+      </span>
+      <span class="group" role="group" aria-label="Draw as">
+        {MODES.filter((option) => option !== "heatmap" || hasBuckets).map((option) => (
+          <button aria-pressed={mode === option} onClick={() => update({ mode: option })}>
+            {option}
+          </button>
+        ))}
+      </span>
+      <label>
+        <input
+          type="checkbox"
+          checked={panel.yMin !== null}
+          onChange={() => update({ yMin: panel.yMin === null ? 0 : null })}
+        />{" "}
+        y-axis from {panel.yMin ?? 0}
+      </label>
+      <label>
+        <input
+          type="checkbox"
+          checked={panel.exemplars}
+          onChange={() => update({ exemplars: !panel.exemplars })}
+        />{" "}
+        exemplars
+      </label>
+      <label class="dim">
+        step {formatExactDuration(step * 1000)}{" "}
+        <select
+          value={panel.step ?? panel.density}
+          onChange={({ currentTarget: { value } }) =>
+            update(value in POINTS ? { step: null, density: value } : { step: Number(value) })
+          }
+        >
+          {Object.entries(POINTS).map(([density, count]) => (
+            <option value={density}>{count} points</option>
+          ))}
+          {[...new Set([...STEPS, panel.step ?? STEPS[0]])].map((s) => (
+            <option value={s}>{formatExactDuration(s * 1000)}</option>
+          ))}
+        </select>
+      </label>
+    </>
+  );
+}
+
 function QueryPanel({
-  p,
-  set,
+  panel,
+  update,
   remove,
 }: {
-  p: Panel;
-  set: (to: Partial<Panel>) => void;
+  panel: Panel;
+  update: (changes: Partial<Panel>) => void;
   remove?: () => void;
 }) {
-  const [turn, again] = useState(0);
+  const [runCount, setRunCount] = useState(0);
   const [formatError, setFormatError] = useState("");
-  useEffect(() => setFormatError(""), [p.expr, turn]);
-  const step = p.step ?? Math.max(1, Math.floor(p.range / 1000 / POINTS[p.density]));
-  const { outcome, isRunning, cancel } = useQuery(p, step, turn);
+  useEffect(() => setFormatError(""), [panel.expr, runCount]);
+  const step = panel.step ?? Math.max(1, Math.floor(panel.range / 1000 / POINTS[panel.density]));
+  const { outcome, isRunning, cancel } = useQuery(panel, step, runCount);
   const response = outcome?.response,
     error = outcome?.error || formatError,
-    end = outcome?.end ?? p.end ?? now();
+    end = outcome?.end ?? panel.end ?? now();
   const run = (expr: string) => {
     if (expr.trim())
       localStorage.setItem(
-        RECENT,
-        JSON.stringify([...new Set([expr, ...recent()])].slice(0, RECENT_MAX)),
+        HISTORY_KEY,
+        JSON.stringify([...new Set([expr, ...loadHistory()])].slice(0, HISTORY_MAX)),
       );
-    if (expr === p.expr) again(turn + 1);
-    else set({ expr });
+    if (expr === panel.expr) setRunCount(runCount + 1);
+    else update({ expr });
   };
   const result = response?.data;
-  const buckets = result?.resultType === "matrix" && areBuckets(result.result),
-    mode = p.mode === "heatmap" && !buckets ? "lines" : p.mode;
+  const hasBuckets = result?.resultType === "matrix" && areBuckets(result.result),
+    mode = panel.mode === "heatmap" && !hasBuckets ? "lines" : panel.mode;
   const count =
     result && (result.resultType === "vector" || result.resultType === "matrix")
       ? result.result.length
       : 1;
+
+  const renderResult = () => {
+    if (panel.tab === "explain") return <Explain expr={panel.expr} at={panel.end} />;
+    if (!panel.expr.trim())
+      return <Empty>Type an expression and press Enter, or choose one of the metrics.</Empty>;
+    if (isRunning)
+      return (
+        <div class={`running ${panel.tab}`}>
+          <p class="dim">
+            Running the query… <button onClick={cancel}>Cancel</button>
+          </p>
+          <Loading />
+        </div>
+      );
+    if (!result) return null;
+    if (panel.tab !== "graph") return <Table result={result} />;
+    if (result.resultType !== "matrix") return null;
+    return (
+      <Graph
+        series={result.result as Series[]}
+        mode={mode}
+        yMin={panel.yMin}
+        exemplars={outcome!.exemplars!}
+        from={end - panel.range}
+        to={end}
+        step={step}
+        zoom={(from, until) =>
+          update({ range: Math.ceil((until - from) / 1000) * 1000, end: until })
+        }
+      />
+    );
+  };
+
   return (
     <section class="panel">
-      <Expression value={p.expr} run={run} />
-      {p.tree && p.tab !== "explain" && <Explain expr={p.expr} at={p.end} />}
+      <Expression value={panel.expr} run={run} />
+      {panel.tree && panel.tab !== "explain" && <Explain expr={panel.expr} at={panel.end} />}
       <div class="tools">
         <span class="group" role="group" aria-label="Show as">
-          {(["table", "graph", "explain"] as const).map((t) => (
-            <button aria-pressed={p.tab === t} onClick={() => set({ tab: t })}>
-              {t}
+          {(["table", "graph", "explain"] as const).map((tab) => (
+            <button aria-pressed={panel.tab === tab} onClick={() => update({ tab })}>
+              {tab}
             </button>
           ))}
         </span>
         <button
-          aria-pressed={p.tree}
-          disabled={p.tab === "explain"}
-          onClick={() => set({ tree: !p.tree })}
+          aria-pressed={panel.tree}
+          disabled={panel.tab === "explain"}
+          onClick={() => update({ tree: !panel.tree })}
         >
           Tree
         </button>
         <button
-          disabled={!p.expr}
+          disabled={!panel.expr}
           onClick={() =>
-            post1<string>("format_query", { query: p.expr }).then(
-              (a) => set({ expr: a.data }),
+            postV1<string>("format_query", { query: panel.expr }).then(
+              (response) => update({ expr: response.data }),
               (e: Error) => setFormatError(e.message),
             )
           }
         >
           Format
         </button>
-        <Copy text={p.expr}>Copy</Copy>
+        <Copy text={panel.expr}>Copy</Copy>
         <select
           class="recent"
           aria-label="Recent queries"
@@ -260,7 +418,7 @@ function QueryPanel({
           <option value="" disabled selected>
             Recent
           </option>
-          {recent().map((expr) => (
+          {loadHistory().map((expr) => (
             <option value={expr}>{expr.slice(0, 100)}</option>
           ))}
         </select>
@@ -272,87 +430,23 @@ function QueryPanel({
         )}
       </div>
       <div class="tools">
-        {p.tab === "graph" && (
-          <>
-            <span class="group">
-              <button
-                aria-label="Decrease range"
-                onClick={() => set({ range: Math.max(MINUTE, p.range / 2) })}
-              >
-                −
-              </button>
-              <input
-                aria-label="Range"
-                size={5}
-                key={p.range}
-                defaultValue={exactSpan(p.range)}
-                onChange={(e) => set({ range: parseSpan(e.currentTarget.value) || p.range })}
-              />
-              <button aria-label="Increase range" onClick={() => set({ range: p.range * 2 })}>
-                +
-              </button>
-            </span>
-            <span class="group">
-              <button aria-label="Earlier" onClick={() => set({ end: end - p.range / 2 })}>
-                ◂
-              </button>
-              <button onClick={() => set({ end: null })}>now</button>
-              <button
-                aria-label="Later"
-                disabled={!p.end}
-                onClick={() => set({ end: end + p.range / 2 > now() ? null : end + p.range / 2 })}
-              >
-                ▸
-              </button>
-            </span>
-            <span class="group" role="group" aria-label="Draw as">
-              {MODES.filter((m) => m !== "heatmap" || buckets).map((m) => (
-                <button aria-pressed={mode === m} onClick={() => set({ mode: m })}>
-                  {m}
-                </button>
-              ))}
-            </span>
-            <label>
-              <input
-                type="checkbox"
-                checked={p.least !== null}
-                onChange={() => set({ least: p.least === null ? 0 : null })}
-              />{" "}
-              y-axis from {p.least ?? 0}
-            </label>
-            <label>
-              <input
-                type="checkbox"
-                checked={p.exemplars}
-                onChange={() => set({ exemplars: !p.exemplars })}
-              />{" "}
-              exemplars
-            </label>
-            <label class="dim">
-              step {exactSpan(step * 1000)}{" "}
-              <select
-                value={p.step ?? p.density}
-                onChange={({ currentTarget: { value } }) =>
-                  set(value in POINTS ? { step: null, density: value } : { step: Number(value) })
-                }
-              >
-                {Object.entries(POINTS).map(([density, n]) => (
-                  <option value={density}>{n} points</option>
-                ))}
-                {[...new Set([...STEPS, p.step ?? STEPS[0]])].map((s) => (
-                  <option value={s}>{exactSpan(s * 1000)}</option>
-                ))}
-              </select>
-            </label>
-          </>
+        {panel.tab === "graph" && (
+          <GraphControls
+            panel={panel}
+            update={update}
+            end={end}
+            step={step}
+            mode={mode}
+            hasBuckets={hasBuckets}
+          />
         )}
-        {p.tab !== "explain" && (
+        {panel.tab !== "explain" && (
           <label class="dim">
-            {p.tab === "graph" ? "until" : "at"}{" "}
+            {panel.tab === "graph" ? "until" : "at"}{" "}
             <input
               type="datetime-local"
-              value={p.end ? toField(p.end) : ""}
-              onChange={(e) => set({ end: fromField(e.currentTarget.value) || null })}
+              value={panel.end ? toField(panel.end) : ""}
+              onChange={(e) => update({ end: fromField(e.currentTarget.value) || null })}
             />
           </label>
         )}
@@ -362,39 +456,10 @@ function QueryPanel({
           {error}
         </p>
       )}
-      {[...(response?.warnings ?? []), ...(response?.infos ?? [])].map((w) => (
-        <p class="warn">{w}</p>
+      {[...(response?.warnings ?? []), ...(response?.infos ?? [])].map((warning) => (
+        <p class="warn">{warning}</p>
       ))}
-      {p.tab === "explain" ? (
-        <Explain expr={p.expr} at={p.end} />
-      ) : !p.expr.trim() ? (
-        <Empty>Type an expression and press Enter, or choose one of the metrics.</Empty>
-      ) : isRunning ? (
-        <div class={`running ${p.tab}`}>
-          <p class="dim">
-            Running the query… <button onClick={cancel}>Cancel</button>
-          </p>
-          <Loading />
-        </div>
-      ) : (
-        result &&
-        (p.tab === "graph" ? (
-          result.resultType === "matrix" && (
-            <Graph
-              series={result.result as Series[]}
-              mode={mode}
-              least={p.least}
-              exemplars={outcome!.exemplars!}
-              from={end - p.range}
-              to={end}
-              step={step}
-              zoom={(a, b) => set({ range: Math.ceil((b - a) / 1000) * 1000, end: b })}
-            />
-          )
-        ) : (
-          <Table result={result} />
-        ))
-      )}
+      {renderResult()}
     </section>
   );
 }
@@ -402,8 +467,8 @@ function QueryPanel({
 /* The expression field. A plain textarea is shown until the editor has been downloaded. */
 function Expression({ value, run }: { value: string; run: (expr: string) => void }) {
   const host = useRef<HTMLDivElement>(null);
-  const [text, type] = useState(value);
-  const [ready, set] = useState(false);
+  const [text, setText] = useState(value);
+  const [ready, setReady] = useState(false);
   const [exploring, setExploring] = useState(false);
   const editor = useRef<{
     set: (text: string) => void;
@@ -411,21 +476,21 @@ function Expression({ value, run }: { value: string; run: (expr: string) => void
     insert: (text: string) => void;
     destroy: () => void;
   } | null>(null);
-  const latest = useRef(run);
-  latest.current = run;
+  const latestRun = useRef(run);
+  latestRun.current = run;
   useEffect(() => {
-    type(value);
+    setText(value);
     editor.current?.set(value);
   }, [value]);
   useEffect(() => {
-    let gone = false;
-    void import("../editor").then(({ edit }) => {
-      if (gone || !host.current) return;
-      editor.current = edit(host.current, value, (expr) => latest.current(expr));
-      set(true);
+    let isUnmounted = false;
+    void import("../editor").then(({ createEditor: edit }) => {
+      if (isUnmounted || !host.current) return;
+      editor.current = edit(host.current, value, (expr) => latestRun.current(expr));
+      setReady(true);
     });
     return () => {
-      gone = true;
+      isUnmounted = true;
       editor.current?.destroy();
     };
   }, []);
@@ -434,7 +499,7 @@ function Expression({ value, run }: { value: string; run: (expr: string) => void
   const insert = (selector: string) => {
     const wasEmpty = !(editor.current?.get() ?? text).trim();
     if (editor.current) editor.current.insert(selector);
-    else type(text + selector);
+    else setText(text + selector);
     if (wasEmpty) run(selector);
   };
   return (
@@ -452,7 +517,7 @@ function Expression({ value, run }: { value: string; run: (expr: string) => void
             aria-label="Expression"
             rows={1}
             value={text}
-            onInput={(e) => type(e.currentTarget.value)}
+            onInput={(e) => setText(e.currentTarget.value)}
             onKeyDown={(e) => {
               if (e.key === "Enter" && !e.shiftKey) {
                 e.preventDefault();
@@ -481,17 +546,17 @@ function Table({ result }: { result: QueryResult }) {
     <div class="scroll">
       <table class="result">
         <tbody>
-          {all.slice(0, 1000).map((s) => (
+          {all.slice(0, 1000).map((series) => (
             <tr>
               <td>
-                <SeriesName metric={s.metric} />
+                <SeriesName metric={series.metric} />
               </td>
               <td class="value">
-                {s.value?.[1] ??
-                  (s.histogram ? (
-                    <Buckets h={s.histogram[1]} />
+                {series.value?.[1] ??
+                  (series.histogram ? (
+                    <Buckets histogram={series.histogram[1]} />
                   ) : (
-                    s.values?.map((v) => `${v[1]} @${v[0]}`).join("\n")
+                    series.values?.map(([at, value]) => `${value} @${at}`).join("\n")
                   ))}
               </td>
             </tr>
@@ -502,25 +567,30 @@ function Table({ result }: { result: QueryResult }) {
     </div>
   );
 }
-function Buckets({ h }: { h: Histogram }) {
-  const buckets = h.buckets ?? [];
-  const most = Math.max(...buckets.map((b) => Number(b[3])), 0);
+function Buckets({ histogram }: { histogram: Histogram }) {
+  const buckets = histogram.buckets ?? [];
+  const maxCount = Math.max(...buckets.map(([, , , count]) => Number(count)), 0);
   return (
     <div class="buckets">
       <p>
-        count {h.count}, sum {h.sum}
+        count {histogram.count}, sum {histogram.sum}
       </p>
       <table>
         <tbody>
-          {buckets.slice(0, 200).map(([, low, high, n]) => (
+          {buckets.slice(0, 200).map(([, low, high, count]) => (
             <tr>
               <th scope="row">
                 {Number(low).toPrecision(3)} – {Number(high).toPrecision(3)}
               </th>
               <td>
-                <meter aria-label={`${low} to ${high}`} min={0} max={most} value={Number(n)} />
+                <meter
+                  aria-label={`${low} to ${high}`}
+                  min={0}
+                  max={maxCount}
+                  value={Number(count)}
+                />
               </td>
-              <td>{n}</td>
+              <td>{count}</td>
             </tr>
           ))}
         </tbody>
@@ -538,33 +608,35 @@ const SeriesName = ({ metric }: { metric: Record<string, string> }) => (
 function Graph(props: {
   series: Series[];
   mode: string;
-  least: number | null;
+  yMin: number | null;
   exemplars: Exemplar[];
   from: number;
   to: number;
   step: number;
-  zoom: (a: number, b: number) => void;
+  zoom: (from: number, changes: number) => void;
 }) {
   const host = useRef<HTMLDivElement>(null);
-  const [all, more] = useState(false);
-  const shown = all || props.mode === "heatmap" ? props.series : props.series.slice(0, 200);
+  const [all, setAll] = useState(false);
+  const shown =
+    all || props.mode === "heatmap" ? props.series : props.series.slice(0, DRAWN_SERIES_MAX);
   useEffect(() => {
     let chart: { destroy: () => void } | undefined;
-    let gone = false;
+    let isUnmounted = false;
     void import("../chart").then(({ draw }) => {
-      if (!gone && host.current) chart = draw(host.current, { ...props, series: shown });
+      if (!isUnmounted && host.current) chart = draw(host.current, { ...props, series: shown });
     });
     return () => {
-      gone = true;
+      isUnmounted = true;
       chart?.destroy();
     };
-  }, [props.series, props.mode, props.least, props.exemplars, all]);
+  }, [props.series, props.mode, props.yMin, props.exemplars, all]);
   if (!props.series.length) return <Empty>No series in this time range.</Empty>;
   return (
     <>
       {props.series.length > shown.length && (
         <p class="dim">
-          200 of {props.series.length} series <button onClick={() => more(true)}>Draw all</button>
+          {DRAWN_SERIES_MAX} of {props.series.length} series{" "}
+          <button onClick={() => setAll(true)}>Draw all</button>
         </p>
       )}
       <div ref={host} class="chart" />
@@ -578,19 +650,19 @@ function Graph(props: {
             </tr>
           </thead>
           <tbody>
-            {props.exemplars.slice(0, 20).map((e) => (
+            {props.exemplars.slice(0, 20).map((exemplar) => (
               <tr>
                 <td>
-                  <Time at={e.timestamp * 1000} seconds />
+                  <Time at={exemplar.timestamp * 1000} seconds />
                 </td>
-                <td>{e.value}</td>
+                <td>{exemplar.value}</td>
                 <td>
-                  {Object.entries(e.labels).map(([n, v]) => (
+                  {Object.entries(exemplar.labels).map(([name, value]) => (
                     <span class="label">
-                      {n}=
-                      <Outside href={v}>
-                        <b>{v}</b>
-                      </Outside>
+                      {name}=
+                      <ExternalLink href={value}>
+                        <b>{value}</b>
+                      </ExternalLink>
                     </span>
                   ))}
                 </td>

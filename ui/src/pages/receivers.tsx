@@ -58,8 +58,9 @@ function TestForm({ names }: { names: string[] }) {
   const [error, setError] = useState("");
   const [report, setReport] = useState<{ receiver: string; integrations: Integration[] }>();
 
-  async function run(sends: boolean) {
-    if (sends && !confirm(`Send a real notification to ${receiver}? It may page someone.`)) return;
+  async function run(shouldSend: boolean) {
+    if (shouldSend && !confirm(`Send a real notification to ${receiver}? It may page someone.`))
+      return;
     setBusy(true);
     setError("");
     setReport(undefined);
@@ -72,7 +73,7 @@ function TestForm({ names }: { names: string[] }) {
           labels: parsePairs("Labels", labels),
           annotations: parsePairs("Annotations", annotations),
           resolved,
-          send: sends,
+          send: shouldSend,
         },
       );
       setReport({ receiver, integrations });

@@ -1,10 +1,10 @@
 /* The Routes page. It shows the routing tree with each route's current alert count, and
  * highlights the routes that match the entered labels. */
 import { useState } from "preact/hooks";
-import { useOwn } from "../api";
-import { filterOf, filterParams, quoteRegex, showFilter } from "../matchers";
+import { useTocsinApi } from "../api";
+import { filterOf, filterParams, quoteRegex, formatFilter } from "../matchers";
 import { Loaded, Paged, alertsCount } from "../parts";
-import { ALL_STATES, type Place, go, withParams } from "../router";
+import { ALL_STATES, type Place, navigate, withParams } from "../router";
 import { FilterBox } from "./alerts";
 
 interface Route {
@@ -18,22 +18,29 @@ interface Route {
 }
 interface Branch extends Route {
   index: number;
-  below: Branch[];
-  onTheWay: boolean;
+  children: Branch[];
+  leadsToMatch: boolean;
 }
 
 /* Builds the tree from the API's list of routes, which is in preorder. */
 function treeOf(routes: Route[]): Branch {
-  const all = routes.map((r, index): Branch => ({ ...r, index, below: [], onTheWay: r.matched }));
-  for (const b of all.slice(1)) all[b.parent!].below.push(b);
-  for (const b of all.slice(1).reverse()) all[b.parent!].onTheWay ||= b.onTheWay;
+  const all = routes.map((route, index): Branch => ({
+    ...route,
+    index,
+    children: [],
+    leadsToMatch: route.matched,
+  }));
+  for (const branch of all.slice(1)) all[branch.parent!].children.push(branch);
+  for (const branch of all.slice(1).reverse())
+    all[branch.parent!].leadsToMatch ||= branch.leadsToMatch;
   return all[0];
 }
 
 export function RoutesPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
-  const live = useOwn<{ routes: Route[] }>("routes?" + filterParams(filter.matchers));
-  const takers = live.data?.routes.filter((r) => r.matched).map((r) => r.receiver) ?? [];
+  const live = useTocsinApi<{ routes: Route[] }>("routes?" + filterParams(filter.matchers));
+  const matchedReceivers =
+    live.data?.routes.filter((route) => route.matched).map((route) => route.receiver) ?? [];
   return (
     <>
       <h1>Routes</h1>
@@ -43,12 +50,12 @@ export function RoutesPage({ place }: { place: Place }) {
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}
-        set={(ms) => go(withParams(place, { filter: showFilter(ms) }))}
+        setMatchers={(matchers) => navigate(withParams(place, { filter: formatFilter(matchers) }))}
       />
       <p aria-live="polite">
-        {takers.length ? (
+        {matchedReceivers.length ? (
           <>
-            These labels go to <b>{takers.join(", ")}</b>.{" "}
+            These labels go to <b>{matchedReceivers.join(", ")}</b>.{" "}
             <a href={"#/why?" + place.query}>Would they be muted?</a>
           </>
         ) : (
@@ -56,9 +63,9 @@ export function RoutesPage({ place }: { place: Place }) {
         )}
       </p>
       <Loaded live={live}>
-        {(d) => (
+        {(data) => (
           <div class="routes">
-            <RouteRow b={treeOf(d.routes)} above="" />
+            <RouteRow branch={treeOf(data.routes)} parentFilters="" />
           </div>
         )}
       </Loaded>
@@ -66,16 +73,18 @@ export function RoutesPage({ place }: { place: Place }) {
   );
 }
 
-function RouteRow({ b, above }: { b: Branch; above: string }) {
-  const [chosen, choose] = useState<boolean | null>(null);
-  const open = chosen ?? (b.parent === undefined || b.onTheWay || b.subtreeAlerts > b.alerts);
-  const filters = `${above}&filter=${encodeURIComponent(b.matchers)}`;
-  const name = <code>{b.matchers.slice(1, -1) || "all alerts"}</code>;
+function RouteRow({ branch, parentFilters }: { branch: Branch; parentFilters: string }) {
+  const [chosen, setChosen] = useState<boolean | null>(null);
+  const open =
+    chosen ??
+    (branch.parent === undefined || branch.leadsToMatch || branch.subtreeAlerts > branch.alerts);
+  const filters = `${parentFilters}&filter=${encodeURIComponent(branch.matchers)}`;
+  const name = <code>{branch.matchers.slice(1, -1) || "all alerts"}</code>;
   return (
     <div>
-      <div class={b.matched ? "head taken" : "head"}>
-        {b.below.length ? (
-          <button class="name" aria-expanded={open} onClick={() => choose(!open)}>
+      <div class={branch.matched ? "head taken" : "head"}>
+        {branch.children.length ? (
+          <button class="name" aria-expanded={open} onClick={() => setChosen(!open)}>
             <span aria-hidden="true">{open ? "▾" : "▸"}</span>
             {name}
           </button>
@@ -84,29 +93,29 @@ function RouteRow({ b, above }: { b: Branch; above: string }) {
         )}
         <span>
           →{" "}
-          <a href={"config?route=" + b.index} title="Show configuration">
-            <b>{b.receiver}</b>
+          <a href={"config?route=" + branch.index} title="Show configuration">
+            <b>{branch.receiver}</b>
           </a>
         </span>
-        {b.alerts ? (
+        {branch.alerts ? (
           <a
-            href={`#/alerts?receiver=${encodeURIComponent(quoteRegex(b.receiver))}${filters}${ALL_STATES}`}
+            href={`#/alerts?receiver=${encodeURIComponent(quoteRegex(branch.receiver))}${filters}${ALL_STATES}`}
           >
-            {alertsCount(b.alerts)}
+            {alertsCount(branch.alerts)}
           </a>
         ) : (
           <span class="dim">no alerts</span>
         )}
-        {b.subtreeAlerts > b.alerts && (
-          <span class="dim">{b.subtreeAlerts - b.alerts} in child routes</span>
+        {branch.subtreeAlerts > branch.alerts && (
+          <span class="dim">{branch.subtreeAlerts - branch.alerts} in child routes</span>
         )}
-        {b.continue && <span class="dim">continue</span>}
-        {b.matched && <b class="held">✓ matched</b>}
+        {branch.continue && <span class="dim">continue</span>}
+        {branch.matched && <b class="held">✓ matched</b>}
       </div>
-      {open && b.below.length > 0 && (
+      {open && branch.children.length > 0 && (
         <div class="inside">
-          <Paged items={b.below} as="div">
-            {(c) => <RouteRow b={c} above={filters} />}
+          <Paged items={branch.children} as="div">
+            {(child) => <RouteRow branch={child} parentFilters={filters} />}
           </Paged>
         </div>
       )}

@@ -2,10 +2,20 @@
  * evaluation. Groups with failing, firing or pending rules come first. A rule's alerts are loaded
  * when it is expanded. */
 import { useState } from "preact/hooks";
-import { get1, useLive } from "../api";
-import { Empty, Graph, LabelList, Loaded, Paged, Search, Severity, Text, Time } from "../parts";
-import { type Place, go, labelsLink, queryLink, withParams } from "../router";
-import { exactSpan, span } from "../time";
+import { getV1, useLive } from "../api";
+import {
+  Empty,
+  Graph,
+  LabelList,
+  Loaded,
+  Paged,
+  Search,
+  Severity,
+  LinkedText,
+  Time,
+} from "../parts";
+import { type Place, navigate, labelsLink, queryLink, withParams } from "../router";
+import { formatExactDuration, formatDuration } from "../time";
 import type { Rule, RuleGroup, Series, Session } from "../types";
 
 const SHAPE: Record<string, string> = {
@@ -15,13 +25,15 @@ const SHAPE: Record<string, string> = {
   unknown: "?",
   err: "✖",
 };
-const stateOf = (r: Rule) =>
-  r.health === "err" ? "err" : (r.state ?? (r.health === "unknown" ? "unknown" : "inactive"));
-const isActive = (r: Rule) => r.state === "firing" || r.state === "pending";
+function stateOf(rule: Rule): string {
+  if (rule.health === "err") return "err";
+  return rule.state ?? (rule.health === "unknown" ? "unknown" : "inactive");
+}
+const isActive = (rule: Rule) => rule.state === "firing" || rule.state === "pending";
 const ORDER = ["err", "firing", "pending", "unknown", "inactive"];
 const stateName = (state: string) => (state === "err" ? "failing" : state);
 const urgency = (rules: Rule[]) =>
-  rules.reduce((least, r) => Math.min(least, ORDER.indexOf(stateOf(r))), ORDER.length);
+  rules.reduce((least, rule) => Math.min(least, ORDER.indexOf(stateOf(rule))), ORDER.length);
 
 /* If the page lists more rules than this, groups that need no attention start collapsed. */
 const EXPANDED_RULES_MAX = 40;
@@ -37,47 +49,53 @@ const Evaluation = ({ of }: { of: Rule | RuleGroup }) =>
   );
 
 export default function RulesPage({ place, session }: { place: Place; session: Session }) {
-  const words = (place.params.get("search") ?? "").toLowerCase();
+  const search = (place.params.get("search") ?? "").toLowerCase();
   const wanted = [...place.params.getAll("state"), ...place.params.getAll("health")];
   const live = useLive(
-    (signal) => get1<{ groups: RuleGroup[] }>("rules?exclude_alerts=true", signal),
+    (signal) => getV1<{ groups: RuleGroup[] }>("rules?exclude_alerts=true", signal),
     "rules",
   );
   const rules =
-    live.data?.data.groups.flatMap((g) => g.rules.map((rule) => ({ rule, group: g }))) ?? [];
+    live.data?.data.groups.flatMap((group) => group.rules.map((rule) => ({ rule, group }))) ?? [];
   const counts = useLive(
-    (signal) => get1<{ result: Series[] }>("query?query=count by (alertname) (ALERTS)", signal),
+    (signal) => getV1<{ result: Series[] }>("query?query=count by (alertname) (ALERTS)", signal),
     "counts",
   ).data?.data.result;
   /* The ALERTS series cannot distinguish active rules with the same name, so those show a count
    * only when expanded. */
-  const countOf = (r: Rule) =>
-    isActive(r) && !rules.some((x) => x.rule !== r && x.rule.name === r.name && isActive(x.rule))
-      ? Number(counts?.find((s) => s.metric.alertname === r.name)?.value?.[1] ?? 0)
+  const countOf = (rule: Rule) =>
+    isActive(rule) &&
+    !rules.some(
+      (other) => other.rule !== rule && other.rule.name === rule.name && isActive(other.rule),
+    )
+      ? Number(counts?.find((series) => series.metric.alertname === rule.name)?.value?.[1] ?? 0)
       : 0;
-  const has = ({ rule, group }: { rule: Rule; group: RuleGroup }) =>
+  const matchesFilter = ({ rule, group }: { rule: Rule; group: RuleGroup }) =>
     (!wanted.length || wanted.includes(stateOf(rule)) || wanted.includes(rule.health)) &&
-    (!words ||
+    (!search ||
       `${rule.name} ${rule.query} ${group.name} ${group.file} ${JSON.stringify(rule.labels ?? {})}`
         .toLowerCase()
-        .includes(words));
+        .includes(search));
   return (
     <>
       <div class="tools">
-        {ORDER.map((s) => (
+        {ORDER.map((state) => (
           <button
-            aria-pressed={wanted.includes(s)}
+            aria-pressed={wanted.includes(state)}
             onClick={() =>
-              go(
+              navigate(
                 withParams(place, {
-                  state: wanted.includes(s) ? wanted.filter((x) => x !== s) : [...wanted, s],
+                  state: wanted.includes(state)
+                    ? wanted.filter((other) => other !== state)
+                    : [...wanted, state],
                   health: null,
                 }),
               )
             }
           >
-            <span aria-hidden="true">{SHAPE[s]}</span>{" "}
-            {live.data ? rules.filter((r) => stateOf(r.rule) === s).length : "–"} {stateName(s)}
+            <span aria-hidden="true">{SHAPE[state]}</span>{" "}
+            {live.data ? rules.filter((r) => stateOf(r.rule) === state).length : "–"}{" "}
+            {stateName(state)}
           </button>
         ))}
         <Search place={place} hint="name, expression, group, file" />
@@ -86,10 +104,13 @@ export default function RulesPage({ place, session }: { place: Place; session: S
       <Loaded live={live}>
         {({ data }) => {
           const sections = data.groups
-            .map((group) => ({ group, shown: group.rules.filter((rule) => has({ rule, group })) }))
+            .map((group) => ({
+              group,
+              shown: group.rules.filter((rule) => matchesFilter({ rule, group })),
+            }))
             .filter(({ shown }) => shown.length)
             .sort((a, b) => urgency(a.shown) - urgency(b.shown));
-          const isShort = sections.flatMap((s) => s.shown).length <= EXPANDED_RULES_MAX;
+          const isShort = sections.flatMap((section) => section.shown).length <= EXPANDED_RULES_MAX;
           return sections.length ? (
             <Paged items={sections} as="div">
               {({ group, shown }) => (
@@ -127,13 +148,13 @@ function GroupSection({
   countOf: (rule: Rule) => number;
   session: Session;
 }) {
-  const [choice, choose] = useState<boolean>();
+  const [choice, setChoice] = useState<boolean>();
   const open = choice ?? startsOpen;
   return (
     <section class="rule-group">
       <div class="head">
         <h2>
-          <button class="name" aria-expanded={open} onClick={() => choose(!open)}>
+          <button class="name" aria-expanded={open} onClick={() => setChoice(!open)}>
             {group.name}
           </button>
         </h2>
@@ -141,7 +162,7 @@ function GroupSection({
           {group.file.split("/").pop()}
         </span>
         {ORDER.map((state) => {
-          const count = group.rules.filter((r) => stateOf(r) === state).length;
+          const count = group.rules.filter((rule) => stateOf(rule) === state).length;
           return (
             count > 0 && (
               <span class={`health ${state}`}>
@@ -154,7 +175,7 @@ function GroupSection({
           {group.evaluationTime > group.interval && (
             <b class="trouble">slower than its interval: </b>
           )}
-          every {exactSpan(group.interval * 1000)}, <Evaluation of={group} />
+          every {formatExactDuration(group.interval * 1000)}, <Evaluation of={group} />
         </span>
       </div>
       {open && (
@@ -187,7 +208,7 @@ function RuleRow({
   count: number;
   session: Session;
 }) {
-  const [open, toggle] = useState(false);
+  const [open, setOpen] = useState(false);
   const state = stateOf(rule);
   const path =
     "rules?" +
@@ -196,22 +217,22 @@ function RuleRow({
       "rule_group[]": group.name,
       "rule_name[]": rule.name,
     });
-  const whole = useLive(
-    open ? (signal) => get1<{ groups: RuleGroup[] }>(path, signal) : null,
+  const details = useLive(
+    open ? (signal) => getV1<{ groups: RuleGroup[] }>(path, signal) : null,
     open ? path : "",
   );
-  const alerts =
-    whole.data?.data.groups[0]?.rules[group.rules.filter((r) => r.name === rule.name).indexOf(rule)]
-      ?.alerts ?? [];
+  // The response has all rules of the group with this name, in the same order.
+  const position = group.rules.filter((other) => other.name === rule.name).indexOf(rule);
+  const alerts = details.data?.data.groups[0]?.rules[position]?.alerts ?? [];
   const fired = alerts.reduce(
-    (first, a) => Math.min(first, Date.parse(a.activeAt ?? "") || first),
+    (first, alert) => Math.min(first, Date.parse(alert.activeAt ?? "") || first),
     Infinity,
   );
   return (
     <li class="row">
       <div class="head">
         <span class="title">
-          <button class="name" aria-expanded={open} onClick={() => toggle(!open)}>
+          <button class="name" aria-expanded={open} onClick={() => setOpen(!open)}>
             <span class={`health ${state}`} title={state}>
               {SHAPE[state]}
             </span>{" "}
@@ -221,7 +242,7 @@ function RuleRow({
         </span>
         <span class={rule.state === "firing" ? "settings" : "settings handled"}>
           {rule.labels?.severity && <Severity labels={rule.labels} />}
-          {!!rule.duration && <span class="dim">for {span(rule.duration * 1000)}</span>}
+          {!!rule.duration && <span class="dim">for {formatDuration(rule.duration * 1000)}</span>}
         </span>
         <code class="cut">{rule.query}</code>
         <span class="dim timing">
@@ -232,7 +253,7 @@ function RuleRow({
       {open && (
         <div class="inside">
           <pre class="expr">{rule.query}</pre>
-          <Loaded live={whole}>{() => <Graph expression={rule.query} fired={fired} />}</Loaded>
+          <Loaded live={details}>{() => <Graph expression={rule.query} fired={fired} />}</Loaded>
           <p>
             <a class="button" href={queryLink(rule.query)}>
               Query
@@ -241,11 +262,11 @@ function RuleRow({
           {rule.labels && <LabelList labels={rule.labels} />}
           {rule.annotations && (
             <dl>
-              {Object.entries(rule.annotations).map(([n, v]) => (
+              {Object.entries(rule.annotations).map(([name, value]) => (
                 <>
-                  <dt>{n}</dt>
+                  <dt>{name}</dt>
                   <dd>
-                    <Text text={v} />
+                    <LinkedText text={value} />
                   </dd>
                 </>
               ))}
@@ -264,19 +285,19 @@ function RuleRow({
                   </tr>
                 </thead>
                 <tbody>
-                  {alerts.slice(0, 200).map((a) => (
+                  {alerts.slice(0, 200).map((alert) => (
                     <tr>
                       <td>
-                        {SHAPE[a.state]} {a.state}
+                        {SHAPE[alert.state]} {alert.state}
                       </td>
                       <td>
-                        <LabelList labels={a.labels} />
+                        <LabelList labels={alert.labels} />
                       </td>
-                      <td>{a.activeAt && <Time at={a.activeAt} />}</td>
-                      <td>{Number(a.value)}</td>
+                      <td>{alert.activeAt && <Time at={alert.activeAt} />}</td>
+                      <td>{Number(alert.value)}</td>
                       <td>
                         {session.alerts && (
-                          <a class="button" href={labelsLink("why", a.labels)}>
+                          <a class="button" href={labelsLink("why", alert.labels)}>
                             Why
                           </a>
                         )}

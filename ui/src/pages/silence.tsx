@@ -1,16 +1,16 @@
 /* The silence form, dialog, detail page and list. The form previews the alerts that the silence
  * would mute. */
 import { useEffect, useRef, useState } from "preact/hooks";
-import { get, send, useChange, useLive, useOwn } from "../api";
-import { remember, remembered } from "../author";
+import { get, send, useMutation, useLive, useTocsinApi } from "../api";
+import { saveAuthor, loadAuthor } from "../author";
 import {
-  eitherValue,
+  mergeEqualities,
   filterOf,
   filterParams,
   operator,
   parseFilter,
-  showFilter,
-  showMatcher,
+  formatFilter,
+  formatMatcher,
 } from "../matchers";
 import {
   Copy,
@@ -18,14 +18,25 @@ import {
   Loaded,
   Paged,
   Search,
-  Text,
+  LinkedText,
   Time,
   ErrorMessage,
   alertsCount,
 } from "../parts";
 import { useMaySilence } from "../roles";
-import { ALL_STATES, type Place, alertsLink, go, withParams } from "../router";
-import { clock, fromField, full, now, parseSpan, relative, span, toField } from "../time";
+import { ALL_STATES, type Place, alertsLink, navigate, withParams } from "../router";
+import {
+  DAY_MS,
+  HOUR_MS,
+  formatTime,
+  fromField,
+  formatIso,
+  now,
+  parseDuration,
+  formatRelative,
+  formatDuration,
+  toField,
+} from "../time";
 import type { Match, Matcher, Mutes, Session, Silence } from "../types";
 import { AckDetails, isAck } from "./ack";
 
@@ -33,9 +44,19 @@ const DURATIONS = ["30m", "1h", "2h", "8h", "1d", "3d", "1w"];
 const PREVIEW_NAMES = 5;
 const NO_COMMENT = "silenced from the web UI";
 
-const inShell = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
-const commandOf = (ms: Matcher[], duration: string, comment: string, later: number) =>
-  `tocsinctl silence add -d ${inShell(duration)} -c ${inShell(comment || NO_COMMENT)}${later > now() ? ` --start=${full(later)}` : ""} ${ms.map((m) => inShell(showMatcher(m))).join(" ")}`;
+const shellQuote = (text: string) => `'${text.replace(/'/g, "'\\''")}'`;
+
+/* Returns the tocsinctl command that creates the silence. */
+function commandOf(
+  matchers: Matcher[],
+  duration: string,
+  comment: string,
+  startTime: number,
+): string {
+  let flags = `-d ${shellQuote(duration)} -c ${shellQuote(comment || NO_COMMENT)}`;
+  if (startTime > now()) flags += ` --start=${formatIso(startTime)}`;
+  return `tocsinctl silence add ${flags} ${matchers.map((matcher) => shellQuote(formatMatcher(matcher))).join(" ")}`;
+}
 
 /* Counts the alerts that the matchers would mute, by name. The alerts of the silence that is being
  * edited do not count as already silenced. */
@@ -43,16 +64,19 @@ function Preview({ matchers, replaces }: { matchers: Matcher[]; replaces: string
   const params = filterParams(matchers);
   params.set("silenced", "false");
   if (replaces) params.set("replaces", replaces);
-  const { data, error } = useOwn<Match>(matchers.length ? "match?" + params : null, 0);
+  const { data, error } = useTocsinApi<Match>(matchers.length ? "match?" + params : null, 0);
   const total =
-    useOwn<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0].subtreeAlerts ??
-    Infinity;
+    useTocsinApi<{ routes: { subtreeAlerts: number }[] }>("routes", 0).data?.routes[0]
+      .subtreeAlerts ?? Infinity;
   const [showAll, setShowAll] = useState(false);
 
   const names = [...(data?.groups ?? [])].sort(
     (a, b) => b.count - a.count || a.name.localeCompare(b.name),
   );
   const shown = showAll ? names : names.slice(0, PREVIEW_NAMES);
+  const placeholder = matchers.length
+    ? "Counting the matching alerts…"
+    : "Add a matcher to see which alerts it mutes.";
   return (
     <div aria-live="polite" class="preview">
       {data ? (
@@ -63,7 +87,7 @@ function Preview({ matchers, replaces }: { matchers: Matcher[]; replaces: string
           {data.alreadySilenced > 0 && (
             <span class="dim"> + {data.alreadySilenced} already silenced</span>
           )}
-          {!matchers.some((m) => m.isEqual && !m.isRegex) && (
+          {!matchers.some((matcher) => matcher.isEqual && !matcher.isRegex) && (
             <b class="trouble"> · Broad: no label is matched exactly</b>
           )}
           {names.length > 1 && data.count > total / 2 && (
@@ -84,73 +108,82 @@ function Preview({ matchers, replaces }: { matchers: Matcher[]; replaces: string
         </>
       ) : (
         <span class="dim" aria-busy={!error && matchers.length > 0}>
-          {error
-            ? `The preview failed: ${error.message}`
-            : matchers.length
-              ? "Counting the matching alerts…"
-              : "Add a matcher to see which alerts it mutes."}
+          {error ? `The preview failed: ${error.message}` : placeholder}
         </span>
       )}
     </div>
   );
 }
 
+/* Creates a silence or edits an existing one. `rest` is text from a link that is not a valid
+ * matcher. The user must correct or clear it before saving. */
 export function SilenceForm({
-  start,
+  initial,
   rest = "",
   session,
-  old,
+  existing,
   done,
 }: {
-  start: { matchers: Matcher[]; comment?: string; duration?: string; author?: string };
+  initial: { matchers: Matcher[]; comment?: string; duration?: string; author?: string };
   rest?: string;
   session: Session;
-  old?: Silence;
+  existing?: Silence;
   done: (id: string) => void;
 }) {
-  const [matchers, setMatchers] = useState(start.matchers.map((m) => ({ ...m, used: true })));
-  const [text, type] = useState(rest);
-  const [firstDuration] = useState(start.duration ?? "2h");
-  const [duration, last] = useState(firstDuration);
-  const [author, by] = useState(session.user ?? start.author ?? old?.createdBy ?? remembered());
-  const [comment, setComment] = useState(start.comment ?? old?.comment ?? "");
-  const [error, fail] = useState("");
-  const ticked = matchers.filter((m) => m.used).map(({ used: _, ...m }) => m);
-  const used = matchers.length > start.matchers.length ? eitherValue(ticked) : ticked; // matchers from a link are not merged
-  const ms = parseSpan(duration);
-  const [later, postpone] = useState(
-    old?.status.state === "pending" ? Date.parse(old.startsAt) : 0,
+  const [matchers, setMatchers] = useState(
+    initial.matchers.map((matcher) => ({ ...matcher, used: true })),
   );
-  const [act, changeError] = useChange();
+  const [text, setText] = useState(rest);
+  const [firstDuration] = useState(initial.duration ?? "2h");
+  const [duration, setDuration] = useState(firstDuration);
+  const [author, setAuthor] = useState(
+    session.user ?? initial.author ?? existing?.createdBy ?? loadAuthor(),
+  );
+  const [comment, setComment] = useState(initial.comment ?? existing?.comment ?? "");
+  const [error, setError] = useState("");
+  const checked = matchers
+    .filter((matcher) => matcher.used)
+    .map(({ used: _, ...matcher }) => matcher);
+  const used = matchers.length > initial.matchers.length ? mergeEqualities(checked) : checked; // matchers from a link are not merged
+  const durationMs = parseDuration(duration);
+  const [startTime, setStartTime] = useState(
+    existing?.status.state === "pending" ? Date.parse(existing.startsAt) : 0,
+  );
+  const [mutate, changeError] = useMutation();
   /* An edit preserves the end time unless the user changes the duration or start. */
-  const sameEnd =
-    old &&
-    old.status.state !== "expired" &&
+  const keepsEnd =
+    existing &&
+    existing.status.state !== "expired" &&
     duration === firstDuration &&
-    (old.status.state === "active" || later === Date.parse(old.startsAt));
-  const end = () => (sameEnd ? Date.parse(old.endsAt) : Math.max(later, now()) + (ms ?? 0));
+    (existing.status.state === "active" || startTime === Date.parse(existing.startsAt));
+  const end = () =>
+    keepsEnd ? Date.parse(existing.endsAt) : Math.max(startTime, now()) + (durationMs ?? 0);
 
   const addTyped = () => {
-    const f = parseFilter(text);
-    if (f.rest) return fail(`“${f.rest}” is not a matcher: write name="value"`);
-    setMatchers([...matchers, ...f.matchers.map((m) => ({ ...m, used: true }))]);
-    type("");
-    fail("");
+    const filter = parseFilter(text);
+    if (filter.rest) return setError(`“${filter.rest}” is not a matcher: write name="value"`);
+    setMatchers([...matchers, ...filter.matchers.map((matcher) => ({ ...matcher, used: true }))]);
+    setText("");
+    setError("");
   };
   const save = async () => {
-    if (text.trim()) return fail(`“${text.trim()}” was not added yet: add or clear it`);
-    if (ms === null || ms <= 0) return fail("enter a duration such as 30m, 2h or 1d");
-    fail("");
+    if (text.trim()) return setError(`“${text.trim()}” was not added yet: add or clear it`);
+    if (durationMs === null || durationMs <= 0)
+      return setError("enter a duration such as 30m, 2h or 1d");
+    setError("");
     const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
-      id: old?.id,
+      id: existing?.id,
       matchers: used,
       createdBy: author,
       comment: comment || NO_COMMENT,
-      annotations: old?.annotations,
-      startsAt: old?.status.state === "active" ? old.startsAt : full(later || now() - 60_000),
-      endsAt: full(end()),
+      annotations: existing?.annotations,
+      startsAt:
+        existing?.status.state === "active"
+          ? existing.startsAt
+          : formatIso(startTime || now() - 60_000),
+      endsAt: formatIso(end()),
     });
-    if (!session.user && author !== old?.createdBy) remember(author);
+    if (!session.user && author !== existing?.createdBy) saveAuthor(author);
     done(silenceID);
   };
   return (
@@ -158,30 +191,32 @@ export function SilenceForm({
       class="silence"
       onSubmit={(e) => {
         e.preventDefault();
-        act(save);
+        mutate(save);
       }}
     >
-      <Preview matchers={used} replaces={old?.id} />
+      <Preview matchers={used} replaces={existing?.id} />
       <fieldset>
         <legend>Matchers</legend>
-        {matchers.map((m, i) => (
+        {matchers.map((matcher, i) => (
           <label class="matcher">
             <input
               type="checkbox"
-              checked={m.used}
+              checked={matcher.used}
               onChange={() =>
-                setMatchers(matchers.map((x, k) => (k === i ? { ...x, used: !x.used } : x)))
+                setMatchers(
+                  matchers.map((other, k) => (k === i ? { ...other, used: !other.used } : other)),
+                )
               }
             />
-            {m.name} <span class="op">{operator(m)}</span> <b>{m.value}</b>
-            {m.isRegex && <span class="dim"> matches the whole value</span>}
+            {matcher.name} <span class="op">{operator(matcher)}</span> <b>{matcher.value}</b>
+            {matcher.isRegex && <span class="dim"> matches the whole value</span>}
           </label>
         ))}
         {used
-          .filter((m) => !ticked.includes(m))
-          .map((m) => (
+          .filter((matcher) => !checked.includes(matcher))
+          .map((matcher) => (
             <span class="dim">
-              combined: <code>{showMatcher(m)}</code>
+              combined: <code>{formatMatcher(matcher)}</code>
             </span>
           ))}
         <span class="add">
@@ -189,7 +224,7 @@ export function SilenceForm({
             aria-label="Another matcher"
             placeholder={'name="value", name=~"regex"'}
             value={text}
-            onInput={(e) => type(e.currentTarget.value)}
+            onInput={(e) => setText(e.currentTarget.value)}
             onKeyDown={(e) => {
               if (e.key === "Enter") {
                 e.preventDefault();
@@ -204,32 +239,36 @@ export function SilenceForm({
       </fieldset>
       <fieldset>
         <legend>Duration</legend>
-        {DURATIONS.map((d) => (
-          <button type="button" aria-pressed={d === duration} onClick={() => last(d)}>
-            {d}
+        {DURATIONS.map((preset) => (
+          <button
+            type="button"
+            aria-pressed={preset === duration}
+            onClick={() => setDuration(preset)}
+          >
+            {preset}
           </button>
         ))}
         <input
           aria-label="Duration"
           size={6}
           value={duration}
-          aria-invalid={ms === null}
-          onInput={(e) => last(e.currentTarget.value)}
+          aria-invalid={durationMs === null}
+          onInput={(e) => setDuration(e.currentTarget.value)}
         />
-        {ms !== null && <span class="dim">until {clock(end())}</span>}
-        {old?.status.state !== "active" &&
-          (later ? (
+        {durationMs !== null && <span class="dim">until {formatTime(end())}</span>}
+        {existing?.status.state !== "active" &&
+          (startTime ? (
             <label>
               from{" "}
               <input
                 type="datetime-local"
                 required
-                defaultValue={toField(later)}
-                onInput={(e) => postpone(fromField(e.currentTarget.value) || later)}
+                defaultValue={toField(startTime)}
+                onInput={(e) => setStartTime(fromField(e.currentTarget.value) || startTime)}
               />
             </label>
           ) : (
-            <button type="button" onClick={() => postpone(now() + 3600e3)}>
+            <button type="button" onClick={() => setStartTime(now() + HOUR_MS)}>
               Start later
             </button>
           ))}
@@ -240,7 +279,7 @@ export function SilenceForm({
           required
           value={author}
           readOnly={!!session.user}
-          onInput={(e) => by(e.currentTarget.value)}
+          onInput={(e) => setAuthor(e.currentTarget.value)}
           autocomplete="username"
         />
       </label>
@@ -255,15 +294,15 @@ export function SilenceForm({
       <ErrorMessage text={error || changeError} />
       <div class="actions">
         <button class="primary" disabled={!used.length}>
-          {old && old.status.state !== "expired" ? "Save" : "Silence"}
+          {existing && existing.status.state !== "expired" ? "Save" : "Silence"}
         </button>
-        <Copy text={commandOf(used, duration, comment, later)}>Copy as a command</Copy>
+        <Copy text={commandOf(used, duration, comment, startTime)}>Copy as a command</Copy>
       </div>
     </form>
   );
 }
 
-export function SilenceSheet({
+export function SilenceDialog({
   matchers,
   session,
   close,
@@ -289,7 +328,7 @@ export function SilenceSheet({
         </button>
       </h2>
       <SilenceForm
-        start={{ matchers }}
+        initial={{ matchers }}
         session={session}
         done={() => {
           done();
@@ -301,21 +340,21 @@ export function SilenceSheet({
 }
 
 export function NewSilencePage({ place, session }: { place: Place; session: Session }) {
-  const f = filterOf(place.query);
-  const p = place.params;
+  const filter = filterOf(place.query);
+  const params = place.params;
   return (
     <section class="card">
       <h1>New silence</h1>
       <SilenceForm
         key={place.query}
         session={session}
-        rest={f.rest}
-        done={(id) => go(`#/silences/${id}`)}
-        start={{
-          matchers: f.matchers,
-          comment: p.get("comment") ?? undefined,
-          duration: p.get("duration") ?? undefined,
-          author: p.get("author") ?? undefined,
+        rest={filter.rest}
+        done={(id) => navigate(`#/silences/${id}`)}
+        initial={{
+          matchers: filter.matchers,
+          comment: params.get("comment") ?? undefined,
+          duration: params.get("duration") ?? undefined,
+          author: params.get("author") ?? undefined,
         }}
       />
     </section>
@@ -331,7 +370,7 @@ export function SilencePage({
   session: Session;
   edit?: boolean;
 }) {
-  const id = place.arg;
+  const id = place.id;
   const live = useLive(
     (signal) => get<Silence>(`api/v2/silence/${encodeURIComponent(id)}`, signal),
     "silence " + id,
@@ -339,145 +378,163 @@ export function SilencePage({
   );
   return (
     <Loaded live={live}>
-      {(s) =>
-        isAck(s) ? (
-          <AckDetails silence={s} again={live.again} />
-        ) : edit ? (
-          <section class="card">
-            <h1>Edit silence</h1>
-            <SilenceForm
-              start={{ matchers: s.matchers, duration: leftOf(s) }}
-              old={s}
-              session={session}
-              done={(saved) => go(`#/silences/${saved}`)}
-            />
-          </section>
-        ) : (
+      {(silence) => {
+        if (isAck(silence)) return <AckDetails silence={silence} reload={live.reload} />;
+        if (edit)
+          return (
+            <section class="card">
+              <h1>Edit silence</h1>
+              <SilenceForm
+                initial={{ matchers: silence.matchers, duration: remainingDuration(silence) }}
+                existing={silence}
+                session={session}
+                done={(saved) => navigate(`#/silences/${saved}`)}
+              />
+            </section>
+          );
+        return (
           <article class="card">
             <h1>
-              Silence <span class="dim">{s.status.state}</span>
+              Silence <span class="dim">{silence.status.state}</span>
             </h1>
             <p class="labels">
-              {s.matchers.map((m) => (
-                <span class="label">{showMatcher(m)}</span>
+              {silence.matchers.map((matcher) => (
+                <span class="label">{formatMatcher(matcher)}</span>
               ))}
             </p>
             <p>
-              <Text text={s.comment} />
-              {s.status.error && <span class="warn"> ({s.status.error})</span>}
+              <LinkedText text={silence.comment} />
+              {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
             </p>
             <p>
-              by {s.createdBy}, from <Time at={s.startsAt} /> until <Time at={s.endsAt} /> (
-              {relative(s.endsAt)})
+              by {silence.createdBy}, from <Time at={silence.startsAt} /> until{" "}
+              <Time at={silence.endsAt} /> ({formatRelative(silence.endsAt)})
             </p>
-            <Actions s={s} again={live.again} />
+            <Actions silence={silence} reload={live.reload} />
             <p>
-              <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>Affected alerts</a>
+              <a href={alertsLink(formatFilter(silence.matchers), ALL_STATES)}>Affected alerts</a>
             </p>
           </article>
-        )
-      }
+        );
+      }}
     </Loaded>
   );
 }
 
-const leftOf = (s: Silence) => {
-  const left = Date.parse(s.endsAt) - Math.max(now(), Date.parse(s.startsAt));
-  return left > 0 ? span(left) : "2h";
+const remainingDuration = (silence: Silence) => {
+  const left = Date.parse(silence.endsAt) - Math.max(now(), Date.parse(silence.startsAt));
+  return left > 0 ? formatDuration(left) : "2h";
 };
 
 async function expire(silences: Silence[]): Promise<void> {
   const mutes = await get<Mutes>("api/v2/tocsin/mutes");
-  const muted = silences.reduce((n, s) => n + (mutes[s.id] ?? 0), 0);
+  const muted = silences.reduce((n, silence) => n + (mutes[silence.id] ?? 0), 0);
   if (muted && !confirm(`${alertsCount(muted)} may notify again.`)) return;
-  for (const s of silences) await send("DELETE", `api/v2/silence/${s.id}`);
+  for (const silence of silences) await send("DELETE", `api/v2/silence/${silence.id}`);
 }
-/* Extends a silence by `ms`. The silence is fetched again first, because the displayed state may
+/* Extends a silence by a duration. It is fetched again first, because the displayed state may
  * be stale and posting an expired silence would create a new one. */
-async function extend({ id }: Silence, ms: number): Promise<void> {
-  const s = await get<Silence>(`api/v2/silence/${id}`);
-  if (s.status.state === "expired")
+async function extend({ id }: Silence, durationMs: number): Promise<void> {
+  const silence = await get<Silence>(`api/v2/silence/${id}`);
+  if (silence.status.state === "expired")
     throw new Error("not extended: the silence has already expired");
   const { silenceID } = await send<{ silenceID: string }>("POST", "api/v2/silences", {
-    ...s,
+    ...silence,
     status: undefined,
     updatedAt: undefined,
-    endsAt: full(Date.parse(s.endsAt) + ms),
+    endsAt: formatIso(Date.parse(silence.endsAt) + durationMs),
   });
-  if (silenceID !== id) go(`#/silences/${silenceID}`);
+  if (silenceID !== id) navigate(`#/silences/${silenceID}`);
 }
 
-function Actions({ s, again }: { s: Silence; again: () => void }) {
-  const [act, error] = useChange(again);
-  const over = s.status.state === "expired";
+function Actions({ silence, reload }: { silence: Silence; reload: () => void }) {
+  const [mutate, error] = useMutation(reload);
+  const isExpired = silence.status.state === "expired";
   if (!useMaySilence()) return null;
   return (
     <span class="actions">
-      {!over && <button onClick={() => act(() => extend(s, 3600e3))}>+1h</button>}
-      {!over && <button onClick={() => act(() => extend(s, 86400e3))}>+1d</button>}
+      {!isExpired && <button onClick={() => mutate(() => extend(silence, HOUR_MS))}>+1h</button>}
+      {!isExpired && <button onClick={() => mutate(() => extend(silence, DAY_MS))}>+1d</button>}
       <a
         class="button"
         href={
-          over
-            ? `#/silences/new?filter=${encodeURIComponent(showFilter(s.matchers))}&comment=${encodeURIComponent(s.comment)}`
-            : `#/silences/${s.id}/edit`
+          isExpired
+            ? `#/silences/new?filter=${encodeURIComponent(formatFilter(silence.matchers))}&comment=${encodeURIComponent(silence.comment)}`
+            : `#/silences/${silence.id}/edit`
         }
       >
-        {over ? "Recreate" : "Edit"}
+        {isExpired ? "Recreate" : "Edit"}
       </a>
-      {!over && <button onClick={() => act(() => expire([s]))}>Expire</button>}
+      {!isExpired && <button onClick={() => mutate(() => expire([silence]))}>Expire</button>}
       <ErrorMessage text={error} />
     </span>
   );
 }
 
 export function SilencesPage({ place, session }: { place: Place; session: Session }) {
-  const me = session.user ?? remembered(),
+  const currentUser = session.user ?? loadAuthor(),
     author = place.params.get("author");
   const filter = filterOf(place.query);
-  const words = (place.params.get("search") ?? "").toLowerCase();
+  const search = (place.params.get("search") ?? "").toLowerCase();
   const state = place.params.get("state") ?? "active";
   const params = filterParams(filter.matchers);
   const live = useLive(
     async (signal) =>
-      (await get<Silence[]>("api/v2/silences?" + params, signal)).filter((s) => !isAck(s)),
+      (await get<Silence[]>("api/v2/silences?" + params, signal)).filter(
+        (silence) => !isAck(silence),
+      ),
     "silences?" + params,
   );
-  const has = (s: Silence) =>
-    !words || `${s.createdBy} ${s.comment} ${showFilter(s.matchers)}`.toLowerCase().includes(words);
-  const some = (live.data ?? [])
-    .filter((s) => s.status.state === state && has(s) && (!author || s.createdBy === author))
+  const matchesSearch = (silence: Silence) =>
+    !search ||
+    `${silence.createdBy} ${silence.comment} ${formatFilter(silence.matchers)}`
+      .toLowerCase()
+      .includes(search);
+  const listed = (live.data ?? [])
+    .filter(
+      (silence) =>
+        silence.status.state === state &&
+        matchesSearch(silence) &&
+        (!author || silence.createdBy === author),
+    )
     .sort((a, b) => a.endsAt.localeCompare(b.endsAt) * (state === "expired" ? -1 : 1));
-  const mutes = useOwn<Mutes>("mutes", undefined, String(some.length)).data;
+  const mutes = useTocsinApi<Mutes>("mutes", undefined, String(listed.length)).data;
   const maySilence = useMaySilence();
   const selectable = maySilence && state !== "expired";
-  const [marks, mark] = useState<string[]>([]);
-  const marked = some.filter((s) => marks.includes(s.id));
-  const [act, error] = useChange(live.again);
-  const extendMarked = () =>
-    act(async () => {
-      for (const s of marked) await extend(s, 3600e3);
+  const [selectedIds, setSelectedIds] = useState<string[]>([]);
+  const selected = listed.filter((silence) => selectedIds.includes(silence.id));
+  const [mutate, error] = useMutation(live.reload);
+  const extendSelected = () =>
+    mutate(async () => {
+      for (const silence of selected) await extend(silence, HOUR_MS);
     });
   return (
     <>
       <div class="tools">
-        {["active", "pending", "expired"].map((st) => (
-          <button aria-pressed={st === state} onClick={() => go(withParams(place, { state: st }))}>
-            {st} {live.data?.filter((s) => s.status.state === st).length ?? "–"}
+        {["active", "pending", "expired"].map((option) => (
+          <button
+            aria-pressed={option === state}
+            onClick={() => navigate(withParams(place, { state: option }))}
+          >
+            {option} {live.data?.filter((silence) => silence.status.state === option).length ?? "–"}
           </button>
         ))}
         <Search place={place} hint="creator, comment, label" name="search" />
-        {(author || me) && (
+        {(author || currentUser) && (
           <button
             aria-pressed={!!author}
-            onClick={() => go(withParams(place, { author: author ? null : me }))}
+            onClick={() => navigate(withParams(place, { author: author ? null : currentUser }))}
           >
-            by {author || me}
+            by {author || currentUser}
           </button>
         )}
-        {selectable && some.length > 0 && (
-          <button onClick={() => mark(marked.length ? [] : some.map((s) => s.id))}>
-            {marked.length ? `Deselect ${marked.length}` : `Select all ${some.length}`}
+        {selectable && listed.length > 0 && (
+          <button
+            onClick={() =>
+              setSelectedIds(selected.length ? [] : listed.map((silence) => silence.id))
+            }
+          >
+            {selected.length ? `Deselect ${selected.length}` : `Select all ${listed.length}`}
           </button>
         )}
         {maySilence && (
@@ -486,13 +543,20 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
           </a>
         )}
       </div>
-      {selectable && marked.length > 0 && (
+      {selectable && selected.length > 0 && (
         <div class="tools">
-          <button onClick={extendMarked}>Extend by 1h</button>
-          <button onClick={() => act(() => expire(marked))}>Expire {marked.length}</button>
+          <button onClick={extendSelected}>Extend by 1h</button>
+          <button onClick={() => mutate(() => expire(selected))}>Expire {selected.length}</button>
           <Copy
-            text={marked
-              .map((s) => commandOf(s.matchers, leftOf(s), s.comment, Date.parse(s.startsAt)))
+            text={selected
+              .map((silence) =>
+                commandOf(
+                  silence.matchers,
+                  remainingDuration(silence),
+                  silence.comment,
+                  Date.parse(silence.startsAt),
+                ),
+              )
               .join("\n")}
           >
             Copy as commands
@@ -502,24 +566,24 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
       <ErrorMessage text={error} />
       <Loaded live={live}>
         {() => {
-          return some.length ? (
+          return listed.length ? (
             <ul class="rows">
-              <Paged items={some}>
-                {(s) => (
-                  <li class="row" key={s.id}>
+              <Paged items={listed}>
+                {(silence) => (
+                  <li class="row" key={silence.id}>
                     <div class="head">
                       {selectable && (
                         <input
                           type="checkbox"
                           class="name"
                           data-key="x"
-                          aria-label={`Select ${showFilter(s.matchers)}`}
-                          checked={marks.includes(s.id)}
+                          aria-label={`Select ${formatFilter(silence.matchers)}`}
+                          checked={selectedIds.includes(silence.id)}
                           onChange={() =>
-                            mark(
-                              marks.includes(s.id)
-                                ? marks.filter((id) => id !== s.id)
-                                : [...marks, s.id],
+                            setSelectedIds(
+                              selectedIds.includes(silence.id)
+                                ? selectedIds.filter((id) => id !== silence.id)
+                                : [...selectedIds, silence.id],
                             )
                           }
                         />
@@ -527,36 +591,37 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
                       <span class="when">
                         {state === "pending" ? (
                           <>
-                            starts <Time at={s.startsAt} ago />
+                            starts <Time at={silence.startsAt} ago />
                           </>
                         ) : (
                           <>
-                            {state === "expired" ? "expired" : "expires"} <Time at={s.endsAt} ago />
+                            {state === "expired" ? "expired" : "expires"}{" "}
+                            <Time at={silence.endsAt} ago />
                           </>
                         )}
                       </span>
-                      <a class="labels" href={`#/silences/${s.id}`}>
-                        {[...s.matchers]
+                      <a class="labels" href={`#/silences/${silence.id}`}>
+                        {[...silence.matchers]
                           .sort((a, b) => a.name.localeCompare(b.name))
-                          .map((m) => (
-                            <span class="label">{showMatcher(m)}</span>
+                          .map((matcher) => (
+                            <span class="label">{formatMatcher(matcher)}</span>
                           ))}
                       </a>
-                      <span class="dim">{s.createdBy}</span>
+                      <span class="dim">{silence.createdBy}</span>
                       {state === "active" &&
                         mutes &&
-                        (mutes[s.id] ? (
-                          <a href={alertsLink(showFilter(s.matchers), ALL_STATES)}>
-                            mutes {alertsCount(mutes[s.id]!)}
+                        (mutes[silence.id] ? (
+                          <a href={alertsLink(formatFilter(silence.matchers), ALL_STATES)}>
+                            mutes {alertsCount(mutes[silence.id]!)}
                           </a>
                         ) : (
                           <span class="warn">mutes nothing now</span>
                         ))}
                     </div>
-                    <Actions s={s} again={live.again} />
+                    <Actions silence={silence} reload={live.reload} />
                     <div class="summary">
-                      <Text text={s.comment} />
-                      {s.status.error && <span class="warn"> ({s.status.error})</span>}
+                      <LinkedText text={silence.comment} />
+                      {silence.status.error && <span class="warn"> ({silence.status.error})</span>}
                     </div>
                   </li>
                 )}
@@ -564,7 +629,7 @@ export function SilencesPage({ place, session }: { place: Place; session: Sessio
             </ul>
           ) : (
             <Empty>
-              No {state} silences{words || author || filter.matchers.length ? " that match" : ""}.
+              No {state} silences{search || author || filter.matchers.length ? " that match" : ""}.
             </Empty>
           );
         }}

@@ -3,9 +3,9 @@
  * An expression from a generatorURL is only evaluated here if this server has the data behind the
  * alert. That is the case if the URL points to this server, or if this server evaluates the same
  * rule and the rule is active, as on the other replicas of a cluster. */
-import { get1, useLive } from "../api";
-import { Graph, Outside } from "../parts";
-import { full, now } from "../time";
+import { getV1, useLive } from "../api";
+import { Graph, ExternalLink } from "../parts";
+import { HOUR_MS, formatIso, now } from "../time";
 import type { Alert, RuleGroup, Session } from "../types";
 
 const RULE_NAMES_MAX = 50;
@@ -21,7 +21,9 @@ const pointsHere = (alert: Alert) =>
 export function useIsLocal(alerts: Alert[], session: Session): IsLocal {
   const names = [
     ...new Set(
-      alerts.filter((a) => expressionOf(a) && !pointsHere(a)).map((a) => a.labels.alertname),
+      alerts
+        .filter((alert) => expressionOf(alert) && !pointsHere(alert))
+        .map((alert) => alert.labels.alertname),
     ),
   ].sort();
   const path =
@@ -29,7 +31,7 @@ export function useIsLocal(alerts: Alert[], session: Session): IsLocal {
     new URLSearchParams(names.slice(0, RULE_NAMES_MAX).map((name) => ["rule_name[]", name]));
   const live = useLive(
     session.metrics && names.length
-      ? (signal) => get1<{ groups: RuleGroup[] }>(path, signal)
+      ? (signal) => getV1<{ groups: RuleGroup[] }>(path, signal)
       : null,
     path,
     60_000,
@@ -49,26 +51,29 @@ export function useIsLocal(alerts: Alert[], session: Session): IsLocal {
 /* Draws the expression that all of `alerts` share. Draws nothing if they differ or the data is on another server. */
 export function AlertGraph({ alerts, isLocal }: { alerts: Alert[]; isLocal: IsLocal }) {
   const expression = alerts.length ? expressionOf(alerts[0]) : null;
-  if (!expression || !alerts.every((a) => expressionOf(a) === expression && isLocal(a)))
+  if (!expression || !alerts.every((alert) => expressionOf(alert) === expression && isLocal(alert)))
     return null;
   return (
-    <Graph expression={expression} fired={Math.min(...alerts.map((a) => Date.parse(a.startsAt)))} />
+    <Graph
+      expression={expression}
+      fired={Math.min(...alerts.map((alert) => Date.parse(alert.startsAt)))}
+    />
   );
 }
 
 /* Links to the alert's source. An expression opens as a graph around the time at which the alert started. */
 export function SourceLink({ alert, isLocal }: { alert: Alert; isLocal: IsLocal }) {
   if (!alert.generatorURL?.startsWith("http")) return null;
-  if (!expressionOf(alert)) return <Outside href={alert.generatorURL}>Source</Outside>;
+  if (!expressionOf(alert)) return <ExternalLink href={alert.generatorURL}>Source</ExternalLink>;
 
   const params = generatorParams(alert),
-    end = Date.parse(alert.startsAt) + 3600e3;
+    end = Date.parse(alert.startsAt) + HOUR_MS;
   params.set("g0.tab", "0");
   params.set("g0.range_input", "2h");
-  if (end < now()) params.set("g0.end_input", full(end).slice(0, 19).replace("T", " "));
+  if (end < now()) params.set("g0.end_input", formatIso(end).slice(0, 19).replace("T", " "));
   return isLocal(alert) ? (
     <a href={"query?" + params}>Graph</a>
   ) : (
-    <Outside href={`${alert.generatorURL.split("?")[0]}?${params}`}>Graph</Outside>
+    <ExternalLink href={`${alert.generatorURL.split("?")[0]}?${params}`}>Graph</ExternalLink>
   );
 }

@@ -1,10 +1,17 @@
 /* The Status and TSDB pages: cluster consistency, receiver health, runtime information and
  * cardinality. */
-import { get, get1, useLive } from "../api";
-import { equals, showFilter } from "../matchers";
-import { Loaded, Time, Words } from "../parts";
-import { span } from "../time";
-import type { AlertmanagerStatus, Cluster, Event, Matcher, Replica, Session } from "../types";
+import { get, getV1, useLive } from "../api";
+import { equals, formatFilter } from "../matchers";
+import { Loaded, Time, ServerText } from "../parts";
+import { formatDuration } from "../time";
+import type {
+  AlertmanagerStatus,
+  Cluster,
+  HistoryEvent,
+  Matcher,
+  Replica,
+  Session,
+} from "../types";
 import { Heartbeats } from "./heartbeats";
 
 export function StatusTabs({ session, current }: { session: Session; current: string }) {
@@ -39,26 +46,29 @@ export function StatusPage({ session }: { session: Session }) {
   );
 }
 
+function describeCluster(cluster: Cluster) {
+  if (cluster.status === "disabled")
+    return "Clustering is disabled: --cluster.listen-address is empty.";
+  if (cluster.consistent)
+    return `${cluster.replicas.length === 1 ? "One replica" : `${cluster.replicas.length} replicas in sync`}, ${cluster.status}.`;
+  return (
+    <span class="trouble">
+      Replicas with a problem:{" "}
+      {cluster.replicas.filter((replica) => replica.problems.length).length} of{" "}
+      {cluster.replicas.length}.
+    </span>
+  );
+}
+
 function Replicas() {
   const live = useLive((signal) => get<Cluster>("api/v2/tocsin/cluster", signal), "cluster");
   return (
     <section class="card">
       <h1>Cluster</h1>
       <Loaded live={live}>
-        {(c) => (
+        {(cluster) => (
           <>
-            <p>
-              {c.status === "disabled" ? (
-                "Clustering is disabled: --cluster.listen-address is empty."
-              ) : c.consistent ? (
-                `${c.replicas.length === 1 ? "One replica" : `${c.replicas.length} replicas in sync`}, ${c.status}.`
-              ) : (
-                <span class="trouble">
-                  Replicas with a problem: {c.replicas.filter((r) => r.problems.length).length} of{" "}
-                  {c.replicas.length}.
-                </span>
-              )}
-            </p>
+            <p>{describeCluster(cluster)}</p>
             <div class="scroll" tabIndex={0}>
               <table class="replicas">
                 <thead>
@@ -75,13 +85,13 @@ function Replicas() {
                   </tr>
                 </thead>
                 <tbody>
-                  {c.replicas.map((r) => (
-                    <ReplicaRow r={r} />
+                  {cluster.replicas.map((replica) => (
+                    <ReplicaRow replica={replica} />
                   ))}
                 </tbody>
               </table>
             </div>
-            {c.components.map(({ name, ok, at }) => (
+            {cluster.components.map(({ name, ok, at }) => (
               <p class={ok ? "dim" : "trouble"}>
                 {name} configuration {ok ? "loaded" : "rejected"} <Time at={at} />
               </p>
@@ -94,35 +104,41 @@ function Replicas() {
 }
 /* Returns a replica's display name. Without --cluster.peer-name, the name is 26 random
  * characters that change at every start, so the address is shown instead. */
-export const replicaName = (r: Replica) =>
-  /^[\dA-Z]{26}$/.test(r.name) ? r.address : r.name || "this replica";
+export const replicaName = (replica: Replica) =>
+  /^[\dA-Z]{26}$/.test(replica.name) ? replica.address : replica.name || "this replica";
 
-function ReplicaRow({ r }: { r: Replica }) {
-  const clock = (r.clockOffsetSeconds ?? 0) * 1000;
+function ReplicaRow({ replica }: { replica: Replica }) {
+  const offsetMs = (replica.clockOffsetSeconds ?? 0) * 1000;
   return (
     <tr>
       <td>
-        <span class={`health ${r.problems.length ? "down" : "up"}`} aria-hidden="true">
-          {r.problems.length ? "✖" : "●"}
+        <span class={`health ${replica.problems.length ? "down" : "up"}`} aria-hidden="true">
+          {replica.problems.length ? "✖" : "●"}
         </span>{" "}
-        <b>{replicaName(r)}</b>
-        {r.self && r.name && " (this replica)"}
-        {r.problems.length > 0 && <div class="trouble">{r.problems.join(", ")}</div>}
+        <b>{replicaName(replica)}</b>
+        {replica.self && replica.name && " (this replica)"}
+        {replica.problems.length > 0 && <div class="trouble">{replica.problems.join(", ")}</div>}
       </td>
-      <td>{replicaName(r) === r.address ? r.name : r.address}</td>
-      {r.version ? (
+      <td>{replicaName(replica) === replica.address ? replica.name : replica.address}</td>
+      {replica.version ? (
         <>
-          <td>{r.version}</td>
+          <td>{replica.version}</td>
           <td>
-            <code>{r.configuration?.slice(-6)}</code>
+            <code>{replica.configuration?.slice(-6)}</code>
           </td>
-          <td>{r.rules ?? "–"}</td>
-          <td>{r.silences}</td>
-          <td>{r.alerts}</td>
+          <td>{replica.rules ?? "–"}</td>
+          <td>{replica.silences}</td>
+          <td>{replica.alerts}</td>
           <td>
-            {Math.abs(clock) < 100 ? "±0" : `${clock > 0 ? "+" : "−"}${span(Math.abs(clock))}`}
+            {Math.abs(offsetMs) < 100
+              ? "±0"
+              : `${offsetMs > 0 ? "+" : "−"}${formatDuration(Math.abs(offsetMs))}`}
           </td>
-          <td>{r.self ? "now" : `${span((r.lastSeenAgeSeconds ?? 0) * 1000)} ago`}</td>
+          <td>
+            {replica.self
+              ? "now"
+              : `${formatDuration((replica.lastSeenAgeSeconds ?? 0) * 1000)} ago`}
+          </td>
         </>
       ) : (
         <td colSpan={7} class="dim">
@@ -137,16 +153,16 @@ function ReplicaRow({ r }: { r: Replica }) {
 function Receivers() {
   const live = useLive(
     (signal) =>
-      get<{ events: Event[] }>(
+      get<{ events: HistoryEvent[] }>(
         "api/v2/tocsin/events?kind=notification&latest=true&limit=1000",
         signal,
       ),
     "receivers",
     30_000,
   );
-  const last = new Map<string, Event>();
-  for (const e of live.data?.events ?? [])
-    if (e.receiver && !last.has(e.receiver)) last.set(e.receiver, e);
+  const last = new Map<string, HistoryEvent>();
+  for (const event of live.data?.events ?? [])
+    if (event.receiver && !last.has(event.receiver)) last.set(event.receiver, event);
   return (
     <section class="card">
       <h1>Receivers</h1>
@@ -157,11 +173,11 @@ function Receivers() {
           ) : (
             <ul class="plain">
               {[...last]
-                .sort(([, a], [, b]) => Number(a.ok) - Number(b.ok))
-                .map(([name, e]) => (
-                  <li class={e.ok ? "" : "trouble"}>
-                    <span aria-hidden="true">{e.ok ? "✓" : "✖"}</span> <b>{name}</b>{" "}
-                    <Time at={e.at} /> {e.error}
+                .sort(([, a], [, event]) => Number(a.ok) - Number(event.ok))
+                .map(([name, event]) => (
+                  <li class={event.ok ? "" : "trouble"}>
+                    <span aria-hidden="true">{event.ok ? "✓" : "✖"}</span> <b>{name}</b>{" "}
+                    <Time at={event.at} /> {event.error}
                   </li>
                 ))}
             </ul>
@@ -178,9 +194,10 @@ function Alerting() {
     <section class="card">
       <h1>This replica</h1>
       <Loaded live={live}>
-        {(s) => (
+        {(status) => (
           <p>
-            Up since <Time at={s.uptime} />, compatible with Alertmanager {s.versionInfo.version}.
+            Up since <Time at={status.uptime} />, compatible with Alertmanager{" "}
+            {status.versionInfo.version}.
           </p>
         )}
       </Loaded>
@@ -191,8 +208,8 @@ function Alerting() {
 function Server() {
   const live = useLive(
     async (signal) => ({
-      ...(await get1<Record<string, unknown>>("status/runtimeinfo", signal)).data,
-      ...(await get1<Record<string, unknown>>("status/buildinfo", signal)).data,
+      ...(await getV1<Record<string, unknown>>("status/runtimeinfo", signal)).data,
+      ...(await getV1<Record<string, unknown>>("status/buildinfo", signal)).data,
     }),
     "runtime",
   );
@@ -215,23 +232,21 @@ const FACTS = {
   storageRetention: "retention",
   corruptionCount: "WAL corruptions",
 };
+function renderFact(value: unknown) {
+  if (value === true) return "yes";
+  if (value === false) return <b class="trouble">no</b>;
+  return <ServerText text={String(value)} />;
+}
+
 const Facts = ({ of }: { of: Record<string, unknown> }) => (
   <table class="pairs">
     <tbody>
       {Object.entries(FACTS)
-        .filter(([k]) => (of[k] ?? "") !== "")
-        .map(([k, name]) => (
+        .filter(([field]) => (of[field] ?? "") !== "")
+        .map(([field, name]) => (
           <tr>
             <th scope="row">{name}</th>
-            <td>
-              {of[k] === true ? (
-                "yes"
-              ) : of[k] === false ? (
-                <b class="trouble">no</b>
-              ) : (
-                <Words text={String(of[k])} />
-              )}
-            </td>
+            <td>{renderFact(of[field])}</td>
           </tr>
         ))}
     </tbody>
@@ -255,42 +270,51 @@ interface Tsdb {
   memoryInBytesByLabelName: Stat[];
   seriesCountByLabelValuePair: Stat[];
 }
-const largest = (by: string, m: Matcher) =>
-  `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${showFilter([m])})))`)}&g0.tab=table`;
+const topSeriesLink = (by: string, matcher: Matcher) =>
+  `query?g0.expr=${encodeURIComponent(`sort_desc(topk(20, count by (${by}) (${formatFilter([matcher])})))`)}&g0.tab=table`;
 const seriesWithLabel = (label: string) =>
-  largest("__name__", { ...equals(label, ""), isEqual: false });
+  topSeriesLink("__name__", { ...equals(label, ""), isEqual: false });
 export function TsdbPage() {
-  const live = useLive((signal) => get1<Tsdb>("status/tsdb?limit=20", signal), "tsdb");
+  const live = useLive((signal) => getV1<Tsdb>("status/tsdb?limit=20", signal), "tsdb");
   return (
     <Loaded live={live}>
-      {({ data: d }) => (
+      {({ data: tsdb }) => (
         <>
           <p>
-            <b>{d.headStats.numSeries.toLocaleString()}</b> series,{" "}
-            {d.headStats.chunkCount.toLocaleString()} chunks,{" "}
-            {d.headStats.numLabelPairs.toLocaleString()} label pairs
-            {d.headStats.numSeries > 0 && (
+            <b>{tsdb.headStats.numSeries.toLocaleString()}</b> series,{" "}
+            {tsdb.headStats.chunkCount.toLocaleString()} chunks,{" "}
+            {tsdb.headStats.numLabelPairs.toLocaleString()} label pairs
+            {tsdb.headStats.numSeries > 0 && (
               <>
                 {" "}
-                since <Time at={d.headStats.minTime} />
+                since <Time at={tsdb.headStats.minTime} />
               </>
             )}
           </p>
           <Bars
             title="Series by metric"
-            stats={d.seriesCountByMetricName}
-            link={(n) => largest("job, instance", equals("__name__", n))}
+            stats={tsdb.seriesCountByMetricName}
+            link={(name) => topSeriesLink("job, instance", equals("__name__", name))}
           />
           <Bars
             title="Values by label"
-            stats={d.labelValueCountByLabelName}
+            stats={tsdb.labelValueCountByLabelName}
             link={seriesWithLabel}
           />
-          <Bars title="Bytes by label" stats={d.memoryInBytesByLabelName} link={seriesWithLabel} />
+          <Bars
+            title="Bytes by label"
+            stats={tsdb.memoryInBytesByLabelName}
+            link={seriesWithLabel}
+          />
           <Bars
             title="Series by label and value"
-            stats={d.seriesCountByLabelValuePair}
-            link={(n) => largest("__name__", equals(n.split("=")[0], n.slice(n.indexOf("=") + 1)))}
+            stats={tsdb.seriesCountByLabelValuePair}
+            link={(name) =>
+              topSeriesLink(
+                "__name__",
+                equals(name.split("=")[0], name.slice(name.indexOf("=") + 1)),
+              )
+            }
           />
         </>
       )}
@@ -306,20 +330,20 @@ function Bars({
   stats: Stat[];
   link: (name: string) => string;
 }) {
-  const most = stats[0]?.value || 1;
+  const maxValue = stats[0]?.value || 1;
   return (
     <section class="card">
       <h2>{title}</h2>
       <table class="bar-table">
         <tbody>
-          {stats.map((s) => (
+          {stats.map((stat) => (
             <tr>
               <th scope="row">
-                <a href={link(s.name)}>{s.name}</a>
+                <a href={link(stat.name)}>{stat.name}</a>
               </th>
-              <td>{s.value.toLocaleString()}</td>
+              <td>{stat.value.toLocaleString()}</td>
               <td class="bar">
-                <meter min={0} max={most} value={s.value} />
+                <meter min={0} max={maxValue} value={stat.value} />
               </td>
             </tr>
           ))}

@@ -1,9 +1,9 @@
 /* The Targets, Service discovery and Alertmanagers pages. Unhealthy targets are listed first,
  * each with its scrape error. */
 import { useState } from "preact/hooks";
-import { get1, useLive } from "../api";
-import { Empty, LabelList, Loaded, Outside, Paged, Search, Time } from "../parts";
-import { type Place, go, withParams } from "../router";
+import { getV1, useLive } from "../api";
+import { Empty, LabelList, Loaded, ExternalLink, Paged, Search, Time } from "../parts";
+import { type Place, navigate, withParams } from "../router";
 import type { Labels, RelabelStep, Target, Targets } from "../types";
 
 const SHAPE = { down: "✖", up: "●", unknown: "?" };
@@ -11,22 +11,22 @@ const SHAPE = { down: "✖", up: "●", unknown: "?" };
 /* Summarizes the errors that several targets share. Errors are grouped by their last part, which
  * is the cause; the earlier parts identify the target. */
 function SharedErrors({ targets, place }: { targets: Target[]; place: Place }) {
-  const shared = new Map<string, { pool: string; search: string; n: number }>();
-  for (const t of targets.filter((x) => x.lastError)) {
-    const search = t.lastError.split(": ").pop()!,
-      key = `${t.scrapePool}: ${search}`;
-    shared.set(key, { pool: t.scrapePool, search, n: (shared.get(key)?.n ?? 0) + 1 });
+  const shared = new Map<string, { pool: string; search: string; count: number }>();
+  for (const target of targets.filter((x) => x.lastError)) {
+    const search = target.lastError.split(": ").pop()!,
+      key = `${target.scrapePool}: ${search}`;
+    shared.set(key, { pool: target.scrapePool, search, count: (shared.get(key)?.count ?? 0) + 1 });
   }
-  const most = [...shared.values()]
-    .filter((s) => s.n > 2)
-    .sort((a, b) => b.n - a.n)
+  const mostCommon = [...shared.values()]
+    .filter((s) => s.count > 2)
+    .sort((a, b) => b.count - a.count)
     .slice(0, 5);
   return (
     <>
-      {most.map(({ pool, search, n }) => (
+      {mostCommon.map(({ pool, search, count }) => (
         <p>
           <a class="trouble" href={withParams(place, { pool, search })}>
-            {search}: {n} of pool {pool}
+            {search}: {count} of pool {pool}
           </a>
         </p>
       ))}
@@ -37,43 +37,49 @@ function SharedErrors({ targets, place }: { targets: Target[]; place: Place }) {
 export function TargetsPage({ place }: { place: Place }) {
   const pool = place.params.get("pool") ?? place.params.get("scrapePool") ?? "";
   const health = place.params.getAll("health");
-  const words = (place.params.get("search") ?? "").toLowerCase();
+  const search = (place.params.get("search") ?? "").toLowerCase();
   const pools = useLive(
-    (signal) => get1<{ scrapePools: string[] }>("scrape_pools", signal),
+    (signal) => getV1<{ scrapePools: string[] }>("scrape_pools", signal),
     "pools",
     60_000,
   );
   const query = new URLSearchParams({ state: "active", ...(pool ? { scrapePool: pool } : {}) });
-  const live = useLive((signal) => get1<Targets>("targets?" + query, signal), "targets?" + query);
-  const has = (t: Target) =>
-    (!health.length || health.includes(t.health)) &&
-    (!words ||
-      `${t.scrapeUrl} ${t.lastError} ${Object.values(t.labels).join(" ")}`
+  const live = useLive((signal) => getV1<Targets>("targets?" + query, signal), "targets?" + query);
+  const matchesFilter = (target: Target) =>
+    (!health.length || health.includes(target.health)) &&
+    (!search ||
+      `${target.scrapeUrl} ${target.lastError} ${Object.values(target.labels).join(" ")}`
         .toLowerCase()
-        .includes(words));
+        .includes(search));
   const order = { down: 0, unknown: 1, up: 2 };
   return (
     <>
       <div class="tools">
-        {(["down", "up", "unknown"] as const).map((h) => (
+        {(["down", "up", "unknown"] as const).map((state) => (
           <button
-            aria-pressed={health.includes(h)}
+            aria-pressed={health.includes(state)}
             onClick={() =>
-              go(
+              navigate(
                 withParams(place, {
-                  health: health.includes(h) ? health.filter((x) => x !== h) : [...health, h],
+                  health: health.includes(state)
+                    ? health.filter((x) => x !== state)
+                    : [...health, state],
                 }),
               )
             }
           >
-            <span aria-hidden="true">{SHAPE[h]}</span>{" "}
-            {live.data?.data.activeTargets.filter((t) => t.health === h).length ?? "–"} {h}
+            <span aria-hidden="true">{SHAPE[state]}</span>{" "}
+            {live.data?.data.activeTargets.filter((target) => target.health === state).length ??
+              "–"}{" "}
+            {state}
           </button>
         ))}
         <select
           aria-label="Pool"
           value={pool}
-          onChange={(e) => go(withParams(place, { pool: e.currentTarget.value, scrapePool: null }))}
+          onChange={(e) =>
+            navigate(withParams(place, { pool: e.currentTarget.value, scrapePool: null }))
+          }
         >
           <option value="">all pools</option>
           {pools.data?.data.scrapePools.map((p) => (
@@ -86,38 +92,39 @@ export function TargetsPage({ place }: { place: Place }) {
       <SharedErrors targets={live.data?.data.activeTargets ?? []} place={place} />
       <Loaded live={live}>
         {({ data }) => {
-          const some = data.activeTargets
-            .filter(has)
+          const listed = data.activeTargets
+            .filter(matchesFilter)
             .sort(
               (a, b) =>
                 order[a.health] - order[b.health] ||
                 a.scrapePool.localeCompare(b.scrapePool) ||
                 a.scrapeUrl.localeCompare(b.scrapeUrl),
             );
-          return some.length ? (
+          return listed.length ? (
             <ul class="rows">
-              <Paged items={some}>
-                {(t) => (
-                  <li class="row" key={t.scrapePool + t.scrapeUrl}>
+              <Paged items={listed}>
+                {(target) => (
+                  <li class="row" key={target.scrapePool + target.scrapeUrl}>
                     <div class="head">
-                      <span class={`health ${t.health}`}>
-                        <span aria-hidden="true">{SHAPE[t.health]}</span> {t.health}
+                      <span class={`health ${target.health}`}>
+                        <span aria-hidden="true">{SHAPE[target.health]}</span> {target.health}
                       </span>
-                      <b>{t.scrapePool}</b>
-                      <Outside href={t.scrapeUrl}>{t.scrapeUrl}</Outside>
+                      <b>{target.scrapePool}</b>
+                      <ExternalLink href={target.scrapeUrl}>{target.scrapeUrl}</ExternalLink>
                       <span class="dim">
-                        {t.health === "unknown" ? (
+                        {target.health === "unknown" ? (
                           "not scraped yet"
                         ) : (
                           <>
-                            <Time at={t.lastScrape} ago />, took{" "}
-                            {(t.lastScrapeDuration * 1000).toFixed(1)} ms, every {t.scrapeInterval}
+                            <Time at={target.lastScrape} ago />, took{" "}
+                            {(target.lastScrapeDuration * 1000).toFixed(1)} ms, every{" "}
+                            {target.scrapeInterval}
                           </>
                         )}
                       </span>
                     </div>
-                    {t.lastError && <div class="trouble">{t.lastError}</div>}
-                    <LabelList labels={t.labels} />
+                    {target.lastError && <div class="trouble">{target.lastError}</div>}
+                    <LabelList labels={target.labels} />
                   </li>
                 )}
               </Paged>
@@ -135,11 +142,17 @@ export function TargetsPage({ place }: { place: Place }) {
   );
 }
 
+function StepEffect({ keep, changed }: { keep: boolean; changed: Labels }) {
+  if (!keep) return <b class="trouble">dropped here</b>;
+  if (Object.keys(changed).length) return <LabelList labels={changed} />;
+  return <span class="dim">no change</span>;
+}
+
 /* Shows the effect of each relabeling rule, up to the one that dropped the target. */
-function Steps({ pool, labels }: { pool: string; labels: Labels }) {
+function RelabelSteps({ pool, labels }: { pool: string; labels: Labels }) {
   const query = new URLSearchParams({ scrapePool: pool, labels: JSON.stringify(labels) });
   const live = useLive(
-    (signal) => get1<{ steps: RelabelStep[] }>("targets/relabel_steps?" + query, signal),
+    (signal) => getV1<{ steps: RelabelStep[] }>("targets/relabel_steps?" + query, signal),
     "steps?" + query,
     0,
   );
@@ -152,7 +165,7 @@ function Steps({ pool, labels }: { pool: string; labels: Labels }) {
             {steps.slice(0, end < 0 ? undefined : end + 1).map(({ rule, output, keep }, i) => {
               const before = i ? steps[i - 1].output : labels;
               const changed = Object.fromEntries(
-                Object.entries(output).filter(([n, v]) => before[n] !== v),
+                Object.entries(output).filter(([name, value]) => before[name] !== value),
               );
               return (
                 <li>
@@ -161,13 +174,7 @@ function Steps({ pool, labels }: { pool: string; labels: Labels }) {
                     {rule.source_labels && ` ${rule.source_labels.join(", ")} =~ ${rule.regex}`}
                     {rule.target_label && ` → ${rule.target_label}=${rule.replacement}`}
                   </code>{" "}
-                  {!keep ? (
-                    <b class="trouble">dropped here</b>
-                  ) : Object.keys(changed).length ? (
-                    <LabelList labels={changed} />
-                  ) : (
-                    <span class="dim">no change</span>
-                  )}
+                  <StepEffect keep={keep} changed={changed} />
                 </li>
               );
             })}
@@ -178,30 +185,30 @@ function Steps({ pool, labels }: { pool: string; labels: Labels }) {
   );
 }
 
-function Discovered({
-  t,
+function DiscoveredTarget({
+  target,
 }: {
-  t: { scrapePool?: string; discoveredLabels: Labels; labels: Labels | null };
+  target: { scrapePool?: string; discoveredLabels: Labels; labels: Labels | null };
 }) {
-  const [open, toggle] = useState(false);
+  const [open, setOpen] = useState(false);
   return (
     <li class="row">
-      <details onToggle={(e) => toggle(e.currentTarget.open)}>
+      <details onToggle={(e) => setOpen(e.currentTarget.open)}>
         <summary>
-          {t.labels ? (
+          {target.labels ? (
             <span class="health up">● kept</span>
           ) : (
             <span class="health unknown">◌ dropped</span>
           )}{" "}
-          <b>{t.scrapePool}</b> {t.discoveredLabels.__address__}
+          <b>{target.scrapePool}</b> {target.discoveredLabels.__address__}
         </summary>
-        <LabelList labels={t.discoveredLabels} />
-        {t.labels && (
+        <LabelList labels={target.discoveredLabels} />
+        {target.labels && (
           <p>
-            → <LabelList labels={t.labels} />
+            → <LabelList labels={target.labels} />
           </p>
         )}
-        {open && <Steps pool={t.scrapePool ?? ""} labels={t.discoveredLabels} />}
+        {open && <RelabelSteps pool={target.scrapePool ?? ""} labels={target.discoveredLabels} />}
       </details>
     </li>
   );
@@ -209,13 +216,16 @@ function Discovered({
 
 export function DiscoveryPage({ place }: { place: Place }) {
   const pool = place.params.get("pool") ?? "";
-  const words = (place.params.get("search") ?? "").toLowerCase(),
+  const search = (place.params.get("search") ?? "").toLowerCase(),
     states = place.params.getAll("state");
-  const has = (t: { discoveredLabels: Labels; labels: Labels | null }) =>
-    (!states.length || states.includes(t.labels ? "active" : "dropped")) &&
-    JSON.stringify([t.discoveredLabels, t.labels]).toLowerCase().includes(words);
+  const matchesFilter = (target: { discoveredLabels: Labels; labels: Labels | null }) =>
+    (!states.length || states.includes(target.labels ? "active" : "dropped")) &&
+    JSON.stringify([target.discoveredLabels, target.labels]).toLowerCase().includes(search);
   const query = new URLSearchParams(pool ? { scrapePool: pool } : {});
-  const live = useLive((signal) => get1<Targets>("targets?" + query, signal), "discovery?" + query);
+  const live = useLive(
+    (signal) => getV1<Targets>("targets?" + query, signal),
+    "discovery?" + query,
+  );
   return (
     <Loaded live={live}>
       {({ data }) => (
@@ -229,11 +239,14 @@ export function DiscoveryPage({ place }: { place: Place }) {
           <ul class="rows">
             <Paged
               items={[
-                ...data.droppedTargets.map((t) => ({ ...t, labels: null as Labels | null })),
+                ...data.droppedTargets.map((target) => ({
+                  ...target,
+                  labels: null as Labels | null,
+                })),
                 ...data.activeTargets,
-              ].filter(has)}
+              ].filter(matchesFilter)}
             >
-              {(t) => <Discovered t={t} />}
+              {(target) => <DiscoveredTarget target={target} />}
             </Paged>
           </ul>
         </>
@@ -245,7 +258,7 @@ export function DiscoveryPage({ place }: { place: Place }) {
 export function AlertmanagersPage() {
   const live = useLive(
     (signal) =>
-      get1<Record<"activeAlertmanagers" | "droppedAlertmanagers", { url: string }[]>>(
+      getV1<Record<"activeAlertmanagers" | "droppedAlertmanagers", { url: string }[]>>(
         "alertmanagers",
         signal,
       ),

@@ -1,9 +1,9 @@
 /* The Why page. It shows the server's step-by-step explanation of why an alert did or did not
  * cause a notification. */
-import { useOwn } from "../api";
-import { filterOf, filterParams, showFilter } from "../matchers";
-import { Empty, LabelList, Loaded, Words } from "../parts";
-import { type Place, go, labelsLink, withParams } from "../router";
+import { useTocsinApi } from "../api";
+import { filterOf, filterParams, formatFilter } from "../matchers";
+import { Empty, LabelList, Loaded, ServerText } from "../parts";
+import { type Place, navigate, labelsLink, withParams } from "../router";
 import type { Labels, Matcher } from "../types";
 import { FilterBox } from "./alerts";
 
@@ -24,6 +24,11 @@ export interface Why {
 const plainRoute = (text: string) =>
   text.replace(/^{}\//, "").replace(/^{} /, "the default ").replace(" -> ", " → ");
 
+function shapeOf({ ok }: Step): string {
+  if (ok === null) return "·";
+  return ok ? "✓" : "✖";
+}
+
 export function WhyPage({ place }: { place: Place }) {
   const filter = filterOf(place.query);
   return (
@@ -32,10 +37,10 @@ export function WhyPage({ place }: { place: Place }) {
       <FilterBox
         matchers={filter.matchers}
         rest={filter.rest}
-        set={(ms) => go(withParams(place, { filter: showFilter(ms) }))}
+        setMatchers={(matchers) => navigate(withParams(place, { filter: formatFilter(matchers) }))}
       />
       {filter.matchers.length ? (
-        <Accounts matchers={filter.matchers} />
+        <Explanations matchers={filter.matchers} />
       ) : (
         <Empty>Enter an alert's labels. The alert does not have to exist.</Empty>
       )}
@@ -43,34 +48,45 @@ export function WhyPage({ place }: { place: Place }) {
   );
 }
 
-export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: string }) {
+export function Explanations({
+  matchers,
+  fingerprintParam,
+}: {
+  matchers: Matcher[];
+  fingerprintParam?: string;
+}) {
   return (
-    <Loaded live={useOwn<Why[]>("why?" + filterParams(matchers) + (which ? "&" + which : ""))}>
+    <Loaded
+      live={useTocsinApi<Why[]>(
+        "why?" + filterParams(matchers) + (fingerprintParam ? "&" + fingerprintParam : ""),
+      )}
+    >
       {(all) =>
-        all.map((w) => (
+        all.map((explanation) => (
           <article class="card">
             <h2>
-              <Words text={w.summary} />
+              <ServerText text={explanation.summary} />
             </h2>
-            <LabelList labels={w.labels} />
+            <LabelList labels={explanation.labels} />
             <ol class="steps">
-              {w.steps.map((s) => (
-                <li class={s.ok === false ? "stop" : ""}>
-                  <span aria-hidden="true">{s.ok === false ? "✖" : s.ok ? "✓" : "·"}</span>{" "}
-                  <b>{s.step}</b>{" "}
+              {explanation.steps.map((step) => (
+                <li class={step.ok === false ? "stop" : ""}>
+                  <span aria-hidden="true">{shapeOf(step)}</span> <b>{step.step}</b>{" "}
                   <span>
-                    <Words text={s.step === "route" ? plainRoute(s.text) : s.text} />
-                    {s.route !== undefined && (
+                    <ServerText text={step.step === "route" ? plainRoute(step.text) : step.text} />
+                    {step.route !== undefined && (
                       <>
                         {" "}
-                        · <a href={"config?route=" + s.route}>in the configuration</a>
+                        · <a href={"config?route=" + step.route}>in the configuration</a>
                       </>
                     )}
-                    {s.step === "rule" && (
+                    {step.step === "rule" && (
                       <>
                         {" "}
                         ·{" "}
-                        <a href={"rules?search=" + encodeURIComponent(w.labels.alertname)}>
+                        <a
+                          href={"rules?search=" + encodeURIComponent(explanation.labels.alertname)}
+                        >
                           show rule
                         </a>
                       </>
@@ -80,8 +96,8 @@ export function Accounts({ matchers, which }: { matchers: Matcher[]; which?: str
               ))}
             </ol>
             <p>
-              <a href={labelsLink("history", w.labels)}>Alert history</a> ·{" "}
-              <a href={labelsLink("routes", w.labels)}>Routing tree</a>
+              <a href={labelsLink("history", explanation.labels)}>Alert history</a> ·{" "}
+              <a href={labelsLink("routes", explanation.labels)}>Routing tree</a>
             </p>
           </article>
         ))
