@@ -18,11 +18,11 @@
 
 /* ---- loading ---- */
 
-static void log_notices(const struct notices *ns, struct str file)
+static void log_notices(const struct notices *notices, struct str file)
 {
-    for (size_t i = 0; i < ns->n; i++) {
+    for (size_t i = 0; i < notices->n; i++) {
         struct buf line = { 0 };
-        notice_write(&line, &ns->v[i]);
+        notice_write(&line, &notices->v[i]);
         log_warn("configuration", LOG_STR("file", file), LOG_STR("notice", buf_view(&line)));
         buf_deinit(&line);
     }
@@ -37,9 +37,9 @@ static void warn_of_finding(void *arg, const struct config_finding *finding)
 }
 
 /* Returns one input for each configuration file, in the arena and without notices. */
-static struct config_input *read_inputs(const struct app *a, struct fs *fs, struct arena *arena)
+static struct config_input *read_inputs(const struct app *app, struct fs *fs, struct arena *arena)
 {
-    const struct str_list *files = &a->o->config_files;
+    const struct str_list *files = &app->options.config_files;
     struct config_input *inputs = arena_alloc_array(arena, files->n, sizeof *inputs);
     for (size_t i = 0; i < files->n; i++) {
         struct buf text = { 0 };
@@ -52,28 +52,30 @@ static struct config_input *read_inputs(const struct app *a, struct fs *fs, stru
     return inputs;
 }
 
-void app_find_components(struct app *a)
+void app_find_components(struct app *app)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    const struct config_options options = { .tsdb_path_given = a->o->tsdb_path_given };
-    const struct config_input *inputs = read_inputs(a, file_snapshot_fs(a->files), &arena);
-    a->components = config_find_components(inputs, a->o->config_files.n, &options);
-    a->has_alerts = a->components & CONFIG_ALERTMANAGER;
-    a->has_prometheus = a->components & CONFIG_PROMETHEUS;
+    const struct config_options options = { .tsdb_path_given = app->options.tsdb.path_given };
+    const struct config_input *inputs = read_inputs(app, file_snapshot_fs(app->files), &arena);
+    app->components = config_find_components(inputs, app->options.config_files.n, &options);
+    app->has_alerts = app->components & CONFIG_ALERTMANAGER;
+    app->has_prometheus = app->components & CONFIG_PROMETHEUS;
     arena_deinit(&arena);
 }
 
-enum config_scope app_own_component(const struct app *a)
+enum config_scope app_own_component(const struct app *app)
 {
-    return a->has_alerts ? CONFIG_ALERTMANAGER : CONFIG_PROMETHEUS;
+    return app->has_alerts ? CONFIG_ALERTMANAGER : CONFIG_PROMETHEUS;
 }
 
-static bool check_same_components(const struct app *a, const struct config *c, struct err *err)
+/* Rejects a configuration that would start or stop a component, which needs a restart. */
+static bool check_same_components(const struct app *app, const struct config *config,
+                                  struct err *err)
 {
-    const enum config_scope wanted = (c->has_alertmanager ? CONFIG_ALERTMANAGER : 0) |
-                                     (c->prometheus.present ? CONFIG_PROMETHEUS : 0);
-    const enum config_scope changed = (wanted ^ a->components) & ~c->excluded;
+    const enum config_scope wanted = (config->has_alertmanager ? CONFIG_ALERTMANAGER : 0) |
+                                     (config->prometheus.present ? CONFIG_PROMETHEUS : 0);
+    const enum config_scope changed = (wanted ^ app->components) & ~config->excluded;
     if (!changed)
         return true;
 
@@ -90,13 +92,14 @@ enum load_mode {
     LOAD_SHALLOW, /* Like LOAD_QUIET, but the files that the configuration names are not read. */
 };
 
-static bool load(const struct app *a, struct fs *fs, enum config_scope component,
+/* Reads and checks the sections of one component. */
+static bool load(const struct app *app, struct fs *fs, enum config_scope component,
                  enum load_mode mode, struct config **out, struct err *err)
 {
-    const size_t count = a->o->config_files.n;
+    const size_t count = app->options.config_files.n;
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct config_input *inputs = read_inputs(a, fs, &arena);
+    struct config_input *inputs = read_inputs(app, fs, &arena);
     for (size_t i = 0; i < count; i++) {
         inputs[i].notices = ARENA_NEW(&arena, struct notices);
         notices_init(inputs[i].notices);
@@ -104,28 +107,29 @@ static bool load(const struct app *a, struct fs *fs, enum config_scope component
 
     struct buf errors = { 0 };
     const struct config_options options = {
-        .matcher_mode = features_matcher_mode(&a->process.features),
+        .matcher_mode = features_matcher_mode(&app->process.features),
         .fs = mode == LOAD_SHALLOW ? NULL : fs,
         .local_zone = zones_get(STR("Local")),
-        .start_zeros = feature_on(&a->process.features, FEATURE_START_ZEROS),
-        .extra_scrape_metrics = feature_on(&a->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
-        .tsdb_path_given = a->o->tsdb_path_given || a->components == CONFIG_PROMETHEUS,
-        .excluded = a->components == CONFIG_BOTH ? CONFIG_BOTH ^ component : CONFIG_NEITHER,
+        .start_zeros = feature_on(&app->process.features, FEATURE_START_ZEROS),
+        .extra_scrape_metrics = feature_on(&app->process.features, FEATURE_EXTRA_SCRAPE_METRICS),
+        .tsdb_path_given = app->options.tsdb.path_given || app->components == CONFIG_PROMETHEUS,
+        .excluded = app->components == CONFIG_BOTH ? CONFIG_BOTH ^ component : CONFIG_NEITHER,
         .errors = &errors,
-        .lints_on_failure = a->o->config_check,
+        .lints_on_failure = app->options.config_check,
         .environment = env_get
     };
-    struct config *c = NULL;
-    const bool ok = config_load_files(inputs, count, &options, &c, err) &&
-                    check_same_components(a, c, err) &&
-                    (!a->o->agent || prometheus_config_check_agent(&c->prometheus, err)) &&
-                    (!a->o->sandbox || !options.fs || server_sandbox_check(c, fs, err));
+    struct config *config = NULL;
+    const bool ok =
+        config_load_files(inputs, count, &options, &config, err) &&
+        check_same_components(app, config, err) &&
+        (!app->options.agent.enabled || prometheus_config_check_agent(&config->prometheus, err)) &&
+        (!app->options.sandbox || !options.fs || server_sandbox_check(config, fs, err));
     if (ok)
-        *out = c;
+        *out = config;
     else
-        config_release(c);
+        config_release(config);
 
-    if (!ok && a->o->config_check)
+    if (!ok && app->options.config_check)
         check_print_load_errors(errors.n ? buf_view(&errors) : err_text(err), err);
     buf_deinit(&errors);
     for (size_t i = 0; i < count; i++) {
@@ -137,105 +141,107 @@ static bool load(const struct app *a, struct fs *fs, enum config_scope component
     return ok;
 }
 
-bool app_load_quietly(const struct app *a, struct fs *fs, enum config_scope component,
-                      struct config **c, struct err *err)
+bool app_load_quietly(const struct app *app, struct fs *fs, enum config_scope component,
+                      struct config **config, struct err *err)
 {
-    return load(a, fs, component, LOAD_QUIET, c, err);
+    return load(app, fs, component, LOAD_QUIET, config, err);
 }
 
-bool app_load(const struct app *a, struct fs *fs, enum config_scope component, struct config **c,
-              struct err *err)
+bool app_load(const struct app *app, struct fs *fs, enum config_scope component,
+              struct config **config, struct err *err)
 {
-    if (!load(a, fs, component, LOAD_LOGGED, c, err))
+    if (!load(app, fs, component, LOAD_LOGGED, config, err))
         return false;
 
-    if (a->o->sandbox)
-        server_broker_reload(*c);
-    if (!a->o->config_check) /* The check reports the findings as errors. */
-        config_lint(*c, fs_posix(), warn_of_finding, NULL);
+    if (app->options.sandbox)
+        server_broker_reload(*config);
+    if (!app->options.config_check) /* The check reports the findings as errors. */
+        config_lint(*config, fs_posix(), warn_of_finding, NULL);
     return true;
 }
 
 /* ---- reloads in the main process ---- */
 
-bool app_load_for_reload(void *arg, struct config **c, struct err *err)
+bool app_load_for_reload(void *arg, struct config **config, struct err *err)
 {
-    struct app *a = arg;
-    auto_reload_reading(a->auto_reload);
-    if (app_load(a, file_snapshot_fs(a->files), app_own_component(a), c, err)) {
-        auto_reload_watch(a->auto_reload, *c);
+    struct app *app = arg;
+    auto_reload_reading(app->auto_reload);
+    if (app_load(app, file_snapshot_fs(app->files), app_own_component(app), config, err)) {
+        auto_reload_watch(app->auto_reload, *config);
         return true;
     }
 
-    if (!a->has_alerts)
+    if (!app->has_alerts)
         err_wrap(err, "couldn't load configuration (--config.file=%s)",
-                 bind_quote(a->config_names).text);
+                 bind_quote(app->config_names).text);
     return false;
 }
 
-/* Passes the files to the metrics process. That process may be unable to respond for a long time, so
- * its sections also get the checks here that cannot block. */
-static void configure_metrics(struct app *a, struct file_snapshot *files)
+/* Passes the files to the metrics process. That process may be unable to respond for a long time,
+ * so its sections also get the checks here that cannot block. */
+static void configure_metrics(struct app *app, struct file_snapshot *files)
 {
-    struct config *c = NULL;
+    struct config *config = NULL;
     struct err err = { 0 };
-    const bool ok = load(a, file_snapshot_fs(files), CONFIG_PROMETHEUS, LOAD_SHALLOW, &c, &err);
+    const bool ok =
+        load(app, file_snapshot_fs(files), CONFIG_PROMETHEUS, LOAD_SHALLOW, &config, &err);
     if (ok)
-        auto_reload_watch(a->auto_reload, c);
-    config_release(c);
-    supervisor_configure(a->supervisor, files, ok ? NULL : &err);
+        auto_reload_watch(app->auto_reload, config);
+    config_release(config);
+    supervisor_configure(app->supervisor, files, ok ? NULL : &err);
 }
 
 static void reload_ended(void *arg, bool ok, wall_ms at)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     (void)at;
-    load_status_set(a->process.load_status, app_own_component(a), clock_wall_ms(),
-                    ok ? NULL : reload_error(a->process.reload));
+    load_status_set(app->process.load_status, app_own_component(app), clock_wall_ms(),
+                    ok ? NULL : reload_error(app->process.reload));
 
-    if (a->supervisor && ok)
-        supervisor_set_alerting_files(a->supervisor, a->files);
-    if (a->supervisor)
-        configure_metrics(a, a->files);
-    file_snapshot_decode(a->files, STR_EMPTY);
+    if (app->supervisor && ok)
+        supervisor_set_alerting_files(app->supervisor, app->files);
+    if (app->supervisor)
+        configure_metrics(app, app->files);
+    file_snapshot_decode(app->files, STR_EMPTY);
 }
 
 /* Repeats a failed load. Alerting is left alone if only the metrics process has failed. */
 static void retry_load(void *arg)
 {
-    struct app *a = arg;
-    if (load_status_failing(a->process.load_status) & app_own_component(a)) {
-        reload_request(a->process.reload, NULL);
+    struct app *app = arg;
+    if (load_status_failing(app->process.load_status) & app_own_component(app)) {
+        reload_request(app->process.reload, NULL);
         return;
     }
 
     struct file_snapshot *files = file_snapshot_new(fs_posix());
-    configure_metrics(a, files);
+    configure_metrics(app, files);
     file_snapshot_free(files);
 }
 
 static void report_to_cluster(void *arg, enum config_scope failing)
 {
-    struct app *a = arg;
-    if (a->alerts)
-        alertmanager_report_reload(a->alerts, failing);
+    struct app *app = arg;
+    if (app->alerts)
+        alertmanager_report_reload(app->alerts, failing);
 }
 
 bool app_start_reloads(void *arg, struct err *err)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     (void)err;
-    a->process.load_status = load_status_new(a->process.registry, report_to_cluster, a);
-    a->api.load_status = a->process.load_status;
-    reload_add(a->process.reload, &(struct reload_participant){ .arg = a, .ended = reload_ended });
-    if (a->o->config_auto_reload || feature_on(&a->process.features, FEATURE_AUTO_RELOAD))
-        a->auto_reload = auto_reload_new(&a->process, a->first, retry_load, a);
+    app->process.load_status = load_status_new(app->process.registry, report_to_cluster, app);
+    app->api.load_status = app->process.load_status;
+    reload_add(app->process.reload,
+               &(struct reload_participant){ .arg = app, .ended = reload_ended });
+    if (app->options.config_auto_reload || feature_on(&app->process.features, FEATURE_AUTO_RELOAD))
+        app->auto_reload = auto_reload_new(&app->process, app->first_config, retry_load, app);
     return true;
 }
 
 void app_free_reloads(void *arg)
 {
-    struct app *a = arg;
-    auto_reload_free(a->auto_reload);
-    load_status_free(a->process.load_status);
+    struct app *app = arg;
+    auto_reload_free(app->auto_reload);
+    load_status_free(app->process.load_status);
 }

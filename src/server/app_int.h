@@ -21,7 +21,6 @@ struct app_stats {
 
 struct app {
     struct options options;  /* The command line, with the data directories chosen at startup. */
-    const struct options *o; /* Points to `options`. */
     struct str config_names; /* The configuration files, separated by commas, for messages. */
     struct process process;
     struct runtime *runtime;
@@ -31,17 +30,21 @@ struct app {
     uint64_t memory_limit_bytes;
     struct memory_budget memory;
 
-    const struct config *first;      /* The first configuration. It is valid only during startup. */
+    const struct config
+        *first_config;               /* The first configuration. It is valid only during startup. */
     struct file_snapshot *files;     /* The files of the load that is in progress. */
     struct auto_reload *auto_reload; /* NULL unless automatic reloading is enabled. */
     enum config_scope components;    /* The components of the whole server. */
     bool has_alerts, has_prometheus; /* The components that this process or its child runs. */
 
-    struct web_access *access;
-    struct http_server *server;
-    size_t listeners_count;
-    size_t bodies_bytes_max;  /* The limit for request and response bodies, or 0 for the default. */
-    size_t buffers_bytes_max; /* The limit for the buffers of HTTP connections, or 0 for none. */
+    struct {
+        struct web_access *access;
+        struct http_server *server;
+        size_t listeners_count;
+        size_t bodies_bytes_max;  /* The limit for request and response bodies; 0: the default. */
+        size_t buffers_bytes_max; /* The limit for the buffers of connections; 0: none. */
+        bool routes_open;
+    } http;
     struct api api;
     struct web web;
     struct storage_opening replay;
@@ -52,61 +55,62 @@ struct app {
     struct supervisor *supervisor; /* Only in the main process in combined mode. */
     struct self_monitor *monitor;  /* NULL if built-in alerts are disabled. */
 
-    /* Only in the metrics process. The sockets are indexed by enum child_socket. */
-    struct parent_link *link;
-    const int *parent_fds;
-    struct config *chosen; /* The first configuration, until it is applied. */
-    struct loop_timer conditions_timer;
+    /* Used only in the metrics process. */
+    struct {
+        struct parent_link *link;
+        const int *parent_fds; /* Indexed by enum child_socket. */
+        struct config *chosen; /* The first configuration, until it is applied. */
+        struct loop_timer conditions_timer;
+    } child;
 
-    bool routes_open;
     atomic_bool ready;
 };
 
-static inline bool app_is_combined(const struct app *a)
+static inline bool app_is_combined(const struct app *app)
 {
-    return a->has_alerts && a->has_prometheus;
+    return app->has_alerts && app->has_prometheus;
 }
 
 /* ---- app_config.c ---- */
 
-/* Reads the configuration files into a->files, and decides which components run. */
-void app_find_components(struct app *a);
+/* Reads the configuration files into app->files, and decides which components run. */
+void app_find_components(struct app *app);
 
 /* Loads the sections of a component from fs and logs nothing. If the server has only one component,
  * all sections are loaded. It fails if the files would add or remove a component.
- * The caller releases *c. May be called on any thread. */
-MUST_CHECK bool app_load_quietly(const struct app *a, struct fs *fs, enum config_scope component,
-                                 struct config **c, struct err *err);
+ * The caller releases *config. May be called on any thread. */
+MUST_CHECK bool app_load_quietly(const struct app *app, struct fs *fs, enum config_scope component,
+                                 struct config **config, struct err *err);
 
 /* Like app_load_quietly(), but logs warnings and announces log files to the broker.
  * It must be called on the main thread. */
-MUST_CHECK bool app_load(const struct app *a, struct fs *fs, enum config_scope component,
-                         struct config **c, struct err *err);
+MUST_CHECK bool app_load(const struct app *app, struct fs *fs, enum config_scope component,
+                         struct config **config, struct err *err);
 
 /* Returns the component that the main process runs. */
-enum config_scope app_own_component(const struct app *a);
+enum config_scope app_own_component(const struct app *app);
 
 /* Callbacks of the main process for reload_options.load, and for the component that records the
  * results of reloads, passes them to the metrics process and watches the files.
  * The argument is the struct app. */
-bool app_load_for_reload(void *arg, struct config **c, struct err *err);
+bool app_load_for_reload(void *arg, struct config **config, struct err *err);
 bool app_start_reloads(void *arg, struct err *err);
 void app_free_reloads(void *arg);
 
 /* ---- app.c ---- */
 
-/* Creates the runtime and enters its loop, registry and reloads in a->process. */
-void app_create_runtime(struct app *a, const struct runtime_options *options);
+/* Creates the runtime and enters its loop, registry and reloads in app->process. */
+void app_create_runtime(struct app *app, const struct runtime_options *options);
 
-/* Runs the components and frees the runtime. `c` is the runtime_mode's first configuration. */
-int app_run_components(struct app *a, const struct component *components, size_t count,
-                       struct config *c);
+/* Runs the components and frees the runtime. `config` is the runtime_mode's first configuration. */
+int app_run_components(struct app *app, const struct component *components, size_t count,
+                       struct config *config);
 
 /* Initializes the HTTP router and registers its metrics. The route prefix is set separately. */
-void app_prepare_web(struct app *a);
+void app_prepare_web(struct app *app);
 
 /* Sets the route prefix from the flags or, by default, from the path of the external URL. */
-void app_set_route_prefix(struct app *a, struct str external_path);
+void app_set_route_prefix(struct app *app, struct str external_path);
 
 /* Callbacks of components that both processes have. The argument is the struct app. */
 bool app_start_prometheus(void *arg, struct err *err);

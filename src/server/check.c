@@ -69,41 +69,44 @@ static bool check_advertised(struct str address, struct err *err)
            err_set(err, ERR_INVALID, "invalid advertise address \"%.*s\"", STR_ARG(address));
 }
 
-static bool check_cluster(const struct config *c, const struct options *o, struct web_access *web,
-                          struct err *err)
+static bool check_cluster(const struct config *config, const struct options *flags,
+                          struct web_access *web, struct err *err)
 {
     struct gossip_io_options io = { 0 };
     if (!check_addresses("cluster.listen-address",
-                         (struct str_list){ &o->cluster_listen_address, 1 }, err) ||
-        !check_addresses("cluster.peer", o->cluster_peers, err) ||
-        !check_advertised(o->cluster_advertise_address, err))
+                         (struct str_list){ &flags->cluster.listen_address, 1 }, err) ||
+        !check_addresses("cluster.peer", flags->cluster.peers, err) ||
+        !check_advertised(flags->cluster.advertise_address, err))
         return false;
-    if (!gossip_options_fill(o, fs_posix(), &io, err))
+    if (!gossip_options_fill(flags, fs_posix(), &io, err))
         return err_wrap(err, "unable to initialize gossip mesh");
 
     const bool may_share =
-        gossip_may_share_state(&(struct process){ .options = o, .web = web }, io.authenticated);
+        gossip_may_share_state(&(struct process){ .options = flags, .web = web }, io.authenticated);
     if (!may_share)
         fprintf(stderr, "warning: alerts are not shared with peers, because the cluster has no "
                         "secret and the web configuration or --cluster.require-secret requires "
                         "one; set --cluster.secret-key-file or --cluster.tls-config\n");
     gossip_options_release(&io);
-    return may_share || compiled_config_check_without_secret(c, err);
+    return may_share || compiled_config_check_without_secret(config, err);
 }
 
-static bool report_cluster(const struct config *c, const struct options *o, struct web_access *web,
-                           struct err *err)
+static bool report_cluster(const struct config *config, const struct options *flags,
+                           struct web_access *web, struct err *err)
 {
-    if (o->cluster_listen_address.n == 0) {
+    if (flags->cluster.listen_address.n == 0) {
         printf("  cluster: disabled\n");
         return true;
     }
-    printf("  cluster: %.*s TCP and UDP, %zu peers named%s\n", STR_ARG(o->cluster_listen_address),
-           o->cluster_peers.n,
-           o->cluster_tls_config.n        ? ", mutual TLS"
-           : o->cluster_secret_key_file.n ? ", encrypted"
-                                          : "");
-    return check_cluster(c, o, web, err);
+
+    const char *protection = "";
+    if (flags->cluster.tls_config.n)
+        protection = ", mutual TLS";
+    else if (flags->cluster.secret_key_file.n)
+        protection = ", encrypted";
+    printf("  cluster: %.*s TCP and UDP, %zu peers named%s\n",
+           STR_ARG(flags->cluster.listen_address), flags->cluster.peers.n, protection);
+    return check_cluster(config, flags, web, err);
 }
 
 /* Checks that existing data files are accessible. They often are not after the server's user has
@@ -111,15 +114,15 @@ static bool report_cluster(const struct config *c, const struct options *o, stru
 static bool check_existing_files(struct str path, const char *const *names, int mode,
                                  struct err *err)
 {
-    struct buf b = { 0 };
+    struct buf c_path = { 0 };
     bool ok = true;
     for (; ok && *names; names++) {
-        buf_reset(&b);
-        buf_printf(&b, "%.*s/%s", STR_ARG(path), *names);
-        ok = access(b.p, mode) == 0 || errno == ENOENT || errno == ENOTDIR ||
-             err_errno(err, errno, "open %s", b.p);
+        buf_reset(&c_path);
+        buf_printf(&c_path, "%.*s/%s", STR_ARG(path), *names);
+        ok = access(c_path.p, mode) == 0 || errno == ENOENT || errno == ENOTDIR ||
+             err_errno(err, errno, "open %s", c_path.p);
     }
-    buf_deinit(&b);
+    buf_deinit(&c_path);
     return ok;
 }
 
@@ -134,10 +137,12 @@ static void report_secret_error(void *arg, struct str field, const struct err *e
         err_set(first, ERR_NOT_FOUND, "%.*s: %s", STR_ARG(field), err->text);
 }
 
-static bool report_alertmanager(const struct config *c, const struct options *o,
+/* Prints a summary of the Alertmanager component, and checks its receivers, files and cluster
+ * flags. */
+static bool report_alertmanager(const struct config *config, const struct options *flags,
                                 struct web_access *web, struct err *err)
 {
-    if (!c->has_alertmanager) {
+    if (!config->has_alertmanager) {
         printf("Alertmanager component: no (the configuration has no route)\n");
         return true;
     }
@@ -145,25 +150,25 @@ static bool report_alertmanager(const struct config *c, const struct options *o,
     const struct compiled_config_options options = { .external_url = STR("http://localhost"),
                                                      .hostname = STR("localhost"),
                                                      .fs = fs_posix() };
-    struct compiled_config *g =
-        compiled_config_new((struct config *)(uintptr_t)config_retain(c), &options, err);
-    if (!g)
+    struct compiled_config *compiled =
+        compiled_config_new((struct config *)(uintptr_t)config_retain(config), &options, err);
+    if (!compiled)
         return false;
-    compiled_config_release(g);
+    compiled_config_release(compiled);
 
     printf("Alertmanager component: yes (route, %zu receivers, %zu inhibit rules, %zu template "
            "patterns)\n",
-           c->receivers_count, c->inhibit_rules_count, c->templates.n);
-    printf("  data: %.*s\n", STR_ARG(o->storage_path));
+           config->receivers_count, config->inhibit_rules_count, config->templates.n);
+    printf("  data: %.*s\n", STR_ARG(flags->alerting.storage_path));
     static const char *const data_files[] = { "silences", "nflog", "alerts", "tocsin.lock", NULL };
-    return check_existing_files(o->storage_path, data_files, R_OK, err) &&
-           report_cluster(c, o, web, err);
+    return check_existing_files(flags->alerting.storage_path, data_files, R_OK, err) &&
+           report_cluster(config, flags, web, err);
 }
 
-static bool report_bucket(const struct config *c, const struct options *o, struct err *err)
+static bool report_bucket(const struct config *config, const struct options *flags, struct err *err)
 {
     struct objstore *bucket;
-    bool ok = shipper_service_open_bucket(o, c, fs_posix(), &bucket, err);
+    bool ok = shipper_service_open_bucket(flags, config, fs_posix(), &bucket, err);
     if (ok && bucket)
         printf("  bucket: %.*s\n", STR_ARG(objstore_name(bucket)));
     objstore_free(bucket);
@@ -174,39 +179,40 @@ static bool report_bucket(const struct config *c, const struct options *o, struc
  */
 static bool check_file(struct str path, struct err *err)
 {
-    struct buf b = { 0 };
-    buf_str(&b, path);
-    bool ok = path.n == 0 || access(b.p, W_OK) == 0;
+    struct buf c_path = { 0 };
+    buf_str(&c_path, path);
+    bool ok = path.n == 0 || access(c_path.p, W_OK) == 0;
     if (!ok && errno == ENOENT) {
         size_t slash = str_rfind_byte(path, '/');
-        buf_truncate(&b, slash == STR_NPOS ? 0 : slash + 1);
-        buf_byte(&b, '.');
-        ok = access(b.p, W_OK | X_OK) == 0;
+        buf_truncate(&c_path, slash == STR_NPOS ? 0 : slash + 1);
+        buf_byte(&c_path, '.');
+        ok = access(c_path.p, W_OK | X_OK) == 0;
     }
-    buf_deinit(&b);
+    buf_deinit(&c_path);
     return ok || err_errno(err, errno, "\"%.*s\" cannot be written", STR_ARG(path));
 }
 
-static bool check_logs(const struct config *c, struct err *err)
+static bool check_logs(const struct config *config, struct err *err)
 {
-    bool ok = check_file(c->global.prometheus.query_log_file, err);
-    for (size_t i = 0; ok && i < c->prometheus.jobs_count; i++)
-        ok = check_file(c->prometheus.jobs[i]->failure_log_file, err);
+    bool ok = check_file(config->global.prometheus.query_log_file, err);
+    for (size_t i = 0; ok && i < config->prometheus.jobs_count; i++)
+        ok = check_file(config->prometheus.jobs[i]->failure_log_file, err);
     return ok;
 }
 
 /* Validates the HTTP client settings of remote write, remote read, Alertmanagers and scrape jobs.
  */
-static bool check_clients(const struct config *c, struct err *err)
+static bool check_clients(const struct config *config, struct err *err)
 {
-    return remote_sender_check(c->prometheus.remote_write, c->prometheus.remote_write_count, err) &&
-           remote_storage_check(c, err) && alert_delivery_check(c, err) &&
-           scrape_manager_check(c, err);
+    return remote_sender_check(config->prometheus.remote_write,
+                               config->prometheus.remote_write_count, err) &&
+           remote_storage_check(config, err) && alert_delivery_check(config, err) &&
+           scrape_manager_check(config, err);
 }
 
-bool check_metrics_files(const struct config *c, struct err *err)
+bool check_metrics_files(const struct config *config, struct err *err)
 {
-    return check_logs(c, err) && check_clients(c, err);
+    return check_logs(config, err) && check_clients(config, err);
 }
 
 static void print_finding(void *count, const struct config_finding *finding)
@@ -228,17 +234,17 @@ static void print_rule_error(void *count, struct str file, struct str error)
 }
 
 /* Prints every mistake in templates and rule files, so that one run shows all of them. */
-static bool check_templates_and_rules(const struct config *c, const struct features *f,
+static bool check_templates_and_rules(const struct config *config, const struct features *features,
                                       struct err *err)
 {
     size_t count = 0;
-    config_lint(c, fs_posix(), print_finding, &count);
+    config_lint(config, fs_posix(), print_finding, &count);
 
     const struct rules_load_options options = { .fs = fs_posix(),
-                                                .features = prometheus_promql_features(f),
+                                                .features = prometheus_promql_features(features),
                                                 .report = print_rule_error,
                                                 .report_arg = &count };
-    struct rules_loaded *rules = rules_load(c, &options, err);
+    struct rules_loaded *rules = rules_load(config, &options, err);
     bool ok = rules != NULL;
     if (rules)
         rules_loaded_free(rules);
@@ -248,48 +254,50 @@ static bool check_templates_and_rules(const struct config *c, const struct featu
     return ok;
 }
 
-static bool report_prometheus(const struct config *c, const struct options *o, struct err *err)
+/* Prints the sections of the Prometheus component, and checks its files and its bucket. */
+static bool report_prometheus(const struct config *config, const struct options *flags,
+                              struct err *err)
 {
-    const struct prometheus_config *p = &c->prometheus;
-    if (!p->present) {
+    const struct prometheus_config *prometheus = &config->prometheus;
+    if (!prometheus->present) {
         printf("Prometheus component: no (the configuration has none of its sections)\n");
         return true;
     }
 
     const struct {
         const char *name;
-        bool there;
+        bool is_present;
     } sections[] = {
-        { "storage", p->storage.tsdb || p->storage.exemplars },
-        { "scrape_configs", p->scrape_configs_count },
-        { "scrape_config_files", p->scrape_config_files.n },
-        { "rule_files", p->rule_files.n },
-        { "alerting", p->alerting.alertmanagers_count },
-        { "remote_write", p->remote_write_count },
-        { "remote_read", p->remote_read_count },
+        { "storage", prometheus->storage.tsdb || prometheus->storage.exemplars },
+        { "scrape_configs", prometheus->scrape_configs_count },
+        { "scrape_config_files", prometheus->scrape_config_files.n },
+        { "rule_files", prometheus->rule_files.n },
+        { "alerting", prometheus->alerting.alertmanagers_count },
+        { "remote_write", prometheus->remote_write_count },
+        { "remote_read", prometheus->remote_read_count },
     };
 
     printf("Prometheus component: yes");
     const char *separator = " (";
     for (size_t i = 0; i < ARRAY_LEN(sections); i++) {
-        if (!sections[i].there)
+        if (!sections[i].is_present)
             continue;
         printf("%s%s", separator, sections[i].name);
         separator = ", ";
     }
-    printf("%s\n  data: %.*s\n", separator[0] == ',' ? ")" : "", STR_ARG(o->tsdb_path));
+    printf("%s\n  data: %.*s\n", separator[0] == ',' ? ")" : "", STR_ARG(flags->tsdb.path));
 
     static const char *const data_files[] = { "lock", "wal", "chunks_head", "wbl", NULL };
-    return check_existing_files(o->tsdb_path, data_files, R_OK | W_OK, err) &&
-           check_metrics_files(c, err) && report_bucket(c, o, err);
+    return check_existing_files(flags->tsdb.path, data_files, R_OK | W_OK, err) &&
+           check_metrics_files(config, err) && report_bucket(config, flags, err);
 }
 
-static void print_addresses(const struct options *o, bool alerts, bool prometheus, bool tls)
+static void print_addresses(const struct options *flags, bool alerts, bool prometheus, bool tls)
 {
     printf("listen:");
-    for (size_t i = 0; i < o->web_listen_addresses.n; i++)
-        printf(" %.*s", STR_ARG(o->web_listen_addresses.v[i]));
-    if (o->web_listen_addresses.n == 0)
+    for (size_t i = 0; i < flags->web.listen_addresses.n; i++)
+        printf(" %.*s", STR_ARG(flags->web.listen_addresses.v[i]));
+    if (flags->web.listen_addresses.n == 0)
         printf("%s%s", alerts ? " :9093" : "", prometheus ? " :9090" : "");
     printf("%s\n", tls ? " with TLS" : "");
 }
@@ -300,56 +308,66 @@ static bool check_directory(const char *flag, struct str path, struct err *err)
 }
 
 /* A replica that ignores its peers works alone, which is easy to mistake for a cluster. */
-static void warn_of_unused_peers(const struct config *c, const struct options *o)
+static void warn_of_unused_peers(const struct config *config, const struct options *flags)
 {
-    if (o->cluster_peers.n == 0 || (c->has_alertmanager && o->cluster_listen_address.n))
+    if (flags->cluster.peers.n == 0 ||
+        (config->has_alertmanager && flags->cluster.listen_address.n))
         return;
     log_warn("--cluster.peer has no effect, and this server joins no cluster",
-             LOG_CSTR("reason", c->has_alertmanager ? "--cluster.listen-address is empty"
-                                                    : "the configuration has no route section"));
+             LOG_CSTR("reason", config->has_alertmanager
+                                    ? "--cluster.listen-address is empty"
+                                    : "the configuration has no route section"));
 }
 
-bool check_flags(const struct config *c, const struct options *o, struct err *err)
+bool check_flags(const struct config *config, const struct options *flags, struct err *err)
 {
-    warn_of_unused_peers(c, o);
-    if (c->has_alertmanager && !check_directory("storage.path", o->storage_path, err))
+    warn_of_unused_peers(config, flags);
+    if (config->has_alertmanager &&
+        !check_directory("storage.path", flags->alerting.storage_path, err))
         return false;
-    return !c->prometheus.present ||
-           (check_directory(o->agent ? "storage.agent.path" : "storage.tsdb.path", o->tsdb_path,
-                            err) &&
-            (o->agent || o->ruler_path.n == 0 ||
-             check_directory("ruler.path", o->ruler_path, err)) &&
-            check_addresses("grpc-address",
-                            (struct str_list){ &o->grpc_address, o->grpc_address.n > 0 }, err) &&
-            prometheus_check(o, fs_posix(), err));
+    if (!config->prometheus.present)
+        return true;
+
+    if (!check_directory(flags->agent.enabled ? "storage.agent.path" : "storage.tsdb.path",
+                         flags->tsdb.path, err))
+        return false;
+    if (!flags->agent.enabled && flags->rules.ruler_path.n &&
+        !check_directory("ruler.path", flags->rules.ruler_path, err))
+        return false;
+    if (flags->grpc.address.n &&
+        !check_addresses("grpc-address", (struct str_list){ &flags->grpc.address, 1 }, err))
+        return false;
+    return prometheus_check(flags, fs_posix(), err);
 }
 
 /* Checks what the main process uses: the listeners and the Alertmanager component. */
-static bool report_main_process(const struct config *c, const struct options *o, struct err *err)
+static bool report_main_process(const struct config *config, const struct options *flags,
+                                struct err *err)
 {
-    for (size_t i = 0; i < o->config_files.n; i++)
-        printf("configuration: %.*s\n", STR_ARG(o->config_files.v[i]));
+    for (size_t i = 0; i < flags->config_files.n; i++)
+        printf("configuration: %.*s\n", STR_ARG(flags->config_files.v[i]));
 
-    struct web_access *web = web_access_open(fs_posix(), o->web_config_file, err);
+    struct web_access *web = web_access_open(fs_posix(), flags->web.config_file, err);
     if (!web) {
         check_print_load_errors(err_text(err), err);
         return false;
     }
-    print_addresses(o, c->has_alertmanager, c->prometheus.present, web_access_tls(web));
-    const bool ok = report_alertmanager(c, o, web, err);
+    print_addresses(flags, config->has_alertmanager, config->prometheus.present,
+                    web_access_tls(web));
+    const bool ok = report_alertmanager(config, flags, web, err);
     web_access_close(web);
-    return ok && check_addresses("web.listen-address", o->web_listen_addresses, err);
+    return ok && check_addresses("web.listen-address", flags->web.listen_addresses, err);
 }
 
-bool check_and_print_config(const struct config *c, const struct options *o,
-                            const struct features *f, struct err *err)
+bool check_and_print_config(const struct config *config, const struct options *flags,
+                            const struct features *features, struct err *err)
 {
-    if (!check_templates_and_rules(c, f, err) ||
-        (c->excluded != CONFIG_ALERTMANAGER && !report_main_process(c, o, err)) ||
-        (c->excluded != CONFIG_PROMETHEUS && !report_prometheus(c, o, err)))
+    if (!check_templates_and_rules(config, features, err) ||
+        (config->excluded != CONFIG_ALERTMANAGER && !report_main_process(config, flags, err)) ||
+        (config->excluded != CONFIG_PROMETHEUS && !report_prometheus(config, flags, err)))
         return false;
 
     struct err secret = { 0 };
-    secret_files_check(c, report_secret_error, &secret);
+    secret_files_check(config, report_secret_error, &secret);
     return secret.code == ERR_NONE || err_copy(err, &secret);
 }

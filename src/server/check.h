@@ -11,11 +11,13 @@
 #include <stdbool.h>
 
 /* Validates data directories and flags whose errors would otherwise appear only after WAL replay or
- * at the first write. Logs a warning if --cluster.peer has no effect. Both a normal startup and --config.check call this. */
-MUST_CHECK bool check_flags(const struct config *c, const struct options *o, struct err *err);
+ * at the first write. Logs a warning if --cluster.peer has no effect. Both a normal startup and
+ * --config.check call this. */
+MUST_CHECK bool check_flags(const struct config *config, const struct options *flags,
+                            struct err *err);
 
 /* Checks the log files and certificates that the Prometheus sections name. It creates nothing. */
-MUST_CHECK bool check_metrics_files(const struct config *c, struct err *err);
+MUST_CHECK bool check_metrics_files(const struct config *config, struct err *err);
 
 /* Prints each line of `errors` to stderr after "error: ", and then sets err to their count. */
 void check_print_load_errors(struct str errors, struct err *err);
@@ -23,7 +25,7 @@ void check_print_load_errors(struct str errors, struct err *err);
 /* Validates templates, rule files and the other files that the loaded configuration refers to, and
  * prints the components, sections and listen addresses to stdout. Returns false and sets err if a
  * check fails. */
-MUST_CHECK bool check_and_print_config(const struct config *c, const struct options *o,
-                                       const struct features *f, struct err *err);
+MUST_CHECK bool check_and_print_config(const struct config *config, const struct options *flags,
+                                       const struct features *features, struct err *err);
 
 #endif

@@ -45,13 +45,15 @@ static struct str choose_dir(const struct component_files *component, struct fs 
 
 void data_dirs_choose(struct options *flags, const struct config *config, struct fs *fs)
 {
-    if (!config->has_alertmanager || !config->prometheus.present || flags->agent)
+    if (!config->has_alertmanager || !config->prometheus.present || flags->agent.enabled)
         return;
 
-    if (flags->storage_path_on_command_line && !flags->tsdb_path_on_command_line)
-        flags->tsdb_path = choose_dir(&prometheus, fs, flags->tsdb_path, flags->storage_path);
-    else if (flags->tsdb_path_on_command_line && !flags->storage_path_on_command_line)
-        flags->storage_path = choose_dir(&alertmanager, fs, flags->storage_path, flags->tsdb_path);
+    if (flags->alerting.storage_path_on_command_line && !flags->tsdb.path_on_command_line)
+        flags->tsdb.path =
+            choose_dir(&prometheus, fs, flags->tsdb.path, flags->alerting.storage_path);
+    else if (flags->tsdb.path_on_command_line && !flags->alerting.storage_path_on_command_line)
+        flags->alerting.storage_path =
+            choose_dir(&alertmanager, fs, flags->alerting.storage_path, flags->tsdb.path);
 }
 
 static void log_directory(const char *component, struct str dir)
@@ -69,7 +71,7 @@ static void log_directory(const char *component, struct str dir)
 void data_dirs_log(const struct options *flags, const struct config *config)
 {
     if (config->has_alertmanager)
-        log_directory("alertmanager", flags->storage_path);
+        log_directory("alertmanager", flags->alerting.storage_path);
     if (config->prometheus.present)
-        log_directory("tsdb", flags->tsdb_path);
+        log_directory("tsdb", flags->tsdb.path);
 }

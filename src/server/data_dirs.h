@@ -14,8 +14,8 @@
 #include "config/config.h"
 #include "server/runtime/options.h"
 
-/* Sets flags->storage_path or flags->tsdb_path by the rule above. Inspects directories through `fs` and
- * creates nothing. Does nothing in agent mode, or if only one component runs. */
+/* Sets flags->alerting.storage_path or flags->tsdb.path by the rule above. Inspects directories
+ * through `fs` and creates nothing. Does nothing in agent mode, or if only one component runs. */
 void data_dirs_choose(struct options *flags, const struct config *config, struct fs *fs);
 
 /* Logs the absolute data directory of each component that runs. */

@@ -1,5 +1,6 @@
-/* Finds the memory limit of the server, and connects the memory policy (base/memory_policy.h) with the
- * operating system. The limit covers the summed anonymous memory of all of the server's processes.
+/* Finds the memory limit of the server, and connects the memory policy (base/memory_policy.h) with
+ * the operating system. The limit covers the summed anonymous memory of all of the server's
+ * processes.
  *
  * The functions may be called on any thread. */
 #ifndef TOCSIN_SERVER_MEMORY_BUDGET_H
@@ -34,7 +35,8 @@ struct memory_budget {
     struct gauge limit_bytes, used_bytes;
 };
 
-/* Creates budget->policy. It must be called in the process that uses it, and budget must not move. */
+/* Creates budget->policy. It must be called in the process that uses it, and budget must not
+ * move. */
 void memory_budget_open(struct memory_budget *budget, uint64_t limit_bytes);
 void memory_budget_close(struct memory_budget *budget);
 

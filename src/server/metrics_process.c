@@ -34,34 +34,35 @@
 
 #define CONDITIONS_INTERVAL_MS 2000
 
-static bool load_from_parent(struct app *a, struct config **c, struct err *err)
+static bool load_from_parent(struct app *app, struct config **config, struct err *err)
 {
-    return app_load(a, a->process.config_fs, CONFIG_PROMETHEUS, c, err);
+    return app_load(app, app->process.config_fs, CONFIG_PROMETHEUS, config, err);
 }
 
-static bool load_for_reload(void *arg, struct config **c, struct err *err)
+static bool load_for_reload(void *arg, struct config **config, struct err *err)
 {
-    struct app *a = arg;
-    parent_link_begin_reload(a->link);
-    return load_from_parent(a, c, err);
+    struct app *app = arg;
+    parent_link_begin_reload(app->child.link);
+    return load_from_parent(app, config, err);
 }
 
-static bool load_alerting_config(const struct process *p, struct config **c, struct err *err)
+static bool load_alerting_config(const struct process *p, struct config **config, struct err *err)
 {
-    const struct app *a = container_of((struct process *)(uintptr_t)p, struct app, process);
+    const struct app *app = container_of((struct process *)(uintptr_t)p, struct app, process);
     struct file_snapshot *files = file_snapshot_new(fs_posix());
-    parent_link_get_alerting_files(a->link, files);
-    const bool ok = app_load_quietly(a, file_snapshot_fs(files), CONFIG_ALERTMANAGER, c, err);
+    parent_link_get_alerting_files(app->child.link, files);
+    const bool ok =
+        app_load_quietly(app, file_snapshot_fs(files), CONFIG_ALERTMANAGER, config, err);
     file_snapshot_free(files);
     return ok;
 }
 
-static bool check_rules(struct app *a, struct err *err)
+static bool check_rules(struct app *app, struct err *err)
 {
     const struct rules_load_options options = {
-        .fs = a->process.config_fs, .features = prometheus_promql_features(&a->process.features)
+        .fs = app->process.config_fs, .features = prometheus_promql_features(&app->process.features)
     };
-    struct rules_loaded *rules = rules_load(a->chosen, &options, err);
+    struct rules_loaded *rules = rules_load(app->child.chosen, &options, err);
     if (!rules)
         return false;
     rules_loaded_free(rules);
@@ -71,85 +72,92 @@ static bool check_rules(struct app *a, struct err *err)
 /* Loads and checks a configuration that no process has accepted yet. Opening the TSDB applies the
  * retention, so the checks of a reload would come too late. Invalid rule files are skipped later if
  * there is no earlier configuration to keep. */
-static bool load_proposed(struct app *a, struct err *err)
+static bool load_proposed(struct app *app, struct err *err)
 {
     struct objstore *bucket = NULL;
-    const bool ok = load_from_parent(a, &a->chosen, err) && check_metrics_files(a->chosen, err) &&
-                    shipper_service_open_bucket(a->o, a->chosen, fs_posix(), &bucket, err) &&
-                    (!parent_link_has_accepted(a->link) || check_rules(a, err));
+    const bool ok =
+        load_from_parent(app, &app->child.chosen, err) &&
+        check_metrics_files(app->child.chosen, err) &&
+        shipper_service_open_bucket(&app->options, app->child.chosen, fs_posix(), &bucket, err) &&
+        (!parent_link_has_accepted(app->child.link) || check_rules(app, err));
     objstore_free(bucket);
     return ok;
 }
 
-/* Sets a->chosen to the proposed configuration if that is valid, and otherwise to the accepted one. */
+/* Sets app->child.chosen to the proposed configuration if that is valid, and otherwise to the
+ * accepted one. */
 static bool choose_config(void *arg, struct err *err)
 {
-    struct app *a = arg;
-    if (!fs_mkdir_all(fs_posix(), a->o->tsdb_path, err)) /* It may hold a log file. */
+    struct app *app = arg;
+    if (!fs_mkdir_all(fs_posix(), app->options.tsdb.path, err)) /* It may hold a log file. */
         return false;
 
-    if (parent_link_use_proposed(a->link)) {
-        const bool ok = load_proposed(a, err);
-        parent_link_report_load(a->link, ok ? NULL : err);
-        if (ok || !parent_link_has_accepted(a->link))
+    if (parent_link_use_proposed(app->child.link)) {
+        const bool ok = load_proposed(app, err);
+        parent_link_report_load(app->child.link, ok ? NULL : err);
+        if (ok || !parent_link_has_accepted(app->child.link))
             return ok;
-        config_release(a->chosen);
-        a->chosen = NULL;
+        config_release(app->child.chosen);
+        app->child.chosen = NULL;
     }
 
-    parent_link_use_accepted(a->link);
-    return load_from_parent(a, &a->chosen, err);
+    parent_link_use_accepted(app->child.link);
+    return load_from_parent(app, &app->child.chosen, err);
 }
 
 static void release_config(void *arg)
 {
-    config_release(((struct app *)arg)->chosen);
+    config_release(((struct app *)arg)->child.chosen);
 }
 
 /* ---- the link and the HTTP server ---- */
 
 static bool start_link(void *arg, struct err *err)
 {
-    struct app *a = arg;
-    return parent_link_start(a->runtime, &a->process, a->parent_fds[CHILD_CHANNEL], &a->link, err);
+    struct app *app = arg;
+    return parent_link_start(app->runtime, &app->process, app->child.parent_fds[CHILD_CHANNEL],
+                             &app->child.link, err);
 }
 
 static void drain_link(void *arg)
 {
-    parent_link_drained(((struct app *)arg)->link);
+    parent_link_drained(((struct app *)arg)->child.link);
 }
 
 static void free_link(void *arg)
 {
-    parent_link_free(((struct app *)arg)->link);
+    parent_link_free(((struct app *)arg)->child.link);
 }
 
+/* Starts the HTTP server for the connections that the main process passes on. */
 static bool start_listener(void *arg, struct err *err)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     struct http_url url;
-    app_prepare_web(a);
-    a->web.is_metrics_process = true;
-    a->process.web = a->access =
-        web_access_watch(fs_posix(), a->o->grpc_address.n ? a->o->web_config_file : STR_EMPTY);
-    if (!http_url_parse(&a->arena, a->process.external_url, &url, err))
+    app_prepare_web(app);
+    app->web.is_metrics_process = true;
+    app->http.access = web_access_watch(
+        fs_posix(), app->options.grpc.address.n ? app->options.web.config_file : STR_EMPTY);
+    app->process.web = app->http.access;
+    if (!http_url_parse(&app->arena, app->process.external_url, &url, err))
         return false;
-    app_set_route_prefix(a, url.path);
+    app_set_route_prefix(app, url.path);
 
     /* The main process has enforced the limit, and adds some headers when it forwards a request. */
-    const size_t header_bytes_max = 2 * (size_t)a->o->web_max_header_bytes;
-    const struct http_listener listener = { .fd = a->parent_fds[CHILD_CONNECTIONS],
+    const size_t header_bytes_max = 2 * (size_t)app->options.web.max_header_bytes;
+    const struct http_listener listener = { .fd = app->child.parent_fds[CHILD_CONNECTIONS],
                                             .passed_connections = true };
     const struct http_server_config config = { .listeners = &listener,
                                                .listeners_count = 1,
                                                .limits = { .header_bytes_max = header_bytes_max,
-                                                           .held_bytes_max = a->bodies_bytes_max,
+                                                           .held_bytes_max =
+                                                               app->http.bodies_bytes_max,
                                                            .write_timeout_ms = WRITE_TIMEOUT_MS },
                                                .admit = web_access_admit,
                                                .handle = web_access_serve,
-                                               .arg = &a->web };
-    a->server = http_server_new(&config, err);
-    return a->server && http_server_start(a->server, err);
+                                               .arg = &app->web };
+    app->http.server = http_server_new(&config, err);
+    return app->http.server && http_server_start(app->http.server, err);
 }
 
 /* ---- the Prometheus component ---- */
@@ -161,100 +169,101 @@ static void receive_gossip(void *prometheus, struct str key, struct str bytes)
 
 static bool start_prometheus(void *arg, struct err *err)
 {
-    struct app *a = arg;
-    a->first = a->chosen;
-    bool ok = app_start_prometheus(a, err);
+    struct app *app = arg;
+    app->first_config = app->child.chosen;
+    bool ok = app_start_prometheus(app, err);
     if (ok)
-        parent_link_set_gossip_receiver(a->link, receive_gossip, a->prometheus);
+        parent_link_set_gossip_receiver(app->child.link, receive_gossip, app->prometheus);
     return ok;
 }
 
 static void drain_prometheus(void *arg)
 {
-    struct app *a = arg;
-    parent_link_set_gossip_receiver(a->link, NULL, NULL);
-    prometheus_quiesce(a->prometheus, DRAIN_MS);
+    struct app *app = arg;
+    parent_link_set_gossip_receiver(app->child.link, NULL, NULL);
+    prometheus_quiesce(app->prometheus, DRAIN_MS);
 }
 
 static bool apply_first_config(void *arg, struct err *err)
 {
-    struct app *a = arg;
-    struct config *c = a->chosen;
-    parent_link_join_reloads(a->link);
-    a->chosen = NULL;
-    return reload_first(a->process.reload, c, err);
+    struct app *app = arg;
+    struct config *config = app->child.chosen;
+    parent_link_join_reloads(app->child.link);
+    app->child.chosen = NULL;
+    return reload_first(app->process.reload, config, err);
 }
 
 static void report_conditions(void *arg)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    const struct builtin_conditions conditions = prometheus_get_conditions(a->prometheus, &arena);
-    a->process.alerting->set_conditions(a->process.alerting->arg, &conditions);
+    const struct builtin_conditions conditions = prometheus_get_conditions(app->prometheus, &arena);
+    app->process.alerting->set_conditions(app->process.alerting->arg, &conditions);
     arena_deinit(&arena);
 }
 
 /* The first report precedes readiness, so that a restart does not interrupt a lasting condition. */
 static bool begin_reports(void *arg, struct err *err)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     (void)err;
-    report_conditions(a);
-    a->conditions_timer = (struct loop_timer){ .fire = report_conditions, .arg = a };
-    loop_timer_every(a->process.loop, &a->conditions_timer, CONDITIONS_INTERVAL_MS);
+    report_conditions(app);
+    app->child.conditions_timer = (struct loop_timer){ .fire = report_conditions, .arg = app };
+    loop_timer_every(app->process.loop, &app->child.conditions_timer, CONDITIONS_INTERVAL_MS);
     return true;
 }
 
 static void end_reports(void *arg)
 {
-    struct app *a = arg;
-    loop_timer_stop(a->process.loop, &a->conditions_timer);
+    struct app *app = arg;
+    loop_timer_stop(app->process.loop, &app->child.conditions_timer);
 }
 
 /* Returns the time after which the rules have fresh samples. A rate needs two scrapes. */
-static int64_t settle_ms(struct app *a)
+static int64_t settle_ms(struct app *app)
 {
-    const struct config *c = reload_config(a->process.reload);
-    const int64_t scrape_ms = c->global.prometheus.scrape.interval_ms;
-    config_release(c);
+    const struct config *config = reload_config(app->process.reload);
+    const int64_t scrape_ms = config->global.prometheus.scrape.interval_ms;
+    config_release(config);
     return DISCOVERY_MS + 2 * scrape_ms;
 }
 
 static bool open_routes(void *arg, struct err *err)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     if (!fd_limit_check_spare(err))
         return false;
 
-    web_open(&a->web);
-    a->routes_open = true;
-    parent_link_ready(a->link, settle_ms(a));
+    web_open(&app->web);
+    app->http.routes_open = true;
+    parent_link_ready(app->child.link, settle_ms(app));
     return true;
 }
 
 int metrics_process_main(void *arg, const int *fds)
 {
-    struct app *a = arg;
+    struct app *app = arg;
     if (!parent_link_announce(fds))
         return 1;
 
-    a->parent_fds = fds;
-    a->has_alerts = false;
-    a->process.load_alerting_config = load_alerting_config;
-    crypto_random(&a->process.seed, sizeof a->process.seed);
-    app_create_runtime(a, &(struct runtime_options){
-                              .reload = { .load = load_for_reload, .arg = a, .is_silent = true },
-                              .ignore_sighup = true });
+    app->child.parent_fds = fds;
+    app->has_alerts = false;
+    app->process.load_alerting_config = load_alerting_config;
+    crypto_random(&app->process.seed, sizeof app->process.seed);
+    app_create_runtime(app,
+                       &(struct runtime_options){
+                           .reload = { .load = load_for_reload, .arg = app, .is_silent = true },
+                           .ignore_sighup = true });
 
     const struct component components[] = {
-        { a, start_link, .drain = drain_link, .free = free_link },
-        { a, start_listener, .free = app_free_listeners },
-        { a, choose_config, .free = release_config },
-        { a, start_prometheus, .drain = drain_prometheus, .stop = app_stop_prometheus },
-        { a, .start = apply_first_config },
-        { a, .serve = begin_reports, .drain = end_reports },
-        { a, .serve = open_routes, .drain = app_close_routes },
+        { app, start_link, .drain = drain_link, .free = free_link },
+        { app, start_listener, .free = app_free_listeners },
+        { app, choose_config, .free = release_config },
+        { app, start_prometheus, .drain = drain_prometheus, .stop = app_stop_prometheus },
+        { app, .start = apply_first_config },
+        { app, .serve = begin_reports, .drain = end_reports },
+        { app, .serve = open_routes, .drain = app_close_routes },
     };
-    return app_run_components(a, components, ARRAY_LEN(components), NULL);
+    return app_run_components(app, components, ARRAY_LEN(components), NULL);
 }

@@ -66,12 +66,12 @@ static bool is_log_file(void *arg, struct str path)
 struct str_list server_sandbox_dirs(struct arena *a, const struct options *flags, bool is_alerting)
 {
     if (is_alerting)
-        return (struct str_list){ &flags->storage_path, 1 };
+        return (struct str_list){ &flags->alerting.storage_path, 1 };
 
     struct str *dirs = arena_alloc_array(a, 3, sizeof *dirs);
     size_t n = 0;
-    dirs[n++] = flags->tsdb_path;
-    dirs[n++] = flags->ruler_path;
+    dirs[n++] = flags->tsdb.path;
+    dirs[n++] = flags->rules.ruler_path;
 
     /* The shipper reports an invalid bucket later. */
     struct objstore *bucket = NULL;

@@ -12,12 +12,13 @@
 #include "server/runtime/options.h"
 
 /* Returns the directories that a process writes to, in the arena. The process runs either the
- * Alertmanager component or the Prometheus component, so neither can change the other's files unless
- * they share a directory. */
+ * Alertmanager component or the Prometheus component, so neither can change the other's files
+ * unless they share a directory. */
 struct str_list server_sandbox_dirs(struct arena *a, const struct options *flags, bool is_alerting);
 
-/* Logs a warning for each configuration file below one of the writable directories. The broker opens
- * any log file that the configuration names, so a process that can change it can write anywhere. */
+/* Logs a warning for each configuration file below one of the writable directories. The broker
+ * opens any log file that the configuration names, so a process that can change it can write
+ * anywhere. */
 void server_sandbox_warn_of_writable_config(const struct options *flags,
                                             struct str_list writable_dirs);
 
@@ -26,7 +27,8 @@ void server_sandbox_warn_of_writable_config(const struct options *flags,
 MUST_CHECK bool server_sandbox_check(const struct config *config, struct fs *fs, struct err *err);
 
 struct server_broker_options {
-    /* Reads the current configuration of a component in the broker process. NULL without a sandbox. */
+    /* Reads the current configuration of a component in the broker process. NULL without a
+     * sandbox. */
     bool (*load)(void *arg, enum config_scope component, struct config **c, struct err *err);
 
     /* The main function of the metrics process. NULL unless the server is in combined mode. */

@@ -1,6 +1,6 @@
 /* Collects the inputs of the built-in alerts and delivers the result. At most one request to the
- * alert thread is in progress. Evaluations pause meanwhile, which loses no fault, because brief ones
- * are detected from counters. */
+ * alert thread is in progress. Evaluations pause meanwhile, which loses no fault, because brief
+ * ones are detected from counters. */
 #include "server/self_monitor.h"
 
 #include "alert/builtin.h"
@@ -53,7 +53,8 @@ static int64_t flush_delay_ms(void *arg, struct labels labels)
     }
 
     config_release(config);
-    return longest_ms + monitor->options.process->options->dispatch_start_delay_ns / 1000000 +
+    return longest_ms +
+           monitor->options.process->options->alerting.dispatch_start_delay_ns / 1000000 +
            FLUSH_MARGIN_MS;
 }
 
@@ -146,21 +147,22 @@ bool self_monitor_start(const struct self_monitor_options *options, struct self_
                         struct err *err)
 {
     const struct process *process = options->process;
-    struct self_monitor *monitor = *out = MEM_NEW(struct self_monitor);
+    struct self_monitor *monitor = MEM_NEW(struct self_monitor);
+    *out = monitor;
     monitor->options = *options;
     arena_init(&monitor->arena, ARENA_NO_LIMIT);
 
     /* A generated peer name would mean nothing to an operator. */
-    utf8_append_valid(&monitor->replica, process->options->cluster_peer_name.n
-                                             ? process->options->cluster_peer_name
+    utf8_append_valid(&monitor->replica, process->options->cluster.peer_name.n
+                                             ? process->options->cluster.peer_name
                                              : process->hostname);
-    monitor->builtin = builtin_alerts_new(
-        &(struct builtin_options){ .replica = buf_view(&monitor->replica),
-                                   .external_url = process->external_url,
-                                   .has_query_page = options->supervisor || options->prometheus,
-                                   .keep_firing_ms = process->options->builtin_keep_firing_ms,
-                                   .flush_delay_ms = flush_delay_ms,
-                                   .arg = monitor });
+    monitor->builtin = builtin_alerts_new(&(struct builtin_options){
+        .replica = buf_view(&monitor->replica),
+        .external_url = process->external_url,
+        .has_query_page = options->supervisor || options->prometheus,
+        .keep_firing_ms = process->options->alerting.builtin_keep_firing_ms,
+        .flush_delay_ms = flush_delay_ms,
+        .arg = monitor });
 
     return periodic_task_start(&monitor->task, "self-monitor", evaluate, monitor, err);
 }

@@ -183,8 +183,8 @@ static void add_time(struct buf *query, const char *name, int64_t time_ms)
                    (long long)(time_ms % 1000));
 }
 
-/* Requests a list for the querier's time range and positions *reader at it. An empty range yields an
- * empty list without a request. */
+/* Requests a list for the querier's time range and positions *reader at it. An empty range yields
+ * an empty list without a request. */
 static bool fetch_list(struct querier *querier, struct str path, const struct matchers *matchers,
                        size_t limit, struct json_reader *reader, struct err *err)
 {

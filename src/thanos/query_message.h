@@ -34,8 +34,8 @@ void query_request_write(struct buf *out, const struct query_request *request);
 void query_result_send(const struct promql_result *result, size_t batch,
                        bool (*send)(void *arg, struct str message), void *arg);
 
-/* The result of an instant query. Zero it, and pass it to query_instant_result_read() for each response
- * message. It is allocated from the arena. */
+/* The result of an instant query. Zero it, and pass it to query_instant_result_read() for each
+ * response message. It is allocated from the arena. */
 struct query_instant_result {
     struct rule_element *v;
     size_t n, capacity;

@@ -2,7 +2,8 @@
  * reloader can also write a copy of the configuration in which each $(NAME) is replaced from the
  * environment.
  *
- * It runs on its own thread, which the main thread starts and stops. Upstream: thanos pkg/reloader. */
+ * It runs on its own thread, which the main thread starts and stops. Upstream: thanos
+ * pkg/reloader. */
 #ifndef TOCSIN_THANOS_RELOADER_H
 #define TOCSIN_THANOS_RELOADER_H
 

@@ -89,8 +89,9 @@ struct role_options {
         ROLE_FLAG(type, F64, common.auto_gomemlimit_ratio, "auto-gomemlimit.ratio", "0.9",         \
                   "tocsin has no Go runtime.", .inactive = true)
 
-/* Options of the web UI and the query API. ROLE_WEB_FLAGS follows ROLE_FLAGS in a table, because its
- * flags belong under the heading "HTTP server". A role that serves neither uses ROLE_NO_WEB_FLAGS. */
+/* Options of the web UI and the query API. ROLE_WEB_FLAGS follows ROLE_FLAGS in a table, because
+ * its flags belong under the heading "HTTP server". A role that serves neither uses
+ * ROLE_NO_WEB_FLAGS. */
 struct role_web_options {
     struct str prefix_header, route_prefix;
     bool cors_disabled;

@@ -36,8 +36,8 @@ MUST_CHECK bool role_bucket_open(struct role_bucket *bucket,
                                  struct metric_registry *registry, const char *name,
                                  int concurrency, struct err *err);
 
-/* Returns the directory of a FILESYSTEM bucket, for the sandbox. The result is empty for other types
- * and if no bucket is open. */
+/* Returns the directory of a FILESYSTEM bucket, for the sandbox. The result is empty for other
+ * types and if no bucket is open. */
 struct str role_bucket_dir(const struct role_bucket *bucket);
 
 /* Closes the bucket. No call on it may be in progress. */

@@ -65,7 +65,8 @@ struct component role_grpc_component(struct role_grpc *grpc);
 
 /* The callbacks of that component, for a role that starts listening later. Their argument is the
  * struct role_grpc. Starting fails if a flag is invalid or the address cannot be bound. Stopping
- * cancels the calls in progress, and does nothing if the server is not running. role_grpc_free() frees the metrics. */
+ * cancels the calls in progress, and does nothing if the server is not running. role_grpc_free()
+ * frees the metrics. */
 MUST_CHECK bool role_grpc_start(void *grpc, struct err *err);
 void role_grpc_stop(void *grpc);
 void role_grpc_free(void *grpc);

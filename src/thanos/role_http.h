@@ -1,5 +1,5 @@
-/* The HTTP port of a role. It serves /metrics and the probes, and for some roles the Prometheus HTTP
- * API and the web UI. The functions run on the main thread. */
+/* The HTTP port of a role. It serves /metrics and the probes, and for some roles the Prometheus
+ * HTTP API and the web UI. The functions run on the main thread. */
 #ifndef TOCSIN_THANOS_ROLE_HTTP_H
 #define TOCSIN_THANOS_ROLE_HTTP_H
 

@@ -55,7 +55,7 @@ static const struct bind_type alertmanager_bind =
 static bool read_list(struct arena *a, const struct bind_type *type, const struct yaml_node *list,
                       struct ruler_peers_list *out, struct err *err)
 {
-    struct binding b = { .arena = a };
+    struct binding binding = { .arena = a };
     *out = (struct ruler_peers_list){ 0 };
     if (!list || bind_is_null(list))
         return true;
@@ -65,11 +65,11 @@ static bool read_list(struct arena *a, const struct bind_type *type, const struc
     out->v = arena_alloc_array(a, list->n, sizeof *out->v);
     for (; out->n < list->n; out->n++) {
         struct ruler_peers *peers = &out->v[out->n];
-        if (!bind_document(&b, type, list->items[out->n], peers, err))
+        if (!bind_document(&binding, type, list->items[out->n], peers, err))
             return false;
 
         peers->source = list->items[out->n];
-        if (!http_client_config_check(&b, &peers->client.http, err)) {
+        if (!http_client_config_check(&binding, &peers->client.http, err)) {
             err->line = peers->source->line;
             return false;
         }
@@ -105,61 +105,61 @@ static bool read_alertmanagers(struct arena *a, const struct yaml_node *root,
     return true;
 }
 
-static void peers_from_url(struct arena *a, const struct http_url *u, struct str scheme,
+static void peers_from_url(struct arena *a, const struct http_url *parsed, struct str scheme,
                            struct str host, struct ruler_peers *out)
 {
     struct str *address = ARENA_NEW(a, struct str);
     *address = host;
     *out = (struct ruler_peers){ .addresses = { address, 1 },
                                  .scheme = scheme,
-                                 .path_prefix = u->path };
+                                 .path_prefix = parsed->path };
     http_client_config_init(&out->client.http);
-    if (u->user.n) {
+    if (parsed->user.n) {
         out->client.http.basic_auth = ARENA_NEW(a, struct http_basic_auth);
-        out->client.http.basic_auth->username = u->user;
-        out->client.http.basic_auth->password = u->password;
+        out->client.http.basic_auth->username = parsed->user;
+        out->client.http.basic_auth->password = parsed->password;
     }
 }
 
 bool ruler_querier_parse(struct arena *a, struct str address, struct ruler_peers *out,
                          struct err *err)
 {
-    struct http_url u;
+    struct http_url parsed;
     if (address.n == 0)
         return err_set(err, ERR_INVALID, "--query: an address is empty");
     struct str url = str_contains(address, STR("://"))
                          ? address
                          : arena_printf(a, "http://%.*s", STR_ARG(address));
-    if (!http_url_parse(a, url, &u, err))
+    if (!http_url_parse(a, url, &parsed, err))
         return err_wrap(err, "--query");
-    if (!str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https")))
+    if (!str_eq(parsed.scheme, STR("http")) && !str_eq(parsed.scheme, STR("https")))
         return err_set(err, ERR_INVALID,
                        "--query: \"%.*s\" is not supported scheme for address \"%.*s\"",
-                       STR_ARG(u.scheme), STR_ARG(address));
-    peers_from_url(a, &u, u.scheme, u.host, out);
+                       STR_ARG(parsed.scheme), STR_ARG(address));
+    peers_from_url(a, &parsed, parsed.scheme, parsed.host, out);
     return true;
 }
 
 static bool parse_alertmanager_url(struct arena *a, struct str url, int64_t timeout_ms,
                                    struct ruler_peers *out, struct err *err)
 {
-    struct http_url u;
-    if (!http_url_parse(a, url, &u, err))
+    struct http_url parsed;
+    if (!http_url_parse(a, url, &parsed, err))
         return false;
-    if (u.scheme.n == 0 || u.host.n == 0)
-        return err_set(err, ERR_INVALID, "the URL has no %s", u.scheme.n ? "host" : "scheme");
+    if (parsed.scheme.n == 0 || parsed.host.n == 0)
+        return err_set(err, ERR_INVALID, "the URL has no %s", parsed.scheme.n ? "host" : "scheme");
 
-    size_t plus = str_find_byte(u.scheme, '+');
-    struct str scheme = u.scheme, host = u.host;
+    size_t plus = str_find_byte(parsed.scheme, '+');
+    struct str scheme = parsed.scheme, host = parsed.host;
     if (plus != STR_NPOS) {
-        struct str how = str_sub(u.scheme, 0, plus + 1);
-        bool bare = str_eq(how, STR("dns+")) && http_url_port(&u).n == 0;
-        scheme = str_from(u.scheme, plus + 1);
-        host = arena_printf(a, "%.*s%.*s%s", STR_ARG(how), STR_ARG(u.host),
-                            bare ? ":" ALERTMANAGER_PORT : "");
+        struct str lookup_prefix = str_sub(parsed.scheme, 0, plus + 1);
+        bool needs_port = str_eq(lookup_prefix, STR("dns+")) && http_url_port(&parsed).n == 0;
+        scheme = str_from(parsed.scheme, plus + 1);
+        host = arena_printf(a, "%.*s%.*s%s", STR_ARG(lookup_prefix), STR_ARG(parsed.host),
+                            needs_port ? ":" ALERTMANAGER_PORT : "");
     }
 
-    peers_from_url(a, &u, scheme, host, out);
+    peers_from_url(a, &parsed, scheme, host, out);
     out->timeout_ms = timeout_ms;
     return true;
 }
@@ -167,7 +167,7 @@ static bool parse_alertmanager_url(struct arena *a, struct str url, int64_t time
 bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct labels *out,
                         struct err *err)
 {
-    struct label *v = arena_alloc_array(a, flags->n, sizeof *v);
+    struct label *labels = arena_alloc_array(a, flags->n, sizeof *labels);
     for (size_t i = 0; i < flags->n; i++) {
         struct str flag = flags->v[i];
         size_t equals = str_find_byte(flag, '=');
@@ -175,19 +175,19 @@ bool ruler_labels_parse(struct arena *a, const struct str_list *flags, struct la
         if (equals == STR_NPOS)
             return err_set(err, ERR_INVALID, "parse labels: unrecognized label \"%.*s\"",
                            STR_ARG(flag));
-        v[i].name = str_sub(flag, 0, equals);
-        if (!label_name_is_utf8(v[i].name))
+        labels[i].name = str_sub(flag, 0, equals);
+        if (!label_name_is_utf8(labels[i].name))
             return err_set(err, ERR_INVALID, "parse labels: unsupported format for label %.*s",
                            STR_ARG(flag));
         bool ok = go_unquote(&value, str_from(flag, equals + 1), true);
-        v[i].value = arena_str_take(a, &value);
+        labels[i].value = arena_str_take(a, &value);
         if (!ok)
             return err_set(err, ERR_INVALID,
                            "parse labels: unquote label value: invalid syntax: %.*s (it has to be "
                            "in quotes: %.*s=\"...\")",
-                           STR_ARG(flag), STR_ARG(v[i].name));
+                           STR_ARG(flag), STR_ARG(labels[i].name));
     }
-    *out = labels_normalize(v, flags->n);
+    *out = labels_normalize(labels, flags->n);
     return true;
 }
 
@@ -209,7 +209,7 @@ bool ruler_template_split(struct str text, struct str *before, struct str *after
 
 bool ruler_input_error(const struct ruler_input *input, struct err *err)
 {
-    /* Syntax and type errors state their lines themselves. */
+    /* Errors of the parser and the binder state their lines themselves. */
     if (err->line && !str_contains(err_text(err), STR("line ")))
         err_wrap(err, "line %u", err->line);
     return err_wrap(err, "%.*s", STR_ARG(input->name));
@@ -274,45 +274,45 @@ static struct str escape_bytes(struct arena *a, struct str text, struct str spec
     return arena_str_take(a, &escaped);
 }
 
-static bool bind_alert_relabeling(struct config *config, struct binding *b, struct str yaml,
+static bool bind_alert_relabeling(struct config *config, struct binding *binding, struct str yaml,
                                   struct err *err)
 {
     struct alerting_config *alerting = &config->prometheus.alerting;
     struct member rules = { .key = "alert_relabel_configs" };
     return parse_input(config, yaml, &rules.value, err) &&
-           bind_document(b, &alerting_config_bind, new_mapping(b->arena, &rules, 1), alerting,
-                         err) &&
+           bind_document(binding, &alerting_config_bind, new_mapping(binding->arena, &rules, 1),
+                         alerting, err) &&
            relabel_rules_finish(alerting->alert_relabel, alerting->alert_relabel_count, NAMES_UTF8,
                                 err);
 }
 
 /* Inserts the rules for --alert.label-drop and --label before those of --alert.relabel-config.
  * Unlike in Prometheus, the external labels of a ruler override those of an alert. */
-static bool prepend_label_rules(struct alerting_config *alerting, struct binding *b,
+static bool prepend_label_rules(struct alerting_config *alerting, struct binding *binding,
                                 const struct ruler_config *ruler, struct err *err)
 {
     const size_t capacity = ruler->dropped.n + ruler->labels.n + alerting->alert_relabel_count;
-    struct relabel_rule *rules = arena_alloc_array(b->arena, capacity, sizeof *rules);
+    struct relabel_rule *rules = arena_alloc_array(binding->arena, capacity, sizeof *rules);
     size_t count = 0;
     for (size_t i = 0; i < ruler->dropped.n; i++) {
         struct relabel_rule *rule = &rules[count++];
-        bind_defaults(b, &relabel_rule_bind, rule);
+        bind_defaults(binding, &relabel_rule_bind, rule);
         rule->action_text = STR("labeldrop");
         rule->regex_text =
-            escape_bytes(b->arena, ruler->dropped.v[i], STR("\\.+*?()|[]{}^$"), '\\');
+            escape_bytes(binding->arena, ruler->dropped.v[i], STR("\\.+*?()|[]{}^$"), '\\');
     }
     for (size_t i = 0; i < ruler->labels.n; i++) {
         if (str_list_has(&ruler->dropped, ruler->labels.v[i].name))
             continue;
         struct relabel_rule *rule = &rules[count++];
-        bind_defaults(b, &relabel_rule_bind, rule);
+        bind_defaults(binding, &relabel_rule_bind, rule);
         rule->target_label = ruler->labels.v[i].name;
-        rule->replacement = escape_bytes(b->arena, ruler->labels.v[i].value, STR("$"), '$');
+        rule->replacement = escape_bytes(binding->arena, ruler->labels.v[i].value, STR("$"), '$');
     }
 
     /* The check compiles the regular expression, which the binding then owns. */
     for (size_t i = 0; i < count; i++)
-        if (!relabel_rule_bind.check(b, &rules[i], err) ||
+        if (!relabel_rule_bind.check(binding, &rules[i], err) ||
             !relabel_rule_prepare(&rules[i], NAMES_UTF8, err))
             return err_wrap(err, "--label or --alert.label-drop");
 
@@ -361,17 +361,17 @@ static struct yaml_node *new_dns_entry(struct arena *a, struct str address, int6
 }
 
 /* Divides the addresses into static targets and DNS names, and adds the discovery files. */
-static bool bind_discovery(struct binding *b, const struct ruler_peers *peers, int64_t dns_ms,
+static bool bind_discovery(struct binding *binding, const struct ruler_peers *peers, int64_t dns_ms,
                            struct discovery_configs *out, struct err *err)
 {
     const uint32_t line = peers->source ? peers->source->line : 0;
-    struct yaml_node *dns_entries = new_sequence(b->arena, peers->addresses.n);
-    struct str *targets = arena_alloc_array(b->arena, peers->addresses.n, sizeof *targets);
+    struct yaml_node *dns_entries = new_sequence(binding->arena, peers->addresses.n);
+    struct str *targets = arena_alloc_array(binding->arena, peers->addresses.n, sizeof *targets);
     size_t targets_count = 0;
     for (size_t i = 0; i < peers->addresses.n; i++) {
         const struct str address = peers->addresses.v[i];
         if (is_srv_name(address) || str_starts(address, STR("dns+"))) {
-            struct yaml_node *entry = new_dns_entry(b->arena, address, dns_ms);
+            struct yaml_node *entry = new_dns_entry(binding->arena, address, dns_ms);
             entry->line = line;
             dns_entries->items[dns_entries->n++] = entry;
         } else {
@@ -383,21 +383,22 @@ static bool bind_discovery(struct binding *b, const struct ruler_peers *peers, i
         { "dns_sd_configs", dns_entries },
         { "file_sd_configs", yaml_get(peers->source, STR("file_sd_configs")) },
     };
-    if (!bind_document(b, &discovery_configs_bind,
-                       new_mapping(b->arena, providers, ARRAY_LEN(providers)), out, err))
+    if (!bind_document(binding, &discovery_configs_bind,
+                       new_mapping(binding->arena, providers, ARRAY_LEN(providers)), out, err))
         return false;
 
-    out->statics = ARENA_NEW(b->arena, struct static_config);
+    out->statics = ARENA_NEW(binding->arena, struct static_config);
     *out->statics = (struct static_config){ .targets = { targets, targets_count }, .line = line };
     out->statics_count = 1;
     return discovery_configs_check(out, err) && static_targets_check(out, err);
 }
 
-static bool set_alertmanagers(struct config *config, struct binding *b,
+static bool set_alertmanagers(struct config *config, struct binding *binding,
                               struct ruler_peers_list list, int64_t dns_ms, struct err *err)
 {
     struct alerting_config *alerting = &config->prometheus.alerting;
-    alerting->alertmanagers = arena_alloc_array(b->arena, list.n, sizeof *alerting->alertmanagers);
+    alerting->alertmanagers =
+        arena_alloc_array(binding->arena, list.n, sizeof *alerting->alertmanagers);
     alerting->alertmanagers_count = list.n;
     for (size_t i = 0; i < list.n; i++) {
         const struct ruler_peers *peers = &list.v[i];
@@ -409,16 +410,16 @@ static bool set_alertmanagers(struct config *config, struct binding *b,
             .timeout_ms = peers->timeout_ms,
             .http = peers->client.http,
         };
-        if (!bind_discovery(b, peers, dns_ms, &entry->discovery, err))
+        if (!bind_discovery(binding, peers, dns_ms, &entry->discovery, err))
             return false;
 
-        http_client_config_resolve(&entry->http, WORKING_DIR, b->arena);
-        discovery_configs_resolve(&entry->discovery, WORKING_DIR, b->arena);
+        http_client_config_resolve(&entry->http, WORKING_DIR, binding->arena);
+        discovery_configs_resolve(&entry->discovery, WORKING_DIR, binding->arena);
     }
     return true;
 }
 
-static bool bind_alertmanagers(struct config *config, struct binding *b,
+static bool bind_alertmanagers(struct config *config, struct binding *binding,
                                const struct ruler_config *ruler, struct err *err)
 {
     const struct str_list urls = ruler->alertmanager_urls;
@@ -430,20 +431,21 @@ static bool bind_alertmanagers(struct config *config, struct binding *b,
                            "--alertmanagers.url and --alertmanagers.config* parameters cannot be "
                            "defined at the same time");
         if (!parse_input(config, ruler->alertmanagers.yaml, &root, err) ||
-            !read_alertmanagers(b->arena, root, &list, err) ||
-            !set_alertmanagers(config, b, list, ruler->dns_ms, err))
+            !read_alertmanagers(binding->arena, root, &list, err) ||
+            !set_alertmanagers(config, binding, list, ruler->dns_ms, err))
             return ruler_input_error(&ruler->alertmanagers, err);
         return true;
     }
 
     if (urls.n && ruler->send_timeout_ms < 0)
         return err_set(err, ERR_INVALID, "--alertmanagers.send-timeout may not be negative");
-    list.v = arena_alloc_array(b->arena, urls.n, sizeof *list.v);
+    list.v = arena_alloc_array(binding->arena, urls.n, sizeof *list.v);
     list.n = urls.n;
     for (size_t i = 0; i < urls.n; i++)
-        if (!parse_alertmanager_url(b->arena, urls.v[i], ruler->send_timeout_ms, &list.v[i], err))
+        if (!parse_alertmanager_url(binding->arena, urls.v[i], ruler->send_timeout_ms, &list.v[i],
+                                    err))
             return err_wrap(err, "--alertmanagers.url");
-    return set_alertmanagers(config, b, list, ruler->dns_ms, err) ||
+    return set_alertmanagers(config, binding, list, ruler->dns_ms, err) ||
            err_wrap(err, "--alertmanagers.url");
 }
 
@@ -451,7 +453,7 @@ static bool bind_alertmanagers(struct config *config, struct binding *b,
 
 /* Binds the remote_write section. Other sections are ignored, so the input may be a whole
  * Prometheus configuration. */
-static bool bind_remote_write(struct config *config, struct binding *b, struct str yaml,
+static bool bind_remote_write(struct config *config, struct binding *binding, struct str yaml,
                               struct err *err)
 {
     const struct yaml_node *root;
@@ -465,12 +467,13 @@ static bool bind_remote_write(struct config *config, struct binding *b, struct s
         return err_set(err, ERR_INVALID, "a section `remote_write` is expected");
 
     struct prometheus_config bound = { 0 };
-    if (!bind_document(b, &prometheus_remote_bind, new_mapping(b->arena, &section, 1), &bound, err))
+    if (!bind_document(binding, &prometheus_remote_bind, new_mapping(binding->arena, &section, 1),
+                       &bound, err))
         return false;
     config->prometheus.remote_write = bound.remote_write;
     config->prometheus.remote_write_count = bound.remote_write_count;
     return remote_writes_finish(bound.remote_write, bound.remote_write_count, NAMES_UTF8,
-                                WORKING_DIR, b->arena, err);
+                                WORKING_DIR, binding->arena, err);
 }
 
 static bool set_global(struct config *config, const struct ruler_config *ruler, struct err *err)
@@ -496,19 +499,19 @@ static bool set_global(struct config *config, const struct ruler_config *ruler, 
     return true;
 }
 
-static bool fill_config(struct config *config, struct binding *b, const struct ruler_config *ruler,
-                        struct err *err)
+static bool fill_config(struct config *config, struct binding *binding,
+                        const struct ruler_config *ruler, struct err *err)
 {
     config->prometheus.rule_files = ruler->rule_files;
-    if (!bind_remote_write(config, b, ruler->remote_write.yaml, err))
+    if (!bind_remote_write(config, binding, ruler->remote_write.yaml, err))
         return ruler_input_error(&ruler->remote_write, err);
 
     /* This step resets the alerting section, so it precedes those that add to it. */
-    if (!bind_alert_relabeling(config, b, ruler->alert_relabel.yaml, err))
+    if (!bind_alert_relabeling(config, binding, ruler->alert_relabel.yaml, err))
         return ruler_input_error(&ruler->alert_relabel, err);
     return set_global(config, ruler, err) &&
-           prepend_label_rules(&config->prometheus.alerting, b, ruler, err) &&
-           bind_alertmanagers(config, b, ruler, err);
+           prepend_label_rules(&config->prometheus.alerting, binding, ruler, err) &&
+           bind_alertmanagers(config, binding, ruler, err);
 }
 
 struct config *ruler_config_build(const struct ruler_config *ruler, struct err *err)

@@ -1,9 +1,10 @@
 /* Implements `tocsin sidecar`, the replacement for `thanos sidecar`. It serves the data of a
  * Prometheus over the StoreAPI and uploads its blocks.
  *
- * One thread polls Prometheus, one uploads new blocks, and one runs the reloader. The StoreAPI starts
- * once the external labels are known. The process is ready while Prometheus responds and has external
- * labels. While it is not ready, Info calls fail, so that queriers use the other replicas. */
+ * One thread polls Prometheus, one uploads new blocks, and one runs the reloader. The StoreAPI
+ * starts once the external labels are known. The process is ready while Prometheus responds and has
+ * external labels. While it is not ready, Info calls fail, so that queriers use the other
+ * replicas. */
 #include "thanos/role.h"
 
 #include "base/lock.h"
@@ -316,7 +317,8 @@ static bool fetch_identity(struct sidecar *sidecar, struct arena *a, struct err 
     return true;
 }
 
-/* Fetches the identity if it is due or the last check failed, and otherwise makes a cheaper request. */
+/* Fetches the identity if it is due or the last check failed, and otherwise makes a cheaper
+ * request. */
 static bool check_prometheus(struct sidecar *sidecar, struct arena *a, struct err *err)
 {
     if (sidecar->last_error.code == ERR_NONE && mono_before(clock_mono(), sidecar->next_fetch))
@@ -375,8 +377,9 @@ static void stop_monitor(void *arg)
 {
     struct sidecar *sidecar = arg;
     periodic_task_stop(&sidecar->monitor);
-    loop_run_once(runtime_loop(sidecar->context.runtime),
-                  0); /* The `start_call` call may still be queued. */
+
+    /* start_call may still be queued. */
+    loop_run_once(runtime_loop(sidecar->context.runtime), 0);
 }
 
 static bool start_reloader(void *reloader, struct err *err)

@@ -81,7 +81,7 @@ def text_of(path):
 
 def flags_marked(attribute, path):
     """Returns the names of the flags in a source file whose table entry sets the attribute."""
-    entries = re.findall(r'^    F\(\w+,\s+\w+,\s+"([\w.-]+)",(.*?)\),$', text_of(path), re.M | re.S)
+    entries = re.findall(r'^    F\(\w+,\s+\S+,\s+"([\w.-]+)",(.*?)\),$', text_of(path), re.M | re.S)
     return [name for name, rest in entries if f".{attribute} = true" in rest]
 
 

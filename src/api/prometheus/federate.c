@@ -87,8 +87,8 @@ static int compare_samples(const void *a, const void *b)
     return order ? order : labels_cmp_prometheus(x->labels, y->labels);
 }
 
-/* Writes the series' labels without __name__ to out, followed by the external labels that the series
- * lacks. */
+/* Writes the series' labels without __name__ to out, followed by the external labels that the
+ * series lacks. */
 static struct labels exported_labels(struct label *out, struct labels own, struct labels external)
 {
     size_t n = 0;

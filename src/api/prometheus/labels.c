@@ -1,4 +1,5 @@
-/* The /labels, /label/NAME/values and /series endpoints. Their results are sorted and have no duplicates. */
+/* The /labels, /label/NAME/values and /series endpoints. Their results are sorted and have no
+ * duplicates. */
 #include "api/prometheus/v1_int.h"
 #include "api/time_param.h"
 #include "base/mem.h"

@@ -80,7 +80,8 @@ static void write_method(struct buf *out, struct str method, struct str pattern,
     buf_c(out, "      responses: {default: {$ref: '#/components/responses/result'}}\n");
 }
 
-/* Writes the methods of a route, preceded by its path unless the previous route has the same one. */
+/* Writes the methods of a route, preceded by its path unless the previous route has the same
+ * one. */
 static void write_route(struct buf *out, const struct route_doc *route)
 {
     struct str methods = str_c(route->at.methods), pattern = str_c(route->at.pattern), method;

@@ -10,8 +10,8 @@ static bool is_json(const struct api_call *call)
     return str_eq(http_request_header(call->req, STR("Content-Type")), STR("application/json"));
 }
 
-/* Decompresses the body into plain. Its size is not known in advance, so the reservation doubles until
- * it is enough. On failure, it sets *result. */
+/* Decompresses the body into plain. Its size is not known in advance, so the reservation doubles
+ * until it is enough. On failure, it sets *result. */
 static bool decompress(struct api_call *call, struct memory_reservation *memory, struct buf *plain,
                        struct write_response *result)
 {

@@ -243,9 +243,9 @@ static void write_floats(struct result_body *body, const struct promql_series *s
     }
 }
 
-/* Writes as much of a series as fits into the chunk and returns true when it is complete. body->next_point
- * and body->floats_done also record that the series has been started, so a chunk never ends before the
- * first point. */
+/* Writes as much of a series as fits into the chunk and returns true when it is complete.
+ * body->next_point and body->floats_done also record that the series has been started, so a chunk
+ * never ends before the first point. */
 static bool write_series(struct result_body *body, const struct promql_series *series,
                          struct buf *out)
 {

@@ -276,7 +276,8 @@ static bool write_group(struct rules_body *body, struct rule_group *group)
     if (body->alerts_only)
         return true;
 
-    /* Whether a group has matching rules is known only after writing it, so it may be taken back. */
+    /* Whether a group has matching rules is known only after writing it, so it may be taken
+     * back. */
     bool page_is_full = body->rules_written && body->limit && body->groups_written == body->limit;
     if ((body->rules_written == 0 && !body->keeps_empty) || page_is_full) {
         buf_truncate(writer_before.out, length_before);
@@ -396,8 +397,8 @@ static bool exclude_alerts_param(struct api_call *call, bool *out)
                           STR_ARG(text));
 }
 
-/* Reads the pagination parameters and finds the first group of the page. body holds a reference to the
- * groups only on success. */
+/* Reads the pagination parameters and finds the first group of the page. body holds a reference to
+ * the groups only on success. */
 static bool page_params(struct api_call *call, struct rules_body *body)
 {
     struct str limit = v1_param(call, "group_limit"), token = v1_param(call, "group_next_token");

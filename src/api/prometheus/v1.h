@@ -251,7 +251,8 @@ void api_v1_handle(struct api_call *call, struct str path);
  * API_V1_GROUP_RULER_CONFIG. */
 void api_v1_handle_ruler(struct api_call *call, struct str path);
 
-/* Return the route tables of the two functions above. Their entries are of type struct api_route. */
+/* Return the route tables of the two functions above. Their entries are of type struct
+ * api_route. */
 struct http_routes api_v1_routes(void);
 struct http_routes api_v1_ruler_routes(void);
 

@@ -9,8 +9,8 @@
  *          v1_end(call, &w);
  *      }
  *
- * Every function that responds ends the call. This includes v1_bad_request() and a parameter function that
- * returns false. The handler must then return without accessing the call. */
+ * Every function that responds ends the call. This includes v1_bad_request() and a parameter
+ * function that returns false. The handler must then return without accessing the call. */
 #ifndef TOCSIN_API_PROMETHEUS_V1_INT_H
 #define TOCSIN_API_PROMETHEUS_V1_INT_H
 

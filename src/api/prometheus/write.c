@@ -77,7 +77,8 @@ static void set_written_headers(struct api_call *call, const struct write_respon
             arena_printf(call->req->arena, "%llu", (unsigned long long)result->written[i]));
 }
 
-/* A request needs its decompressed size, and about as much again until its samples are committed. */
+/* A request needs its decompressed size, and about as much again until its samples are
+ * committed. */
 #define MEMORY_PER_BYTE 2
 
 bool v1_write_reserve(struct api_call *call, uint64_t message_bytes,

@@ -126,12 +126,12 @@ static bool check_mode_flags(const struct command_line *cl, bool agent)
 /* Applies the --storage.agent.* flags to the TSDB options. */
 static void apply_agent_options(struct options *o)
 {
-    o->tsdb_path = o->agent_path;
-    o->tsdb_path_given = true;
-    o->tsdb_no_lockfile = o->agent_no_lockfile;
-    o->tsdb_wal_compression = o->agent_wal_compression;
-    o->tsdb_wal_compression_type = o->agent_wal_compression_type;
-    o->tsdb_wal_segment_bytes = o->agent_wal_segment_bytes;
+    o->tsdb.path = o->agent.path;
+    o->tsdb.path_given = true;
+    o->tsdb.no_lockfile = o->agent.no_lockfile;
+    o->tsdb.wal_compression = o->agent.wal_compression;
+    o->tsdb.wal_compression_type = o->agent.wal_compression_type;
+    o->tsdb.wal_segment_bytes = o->agent.wal_segment_bytes;
 }
 
 int main(int argc, char **argv)
@@ -176,15 +176,16 @@ int main(int argc, char **argv)
         fwrite(out.p, 1, out.n, stdout);
         buf_deinit(&out);
         code = 0;
-    } else if (!check_mode_flags(&cl, options.agent)) {
+    } else if (!check_mode_flags(&cl, options.agent.enabled)) {
         code = 3;
     } else {
-        options.tsdb_path_given =
+        options.tsdb.path_given =
             command_line_given(&cl, STR("storage.tsdb.path")) || (alias && alias->opens_tsdb);
-        options.storage_path_on_command_line = command_line_given(&cl, STR("storage.path"));
-        options.tsdb_path_on_command_line = command_line_given(&cl, STR("storage.tsdb.path"));
+        options.alerting.storage_path_on_command_line =
+            command_line_given(&cl, STR("storage.path"));
+        options.tsdb.path_on_command_line = command_line_given(&cl, STR("storage.tsdb.path"));
 
-        if (options.agent)
+        if (options.agent.enabled)
             apply_agent_options(&options);
         if (alias && !command_line_given(&cl, STR("config.file")) && !getenv("TOCSIN_CONFIG_FILE"))
             options.config_files = (struct str_list){ &alias->config_file, 1 };

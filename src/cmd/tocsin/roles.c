@@ -54,7 +54,7 @@ struct str roles_similar(struct str word)
     struct command subcommands[ARRAY_LEN(roles)];
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
         subcommands[i] = (struct command){ .name = roles[i]->name };
-    return command_similar_child(
+    return command_line_similar_child(
         &(struct command){ .commands = subcommands, .commands_count = ARRAY_LEN(roles) }, word);
 }
 
@@ -109,9 +109,9 @@ int role_main(const struct role *role, struct arena *a, int argc, char **argv,
     } else if (cl.version) {
         app_version_block(&out, STR("tocsin"), TOCSIN_COMMIT);
     } else {
-        const struct role_options *o = cl.values;
+        const struct role_options *options = cl.values;
         log_as_go_kit();
-        setup_logging(&cl, o->log_level, o->log_format);
+        setup_logging(&cl, options->log_level, options->log_format);
         code = role->run(&cl);
     }
 

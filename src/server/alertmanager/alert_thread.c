@@ -2,8 +2,8 @@
  * the replica's effects are performed immediately: messages to other threads, disk jobs, API
  * responses and log lines.
  *
- * Each loop iteration that processed an event ends in end_iteration(), which sends REPLICA_FLUSH and
- * arms the timer for the replica's next deadline. */
+ * Each loop iteration that processed an event ends in end_iteration(), which sends REPLICA_FLUSH
+ * and arms the timer for the replica's next deadline. */
 #include "server/alertmanager/alert_thread_int.h"
 
 #include "base/log.h"
@@ -160,7 +160,7 @@ static void perform_engine_effect(struct alert_thread *thread, struct engine_eff
         disk_thread_post(thread->disk, &thread->disk_message[effect->job->kind]);
         break;
     case ENGINE_EFFECT_SILENCE:
-        if (thread->process->options->log_silences)
+        if (thread->process->options->alerting.log_silences)
             log_silence(&effect->change);
         history_log_silence(thread->history, clock_wall_ms(), &effect->change);
         if (thread->recorder && effect->change.kind != SILENCE_EXPIRED_NOW)
@@ -267,8 +267,8 @@ static void configure(struct alert_thread *thread, struct alert_message *message
     message_free(thread->applying);
     thread->applying = message;
 
-    if (thread->recorder &&
-        !thread->is_configured) /* The recorder has no outputs before the first configuration. */
+    /* The recorder has no outputs before the first configuration. */
+    if (thread->recorder && !thread->is_configured)
         events_startup(&thread->events, clock_wall(), STR(VERSION_OF_ALERTMANAGER),
                        STR("(tocsin)"));
     thread->is_configured = true;
@@ -466,30 +466,30 @@ static struct replica *create_replica(struct alert_thread *thread)
     const struct features *features = &thread->process->features;
     const int64_t ns_per_ms = 1000000;
     struct alert_engine_options engine = {
-        .alerts = { .per_alertname_limit = flags->alerts_per_alertname_limit,
+        .alerts = { .per_alertname_limit = flags->alerting.alerts_per_alertname_limit,
                     .memory = thread->process->memory,
                     .bytes_max = thread->process->alerts_bytes_max,
                     .names_in_metrics = feature_on(features, FEATURE_ALERT_NAMES_IN_METRICS) },
-        .silences = { .retention_ms = flags->data_retention_ns / ns_per_ms,
-                      .silences_max = flags->silences_max,
-                      .size_bytes_max = flags->silences_max_size_bytes,
+        .silences = { .retention_ms = flags->alerting.data_retention_ns / ns_per_ms,
+                      .silences_max = flags->alerting.silences_max,
+                      .size_bytes_max = flags->alerting.silences_max_size_bytes,
                       .memory_bytes_max = thread->process->silences_bytes_max,
                       .mode = features_matcher_mode(features) },
-        .retention_ms = flags->data_retention_ns / ns_per_ms,
-        .dispatch = { .start_delay_ms = flags->dispatch_start_delay_ns / ns_per_ms,
+        .retention_ms = flags->alerting.data_retention_ns / ns_per_ms,
+        .dispatch = { .start_delay_ms = flags->alerting.dispatch_start_delay_ns / ns_per_ms,
                       .peer_timeout_ms =
-                          thread->gossip ? flags->cluster_peer_timeout_ns / ns_per_ms : 0,
-                      .failover_timeout_ms = flags->cluster_failover_timeout_ns / ns_per_ms,
+                          thread->gossip ? flags->cluster.peer_timeout_ns / ns_per_ms : 0,
+                      .failover_timeout_ms = flags->cluster.failover_timeout_ns / ns_per_ms,
                       .receiver_names_in_metrics =
                           feature_on(features, FEATURE_RECEIVER_NAME_IN_METRICS),
                       .group_keys_in_metrics = feature_on(features, FEATURE_GROUP_KEY_IN_METRICS),
                       .events = thread->recorder ? &thread->events : NULL },
-        .maintenance_ms = flags->data_maintenance_interval_ns / ns_per_ms,
-        .alerts_gc_ms = flags->alerts_gc_interval_ns / ns_per_ms,
+        .maintenance_ms = flags->alerting.data_maintenance_interval_ns / ns_per_ms,
+        .alerts_gc_ms = flags->alerting.alerts_gc_interval_ns / ns_per_ms,
         .failure_buffer_bytes_max = alert_queue_bytes_max(thread->process),
         .reserve_bytes = RESERVE_BYTES,
         .clustered = thread->gossip != NULL,
-        .shard = (uint16_t)flags->cluster_shard,
+        .shard = (uint16_t)flags->cluster.shard,
     };
 
     /* The constant only makes the two sequences differ. */
@@ -502,9 +502,9 @@ static struct replica *create_replica(struct alert_thread *thread)
         .version = STR(TOCSIN_VERSION),
         .extensions = thread->gossip && gossip_thread_has_extensions(thread->gossip),
         .hostname = thread->process->hostname,
-        .sharing_disabled = !flags->cluster_share_alerts,
+        .sharing_disabled = !flags->cluster.share_alerts,
         .seed = thread->process->seed,
-        .missing_ms = flags->cluster_reconnect_timeout_ns / ns_per_ms,
+        .missing_ms = flags->cluster.reconnect_timeout_ns / ns_per_ms,
         .queue_bytes_max = alert_queue_bytes_max(thread->process),
     };
     return replica_new(&options, clock_mono());
@@ -561,8 +561,8 @@ static void run(void *arg)
 
     mailbox_close(thread->reads);
     mailbox_close(thread->writes);
-    mailbox_close(
-        thread->inbox); /* Closing the inbox processes the messages that are still queued. */
+    /* Closing the inbox processes the messages that are still queued. */
+    mailbox_close(thread->inbox);
     disk_thread_stop(thread->disk);
     alert_thread_step(thread, (struct replica_event){ .kind = REPLICA_CLOSE });
 
@@ -583,7 +583,7 @@ static bool start(struct alert_thread *thread, struct err *err)
     struct buf owner = { 0 }; /* Identifies this process in the lock file. */
     buf_printf(&owner, "process %ld on %.*s\n", (long)getpid(),
                STR_ARG(process->hostname.n ? process->hostname : STR("this host")));
-    const struct str dir = process->options->storage_path;
+    const struct str dir = process->options->alerting.storage_path;
     const bool ok = replica_open(thread->replica, process->fs, dir, buf_view(&owner),
                                  alert_thread_now(thread), err);
     buf_deinit(&owner);
@@ -594,9 +594,9 @@ static bool start(struct alert_thread *thread, struct err *err)
         disk_thread_start(thread->loop, dir, &thread->disk_stats, disk_done, thread, err);
     if (!thread->disk)
         return false;
-    thread->history =
-        history_log_start(thread->loop, process->fs, dir, process->options->history_retention_ms,
-                          process->alerts_bytes_max / 4, err);
+    thread->history = history_log_start(thread->loop, process->fs, dir,
+                                        process->options->alerting.history_retention_ms,
+                                        process->alerts_bytes_max / 4, err);
     if (!thread->history)
         return false;
 

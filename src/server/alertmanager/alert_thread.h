@@ -1,9 +1,9 @@
-/* The alert thread runs the alert side of the replica (cluster/replica.h), which owns the alerts, the
- * silences, the notification log, inhibition and dispatch.
+/* The alert thread runs the alert side of the replica (cluster/replica.h), which owns the alerts,
+ * the silences, the notification log, inhibition and dispatch.
  *
- * Other threads communicate with it through messages: API requests (api/backend.h), results
- * from the send thread, finished jobs from the disk thread, peer data from the gossip thread, and
- * new configurations from the main thread. The alert thread never waits for any of them.
+ * Other threads communicate with it through messages: API requests (api/backend.h), results from
+ * the send thread, finished jobs from the disk thread, peer data from the gossip thread, and new
+ * configurations from the main thread. The alert thread never waits for any of them.
  *
  * The main thread starts and stops it. The functions that post a message may be called on any
  * thread. */
@@ -54,8 +54,8 @@ void alert_thread_post(struct alert_thread *thread, struct replica_message *mess
 /* Returns the replica, for the functions of replica.h that may be called on any thread. */
 struct replica *alert_thread_replica(const struct alert_thread *thread);
 
-/* Returns true if the thread accepts alerts. A failing disk does not change that. On an idle node, it
- * also triggers a test write, so that the log and the cluster status report such a disk. */
+/* Returns true if the thread accepts alerts. A failing disk does not change that. On an idle node,
+ * it also triggers a test write, so that the log and the cluster status report such a disk. */
 bool alert_thread_is_ready(struct alert_thread *thread);
 
 /* Returns the result of the last check of the storage directory. See struct disk_stats. */

@@ -20,8 +20,8 @@ struct alert_thread {
     struct thread thread;
     struct mailbox *inbox;
 
-    /* API requests other than alerts. Each mailbox gets a slice of every loop iteration, so a backlog
-     * in one does not delay the messages of another. */
+    /* API requests other than alerts. Each mailbox gets a slice of every loop iteration, so a
+     * backlog in one does not delay the messages of another. */
     struct mailbox *reads, *writes;
 
     /* Owned by the send thread, which collects the results of one loop iteration here. */

@@ -133,7 +133,7 @@ static void reload_ended(void *arg, bool ok, wall_ms at)
 static void register_metrics(struct alertmanager *am)
 {
     metric_registry_add(am->process->registry, metrics, ARRAY_LEN(metrics), &am->stats, NULL, NULL);
-    if (am->process->options->cluster_listen_address.n == 0)
+    if (am->process->options->cluster.listen_address.n == 0)
         metric_registry_add(am->process->registry, standalone_metrics,
                             ARRAY_LEN(standalone_metrics), &am->stats, NULL, NULL);
     gauge_set(&am->stats.build_info, 1);
@@ -142,7 +142,7 @@ static void register_metrics(struct alertmanager *am)
 static bool start(struct alertmanager *am, struct err *err)
 {
     const struct process *process = am->process;
-    if (process->options->cluster_listen_address.n) {
+    if (process->options->cluster.listen_address.n) {
         am->gossip = gossip_thread_start(process, &am->gossip_options, err);
         if (!am->gossip)
             return err_wrap(err, "unable to initialize gossip mesh");
@@ -165,7 +165,8 @@ static bool start(struct alertmanager *am, struct err *err)
 bool alertmanager_start(const struct process *process, const struct gossip_thread_options *gossip,
                         struct alertmanager **out, struct err *err)
 {
-    struct alertmanager *am = *out = MEM_NEW(struct alertmanager);
+    struct alertmanager *am = MEM_NEW(struct alertmanager);
+    *out = am;
     am->process = process;
     am->gossip_options = *gossip;
     register_metrics(am);

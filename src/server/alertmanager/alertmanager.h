@@ -30,7 +30,8 @@ void alertmanager_report_rules(struct alertmanager *am, uint64_t hash, uint64_t 
 /* Submits an API request to the alert thread. It may be called on any thread. */
 void alertmanager_submit(void *alertmanager, struct api_op *op);
 
-/* Passes a test notification to the send thread; see api.h. It must be called on the alert thread. */
+/* Passes a test notification to the send thread; see api.h. It must be called on the alert
+ * thread. */
 void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt *attempt,
                             struct test_report *report);
 
@@ -38,8 +39,8 @@ void alertmanager_send_test(struct alertmanager *am, const struct notify_attempt
  * the reason to why. It may be called on any thread. */
 bool alertmanager_is_ready(struct alertmanager *am, struct buf *why);
 
-/* Returns the number of alerts that the memory budget has rejected since the start. It may be called
- * on any thread. */
+/* Returns the number of alerts that the memory budget has rejected since the start. It may be
+ * called on any thread. */
 uint64_t alertmanager_alerts_rejected(struct alertmanager *am);
 
 /* Returns true if the file system of --storage.path was nearly full at the last check, which runs

@@ -77,8 +77,8 @@ struct view_request {
     uint32_t cursor;
 };
 
-/* Serves a struct view_request. It requeues itself after each slice, because matching all new alerts
- * against thousands of silences would delay notifications. */
+/* Serves a struct view_request. It requeues itself after each slice, because matching all new
+ * alerts against thousands of silences would delay notifications. */
 static void get_view(struct alert_thread *thread, void *arg)
 {
     struct view_request *request = arg;

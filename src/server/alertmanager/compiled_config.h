@@ -44,7 +44,8 @@ void compiled_config_release(struct compiled_config *compiled);
 struct compiled_config *compiled_config_of(struct notify_receivers *receivers);
 
 /* Checks a configuration for a clustered server that requires a gossip secret and has none. Such a
- * server cannot replicate heartbeats safely, so the check fails with ERR_INVALID if there are any. */
+ * server cannot replicate heartbeats safely, so the check fails with ERR_INVALID if there are
+ * any. */
 MUST_CHECK bool compiled_config_check_without_secret(const struct config *config, struct err *err);
 
 /* Logs unused receivers and intervals that will not behave as configured. */

@@ -2,7 +2,8 @@
  * delays acknowledgements, but never a probe, a flush or a notification.
  *
  * Jobs run in the order in which they were posted, except that other jobs may run between the parts
- * of a snapshot. The thread also measures the free space, because that call can block too. The functions must be called on the owner's thread. */
+ * of a snapshot. The thread also measures the free space, because that call can block too. The
+ * functions must be called on the owner's thread. */
 #ifndef TOCSIN_SERVER_ALERTMANAGER_DISK_THREAD_H
 #define TOCSIN_SERVER_ALERTMANAGER_DISK_THREAD_H
 
@@ -27,8 +28,8 @@ extern const size_t disk_metrics_count;
 
 struct disk_thread;
 
-/* Starts the thread, which keeps *stats up to date for dir until it is stopped. `done` is called on the owner's loop for each finished job. Returns NULL with
- * err set on failure. */
+/* Starts the thread, which keeps *stats up to date for dir until it is stopped. `done` is called on
+ * the owner's loop for each finished job. Returns NULL with err set on failure. */
 MUST_CHECK struct disk_thread *disk_thread_start(struct loop *owner, struct str dir,
                                                  struct disk_stats *stats,
                                                  void (*done)(void *arg, struct engine_job *job),

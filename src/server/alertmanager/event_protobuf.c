@@ -1,6 +1,6 @@
 /* Events are always encoded as JSON, which most outputs need. For protobuf, this file reverses the
- * ProtoJSON mapping on the recorder's thread, guided by the descriptors that protobuf-c generates. The
- * schema is not recursive, which bounds the recursion. */
+ * ProtoJSON mapping on the recorder's thread, guided by the descriptors that protobuf-c generates.
+ * The schema is not recursive, which bounds the recursion. */
 #include "server/alertmanager/event_protobuf.h"
 
 #include "base/clock.h"
@@ -53,7 +53,8 @@ static bool write_time(struct buf *out, const ProtobufCMessageDescriptor *type, 
     return true;
 }
 
-/* Reads a boolean, an enum name, or an integer that is not negative. 64-bit integers are strings. */
+/* Reads a boolean, an enum name, or an integer that is not negative. 64-bit integers are
+ * strings. */
 static bool read_varint(const ProtobufCFieldDescriptor *field, const json_t *value, struct str text,
                         uint64_t *number)
 {

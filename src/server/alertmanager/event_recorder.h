@@ -23,8 +23,8 @@ struct event_recorder;
 MUST_CHECK struct event_recorder *event_recorder_start(const struct process *process,
                                                        struct err *err);
 
-/* Sends queued events for up to a few seconds, joins the thread and frees the recorder. recorder may be
- * NULL. */
+/* Sends queued events for up to a few seconds, joins the thread and frees the recorder. recorder
+ * may be NULL. */
 void event_recorder_stop(struct event_recorder *recorder);
 
 /* Replaces the outputs with those of config. The recorder retains config. */

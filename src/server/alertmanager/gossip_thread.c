@@ -131,7 +131,7 @@ static void log_unauthenticated(const struct gossip_thread *gossip)
     struct ip ip;
     const char *why;
     bool is_loopback =
-        host_port_split(gossip->process->options->cluster_listen_address, &host, &port, &why) &&
+        host_port_split(gossip->process->options->cluster.listen_address, &host, &port, &why) &&
         ip_parse(host, &ip) && ip_is_loopback(&ip);
 
     LOG_AT(!is_loopback || web_access_requires_auth(gossip->process->web) ? LOG_WARN : LOG_INFO,
@@ -142,7 +142,7 @@ static void log_unauthenticated(const struct gossip_thread *gossip)
                  "anyone who can reach its port can read and change silences and the "
                  "notification log",
            LOG_STR("component", STR("cluster")),
-           LOG_STR("address", gossip->process->options->cluster_listen_address),
+           LOG_STR("address", gossip->process->options->cluster.listen_address),
            LOG_STR("see", STR("--cluster.secret-key-file, --cluster.tls-config")));
 }
 
@@ -210,7 +210,7 @@ bool gossip_thread_join(struct gossip_thread *gossip, struct alert_thread *alert
 void gossip_thread_reload(struct gossip_thread *gossip)
 {
     struct err err = { 0 };
-    if (gossip->process->options->cluster_secret_key_file.n == 0)
+    if (gossip->process->options->cluster.secret_key_file.n == 0)
         return;
     struct gossip_keyring *keyring =
         gossip_options_load_keyring(gossip->process->options, gossip->process->fs, &err);

@@ -55,8 +55,8 @@ void gossip_thread_send(void *gossip_thread, struct str to, struct str key, stru
 /* Reloads the key file. On failure, it logs an error and keeps the current keys. */
 void gossip_thread_reload(struct gossip_thread *gossip);
 
-/* Leaves the cluster, with a timeout, and joins the thread. gossip may be NULL. The alert thread must
- * still be running, because peers may request state until the end. */
+/* Leaves the cluster, with a timeout, and joins the thread. gossip may be NULL. The alert thread
+ * must still be running, because peers may request state until the end. */
 void gossip_thread_leave(struct gossip_thread *gossip);
 
 /* Frees gossip, which may be NULL. The alert thread must have stopped. */

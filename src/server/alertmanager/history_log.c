@@ -310,8 +310,8 @@ void history_log_alert(struct history_log *log, wall_ms now, const struct alert 
     history_log_catch_up(log);
 }
 
-/* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and differs from one in that it lists
- * alerts. */
+/* Records the creation or removal of an acknowledgement. The event has the kind of a silence, and
+ * differs from one in that it lists alerts. */
 static void add_ack(struct history_log *log, wall_ms now, const struct ack *ack,
                     enum history_kind kind)
 {

@@ -29,7 +29,8 @@ struct history_log;
 
 /* Loads the files and starts the writer thread. An unreadable file is logged and skipped, and a
  * corrupt tail is discarded. Call it before the owner loop runs. A retention_ms of 0 disables the
- * history. It keeps at most bytes_max bytes in memory, and never more than HISTORY_BYTES_MAX. Returns NULL with err set on failure. */
+ * history. It keeps at most bytes_max bytes in memory, and never more than HISTORY_BYTES_MAX.
+ * Returns NULL with err set on failure. */
 MUST_CHECK struct history_log *history_log_start(struct loop *owner, struct fs *fs, struct str dir,
                                                  int64_t retention_ms, size_t bytes_max,
                                                  struct err *err);

@@ -1,13 +1,14 @@
 /* Plans and runs a backtest.
  *
- * A proposed group replaces the loaded groups of the same name, and is evaluated at their timestamps.
- * A rule that both sides share is evaluated once, and its alerts go to both dispatchers.
+ * A proposed group replaces the loaded groups of the same name, and is evaluated at their
+ * timestamps. A rule that both sides share is evaluated once, and its alerts go to both
+ * dispatchers.
  *
- * The results of the loaded recording rules are already stored. If the proposed file adds or changes a
- * recording rule, its recording rules are first replayed over the whole range, in order, into an
- * overlay that only the proposed side reads. If one of them reads its own result or that of a later
- * one, the rules from the reader to the writer run together, one timestamp at a time. The alerting
- * rules then run in time order. */
+ * The results of the loaded recording rules are already stored. If the proposed file adds or
+ * changes a recording rule, its recording rules are first replayed over the whole range, in order,
+ * into an overlay that only the proposed side reads. If one of them reads its own result or that of
+ * a later one, the rules from the reader to the writer run together, one timestamp at a time. The
+ * alerting rules then run in time order. */
 #include "server/backtest/backtest.h"
 
 #include "base/mem.h"
@@ -131,7 +132,7 @@ static bool start_side(struct backtest *backtest, enum backtest_side index, stru
     side->simulation = simulation_new(&(struct simulation_options){
         .config = &side->config->dispatch,
         .start_ms = input->start_ms,
-        .retention_ms = input->process->options->data_retention_ns / RULE_NS_PER_MS,
+        .retention_ms = input->process->options->alerting.data_retention_ns / RULE_NS_PER_MS,
         .alerts_bytes_max = BYTES_MAX / 2,
         .stop = input->query.stop,
         .notified = on_notified,
@@ -145,7 +146,7 @@ static void on_alerts(void *arg, const struct alert_spec *alerts, size_t n)
     const struct task *task = arg;
     struct backtest *backtest = task->backtest;
     struct alert_spec *kept = arena_alloc_array(&backtest->scratch, n, sizeof *kept);
-    n = alert_delivery_relabel(&backtest->input->process->options->query_replica_labels,
+    n = alert_delivery_relabel(&backtest->input->process->options->query.replica_labels,
                                backtest->input->config, &backtest->scratch, alerts, n, kept);
 
     for (size_t i = 0; i < n; i++)
@@ -307,7 +308,8 @@ static bool find_inputs(void *arg, const struct promql_node *node)
     return true;
 }
 
-/* Marks the rules that must run stepwise because of a proposed rule, and warns if it reads ALERTS. */
+/* Marks the rules that must run stepwise because of a proposed rule, and warns if it reads
+ * ALERTS. */
 static void plan_inputs(struct backtest *backtest, struct task *task)
 {
     struct inputs inputs = { .reader = task };
@@ -340,7 +342,7 @@ static bool start_task(struct backtest *backtest, struct task *task, struct err 
                  .external_url = input->process->external_url,
                  .external_labels = input->config->global.prometheus.external,
                  .query_offset_ms = input->config->global.prometheus.rule_query_offset_ms,
-                 .resend_ms = input->process->options->rules_resend_delay_ms,
+                 .resend_ms = input->process->options->rules.resend_delay_ms,
                  .query = input->query },
         .end_ms = input->end_ms,
         .window_bytes = WINDOWS_BYTES / backtest->tasks_count,

@@ -1,6 +1,6 @@
 /* A backtest replays rules over stored data and routes their alerts, once with the current
- * configuration and once with a proposed one. It reads the storage and changes nothing outside its own
- * memory. */
+ * configuration and once with a proposed one. It reads the storage and changes nothing outside its
+ * own memory. */
 #ifndef TOCSIN_SERVER_BACKTEST_BACKTEST_H
 #define TOCSIN_SERVER_BACKTEST_BACKTEST_H
 
@@ -26,8 +26,8 @@ struct backtest_input {
 };
 
 /* Runs a backtest on the calling thread and appends its report (report.h) to out. Fails with
- * ERR_INVALID if a proposed file is invalid, with ERR_LIMIT, or with ERR_CANCELLED if the stop flag was
- * set. A failed rule evaluation only causes a warning in the report. */
+ * ERR_INVALID if a proposed file is invalid, with ERR_LIMIT, or with ERR_CANCELLED if the stop flag
+ * was set. A failed rule evaluation only causes a warning in the report. */
 MUST_CHECK bool backtest_run(const struct backtest_input *input, struct buf *out, struct err *err);
 
 #endif

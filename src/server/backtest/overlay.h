@@ -1,5 +1,5 @@
-/* A read-only view of stored data in which replayed recording rules replace the stored series of the
- * same metric names. It belongs to one thread. */
+/* A read-only view of stored data in which replayed recording rules replace the stored series of
+ * the same metric names. It belongs to one thread. */
 #ifndef TOCSIN_SERVER_BACKTEST_OVERLAY_H
 #define TOCSIN_SERVER_BACKTEST_OVERLAY_H
 

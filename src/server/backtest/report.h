@@ -47,8 +47,8 @@ struct report {
 void report_init(struct report *report, wall_ms start_ms, wall_ms end_ms);
 void report_deinit(struct report *report);
 
-/* Returns the figures of a row of report->alerts or report->receivers, and creates the row if necessary. They
- * live as long as the report. */
+/* Returns the figures of a row of report->alerts or report->receivers, and creates the row if
+ * necessary. They live as long as the report. */
 struct report_figures *report_figures(struct report *report, struct report_table *table,
                                       struct str name, enum backtest_side side);
 

@@ -1,4 +1,5 @@
-/* Keeps the state of the latest backtest, and runs it as the job of a query pool with one thread. */
+/* Keeps the state of the latest backtest, and runs it as the job of a query pool with one
+ * thread. */
 #include "server/backtest/service.h"
 
 #include "base/lock.h"
@@ -184,7 +185,8 @@ bool backtest_service_handle(void *arg, struct api_call *call,
 bool backtest_service_start(const struct process *process, struct query_watchdog *watchdog,
                             struct backtest_service **out, struct err *err)
 {
-    struct backtest_service *service = *out = MEM_NEW(struct backtest_service);
+    struct backtest_service *service = MEM_NEW(struct backtest_service);
+    *out = service;
     service->process = process;
     mutex_init(&service->lock);
     for (size_t state = RUN_DONE; state < ARRAY_LEN(state_names); state++)

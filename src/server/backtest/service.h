@@ -1,8 +1,8 @@
 /* Runs the backtests that clients start through /api/v1/backtests.
  *
- * One backtest runs at a time, on a thread of its own, so it occupies no thread that queries or rules
- * need. It is cancelled if it exceeds its time limit or if no client polls it. The service keeps the
- * result until the next backtest starts. */
+ * One backtest runs at a time, on a thread of its own, so it occupies no thread that queries or
+ * rules need. It is cancelled if it exceeds its time limit or if no client polls it. The service
+ * keeps the result until the next backtest starts. */
 #ifndef TOCSIN_SERVER_BACKTEST_SERVICE_H
 #define TOCSIN_SERVER_BACKTEST_SERVICE_H
 
@@ -12,7 +12,8 @@
 
 struct backtest_service;
 
-/* Starts the service on the main thread. *out is set even on failure, and the caller must stop it. */
+/* Starts the service on the main thread. *out is set even on failure, and the caller must stop
+ * it. */
 MUST_CHECK bool backtest_service_start(const struct process *process,
                                        struct query_watchdog *watchdog,
                                        struct backtest_service **out, struct err *err);

@@ -91,7 +91,7 @@ static bool check_replica(void *arg, struct str cluster, struct str replica, wal
 
     if (result == HA_TOO_MANY)
         err_set(&why->text, ERR_LIMIT, "too many HA clusters (limit: %lld)",
-                (long long)service->process->options->ha_clusters_max);
+                (long long)service->process->options->ha.clusters_max);
     if (result == HA_TOO_LONG)
         err_set(&why->text, ERR_LIMIT, "name of HA cluster or replica is longer than %d bytes",
                 HA_NAME_BYTES_MAX);
@@ -116,10 +116,10 @@ void ha_service_attach(struct ha_service *service, struct receiver_options *rece
 
     /* Peers learn of the elected replica's activity late, which can delay a failover. */
     receiver->failover_buffer_ms =
-        flags->ha_fill_gap ? flags->ha_failover_timeout_ms + 2 * flags->ha_update_timeout_ms : 0;
-    receiver->cluster_label = flags->ha_cluster_label;
-    receiver->replica_labels = flags->ha_replica_labels.n
-                                   ? flags->ha_replica_labels
+        flags->ha.fill_gap ? flags->ha.failover_timeout_ms + 2 * flags->ha.update_timeout_ms : 0;
+    receiver->cluster_label = flags->ha.cluster_label;
+    receiver->replica_labels = flags->ha.replica_labels.n
+                                   ? flags->ha.replica_labels
                                    : (struct str_list){ default_labels, ARRAY_LEN(default_labels) };
 }
 
@@ -244,18 +244,18 @@ bool ha_service_start(const struct process *process, struct ha_service **out, st
     struct ha_service *service = MEM_NEW(struct ha_service);
     const struct options *flags = process->options;
     const int64_t jitter_ms =
-        flags->ha_update_jitter_ms > 0
-            ? (int64_t)(process->seed % (uint64_t)(flags->ha_update_jitter_ms + 1))
+        flags->ha.update_jitter_ms > 0
+            ? (int64_t)(process->seed % (uint64_t)(flags->ha.update_jitter_ms + 1))
             : 0;
-    const struct ha_tracker_config config = { .update_ms = flags->ha_update_timeout_ms + jitter_ms,
-                                              .failover_ms = flags->ha_failover_timeout_ms,
-                                              .clusters_max = flags->ha_clusters_max > 0
-                                                                  ? (size_t)flags->ha_clusters_max
+    const struct ha_tracker_config config = { .update_ms = flags->ha.update_timeout_ms + jitter_ms,
+                                              .failover_ms = flags->ha.failover_timeout_ms,
+                                              .clusters_max = flags->ha.clusters_max > 0
+                                                                  ? (size_t)flags->ha.clusters_max
                                                                   : SIZE_MAX };
 
     *out = service;
     service->process = process;
-    buf_printf(&service->path, "%.*s/ha_tracker", STR_ARG(flags->tsdb_path));
+    buf_printf(&service->path, "%.*s/ha_tracker", STR_ARG(flags->tsdb.path));
     mutex_init(&service->lock);
     service->tracker = ha_tracker_new(&config);
     service->loop = loop_new_timed("ha-tracker");
@@ -265,7 +265,7 @@ bool ha_service_start(const struct process *process, struct ha_service **out, st
     load_elections(service);
     service->save_timer = (struct loop_timer){ .fire = save_elections, .arg = service };
     loop_timer_every(service->loop, &service->save_timer, SAVE_MS);
-    return (process->alerting || flags->cluster_listen_address.n == 0 ||
+    return (process->alerting || flags->cluster.listen_address.n == 0 ||
             open_gossip(service, err)) &&
            loop_thread_start(&service->thread, "ha-tracker", service->loop, err);
 }

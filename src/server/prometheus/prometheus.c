@@ -133,9 +133,9 @@ static struct settings settings_of(const struct prometheus *prom, const struct c
                                                         ? storage->tsdb->out_of_order_time_window_ms
                                                         : 0 };
 
-    settings.size_bytes = max_i64(flags->tsdb_retention_bytes, 0);
-    settings.retention_ms = flags->tsdb_retention_ms || flags->tsdb_retention_bytes
-                                ? flags->tsdb_retention_ms
+    settings.size_bytes = max_i64(flags->tsdb.retention_bytes, 0);
+    settings.retention_ms = flags->tsdb.retention_ms || flags->tsdb.retention_bytes
+                                ? flags->tsdb.retention_ms
                                 : RETENTION_DEFAULT_MS;
     if (retention) { /* A retention section without limits keeps data forever. */
         settings.retention_ms = retention->time_ms.set ? retention->time_ms.v : 0;
@@ -145,7 +145,7 @@ static struct settings settings_of(const struct prometheus *prom, const struct c
 
     settings.retention_bytes = (uint64_t)settings.size_bytes;
     struct disk_space disk;
-    if (settings.percentage > 0 && disk_space_measure(flags->tsdb_path, &disk) && disk.total_bytes)
+    if (settings.percentage > 0 && disk_space_measure(flags->tsdb.path, &disk) && disk.total_bytes)
         settings.retention_bytes = (uint64_t)((double)disk.total_bytes * settings.percentage / 100);
 
     int64_t exemplars = storage->exemplars ? storage->exemplars->max_exemplars : EXEMPLARS_DEFAULT;
@@ -184,11 +184,11 @@ static void init_query_memory(struct prometheus *prom)
 {
     const struct options *flags = prom->process->options;
     prom->api.memory = prom->process->memory;
-    prom->api.query.memory_max_bytes = flags->query_max_memory_bytes > 0
-                                           ? (size_t)flags->query_max_memory_bytes
+    prom->api.query.memory_max_bytes = flags->query.max_memory_bytes > 0
+                                           ? (size_t)flags->query.max_memory_bytes
                                            : PROMQL_MEMORY_MAX;
 
-    const size_t cache_bytes = (size_t)flags->query_cache_bytes;
+    const size_t cache_bytes = (size_t)flags->query.cache_bytes;
     const size_t cache_bytes_max = memory_limit_bytes(prom->api.memory) / CACHE_MEMORY_DIVISOR;
     if (cache_bytes > 0) {
         prom->api.query.cache = result_cache_new(min_size(cache_bytes, cache_bytes_max));
@@ -240,7 +240,7 @@ struct builtin_conditions prometheus_get_conditions(struct prometheus *prom, str
     buf_deinit(&names);
 
     struct disk_space disk;
-    if (disk_space_measure(prom->process->options->tsdb_path, &disk) && disk.is_nearly_full)
+    if (disk_space_measure(prom->process->options->tsdb.path, &disk) && disk.is_nearly_full)
         conditions.text[BUILTIN_DISK_NEARLY_FULL] =
             STR("The file system of the TSDB is nearly full.");
     return conditions;
@@ -285,16 +285,16 @@ static bool tolerates_bad_files(const struct prometheus *prom)
 
 static enum tsdb_compression wal_compression(const struct options *flags)
 {
-    if (!flags->tsdb_wal_compression)
+    if (!flags->tsdb.wal_compression)
         return TSDB_PLAIN;
-    return str_eq(flags->tsdb_wal_compression_type, STR("zstd")) ? TSDB_ZSTD : TSDB_SNAPPY;
+    return str_eq(flags->tsdb.wal_compression_type, STR("zstd")) ? TSDB_ZSTD : TSDB_SNAPPY;
 }
 
 /* Opens the TSDB and replays its WAL, which can take minutes. */
 static bool open_tsdb(struct prometheus *prom, struct err *err)
 {
     const struct options *flags = prom->process->options;
-    if (!fs_mkdir_all(prom->process->fs, flags->tsdb_path, err))
+    if (!fs_mkdir_all(prom->process->fs, flags->tsdb.path, err))
         return false;
 
     struct settings settings = settings_of(prom, prom->options.config);
@@ -302,21 +302,21 @@ static bool open_tsdb(struct prometheus *prom, struct err *err)
     const size_t stalled_bytes = memory_limit_bytes(prom->process->memory) / STALLED_MEMORY_DIVISOR;
     const struct tsdb_options tsdb_options = {
         .fs = prom->process->fs,
-        .dir = flags->tsdb_path,
-        .block_ms = flags->agent ? AGENT_KEEP_MS : flags->tsdb_min_block_duration_ms,
-        .block_max_ms = flags->tsdb_max_block_duration_ms,
+        .dir = flags->tsdb.path,
+        .block_ms = flags->agent.enabled ? AGENT_KEEP_MS : flags->tsdb.min_block_duration_ms,
+        .block_max_ms = flags->tsdb.max_block_duration_ms,
         .retention_ms = settings.retention_ms,
         .retention_bytes = settings.retention_bytes,
         .out_of_order_ms = settings.out_of_order_ms,
         .exemplars_max = settings.exemplars_max,
         .snapshot_on_shutdown =
             feature_on(&prom->process->features, FEATURE_MEMORY_SNAPSHOT_ON_SHUTDOWN),
-        .agent_mode = flags->agent,
-        .no_overlap_compaction = !flags->tsdb_allow_overlapping_compaction,
-        .no_lock = flags->tsdb_no_lockfile,
+        .agent_mode = flags->agent.enabled,
+        .no_overlap_compaction = !flags->tsdb.allow_overlapping_compaction,
+        .no_lock = flags->tsdb.no_lockfile,
         .compression = wal_compression(flags),
-        .wal_segment_bytes = (uint64_t)flags->tsdb_wal_segment_bytes,
-        .wal_max_bytes = (uint64_t)max_i64(flags->remote_log_max_bytes, 0),
+        .wal_segment_bytes = (uint64_t)flags->tsdb.wal_segment_bytes,
+        .wal_max_bytes = (uint64_t)max_i64(flags->remote.wal_max_bytes, 0),
         .memory = prom->process->memory,
         .series_max_bytes = replay_bytes_max(prom),
         .stalled_max_bytes = min_size(stalled_bytes, STALLED_BYTES_MAX),
@@ -430,14 +430,14 @@ static bool start_queries(struct prometheus *prom, struct err *err)
         &prom->stopping);
     prom->api.query.storage = remote_reader_storage(prom->remote_reader);
 
-    prom->api.tsdb.read_samples_max = (uint64_t)max_i64(flags->remote_read_sample_limit, 0);
-    prom->api.tsdb.read_frame_bytes = (size_t)max_i64(flags->remote_read_max_bytes_in_frame, 0);
+    prom->api.tsdb.read_samples_max = (uint64_t)max_i64(flags->remote.read_sample_limit, 0);
+    prom->api.tsdb.read_frame_bytes = (size_t)max_i64(flags->remote.read_max_bytes_in_frame, 0);
     prom->api.query.features = prometheus_promql_features(&prom->process->features);
     prom->api.status.features_json =
         feature_list_json(&prom->arena, flags, &prom->process->features, prom->api.query.features);
-    prom->api.query.lookback_ms = flags->query_lookback_delta_ms;
-    prom->api.query.timeout_ms = flags->query_timeout_ms;
-    prom->api.query.samples_max = (size_t)max_i64(flags->query_max_samples, 0);
+    prom->api.query.lookback_ms = flags->query.lookback_delta_ms;
+    prom->api.query.timeout_ms = flags->query.timeout_ms;
+    prom->api.query.samples_max = (size_t)max_i64(flags->query.max_samples, 0);
     atomic_store(&prom->api.query.interval_ms,
                  prom->options.config->global.prometheus.evaluation_interval_ms);
 
@@ -445,10 +445,10 @@ static bool start_queries(struct prometheus *prom, struct err *err)
     prom->watchdog = query_watchdog_new();
     const struct query_pool_options query_options = { .watchdog = prom->watchdog,
                                                       .concurrency = (size_t)max_i64(
-                                                          flags->query_max_concurrency, 1),
+                                                          flags->query.max_concurrency, 1),
                                                       .rule_threads = (size_t)max_i64(cpus, 2),
                                                       .registry = prom->process->registry };
-    prom->queries.log = query_log_new(prom->process->fs, flags->tsdb_path,
+    prom->queries.log = query_log_new(prom->process->fs, flags->tsdb.path,
                                       query_options.concurrency, prom->process->registry);
     prom->api.query.monitor = query_log_monitor(prom->queries.log);
     prom->api.run = api_queries_run;
@@ -460,8 +460,8 @@ static bool start_queries(struct prometheus *prom, struct err *err)
     const struct query_pool_options read_options = {
         .watchdog = prom->watchdog,
         .thread_name = "remote-read",
-        .concurrency = flags->remote_read_concurrent_limit > 0
-                           ? (size_t)flags->remote_read_concurrent_limit
+        .concurrency = flags->remote.read_concurrent_limit > 0
+                           ? (size_t)flags->remote.read_concurrent_limit
                            : QUERIES_RUNNING_MAX
     };
 
@@ -475,12 +475,12 @@ static bool start_queries(struct prometheus *prom, struct err *err)
 
 static bool open_api_rules(struct prometheus *prom, struct err *err)
 {
-    if (prom->process->options->ruler_path.n == 0 || prom->process->options->agent)
+    if (prom->process->options->rules.ruler_path.n == 0 || prom->process->options->agent.enabled)
         return true;
 
     const struct api_rules_options options = {
         .fs = prom->process->fs,
-        .dir = prom->process->options->ruler_path,
+        .dir = prom->process->options->rules.ruler_path,
         .features = prom->api.query.features,
         .reload = prom->process->reload,
         .alerting = prom->process->alerting,
@@ -502,11 +502,11 @@ static bool start_alert_delivery(struct prometheus *prom, struct err *err)
         .reload = process->reload,
         .registry = process->registry,
         .discovery = prom->discovery,
-        .queue_capacity = (size_t)max_i64(flags->alertmanager_queue_capacity, 1),
-        .batch_size = flags->alertmanager_batch_size > 0 ? (size_t)flags->alertmanager_batch_size
-                                                         : ALERT_BATCH_DEFAULT,
-        .drain_on_shutdown = flags->alertmanager_drain_on_shutdown,
-        .replica_labels = flags->query_replica_labels,
+        .queue_capacity = (size_t)max_i64(flags->notifier.queue_capacity, 1),
+        .batch_size = flags->notifier.batch_size > 0 ? (size_t)flags->notifier.batch_size
+                                                     : ALERT_BATCH_DEFAULT,
+        .drain_on_shutdown = flags->notifier.drain_on_shutdown,
+        .replica_labels = flags->query.replica_labels,
         .alerting = process->alerting,
         .hostname = process->hostname,
         .listen_addresses = process->listen_addresses,
@@ -531,18 +531,18 @@ static bool start_rules(struct prometheus *prom, struct err *err)
         .registry = process->registry,
         .seed = process->seed,
         .is_monitored = process->alerting != NULL,
-        .has_replicas = flags->cluster_peers.n > 0,
-        .resend_ms = flags->rules_resend_delay_ms,
-        .outage_tolerance_ms = flags->rules_for_outage_tolerance_ms,
-        .grace_ms = flags->rules_for_grace_period_ms,
-        .query_timeout_ms = flags->query_timeout_ms,
-        .lookback_ms = flags->query_lookback_delta_ms,
+        .has_replicas = flags->cluster.peers.n > 0,
+        .resend_ms = flags->rules.resend_delay_ms,
+        .outage_tolerance_ms = flags->rules.for_outage_tolerance_ms,
+        .grace_ms = flags->rules.for_grace_period_ms,
+        .query_timeout_ms = flags->query.timeout_ms,
+        .lookback_ms = flags->query.lookback_delta_ms,
         .samples_max = prom->api.query.samples_max,
         .memory = process->memory,
         .external_url = process->external_url,
         .features = prom->api.query.features,
         .concurrent = feature_on(&prom->process->features, FEATURE_CONCURRENT_RULE_EVAL),
-        .concurrent_max = flags->rules_max_concurrent_evals,
+        .concurrent_max = flags->rules.max_concurrent_evals,
         .storage = remote_reader_storage(prom->remote_reader),
         .skipped_files = tolerates_bad_files(prom) ? &prom->stats.rule_files_skipped : NULL,
         .queries = &prom->queries,
@@ -570,7 +570,7 @@ static bool start_rules(struct prometheus *prom, struct err *err)
 
 static void describe_external_url(struct prometheus *prom)
 {
-    const struct str_list *listeners = &prom->process->options->web_listen_addresses;
+    const struct str_list *listeners = &prom->process->options->web.listen_addresses;
     struct str address = listeners->n ? listeners->v[0] : STR(":9090");
     struct http_url external_url;
     struct err ignored;
@@ -599,8 +599,8 @@ static bool start_remote_write(struct prometheus *prom, struct err *err)
         .reload = prom->process->reload,
         .registry = prom->process->registry,
         .db = prom->db,
-        .tsdb_dir = prom->process->options->tsdb_path,
-        .flush_deadline_ms = prom->process->options->remote_flush_deadline_ms,
+        .tsdb_dir = prom->process->options->tsdb.path,
+        .flush_deadline_ms = prom->process->options->remote.flush_deadline_ms,
     };
     return remote_write_start(&options, &prom->remote_write, err);
 }
@@ -625,7 +625,7 @@ static bool start_receiving(struct prometheus *prom, struct err *err)
         .sums_otlp_deltas = feature_on(&prom->process->features, FEATURE_OTLP_DELTA_TO_CUMULATIVE),
     };
 
-    if (prom->process->options->ha_enable) {
+    if (prom->process->options->ha.enable) {
         if (!ha_service_start(prom->process, &prom->ha_tracker, err))
             return false;
         ha_service_attach(prom->ha_tracker, &receiver);
@@ -671,15 +671,15 @@ static void describe_flags(struct prometheus *prom)
     const struct settings settings = settings_of(prom, prom->options.config);
     struct options flags = *prom->process->options;
 
-    flags.tsdb_retention_ms = settings.retention_ms;
-    flags.tsdb_retention_bytes = settings.size_bytes;
-    flags.web_route_prefix = prom->options.route_prefix.n ? prom->options.route_prefix : STR("/");
-    if (flags.tsdb_max_block_duration_ms == 0 && !flags.agent)
-        flags.tsdb_max_block_duration_ms = tsdb_block_max_ms(settings.retention_ms);
-    if (flags.web_listen_addresses.n == 0)
-        flags.web_listen_addresses = (struct str_list){ &address, 1 };
-    if (flags.web_remote_write_messages.n == 0)
-        flags.web_remote_write_messages = (struct str_list){ messages, ARRAY_LEN(messages) };
+    flags.tsdb.retention_ms = settings.retention_ms;
+    flags.tsdb.retention_bytes = settings.size_bytes;
+    flags.web.route_prefix = prom->options.route_prefix.n ? prom->options.route_prefix : STR("/");
+    if (flags.tsdb.max_block_duration_ms == 0 && !flags.agent.enabled)
+        flags.tsdb.max_block_duration_ms = tsdb_block_max_ms(settings.retention_ms);
+    if (flags.web.listen_addresses.n == 0)
+        flags.web.listen_addresses = (struct str_list){ &address, 1 };
+    if (flags.web.remote_write_messages.n == 0)
+        flags.web.remote_write_messages = (struct str_list){ messages, ARRAY_LEN(messages) };
 
     prom->api.status.flags =
         flag_list_values(&prom->arena, &tocsin_command, &flags, &prom->api.status.flags_count);
@@ -700,13 +700,13 @@ static void describe_server(struct prometheus *prom)
     prom->api.status.replay = prom->options.replay;
     describe_flags(prom);
     prom->api.ingestion.remote_write_enabled =
-        prom->process->options->web_enable_remote_write_receiver;
-    prom->api.ingestion.otlp_enabled = prom->process->options->web_enable_otlp_receiver;
+        prom->process->options->web.enable_remote_write_receiver;
+    prom->api.ingestion.otlp_enabled = prom->process->options->web.enable_otlp_receiver;
     prom->api.ingestion.otlp_delta =
         feature_on(&prom->process->features, FEATURE_OTLP_NATIVE_DELTA);
-    prom->api.ingestion.accepted_messages = prom->process->options->web_remote_write_messages;
-    prom->api.is_agent = prom->process->options->agent;
-    prom->api.tsdb.admin_enabled = prom->process->options->web_enable_admin_api;
+    prom->api.ingestion.accepted_messages = prom->process->options->web.remote_write_messages;
+    prom->api.is_agent = prom->process->options->agent.enabled;
+    prom->api.tsdb.admin_enabled = prom->process->options->web.enable_admin_api;
     prom->api.status.version = STR(VERSION_OF_PROMETHEUS);
     prom->api.status.revision = STR("tocsin-" TOCSIN_VERSION);
     prom->api.status.cwd =
@@ -718,9 +718,9 @@ static void describe_server(struct prometheus *prom)
 /* Compiles the CORS origin pattern. *out is not changed if all origins are allowed. */
 static bool compile_cors_origin(const struct options *flags, struct regex **out, struct err *err)
 {
-    if (str_eq(flags->web_cors_origin, STR(".*")))
+    if (str_eq(flags->web.cors_origin, STR(".*")))
         return true;
-    *out = regex_compile(flags->web_cors_origin, REGEX_ANCHORED, err);
+    *out = regex_compile(flags->web.cors_origin, REGEX_ANCHORED, err);
     return *out != NULL || err_wrap(err, "web.cors.origin");
 }
 
@@ -729,8 +729,8 @@ bool prometheus_check(const struct options *flags, struct fs *fs, struct err *er
     struct regex *origins = NULL;
     bool ok = compile_cors_origin(flags, &origins, err) && store_api_check(flags, fs, err);
     regex_release(origins);
-    if (ok && flags->query_replica_labels.n &&
-        (flags->grpc_address.n == 0 || flags->grpc_cert_file.n))
+    if (ok && flags->query.replica_labels.n &&
+        (flags->grpc.address.n == 0 || flags->grpc.cert_file.n))
         return err_set(
             err, ERR_INVALID,
             "--query.replica-label: querying replicas requires --grpc-address without TLS");
@@ -753,7 +753,7 @@ static bool start_parts(struct prometheus *prom, struct err *err)
     if (!compile_cors_origin(prom->process->options, &prom->api.cors_origin, err) ||
         !start_queries(prom, err) ||
         !maintenance_start(&prom->maintenance, prom->db,
-                           prom->process->options->tsdb_block_reload_ms, err))
+                           prom->process->options->tsdb.block_reload_ms, err))
         return false;
 
     reload_add(prom->process->reload, &(struct reload_participant){ .arg = prom,
@@ -769,7 +769,8 @@ static bool start_parts(struct prometheus *prom, struct err *err)
 bool prometheus_start(const struct prometheus_options *options, struct prometheus **out,
                       struct err *err)
 {
-    struct prometheus *prom = *out = MEM_NEW(struct prometheus);
+    struct prometheus *prom = MEM_NEW(struct prometheus);
+    *out = prom;
     prom->options = *options;
     prom->process = options->process;
     arena_init(&prom->arena, ARENA_NO_LIMIT);

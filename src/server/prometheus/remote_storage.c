@@ -30,7 +30,7 @@ struct remote_reader *remote_storage_start(const struct process *process, struct
 {
     struct remote_reader *reader = remote_reader_new(&(struct remote_reader_options){
         .local = local,
-        .margin_ms = 2 * process->options->tsdb_min_block_duration_ms,
+        .margin_ms = 2 * process->options->tsdb.min_block_duration_ms,
         .user_agent = STR("Prometheus/" VERSION_OF_PROMETHEUS),
         .retain = config_owner_retain,
         .release = config_owner_release,

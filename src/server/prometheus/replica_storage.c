@@ -80,7 +80,7 @@ static void record_downtime(struct replica_storage *replicas)
 
     arena_init(&a, ARENA_NO_LIMIT);
     struct str path =
-        arena_printf(&a, "%.*s/away", STR_ARG(replicas->options.process->options->tsdb_path));
+        arena_printf(&a, "%.*s/away", STR_ARG(replicas->options.process->options->tsdb.path));
     load_downtime(replicas, path, oldest);
     bool missed_scrapes =
         replicas->options.last < replicas->options.now - 2 * replicas->options.interval_ms;
@@ -151,7 +151,7 @@ static bool open_replica_querier(struct replica_storage *replicas, struct arena 
         .partial = true,
         .only_samples = true,
         .external =
-            replica_matchers(a, external, replicas->options.process->options->query_replica_labels)
+            replica_matchers(a, external, replicas->options.process->options->query.replica_labels)
     };
     return storage_querier(view_storage(&replicas->view, a, &options), a, mint, maxt, out, err);
 }
@@ -219,7 +219,7 @@ bool replica_storage_start(const struct replica_storage_options *options,
 {
     const struct options *flags = options->process->options;
     *out = NULL;
-    if (flags->query_replica_labels.n == 0)
+    if (flags->query.replica_labels.n == 0)
         return true;
     if (!options->process->alerting) {
         log_warn("--query.replica-label has no effect on queries: finding replicas requires the "
@@ -231,8 +231,8 @@ bool replica_storage_start(const struct replica_storage_options *options,
     *replicas =
         (struct replica_storage){ .base = { &storage_ops },
                                   .options = *options,
-                                  .port = str_from(flags->grpc_address,
-                                                   str_rfind_byte(flags->grpc_address, ':') + 1) };
+                                  .port = str_from(flags->grpc.address,
+                                                   str_rfind_byte(flags->grpc.address, ':') + 1) };
     const struct endpoints_options endpoints_options = { .find = find_replicas,
                                                          .find_arg = replicas,
                                                          .info_timeout_ms = INFO_TIMEOUT_MS,

@@ -217,7 +217,8 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
                           struct err *err)
 {
     const struct options *flags = process->options;
-    struct scrape_manager *manager = *out = MEM_NEW(struct scrape_manager);
+    struct scrape_manager *manager = MEM_NEW(struct scrape_manager);
+    *out = manager;
     manager->fs = process->fs;
     mutex_init(&manager->logs_lock);
     metric_stats_init(scrape_metrics, scrape_metrics_count, &manager->stats);
@@ -230,13 +231,13 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .user_agent = USER_AGENT,
         .type_and_unit = feature_on(&process->features, FEATURE_TYPE_AND_UNIT_LABELS),
         .tolerance_ms =
-            flags->scrape_adjust_timestamps ? flags->scrape_timestamp_tolerance_ns / 1000000 : -1,
+            flags->scrape.adjust_timestamps ? flags->scrape.timestamp_tolerance_ns / 1000000 : -1,
         .monitored = process->alerting != NULL,
         .seed = process->seed,
         .offset_seed = str_hash(process->hostname, 0),
         .failed = log_scrape_failure,
         .arg = manager,
-        .replica_since = flags->cluster_peers.n && !flags->agent ? clock_wall_ms() : 0,
+        .replica_since = flags->cluster.peers.n && !flags->agent.enabled ? clock_wall_ms() : 0,
     };
     const struct discovery_options discovery = {
         .loop = manager->loop,
@@ -244,7 +245,7 @@ bool scrape_manager_start(const struct process *process, struct storage *storage
         .user_agent = USER_AGENT,
         .stats = stats,
         .purpose = "scrape",
-        .settle_ms = flags->scrape_discovery_reload_interval_ms,
+        .settle_ms = flags->scrape.discovery_reload_interval_ms,
         .updated = on_targets_discovered,
         .arg = manager,
     };

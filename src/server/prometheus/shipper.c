@@ -28,7 +28,7 @@ bool shipper_service_holds_block(void *shipping, const struct ulid *id, int leve
                                  enum tsdb_end how)
 {
     struct shipper_service *service = shipping;
-    struct str upload_list = service->process->options->tsdb_delay_compact_file;
+    struct str upload_list = service->process->options->tsdb.delay_compact_file;
     if (service->uploader)
         return uploader_holds_block(service->uploader, id, level, how);
 
@@ -64,15 +64,15 @@ bool shipper_service_open_bucket(const struct options *flags, const struct confi
 {
     struct buf yaml = { 0 };
     *out = NULL;
-    if (flags->objstore_config.n == 0 && flags->objstore_config_file.n == 0)
+    if (flags->objstore.config.n == 0 && flags->objstore.config_file.n == 0)
         return true;
-    if (flags->objstore_config.n && flags->objstore_config_file.n)
+    if (flags->objstore.config.n && flags->objstore.config_file.n)
         return err_set(err, ERR_INVALID,
                        "both --objstore.config and --objstore.config-file are given");
 
-    buf_str(&yaml, flags->objstore_config);
-    if (!flags->objstore_config_file.n ||
-        fs_read_file(fs, flags->objstore_config_file, CONFIG_BYTES_MAX, &yaml, err))
+    buf_str(&yaml, flags->objstore.config);
+    if (!flags->objstore.config_file.n ||
+        fs_read_file(fs, flags->objstore.config_file, CONFIG_BYTES_MAX, &yaml, err))
         *out = objstore_open(buf_view(&yaml), env_get, fs, STR("tocsin/" TOCSIN_VERSION), err);
     buf_deinit(&yaml);
     if (!*out)
@@ -92,7 +92,7 @@ static bool open_store(struct shipper_service *service, struct err *err)
 {
     struct path path = { 0 };
     struct str directory =
-        path_set(&path, "%.*s/thanos/bucket", STR_ARG(service->process->options->tsdb_path));
+        path_set(&path, "%.*s/thanos/bucket", STR_ARG(service->process->options->tsdb.path));
     const struct bucket_store_options store = {
         .bucket = objstore_bucket(service->objstore),
         .fs = service->process->fs,
@@ -128,7 +128,7 @@ bool shipper_service_open(const struct process *process, struct shipper_service 
     if (!open_store(service, err))
         return false;
     const struct shipper_options shipper = { .fs = process->fs,
-                                             .dir = process->options->tsdb_path,
+                                             .dir = process->options->tsdb.path,
                                              .bucket = objstore_bucket(service->objstore),
                                              .source = STR("sidecar"),
                                              .compacted = true,

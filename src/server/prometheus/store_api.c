@@ -71,11 +71,11 @@ static bool get_from_api(void *arg, struct arena *a, struct str path_and_query, 
 static struct store_server_options server_options_of(const struct options *flags, struct fs *fs)
 {
     return (struct store_server_options){
-        .address = flags->grpc_address,
-        .cert_file = flags->grpc_cert_file,
-        .key_file = flags->grpc_key_file,
-        .client_ca_file = flags->grpc_client_ca_file,
-        .min_tls_version = flags->grpc_min_tls_version,
+        .address = flags->grpc.address,
+        .cert_file = flags->grpc.cert_file,
+        .key_file = flags->grpc.key_file,
+        .client_ca_file = flags->grpc.client_ca_file,
+        .min_tls_version = flags->grpc.min_tls_version,
         .fs = fs,
         .concurrency = CONCURRENT_CALLS,
         .memory_max = RESPONSE_MEMORY_MAX,

@@ -14,8 +14,8 @@ struct alerting_link {
     /* Adds alerts to the current evaluation of a rule group. See alert_spec.group. */
     void (*publish)(void *arg, uint64_t group, const struct alert_spec *alerts, size_t n);
 
-    /* Ends the current evaluation of a rule group and sends its alerts. `complete` means that they are
-     * the whole active set, because the evaluation was not cancelled. */
+    /* Ends the current evaluation of a rule group and sends its alerts. `complete` means that they
+     * are the whole active set, because the evaluation was not cancelled. */
     void (*evaluated)(void *arg, uint64_t group, bool complete);
 
     /* Reports all rule groups of the configuration. */

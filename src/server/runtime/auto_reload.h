@@ -16,11 +16,13 @@ struct auto_reload;
 struct auto_reload *auto_reload_new(const struct process *process, const struct config *first,
                                     void (*retry)(void *arg), void *arg);
 
-/* Watches the rule and template files that config names, and retains config. It must be called before those
- * files are read, so that their checksums are never newer than their content. watcher may be NULL. */
+/* Watches the rule and template files that config names, and retains config. It must be called
+ * before those files are read, so that their checksums are never newer than their content. watcher
+ * may be NULL. */
 void auto_reload_watch(struct auto_reload *watcher, const struct config *config);
 
-/* Records the checksums of the configuration files just before they are read. watcher may be NULL. */
+/* Records the checksums of the configuration files just before they are read. watcher may be
+ * NULL. */
 void auto_reload_reading(struct auto_reload *watcher);
 
 /* Must be called after reload_stop(). watcher may be NULL. */

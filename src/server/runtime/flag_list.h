@@ -10,8 +10,8 @@
 const struct http_param *flag_list_values(struct arena *a, const struct command *command,
                                           const void *values, size_t *count);
 
-/* Like flag_list_values(), but with the defaults. A value that equals its default has the same text.
- * The command must have no required flag. */
+/* Like flag_list_values(), but with the defaults. A value that equals its default has the same
+ * text. The command must have no required flag. */
 const struct api_flag *flag_list(struct arena *a, const struct command *command, const void *values,
                                  size_t values_bytes, size_t *count);
 

@@ -51,7 +51,7 @@ struct gossip_keyring *gossip_options_load_keyring(const struct options *flags, 
 {
     struct buf text = { 0 };
     struct gossip_keyring *keyring = NULL;
-    if (fs_read_file(fs, flags->cluster_secret_key_file, KEY_FILE_BYTES_MAX, &text, err))
+    if (fs_read_file(fs, flags->cluster.secret_key_file, KEY_FILE_BYTES_MAX, &text, err))
         keyring = gossip_keyring_parse(buf_view(&text), err);
     tls_wipe(&text);
     return keyring;
@@ -61,25 +61,25 @@ bool gossip_options_fill(const struct options *flags, struct fs *fs, struct goss
                          struct err *err)
 {
     const int64_t ns_per_ms = 1000000;
-    io->bind = flags->cluster_listen_address;
-    io->advertise = flags->cluster_advertise_address;
-    io->allow_public_advertise = flags->cluster_allow_insecure_public;
-    io->name = flags->cluster_peer_name;
-    io->label = flags->cluster_label;
-    io->peers = flags->cluster_peers.v;
-    io->peers_count = flags->cluster_peers.n;
-    io->gossip_interval_ms = flags->cluster_gossip_interval_ns / ns_per_ms;
-    io->pushpull_interval_ms = flags->cluster_pushpull_interval_ns / ns_per_ms;
-    io->tcp_timeout_ms = flags->cluster_tcp_timeout_ns / ns_per_ms;
-    io->probe_timeout_ms = flags->cluster_probe_timeout_ns / ns_per_ms;
-    io->probe_interval_ms = flags->cluster_probe_interval_ns / ns_per_ms;
-    io->resolve_timeout_ms = flags->cluster_peers_resolve_timeout_ns / ns_per_ms;
-    io->settle_timeout_ms = flags->cluster_settle_timeout_ns / ns_per_ms;
-    io->reconnect_interval_ms = flags->cluster_reconnect_interval_ns / ns_per_ms;
-    io->reconnect_timeout_ms = flags->cluster_reconnect_timeout_ns / ns_per_ms;
+    io->bind = flags->cluster.listen_address;
+    io->advertise = flags->cluster.advertise_address;
+    io->allow_public_advertise = flags->cluster.allow_insecure_public;
+    io->name = flags->cluster.peer_name;
+    io->label = flags->cluster.label;
+    io->peers = flags->cluster.peers.v;
+    io->peers_count = flags->cluster.peers.n;
+    io->gossip_interval_ms = flags->cluster.gossip_interval_ns / ns_per_ms;
+    io->pushpull_interval_ms = flags->cluster.pushpull_interval_ns / ns_per_ms;
+    io->tcp_timeout_ms = flags->cluster.tcp_timeout_ns / ns_per_ms;
+    io->probe_timeout_ms = flags->cluster.probe_timeout_ns / ns_per_ms;
+    io->probe_interval_ms = flags->cluster.probe_interval_ns / ns_per_ms;
+    io->resolve_timeout_ms = flags->cluster.peers_resolve_timeout_ns / ns_per_ms;
+    io->settle_timeout_ms = flags->cluster.settle_timeout_ns / ns_per_ms;
+    io->reconnect_interval_ms = flags->cluster.reconnect_interval_ns / ns_per_ms;
+    io->reconnect_timeout_ms = flags->cluster.reconnect_timeout_ns / ns_per_ms;
 
-    bool ok = flags->cluster_tls_config.n == 0 || load_tls(flags->cluster_tls_config, fs, io, err);
-    if (ok && flags->cluster_secret_key_file.n) {
+    bool ok = flags->cluster.tls_config.n == 0 || load_tls(flags->cluster.tls_config, fs, io, err);
+    if (ok && flags->cluster.secret_key_file.n) {
         io->keyring = gossip_options_load_keyring(flags, fs, err);
         io->authenticated = true;
         ok = io->keyring || err_wrap(err, "cluster secret key file");
@@ -100,7 +100,7 @@ void gossip_options_release(struct gossip_io_options *io)
 bool gossip_may_share_state(const struct process *process, bool authenticated)
 {
     return authenticated ||
-           !(process->options->cluster_require_secret || web_access_requires_auth(process->web));
+           !(process->options->cluster.require_secret || web_access_requires_auth(process->web));
 }
 
 /* ---- the gossip service ---- */
@@ -193,7 +193,7 @@ static void read_tls_files(void *arg)
 static bool watch_tls_files(struct gossip_service *service, const struct process *process,
                             struct err *err)
 {
-    if (!parse_tls_config(&service->arena, process->options->cluster_tls_config, process->fs,
+    if (!parse_tls_config(&service->arena, process->options->cluster.tls_config, process->fs,
                           &service->tls, err))
         return false;
 

@@ -42,8 +42,8 @@ struct process {
      * the configuration that is being loaded (server/supervisor/file_snapshot.h). */
     struct fs *config_fs;
 
-    /* Loads the configuration that the Alertmanager component is running. The caller releases *c. May
-     * be called on any thread. */
+    /* Loads the configuration that the Alertmanager component is running. The caller releases *c.
+     * May be called on any thread. */
     bool (*load_alerting_config)(const struct process *p, struct config **c, struct err *err);
 };
 

@@ -153,8 +153,8 @@ void reload_committed(struct reload_commit *commit)
     loop_post(commit->reload->options.loop, &commit->done);
 }
 
-/* Checks and prepares config in all participants, and rolls back if one fails. Takes over the reference
- * to config. */
+/* Checks and prepares config in all participants, and rolls back if one fails. Takes over the
+ * reference to config. */
 static bool prepare_all(struct reload *reload, struct config *config)
 {
     for (size_t i = 0; i < reload->count; i++) {

@@ -1,5 +1,5 @@
-/* Applies the configuration of one process atomically, in two phases. Every module that uses it is a
- * participant. First all participants prepare, which may fail and has no visible effect. Then all
+/* Applies the configuration of one process atomically, in two phases. Every module that uses it is
+ * a participant. First all participants prepare, which may fail and has no visible effect. Then all
  * commit, which cannot fail. The first configuration is applied in the same way.
  *
  * Participants are called in the order in which they were added. They preserve what has not
@@ -65,8 +65,8 @@ struct reload_options {
 struct reload *reload_new(const struct reload_options *options);
 
 /* Prevents further reloads. Pending and later requests fail with ERR_UNAVAILABLE, and the active
- * configuration stays available. Must be called before any participant or the web server stops. reload
- * may be NULL. */
+ * configuration stays available. Must be called before any participant or the web server stops.
+ * reload may be NULL. */
 void reload_stop(struct reload *reload);
 
 /* Frees reload, which may be NULL. No thread may use it afterwards. */
@@ -79,8 +79,8 @@ void reload_add(struct reload *reload, const struct reload_participant *particip
  * participants have committed. Returns false with err if one rejects it. */
 MUST_CHECK bool reload_first(struct reload *reload, struct config *config, struct err *err);
 
-/* Requests a reload. If request is not NULL, it is completed when the reload has ended. May be called on
- * any thread. */
+/* Requests a reload. If request is not NULL, it is completed when the reload has ended. May be
+ * called on any thread. */
 void reload_request(struct reload *reload, struct api_op *request);
 
 /* Reports a reload that failed elsewhere to the participants' `ended` callbacks. */

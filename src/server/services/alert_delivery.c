@@ -1,8 +1,8 @@
 /* Relabels and routes batches of alerts from the rule engine.
  *
  * A batch is relabeled with the active configuration on the thread that evaluated the rule. One
- * copy goes to the Alertmanager component, through the process's alerting link. Another goes through a
- * mailbox to the notifier thread, which sends it to other Alertmanagers.
+ * copy goes to the Alertmanager component, through the process's alerting link. Another goes
+ * through a mailbox to the notifier thread, which sends it to other Alertmanagers.
  *
  * At most INBOX_MAX batches wait in the mailbox. A further batch is dropped with a warning, and the
  * rules resend its alerts later. */
@@ -345,8 +345,9 @@ static bool names_this_server(const struct alert_delivery_options *options,
 
 /* Returns the entry of alerting.alertmanagers that points at this server, or NULL.
  *
- * With such an entry the dispatcher receives each alert twice, directly and over HTTP. The two copies are one alert as long as their
- * labels are equal, so the entry's own alert_relabel_configs must be applied to the direct copy as well. */
+ * With such an entry the dispatcher receives each alert twice, directly and over HTTP. The two
+ * copies are one alert as long as their labels are equal, so the entry's own alert_relabel_configs
+ * must be applied to the direct copy as well. */
 static const struct alertmanager_config *find_self(const struct alert_delivery_options *options,
                                                    const struct alerting_config *alerting)
 {

@@ -2,7 +2,8 @@
  *
  * If the Alertmanager component runs, alerts go to its dispatcher, which shares them with all
  * tocsin peers. They also go to the Alertmanagers in the configuration. The dispatcher gets the
- * whole active set at each evaluation, and the others get what Prometheus sends. Both get them with external labels added and alerting.alert_relabel_configs applied. The labels that
+ * whole active set at each evaluation, and the others get what Prometheus sends. Both get them with
+ * external labels added and alerting.alert_relabel_configs applied. The labels that
  * --query.replica-label names are removed after relabeling.
  *
  * The module is started and stopped on the main thread. The sink may be used on any thread. */
@@ -56,8 +57,8 @@ struct alert_evaluation {
     uint64_t group;
 };
 
-/* Begin and end an evaluation, on any thread. *evaluation must not move in between. `complete` is the result of
- * rule_group_evaluate(). */
+/* Begin and end an evaluation, on any thread. *evaluation must not move in between. `complete` is
+ * the result of rule_group_evaluate(). */
 void alert_evaluation_begin(struct alert_evaluation *evaluation, struct alert_delivery *delivery,
                             struct str file, struct str group);
 void alert_evaluation_end(struct alert_evaluation *evaluation, bool complete);
@@ -66,17 +67,17 @@ void alert_evaluation_end(struct alert_evaluation *evaluation, bool complete);
  * alerts of removed groups. May be called on any thread. */
 void alert_delivery_set_groups(struct alert_delivery *delivery, const struct rule_list *groups);
 
-/* Reports a hash of the loaded rules and their number to the Alertmanager component, if there is one,
- * so that replicas can be compared. The hash does not depend on the names or the order of the rule
- * files. It may be called on any thread. */
+/* Reports a hash of the loaded rules and their number to the Alertmanager component, if there is
+ * one, so that replicas can be compared. The hash does not depend on the names or the order of the
+ * rule files. It may be called on any thread. */
 void alert_delivery_report_rules(struct alert_delivery *delivery, const struct rule_list *groups);
 
 /* Copies the URLs of the active and dropped Alertmanagers into the arena. May be called on any
  * thread. */
 void alert_delivery_targets(void *alert_delivery, struct arena *a, struct notifier_targets *out);
 
-/* Sends queued alerts for up to drain_ms, if draining is enabled, and frees delivery. Rule evaluation must
- * have stopped. delivery may be NULL. */
+/* Sends queued alerts for up to drain_ms, if draining is enabled, and frees delivery. Rule
+ * evaluation must have stopped. delivery may be NULL. */
 void alert_delivery_stop(struct alert_delivery *delivery, int64_t drain_ms);
 
 /* Adds the external labels to alerts of the rules, applies alert_relabel_configs and removes the

@@ -37,7 +37,8 @@ static void write_origin(void *arg, struct json_writer *w)
     jw_object_end(w);
 }
 
-/* Logs the query after its response is complete. The call, and the query with it, is freed afterwards. */
+/* Logs the query after its response is complete. The call, and the query with it, is freed
+ * afterwards. */
 static void end_query(struct api_call *call)
 {
     struct api_query *query = call->job->runner;

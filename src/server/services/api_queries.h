@@ -1,5 +1,5 @@
-/* Runs the jobs of the v1 API in the query pools and records them in the query log and the query monitor. It may be
- * called on any thread. */
+/* Runs the jobs of the v1 API in the query pools and records them in the query log and the query
+ * monitor. It may be called on any thread. */
 #ifndef TOCSIN_SERVER_SERVICES_API_QUERIES_H
 #define TOCSIN_SERVER_SERVICES_API_QUERIES_H
 

@@ -94,7 +94,8 @@ static bool write_namespaces(struct api_rules *rules, bool *has_changed, struct 
     return failed == 0;
 }
 
-/* Persists all unsaved changes and sets *has_changed if there were some. The caller holds the lock. */
+/* Persists all unsaved changes and sets *has_changed if there were some. The caller holds the
+ * lock. */
 static bool save(struct api_rules *rules, bool *has_changed, struct err *err)
 {
     struct buf path = { 0 }, contents = { 0 };
@@ -129,7 +130,8 @@ static void keep_damaged_file(struct api_rules *rules, struct str path, struct s
     buf_deinit(&copy);
 }
 
-/* Loads the file `groups`. Corruption does not fail startup, because the remaining rules must run. */
+/* Loads the file `groups`. Corruption does not fail startup, because the remaining rules must
+ * run. */
 static bool load(struct api_rules *rules, struct err *err)
 {
     struct buf path = { 0 }, contents = { 0 };

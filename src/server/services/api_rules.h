@@ -49,9 +49,9 @@ void api_rules_receive(struct api_rules *rules, struct str bytes);
 void api_rules_each(struct api_rules *rules, void (*visit)(void *arg, const struct api_group *g),
                     void *arg);
 
-/* Serves a request of the ruler API; this is the api_v1.rules.configure callback. A read appends YAML
- * to out. A change is persisted before the call returns. ERR_IO means that it was applied but could
- * not be persisted. */
+/* Serves a request of the ruler API; this is the api_v1.rules.configure callback. A read appends
+ * YAML to out. A change is persisted before the call returns. ERR_IO means that it was applied but
+ * could not be persisted. */
 bool api_rules_handle_request(void *api_rules, const struct api_v1_ruler_request *request,
                               struct buf *out, struct err *err);
 

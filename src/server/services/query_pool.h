@@ -45,8 +45,8 @@ struct query_pool_options {
 MUST_CHECK bool query_pool_start(const struct query_pool_options *options, struct query_pool **out,
                                  struct err *err);
 
-/* Rejects waiting jobs, cancels running ones, joins the threads and frees the pool. pool may be NULL.
- */
+/* Rejects waiting jobs, cancels running ones, joins the threads and frees the pool. pool may be
+ * NULL. */
 void query_pool_stop(struct query_pool *pool);
 
 /* A job, which the submitter embeds in its own struct. */
@@ -58,7 +58,8 @@ struct query_job {
      * must not block. */
     void (*reject)(struct query_job *job, const char *why);
 
-    /* Polled by the watchdog, so it must not block. Returning false cancels the job. May be NULL. */
+    /* Polled by the watchdog, so it must not block. Returning false cancels the job. May be
+     * NULL. */
     bool (*is_wanted)(struct query_job *job);
     _Atomic int *stop; /* The pool stores an enum promql_stop here to interrupt the running job. */
     int64_t timeout_ms;

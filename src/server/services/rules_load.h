@@ -23,7 +23,8 @@ struct rules_load_options {
     bool of_ruler;     /* Accepts the rule file extensions of the Thanos ruler. */
     bool skip_invalid; /* An invalid file is left out as a whole and does not fail the load. */
 
-    /* If set, receives each error in a rule file, which is then not logged. The strings are valid during the call. */
+    /* If set, receives each error in a rule file, which is then not logged. The strings are valid
+     * during the call. */
     void (*report)(void *arg, struct str file, struct str error);
     void *report_arg;
 };

@@ -64,8 +64,8 @@ struct rule_list *rules_thread_list(void *rules_thread);
 /* Reports that the groups of the ruler API have changed. May be called on any thread. */
 void rules_thread_refresh(void *rules_thread);
 
-/* Cancels evaluations in progress and frees the thread. The query pool must still be running. rules may
- * be NULL. */
+/* Cancels evaluations in progress and frees the thread. The query pool must still be running. rules
+ * may be NULL. */
 void rules_thread_stop(struct rules_thread *rules);
 
 #endif

@@ -22,8 +22,8 @@ struct store_server {
     struct store_server_options options;
     struct query_pool *queries;
 
-    /* Serves Info. Queriers stop using a store whose Info call times out, so that call must not wait
-     * behind slow queries. */
+    /* Serves Info. Queriers stop using a store whose Info call times out, so that call must not
+     * wait behind slow queries. */
     struct query_pool *health_checks;
     struct grpc_server *grpc;
     struct tls_server_spec spec;

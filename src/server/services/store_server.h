@@ -33,7 +33,8 @@ struct store_server_options {
 MUST_CHECK bool store_server_check(const struct store_server_options *options, struct err *err);
 struct store_server;
 
-/* Starts listening. Returns NULL with err on failure. The strings in *options must outlive the server. */
+/* Starts listening. Returns NULL with err on failure. The strings in *options must outlive the
+ * server. */
 MUST_CHECK struct store_server *store_server_start(const struct store_server_options *options,
                                                    struct err *err);
 

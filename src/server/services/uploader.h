@@ -33,7 +33,8 @@ struct uploader *uploader_new(const struct uploader_options *options);
 /* Starts the thread, and fails if it cannot be created. Does nothing if uploader is NULL. */
 MUST_CHECK bool uploader_start(struct uploader *uploader, struct err *err);
 
-/* Cancels all current and future operations on the bucket and ends the thread. uploader may be NULL. */
+/* Cancels all current and future operations on the bucket and ends the thread. uploader may be
+ * NULL. */
 void uploader_stop(struct uploader *uploader);
 
 /* Frees uploader, which may be NULL. Call it after uploader_stop() and after the TSDB is closed. */

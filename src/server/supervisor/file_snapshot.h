@@ -1,7 +1,7 @@
 /* A file system that remembers what was read through it, so that another process can later read
  * exactly the same files. The main process loads the configuration through a snapshot and sends the
- * snapshot to the metrics process. A restarted metrics process therefore runs the configuration that
- * was last accepted, whatever is on disk by then.
+ * snapshot to the metrics process. A restarted metrics process therefore runs the configuration
+ * that was last accepted, whatever is on disk by then.
  *
  * The snapshot holds the contents of files that were read to their end, directory listings and the
  * results of stat. It answers from these if it can, and otherwise uses the underlying file system

@@ -211,8 +211,8 @@ static void flush_outbox(void *arg)
         loop_timer_in(link->loop, &link->hold_timer, ALERTS_HOLD_MS);
 }
 
-/* The main thread makes progress if it has run at all. That covers every step of the startup, however
- * slow the disk or the CPU is. */
+/* The main thread makes progress if it has run at all. That covers every step of the startup,
+ * however slow the disk or the CPU is. */
 static void observe_startup(struct parent_link *link)
 {
     struct timespec now = { 0 };
@@ -513,7 +513,8 @@ bool parent_link_announce(const int *fds)
 bool parent_link_start(struct runtime *runtime, struct process *process, int channel_fd,
                        struct parent_link **out, struct err *err)
 {
-    struct parent_link *link = *out = MEM_NEW(struct parent_link);
+    struct parent_link *link = MEM_NEW(struct parent_link);
+    *out = link;
     link->interface = (struct alerting_link){ .arg = link,
                                               .publish = publish,
                                               .evaluated = end_evaluation,

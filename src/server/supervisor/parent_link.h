@@ -24,8 +24,9 @@ struct parent_link;
 MUST_CHECK bool parent_link_start(struct runtime *runtime, struct process *process, int channel_fd,
                                   struct parent_link **out, struct err *err);
 
-/* Puts the files of a configuration that no process has loaded yet behind config_fs. Returns false if
- * there is none. Otherwise parent_link_report_load() must follow, with NULL if they are valid. */
+/* Puts the files of a configuration that no process has loaded yet behind config_fs. Returns false
+ * if there is none. Otherwise parent_link_report_load() must follow, with NULL if they are
+ * valid. */
 bool parent_link_use_proposed(struct parent_link *link);
 void parent_link_report_load(struct parent_link *link, const struct err *error);
 

@@ -98,7 +98,7 @@ static void submit_publication(struct supervisor *supervisor, struct request *re
  * one of the IDs that are reserved for the main process. */
 static uint64_t group_id(const struct supervisor *supervisor, uint64_t hash)
 {
-    return rule_groups_id(hash, (uint16_t)supervisor->options.process->options->cluster_shard);
+    return rule_groups_id(hash, (uint16_t)supervisor->options.process->options->cluster.shard);
 }
 
 void relay_alerts(struct supervisor *supervisor, struct str message)
@@ -249,10 +249,10 @@ void relay_cluster_state(struct supervisor *supervisor)
 {
     const struct options *flags = supervisor->options.process->options;
     if (supervisor->shutdown.has_begun || !supervisor->child.channel ||
-        flags->cluster_listen_address.n == 0)
+        flags->cluster.listen_address.n == 0)
         return;
 
-    if (flags->query_replica_labels.n && !supervisor->relay.replicas_requested) {
+    if (flags->query.replica_labels.n && !supervisor->relay.replicas_requested) {
         supervisor->relay.replicas_requested = true;
         alertmanager_submit(supervisor->options.alerts,
                             &request_new(supervisor, API_NODES, send_replicas)->op);
@@ -296,7 +296,8 @@ void relay_init(struct supervisor *supervisor)
     const struct options *flags = supervisor->options.process->options;
     supervisor->relay.web =
         (struct web_metrics_process){ .arg = supervisor,
-                                      .has_ruler_api = flags->ruler_path.n && !flags->agent,
+                                      .has_ruler_api =
+                                          flags->rules.ruler_path.n && !flags->agent.enabled,
                                       .forward = forward_request,
                                       .fetch = fetch,
                                       .merge_metrics = merge_metrics,

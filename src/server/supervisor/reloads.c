@@ -234,8 +234,8 @@ void reloads_child_ready(struct supervisor *supervisor, struct str files)
 
 void reloads_child_lost(struct supervisor *supervisor)
 {
-    /* If a working child ends during a reload, the new files may be the cause, so they are discarded.
-     * The files of a child that was still starting go to the next one. */
+    /* If a working child ends during a reload, the new files may be the cause, so they are
+     * discarded. The files of a child that was still starting go to the next one. */
     if (supervisor->reloads.sent.is_reload) {
         struct err error = { 0 };
         err_set(&error, ERR_UNAVAILABLE,

@@ -4,9 +4,9 @@
  * same state, CHILD_EXITING, in which the supervisor polls for the exit status. The next process
  * starts only after that, so two processes never have the TSDB open at once.
  *
- * The resolved notifications of expiring rule alerts are withheld from the start of the server, after
- * a failure, and as soon as one heartbeat is overdue, because alerts can expire before a hang is
- * certain. That ends once a process has worked for long enough to send all alerts that are still
+ * The resolved notifications of expiring rule alerts are withheld from the start of the server,
+ * after a failure, and as soon as one heartbeat is overdue, because alerts can expire before a hang
+ * is certain. That ends once a process has worked for long enough to send all alerts that are still
  * active. */
 #include "server/supervisor/supervisor_int.h"
 
@@ -374,7 +374,8 @@ static void tick(void *arg)
     check_startup(supervisor);
     relay_cluster_state(supervisor);
 
-    /* The child cannot trim this process, so that happens here before the child would refuse work. */
+    /* The child cannot trim this process, so that happens here before the child would refuse
+     * work. */
     (void)memory_check(supervisor->options.process->memory, MEMORY_QUERIES,
                        process_memory_bytes(supervisor->child.statm_fd), 0);
 
@@ -502,7 +503,8 @@ void supervisor_skip_back_off(struct supervisor *supervisor)
 bool supervisor_start(const struct supervisor_options *options, struct supervisor **out,
                       struct err *err)
 {
-    struct supervisor *supervisor = *out = MEM_NEW(struct supervisor);
+    struct supervisor *supervisor = MEM_NEW(struct supervisor);
+    *out = supervisor;
     supervisor->options = *options;
     supervisor->loop = loop_new_timed("supervisor");
     supervisor->relay.forwarder = http_forwarder_new(supervisor->loop);

@@ -3,12 +3,12 @@
  *
  * The supervisor starts the process through the broker (io/sandbox/broker.h) and restarts it with
  * back-off. It kills the process if the heartbeats stop or if both processes together approach the
- * memory limit. It also connects the process with the rest of the server: it forwards HTTP requests,
- * hands it each configuration, passes its alerts to the Alertmanager component, and relays
- * gossip in both directions. policy.h has the time limits, and protocol.h the messages.
+ * memory limit. It also connects the process with the rest of the server: it forwards HTTP
+ * requests, hands it each configuration, passes its alerts to the Alertmanager component, and
+ * relays gossip in both directions. policy.h has the time limits, and protocol.h the messages.
  *
- * The work happens on the supervisor's own thread, which never waits for the metrics process. Unless
- * noted, the functions must be called on the main thread. */
+ * The work happens on the supervisor's own thread, which never waits for the metrics process.
+ * Unless noted, the functions must be called on the main thread. */
 #ifndef TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_H
 #define TOCSIN_SERVER_SUPERVISOR_SUPERVISOR_H
 
@@ -43,9 +43,9 @@ struct supervisor;
 MUST_CHECK bool supervisor_start(const struct supervisor_options *options, struct supervisor **out,
                                  struct err *err);
 
-/* Passes a copy of new configuration files to the metrics process, now or when it next can load them,
- * and does not wait. The result goes to process->load_status. `known_error` is a mistake that the
- * caller has already found in them, or NULL. */
+/* Passes a copy of new configuration files to the metrics process, now or when it next can load
+ * them, and does not wait. The result goes to process->load_status. `known_error` is a mistake that
+ * the caller has already found in them, or NULL. */
 void supervisor_configure(struct supervisor *supervisor, const struct file_snapshot *files,
                           const struct err *known_error);
 
@@ -53,8 +53,8 @@ void supervisor_configure(struct supervisor *supervisor, const struct file_snaps
 void supervisor_set_alerting_files(struct supervisor *supervisor,
                                    const struct file_snapshot *files);
 
-/* Works as reload_request() does, but request also waits for the result of a metrics process that is
- * ready. The error names each component that failed. May be called on any thread. */
+/* Works as reload_request() does, but request also waits for the result of a metrics process that
+ * is ready. The error names each component that failed. May be called on any thread. */
 void supervisor_request_reload(struct supervisor *supervisor, struct api_op *request);
 
 /* Starts the first metrics process. supervisor_configure() must have been called. */
@@ -64,8 +64,9 @@ void supervisor_serve(struct supervisor *supervisor);
  * the supervisor no longer uses the Alertmanager component. */
 void supervisor_drain(struct supervisor *supervisor);
 
-/* Waits for the metrics process to exit and frees supervisor. If the process fails in the meantime, the
- * server's exit code becomes 1. The HTTP server and the Alertmanager component must have stopped. */
+/* Waits for the metrics process to exit and frees supervisor. If the process fails in the meantime,
+ * the server's exit code becomes 1. The HTTP server and the Alertmanager component must have
+ * stopped. */
 void supervisor_free(struct supervisor *supervisor);
 
 /* Returns the interface through which the HTTP router reaches the metrics process. */

@@ -83,7 +83,7 @@ struct supervisor {
     struct {
         bool is_over, child_failed;
         mono_ms serving_since, peer_ready_until;
-        mono_ms answered_at; /* When this replica last told its peers that it is ready. */
+        mono_ms answered_at; /* When this replica last reported that it is ready. */
         struct loop_call started_call;
     } startup;
 
