@@ -256,8 +256,10 @@ static bool peer_init(struct peer *peer, const struct ruler_peers *config,
                       struct queriers_stats *stats, struct err *err)
 {
     peer->config = config;
-    peer->names.lookups = peer->grpc_names.lookups = &stats->lookups;
-    peer->names.failures = peer->grpc_names.failures = &stats->lookup_failures;
+    peer->names.lookups = &stats->lookups;
+    peer->grpc_names.lookups = &stats->lookups;
+    peer->names.failures = &stats->lookup_failures;
+    peer->grpc_names.failures = &stats->lookup_failures;
     role_client_warn(&config->client);
     return http_client_config_check_build(&config->client.http, err);
 }
