@@ -376,7 +376,7 @@ static void check_resolution(const struct subject *s, const struct message *page
         return;
 
     /* The log entry expires after two repeat intervals, and a permanent error is not retried. */
-    const bool is_undisturbed = periods_cover(s->can_send, page->sent_ms, chance.end);
+    const bool is_undisturbed = periods_cover(s->unmuted, page->sent_ms, chance.end);
     if (!is_undisturbed && chance.end > page->sent_ms + 2 * j->scenario->repeat_interval_ms)
         return;
 
