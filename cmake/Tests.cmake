@@ -170,9 +170,10 @@ if(BUILD_KIND STREQUAL "debug")
   register_test(lint_tidy lint quick COMMAND python3 tools/tidy.py)
   register_test(lint_purity lint quick COMMAND python3 tools/check_purity.py ${PROJECT_BINARY_DIR})
   register_test(lint_cppcheck lint extended COMMAND python3 tools/analyze.py)
+  register_test(lint_readability lint extended COMMAND tools/check-readability ${PROJECT_BINARY_DIR})
   register_test(lint_format lint extended COMMAND tools/format --check)
   register_test(lint_manual lint extended COMMAND tools/build-manual)
-  set_tests_properties(lint_cppcheck lint_format lint_manual PROPERTIES SKIP_RETURN_CODE 77)
+  set_tests_properties(lint_cppcheck lint_readability lint_format lint_manual PROPERTIES SKIP_RETURN_CODE 77)
 endif()
 
 # ---- End-to-end tests: tests/e2e/<name>_test.py ----

@@ -213,6 +213,20 @@ def check_test_coverage():
         yield f"tests/covered.txt: {test} does not exist"
 
 
+def check_static_names():
+    """A static function must not have the name of an external one, which a search would confuse."""
+    definition = re.compile(r"^([a-zA-Z][^\n;(){}=]*[ *\n])([a-z]\w*)\([^;{]*\)\n\{", re.M)
+    functions = [
+        (path, name, "static" in specifiers.split())
+        for path in tracked("src/*.c")
+        for specifiers, name in definition.findall(read(path))
+    ]
+    external = {name: path for path, name, is_static in functions if not is_static}
+    for path, name, is_static in functions:
+        if is_static and name in external:
+            yield f"{path}: {name}() is also an external function in {external[name]}"
+
+
 def role_flags(text):
     """Splits a source file into the entries of its flag tables and the remaining code. An entry is
     (field, name, is_inactive).
@@ -273,6 +287,7 @@ def main():
     }
     sources = tracked("src/*.c", "src/*.h", "src/*.cc")
     errors = [*check_module_order(), *check_test_coverage(), *check_role_flags()]
+    errors += check_static_names()
     for path in sources:
         if not module_of(path):
             errors.append(f"{path}: the directory is not in src/modules.txt")
