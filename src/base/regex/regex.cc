@@ -45,6 +45,7 @@ struct regex {
     struct simple_regex simple;
     bool matches_empty = false;
     bool may_split_rune = false; /* The pattern may contain \B. */
+    bool is_flat_list = false; /* It is anchored, and has no repetition and no inner group. */
     size_t effort = 0;
     int64_t memory_bytes_max = INT64_MAX; /* Lowers the result of memory_limit(). */
     std::once_flag once;
@@ -150,6 +151,15 @@ std::string add_anchors(struct str text, unsigned flags)
     return ((flags & REGEX_DOTALL) != 0 ? "^(?s:" : "^(?:") + body + ")$";
 }
 
+bool is_flat_list(struct str text)
+{
+    if (str_starts(text, str_c("(")))
+        text = str_from(text, 1);
+    const auto is_operator = [](char c) { return str_find_byte(str_c("*+?{("), c) != STR_NPOS; };
+    return std::none_of(text.p, text.p + text.n, is_operator) &&
+           str_find_byte(text, ')') >= text.n - 1;
+}
+
 /* Translates the pattern, and either finds a fast path or compiles it with RE2. */
 bool prepare(struct regex *re, struct str text, struct err *err)
 {
@@ -164,6 +174,7 @@ bool prepare(struct regex *re, struct str text, struct err *err)
     if (!ok)
         return false;
     re->program = alone ? add_anchors(view(translated), re->flags) : translated;
+    re->is_flat_list = (re->flags & REGEX_ANCHORED) != 0 && is_flat_list(text);
     re->may_split_rune = str_contains(view(translated), str_c("\\B"));
 
     if ((re->flags & REGEX_ANCHORED) != 0 && (re->flags & REGEX_FOLD) == 0)
@@ -577,6 +588,10 @@ uint64_t regex_steps(const struct regex *re, size_t bytes)
 {
     if (re == nullptr)
         return 0;
+
+    /* Each instruction of a flat list can be reached at only one offset of the input. */
+    if (re->simple.kind == SIMPLE_NONE && re->is_flat_list)
+        return bytes + static_cast<uint64_t>(re->automaton->ProgramSize());
     if (re->simple.kind == SIMPLE_NONE)
         return bytes * static_cast<uint64_t>(re->automaton->ProgramSize());
 

@@ -58,11 +58,27 @@ static void compact_compilation_fits_large_classes(void **state)
     }
 }
 
+static void long_list_can_match_a_long_value(void **state)
+{
+    (void)state;
+    struct buf list = { 0 };
+    for (int i = 0; i < 3000; i++)
+        buf_printf(&list, "%d.example.org/%0150d|", i, 0);
+
+    struct err err;
+    struct regex *re = regex_compile_compact(buf_view(&list), REGEX_ANCHORED, &err);
+    assert_non_null(re);
+    assert_true(regex_steps(re, 170) < REGEX_STEPS_MAX);
+    regex_release(re);
+    buf_deinit(&list);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(states_cost_one_step_for_each_possible_offset),
         cmocka_unit_test(compact_compilation_fits_large_classes),
+        cmocka_unit_test(long_list_can_match_a_long_value),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
