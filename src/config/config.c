@@ -43,29 +43,31 @@ static const struct bind receiver_fields[] = {
 };
 
 /* Adds the `name` label and stores the sorted labels both as a map and as a label set. */
-static bool receiver_check(struct binding *b, void *object, struct err *err)
+static bool receiver_check(struct binding *binding, void *object, struct err *err)
 {
-    struct config_receiver *r = object;
-    struct str_pair *pairs = arena_alloc_array(b->arena, r->labels_map.n + 1, sizeof *pairs);
-    struct label *labels = arena_alloc_array(b->arena, r->labels_map.n + 1, sizeof *labels);
+    struct config_receiver *receiver = object;
+    struct str_pair *pairs =
+        arena_alloc_array(binding->arena, receiver->labels_map.n + 1, sizeof *pairs);
+    struct label *labels =
+        arena_alloc_array(binding->arena, receiver->labels_map.n + 1, sizeof *labels);
     size_t n = 0;
 
-    for (size_t i = 0; i < r->labels_map.n; i++) {
-        struct str_pair pair = r->labels_map.v[i];
-        if (str_eq(pair.key, STR("name")) && !str_eq(pair.value, r->name))
+    for (size_t i = 0; i < receiver->labels_map.n; i++) {
+        struct str_pair pair = receiver->labels_map.v[i];
+        if (str_eq(pair.key, STR("name")) && !str_eq(pair.value, receiver->name))
             return err_set(err, ERR_INVALID,
                            "receiver label \"name\" must match receiver name %s, got %s",
-                           bind_quote(r->name).text, bind_quote(pair.value).text);
+                           bind_quote(receiver->name).text, bind_quote(pair.value).text);
         if (!str_eq(pair.key, STR("name")))
             pairs[n++] = pair;
     }
 
-    pairs[n++] = (struct str_pair){ STR("name"), r->name };
+    pairs[n++] = (struct str_pair){ STR("name"), receiver->name };
     str_map_sort(pairs, n);
     for (size_t i = 0; i < n; i++)
         labels[i] = (struct label){ pairs[i].key, pairs[i].value };
-    r->labels_map = (struct str_map){ pairs, n };
-    r->labels = (struct labels){ labels, n };
+    receiver->labels_map = (struct str_map){ pairs, n };
+    receiver->labels = (struct labels){ labels, n };
     return true;
 }
 
@@ -123,7 +125,7 @@ const struct bind_type prometheus_config_bind = BIND_TYPE(struct config, prometh
 
 /* ---- Detecting the components ---- */
 
-static bool any_key(const struct yaml_node *root, const struct str *keys, size_t n)
+static bool has_any_key(const struct yaml_node *root, const struct str *keys, size_t n)
 {
     for (size_t i = 0; i < n; i++)
         if (yaml_get(root, keys[i]))
@@ -138,7 +140,7 @@ static bool has_alert_section(const struct yaml_node *root)
         STR_INIT("templates"),      STR_INIT("time_intervals"), STR_INIT("mute_time_intervals"),
         STR_INIT("event_recorder"), STR_INIT("heartbeats"),
     };
-    return any_key(root, keys, ARRAY_LEN(keys));
+    return has_any_key(root, keys, ARRAY_LEN(keys));
 }
 
 static bool has_prometheus_section(const struct yaml_node *root)
@@ -150,21 +152,21 @@ static bool has_prometheus_section(const struct yaml_node *root)
         STR_INIT("storage"),        STR_INIT("otlp"),
         STR_INIT("runtime"),
     };
-    return any_key(root, keys, ARRAY_LEN(keys)) ||
+    return has_any_key(root, keys, ARRAY_LEN(keys)) ||
            (!has_alert_section(root) &&
-            global_config_names_prometheus(yaml_get(root, STR("global"))));
+            global_config_has_prometheus_key(yaml_get(root, STR("global"))));
 }
 
 /* ---- Checks across sections ---- */
 
 /* Applies the global defaults to the integrations of one kind, and validates them. */
-static void finish_integrations(struct config *c, struct config_receiver *r,
+static void finish_integrations(struct config *config, struct config_receiver *receiver,
                                 enum receiver_kind kind, struct str base,
                                 struct config_cursor *cursor)
 {
     const struct receiver_type *type = receiver_types[kind];
-    for (size_t i = 0; i < r->kinds[kind].n; i++) {
-        void *integration = (char *)r->kinds[kind].v + i * type->bind.size;
+    for (size_t i = 0; i < receiver->kinds[kind].n; i++) {
+        void *integration = (char *)receiver->kinds[kind].v + i * type->bind.size;
         struct receiver_common *common = integration;
         if (common->is_null)
             config_cursor_fail(cursor, common->line, "missing %s config", type->name);
@@ -172,9 +174,9 @@ static void finish_integrations(struct config *c, struct config_receiver *r,
             continue;
 
         if (common->http_config && !type->keeps_paths)
-            http_client_config_resolve(common->http_config, base, &c->arena);
+            http_client_config_resolve(common->http_config, base, &config->arena);
         struct err err = { 0 };
-        if (!type->finish(integration, &c->global.receivers, &c->arena, &err))
+        if (!type->finish(integration, &config->global.receivers, &config->arena, &err))
             config_cursor_fail(cursor, common->line, "%s", err.text);
     }
 }
@@ -192,9 +194,10 @@ static bool name_is_known(const void *arg, struct str name)
 }
 
 /* Adds the name of an object. Returns false if it is already defined. */
-static bool define_name(struct names *names, const struct binding *b, struct str name, void *object)
+static bool define_name(struct names *names, const struct binding *binding, struct str name,
+                        void *object)
 {
-    if (name.n == 0 && bind_failed(b, object)) {
+    if (name.n == 0 && bind_failed(binding, object)) {
         names->incomplete = true;
         return true;
     }
@@ -202,34 +205,35 @@ static bool define_name(struct names *names, const struct binding *b, struct str
 }
 
 /* Checks that a receiver's chain of fallbacks begins with a defined receiver and comes to an end. */
-static void check_fallback(const struct config *c, const struct config_receiver *r,
+static void check_fallback(const struct config *config, const struct config_receiver *receiver,
                            const struct names *receivers, struct config_cursor *cursor)
 {
-    if (!r->fallback || bind_failed(cursor->binding, r->fallback))
+    if (!receiver->fallback || bind_failed(cursor->binding, receiver->fallback))
         return;
-    const uint32_t line = r->fallback->line;
-    if (!name_is_known(receivers, r->fallback->receiver))
+    const uint32_t line = receiver->fallback->line;
+    if (!name_is_known(receivers, receiver->fallback->receiver))
         config_cursor_fail(cursor, line, "undefined receiver %s used in fallback",
-                           bind_quote(r->fallback->receiver).text);
+                           bind_quote(receiver->fallback->receiver).text);
 
-    const struct config_receiver *next = r;
+    const struct config_receiver *next = receiver;
     for (size_t length = 1; next && next->fallback; length++) {
-        next = config_receiver_find(c, next->fallback->receiver);
-        if (next == r) {
+        next = config_receiver_find(config, next->fallback->receiver);
+        if (next == receiver) {
             config_cursor_fail(cursor, line,
                                "fallbacks form a cycle that leads back to receiver %s",
-                               bind_quote(r->name).text);
+                               bind_quote(receiver->name).text);
             return;
         }
         if (length > FALLBACK_CHAIN_MAX) {
             config_cursor_fail(cursor, line, "receiver %s has a chain of more than %d fallbacks",
-                               bind_quote(r->name).text, FALLBACK_CHAIN_MAX);
+                               bind_quote(receiver->name).text, FALLBACK_CHAIN_MAX);
             return;
         }
     }
 }
 
-static void finish_receivers(struct config *c, struct names *receivers,
+/* Defines the names of the receivers, and finishes their integrations and fallbacks. */
+static void finish_receivers(struct config *config, struct names *receivers,
                              struct config_cursor *cursor)
 {
     /* The keys of `global` may come from several files. */
@@ -237,21 +241,21 @@ static void finish_receivers(struct config *c, struct names *receivers,
     if (cursor->count == 1)
         config_cursor_section(cursor, "global");
     struct err err = { 0 };
-    if (cursor->has_defaults && !receiver_defaults_check(&c->global.receivers, &err))
+    if (cursor->has_defaults && !receiver_defaults_check(&config->global.receivers, &err))
         config_cursor_report(cursor, &err);
     const bool has_defaults = cursor->has_defaults && err.code == ERR_NONE;
 
     const struct str base = config_cursor_section(cursor, "receivers");
-    for (size_t i = 0; i < c->receivers_count; i++) {
-        struct config_receiver *r = &c->receivers[i];
-        if (!define_name(receivers, cursor->binding, r->name, r))
-            config_cursor_fail(cursor, r->line, "notification config name %s is not unique",
-                               bind_quote(r->name).text);
+    for (size_t i = 0; i < config->receivers_count; i++) {
+        struct config_receiver *receiver = &config->receivers[i];
+        if (!define_name(receivers, cursor->binding, receiver->name, receiver))
+            config_cursor_fail(cursor, receiver->line, "notification config name %s is not unique",
+                               bind_quote(receiver->name).text);
         for (enum receiver_kind kind = 0; has_defaults && kind < RECEIVER_KINDS; kind++)
-            finish_integrations(c, r, kind, base, cursor);
+            finish_integrations(config, receiver, kind, base, cursor);
     }
-    for (size_t i = 0; i < c->receivers_count; i++)
-        check_fallback(c, &c->receivers[i], receivers, cursor);
+    for (size_t i = 0; i < config->receivers_count; i++)
+        check_fallback(config, &config->receivers[i], receivers, cursor);
 }
 
 static void define_intervals(struct named_interval_config *intervals, size_t count,
@@ -307,29 +311,31 @@ static void check_root_route(const struct route_config *root, struct config_curs
         config_cursor_fail(cursor, root->line, "cannot have continue in root route");
 }
 
-static void check_alertmanager_config(struct config *c, struct config_cursor *cursor)
+static void check_alertmanager_config(struct config *config, struct config_cursor *cursor)
 {
     /* After an error, an absent section may just be misspelled or malformed. */
     const bool had_errors = cursor->binding->errors.total > 0;
     struct map intervals_by_name = { 0 };
-    struct names receivers = { &c->receivers_by_name, .incomplete = had_errors && !c->receivers };
-    struct names intervals = { &intervals_by_name, .incomplete = had_errors && !c->time_intervals &&
-                                                                 !c->mute_time_intervals };
+    struct names receivers = { &config->receivers_by_name,
+                               .incomplete = had_errors && !config->receivers };
+    struct names intervals = { &intervals_by_name, .incomplete = had_errors &&
+                                                                 !config->time_intervals &&
+                                                                 !config->mute_time_intervals };
 
-    finish_receivers(c, &receivers, cursor);
+    finish_receivers(config, &receivers, cursor);
     config_cursor_section(cursor, "mute_time_intervals");
-    define_intervals(c->mute_time_intervals, c->mute_time_intervals_count, "mute time interval",
-                     &intervals, cursor);
+    define_intervals(config->mute_time_intervals, config->mute_time_intervals_count,
+                     "mute time interval", &intervals, cursor);
     config_cursor_section(cursor, "time_intervals");
-    define_intervals(c->time_intervals, c->time_intervals_count, "time interval", &intervals,
-                     cursor);
+    define_intervals(config->time_intervals, config->time_intervals_count, "time interval",
+                     &intervals, cursor);
 
     config_cursor_section(cursor, "route");
-    if (c->route) {
-        check_root_route(c->route, cursor);
-        check_routes(c->route, &receivers, &intervals, cursor);
+    if (config->route) {
+        check_root_route(config->route, cursor);
+        check_routes(config->route, &receivers, &intervals, cursor);
     } else if (!had_errors) {
-        const bool is_empty = !c->root || bind_is_null(c->root);
+        const bool is_empty = !config->root || bind_is_null(config->root);
         config_cursor_fail(cursor, 0, "%s",
                            is_empty ? "no route provided in config" : "no routes provided");
     }
@@ -337,19 +343,22 @@ static void check_alertmanager_config(struct config *c, struct config_cursor *cu
 
     struct err err = { 0 };
     config_cursor_section(cursor, "heartbeats");
-    if (!bind_any_failed(cursor->binding, c->heartbeats, c->heartbeats_count,
-                         sizeof *c->heartbeats) &&
-        !heartbeat_config_check_all(c->heartbeats, c->heartbeats_count, &err))
+    if (!bind_any_failed(cursor->binding, config->heartbeats, config->heartbeats_count,
+                         sizeof *config->heartbeats) &&
+        !heartbeat_config_check_all(config->heartbeats, config->heartbeats_count, &err))
         config_cursor_report(cursor, &err);
 }
 
 /* ---- Finishing ---- */
 
+/* Marks a receiver and its fallbacks. check_fallback() has ruled out cycles. */
 static void mark_receiver_used(struct str name, const struct map *receivers)
 {
-    struct config_receiver *r = map_get(receivers, name);
-    for (; r; r = r->fallback ? map_get(receivers, r->fallback->receiver) : NULL)
-        r->used = true;
+    struct config_receiver *receiver = map_get(receivers, name);
+    while (receiver) {
+        receiver->used = true;
+        receiver = receiver->fallback ? map_get(receivers, receiver->fallback->receiver) : NULL;
+    }
 }
 
 static void mark_used(const struct route_config *route, const struct map *receivers)
@@ -361,128 +370,130 @@ static void mark_used(const struct route_config *route, const struct map *receiv
         mark_used(&route->routes[i], receivers);
 }
 
-static void use_integrations(struct config *c, struct config_receiver *r)
+static void use_integrations(struct config *config, struct config_receiver *receiver)
 {
     for (size_t k = 0; k < RECEIVER_KINDS; k++) {
         const struct receiver_type *type = receiver_types[k];
-        for (size_t i = 0; type->use && i < r->kinds[k].n; i++)
-            type->use((char *)r->kinds[k].v + i * type->bind.size, &c->arena);
+        for (size_t i = 0; type->use && i < receiver->kinds[k].n; i++)
+            type->use((char *)receiver->kinds[k].v + i * type->bind.size, &config->arena);
     }
 }
 
-static void notice_rule_names(const struct config *c, struct notices *notices)
+static void warn_of_duplicate_rule_names(const struct config *config, struct notices *notices)
 {
     struct map seen = { 0 };
-    for (size_t i = 0; i < c->inhibit_rules_count; i++) {
-        const struct inhibit_rule_config *r = &c->inhibit_rules[i];
-        struct notice_field field = { "name", r->name };
-        if (r->name.n && map_put(&seen, r->name, &seen))
-            notice_add(notices, NOTICE_WARNING, r->line, &field, 1,
+    for (size_t i = 0; i < config->inhibit_rules_count; i++) {
+        const struct inhibit_rule_config *rule = &config->inhibit_rules[i];
+        struct notice_field field = { "name", rule->name };
+        if (rule->name.n && map_put(&seen, rule->name, &seen))
+            notice_add(notices, NOTICE_WARNING, rule->line, &field, 1,
                        "Inhibition rule name is not unique");
     }
     map_deinit(&seen);
 }
 
-static void resolve_paths(struct config *c, struct config_cursor *cursor)
+static void resolve_paths(struct config *config, struct config_cursor *cursor)
 {
-    c->templates =
-        config_resolve_globs(&c->arena, config_cursor_section(cursor, "templates"), c->templates);
+    config->templates = config_resolve_globs(
+        &config->arena, config_cursor_section(cursor, "templates"), config->templates);
 
     struct str base = config_cursor_section(cursor, "event_recorder");
-    if (c->event_recorder && bind_is_zero(&event_recorder_config_bind, c->event_recorder))
-        c->event_recorder = NULL;
-    struct event_recorder_config *events = c->event_recorder;
+    if (config->event_recorder && bind_is_zero(&event_recorder_config_bind, config->event_recorder))
+        config->event_recorder = NULL;
+    struct event_recorder_config *events = config->event_recorder;
     for (size_t i = 0; events && i < events->file_outputs_count; i++)
-        events->file_outputs[i].path = http_join_dir(&c->arena, base, events->file_outputs[i].path);
+        events->file_outputs[i].path =
+            http_join_dir(&config->arena, base, events->file_outputs[i].path);
     for (size_t i = 0; events && i < events->webhook_outputs_count; i++)
         if (events->webhook_outputs[i].http_config)
-            http_client_config_resolve(events->webhook_outputs[i].http_config, base, &c->arena);
+            http_client_config_resolve(events->webhook_outputs[i].http_config, base,
+                                       &config->arena);
     for (size_t i = 0; events && i < events->kafka_outputs_count; i++)
         if (events->kafka_outputs[i].tls_config)
-            http_tls_config_resolve(events->kafka_outputs[i].tls_config, base, &c->arena);
+            http_tls_config_resolve(events->kafka_outputs[i].tls_config, base, &config->arena);
 }
 
 /* Applies the global defaults that the checks across sections depend on. */
-static void prepare(struct config *c, const struct config_options *options,
-                    struct config_cursor *cursor)
+static void apply_global_defaults(struct config *config, const struct config_options *options,
+                                  struct config_cursor *cursor)
 {
-    struct receiver_defaults *global = &c->global.receivers;
+    struct receiver_defaults *global = &config->global.receivers;
     if (!global->http_config) {
-        global->http_config = ARENA_NEW(&c->arena, struct http_client_config);
+        global->http_config = ARENA_NEW(&config->arena, struct http_client_config);
         http_client_config_init(global->http_config);
     }
     http_client_config_resolve(global->http_config, config_cursor_global(cursor, "http_config"),
-                               &c->arena);
+                               &config->arena);
 
-    struct scrape_settings *scrape = &c->global.prometheus.scrape;
+    struct scrape_settings *scrape = &config->global.prometheus.scrape;
     if (scrape->extra_metrics == TRISTATE_ABSENT)
         scrape->extra_metrics = options->extra_scrape_metrics ? TRISTATE_TRUE : TRISTATE_FALSE;
     scrape->start_zeros = options->start_zeros;
     if (scrape->start_zeros && !scrape->protocols.v)
         scrape->protocols = scrape_protocols_from(SCRAPE_PROTO);
-    global_config_fill(&c->global);
+    global_config_fill(&config->global);
 }
 
-static void finish_alertmanager_config(struct config *c, struct config_cursor *cursor)
+static void finish_alertmanager_config(struct config *config, struct config_cursor *cursor)
 {
-    check_alertmanager_config(c, cursor);
+    check_alertmanager_config(config, cursor);
     if (cursor->binding->errors.total)
         return;
 
-    mark_used(c->route, &c->receivers_by_name);
-    for (size_t i = 0; i < c->receivers_count; i++)
-        if (c->receivers[i].used)
-            use_integrations(c, &c->receivers[i]);
+    mark_used(config->route, &config->receivers_by_name);
+    for (size_t i = 0; i < config->receivers_count; i++)
+        if (config->receivers[i].used)
+            use_integrations(config, &config->receivers[i]);
     config_cursor_section(cursor, "inhibit_rules");
-    notice_rule_names(c, cursor->binding->notices);
+    warn_of_duplicate_rule_names(config, cursor->binding->notices);
 }
 
 /* ---- Loading ---- */
 
-static void config_free(struct config *c)
+static void config_free(struct config *config)
 {
-    bind_cleanups_run(c->cleanups);
-    for (struct config_file *f = c->files; f; f = f->next)
+    bind_cleanups_run(config->cleanups);
+    for (struct config_file *f = config->files; f; f = f->next)
         yaml_doc_deinit(&f->doc);
-    map_deinit(&c->receivers_by_name);
-    for (size_t i = 0; i < c->sources_count; i++)
-        yaml_doc_deinit(&c->sources[i].doc);
-    arena_deinit(&c->arena);
-    mem_free(c);
+    map_deinit(&config->receivers_by_name);
+    for (size_t i = 0; i < config->sources_count; i++)
+        yaml_doc_deinit(&config->sources[i].doc);
+    arena_deinit(&config->arena);
+    mem_free(config);
 }
 
-/* Copies the decoded sections into c and preserves its arena and sources. */
-static void adopt_sections(struct config *c, const struct config *sections)
+/* Copies the decoded sections into config and preserves its arena and sources. */
+static void adopt_sections(struct config *config, const struct config *sections)
 {
-    struct config own = *c;
-    *c = *sections;
-    c->arena = own.arena;
-    c->sources = own.sources;
-    c->sources_count = own.sources_count;
-    atomic_init(&c->refs, 1);
+    struct config before = *config;
+    *config = *sections;
+    config->arena = before.arena;
+    config->sources = before.sources;
+    config->sources_count = before.sources_count;
+    refcount_init(&config->refs);
 }
 
-static void finish_prometheus_config(struct config *c, const struct config *decoded,
+static void finish_prometheus_config(struct config *config, const struct config *decoded,
                                      const struct config_options *options,
                                      struct config_cursor *cursor)
 {
-    const struct yaml_node *global = yaml_get(c->root, STR("global"));
-    const struct prometheus_compose with = { .global = &c->global.prometheus,
-                                             .decoded = &decoded->prometheus,
-                                             .cursor = cursor,
-                                             .fs = options->fs,
-                                             .environment = options->environment,
-                                             .binding = cursor->binding,
-                                             .files = &c->files };
+    const struct yaml_node *global = yaml_get(config->root, STR("global"));
+    const struct prometheus_config_context context = { .global = &config->global.prometheus,
+                                                       .decoded = &decoded->prometheus,
+                                                       .cursor = cursor,
+                                                       .fs = options->fs,
+                                                       .environment = options->environment,
+                                                       .binding = cursor->binding,
+                                                       .files = &config->files };
 
     /* Prometheus sets the default escaping scheme only if `global` is absent. */
     if (!global || bind_is_null(global))
-        c->global.prometheus.scrape.escaping = scrape_escaping_text(ESCAPE_ALLOW_UTF8);
+        config->global.prometheus.scrape.escaping = scrape_escaping_text(ESCAPE_ALLOW_UTF8);
 
-    if (c->tracing && c->tracing->tls_config)
-        http_tls_config_resolve(c->tracing->tls_config, config_cursor_section(cursor, "tracing"),
-                                &c->arena);
-    prometheus_config_finish(&c->prometheus, &with);
+    if (config->tracing && config->tracing->tls_config)
+        http_tls_config_resolve(config->tracing->tls_config,
+                                config_cursor_section(cursor, "tracing"), &config->arena);
+    prometheus_config_finish(&config->prometheus, &context);
 }
 
 /* Binds the cursor's file on its own and discards the result. Nodes do not know their file, so this
@@ -533,17 +544,17 @@ static void assign_ambiguous_sources(struct config_source *sources, size_t count
 /* Creates a configuration that has only its sources. Errors are recorded in the sources. */
 static struct config *parse_sources(const struct config_input *inputs, size_t count)
 {
-    struct config *c = MEM_NEW(struct config);
-    atomic_init(&c->refs, 1);
-    arena_init(&c->arena, ARENA_NO_LIMIT);
-    c->sources = arena_alloc_array(&c->arena, count, sizeof *c->sources);
-    c->sources_count = count;
+    struct config *config = MEM_NEW(struct config);
+    refcount_init(&config->refs);
+    arena_init(&config->arena, ARENA_NO_LIMIT);
+    config->sources = arena_alloc_array(&config->arena, count, sizeof *config->sources);
+    config->sources_count = count;
 
     for (size_t i = 0; i < count; i++) {
-        struct config_source *source = &c->sources[i];
-        struct err *error = ARENA_NEW(&c->arena, struct err);
-        *source = (struct config_source){ .path = arena_str(&c->arena, inputs[i].path) };
-        source->base = http_path_clean(&c->arena, fs_dir_of(source->path));
+        struct config_source *source = &config->sources[i];
+        struct err *error = ARENA_NEW(&config->arena, struct err);
+        *source = (struct config_source){ .path = arena_str(&config->arena, inputs[i].path) };
+        source->base = http_path_clean(&config->arena, fs_dir_of(source->path));
 
         bool ok = yaml_parse(&source->doc, inputs[i].text, error);
         if (inputs[i].read_error)
@@ -557,16 +568,17 @@ static struct config *parse_sources(const struct config_input *inputs, size_t co
         }
     }
 
-    assign_ambiguous_sources(c->sources, count);
-    return c;
+    assign_ambiguous_sources(config->sources, count);
+    return config;
 }
 
 /* A component runs if any of the files would start it. */
-static enum config_scope components_of(const struct config *c, const struct config_options *options)
+static enum config_scope components_of(const struct config *config,
+                                       const struct config_options *options)
 {
     enum config_scope components = options->tsdb_path_given ? CONFIG_PROMETHEUS : CONFIG_NEITHER;
-    for (size_t i = 0; i < c->sources_count; i++) {
-        const struct config_source *source = &c->sources[i];
+    for (size_t i = 0; i < config->sources_count; i++) {
+        const struct config_source *source = &config->sources[i];
         if (source->error)
             components |= source->scope;
         if (has_prometheus_section(source->doc.root))
@@ -580,9 +592,9 @@ static enum config_scope components_of(const struct config *c, const struct conf
 enum config_scope config_find_components(const struct config_input *inputs, size_t count,
                                          const struct config_options *options)
 {
-    struct config *c = parse_sources(inputs, count);
-    const enum config_scope components = components_of(c, options);
-    config_free(c);
+    struct config *config = parse_sources(inputs, count);
+    const enum config_scope components = components_of(config, options);
+    config_free(config);
     return components;
 }
 
@@ -599,55 +611,55 @@ static void reject_foreign_key(struct config_cursor *cursor)
 
 /* Removes the parts of the excluded component from the sources, and records the errors that concern
  * a single file. Returns false if the files are too damaged to be checked against each other. */
-static bool select_sources(struct config *c, enum config_scope excluded,
+static bool select_sources(struct config *config, enum config_scope excluded,
                            struct config_cursor *cursor)
 {
-    struct binding *b = cursor->binding;
+    struct binding *binding = cursor->binding;
     bool usable = true;
     for (size_t i = 0; i < cursor->count; i++) {
-        struct config_source *source = &c->sources[i];
+        struct config_source *source = &config->sources[i];
         config_cursor_set(cursor, source);
         if (source->scope == excluded) {
             source->doc.root = NULL;
         } else if (source->error) {
             if (cursor->inputs[i].read_error) /* Its text already names the file. */
-                b->file = STR_EMPTY;
-            bind_error_add_syntax(b, source->error);
+                binding->file = STR_EMPTY;
+            bind_error_add_syntax(binding, source->error);
             usable = false;
         } else {
             reject_foreign_key(cursor);
             if (excluded)
-                source->doc.root = config_scope_exclude(source->doc.root, excluded, &c->arena);
+                source->doc.root = config_scope_exclude(source->doc.root, excluded, &config->arena);
             if (cursor->count > 1)
                 check_source(cursor);
         }
     }
-    return usable && b->errors.total < BIND_ERRORS_MAX;
+    return usable && binding->errors.total < BIND_ERRORS_MAX;
 }
 
 /* Decodes the sources into *sections, and sets sections->root. Returns false if they conflict. */
 static bool decode_sources(struct config_cursor *cursor, struct config *sections)
 {
-    struct binding *b = cursor->binding;
+    struct binding *binding = cursor->binding;
     if (cursor->count == 1) {
-        bind_read_document(b, &config_bind, cursor->sources[0].doc.root, sections);
+        bind_read_document(binding, &config_bind, cursor->sources[0].doc.root, sections);
         sections->root = cursor->sources[0].doc.root;
         return true;
     }
 
-    const size_t errors_before = b->errors.total;
+    const size_t errors_before = binding->errors.total;
     const struct yaml_node *root = config_sources_merge(cursor);
-    if (b->errors.total != errors_before)
+    if (binding->errors.total != errors_before)
         return false;
 
     /* check_source() has reported the notices and errors of each file. Unless the files are valid
      * by themselves, the errors of this pass would only repeat them. */
-    const struct bind_errors reported = b->errors;
-    b->notices = NULL;
-    b->errors = (struct bind_errors){ 0 };
-    bind_read_document(b, &config_bind, root, sections);
-    if (reported.total && b->errors.total <= BIND_ERRORS_MAX)
-        b->errors = reported;
+    const struct bind_errors reported = binding->errors;
+    binding->notices = NULL;
+    binding->errors = (struct bind_errors){ 0 };
+    bind_read_document(binding, &config_bind, root, sections);
+    if (reported.total && binding->errors.total <= BIND_ERRORS_MAX)
+        binding->errors = reported;
     sections->root = root;
     return true;
 }
@@ -659,7 +671,7 @@ static double hash_inputs(const struct config_cursor *cursor)
     for (size_t i = 0; i < cursor->count; i++) {
         const struct yaml_node *root = cursor->sources[i].doc.root;
         if (cursor->count == 1 || has_alert_section(root) ||
-            global_config_names_alertmanager(yaml_get(root, STR("global"))))
+            global_config_has_alertmanager_key(yaml_get(root, STR("global"))))
             buf_str(&text, cursor->inputs[i].text);
     }
 
@@ -669,67 +681,67 @@ static double hash_inputs(const struct config_cursor *cursor)
 }
 
 /* Builds the snapshot from its sources. Errors are recorded in the cursor's binding. */
-static void load(struct config *c, const struct config_options *options,
+static void load(struct config *config, const struct config_options *options,
                  struct config_cursor *cursor)
 {
-    const enum config_scope components = components_of(c, options);
-    if (!select_sources(c, options->excluded, cursor))
+    const enum config_scope components = components_of(config, options);
+    if (!select_sources(config, options->excluded, cursor))
         return;
 
     struct config sections = { 0 };
     if (!decode_sources(cursor, &sections))
         return;
-    adopt_sections(c, &sections);
-    c->hash = hash_inputs(cursor);
-    c->excluded = options->excluded;
-    c->has_alertmanager = components & CONFIG_ALERTMANAGER;
-    c->prometheus.present = components & CONFIG_PROMETHEUS;
+    adopt_sections(config, &sections);
+    config->hash = hash_inputs(cursor);
+    config->excluded = options->excluded;
+    config->has_alertmanager = components & CONFIG_ALERTMANAGER;
+    config->prometheus.present = components & CONFIG_PROMETHEUS;
 
     cursor->has_defaults = !bind_failed(cursor->binding, &sections.global);
     if (cursor->has_defaults)
-        prepare(c, options, cursor);
+        apply_global_defaults(config, options, cursor);
 
     const enum config_scope loaded = components & ~options->excluded;
     if (loaded & CONFIG_ALERTMANAGER)
-        finish_alertmanager_config(c, cursor);
+        finish_alertmanager_config(config, cursor);
     if (loaded & CONFIG_PROMETHEUS)
-        finish_prometheus_config(c, &sections, options, cursor);
+        finish_prometheus_config(config, &sections, options, cursor);
     if (cursor->binding->errors.total == 0)
-        resolve_paths(c, cursor);
+        resolve_paths(config, cursor);
 }
 
 static void record_finding(void *arg, const struct config_finding *finding)
 {
-    struct binding *b = arg;
-    b->file = finding->file;
-    bind_error_add(b, finding->line, finding->field, finding->message);
+    struct binding *binding = arg;
+    binding->file = finding->file;
+    bind_error_add(binding, finding->line, finding->field, finding->message);
 }
 
 bool config_load_files(const struct config_input *inputs, size_t count,
                        const struct config_options *options, struct config **out, struct err *err)
 {
     ASSERT(count > 0);
-    struct config *c = parse_sources(inputs, count);
+    struct config *config = parse_sources(inputs, count);
 
     struct config_env env = { .matcher_mode = options->matcher_mode,
                               .fs = options->fs,
                               .local = options->local_zone };
-    struct binding b = { .arena = &c->arena, .env = &env };
+    struct binding binding = { .arena = &config->arena, .env = &env };
     struct config_cursor cursor = {
-        .inputs = inputs, .sources = c->sources, .count = count, .binding = &b
+        .inputs = inputs, .sources = config->sources, .count = count, .binding = &binding
     };
-    load(c, options, &cursor);
-    c->cleanups = b.cleanups;
-    if (bind_errors_check(&b.errors, err)) {
-        *out = c;
+    load(config, options, &cursor);
+    config->cleanups = binding.cleanups;
+    if (bind_errors_check(&binding.errors, err)) {
+        *out = config;
         return true;
     }
 
     if (options->lints_on_failure)
-        config_lint(c, options->fs, record_finding, &b);
+        config_lint(config, options->fs, record_finding, &binding);
     if (options->errors)
-        bind_errors_write(&b.errors, SIZE_MAX, options->errors);
-    config_free(c);
+        bind_errors_write(&binding.errors, SIZE_MAX, options->errors);
+    config_free(config);
     return false;
 }
 
@@ -740,18 +752,18 @@ bool config_load(struct str text, const struct config_options *options, struct c
     return config_load_files(&input, 1, options, out, err);
 }
 
-const struct config *config_retain(const struct config *c)
+const struct config *config_retain(const struct config *config)
 {
-    struct config *counted = (struct config *)(uintptr_t)c;
+    struct config *counted = (struct config *)(uintptr_t)config;
     if (counted)
-        atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
-    return c;
+        refcount_retain(&counted->refs);
+    return config;
 }
 
-void config_release(const struct config *c)
+void config_release(const struct config *config)
 {
-    struct config *counted = (struct config *)(uintptr_t)c;
-    if (counted && atomic_fetch_sub_explicit(&counted->refs, 1, memory_order_acq_rel) == 1)
+    struct config *counted = (struct config *)(uintptr_t)config;
+    if (counted && refcount_release(&counted->refs))
         config_free(counted);
 }
 
@@ -767,23 +779,27 @@ void config_owner_release(void *config)
 
 /* ---- Queries ---- */
 
-const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind,
-                                        size_t i)
+const void *config_receiver_integration(const struct config_receiver *receiver,
+                                        enum receiver_kind kind, size_t i)
 {
-    ASSERT(i < r->kinds[kind].n);
-    return (const char *)r->kinds[kind].v + i * receiver_types[kind]->bind.size;
+    ASSERT(i < receiver->kinds[kind].n);
+    return (const char *)receiver->kinds[kind].v + i * receiver_types[kind]->bind.size;
 }
 
-const struct config_receiver *config_receiver_find(const struct config *c, struct str name)
+const struct config_receiver *config_receiver_find(const struct config *config, struct str name)
 {
-    return map_get(&c->receivers_by_name, name);
+    return map_get(&config->receivers_by_name, name);
 }
 
 /* Appends text and masks the passwords of URLs. Dozens of plain string fields may hold a URL, so
  * the finished dump is scanned instead of each field. */
 static void append_without_passwords(struct buf *out, struct str text)
 {
-    for (size_t at; (at = str_find(text, STR("://"))) != STR_NPOS;) {
+    for (;;) {
+        size_t at = str_find(text, STR("://"));
+        if (at == STR_NPOS)
+            break;
+
         size_t begin = at + strlen("://"), end = begin;
         while (end < text.n && !strchr("/?# \n", text.p[end]))
             end++;
@@ -798,44 +814,44 @@ static void append_without_passwords(struct buf *out, struct str text)
     buf_str(out, text);
 }
 
-static void dump(const struct config *c, const struct bind_type *type, struct buf *out)
+static void dump(const struct config *config, const struct bind_type *type, struct buf *out)
 {
     struct buf text = { 0 };
     struct yaml_emitter *e = yaml_emitter_new(&text);
-    bind_emit(e, type, c);
+    bind_emit(e, type, config);
     yaml_emit_finish(e);
     yaml_emitter_free(e);
     append_without_passwords(out, buf_view(&text));
     buf_deinit(&text);
 }
 
-void config_dump(const struct config *c, struct buf *out)
+void config_dump(const struct config *config, struct buf *out)
 {
-    dump(c, &alertmanager_config_bind, out);
+    dump(config, &alertmanager_config_bind, out);
 }
 
-void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
-                            struct buf *out)
+void config_prometheus_dump(const struct config *config,
+                            const struct tsdb_retention_config *retention, struct buf *out)
 {
     /* Copy only the fields to dump, because other threads modify refs. */
-    struct config shown = { .global = c->global,
-                            .tracing = c->tracing,
-                            .prometheus = c->prometheus };
+    struct config shown = { .global = config->global,
+                            .tracing = config->tracing,
+                            .prometheus = config->prometheus };
     struct tsdb_config tsdb = { .out_of_order_time_window_ms = 0 };
-    struct tsdb_retention_config of_flags = *retention;
+    struct tsdb_retention_config from_flags = *retention;
 
-    if (c->prometheus.storage.tsdb)
-        tsdb = *c->prometheus.storage.tsdb;
+    if (config->prometheus.storage.tsdb)
+        tsdb = *config->prometheus.storage.tsdb;
     if (!tsdb.retention)
-        tsdb.retention = &of_flags;
+        tsdb.retention = &from_flags;
     shown.prometheus.storage.tsdb = &tsdb;
     dump(&shown, &prometheus_config_bind, out);
 }
 
 double config_hash(struct str text)
 {
-    uint8_t sum[MD5_BYTES + 2];
+    uint8_t sum[MD5_BYTES];
     hash_md5(text, sum);
-    sum[6] = sum[7] = 0; /* A float64 represents 48 bits exactly. */
-    return (double)get_le64(sum);
+    const uint64_t low_48_bits = (UINT64_C(1) << 48) - 1; /* A double represents them exactly. */
+    return (double)(get_le64(sum) & low_48_bits);
 }

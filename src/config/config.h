@@ -19,6 +19,7 @@
 #include "base/err.h"
 #include "base/fs.h"
 #include "base/map.h"
+#include "base/refcount.h"
 #include "base/yaml/doc.h"
 #include "base/yaml/notice.h"
 #include "config/event_recorder_config.h"
@@ -83,11 +84,11 @@ struct config_receiver {
 };
 
 /* Returns the i-th integration of a kind. i must be in range. */
-const void *config_receiver_integration(const struct config_receiver *r, enum receiver_kind kind,
-                                        size_t i);
+const void *config_receiver_integration(const struct config_receiver *receiver,
+                                        enum receiver_kind kind, size_t i);
 
 struct config {
-    atomic_uint refs;
+    struct refcount refs;
     struct arena arena;
 
     /* The files, in the order given. Strings and trees are borrowed from their documents. */
@@ -140,24 +141,24 @@ enum config_scope config_find_components(const struct config_input *inputs, size
                                          const struct config_options *options);
 
 /* Add and drop a reference. Both accept NULL and may be called on any thread. */
-const struct config *config_retain(const struct config *c);
-void config_release(const struct config *c);
+const struct config *config_retain(const struct config *config);
+void config_release(const struct config *config);
 
 /* The same operations as callbacks, for modules that do not know struct config. */
 void config_owner_retain(void *config);
 void config_owner_release(void *config);
 
 /* Returns the receiver with this name, or NULL. */
-const struct config_receiver *config_receiver_find(const struct config *c, struct str name);
+const struct config_receiver *config_receiver_find(const struct config *config, struct str name);
 
 /* Appends the effective Alertmanager configuration as YAML, with secrets shown as <secret>. The
  * status API returns it as config.original. */
-void config_dump(const struct config *c, struct buf *out);
+void config_dump(const struct config *config, struct buf *out);
 
 /* Appends the effective Prometheus configuration for /api/v1/status/config. retention holds the
  * flag values, which are shown if the file sets no retention. */
-void config_prometheus_dump(const struct config *c, const struct tsdb_retention_config *retention,
-                            struct buf *out);
+void config_prometheus_dump(const struct config *config,
+                            const struct tsdb_retention_config *retention, struct buf *out);
 
 /* Returns the value of alertmanager_config_hash for text. */
 double config_hash(struct str text);

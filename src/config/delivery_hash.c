@@ -10,71 +10,71 @@
 #define ITERATIONS 10000
 #define SALT       "tocsin delivery hash 1"
 
-static void add_number(struct hash_stream *h, uint64_t n)
+static void add_number(struct hash_stream *hash, uint64_t n)
 {
     char bytes[8];
     put_be64(bytes, n);
-    hash_add(h, str_of(bytes, sizeof bytes));
+    hash_add(hash, str_of(bytes, sizeof bytes));
 }
 
-static void add_text(struct hash_stream *h, struct str text)
+static void add_text(struct hash_stream *hash, struct str text)
 {
-    add_number(h, text.n);
-    hash_add(h, text);
+    add_number(hash, text.n);
+    hash_add(hash, text);
 }
 
 /* The parser limits the depth of the recursion and the expansion of aliases. */
-static void add_node(struct hash_stream *h, const struct yaml_node *node)
+static void add_node(struct hash_stream *hash, const struct yaml_node *node)
 {
     const enum yaml_kind kind = node ? node->kind : YAML_NULL;
-    add_number(h, kind);
+    add_number(hash, kind);
     if (kind == YAML_SEQUENCE) {
-        add_number(h, node->n);
+        add_number(hash, node->n);
         for (size_t i = 0; i < node->n; i++)
-            add_node(h, node->items[i]);
+            add_node(hash, node->items[i]);
     } else if (kind == YAML_MAPPING) {
-        add_number(h, node->n);
+        add_number(hash, node->n);
         for (size_t i = 0; i < node->n; i++) {
-            add_node(h, node->pairs[i].key);
-            add_node(h, node->pairs[i].value);
+            add_node(hash, node->pairs[i].key);
+            add_node(hash, node->pairs[i].value);
         }
     } else if (kind != YAML_NULL) {
-        add_text(h, node->text);
+        add_text(hash, node->text);
     }
 }
 
-void delivery_hash_add_config(struct hash_stream *h, const struct yaml_node *root)
+void delivery_hash_add_config(struct hash_stream *hash, const struct yaml_node *root)
 {
     static const char *const sections[] = { "route", "receivers", "inhibit_rules", "time_intervals",
                                             "mute_time_intervals" };
     for (size_t i = 0; i < ARRAY_LEN(sections); i++)
-        add_node(h, yaml_get(root, str_c(sections[i])));
+        add_node(hash, yaml_get(root, str_c(sections[i])));
 
     const struct yaml_node *global = yaml_get(root, STR("global"));
     for (size_t i = 0; global && global->kind == YAML_MAPPING && i < global->n; i++) {
         const struct yaml_pair *pair = &global->pairs[i];
         if (global_config_is_prometheus_key(pair->key->text))
             continue;
-        add_node(h, pair->key);
-        add_node(h, pair->value);
+        add_node(hash, pair->key);
+        add_node(hash, pair->value);
     }
-    add_node(h, NULL); /* No key is null, so this ends the list. */
+    add_node(hash, NULL); /* No key is null, so this ends the list. */
 
     const struct yaml_node *heartbeats = yaml_get(root, STR("heartbeats"));
     if (heartbeats)
-        add_node(h, heartbeats);
+        add_node(hash, heartbeats);
 }
 
-void delivery_hash_add_template(struct hash_stream *h, struct str name, struct str text)
+void delivery_hash_add_template(struct hash_stream *hash, struct str name, struct str text)
 {
-    add_text(h, name);
-    add_text(h, text);
+    add_text(hash, name);
+    add_text(hash, text);
 }
 
-uint64_t delivery_hash_end(struct hash_stream *h)
+uint64_t delivery_hash_end(struct hash_stream *hash)
 {
     uint8_t digest[SHA256_BYTES], key[SHA256_BYTES];
-    hash_end(h, digest);
+    hash_end(hash, digest);
     pbkdf2_sha256(str_of((const char *)digest, sizeof digest), STR(SALT), ITERATIONS, key);
     return get_be64(key);
 }

@@ -14,13 +14,13 @@
 #include "base/yaml/doc.h"
 
 /* Adds the sections of a configuration that loaded successfully to a SHA-256 stream. */
-void delivery_hash_add_config(struct hash_stream *h, const struct yaml_node *root);
+void delivery_hash_add_config(struct hash_stream *hash, const struct yaml_node *root);
 
 /* Adds a template file. The order of the files matters, because later definitions win. */
-void delivery_hash_add_template(struct hash_stream *h, struct str name, struct str text);
+void delivery_hash_add_template(struct hash_stream *hash, struct str name, struct str text);
 
 /* Frees the stream and returns the hash. This takes a few milliseconds on purpose: the input contains
  * inline secrets, and a peer could test guesses for them against the result. */
-uint64_t delivery_hash_end(struct hash_stream *h);
+uint64_t delivery_hash_end(struct hash_stream *hash);
 
 #endif

@@ -35,17 +35,20 @@ static const struct bind webhook_fields[] = {
              &duration_scalar),
 };
 
-static bool webhook_check(struct binding *b, void *object, struct err *err)
+static bool webhook_check(struct binding *binding, void *object, struct err *err)
 {
-    struct event_webhook_output *c = object;
+    struct event_webhook_output *output = object;
     struct err why = { 0 };
-    if (!str_eq(c->url, STR(BIND_SECRET_TEXT)) && !http_url_check(b->arena, c->url, &c->url, &why))
+    if (!str_eq(output->url, STR(BIND_SECRET_TEXT)) &&
+        !http_url_check(binding->arena, output->url, &output->url, &why))
         return err_set(err, ERR_INVALID,
                        "event_recorder webhook output requires an absolute http(s) url");
-    if (c->batch_max_events < 0 || c->batch_max_bytes < 0 || c->batch_flush_interval_ms < 0)
+    if (output->batch_max_events < 0 || output->batch_max_bytes < 0 ||
+        output->batch_flush_interval_ms < 0)
         return err_set(err, ERR_INVALID,
                        "event_recorder webhook batch settings cannot be negative");
-    if (!c->batch && (c->batch_max_events || c->batch_max_bytes || c->batch_flush_interval_ms))
+    if (!output->batch &&
+        (output->batch_max_events || output->batch_max_bytes || output->batch_flush_interval_ms))
         return err_set(err, ERR_INVALID,
                        "event_recorder webhook batch settings require batch: true");
     return true;
@@ -69,42 +72,42 @@ static const struct bind kafka_fields[] = {
           &http_tls_config_bind),
 };
 
-static bool is_one_of(struct str value, const struct str *known, size_t n)
+static bool is_empty_or_among(struct str value, const struct str *known, size_t n)
 {
     return value.n == 0 || str_among(known, n, value);
 }
 
-static bool kafka_check(struct binding *b, void *object, struct err *err)
+static bool kafka_check(struct binding *binding, void *object, struct err *err)
 {
-    (void)b;
+    (void)binding;
     static const struct str acks[] = { STR_INIT("none"), STR_INIT("leader"), STR_INIT("all") };
     static const struct str codecs[] = { STR_INIT("none"), STR_INIT("gzip"), STR_INIT("snappy"),
                                          STR_INIT("lz4"), STR_INIT("zstd") };
-    struct event_kafka_output *c = object;
+    struct event_kafka_output *output = object;
 
-    if (c->brokers.n == 0)
+    if (output->brokers.n == 0)
         return err_set(err, ERR_INVALID, "event_recorder kafka: at least one broker is required");
-    for (size_t i = 0; i < c->brokers.n; i++)
-        if (c->brokers.v[i].n == 0)
+    for (size_t i = 0; i < output->brokers.n; i++)
+        if (output->brokers.v[i].n == 0)
             return err_set(err, ERR_INVALID,
                            "event_recorder kafka: broker entries must be non-empty");
 
-    if (!is_one_of(c->acks, acks, ARRAY_LEN(acks)))
+    if (!is_empty_or_among(output->acks, acks, ARRAY_LEN(acks)))
         return err_set(
             err, ERR_INVALID,
             "event_recorder kafka: unknown acks \"%.*s\", must be \"none\", \"leader\", or \"all\"",
-            STR_ARG(c->acks));
-    if (!is_one_of(c->compression, codecs, ARRAY_LEN(codecs)))
+            STR_ARG(output->acks));
+    if (!is_empty_or_among(output->compression, codecs, ARRAY_LEN(codecs)))
         return err_set(err, ERR_INVALID, "event_recorder kafka: unknown compression \"%.*s\"",
-                       STR_ARG(c->compression));
+                       STR_ARG(output->compression));
 
-    if (c->format.n == 0)
-        c->format = STR("json");
-    if (!str_eq(c->format, STR("json")) && !str_eq(c->format, STR("protobuf")))
+    if (output->format.n == 0)
+        output->format = STR("json");
+    if (!str_eq(output->format, STR("json")) && !str_eq(output->format, STR("protobuf")))
         return err_set(
             err, ERR_INVALID,
             "event_recorder kafka: unknown format \"%.*s\", must be \"json\" or \"protobuf\"",
-            STR_ARG(c->format));
+            STR_ARG(output->format));
     return true;
 }
 

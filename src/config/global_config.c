@@ -2,6 +2,7 @@
  * type passed to the dump decides which of them it shows. */
 #include "config/global_config.h"
 
+#include "base/minmax.h"
 #include "base/utf8.h"
 #include "config/environment.h"
 #include "model/relabel_config.h"
@@ -70,7 +71,8 @@ static size_t count_prometheus_keys(const struct yaml_node *global)
 {
     size_t count = 0;
     for (size_t i = 0; i < ARRAY_LEN(prometheus_fields); i++)
-        count += yaml_get(global, str_c(prometheus_fields[i].key)) != NULL;
+        if (yaml_get(global, str_c(prometheus_fields[i].key)))
+            count++;
     return count;
 }
 
@@ -82,46 +84,47 @@ bool global_config_is_prometheus_key(struct str key)
     return false;
 }
 
-bool global_config_names_prometheus(const struct yaml_node *global)
+bool global_config_has_prometheus_key(const struct yaml_node *global)
 {
     return count_prometheus_keys(global) > 0;
 }
 
-bool global_config_names_alertmanager(const struct yaml_node *global)
+bool global_config_has_alertmanager_key(const struct yaml_node *global)
 {
     return global && global->n > count_prometheus_keys(global);
 }
 
 /* Normalizes the boolean options for the dump. Prometheus always shows scrape_native_histograms,
  * and shows the others only if they are enabled. */
-static void fill_switches(struct scrape_settings *s)
+static void fill_switches(struct scrape_settings *scrape)
 {
-    s->native_histograms = s->native_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
-    s->classic_to_nhcb = s->classic_to_nhcb == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
-    s->always_classic_histograms =
-        s->always_classic_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
+    scrape->native_histograms =
+        scrape->native_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_FALSE;
+    scrape->classic_to_nhcb =
+        scrape->classic_to_nhcb == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
+    scrape->always_classic_histograms =
+        scrape->always_classic_histograms == TRISTATE_TRUE ? TRISTATE_TRUE : TRISTATE_ABSENT;
 }
 
-void global_config_fill(struct global_config *g)
+void global_config_fill(struct global_config *global)
 {
-    struct scrape_settings *s = &g->prometheus.scrape;
-    if (s->interval_ms == 0)
-        s->interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
-    if (g->prometheus.evaluation_interval_ms == 0)
-        g->prometheus.evaluation_interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
-    if (s->timeout_ms == 0)
-        s->timeout_ms =
-            s->interval_ms < SCRAPE_TIMEOUT_DEFAULT_MS ? s->interval_ms : SCRAPE_TIMEOUT_DEFAULT_MS;
-    if (s->validation.n == 0)
-        s->validation = STR("utf8");
-    fill_switches(s);
+    struct scrape_settings *scrape = &global->prometheus.scrape;
+    if (scrape->interval_ms == 0)
+        scrape->interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
+    if (global->prometheus.evaluation_interval_ms == 0)
+        global->prometheus.evaluation_interval_ms = SCRAPE_INTERVAL_DEFAULT_MS;
+    if (scrape->timeout_ms == 0)
+        scrape->timeout_ms = min_i64(scrape->interval_ms, SCRAPE_TIMEOUT_DEFAULT_MS);
+    if (scrape->validation.n == 0)
+        scrape->validation = STR("utf8");
+    fill_switches(scrape);
 }
 
-static bool check_external_labels(const struct prometheus_global_config *g, struct err *err)
+static bool check_external_labels(const struct prometheus_global_config *global, struct err *err)
 {
-    bool legacy = str_eq(g->scrape.validation, STR("legacy"));
-    for (size_t i = 0; i < g->external_labels.n; i++) {
-        struct str_pair pair = g->external_labels.v[i];
+    bool legacy = str_eq(global->scrape.validation, STR("legacy"));
+    for (size_t i = 0; i < global->external_labels.n; i++) {
+        struct str_pair pair = global->external_labels.v[i];
         if (!(legacy ? label_name_is_classic(pair.key) : label_name_is_utf8(pair.key)))
             return err_set(err, ERR_INVALID, "%s is not a valid label name",
                            bind_quote(pair.key).text);
@@ -132,43 +135,44 @@ static bool check_external_labels(const struct prometheus_global_config *g, stru
     return true;
 }
 
-static bool global_check(struct binding *b, void *object, struct err *err)
+static bool global_check(struct binding *binding, void *object, struct err *err)
 {
-    struct global_config *g = object;
-    const struct scrape_settings *s = &g->prometheus.scrape;
-    (void)b;
+    struct global_config *global = object;
+    const struct scrape_settings *scrape = &global->prometheus.scrape;
+    (void)binding;
 
-    global_config_fill(g);
-    if (!check_external_labels(&g->prometheus, err))
+    global_config_fill(global);
+    if (!check_external_labels(&global->prometheus, err))
         return false;
-    if (s->timeout_ms > s->interval_ms)
+    if (scrape->timeout_ms > scrape->interval_ms)
         return err_set(err, ERR_INVALID, "global scrape timeout greater than scrape interval");
     struct err why;
-    if (s->protocols.v && !scrape_protocols_check(s->protocols, &why))
+    if (scrape->protocols.v && !scrape_protocols_check(scrape->protocols, &why))
         return err_set(err, ERR_INVALID, "%s for global config", why.text);
     return true;
 }
 
-void prometheus_global_expand(struct prometheus_global_config *g,
-                              struct str (*environment)(const char *name), struct arena *a,
-                              struct notices *notices)
+void global_config_expand_labels(struct prometheus_global_config *global,
+                                 struct str (*environment)(const char *name), struct arena *arena,
+                                 struct notices *notices)
 {
-    size_t n = g->external_labels.n, kept = 0;
-    struct str_pair *pairs = arena_alloc_array(a, n, sizeof *pairs);
-    struct label *labels = arena_alloc_array(a, n, sizeof *labels);
+    size_t n = global->external_labels.n, kept = 0;
+    struct str_pair *pairs = arena_alloc_array(arena, n, sizeof *pairs);
+    struct label *labels = arena_alloc_array(arena, n, sizeof *labels);
     struct buf value = { 0 };
 
     for (size_t i = 0; i < n; i++) {
         buf_reset(&value);
-        environment_expand(g->external_labels.v[i].value, environment, notices, &value);
-        pairs[i] = (struct str_pair){ g->external_labels.v[i].key, arena_str(a, buf_view(&value)) };
+        environment_expand(global->external_labels.v[i].value, environment, notices, &value);
+        pairs[i] = (struct str_pair){ global->external_labels.v[i].key,
+                                      arena_str(arena, buf_view(&value)) };
         if (value.n)
             labels[kept++] = (struct label){ pairs[i].key, pairs[i].value };
     }
     buf_deinit(&value);
 
-    g->external_labels = (struct str_map){ n ? pairs : NULL, n };
-    g->external = (struct labels){ labels, kept };
+    global->external_labels = (struct str_map){ n ? pairs : NULL, n };
+    global->external = (struct labels){ labels, kept };
 }
 
 const struct bind_type global_config_bind =

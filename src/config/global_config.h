@@ -38,18 +38,18 @@ struct global_config {
 };
 
 /* Sets the defaults that depend on other keys. It is also needed for a file without `global`. */
-void global_config_fill(struct global_config *g);
+void global_config_fill(struct global_config *global);
 
 /* Returns true if the mapping has a key of the Prometheus component. `global` may be NULL. */
-bool global_config_names_prometheus(const struct yaml_node *global);
+bool global_config_has_prometheus_key(const struct yaml_node *global);
 /* Returns true if the mapping has a key that does not belong to the Prometheus component. `global` may be NULL. */
-bool global_config_names_alertmanager(const struct yaml_node *global);
+bool global_config_has_alertmanager_key(const struct yaml_node *global);
 /* Returns true if this key of the mapping belongs to the Prometheus component. */
 bool global_config_is_prometheus_key(struct str key);
 /* Replaces variables in external labels (config/environment.h). */
-void prometheus_global_expand(struct prometheus_global_config *g,
-                              struct str (*environment)(const char *name), struct arena *a,
-                              struct notices *notices);
+void global_config_expand_labels(struct prometheus_global_config *global,
+                                 struct str (*environment)(const char *name), struct arena *arena,
+                                 struct notices *notices);
 extern const struct bind_type global_config_bind; /* The binding table with all keys. */
 
 /* The binding tables for the dump of each component. */

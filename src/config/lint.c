@@ -19,13 +19,14 @@ struct linter {
     void *arg;
 };
 
-static void report_at(const struct linter *l, const struct yaml_node *node, const struct err *err)
+static void report_at(const struct linter *linter, const struct yaml_node *node,
+                      const struct err *err)
 {
-    const struct config_finding finding = { .file = l->source->path,
+    const struct config_finding finding = { .file = linter->source->path,
                                             .line = node->line,
-                                            .field = buf_view(&l->field),
+                                            .field = buf_view(&linter->field),
                                             .message = err_text(err) };
-    l->report(l->arg, &finding);
+    linter->report(linter->arg, &finding);
 }
 
 static bool parse_template(struct str name, struct str text, struct err *err)
@@ -36,7 +37,7 @@ static bool parse_template(struct str name, struct str text, struct err *err)
     return ok;
 }
 
-static void check_template_text(struct linter *l, const struct bind *entry,
+static void check_template_text(struct linter *linter, const struct bind *entry,
                                 const struct yaml_node *node)
 {
     struct err err = { 0 };
@@ -45,36 +46,37 @@ static void check_template_text(struct linter *l, const struct bind *entry,
 
     if (entry->secret) /* The parser's message may quote part of the value. */
         err_set(&err, ERR_INVALID, "the value is not a valid template");
-    report_at(l, node, &err);
+    report_at(linter, node, &err);
 }
 
 /* Appends the files that a path or pattern names to `names`, each followed by a NUL byte. Reports
  * a malformed pattern and returns false. */
-static bool list_files(struct linter *l, const struct yaml_node *node, struct buf *pattern,
+static bool list_files(struct linter *linter, const struct yaml_node *node, struct buf *pattern,
                        struct buf *names)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    buf_str(pattern, http_join_dir(&arena, l->source->base, node->text));
+    buf_str(pattern, http_join_dir(&arena, linter->source->base, node->text));
     arena_deinit(&arena);
 
     struct err err = { 0 };
-    bool ok = glob_list(l->fs, buf_view(pattern), names, &err);
+    bool ok = glob_list(linter->fs, buf_view(pattern), names, &err);
     if (!ok)
-        report_at(l, node, &err);
+        report_at(linter, node, &err);
     return ok;
 }
 
-static void check_template_files(struct linter *l, const struct yaml_node *node)
+static void check_template_files(struct linter *linter, const struct yaml_node *node)
 {
     struct buf pattern = { 0 }, names = { 0 }, text = { 0 };
-    struct str name, rest = list_files(l, node, &pattern, &names) ? buf_view(&names) : STR_EMPTY;
+    struct str name,
+        rest = list_files(linter, node, &pattern, &names) ? buf_view(&names) : STR_EMPTY;
     while (rest.n && str_split(&rest, '\0', &name)) {
         struct err err = { 0 };
         buf_reset(&text);
-        if (!fs_read_file(l->fs, name, TEMPLATE_TEXT_BYTES_MAX, &text, &err) ||
+        if (!fs_read_file(linter->fs, name, TEMPLATE_TEXT_BYTES_MAX, &text, &err) ||
             !parse_template(name, buf_view(&text), &err))
-            report_at(l, node, &err);
+            report_at(linter, node, &err);
     }
 
     buf_deinit(&pattern);
@@ -83,15 +85,15 @@ static void check_template_files(struct linter *l, const struct yaml_node *node)
 }
 
 /* A pattern may match nothing: it usually names a directory to which rules are added later. */
-static void check_rule_file(struct linter *l, const struct yaml_node *node)
+static void check_rule_file(struct linter *linter, const struct yaml_node *node)
 {
     bool is_pattern = str_contains(node->text, STR("*")) || str_contains(node->text, STR("?")) ||
                       str_contains(node->text, STR("["));
     struct buf path = { 0 }, names = { 0 };
-    if (list_files(l, node, &path, &names) && names.n == 0 && !is_pattern) {
+    if (list_files(linter, node, &path, &names) && names.n == 0 && !is_pattern) {
         struct err err = { 0 };
         err_set(&err, ERR_NOT_FOUND, "file %s does not exist", bind_quote(buf_view(&path)).text);
-        report_at(l, node, &err);
+        report_at(linter, node, &err);
     }
 
     buf_deinit(&path);
@@ -113,66 +115,69 @@ static const struct bind *find_entry(const struct bind_type *type, struct str ke
     return NULL;
 }
 
-/* Checks one string of the field that `row` describes. */
-static void check_string(struct linter *l, const struct bind *entry, const struct yaml_node *node)
+/* Checks one string of the field that `entry` describes. */
+static void check_string(struct linter *linter, const struct bind *entry,
+                         const struct yaml_node *node)
 {
     /* An object that may be written as a string, such as Jira's summary, stores that string in its
      * first field. */
     if (entry->templated ||
         (entry->type && entry->type->fields_count && entry->type->fields[0].templated))
-        check_template_text(l, entry, node);
+        check_template_text(linter, entry, node);
     else if (entry == find_entry(&config_bind, STR("templates")))
-        check_template_files(l, node);
+        check_template_files(linter, node);
     else if (entry == find_entry(&config_bind, STR("rule_files")))
-        check_rule_file(l, node);
+        check_rule_file(linter, node);
 }
 
-static void walk(struct linter *l, const struct bind *entry, const struct yaml_node *node);
+static void walk(struct linter *linter, const struct bind *entry, const struct yaml_node *node);
 
-static void walk_mapping(struct linter *l, const struct bind *entry, const struct yaml_node *node)
+static void walk_mapping(struct linter *linter, const struct bind *entry,
+                         const struct yaml_node *node)
 {
     /* A YAML merge can supply a key more than once. Only the last value is used. */
     struct map last = { 0 };
     for (size_t i = 0; i < node->n; i++)
         map_put(&last, node->pairs[i].key->text, (void *)(uintptr_t)&node->pairs[i]);
 
-    size_t length = l->field.n;
+    size_t length = linter->field.n;
     for (const struct yaml_pair *pair = node->pairs; pair < node->pairs + node->n; pair++) {
         const struct bind *child = entry->type ? find_entry(entry->type, pair->key->text) : entry;
         if (!child || map_get(&last, pair->key->text) != pair)
             continue;
 
-        buf_printf(&l->field, "%s%.*s", length ? "." : "", STR_ARG(pair->key->text));
-        walk(l, child, pair->value);
-        buf_truncate(&l->field, length);
+        buf_printf(&linter->field, "%s%.*s", length ? "." : "", STR_ARG(pair->key->text));
+        walk(linter, child, pair->value);
+        buf_truncate(&linter->field, length);
     }
     map_deinit(&last);
 }
 
-/* Visits the strings below `node`, which is the value of `row` or a part of that value. */
-static void walk(struct linter *l, const struct bind *entry, const struct yaml_node *node)
+/* Visits the strings below `node`, which is the value of `entry` or a part of that value. */
+static void walk(struct linter *linter, const struct bind *entry, const struct yaml_node *node)
 {
     if (node->kind == YAML_STRING)
-        check_string(l, entry, node);
+        check_string(linter, entry, node);
     else if (node->kind == YAML_MAPPING && node->n)
-        walk_mapping(l, entry, node);
+        walk_mapping(linter, entry, node);
 
-    size_t length = l->field.n;
+    size_t length = linter->field.n;
     for (size_t i = 0; node->kind == YAML_SEQUENCE && i < node->n; i++) {
-        buf_printf(&l->field, "[%zu]", i);
-        walk(l, entry, node->items[i]);
-        buf_truncate(&l->field, length);
+        buf_printf(&linter->field, "[%zu]", i);
+        walk(linter, entry, node->items[i]);
+        buf_truncate(&linter->field, length);
     }
 }
 
-void config_lint(const struct config *c, struct fs *fs, config_finding_fn *report, void *arg)
+void config_lint(const struct config *config, struct fs *fs, config_finding_fn *report, void *arg)
 {
     static const struct bind document = { .kind = BIND_KIND_OBJECT,
                                           .key = "",
                                           .type = &config_bind };
-    struct linter l = { .fs = fs, .report = report, .arg = arg };
-    for (l.source = c->sources; l.source < c->sources + c->sources_count; l.source++)
-        if (l.source->doc.root)
-            walk(&l, &document, l.source->doc.root);
-    buf_deinit(&l.field);
+    struct linter linter = { .fs = fs, .report = report, .arg = arg };
+    for (linter.source = config->sources; linter.source < config->sources + config->sources_count;
+         linter.source++)
+        if (linter.source->doc.root)
+            walk(&linter, &document, linter.source->doc.root);
+    buf_deinit(&linter.field);
 }

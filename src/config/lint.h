@@ -24,6 +24,6 @@ typedef void config_finding_fn(void *arg, const struct config_finding *finding);
  *  - a templated field of a receiver or route that cannot be parsed.
  *
  * Files are read through `fs`; if it is NULL, no file exists. May be called on any thread. */
-void config_lint(const struct config *c, struct fs *fs, config_finding_fn *report, void *arg);
+void config_lint(const struct config *config, struct fs *fs, config_finding_fn *report, void *arg);
 
 #endif

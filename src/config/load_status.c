@@ -29,71 +29,76 @@ struct load_status *load_status_new(struct metric_registry *registry,
                                     void (*changed)(void *arg, enum config_scope failing),
                                     void *arg)
 {
-    struct load_status *s = MEM_NEW(struct load_status);
-    s->changed = changed;
-    s->arg = arg;
-    mutex_init(&s->lock);
-    metric_stats_init(metrics, ARRAY_LEN(metrics), s);
-    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), s, NULL, NULL);
-    return s;
+    struct load_status *status = MEM_NEW(struct load_status);
+    status->changed = changed;
+    status->arg = arg;
+    mutex_init(&status->lock);
+    metric_stats_init(metrics, ARRAY_LEN(metrics), status);
+    metric_registry_add(registry, metrics, ARRAY_LEN(metrics), status, NULL, NULL);
+    return status;
 }
 
-void load_status_free(struct load_status *s)
+void load_status_free(struct load_status *status)
 {
-    for (size_t i = 0; i < ARRAY_LEN(s->errors); i++)
-        buf_deinit(&s->errors[i]);
-    metric_stats_deinit(metrics, ARRAY_LEN(metrics), s);
-    mutex_deinit(&s->lock);
-    mem_free(s);
+    for (size_t i = 0; i < ARRAY_LEN(status->errors); i++)
+        buf_deinit(&status->errors[i]);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), status);
+    mutex_deinit(&status->lock);
+    mem_free(status);
 }
 
 /* An invalid URL may contain spaces, so everything up to the closing quote is removed. */
 static void append_without_urls(struct buf *out, struct str text)
 {
-    for (size_t at; (at = str_find(text, STR("://"))) != STR_NPOS; text = str_from(text, at)) {
+    for (;;) {
+        size_t at = str_find(text, STR("://"));
+        if (at == STR_NPOS)
+            break;
+
         utf8_append_valid(out, str_sub(text, 0, at));
         buf_c(out, "://<hidden>");
         while (at < text.n && !strchr("\"`\n", text.p[at]))
             at++;
+        text = str_from(text, at);
     }
     utf8_append_valid(out, text);
 }
 
-void load_status_set(struct load_status *s, enum config_scope component, wall_ms now,
+void load_status_set(struct load_status *status, enum config_scope component, wall_ms now,
                      const struct err *error)
 {
     const struct str label =
         component == CONFIG_ALERTMANAGER ? STR("alertmanager") : STR("prometheus");
-    gauge_set(metric_vec_gauge(s->successful, &label), !error);
+    gauge_set(metric_vec_gauge(status->successful, &label), error ? 0 : 1);
 
-    mutex_lock(&s->lock);
-    s->at[component] = now;
-    s->failing = error ? s->failing | component : s->failing & ~component;
-    buf_reset(&s->errors[component]);
+    mutex_lock(&status->lock);
+    status->at[component] = now;
+    status->failing = error ? status->failing | component : status->failing & ~component;
+    buf_reset(&status->errors[component]);
     if (error)
-        append_without_urls(&s->errors[component], err_text(error));
-    s->changed(s->arg, s->failing);
-    mutex_unlock(&s->lock);
+        append_without_urls(&status->errors[component], err_text(error));
+    status->changed(status->arg, status->failing);
+    mutex_unlock(&status->lock);
 }
 
-struct load_result load_status_get(struct load_status *s, enum config_scope component,
+struct load_result load_status_get(struct load_status *status, enum config_scope component,
                                    struct arena *arena)
 {
-    if (!s)
+    if (!status)
         return (struct load_result){ 0 };
 
-    mutex_lock(&s->lock);
-    const struct load_result result = { s->at[component],
-                                        arena_str(arena, buf_view(&s->errors[component])) };
-    mutex_unlock(&s->lock);
+    mutex_lock(&status->lock);
+    const struct load_result result = { status->at[component],
+                                        arena_str(arena, buf_view(&status->errors[component])) };
+    mutex_unlock(&status->lock);
     return result;
 }
 
-enum config_scope load_status_failing(struct load_status *s)
+enum config_scope load_status_failing(struct load_status *status)
 {
-    mutex_lock(&s->lock);
-    const enum config_scope failing = s->failing;
-    mutex_unlock(&s->lock);
+    mutex_lock(&status->lock);
+    const enum config_scope failing = status->failing;
+    mutex_unlock(&status->lock);
     return failing;
 }
 

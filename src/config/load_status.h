@@ -22,20 +22,20 @@ struct load_status *load_status_new(struct metric_registry *registry,
                                     void (*changed)(void *arg, enum config_scope failing),
                                     void *arg);
 
-/* Frees s. The registry must no longer be collected. */
-void load_status_free(struct load_status *s);
+/* Frees status. The registry must no longer be collected. */
+void load_status_free(struct load_status *status);
 
 /* Records an attempt. `error` is NULL for a success. The text is shown to readers and sent to
  * receivers, so URLs, which may be secrets, are removed from it. */
-void load_status_set(struct load_status *s, enum config_scope component, wall_ms now,
+void load_status_set(struct load_status *status, enum config_scope component, wall_ms now,
                      const struct err *error);
 
-/* Returns the last attempt of a component, with its text in the arena. s may be NULL. */
-struct load_result load_status_get(struct load_status *s, enum config_scope component,
+/* Returns the last attempt of a component, with its text in the arena. status may be NULL. */
+struct load_result load_status_get(struct load_status *status, enum config_scope component,
                                    struct arena *arena);
 
 /* Returns the components whose last attempt failed. */
-enum config_scope load_status_failing(struct load_status *s);
+enum config_scope load_status_failing(struct load_status *status);
 
 /* Adds the error of a component to *all, which starts with the code ERR_NONE, as a line of the form
  * "Prometheus component: text". Long texts are shortened so that both components fit. */

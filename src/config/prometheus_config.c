@@ -21,26 +21,26 @@ static const struct bind retention_fields[] = {
              "How much of the disk may be used, in percent."),
 };
 
-static bool retention_check(struct binding *b, void *object, struct err *err)
+static bool retention_check(struct binding *binding, void *object, struct err *err)
 {
-    struct tsdb_retention_config *c = object;
-    (void)b;
-    c->time_ms.set = c->time_ms.v != 0;
-    c->size_bytes.set = c->size_bytes.v != 0;
+    struct tsdb_retention_config *retention = object;
+    (void)binding;
+    retention->time_ms.set = retention->time_ms.v != 0;
+    retention->size_bytes.set = retention->size_bytes.v != 0;
 
-    if (c->size_bytes.v < 0) {
+    if (retention->size_bytes.v < 0) {
         struct buf text = { 0 };
-        size_write(&text, c->size_bytes.v);
+        size_write(&text, retention->size_bytes.v);
         err_set(err, ERR_INVALID,
                 "'storage.tsdb.retention.size' must be greater than or equal to 0, got %.*s",
                 STR_ARG(buf_view(&text)));
         buf_deinit(&text);
         return false;
     }
-    if (c->percentage < 0 || c->percentage > 100)
+    if (retention->percentage < 0 || retention->percentage > 100)
         return err_set(err, ERR_INVALID,
                        "'storage.tsdb.retention.percentage' must be in the range [0, 100], got %g",
-                       c->percentage);
+                       retention->percentage);
     return true;
 }
 
@@ -76,18 +76,18 @@ static const struct bind tsdb_fields[] = {
 _Static_assert(sizeof(struct chunk_encoding) == sizeof(struct str),
                "chunk_encoding is the text alone");
 
-static bool tsdb_check(struct binding *b, void *object, struct err *err)
+static bool tsdb_check(struct binding *binding, void *object, struct err *err)
 {
-    struct tsdb_config *c = object;
-    (void)b;
-    c->out_of_order_shown_ms = c->out_of_order_time_window_ms;
-    if (c->chunk_encoding_floats.n && !str_eq(c->chunk_encoding_floats, STR("xor")) &&
-        !str_eq(c->chunk_encoding_floats, STR("xor2")))
+    struct tsdb_config *tsdb = object;
+    (void)binding;
+    tsdb->out_of_order_shown_ms = tsdb->out_of_order_time_window_ms;
+    if (tsdb->chunk_encoding_floats.n && !str_eq(tsdb->chunk_encoding_floats, STR("xor")) &&
+        !str_eq(tsdb->chunk_encoding_floats, STR("xor2")))
         return err_set(err, ERR_INVALID,
                        "'storage.tsdb.chunk_encoding.floats' must be 'xor' or 'xor2', or the field "
                        "must be omitted "
                        "entirely, got %s",
-                       bind_quote(c->chunk_encoding_floats).text);
+                       bind_quote(tsdb->chunk_encoding_floats).text);
     return true;
 }
 
@@ -96,11 +96,11 @@ static const struct bind_type tsdb_bind =
 
 /* Limits max_exemplars. The buffer is allocated all at once, and a reload must not abort the
  * process because memory runs out. */
-static bool exemplars_check(struct binding *b, void *object, struct err *err)
+static bool exemplars_check(struct binding *binding, void *object, struct err *err)
 {
     enum { EXEMPLARS_MAX = 100000000 };
     const struct exemplars_config *c = object;
-    (void)b;
+    (void)binding;
     return c->max_exemplars <= EXEMPLARS_MAX ||
            err_set(err, ERR_LIMIT, "max_exemplars must be at most %d", EXEMPLARS_MAX);
 }
@@ -166,87 +166,89 @@ static const struct bind_type scrape_file_bind = BIND_TYPE(struct scrape_file, s
 
 /* The jobs gathered so far. */
 struct jobs {
-    struct prometheus_config *p;
-    const struct prometheus_compose *with;
+    struct prometheus_config *config;
+    const struct prometheus_config_context *context;
 
     /* Maps a job name to the C string "file:line", for error messages. */
     struct map positions_by_name;
-    size_t capacity;
+    size_t capacity; /* Of config->jobs. */
 };
 
 /* Applies the global defaults to the jobs of the cursor's file, validates them and adds them to the
  * list of all jobs. Their relative paths are resolved against the directory `base`. */
-static void add_jobs(struct jobs *j, struct scrape_config *configs, size_t count, struct str base)
+static void add_jobs(struct jobs *jobs, struct scrape_config *configs, size_t count,
+                     struct str base)
 {
-    struct prometheus_config *p = j->p;
-    struct config_cursor *cursor = j->with->cursor;
-    struct binding *b = cursor->binding;
+    struct prometheus_config *config = jobs->config;
+    struct config_cursor *cursor = jobs->context->cursor;
+    struct binding *binding = cursor->binding;
 
     for (size_t i = 0; i < count; i++) {
         struct scrape_config *job = &configs[i];
         struct err err = { 0 };
-        if (cursor->has_defaults && !bind_failed(b, job) &&
-            !scrape_config_finish(job, &j->with->global->scrape, base, b->arena, &err))
+        if (cursor->has_defaults && !bind_failed(binding, job) &&
+            !scrape_config_finish(job, &jobs->context->global->scrape, base, binding->arena, &err))
             config_cursor_report(cursor, &err);
 
-        const char *first = map_get(&j->positions_by_name, job->job_name);
+        const char *first = map_get(&jobs->positions_by_name, job->job_name);
         if (first)
             config_cursor_fail(cursor, job->line,
                                "found multiple scrape configs with job name %s, first found in %s",
                                bind_quote(job->job_name).text, first);
         else if (job->job_name.n)
-            map_put(&j->positions_by_name, job->job_name,
-                    (void *)(uintptr_t)arena_printf(b->arena, "%.*s%s%u", STR_ARG(b->file),
-                                                    b->file.n ? ":" : "line ", job->line)
+            map_put(&jobs->positions_by_name, job->job_name,
+                    (void *)(uintptr_t)arena_printf(binding->arena, "%.*s%s%u",
+                                                    STR_ARG(binding->file),
+                                                    binding->file.n ? ":" : "line ", job->line)
                         .p);
 
-        ARENA_RESERVE(b->arena, p->jobs, j->capacity, p->jobs_count + 1);
-        p->jobs[p->jobs_count++] = job;
+        ARENA_RESERVE(binding->arena, config->jobs, jobs->capacity, config->jobs_count + 1);
+        config->jobs[config->jobs_count++] = job;
     }
 }
 
 /* Adds the jobs of one file of scrape_config_files, and leaves the cursor on that file. */
-static void add_file_jobs(struct jobs *j, struct str path, struct str text)
+static void add_file_jobs(struct jobs *jobs, struct str path, struct str text)
 {
-    struct binding *b = j->with->binding;
-    struct config_file *file = ARENA_NEW(b->arena, struct config_file);
-    file->next = *j->with->files;
-    *j->with->files = file;
-    b->file = arena_str(b->arena, path);
+    struct binding *binding = jobs->context->binding;
+    struct config_file *file = ARENA_NEW(binding->arena, struct config_file);
+    file->next = *jobs->context->files;
+    *jobs->context->files = file;
+    binding->file = arena_str(binding->arena, path);
 
     struct err err = { 0 };
     if (!yaml_parse(&file->doc, text, &err)) {
-        bind_error_add_syntax(b, &err);
+        bind_error_add_syntax(binding, &err);
         return;
     }
 
     struct scrape_file decoded = { 0 };
     const struct yaml_node *root = file->doc.root;
-    bind_read_document(b, &scrape_file_bind, root, &decoded);
+    bind_read_document(binding, &scrape_file_bind, root, &decoded);
     if (decoded.scrape_configs_count == 0)
         return;
 
     for (size_t i = 0; i < root->n; i++)
         if (str_eq(root->pairs[i].key->text, STR("scrape_configs")))
-            j->with->cursor->section = &root->pairs[i];
-    add_jobs(j, decoded.scrape_configs, decoded.scrape_configs_count, fs_dir_of(b->file));
+            jobs->context->cursor->section = &root->pairs[i];
+    add_jobs(jobs, decoded.scrape_configs, decoded.scrape_configs_count, fs_dir_of(binding->file));
 }
 
 /* Adds the jobs of the files that match one entry of scrape_config_files. */
-static void read_scrape_files(struct jobs *j, struct str glob)
+static void read_scrape_files(struct jobs *jobs, struct str glob)
 {
-    struct config_cursor *cursor = j->with->cursor;
+    struct config_cursor *cursor = jobs->context->cursor;
     struct buf names = { 0 }, text = { 0 };
     struct err err = { 0 };
-    if (!glob_list(j->with->fs, glob, &names, &err))
+    if (!glob_list(jobs->context->fs, glob, &names, &err))
         config_cursor_fail(cursor, 0, "error retrieving scrape config files for %s: %s",
                            bind_quote(glob).text, err.text);
 
     struct str rest = buf_view(&names), name;
     while (rest.n && str_split(&rest, '\0', &name)) {
         buf_reset(&text);
-        if (fs_read_file(j->with->fs, name, CONFIG_BYTES_MAX, &text, &err))
-            add_file_jobs(j, name, buf_view(&text));
+        if (fs_read_file(jobs->context->fs, name, CONFIG_BYTES_MAX, &text, &err))
+            add_file_jobs(jobs, name, buf_view(&text));
         else
             config_cursor_report(cursor, &err);
         config_cursor_section(cursor, "scrape_config_files");
@@ -257,12 +259,12 @@ static void read_scrape_files(struct jobs *j, struct str glob)
 
 /* ---- Finishing ---- */
 
-struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs)
+struct str_list config_resolve_globs(struct arena *arena, struct str base, struct str_list globs)
 {
-    struct str *v = arena_alloc_array(a, globs.n, sizeof *v);
+    struct str *resolved = arena_alloc_array(arena, globs.n, sizeof *resolved);
     for (size_t i = 0; i < globs.n; i++)
-        v[i] = http_join_dir(a, base, globs.v[i]);
-    return (struct str_list){ globs.v ? v : NULL, globs.n };
+        resolved[i] = http_join_dir(arena, base, globs.v[i]);
+    return (struct str_list){ globs.v ? resolved : NULL, globs.n };
 }
 
 /* Checks and resolves the patterns of a section. Only the last part of a path may be a pattern. */
@@ -280,35 +282,40 @@ static void finish_globs(struct config_cursor *cursor, const char *section, cons
 }
 
 /* Finishes the sections that exchange data with other servers. */
-static void finish_endpoints(struct prometheus_config *p, const struct prometheus_compose *context)
+static void finish_endpoints(struct prometheus_config *config,
+                             const struct prometheus_config_context *context)
 {
     struct config_cursor *cursor = context->cursor;
-    const struct binding *b = context->binding;
+    const struct binding *binding = context->binding;
     const enum name_validation names =
         str_eq(context->global->scrape.validation, STR("legacy")) ? NAMES_LEGACY : NAMES_UTF8;
     struct err err = { 0 };
 
     struct str base = config_cursor_section(cursor, "alerting");
-    if (!bind_failed(b, &context->decoded->alerting) &&
-        !alerting_config_finish(&p->alerting, names, base, b->arena, &err))
+    if (!bind_failed(binding, &context->decoded->alerting) &&
+        !alerting_config_finish(&config->alerting, names, base, binding->arena, &err))
         config_cursor_report(cursor, &err);
 
     base = config_cursor_section(cursor, "remote_write");
-    if (!bind_any_failed(b, p->remote_write, p->remote_write_count, sizeof *p->remote_write) &&
-        !remote_writes_finish(p->remote_write, p->remote_write_count, names, base, b->arena, &err))
+    if (!bind_any_failed(binding, config->remote_write, config->remote_write_count,
+                         sizeof *config->remote_write) &&
+        !remote_writes_finish(config->remote_write, config->remote_write_count, names, base,
+                              binding->arena, &err))
         config_cursor_report(cursor, &err);
 
     base = config_cursor_section(cursor, "remote_read");
-    if (!bind_any_failed(b, p->remote_read, p->remote_read_count, sizeof *p->remote_read) &&
-        !remote_reads_finish(p->remote_read, p->remote_read_count, base, b->arena, &err))
+    if (!bind_any_failed(binding, config->remote_read, config->remote_read_count,
+                         sizeof *config->remote_read) &&
+        !remote_reads_finish(config->remote_read, config->remote_read_count, base, binding->arena,
+                             &err))
         config_cursor_report(cursor, &err);
 
     config_cursor_section(cursor, "otlp");
-    if (!otlp_config_finish(&p->otlp, names, &err))
+    if (!otlp_config_finish(&config->otlp, names, &err))
         config_cursor_report(cursor, &err);
 }
 
-static void finish_global(const struct prometheus_compose *context)
+static void finish_global(const struct prometheus_config_context *context)
 {
     struct prometheus_global_config *global = context->global;
     struct arena *arena = context->binding->arena;
@@ -319,36 +326,39 @@ static void finish_global(const struct prometheus_compose *context)
     global->scrape.failure_log_file = http_join_dir(arena, base, global->scrape.failure_log_file);
 
     config_cursor_global(context->cursor, "external_labels");
-    prometheus_global_expand(global, context->environment, arena, context->binding->notices);
+    global_config_expand_labels(global, context->environment, arena, context->binding->notices);
 }
 
-void prometheus_config_finish(struct prometheus_config *p, const struct prometheus_compose *context)
+void prometheus_config_finish(struct prometheus_config *config,
+                              const struct prometheus_config_context *context)
 {
     struct config_cursor *cursor = context->cursor;
-    if (p->runtime.gogc == 0)
-        p->runtime.gogc = GOGC_DEFAULT;
+    if (config->runtime.gogc == 0)
+        config->runtime.gogc = GOGC_DEFAULT;
     if (cursor->has_defaults)
         finish_global(context);
-    finish_globs(cursor, "rule_files", "rule", &p->rule_files);
+    finish_globs(cursor, "rule_files", "rule", &config->rule_files);
 
-    struct jobs j = { .p = p, .with = context };
+    struct jobs jobs = { .config = config, .context = context };
     const struct str base = config_cursor_section(cursor, "scrape_configs");
-    add_jobs(&j, p->scrape_configs, p->scrape_configs_count, base);
-    finish_endpoints(p, context);
+    add_jobs(&jobs, config->scrape_configs, config->scrape_configs_count, base);
+    finish_endpoints(config, context);
 
     /* Included files come last, because bind_failed() knows only the last document. */
-    finish_globs(cursor, "scrape_config_files", "scrape config", &p->scrape_config_files);
-    for (size_t i = 0; context->fs && i < p->scrape_config_files.n; i++)
-        read_scrape_files(&j, p->scrape_config_files.v[i]);
-    map_deinit(&j.positions_by_name);
+    finish_globs(cursor, "scrape_config_files", "scrape config", &config->scrape_config_files);
+    for (size_t i = 0; context->fs && i < config->scrape_config_files.n; i++)
+        read_scrape_files(&jobs, config->scrape_config_files.v[i]);
+    map_deinit(&jobs.positions_by_name);
 }
 
-bool prometheus_config_check_agent(const struct prometheus_config *p, struct err *err)
+bool prometheus_config_check_agent(const struct prometheus_config *config, struct err *err)
 {
-    const char *field = p->alerting.alertmanagers_count || p->alerting.alert_relabel_count
-                            ? "alerting"
-                        : p->rule_files.n      ? "rule_files"
-                        : p->remote_read_count ? "remote_read"
-                                               : NULL;
+    const char *field = NULL;
+    if (config->alerting.alertmanagers_count || config->alerting.alert_relabel_count)
+        field = "alerting";
+    else if (config->rule_files.n)
+        field = "rule_files";
+    else if (config->remote_read_count)
+        field = "remote_read";
     return !field || err_set(err, ERR_INVALID, "field %s is not allowed in agent mode", field);
 }

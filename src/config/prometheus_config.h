@@ -70,7 +70,7 @@ struct config_file {
 };
 
 /* The context that prometheus_config_finish() needs. */
-struct prometheus_compose {
+struct prometheus_config_context {
     struct prometheus_global_config *global;
     const struct prometheus_config
         *decoded;                 /* The copy that the binder filled, for bind_failed(). */
@@ -84,15 +84,16 @@ struct prometheus_compose {
 };
 
 /* Returns a copy of globs with relative patterns resolved against the directory base. */
-struct str_list config_resolve_globs(struct arena *a, struct str base, struct str_list globs);
+struct str_list config_resolve_globs(struct arena *arena, struct str base, struct str_list globs);
 
 /* Checks the sections against each other, applies defaults, resolves paths and loads
  * scrape_config_files. Errors are recorded in the binding. */
-void prometheus_config_finish(struct prometheus_config *p,
-                              const struct prometheus_compose *context);
+void prometheus_config_finish(struct prometheus_config *config,
+                              const struct prometheus_config_context *context);
 
 /* Rejects the sections that agent mode does not support: alerting, rule_files and remote_read.
  * Fails with ERR_INVALID and names the section. */
-MUST_CHECK bool prometheus_config_check_agent(const struct prometheus_config *p, struct err *err);
+MUST_CHECK bool prometheus_config_check_agent(const struct prometheus_config *config,
+                                              struct err *err);
 
 #endif

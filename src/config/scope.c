@@ -20,22 +20,22 @@ const char *config_scope_name(enum config_scope component)
     return component == CONFIG_ALERTMANAGER ? "Alertmanager" : "Prometheus";
 }
 
-static void offer_keys(struct spelling *s, const struct bind_type *type)
+static void offer_keys(struct spelling *spelling, const struct bind_type *type)
 {
     for (size_t i = 0; i < type->fields_count; i++) {
         if (type->fields[i].kind == BIND_KIND_INLINE)
-            offer_keys(s, type->fields[i].type);
+            offer_keys(spelling, type->fields[i].type);
         else
-            spelling_consider(s, str_c(type->fields[i].key));
+            spelling_consider(spelling, str_c(type->fields[i].key));
     }
 }
 
 /* Returns the number of edits from key to the nearest key of a table, or SIZE_MAX if none is near. */
 static size_t distance_to(const struct bind_type *type, struct str key)
 {
-    struct spelling s = { .word = key, .edits_max = MISSPELLING_EDITS_MAX };
-    offer_keys(&s, type);
-    return s.best.n ? s.edits : SIZE_MAX;
+    struct spelling spelling = { .word = key, .edits_max = MISSPELLING_EDITS_MAX };
+    offer_keys(&spelling, type);
+    return spelling.best.n ? spelling.edits : SIZE_MAX;
 }
 
 /* Returns CONFIG_NEITHER for a key that is unknown or that both components have. */
@@ -95,13 +95,15 @@ enum config_scope config_scope_of_text(struct str text)
     enum config_scope scope = CONFIG_NEITHER;
     const bool is_json = str_starts(str_trim(text), STR("{"));
 
-    for (struct str previous = STR_EMPTY, part; str_split(&text, is_json ? '"' : '\n', &part);
-         previous = part) {
+    /* JSON is split at quotes, so a key is the part before one that starts with a colon. */
+    struct str previous = STR_EMPTY, part;
+    while (str_split(&text, is_json ? '"' : '\n', &part)) {
         const size_t colon = str_find_byte(part, ':');
         if (is_json && colon == 0)
             scope |= owner_of(&root_level, previous);
         else if (!is_json && colon != STR_NPOS && ascii_is_alnum(part.p[0]))
             scope |= owner_of(&root_level, str_sub(part, 0, colon));
+        previous = part;
     }
     return scope;
 }

@@ -126,16 +126,16 @@ struct merged {
     size_t count, capacity;
 };
 
-static void merged_add(struct merged *m, struct arena *arena, struct yaml_pair pair)
+static void merged_add(struct merged *merged, struct arena *arena, struct yaml_pair pair)
 {
-    ARENA_RESERVE(arena, m->pairs, m->capacity, m->count + 1);
-    m->pairs[m->count++] = pair;
+    ARENA_RESERVE(arena, merged->pairs, merged->capacity, merged->count + 1);
+    merged->pairs[merged->count++] = pair;
 }
 
-static const struct yaml_node *merged_finish(const struct merged *m, struct arena *arena)
+static const struct yaml_node *merged_finish(const struct merged *merged, struct arena *arena)
 {
     struct yaml_node *node = ARENA_NEW(arena, struct yaml_node);
-    *node = (struct yaml_node){ .kind = YAML_MAPPING, .pairs = m->pairs, .n = m->count };
+    *node = (struct yaml_node){ .kind = YAML_MAPPING, .pairs = merged->pairs, .n = merged->count };
     return node;
 }
 

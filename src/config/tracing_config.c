@@ -4,9 +4,9 @@
 #include "longterm/remote/remote_config.h"
 #include "model/config_types.h"
 
-static bool client_type_read(struct binding *b, struct str text, void *out, struct err *err)
+static bool client_type_read(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     if (!str_eq(text, STR("http")) && !str_eq(text, STR("grpc")))
         return err_set(err, ERR_INVALID,
                        "expected tracing client type to be to be http or grpc, but got %.*s",
@@ -27,11 +27,12 @@ static const struct bind header_fields[] = {
     BIND_STRS(struct tracing_header, files, "files", "Files of values."),
 };
 
-static enum bind_result header_read_text(struct binding *b, const struct yaml_node *node,
+static enum bind_result header_read_text(struct binding *binding, const struct yaml_node *node,
                                          void *object, bool *handled)
 {
     *handled = node->kind != YAML_MAPPING && node->kind != YAML_SEQUENCE;
-    return *handled ? bind_read_str(b, node, &((struct tracing_header *)object)->text) : BIND_OK;
+    return *handled ? bind_read_str(binding, node, &((struct tracing_header *)object)->text)
+                    : BIND_OK;
 }
 
 static bool header_emit_text(struct yaml_emitter *e, const void *object)
@@ -61,24 +62,24 @@ static const struct bind fields[] = {
                 &duration_scalar),
 };
 
-static bool check(struct binding *b, void *object, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct tracing_config *c = object;
-    (void)b;
-    for (size_t i = 0; i < c->headers_count; i++) {
-        struct str name = c->headers[i].name;
-        if (c->headers[i].text.n && str_eq_nocase(name, STR("authorization")))
+    const struct tracing_config *tracing = object;
+    (void)binding;
+    for (size_t i = 0; i < tracing->headers_count; i++) {
+        struct str name = tracing->headers[i].name;
+        if (tracing->headers[i].text.n && str_eq_nocase(name, STR("authorization")))
             return err_set(err, ERR_INVALID,
                            "custom authorization header configuration is not yet supported");
-        if (c->headers[i].text.n && remote_header_is_reserved(name))
+        if (tracing->headers[i].text.n && remote_header_is_reserved(name))
             return err_set(err, ERR_INVALID, "%.*s is a reserved header. It must not be changed",
                            STR_ARG(name));
     }
 
-    if (c->compression.n && !str_eq(c->compression, STR("gzip")))
+    if (tracing->compression.n && !str_eq(tracing->compression, STR("gzip")))
         return err_set(err, ERR_INVALID,
                        "invalid compression type %.*s provided, valid options: gzip",
-                       STR_ARG(c->compression));
+                       STR_ARG(tracing->compression));
     return true;
 }
 

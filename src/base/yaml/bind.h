@@ -66,12 +66,12 @@ struct opt_i64 {
 };
 
 /* Returns the value for key, or an empty string if there is none. */
-struct str str_map_get(const struct str_map *m, struct str key);
+struct str str_map_get(const struct str_map *map, struct str key);
 
 /* Sorts pairs by key. */
-void str_map_sort(struct str_pair *v, size_t n);
+void str_map_sort(struct str_pair *pairs, size_t n);
 
-bool str_map_has(const struct str_map *m, struct str key);
+bool str_map_has(const struct str_map *map, struct str key);
 
 /* ---- Decoding state ---- */
 
@@ -333,54 +333,55 @@ struct bind_type {
 /* ---- Reading ---- */
 
 /* Applies the defaults to *object, which must be type->size bytes of zeroed memory. */
-void bind_defaults(struct binding *b, const struct bind_type *type, void *object);
+void bind_defaults(struct binding *binding, const struct bind_type *type, void *object);
 
 /* Decodes a document into *object, which must be zeroed. An empty document yields the defaults.
  * Strings and subtrees are borrowed, so the tree must outlive the object. Errors are added to those
  * that the binding already has, and the result is that of bind_errors_check(). */
-MUST_CHECK bool bind_document(struct binding *b, const struct bind_type *type,
+MUST_CHECK bool bind_document(struct binding *binding, const struct bind_type *type,
                               const struct yaml_node *root, void *object, struct err *err);
 
-/* Like bind_document(), for a caller that runs further checks before it examines b->errors. */
-void bind_read_document(struct binding *b, const struct bind_type *type,
+/* Like bind_document(), for a caller that runs further checks before it examines binding->errors. */
+void bind_read_document(struct binding *binding, const struct bind_type *type,
                         const struct yaml_node *root, void *object);
 
 /* The bind_read_ functions are for hooks and record errors themselves. bind_read_str_map() adds to
  * the contents of *out and requires a node that is not null. */
-enum bind_result bind_read_str(struct binding *b, const struct yaml_node *node, struct str *out);
-enum bind_result bind_read_strs(struct binding *b, const struct yaml_node *node,
+enum bind_result bind_read_str(struct binding *binding, const struct yaml_node *node,
+                               struct str *out);
+enum bind_result bind_read_strs(struct binding *binding, const struct yaml_node *node,
                                 struct str_list *out);
-enum bind_result bind_read_str_map(struct binding *b, const struct yaml_node *node,
+enum bind_result bind_read_str_map(struct binding *binding, const struct yaml_node *node,
                                    struct str_map *out);
 
 /* Zeroes *object, applies the defaults, reads the node and validates the result. */
-enum bind_result bind_read_object(struct binding *b, const struct bind_type *type,
+enum bind_result bind_read_object(struct binding *binding, const struct bind_type *type,
                                   const struct yaml_node *node, void *object);
 
 /* ---- Errors ---- */
 
 /* Records an error such as "expected a list, got a string" and returns BIND_FAIL. The value is not
  * quoted, because it may be a secret. */
-enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
+enum bind_result bind_type_error(struct binding *binding, const struct yaml_node *node,
                                  const char *expected);
 
 /* Records an error for the key that is being read, and returns BIND_FAIL. The node provides the
  * line and may be NULL. */
-enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, const char *fmt, ...)
-    PRINTF_LIKE(3, 4);
+enum bind_result bind_fail(struct binding *binding, const struct yaml_node *node, const char *fmt,
+                           ...) PRINTF_LIKE(3, 4);
 
 /* Records an error that was found after decoding. line may be 0, and path may be empty. */
-void bind_error_add(struct binding *b, uint32_t line, struct str path, struct str text);
+void bind_error_add(struct binding *binding, uint32_t line, struct str path, struct str text);
 
 /* Records the error of a failed yaml_parse(). */
-void bind_error_add_syntax(struct binding *b, const struct err *syntax_error);
+void bind_error_add_syntax(struct binding *binding, const struct err *syntax_error);
 
 /* Returns true if an object of the last document contains an error, and may therefore be incomplete.
  * Beyond BIND_ERRORS_MAX errors, it returns true for every object. */
-bool bind_failed(const struct binding *b, const void *object);
+bool bind_failed(const struct binding *binding, const void *object);
 
 /* Returns true if bind_failed() holds for one of `count` objects of `size` bytes. */
-bool bind_any_failed(const struct binding *b, const void *objects, size_t count, size_t size);
+bool bind_any_failed(const struct binding *binding, const void *objects, size_t count, size_t size);
 
 /* Appends the messages, separated by newlines, as long as out stays within bytes_max. The first is
  * always written. A last line counts the errors that were left out. */
@@ -401,7 +402,7 @@ struct bind_quoted bind_quote(struct str s);
 bool bind_is_null(const struct yaml_node *node);
 
 /* Registers release(resource) to be called when the configuration is freed. */
-void bind_cleanup_add(struct binding *b, void (*release)(void *resource), void *resource);
+void bind_cleanup_add(struct binding *binding, void (*release)(void *resource), void *resource);
 
 /* Runs a list of cleanups, newest first. */
 void bind_cleanups_run(struct bind_cleanup *first);
@@ -409,10 +410,10 @@ void bind_cleanups_run(struct bind_cleanup *first);
 /* ---- Writing ---- */
 
 /* Writes the object as a mapping, with keys in table order and secrets redacted. */
-void bind_emit(struct yaml_emitter *e, const struct bind_type *type, const void *object);
+void bind_emit(struct yaml_emitter *emitter, const struct bind_type *type, const void *object);
 
 /* Writes a map of strings in the order of yaml_key_cmp(). */
-void bind_emit_str_map(struct yaml_emitter *e, const struct str_map *m);
+void bind_emit_str_map(struct yaml_emitter *emitter, const struct str_map *map);
 
 /* Returns true if all fields of the object have their zero value. */
 bool bind_is_zero(const struct bind_type *type, const void *object);

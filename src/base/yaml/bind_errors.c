@@ -13,36 +13,37 @@ struct bind_failure {
     const struct bind_failure *next;
 };
 
-void bind_error_add(struct binding *b, uint32_t line, struct str path, struct str text)
+void bind_error_add(struct binding *binding, uint32_t line, struct str path, struct str text)
 {
-    struct bind_errors *errors = &b->errors;
+    struct bind_errors *errors = &binding->errors;
     errors->total++;
     if (errors->count == BIND_ERRORS_MAX)
         return;
     if (errors->count == 0) {
-        errors->messages = arena_alloc_array(b->arena, BIND_ERRORS_MAX, sizeof *errors->messages);
+        errors->messages =
+            arena_alloc_array(binding->arena, BIND_ERRORS_MAX, sizeof *errors->messages);
         errors->first_line = line;
     }
 
     struct buf message = { 0 };
-    if (b->file.n && line)
-        buf_printf(&message, "%.*s:%u: ", STR_ARG(b->file), line);
-    else if (b->file.n)
-        buf_printf(&message, "%.*s: ", STR_ARG(b->file));
+    if (binding->file.n && line)
+        buf_printf(&message, "%.*s:%u: ", STR_ARG(binding->file), line);
+    else if (binding->file.n)
+        buf_printf(&message, "%.*s: ", STR_ARG(binding->file));
     else if (line)
         buf_printf(&message, "line %u: ", line);
     if (path.n)
         buf_printf(&message, "%.*s: ", STR_ARG(path));
     buf_str(&message, text);
-    errors->messages[errors->count++] = arena_str_take(b->arena, &message);
+    errors->messages[errors->count++] = arena_str_take(binding->arena, &message);
 }
 
-void bind_error_add_syntax(struct binding *b, const struct err *syntax_error)
+void bind_error_add_syntax(struct binding *binding, const struct err *syntax_error)
 {
     struct str text = err_text(syntax_error);
     if (syntax_error->line) /* Skip "line 3: ". */
         text = str_from(text, str_find(text, STR(": ")) + strlen(": "));
-    bind_error_add(b, syntax_error->line, STR_EMPTY, text);
+    bind_error_add(binding, syntax_error->line, STR_EMPTY, text);
 }
 
 static void write_path(struct buf *out, const struct bind_step *step)
@@ -58,10 +59,11 @@ static void write_path(struct buf *out, const struct bind_step *step)
     }
 }
 
-enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, const char *fmt, ...)
+enum bind_result bind_fail(struct binding *binding, const struct yaml_node *node, const char *fmt,
+                           ...)
 {
-    if (b->errors.count == BIND_ERRORS_MAX) {
-        b->errors.total++;
+    if (binding->errors.count == BIND_ERRORS_MAX) {
+        binding->errors.total++;
         return BIND_FAIL;
     }
 
@@ -72,13 +74,13 @@ enum bind_result bind_fail(struct binding *b, const struct yaml_node *node, cons
     va_end(ap);
 
     struct buf path = { 0 };
-    write_path(&path, b->path);
-    bind_error_add(b, node ? node->line : 0, buf_view(&path), err_text(&err));
+    write_path(&path, binding->path);
+    bind_error_add(binding, node ? node->line : 0, buf_view(&path), err_text(&err));
     buf_deinit(&path);
     return BIND_FAIL;
 }
 
-enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node,
+enum bind_result bind_type_error(struct binding *binding, const struct yaml_node *node,
                                  const char *expected)
 {
     static const char *const kinds[] = {
@@ -86,33 +88,33 @@ enum bind_result bind_type_error(struct binding *b, const struct yaml_node *node
         [YAML_FLOAT] = "a number",  [YAML_STRING] = "a string",   [YAML_TIMESTAMP] = "a timestamp",
         [YAML_SEQUENCE] = "a list", [YAML_MAPPING] = "a mapping",
     };
-    return bind_fail(b, node, "expected %s, got %s", expected, kinds[node->kind]);
+    return bind_fail(binding, node, "expected %s, got %s", expected, kinds[node->kind]);
 }
 
-enum bind_result bind_mark_failed(struct binding *b, const void *object)
+enum bind_result bind_mark_failed(struct binding *binding, const void *object)
 {
-    if (b->errors.total <= BIND_ERRORS_MAX) {
-        struct bind_failure *failure = ARENA_NEW(b->arena, struct bind_failure);
-        *failure = (struct bind_failure){ object, b->failures };
-        b->failures = failure;
+    if (binding->errors.total <= BIND_ERRORS_MAX) {
+        struct bind_failure *failure = ARENA_NEW(binding->arena, struct bind_failure);
+        *failure = (struct bind_failure){ object, binding->failures };
+        binding->failures = failure;
     }
     return BIND_FAIL;
 }
 
-bool bind_failed(const struct binding *b, const void *object)
+bool bind_failed(const struct binding *binding, const void *object)
 {
-    if (b->errors.total > BIND_ERRORS_MAX)
+    if (binding->errors.total > BIND_ERRORS_MAX)
         return true;
-    for (const struct bind_failure *failure = b->failures; failure; failure = failure->next)
+    for (const struct bind_failure *failure = binding->failures; failure; failure = failure->next)
         if (failure->object == object)
             return true;
     return false;
 }
 
-bool bind_any_failed(const struct binding *b, const void *objects, size_t count, size_t size)
+bool bind_any_failed(const struct binding *binding, const void *objects, size_t count, size_t size)
 {
     for (size_t i = 0; i < count; i++)
-        if (bind_failed(b, (const char *)objects + i * size))
+        if (bind_failed(binding, (const char *)objects + i * size))
             return true;
     return false;
 }

@@ -10,61 +10,62 @@
 
 #define WALK_DEPTH_MAX 24
 
-static bool scalar_is_zero(const struct bind_scalar *s, const void *value)
+static bool scalar_is_zero(const struct bind_scalar *scalar, const void *value)
 {
-    return s->is_zero ? s->is_zero(value) : ((const struct str *)value)->n == 0;
+    return scalar->is_zero ? scalar->is_zero(value) : ((const struct str *)value)->n == 0;
 }
 
-static void emit_scalar(struct yaml_emitter *e, const struct bind_scalar *s, const void *value)
+static void emit_scalar(struct yaml_emitter *emitter, const struct bind_scalar *scalar,
+                        const void *value)
 {
-    if (s->emit)
-        s->emit(e, value);
+    if (scalar->emit)
+        scalar->emit(emitter, value);
     else
-        yaml_emit_str(e, *(const struct str *)value);
+        yaml_emit_str(emitter, *(const struct str *)value);
 }
 
-bool bind_field_is_zero(const struct bind *f, const void *object)
+bool bind_field_is_zero(const struct bind *field, const void *object)
 {
-    const void *at = bind_at_const(f, object);
-    switch (f->kind) {
+    const void *value = bind_at_const(field, object);
+    switch (field->kind) {
     case BIND_KIND_BOOL:
-        return !*(const bool *)at;
+        return !*(const bool *)value;
     case BIND_KIND_TRISTATE:
-        return *(const enum tristate *)at == TRISTATE_ABSENT;
+        return *(const enum tristate *)value == TRISTATE_ABSENT;
     case BIND_KIND_I64:
     case BIND_KIND_GO_NS:
-        return *(const int64_t *)at == 0;
+        return *(const int64_t *)value == 0;
     case BIND_KIND_OPT_I64:
-        return !((const struct opt_i64 *)at)->set;
+        return !((const struct opt_i64 *)value)->set;
     case BIND_KIND_U64:
-        return *(const uint64_t *)at == 0;
+        return *(const uint64_t *)value == 0;
     case BIND_KIND_F64:
-        return *(const double *)at == 0;
+        return *(const double *)value == 0;
     case BIND_KIND_STR:
-        return ((const struct str *)at)->n == 0;
+        return ((const struct str *)value)->n == 0;
     case BIND_KIND_ENUM:
-        return *(const int *)at == 0;
+        return *(const int *)value == 0;
     case BIND_KIND_STRS:
-        return ((const struct str_list *)at)->n == 0;
+        return ((const struct str_list *)value)->n == 0;
     case BIND_KIND_STR_MAP:
-        return ((const struct str_map *)at)->n == 0;
+        return ((const struct str_map *)value)->n == 0;
     case BIND_KIND_STR_LISTS:
-        return ((const struct str_lists *)at)->n == 0;
+        return ((const struct str_lists *)value)->n == 0;
     case BIND_KIND_SCALAR:
-        return scalar_is_zero(f->scalar, at);
+        return scalar_is_zero(field->scalar, value);
     case BIND_KIND_TREE: {
-        const struct yaml_node *tree = bind_pointer_of(f, object);
-        return !tree || (f->is_mapping && tree->n == 0);
+        const struct yaml_node *tree = bind_pointer_of(field, object);
+        return !tree || (field->is_mapping && tree->n == 0);
     }
     case BIND_KIND_POINTER:
     case BIND_KIND_MAP:
-        return bind_pointer_of(f, object) == NULL;
+        return bind_pointer_of(field, object) == NULL;
     case BIND_KIND_SCALARS:
     case BIND_KIND_LIST:
-        return bind_count_of(f, object) == 0;
+        return bind_count_of(field, object) == 0;
     case BIND_KIND_OBJECT:
     case BIND_KIND_INLINE:
-        return bind_is_zero(f->type, at);
+        return bind_is_zero(field->type, value);
     case BIND_KIND_KINDS:
         break;
     }
@@ -80,20 +81,21 @@ bool bind_is_zero(const struct bind_type *type, const void *object)
     return true;
 }
 
-static void emit_text(struct yaml_emitter *e, const struct bind *f, struct str s)
+static void emit_text(struct yaml_emitter *emitter, const struct bind *field, struct str s)
 {
-    if (f->secret && s.n == 0)
-        yaml_emit_null(e);
+    if (field->secret && s.n == 0)
+        yaml_emit_null(emitter);
     else
-        yaml_emit_str(e, f->secret ? STR(BIND_SECRET_TEXT) : s);
+        yaml_emit_str(emitter, field->secret ? STR(BIND_SECRET_TEXT) : s);
 }
 
-static void emit_strs(struct yaml_emitter *e, const struct bind *f, const struct str_list *list)
+static void emit_strs(struct yaml_emitter *emitter, const struct bind *field,
+                      const struct str_list *list)
 {
-    yaml_emit_list(e, f->flow || list->n == 0);
+    yaml_emit_list(emitter, field->flow || list->n == 0);
     for (size_t i = 0; i < list->n; i++)
-        emit_text(e, f, list->v[i]);
-    yaml_emit_list_end(e);
+        emit_text(emitter, field, list->v[i]);
+    yaml_emit_list_end(emitter);
 }
 
 /* Compares map entries of any type. Each starts with its key. */
@@ -110,133 +112,136 @@ static void *in_key_order(const void *entries, size_t n, size_t size)
     return sorted;
 }
 
-static void emit_str_map(struct yaml_emitter *e, const struct bind *f, const struct str_map *m)
+static void emit_str_map(struct yaml_emitter *emitter, const struct bind *field,
+                         const struct str_map *map)
 {
-    struct str_pair *sorted = in_key_order(m->v, m->n, sizeof *sorted);
-    yaml_emit_map(e);
-    for (size_t i = 0; i < m->n; i++) {
-        yaml_emit_str(e, sorted[i].key);
-        emit_text(e, f, sorted[i].value);
+    struct str_pair *sorted = in_key_order(map->v, map->n, sizeof *sorted);
+    yaml_emit_map(emitter);
+    for (size_t i = 0; i < map->n; i++) {
+        yaml_emit_str(emitter, sorted[i].key);
+        emit_text(emitter, field, sorted[i].value);
     }
-    yaml_emit_map_end(e);
+    yaml_emit_map_end(emitter);
     mem_free(sorted);
 }
 
-void bind_emit_str_map(struct yaml_emitter *e, const struct str_map *m)
+void bind_emit_str_map(struct yaml_emitter *emitter, const struct str_map *map)
 {
     static const struct bind plain = { .kind = BIND_KIND_STR_MAP };
-    emit_str_map(e, &plain, m);
+    emit_str_map(emitter, &plain, map);
 }
 
-static void emit_str_lists(struct yaml_emitter *e, const struct bind *f, const struct str_lists *m)
+static void emit_str_lists(struct yaml_emitter *emitter, const struct bind *field,
+                           const struct str_lists *m)
 {
     struct str_lists_entry *sorted = in_key_order(m->v, m->n, sizeof *sorted);
-    yaml_emit_map(e);
+    yaml_emit_map(emitter);
     for (size_t i = 0; i < m->n; i++) {
-        yaml_emit_str(e, sorted[i].key);
-        emit_strs(e, f, &sorted[i].values);
+        yaml_emit_str(emitter, sorted[i].key);
+        emit_strs(emitter, field, &sorted[i].values);
     }
-    yaml_emit_map_end(e);
+    yaml_emit_map_end(emitter);
     mem_free(sorted);
 }
 
-static void emit_entries(struct yaml_emitter *e, const struct bind *f, const void *object)
+static void emit_entries(struct yaml_emitter *emitter, const struct bind *field, const void *object)
 {
-    size_t n = bind_count_of(f, object), size = f->type->size;
-    char *sorted = in_key_order(bind_pointer_of(f, object), n, size);
-    yaml_emit_map(e);
+    size_t n = bind_count_of(field, object), size = field->type->size;
+    char *sorted = in_key_order(bind_pointer_of(field, object), n, size);
+    yaml_emit_map(emitter);
     for (size_t i = 0; i < n; i++) {
         const void *entry = sorted + i * size;
-        yaml_emit_str(e, *(const struct str *)entry);
-        bind_emit(e, f->type, entry);
+        yaml_emit_str(emitter, *(const struct str *)entry);
+        bind_emit(emitter, field->type, entry);
     }
-    yaml_emit_map_end(e);
+    yaml_emit_map_end(emitter);
     mem_free(sorted);
 }
 
-static void emit_elements(struct yaml_emitter *e, const struct bind *f, const void *object)
+static void emit_elements(struct yaml_emitter *emitter, const struct bind *field,
+                          const void *object)
 {
-    const char *v = bind_pointer_of(f, object);
-    size_t n = bind_count_of(f, object);
-    yaml_emit_list(e, f->flow || n == 0);
+    const char *elements = bind_pointer_of(field, object);
+    size_t n = bind_count_of(field, object);
+    yaml_emit_list(emitter, field->flow || n == 0);
     for (size_t i = 0; i < n; i++) {
-        if (f->kind == BIND_KIND_SCALARS)
-            emit_scalar(e, f->scalar, v + i * f->scalar->size);
+        if (field->kind == BIND_KIND_SCALARS)
+            emit_scalar(emitter, field->scalar, elements + i * field->scalar->size);
         else
-            bind_emit(e, f->type, v + i * f->type->size);
+            bind_emit(emitter, field->type, elements + i * field->type->size);
     }
-    yaml_emit_list_end(e);
+    yaml_emit_list_end(emitter);
 }
 
-static void emit_go_ns(struct yaml_emitter *e, int64_t ns)
+static void emit_go_ns(struct yaml_emitter *emitter, int64_t ns)
 {
     struct buf b = { 0 };
     go_duration_write(&b, ns);
-    yaml_emit_str(e, buf_view(&b));
+    yaml_emit_str(emitter, buf_view(&b));
     buf_deinit(&b);
 }
 
-static void emit_value(struct yaml_emitter *e, const struct bind *f, const void *object)
+static void emit_value(struct yaml_emitter *emitter, const struct bind *field, const void *object)
 {
-    const void *at = bind_at_const(f, object);
-    switch (f->kind) {
+    const void *value = bind_at_const(field, object);
+    switch (field->kind) {
     case BIND_KIND_BOOL:
-        yaml_emit_bool(e, *(const bool *)at);
+        yaml_emit_bool(emitter, *(const bool *)value);
         return;
     case BIND_KIND_TRISTATE:
-        yaml_emit_bool(e, *(const enum tristate *)at == TRISTATE_TRUE);
+        yaml_emit_bool(emitter, *(const enum tristate *)value == TRISTATE_TRUE);
         return;
     case BIND_KIND_I64:
-        yaml_emit_i64(e, *(const int64_t *)at);
+        yaml_emit_i64(emitter, *(const int64_t *)value);
         return;
     case BIND_KIND_OPT_I64:
-        yaml_emit_i64(e, ((const struct opt_i64 *)at)->v);
+        yaml_emit_i64(emitter, ((const struct opt_i64 *)value)->v);
         return;
     case BIND_KIND_U64:
-        yaml_emit_u64(e, *(const uint64_t *)at);
+        yaml_emit_u64(emitter, *(const uint64_t *)value);
         return;
     case BIND_KIND_F64:
-        yaml_emit_f64(e, *(const double *)at);
+        yaml_emit_f64(emitter, *(const double *)value);
         return;
     case BIND_KIND_STR:
-        emit_text(e, f, *(const struct str *)at);
+        emit_text(emitter, field, *(const struct str *)value);
         return;
     case BIND_KIND_GO_NS:
-        emit_go_ns(e, *(const int64_t *)at);
+        emit_go_ns(emitter, *(const int64_t *)value);
         return;
     case BIND_KIND_ENUM:
-        yaml_emit_str(e, str_c(f->names[*(const int *)at]));
+        yaml_emit_str(emitter, str_c(field->names[*(const int *)value]));
         return;
     case BIND_KIND_STRS:
-        emit_strs(e, f, at);
+        emit_strs(emitter, field, value);
         return;
     case BIND_KIND_STR_MAP:
-        emit_str_map(e, f, at);
+        emit_str_map(emitter, field, value);
         return;
     case BIND_KIND_STR_LISTS:
-        emit_str_lists(e, f, at);
+        emit_str_lists(emitter, field, value);
         return;
     case BIND_KIND_SCALAR:
-        if (f->secret && !scalar_is_zero(f->scalar, at))
-            yaml_emit_str(e, STR(BIND_SECRET_TEXT));
+        if (field->secret && !scalar_is_zero(field->scalar, value))
+            yaml_emit_str(emitter, STR(BIND_SECRET_TEXT));
         else
-            emit_scalar(e, f->scalar, at);
+            emit_scalar(emitter, field->scalar, value);
         return;
     case BIND_KIND_TREE:
-        yaml_emit_tree(e, bind_pointer_of(f, object));
+        yaml_emit_tree(emitter, bind_pointer_of(field, object));
         return;
     case BIND_KIND_OBJECT:
-        bind_emit(e, f->type, at);
+        bind_emit(emitter, field->type, value);
         return;
     case BIND_KIND_POINTER:
-        bind_emit(e, f->type, bind_pointer_of(f, object));
+        bind_emit(emitter, field->type, bind_pointer_of(field, object));
         return;
     case BIND_KIND_SCALARS:
     case BIND_KIND_LIST:
-        emit_elements(e, f, object);
+        emit_elements(emitter, field, object);
         return;
     case BIND_KIND_MAP:
-        emit_entries(e, f, object);
+        emit_entries(emitter, field, object);
         return;
     case BIND_KIND_INLINE:
     case BIND_KIND_KINDS:
@@ -247,39 +252,40 @@ static void emit_value(struct yaml_emitter *e, const struct bind *f, const void 
 
 /* Returns true for an unset field that is a pointer or interface upstream. Such a field is printed
  * as null if it is printed at all. */
-static bool is_nil(const struct bind *f, const void *object)
+static bool prints_as_null(const struct bind *field, const void *object)
 {
-    return (f->kind == BIND_KIND_TREE || f->kind == BIND_KIND_POINTER ||
-            f->kind == BIND_KIND_TRISTATE) &&
-           bind_field_is_zero(f, object);
+    return (field->kind == BIND_KIND_TREE || field->kind == BIND_KIND_POINTER ||
+            field->kind == BIND_KIND_TRISTATE) &&
+           bind_field_is_zero(field, object);
 }
 
-static void emit_fields(struct yaml_emitter *e, const struct bind_type *type, const void *object)
+static void emit_fields(struct yaml_emitter *emitter, const struct bind_type *type,
+                        const void *object)
 {
     for (size_t i = 0; i < type->fields_count; i++) {
-        const struct bind *f = &type->fields[i];
-        if (f->kind == BIND_KIND_INLINE) {
-            emit_fields(e, f->type, bind_at_const(f, object));
+        const struct bind *field = &type->fields[i];
+        if (field->kind == BIND_KIND_INLINE) {
+            emit_fields(emitter, field->type, bind_at_const(field, object));
             continue;
         }
 
-        if (f->never || (!f->always && bind_field_is_zero(f, object)))
+        if (field->never || (!field->always && bind_field_is_zero(field, object)))
             continue;
-        yaml_emit_str(e, str_c(f->key));
-        if (is_nil(f, object))
-            yaml_emit_null(e);
+        yaml_emit_str(emitter, str_c(field->key));
+        if (prints_as_null(field, object))
+            yaml_emit_null(emitter);
         else
-            emit_value(e, f, object);
+            emit_value(emitter, field, object);
     }
 }
 
-void bind_emit(struct yaml_emitter *e, const struct bind_type *type, const void *object)
+void bind_emit(struct yaml_emitter *emitter, const struct bind_type *type, const void *object)
 {
-    if (type->emit_short && type->emit_short(e, object))
+    if (type->emit_short && type->emit_short(emitter, object))
         return;
-    yaml_emit_map(e);
-    emit_fields(e, type, object);
-    yaml_emit_map_end(e);
+    yaml_emit_map(emitter);
+    emit_fields(emitter, type, object);
+    yaml_emit_map_end(emitter);
 }
 
 /* ---- Traversal for documentation generators ---- */
@@ -292,42 +298,42 @@ struct walk {
     size_t depth;
 };
 
-static void walk_type(struct walk *w, const struct bind_type *type);
+static void walk_type(struct walk *walk, const struct bind_type *type);
 
-static void walk_field(struct walk *w, const struct bind_type *type, const struct bind *f)
+static void walk_field(struct walk *walk, const struct bind_type *type, const struct bind *field)
 {
-    if (f->kind == BIND_KIND_INLINE) {
-        walk_type(w, f->type);
+    if (field->kind == BIND_KIND_INLINE) {
+        walk_type(walk, field->type);
         return;
     }
 
-    size_t mark = w->path.n;
+    size_t mark = walk->path.n;
     if (mark)
-        buf_byte(&w->path, '.');
-    buf_c(&w->path, f->key);
+        buf_byte(&walk->path, '.');
+    buf_c(&walk->path, field->key);
 
-    w->visit(w->arg, buf_view(&w->path), type, f);
-    if (f->type)
-        walk_type(w, f->type);
-    buf_truncate(&w->path, mark);
+    walk->visit(walk->arg, buf_view(&walk->path), type, field);
+    if (field->type)
+        walk_type(walk, field->type);
+    buf_truncate(&walk->path, mark);
 }
 
-static void walk_type(struct walk *w, const struct bind_type *type)
+static void walk_type(struct walk *walk, const struct bind_type *type)
 {
-    for (size_t i = 0; i < w->depth; i++)
-        if (w->stack[i] == type)
+    for (size_t i = 0; i < walk->depth; i++)
+        if (walk->stack[i] == type)
             return;
 
-    ASSERT(w->depth < WALK_DEPTH_MAX);
-    w->stack[w->depth++] = type;
+    ASSERT(walk->depth < WALK_DEPTH_MAX);
+    walk->stack[walk->depth++] = type;
     for (size_t i = 0; i < type->fields_count; i++)
-        walk_field(w, type, &type->fields[i]);
-    w->depth--;
+        walk_field(walk, type, &type->fields[i]);
+    walk->depth--;
 }
 
 void bind_walk(const struct bind_type *type, bind_visit *visit, void *arg)
 {
-    struct walk w = { .visit = visit, .arg = arg };
-    walk_type(&w, type);
-    buf_deinit(&w.path);
+    struct walk walk = { .visit = visit, .arg = arg };
+    walk_type(&walk, type);
+    buf_deinit(&walk.path);
 }

@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #include <yaml.h>
 
@@ -55,41 +56,41 @@ struct composer {
     size_t items_count, items_capacity;
     uint64_t nodes;
     uint64_t alias_budget; /* The number of nodes that aliases and merges may still add. */
-    uint32_t next_group;
+    uint32_t next_group;   /* The next yaml_pair.group in the open mapping. */
     unsigned depth;
     bool own_keys_win; /* A mapping's own keys take precedence over merged ones. */
     bool marked;       /* ESCAPE_MARKs were inserted into the input. */
 };
 
-static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out);
+static bool compose(struct composer *composer, yaml_event_t *event, struct composed **out);
 
 /* Reports the error at which libyaml stopped. */
-static bool fail_syntax(struct composer *c)
+static bool fail_syntax(struct composer *composer)
 {
-    const yaml_parser_t *parser = &c->parser;
+    const yaml_parser_t *parser = &composer->parser;
 
     /* libyaml describes every error except a failed allocation. */
-    return err_set_at(c->err, ERR_INVALID, (uint32_t)parser->problem_mark.line + 1,
+    return err_set_at(composer->err, ERR_INVALID, (uint32_t)parser->problem_mark.line + 1,
                       (uint32_t)parser->problem_mark.column + 1, "%s",
                       parser->problem ? parser->problem : "out of memory");
 }
 
-static bool fail_limit(struct composer *c, const char *what)
+static bool fail_limit(struct composer *composer, const char *what)
 {
-    return err_set(c->err, ERR_LIMIT, "%s", what);
+    return err_set(composer->err, ERR_LIMIT, "%s", what);
 }
 
-static bool next_event(struct composer *c, yaml_event_t *ev)
+static bool next_event(struct composer *composer, yaml_event_t *event)
 {
-    return yaml_parser_parse(&c->parser, ev) ? true : fail_syntax(c);
+    return yaml_parser_parse(&composer->parser, event) ? true : fail_syntax(composer);
 }
 
 /* Takes nodes from the alias budget. The budget also keeps subtree sizes from overflowing. */
-static bool charge_alias(struct composer *c, uint64_t nodes)
+static bool charge_alias(struct composer *composer, uint64_t nodes)
 {
-    if (nodes > c->alias_budget)
-        return fail_limit(c, "document contains excessive aliasing");
-    c->alias_budget -= nodes;
+    if (nodes > composer->alias_budget)
+        return fail_limit(composer, "document contains excessive aliasing");
+    composer->alias_budget -= nodes;
     return true;
 }
 
@@ -98,31 +99,32 @@ static const struct composed *composed_of(const struct yaml_node *node)
     return (const struct composed *)(const void *)node;
 }
 
-static struct composed *new_node(struct composer *c, const yaml_event_t *ev)
+static struct composed *new_node(struct composer *composer, const yaml_event_t *event)
 {
-    if (++c->nodes > YAML_NODES_MAX) {
-        (void)fail_limit(c, "document has too many nodes");
+    composer->nodes++;
+    if (composer->nodes > YAML_NODES_MAX) {
+        (void)fail_limit(composer, "document has too many nodes");
         return NULL;
     }
 
-    struct composed *n = arena_try_alloc(c->arena, sizeof *n);
-    if (!n) {
-        (void)fail_limit(c, "document is too large");
+    struct composed *composed = arena_try_alloc(composer->arena, sizeof *composed);
+    if (!composed) {
+        (void)fail_limit(composer, "document is too large");
         return NULL;
     }
 
-    n->node.line = (uint32_t)ev->start_mark.line + 1;
-    n->node.column = (uint32_t)ev->start_mark.column + 1;
-    n->size = 1;
-    return n;
+    composed->node.line = (uint32_t)event->start_mark.line + 1;
+    composed->node.column = (uint32_t)event->start_mark.column + 1;
+    composed->size = 1;
+    return composed;
 }
 
 /* Copies s into the arena and adds a NUL. */
-static bool copy_text(struct composer *c, struct str s, struct str *out)
+static bool copy_text(struct composer *composer, struct str s, struct str *out)
 {
-    char *p = arena_try_alloc(c->arena, s.n + 1);
+    char *p = arena_try_alloc(composer->arena, s.n + 1);
     if (!p)
-        return fail_limit(c, "document is too large");
+        return fail_limit(composer, "document is too large");
     if (s.n)
         memcpy(p, s.p, s.n);
     *out = str_of(p, s.n);
@@ -130,74 +132,76 @@ static bool copy_text(struct composer *c, struct str s, struct str *out)
 }
 
 /* Copies a tag, abbreviating "tag:yaml.org,2002:str" to "!!str". */
-static bool copy_tag(struct composer *c, const yaml_char_t *tag, struct str *out)
+static bool copy_tag(struct composer *composer, const yaml_char_t *tag, struct str *out)
 {
     struct str s = str_c((const char *)tag);
     if (!tag)
         return true;
     if (!str_starts(s, TAG_PREFIX))
-        return copy_text(c, s, out);
+        return copy_text(composer, s, out);
 
     struct buf b = { 0 };
     buf_c(&b, "!!");
     buf_str(&b, str_from(s, TAG_PREFIX.n));
-    bool ok = copy_text(c, buf_view(&b), out);
+    bool ok = copy_text(composer, buf_view(&b), out);
     buf_deinit(&b);
     return ok;
 }
 
-static bool remember_anchor(struct composer *c, const yaml_char_t *anchor, struct composed *n)
+static bool remember_anchor(struct composer *composer, const yaml_char_t *anchor,
+                            struct composed *anchored)
 {
     struct str name;
     if (!anchor)
         return true;
-    if (!copy_text(c, str_c((const char *)anchor), &name))
+    if (!copy_text(composer, str_c((const char *)anchor), &name))
         return false;
-    (void)map_put(&c->anchors, name, n);
+    (void)map_put(&composer->anchors, name, anchored);
     return true;
 }
 
 /* Builds the node that starts at the next event. Sets *out to NULL at the end of a sequence. */
-static bool compose_next(struct composer *c, struct composed **out)
+static bool compose_next(struct composer *composer, struct composed **out)
 {
-    yaml_event_t ev;
+    yaml_event_t event;
     *out = NULL;
-    if (!next_event(c, &ev))
+    if (!next_event(composer, &event))
         return false;
-    bool ok = ev.type == YAML_SEQUENCE_END_EVENT || compose(c, &ev, out);
-    yaml_event_delete(&ev);
+    bool ok = event.type == YAML_SEQUENCE_END_EVENT || compose(composer, &event, out);
+    yaml_event_delete(&event);
     return ok;
 }
 
-static bool compose_alias(struct composer *c, const yaml_event_t *ev, struct composed **out)
+static bool compose_alias(struct composer *composer, const yaml_event_t *event,
+                          struct composed **out)
 {
-    struct str name = str_c((const char *)ev->data.alias.anchor);
-    struct composed *n = map_get(&c->anchors, name);
-    uint32_t line = (uint32_t)ev->start_mark.line + 1;
-    if (!n)
-        return err_set_at(c->err, ERR_INVALID, line, 0, "unknown anchor '%.*s' referenced",
+    struct str name = str_c((const char *)event->data.alias.anchor);
+    struct composed *anchored = map_get(&composer->anchors, name);
+    uint32_t line = (uint32_t)event->start_mark.line + 1;
+    if (!anchored)
+        return err_set_at(composer->err, ERR_INVALID, line, 0, "unknown anchor '%.*s' referenced",
                           STR_ARG(name));
 
-    if (n->open)
-        return err_set_at(c->err, ERR_INVALID, line, 0, "anchor '%.*s' value contains itself",
-                          STR_ARG(name));
-    *out = n;
-    return charge_alias(c, n->size);
+    if (anchored->open)
+        return err_set_at(composer->err, ERR_INVALID, line, 0,
+                          "anchor '%.*s' value contains itself", STR_ARG(name));
+    *out = anchored;
+    return charge_alias(composer, anchored->size);
 }
 
-static bool decode_binary(struct composer *c, struct yaml_node *n)
+static bool decode_binary(struct composer *composer, struct yaml_node *node)
 {
     struct buf b = { 0 };
-    bool ok = base64_decode(n->text, BASE64_STD, &b)
-                  ? copy_text(c, buf_view(&b), &n->text)
-                  : err_set_at(c->err, ERR_INVALID, n->line, n->column,
+    bool ok = base64_decode(node->text, BASE64_STD, &b)
+                  ? copy_text(composer, buf_view(&b), &node->text)
+                  : err_set_at(composer->err, ERR_INVALID, node->line, node->column,
                                "!!binary value contains invalid base64 data");
     buf_deinit(&b);
     return ok;
 }
 
 /* Applies an explicit tag. A core schema tag must agree with the type of the text. */
-static bool apply_tag(struct composer *c, struct yaml_node *n)
+static bool apply_tag(struct composer *composer, struct yaml_node *node)
 {
     static const struct {
         struct str tag;
@@ -208,22 +212,22 @@ static bool apply_tag(struct composer *c, struct yaml_node *n)
         { STR_INIT("!!timestamp"), YAML_TIMESTAMP },
     };
 
-    n->kind = YAML_STRING;
-    if (str_eq(n->tag, STR("!!binary")))
-        return decode_binary(c, n);
+    node->kind = YAML_STRING;
+    if (str_eq(node->tag, STR("!!binary")))
+        return decode_binary(composer, node);
     for (size_t i = 0; i < ARRAY_LEN(core); i++) {
-        if (!str_eq(core[i].tag, n->tag))
+        if (!str_eq(core[i].tag, node->tag))
             continue;
-        yaml_resolve(n->text, n);
-        if (n->kind == core[i].kind)
+        yaml_resolve(node->text, node);
+        if (node->kind == core[i].kind)
             return true;
-        if (core[i].kind == YAML_FLOAT && n->kind == YAML_INT) {
-            n->kind = YAML_FLOAT;
+        if (core[i].kind == YAML_FLOAT && node->kind == YAML_INT) {
+            node->kind = YAML_FLOAT;
             return true;
         }
-        return err_set_at(c->err, ERR_INVALID, n->line, n->column,
-                          "cannot decode %s `%.*s` as a %.*s", yaml_kind_name(n->kind),
-                          STR_ARG(n->text), STR_ARG(n->tag));
+        return err_set_at(composer->err, ERR_INVALID, node->line, node->column,
+                          "cannot decode %s `%.*s` as a %.*s", yaml_kind_name(node->kind),
+                          STR_ARG(node->text), STR_ARG(node->tag));
     }
     return true; /* !!str and unknown tags yield a string. */
 }
@@ -237,96 +241,107 @@ static bool mark_escapes(struct str text, struct buf *out)
         return false;
 
     for (size_t i = 0; i < text.n; i++) {
-        struct str two = str_sub(text, i, 2);
-        bool escaped_backslash = str_eq(two, STR("\\\\"));
-        buf_str(out,
-                str_eq(two, STR("\\'")) ? ESCAPE_MARK : str_sub(two, 0, escaped_backslash ? 2 : 1));
-        if (str_eq(two, STR("\\/")))
+        const struct str rest = str_from(text, i);
+        if (str_starts(rest, STR("\\'"))) {
             buf_str(out, ESCAPE_MARK);
-        i += escaped_backslash;
+        } else if (str_starts(rest, STR("\\/"))) {
+            buf_byte(out, '\\');
+            buf_str(out, ESCAPE_MARK);
+        } else if (str_starts(rest, STR("\\\\"))) {
+            buf_c(out, "\\\\");
+            i++; /* The second backslash does not start an escape. */
+        } else {
+            buf_byte(out, text.p[i]);
+        }
     }
     return true;
 }
 
 /* Removes the ESCAPE_MARKs from a scalar in place, which is possible because it only shrinks. */
-static struct str unmark_escapes(const yaml_event_t *ev)
+static struct str unmark_escapes(const yaml_event_t *event)
 {
-    char *p = (char *)ev->data.scalar.value;
-    struct str text = str_of(p, ev->data.scalar.length);
-    size_t n = 0;
+    char *bytes = (char *)event->data.scalar.value;
+    struct str text = str_of(bytes, event->data.scalar.length);
+    size_t length = 0;
     for (size_t i = 0; i < text.n; i++) {
         bool mark = str_starts(str_from(text, i), ESCAPE_MARK);
         if (!mark)
-            p[n++] = p[i];
-        else if (ev->data.scalar.style != YAML_DOUBLE_QUOTED_SCALAR_STYLE &&
+            bytes[length++] = bytes[i];
+        else if (event->data.scalar.style != YAML_DOUBLE_QUOTED_SCALAR_STYLE &&
                  !str_starts(str_from(text, i + ESCAPE_MARK.n), STR("/")))
-            p[n++] = '\\';
+            bytes[length++] = '\\';
         i += mark ? ESCAPE_MARK.n - 1 : 0;
     }
-    return str_of(p, n);
+    return str_of(bytes, length);
 }
 
-static bool compose_scalar(struct composer *c, const yaml_event_t *ev, struct composed **out)
+static bool compose_scalar(struct composer *composer, const yaml_event_t *event,
+                           struct composed **out)
 {
-    struct composed *n = new_node(c, ev);
-    if (!n)
+    struct composed *scalar = new_node(composer, event);
+    if (!scalar)
         return false;
 
-    struct str text = c->marked
-                          ? unmark_escapes(ev)
-                          : str_of((const char *)ev->data.scalar.value, ev->data.scalar.length);
-    if (!copy_text(c, text, &n->node.text) || !remember_anchor(c, ev->data.scalar.anchor, n))
+    struct str text = composer->marked ? unmark_escapes(event)
+                                       : str_of((const char *)event->data.scalar.value,
+                                                event->data.scalar.length);
+    if (!copy_text(composer, text, &scalar->node.text) ||
+        !remember_anchor(composer, event->data.scalar.anchor, scalar))
         return false;
-    n->node.quoted = ev->data.scalar.style != YAML_PLAIN_SCALAR_STYLE;
-    *out = n;
+    scalar->node.quoted = event->data.scalar.style != YAML_PLAIN_SCALAR_STYLE;
+    *out = scalar;
 
-    if (ev->data.scalar.tag)
-        return copy_tag(c, ev->data.scalar.tag, &n->node.tag) && apply_tag(c, &n->node);
-    if (ev->data.scalar.plain_implicit)
-        yaml_resolve(n->node.text, &n->node);
+    if (event->data.scalar.tag)
+        return copy_tag(composer, event->data.scalar.tag, &scalar->node.tag) &&
+               apply_tag(composer, &scalar->node);
+    if (event->data.scalar.plain_implicit)
+        yaml_resolve(scalar->node.text, &scalar->node);
     else
-        n->node.kind = YAML_STRING;
+        scalar->node.kind = YAML_STRING;
     return true;
 }
 
-static void push_item(struct composer *c, const struct composed *key, const struct composed *value,
-                      uint32_t group)
+static void push_item(struct composer *composer, const struct composed *key,
+                      const struct composed *value, uint32_t group)
 {
-    MEM_RESERVE(c->items, c->items_capacity, c->items_count + 1);
-    c->items[c->items_count++] = (struct item){ key, value, group };
+    MEM_RESERVE(composer->items, composer->items_capacity, composer->items_count + 1);
+    composer->items[composer->items_count++] = (struct item){ key, value, group };
 }
 
-static bool compose_sequence(struct composer *c, const yaml_event_t *start, struct composed **out)
+/* Builds a sequence. Its elements collect on the item stack until their number is known. */
+static bool compose_sequence(struct composer *composer, const yaml_event_t *start,
+                             struct composed **out)
 {
-    struct composed *n = new_node(c, start);
-    if (!n || !remember_anchor(c, start->data.sequence_start.anchor, n) ||
-        !copy_tag(c, start->data.sequence_start.tag, &n->node.tag))
+    struct composed *sequence = new_node(composer, start);
+    if (!sequence || !remember_anchor(composer, start->data.sequence_start.anchor, sequence) ||
+        !copy_tag(composer, start->data.sequence_start.tag, &sequence->node.tag))
         return false;
-    n->node.kind = YAML_SEQUENCE;
-    n->node.flow = start->data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
-    n->open = true;
+    sequence->node.kind = YAML_SEQUENCE;
+    sequence->node.flow = start->data.sequence_start.style == YAML_FLOW_SEQUENCE_STYLE;
+    sequence->open = true;
 
-    size_t base = c->items_count;
+    size_t base = composer->items_count;
     for (;;) {
         struct composed *child;
-        if (!compose_next(c, &child))
+        if (!compose_next(composer, &child))
             return false;
         if (!child)
             break;
-        push_item(c, NULL, child, 0);
-        n->size += child->size;
+        push_item(composer, NULL, child, 0);
+        sequence->size += child->size;
     }
 
-    n->open = false;
-    n->node.n = c->items_count - base;
-    const struct yaml_node **items = arena_try_alloc_array(c->arena, n->node.n, sizeof *items);
+    sequence->open = false;
+    sequence->node.n = composer->items_count - base;
+    const struct yaml_node **items =
+        arena_try_alloc_array(composer->arena, sequence->node.n, sizeof *items);
     if (!items)
-        return fail_limit(c, "document is too large");
-    for (size_t i = 0; i < n->node.n; i++)
-        items[i] = &c->items[base + i].value->node;
-    n->node.items = items;
-    c->items_count = base;
-    *out = n;
+        return fail_limit(composer, "document is too large");
+    for (size_t i = 0; i < sequence->node.n; i++)
+        items[i] = &composer->items[base + i].value->node;
+    sequence->node.items = items;
+    composer->items_count = base;
+    *out = sequence;
     return true;
 }
 
@@ -338,177 +353,185 @@ static bool is_merge_key(const struct yaml_node *key, bool plain)
 
 /* Inserts the pairs of `from` in the position of the merge key. Nested merges keep separate groups.
  */
-static bool merge_mapping(struct composer *c, struct composed *n, const struct yaml_node *from)
+static bool merge_mapping(struct composer *composer, struct composed *mapping,
+                          const struct yaml_node *from)
 {
-    uint32_t base = c->next_group, highest = 0;
+    uint32_t base = composer->next_group, highest = 0;
     for (size_t i = 0; i < from->n; i++) {
         const struct yaml_pair *pair = &from->pairs[i];
-        highest = pair->group > highest ? pair->group : highest;
-        push_item(c, composed_of(pair->key), composed_of(pair->value), base + pair->group);
+        highest = max_u32(highest, pair->group);
+        push_item(composer, composed_of(pair->key), composed_of(pair->value), base + pair->group);
     }
-    c->next_group = base + highest + 1;
-    n->size += composed_of(from)->size;
-    return charge_alias(c, from->n);
+    composer->next_group = base + highest + 1;
+    mapping->size += composed_of(from)->size;
+    return charge_alias(composer, from->n);
 }
 
-static bool merge(struct composer *c, struct composed *n, const struct yaml_node *value)
+/* Applies the value of a merge key, which is a mapping or a list of mappings. */
+static bool merge(struct composer *composer, struct composed *mapping,
+                  const struct yaml_node *value)
 {
     if (value->kind == YAML_MAPPING)
-        return merge_mapping(c, n, value);
+        return merge_mapping(composer, mapping, value);
 
     bool ok = value->kind == YAML_SEQUENCE;
     for (size_t i = 0; ok && i < value->n; i++)
         ok = value->items[i]->kind == YAML_MAPPING;
     if (!ok)
-        return err_set_at(c->err, ERR_INVALID, value->line, value->column,
+        return err_set_at(composer->err, ERR_INVALID, value->line, value->column,
                           "map merge requires map or sequence of maps as the value");
 
     /* Merge in reverse order, because earlier mappings take precedence. */
-    for (size_t i = value->n; ok && i-- > 0;)
-        ok = merge_mapping(c, n, value->items[i]);
+    for (size_t i = value->n; ok && i > 0; i--)
+        ok = merge_mapping(composer, mapping, value->items[i - 1]);
     return ok;
 }
 
 /* Removes each merged item from `base` on whose key is also set by the mapping itself or by a later
  * item. */
-static void drop_overridden(struct composer *c, size_t base)
+static void drop_overridden(struct composer *composer, size_t base)
 {
     struct map winners = { 0 };
     size_t kept = base;
-    for (size_t i = base; i < c->items_count; i++) {
-        const struct item *before = map_get(&winners, c->items[i].key->node.text);
+    for (size_t i = base; i < composer->items_count; i++) {
+        const struct item *before = map_get(&winners, composer->items[i].key->node.text);
         if (!before || before->group != 0)
-            map_put(&winners, c->items[i].key->node.text, &c->items[i]);
+            map_put(&winners, composer->items[i].key->node.text, &composer->items[i]);
     }
 
-    for (size_t i = base; i < c->items_count; i++)
-        if (c->items[i].group == 0 || map_get(&winners, c->items[i].key->node.text) == &c->items[i])
-            c->items[kept++] = c->items[i];
-    c->items_count = kept;
+    for (size_t i = base; i < composer->items_count; i++)
+        if (composer->items[i].group == 0 ||
+            map_get(&winners, composer->items[i].key->node.text) == &composer->items[i])
+            composer->items[kept++] = composer->items[i];
+    composer->items_count = kept;
     map_deinit(&winners);
 }
 
 /* Pushes the next pair onto the item stack, or sets *end at the end of the mapping. */
-static bool compose_pair(struct composer *c, struct composed *n, bool *end)
+static bool compose_pair(struct composer *composer, struct composed *mapping, bool *end)
 {
-    yaml_event_t ev;
+    yaml_event_t event;
     struct composed *key = NULL, *value = NULL;
-    if (!next_event(c, &ev))
+    if (!next_event(composer, &event))
         return false;
 
-    *end = ev.type == YAML_MAPPING_END_EVENT;
-    bool plain = ev.type == YAML_SCALAR_EVENT && ev.data.scalar.plain_implicit;
-    bool ok = *end || compose(c, &ev, &key);
-    yaml_event_delete(&ev);
+    *end = event.type == YAML_MAPPING_END_EVENT;
+    bool plain = event.type == YAML_SCALAR_EVENT && event.data.scalar.plain_implicit;
+    bool ok = *end || compose(composer, &event, &key);
+    yaml_event_delete(&event);
     if (!ok || *end)
         return ok;
 
-    if (!compose_next(c, &value))
+    if (!compose_next(composer, &value))
         return false;
     if (is_merge_key(&key->node, plain))
-        return merge(c, n, &value->node);
-    push_item(c, key, value, 0);
-    n->size += key->size + value->size;
+        return merge(composer, mapping, &value->node);
+    push_item(composer, key, value, 0);
+    mapping->size += key->size + value->size;
     return true;
 }
 
-static bool compose_mapping(struct composer *c, const yaml_event_t *start, struct composed **out)
+/* Builds a mapping. Its pairs collect on the item stack until their number is known. */
+static bool compose_mapping(struct composer *composer, const yaml_event_t *start,
+                            struct composed **out)
 {
-    struct composed *n = new_node(c, start);
-    if (!n || !remember_anchor(c, start->data.mapping_start.anchor, n) ||
-        !copy_tag(c, start->data.mapping_start.tag, &n->node.tag))
+    struct composed *mapping = new_node(composer, start);
+    if (!mapping || !remember_anchor(composer, start->data.mapping_start.anchor, mapping) ||
+        !copy_tag(composer, start->data.mapping_start.tag, &mapping->node.tag))
         return false;
-    n->node.kind = YAML_MAPPING;
-    n->node.flow = start->data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
-    n->open = true;
+    mapping->node.kind = YAML_MAPPING;
+    mapping->node.flow = start->data.mapping_start.style == YAML_FLOW_MAPPING_STYLE;
+    mapping->open = true;
 
-    size_t base = c->items_count;
-    uint32_t outer_group = c->next_group;
-    c->next_group = 1;
+    size_t base = composer->items_count;
+    uint32_t outer_group = composer->next_group;
+    composer->next_group = 1;
     for (bool end = false; !end;)
-        if (!compose_pair(c, n, &end))
+        if (!compose_pair(composer, mapping, &end))
             return false;
-    if (c->own_keys_win && c->next_group > 1)
-        drop_overridden(c, base);
-    c->next_group = outer_group;
+    if (composer->own_keys_win && composer->next_group > 1)
+        drop_overridden(composer, base);
+    composer->next_group = outer_group;
 
-    n->open = false;
-    n->node.n = c->items_count - base;
-    struct yaml_pair *pairs = arena_try_alloc_array(c->arena, n->node.n, sizeof *pairs);
+    mapping->open = false;
+    mapping->node.n = composer->items_count - base;
+    struct yaml_pair *pairs =
+        arena_try_alloc_array(composer->arena, mapping->node.n, sizeof *pairs);
     if (!pairs)
-        return fail_limit(c, "document is too large");
-    for (size_t i = 0; i < n->node.n; i++) {
-        const struct item *it = &c->items[base + i];
+        return fail_limit(composer, "document is too large");
+    for (size_t i = 0; i < mapping->node.n; i++) {
+        const struct item *it = &composer->items[base + i];
         pairs[i] = (struct yaml_pair){ &it->key->node, &it->value->node, it->group };
     }
-    n->node.pairs = pairs;
-    c->items_count = base;
-    *out = n;
+    mapping->node.pairs = pairs;
+    composer->items_count = base;
+    *out = mapping;
     return true;
 }
 
-/* Builds the node that starts with the event ev. The caller deletes the event. */
-static bool compose(struct composer *c, yaml_event_t *ev, struct composed **out)
+/* Builds the node that starts with the event event. The caller deletes the event. */
+static bool compose(struct composer *composer, yaml_event_t *event, struct composed **out)
 {
-    if (ev->type == YAML_ALIAS_EVENT)
-        return compose_alias(c, ev, out);
-    if (ev->type == YAML_SCALAR_EVENT)
-        return compose_scalar(c, ev, out);
+    if (event->type == YAML_ALIAS_EVENT)
+        return compose_alias(composer, event, out);
+    if (event->type == YAML_SCALAR_EVENT)
+        return compose_scalar(composer, event, out);
 
-    ASSERT(ev->type == YAML_SEQUENCE_START_EVENT || ev->type == YAML_MAPPING_START_EVENT);
-    if (c->depth >= YAML_DEPTH_MAX)
-        return err_set_at(c->err, ERR_LIMIT, (uint32_t)ev->start_mark.line + 1, 0,
+    ASSERT(event->type == YAML_SEQUENCE_START_EVENT || event->type == YAML_MAPPING_START_EVENT);
+    if (composer->depth >= YAML_DEPTH_MAX)
+        return err_set_at(composer->err, ERR_LIMIT, (uint32_t)event->start_mark.line + 1, 0,
                           "exceeded max depth of %d", YAML_DEPTH_MAX);
 
-    c->depth++;
-    bool ok = ev->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(c, ev, out)
-                                                    : compose_mapping(c, ev, out);
-    c->depth--;
+    composer->depth++;
+    bool ok = event->type == YAML_SEQUENCE_START_EVENT ? compose_sequence(composer, event, out)
+                                                       : compose_mapping(composer, event, out);
+    composer->depth--;
     return ok;
 }
 
 /* Rejects a %YAML directive other than 1.1, as go-yaml does. libyaml would accept 1.2. */
-static bool check_version(struct composer *c, const yaml_event_t *start)
+static bool check_version(struct composer *composer, const yaml_event_t *start)
 {
-    const yaml_version_directive_t *v = start->data.document_start.version_directive;
-    if (!v || (v->major == 1 && v->minor == 1))
+    const yaml_version_directive_t *version = start->data.document_start.version_directive;
+    if (!version || (version->major == 1 && version->minor == 1))
         return true;
-    return err_set_at(c->err, ERR_INVALID, (uint32_t)start->start_mark.line + 1, 0,
+    return err_set_at(composer->err, ERR_INVALID, (uint32_t)start->start_mark.line + 1, 0,
                       "expected %%YAML 1.1");
 }
 
 /* Reads the stream start, the document start, the root node and the document end. */
-static bool compose_document(struct composer *c, const struct yaml_node **root)
+static bool compose_document(struct composer *composer, const struct yaml_node **root)
 {
-    yaml_event_t ev;
-    struct composed *n;
-    if (!next_event(c, &ev))
+    yaml_event_t event;
+    struct composed *composed;
+    if (!next_event(composer, &event))
         return false;
-    yaml_event_delete(&ev);
+    yaml_event_delete(&event);
 
-    if (!next_event(c, &ev))
+    if (!next_event(composer, &event))
         return false;
-    bool empty = ev.type == YAML_STREAM_END_EVENT, ok = empty || check_version(c, &ev);
-    yaml_event_delete(&ev);
+    bool empty = event.type == YAML_STREAM_END_EVENT;
+    bool ok = empty || check_version(composer, &event);
+    yaml_event_delete(&event);
     if (!ok || empty)
         return ok;
 
-    if (!compose_next(c, &n) || !next_event(c, &ev))
+    if (!compose_next(composer, &composed) || !next_event(composer, &event))
         return false;
-    ASSERT(ev.type == YAML_DOCUMENT_END_EVENT);
-    yaml_event_delete(&ev);
-    *root = &n->node;
+    ASSERT(event.type == YAML_DOCUMENT_END_EVENT);
+    yaml_event_delete(&event);
+    *root = &composed->node;
     return true;
 }
 
 /* Returns true if any input follows the document, whether or not it is well formed. */
 static bool has_more_input(yaml_parser_t *p)
 {
-    yaml_event_t ev;
-    if (!yaml_parser_parse(p, &ev))
+    yaml_event_t event;
+    if (!yaml_parser_parse(p, &event))
         return true;
-    bool ended = ev.type == YAML_STREAM_END_EVENT || ev.type == YAML_NO_EVENT;
-    yaml_event_delete(&ev);
+    bool ended = event.type == YAML_STREAM_END_EVENT || event.type == YAML_NO_EVENT;
+    yaml_event_delete(&event);
     return !ended;
 }
 
@@ -521,29 +544,30 @@ static bool parse(struct yaml_doc *doc, struct str text, bool own_keys_win, stru
     if (text.n > YAML_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "document is larger than %d bytes", YAML_BYTES_MAX);
 
-    struct composer c = {
+    struct composer composer = {
         .arena = &doc->arena, .err = err, .next_group = 1, .own_keys_win = own_keys_win
     };
-    c.alias_budget = ALIAS_NODES_BASE + (uint64_t)text.n * ALIAS_NODES_PER_BYTE;
-    if (c.alias_budget > ALIAS_NODES_MAX)
-        c.alias_budget = ALIAS_NODES_MAX;
+    composer.alias_budget = ALIAS_NODES_BASE + (uint64_t)text.n * ALIAS_NODES_PER_BYTE;
+    if (composer.alias_budget > ALIAS_NODES_MAX)
+        composer.alias_budget = ALIAS_NODES_MAX;
 
-    if (!yaml_parser_initialize(&c.parser))
+    if (!yaml_parser_initialize(&composer.parser))
         return err_set(err, ERR_LIMIT, "out of memory");
     struct buf marked = { 0 };
-    c.marked = mark_escapes(text, &marked);
-    if (c.marked)
+    composer.marked = mark_escapes(text, &marked);
+    if (composer.marked)
         text = buf_view(&marked);
-    yaml_parser_set_input_string(&c.parser, (const unsigned char *)(text.p ? text.p : ""), text.n);
+    yaml_parser_set_input_string(&composer.parser, (const unsigned char *)(text.p ? text.p : ""),
+                                 text.n);
 
     const struct yaml_node *root = NULL;
-    bool ok = compose_document(&c, &root);
-    doc->has_more_documents = ok && has_more_input(&c.parser);
+    bool ok = compose_document(&composer, &root);
+    doc->has_more_documents = ok && has_more_input(&composer.parser);
 
-    yaml_parser_delete(&c.parser);
+    yaml_parser_delete(&composer.parser);
     buf_deinit(&marked);
-    map_deinit(&c.anchors);
-    mem_free(c.items);
+    map_deinit(&composer.anchors);
+    mem_free(composer.items);
 
     if (ok)
         doc->root = root;

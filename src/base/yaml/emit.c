@@ -25,192 +25,198 @@ struct yaml_emitter {
 
 static int write_out(void *arg, unsigned char *p, size_t n)
 {
-    struct yaml_emitter *e = arg;
-    buf_append(e->out, p, n);
+    struct yaml_emitter *emitter = arg;
+    buf_append(emitter->out, p, n);
     return 1;
 }
 
-static void emit(struct yaml_emitter *e, yaml_event_t *ev, int initialized)
+/* Emits an event. `initialized` is the result of the libyaml call that filled it. */
+static void emit(struct yaml_emitter *emitter, yaml_event_t *event, int initialized)
 {
     ASSERT(initialized);
-    int ok = yaml_emitter_emit(&e->lib, ev);
+    int ok = yaml_emitter_emit(&emitter->lib, event);
     ASSERT(ok);
 }
 
 struct yaml_emitter *yaml_emitter_new(struct buf *out)
 {
-    struct yaml_emitter *e = MEM_NEW(struct yaml_emitter);
-    yaml_event_t ev;
-    e->out = out;
+    struct yaml_emitter *emitter = MEM_NEW(struct yaml_emitter);
+    yaml_event_t event;
+    emitter->out = out;
 
-    int ok = yaml_emitter_initialize(&e->lib);
+    int ok = yaml_emitter_initialize(&emitter->lib);
     ASSERT(ok);
-    yaml_emitter_set_output(&e->lib, write_out, e);
-    yaml_emitter_set_unicode(&e->lib, 1);
+    yaml_emitter_set_output(&emitter->lib, write_out, emitter);
+    yaml_emitter_set_unicode(&emitter->lib, 1);
 
-    emit(e, &ev, yaml_stream_start_event_initialize(&ev, YAML_UTF8_ENCODING));
-    emit(e, &ev, yaml_document_start_event_initialize(&ev, NULL, NULL, NULL, 1));
-    return e;
+    emit(emitter, &event, yaml_stream_start_event_initialize(&event, YAML_UTF8_ENCODING));
+    emit(emitter, &event, yaml_document_start_event_initialize(&event, NULL, NULL, NULL, 1));
+    return emitter;
 }
 
-void yaml_emitter_free(struct yaml_emitter *e)
+void yaml_emitter_free(struct yaml_emitter *emitter)
 {
-    if (!e)
+    if (!emitter)
         return;
-    yaml_emitter_delete(&e->lib);
-    mem_free(e);
+    yaml_emitter_delete(&emitter->lib);
+    mem_free(emitter);
 }
 
-void yaml_emit_finish(struct yaml_emitter *e)
+void yaml_emit_finish(struct yaml_emitter *emitter)
 {
-    yaml_event_t ev;
-    ASSERT(e->depth == 0);
-    emit(e, &ev, yaml_document_end_event_initialize(&ev, 1));
-    e->lib.open_ended = 0; /* Suppress the "..." marker after a scalar that ends in blank lines. */
-    emit(e, &ev, yaml_stream_end_event_initialize(&ev));
+    yaml_event_t event;
+    ASSERT(emitter->depth == 0);
+    emit(emitter, &event, yaml_document_end_event_initialize(&event, 1));
+    emitter->lib.open_ended =
+        0; /* Suppress the "..." marker after a scalar that ends in blank lines. */
+    emit(emitter, &event, yaml_stream_end_event_initialize(&event));
 }
 
-void yaml_emit_map(struct yaml_emitter *e)
+void yaml_emit_map(struct yaml_emitter *emitter)
 {
-    yaml_event_t ev;
-    e->depth++;
-    emit(e, &ev, yaml_mapping_start_event_initialize(&ev, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
+    yaml_event_t event;
+    emitter->depth++;
+    emit(emitter, &event,
+         yaml_mapping_start_event_initialize(&event, NULL, NULL, 1, YAML_BLOCK_MAPPING_STYLE));
 }
 
-void yaml_emit_map_end(struct yaml_emitter *e)
+void yaml_emit_map_end(struct yaml_emitter *emitter)
 {
-    yaml_event_t ev;
-    ASSERT(e->depth > 0);
-    e->depth--;
-    emit(e, &ev, yaml_mapping_end_event_initialize(&ev));
+    yaml_event_t event;
+    ASSERT(emitter->depth > 0);
+    emitter->depth--;
+    emit(emitter, &event, yaml_mapping_end_event_initialize(&event));
 }
 
-void yaml_emit_list(struct yaml_emitter *e, bool flow)
+void yaml_emit_list(struct yaml_emitter *emitter, bool flow)
 {
-    yaml_event_t ev;
-    e->depth++;
-    emit(e, &ev,
+    yaml_event_t event;
+    emitter->depth++;
+    emit(emitter, &event,
          yaml_sequence_start_event_initialize(
-             &ev, NULL, NULL, 1, flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE));
+             &event, NULL, NULL, 1, flow ? YAML_FLOW_SEQUENCE_STYLE : YAML_BLOCK_SEQUENCE_STYLE));
 }
 
-void yaml_emit_list_end(struct yaml_emitter *e)
+void yaml_emit_list_end(struct yaml_emitter *emitter)
 {
-    yaml_event_t ev;
-    ASSERT(e->depth > 0);
-    e->depth--;
-    emit(e, &ev, yaml_sequence_end_event_initialize(&ev));
+    yaml_event_t event;
+    ASSERT(emitter->depth > 0);
+    emitter->depth--;
+    emit(emitter, &event, yaml_sequence_end_event_initialize(&event));
 }
 
-static void emit_scalar(struct yaml_emitter *e, struct str s, const char *tag,
+static void emit_scalar(struct yaml_emitter *emitter, struct str s, const char *tag,
                         yaml_scalar_style_t style)
 {
-    yaml_event_t ev;
+    yaml_event_t event;
     int implicit = tag == NULL;
     const char *text = s.n ? s.p : "";
-    emit(e, &ev,
-         yaml_scalar_event_initialize(&ev, NULL, (const yaml_char_t *)tag,
+    emit(emitter, &event,
+         yaml_scalar_event_initialize(&event, NULL, (const yaml_char_t *)tag,
                                       (const yaml_char_t *)text, int_from_size(s.n), implicit,
                                       implicit, style));
 }
 
 /* Returns true for a YAML 1.1 sexagesimal number such as 12:30, which other parsers would read as a
  * number unless it is quoted. */
-static bool is_base60(struct str s)
+static bool is_base60(struct str text)
 {
     size_t i = 0;
-    if (i < s.n && (s.p[i] == '+' || s.p[i] == '-'))
+    if (i < text.n && (text.p[i] == '+' || text.p[i] == '-'))
         i++;
-    if (i >= s.n || !ascii_is_digit(s.p[i]))
+    if (i >= text.n || !ascii_is_digit(text.p[i]))
         return false;
-    while (i < s.n && (ascii_is_digit(s.p[i]) || s.p[i] == '_'))
+    while (i < text.n && (ascii_is_digit(text.p[i]) || text.p[i] == '_'))
         i++;
 
     size_t groups = 0;
-    while (i < s.n && s.p[i] == ':') {
+    while (i < text.n && text.p[i] == ':') {
         size_t digits = 0;
-        for (i++; i < s.n && ascii_is_digit(s.p[i]); digits++)
+        for (i++; i < text.n && ascii_is_digit(text.p[i]); digits++)
             i++;
-        if (digits == 0 || digits > 2 || (digits == 2 && s.p[i - 2] > '5'))
+        if (digits == 0 || digits > 2 || (digits == 2 && text.p[i - 2] > '5'))
             return false;
         groups++;
     }
     if (groups == 0)
         return false;
 
-    if (i < s.n && s.p[i] == '.')
-        for (i++; i < s.n && (ascii_is_digit(s.p[i]) || s.p[i] == '_');)
+    if (i < text.n && text.p[i] == '.')
+        for (i++; i < text.n && (ascii_is_digit(text.p[i]) || text.p[i] == '_');)
             i++;
-    return i == s.n;
+    return i == text.n;
 }
 
-/* Writes s as a !!binary scalar, in lines of 70 characters. */
-static void emit_binary(struct yaml_emitter *e, struct str s)
+/* Writes bytes as a !!binary scalar, in lines of 70 characters. */
+static void emit_binary(struct yaml_emitter *emitter, struct str bytes)
 {
-    const size_t line = 70;
-    struct buf text = { 0 }, b = { 0 };
-    base64_encode(s, BASE64_STD, &text);
-    for (size_t at = 0; at < text.n; at += line)
-        buf_printf(&b, text.n < line ? "%.*s" : "%.*s\n",
-                   STR_ARG(str_sub(buf_view(&text), at, line)));
+    const size_t line_length = 70;
+    struct buf text = { 0 }, lines = { 0 };
+    base64_encode(bytes, BASE64_STD, &text);
+    for (size_t at = 0; at < text.n; at += line_length)
+        buf_printf(&lines, text.n < line_length ? "%.*s" : "%.*s\n",
+                   STR_ARG(str_sub(buf_view(&text), at, line_length)));
 
-    emit_scalar(e, buf_view(&b), "tag:yaml.org,2002:binary",
-                text.n < line ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
+    emit_scalar(emitter, buf_view(&lines), "tag:yaml.org,2002:binary",
+                text.n < line_length ? YAML_PLAIN_SCALAR_STYLE : YAML_LITERAL_SCALAR_STYLE);
     buf_deinit(&text);
-    buf_deinit(&b);
+    buf_deinit(&lines);
 }
 
-void yaml_emit_str(struct yaml_emitter *e, struct str s)
+void yaml_emit_str(struct yaml_emitter *emitter, struct str text)
 {
-    if (!utf8_valid(s)) {
-        emit_binary(e, s);
+    if (!utf8_valid(text)) {
+        emit_binary(emitter, text);
         return;
     }
 
     struct yaml_node resolved = { 0 };
-    yaml_resolve(s, &resolved);
+    yaml_resolve(text, &resolved);
     yaml_scalar_style_t style = YAML_DOUBLE_QUOTED_SCALAR_STYLE;
-    if (str_find_byte(s, '\n') != STR_NPOS)
+    if (str_find_byte(text, '\n') != STR_NPOS)
         style = YAML_LITERAL_SCALAR_STYLE;
-    else if (resolved.kind == YAML_STRING && !is_base60(s))
+    else if (resolved.kind == YAML_STRING && !is_base60(text))
         style = YAML_PLAIN_SCALAR_STYLE;
-    emit_scalar(e, s, NULL, style);
+    emit_scalar(emitter, text, NULL, style);
 }
 
-static void emit_plain(struct yaml_emitter *e, struct str s)
+static void emit_plain(struct yaml_emitter *emitter, struct str text)
 {
-    emit_scalar(e, s, NULL, YAML_PLAIN_SCALAR_STYLE);
+    emit_scalar(emitter, text, NULL, YAML_PLAIN_SCALAR_STYLE);
 }
 
-void yaml_emit_i64(struct yaml_emitter *e, int64_t v)
-{
-    char text[24];
-    emit_plain(e, str_of(text, (size_t)snprintf(text, sizeof text, "%lld", (long long)v)));
-}
-
-void yaml_emit_u64(struct yaml_emitter *e, uint64_t v)
+void yaml_emit_i64(struct yaml_emitter *emitter, int64_t value)
 {
     char text[24];
-    emit_plain(e, str_of(text, (size_t)(num_put_u64(text, v) - text)));
+    emit_plain(emitter,
+               str_of(text, (size_t)snprintf(text, sizeof text, "%lld", (long long)value)));
 }
 
-void yaml_emit_f64(struct yaml_emitter *e, double v)
+void yaml_emit_u64(struct yaml_emitter *emitter, uint64_t value)
+{
+    char text[24];
+    emit_plain(emitter, str_of(text, (size_t)(num_put_u64(text, value) - text)));
+}
+
+void yaml_emit_f64(struct yaml_emitter *emitter, double value)
 {
     char text[NUM_F64_MAX];
-    if (isfinite(v))
-        emit_plain(e, str_of(text, num_format_f64(text, v)));
+    if (isfinite(value))
+        emit_plain(emitter, str_of(text, num_format_f64(text, value)));
+    else if (isnan(value))
+        emit_plain(emitter, STR(".nan"));
     else
-        emit_plain(e, isnan(v) ? STR(".nan") : v > 0 ? STR(".inf") : STR("-.inf"));
+        emit_plain(emitter, value > 0 ? STR(".inf") : STR("-.inf"));
 }
 
-void yaml_emit_bool(struct yaml_emitter *e, bool v)
+void yaml_emit_bool(struct yaml_emitter *emitter, bool value)
 {
-    emit_plain(e, v ? STR("true") : STR("false"));
+    emit_plain(emitter, value ? STR("true") : STR("false"));
 }
 
-void yaml_emit_null(struct yaml_emitter *e)
+void yaml_emit_null(struct yaml_emitter *emitter)
 {
-    emit_plain(e, STR("null"));
+    emit_plain(emitter, STR("null"));
 }
 
 /* ---- The order of mapping keys ----
@@ -246,6 +252,7 @@ static struct key_token next_key_token(struct str *rest)
     return token;
 }
 
+/* Yields -1, 0 or 1. */
 #define THREE_WAY(a, b) (((a) > (b)) - ((a) < (b)))
 
 /* Comparing the lengths and then the bytes orders numbers by value, whatever their size, and UTF-8
@@ -291,50 +298,50 @@ static int compare_pairs(const void *left, const void *right)
     return order != 0 ? order : yaml_key_cmp(a->text, b->text);
 }
 
-static void emit_tree_map(struct yaml_emitter *e, const struct yaml_node *node)
+static void emit_tree_map(struct yaml_emitter *emitter, const struct yaml_node *node)
 {
     struct yaml_pair *sorted = mem_dup(node->pairs, node->n * sizeof *sorted);
     mem_sort(sorted, node->n, sizeof *sorted, compare_pairs);
 
-    yaml_emit_map(e);
+    yaml_emit_map(emitter);
     for (size_t i = 0; i < node->n; i++) {
-        yaml_emit_tree(e, sorted[i].key);
-        yaml_emit_tree(e, sorted[i].value);
+        yaml_emit_tree(emitter, sorted[i].key);
+        yaml_emit_tree(emitter, sorted[i].value);
     }
-    yaml_emit_map_end(e);
+    yaml_emit_map_end(emitter);
     mem_free(sorted);
 }
 
-void yaml_emit_tree(struct yaml_emitter *e, const struct yaml_node *node)
+void yaml_emit_tree(struct yaml_emitter *emitter, const struct yaml_node *node)
 {
     switch (node->kind) {
     case YAML_NULL:
-        yaml_emit_null(e);
+        yaml_emit_null(emitter);
         return;
     case YAML_BOOL:
-        yaml_emit_bool(e, node->b);
+        yaml_emit_bool(emitter, node->b);
         return;
     case YAML_INT:
         if (node->is_u64)
-            yaml_emit_u64(e, node->u);
+            yaml_emit_u64(emitter, node->u);
         else
-            yaml_emit_i64(e, node->i);
+            yaml_emit_i64(emitter, node->i);
         return;
     case YAML_FLOAT:
-        yaml_emit_f64(e, node->f);
+        yaml_emit_f64(emitter, node->f);
         return;
     case YAML_TIMESTAMP:
     case YAML_STRING:
-        yaml_emit_str(e, node->text);
+        yaml_emit_str(emitter, node->text);
         return;
     case YAML_SEQUENCE:
-        yaml_emit_list(e, false);
+        yaml_emit_list(emitter, false);
         for (size_t i = 0; i < node->n; i++)
-            yaml_emit_tree(e, node->items[i]);
-        yaml_emit_list_end(e);
+            yaml_emit_tree(emitter, node->items[i]);
+        yaml_emit_list_end(emitter);
         return;
     case YAML_MAPPING:
-        emit_tree_map(e, node);
+        emit_tree_map(emitter, node);
         return;
     }
 }

@@ -23,31 +23,31 @@ struct yaml_emitter;
 /* Creates an emitter that appends to out. The buffer must outlive it. */
 struct yaml_emitter *yaml_emitter_new(struct buf *out);
 
-/* Frees the emitter. Unflushed output is lost unless yaml_emit_finish() was called. e may be NULL.
+/* Frees the emitter. Unflushed output is lost unless yaml_emit_finish() was called. emitter may be NULL.
  */
-void yaml_emitter_free(struct yaml_emitter *e);
+void yaml_emitter_free(struct yaml_emitter *emitter);
 
 /* Ends the document and flushes it to the buffer. */
-void yaml_emit_finish(struct yaml_emitter *e);
+void yaml_emit_finish(struct yaml_emitter *emitter);
 
-void yaml_emit_map(struct yaml_emitter *e);
-void yaml_emit_map_end(struct yaml_emitter *e);
+void yaml_emit_map(struct yaml_emitter *emitter);
+void yaml_emit_map_end(struct yaml_emitter *emitter);
 
 /* Starts a list, in the form [a, b] if flow is true. */
-void yaml_emit_list(struct yaml_emitter *e, bool flow);
-void yaml_emit_list_end(struct yaml_emitter *e);
+void yaml_emit_list(struct yaml_emitter *emitter, bool flow);
+void yaml_emit_list_end(struct yaml_emitter *emitter);
 
 /* Writes a key or a string value. Invalid UTF-8 is written as !!binary. */
-void yaml_emit_str(struct yaml_emitter *e, struct str s);
+void yaml_emit_str(struct yaml_emitter *emitter, struct str text);
 
-void yaml_emit_i64(struct yaml_emitter *e, int64_t v);
-void yaml_emit_u64(struct yaml_emitter *e, uint64_t v);
-void yaml_emit_f64(struct yaml_emitter *e, double v);
-void yaml_emit_bool(struct yaml_emitter *e, bool v);
-void yaml_emit_null(struct yaml_emitter *e);
+void yaml_emit_i64(struct yaml_emitter *emitter, int64_t value);
+void yaml_emit_u64(struct yaml_emitter *emitter, uint64_t value);
+void yaml_emit_f64(struct yaml_emitter *emitter, double value);
+void yaml_emit_bool(struct yaml_emitter *emitter, bool value);
+void yaml_emit_null(struct yaml_emitter *emitter);
 
 /* Writes a parsed tree with resolved scalar values and with keys in natural order. */
-void yaml_emit_tree(struct yaml_emitter *e, const struct yaml_node *node);
+void yaml_emit_tree(struct yaml_emitter *emitter, const struct yaml_node *node);
 
 /* Compares mapping keys in natural order and returns -1, 0 or 1. Symbols sort before numbers and
  * numbers before letters. A run of digits is compared by its value, so "a9" precedes "a10". */

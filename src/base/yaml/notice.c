@@ -5,22 +5,23 @@
 
 #define NOTICES_BYTES_MAX (1024 * 1024)
 
-void notices_init(struct notices *ns)
+void notices_init(struct notices *notices)
 {
-    *ns = (struct notices){ 0 };
-    arena_init(&ns->arena, NOTICES_BYTES_MAX);
+    *notices = (struct notices){ 0 };
+    arena_init(&notices->arena, NOTICES_BYTES_MAX);
 }
 
-void notices_deinit(struct notices *ns)
+void notices_deinit(struct notices *notices)
 {
-    arena_deinit(&ns->arena);
-    ns->v = NULL;
-    ns->n = ns->dropped = 0;
+    arena_deinit(&notices->arena);
+    notices->v = NULL;
+    notices->n = 0;
+    notices->dropped = 0;
 }
 
-static bool copy(struct notices *ns, struct str s, struct str *out)
+static bool copy_text(struct notices *notices, struct str s, struct str *out)
 {
-    char *p = arena_try_alloc(&ns->arena, s.n + 1);
+    char *p = arena_try_alloc(&notices->arena, s.n + 1);
     if (!p)
         return false;
     if (s.n)
@@ -29,16 +30,16 @@ static bool copy(struct notices *ns, struct str s, struct str *out)
     return true;
 }
 
-void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
+void notice_add(struct notices *notices, enum notice_kind kind, uint32_t line,
                 const struct notice_field *fields, size_t fields_count, const char *fmt, ...)
 {
-    if (!ns)
+    if (!notices)
         return;
 
     ASSERT(fields_count <= NOTICE_FIELDS_MAX);
-    if (!ns->v)
-        ns->v = arena_alloc_array(&ns->arena, NOTICES_MAX, sizeof *ns->v);
-    struct notice n = { .kind = kind, .line = line, .fields_count = fields_count };
+    if (!notices->v)
+        notices->v = arena_alloc_array(&notices->arena, NOTICES_MAX, sizeof *notices->v);
+    struct notice notice = { .kind = kind, .line = line, .fields_count = fields_count };
 
     struct buf text = { 0 };
     va_list ap;
@@ -46,26 +47,26 @@ void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
     buf_vprintf(&text, fmt, ap);
     va_end(ap);
 
-    bool ok = ns->n < NOTICES_MAX && copy(ns, buf_view(&text), &n.text);
+    bool ok = notices->n < NOTICES_MAX && copy_text(notices, buf_view(&text), &notice.text);
     for (size_t i = 0; ok && i < fields_count; i++) {
-        n.fields[i].key = fields[i].key;
-        ok = copy(ns, fields[i].value, &n.fields[i].value);
+        notice.fields[i].key = fields[i].key;
+        ok = copy_text(notices, fields[i].value, &notice.fields[i].value);
     }
     buf_deinit(&text);
 
     if (ok)
-        ns->v[ns->n++] = n;
+        notices->v[notices->n++] = notice;
     else
-        ns->dropped++;
+        notices->dropped++;
 }
 
-void notice_write(struct buf *out, const struct notice *n)
+void notice_write(struct buf *out, const struct notice *notice)
 {
-    if (n->line)
-        buf_printf(out, "line %u: ", n->line);
-    buf_str(out, n->text);
-    for (size_t i = 0; i < n->fields_count; i++) {
-        buf_printf(out, " %s=", n->fields[i].key);
-        buf_str(out, n->fields[i].value);
+    if (notice->line)
+        buf_printf(out, "line %u: ", notice->line);
+    buf_str(out, notice->text);
+    for (size_t i = 0; i < notice->fields_count; i++) {
+        buf_printf(out, " %s=", notice->fields[i].key);
+        buf_str(out, notice->fields[i].value);
     }
 }

@@ -44,15 +44,15 @@ struct notices {
     size_t dropped;
 };
 
-void notices_init(struct notices *ns);
-void notices_deinit(struct notices *ns);
+void notices_init(struct notices *notices);
+void notices_deinit(struct notices *notices);
 
 /* Adds a notice, copying its text and field values. Does nothing if ns is NULL. */
-void notice_add(struct notices *ns, enum notice_kind kind, uint32_t line,
+void notice_add(struct notices *notices, enum notice_kind kind, uint32_t line,
                 const struct notice_field *fields, size_t fields_count, const char *fmt, ...)
     PRINTF_LIKE(6, 7);
 
 /* Appends a notice in the form "line 3: text key=value", without a newline. */
-void notice_write(struct buf *out, const struct notice *n);
+void notice_write(struct buf *out, const struct notice *notice);
 
 #endif

@@ -14,6 +14,9 @@
 /* Longer scalars are treated as strings. No int64 or double needs that many digits. */
 #define PLAIN_NUMBER_MAX 512
 
+#define WORD_BYTES_MAX 5
+
+/* The keywords, each with its kind and its value as a boolean and as a float. */
 static const struct word {
     const char *spellings[3];
     enum yaml_kind kind;
@@ -38,80 +41,81 @@ static const struct word {
 
 static const struct word *find_word(struct str text)
 {
-    for (size_t i = 0; text.n <= 5 && i < ARRAY_LEN(words); i++)
+    for (size_t i = 0; text.n <= WORD_BYTES_MAX && i < ARRAY_LEN(words); i++)
         for (size_t k = 0; k < ARRAY_LEN(words[i].spellings); k++)
             if (str_eq(str_c(words[i].spellings[k]), text))
                 return &words[i];
     return NULL;
 }
 
-/* Consumes up to `max` digits from *s. Returns false if there are fewer than `min`. */
-static bool parse_digits(struct str *s, size_t min, size_t max, int *value)
+/* Consumes up to `max` digits from *rest. Returns false if there are fewer than `min`. */
+static bool parse_digits(struct str *rest, size_t min, size_t max, int *value)
 {
     size_t n = 0;
     *value = 0;
-    while (n < s->n && n < max && ascii_is_digit(s->p[n]))
-        *value = *value * 10 + (s->p[n++] - '0');
-    *s = str_from(*s, n);
+    while (n < rest->n && n < max && ascii_is_digit(rest->p[n]))
+        *value = *value * 10 + (rest->p[n++] - '0');
+    *rest = str_from(*rest, n);
     return n >= min;
 }
 
-static bool accept_char(struct str *s, char c)
+static bool accept_char(struct str *rest, char c)
 {
-    if (s->n == 0 || s->p[0] != c)
+    if (rest->n == 0 || rest->p[0] != c)
         return false;
-    *s = str_from(*s, 1);
+    *rest = str_from(*rest, 1);
     return true;
 }
 
-static bool parse_zone(struct str *s)
+static bool parse_zone(struct str *rest)
 {
-    if (accept_char(s, 'Z'))
+    if (accept_char(rest, 'Z'))
         return true;
     int hours, minutes;
-    if (!accept_char(s, '+') && !accept_char(s, '-'))
+    if (!accept_char(rest, '+') && !accept_char(rest, '-'))
         return false;
-    return parse_digits(s, 2, 2, &hours) && accept_char(s, ':') &&
-           parse_digits(s, 2, 2, &minutes) && hours <= 24 && minutes <= 60;
+    return parse_digits(rest, 2, 2, &hours) && accept_char(rest, ':') &&
+           parse_digits(rest, 2, 2, &minutes) && hours <= 24 && minutes <= 60;
 }
 
 /* Returns true for a date, optionally followed by a time. After "T" or "t" the time requires a
  * zone, and after a space it must not have one. These are the forms that go-yaml recognizes. */
-static bool is_timestamp(struct str s)
+static bool is_timestamp(struct str rest)
 {
     int year, month, day, hour, minute, second;
-    if (!parse_digits(&s, 4, 4, &year) || !accept_char(&s, '-') ||
-        !parse_digits(&s, 1, 2, &month) || !accept_char(&s, '-') || !parse_digits(&s, 1, 2, &day))
+    if (!parse_digits(&rest, 4, 4, &year) || !accept_char(&rest, '-') ||
+        !parse_digits(&rest, 1, 2, &month) || !accept_char(&rest, '-') ||
+        !parse_digits(&rest, 1, 2, &day))
         return false;
     if (month < 1 || month > 12 || day < 1 || day > days_in_month(year, month))
         return false;
-    if (s.n == 0)
+    if (rest.n == 0)
         return true;
 
-    bool zoned = s.p[0] == 'T' || s.p[0] == 't';
-    if (!zoned && s.p[0] != ' ')
+    bool zoned = rest.p[0] == 'T' || rest.p[0] == 't';
+    if (!zoned && rest.p[0] != ' ')
         return false;
-    s = str_from(s, 1);
-    if (!parse_digits(&s, 1, 2, &hour) || !accept_char(&s, ':') ||
-        !parse_digits(&s, 1, 2, &minute) || !accept_char(&s, ':') ||
-        !parse_digits(&s, 1, 2, &second))
+    rest = str_from(rest, 1);
+    if (!parse_digits(&rest, 1, 2, &hour) || !accept_char(&rest, ':') ||
+        !parse_digits(&rest, 1, 2, &minute) || !accept_char(&rest, ':') ||
+        !parse_digits(&rest, 1, 2, &second))
         return false;
     if (hour > 23 || minute > 59 || second > 59)
         return false;
 
-    if (s.n >= 2 && (s.p[0] == '.' || s.p[0] == ',') && ascii_is_digit(s.p[1])) {
+    if (rest.n >= 2 && (rest.p[0] == '.' || rest.p[0] == ',') && ascii_is_digit(rest.p[1])) {
         size_t n = 1;
-        while (n < s.n && ascii_is_digit(s.p[n]))
+        while (n < rest.n && ascii_is_digit(rest.p[n]))
             n++;
-        s = str_from(s, n);
+        rest = str_from(rest, n);
     }
 
-    return (!zoned || parse_zone(&s)) && s.n == 0;
+    return (!zoned || parse_zone(&rest)) && rest.n == 0;
 }
 
 /* Fills *out if text is a number, and leaves it unchanged otherwise. An integer that does not fit
  * into 64 bits is a float. */
-static void parse_number(struct str text, struct yaml_node *out)
+static void resolve_number(struct str text, struct yaml_node *out)
 {
     if (text.n > PLAIN_NUMBER_MAX)
         return;
@@ -150,10 +154,13 @@ void yaml_resolve(struct str text, struct yaml_node *out)
 {
     const struct word *word = find_word(text.n > 0 ? text : STR("~"));
 
-    out->kind = word ? word->kind : is_timestamp(text) ? YAML_TIMESTAMP : YAML_STRING;
+    if (word)
+        out->kind = word->kind;
+    else
+        out->kind = is_timestamp(text) ? YAML_TIMESTAMP : YAML_STRING;
     out->b = word && word->b;
     out->f = word ? word->f : 0;
     out->is_u64 = false;
     if (out->kind == YAML_STRING)
-        parse_number(text, out);
+        resolve_number(text, out);
 }

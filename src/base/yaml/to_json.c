@@ -1,44 +1,46 @@
 /* Writes YAML trees as JSON. The parser limits the depth of a tree, which bounds the recursion. */
 #include "base/yaml/to_json.h"
 
-void yaml_write_json(struct json_writer *w, const struct yaml_node *n)
+#include <math.h>
+
+void yaml_write_json(struct json_writer *writer, const struct yaml_node *node)
 {
-    switch (n->kind) {
+    switch (node->kind) {
     case YAML_NULL:
-        jw_null(w);
+        jw_null(writer);
         return;
     case YAML_BOOL:
-        jw_bool(w, n->b);
+        jw_bool(writer, node->b);
         return;
     case YAML_INT:
-        if (n->is_u64)
-            jw_u64(w, n->u);
+        if (node->is_u64)
+            jw_u64(writer, node->u);
         else
-            jw_i64(w, n->i);
+            jw_i64(writer, node->i);
         return;
     case YAML_FLOAT:
-        if (n->f - n->f == 0) /* JSON can represent only finite numbers. */
-            jw_f64(w, n->f);
+        if (isfinite(node->f)) /* JSON can represent only finite numbers. */
+            jw_f64(writer, node->f);
         else
-            jw_str(w, n->text);
+            jw_str(writer, node->text);
         return;
     case YAML_TIMESTAMP:
     case YAML_STRING:
-        jw_str(w, n->text);
+        jw_str(writer, node->text);
         return;
     case YAML_SEQUENCE:
-        jw_array(w);
-        for (size_t i = 0; i < n->n; i++)
-            yaml_write_json(w, n->items[i]);
-        jw_array_end(w);
+        jw_array(writer);
+        for (size_t i = 0; i < node->n; i++)
+            yaml_write_json(writer, node->items[i]);
+        jw_array_end(writer);
         return;
     case YAML_MAPPING:
-        jw_object(w);
-        for (size_t i = 0; i < n->n; i++) {
-            jw_key(w, n->pairs[i].key->text);
-            yaml_write_json(w, n->pairs[i].value);
+        jw_object(writer);
+        for (size_t i = 0; i < node->n; i++) {
+            jw_key(writer, node->pairs[i].key->text);
+            yaml_write_json(writer, node->pairs[i].value);
         }
-        jw_object_end(w);
+        jw_object_end(writer);
         return;
     }
 }

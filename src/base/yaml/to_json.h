@@ -7,6 +7,6 @@
 
 /* Writes a node as one JSON value. Keys, timestamps and numbers that are not finite become strings.
  * May be called on any thread. */
-void yaml_write_json(struct json_writer *w, const struct yaml_node *n);
+void yaml_write_json(struct json_writer *writer, const struct yaml_node *node);
 
 #endif

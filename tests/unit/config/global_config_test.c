@@ -86,7 +86,7 @@ static void about(void)
     const struct config *c = w.config;
     config_owner_retain(w.config);
     scenario_print("%s in %s, hash %.0f, %u references, %s", c->sources[0].path.p,
-                   c->sources[0].base.p, c->hash, atomic_load(&c->refs),
+                   c->sources[0].base.p, c->hash, atomic_load(&c->refs.count),
                    scenario_show(c->global.prometheus.external));
     config_owner_release(w.config);
     for (size_t i = 0; i < c->receivers_count; i++)
