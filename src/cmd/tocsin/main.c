@@ -20,19 +20,21 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define EXIT_WRONG_MODE 3 /* As in Prometheus, for a flag of the other mode (agent or server). */
+
 /* Returns a hint for a word that the server rejects, such as a misspelled role or a client command. */
-static struct str subcommand_hint(struct arena *a, struct str word)
+static struct str subcommand_hint(struct arena *arena, struct str word)
 {
     struct str role = roles_similar(word);
     if (role.n)
-        return arena_printf(a, "Did you mean \"tocsin %.*s\"?", STR_ARG(role));
+        return arena_printf(arena, "Did you mean \"tocsin %.*s\"?", STR_ARG(role));
     if (command_line_find_child(&amtool_program, word) ||
         command_line_find_child(&promtool_program, word))
-        return arena_printf(a, "Did you mean \"tocsinctl %.*s\"?", STR_ARG(word));
+        return arena_printf(arena, "Did you mean \"tocsinctl %.*s\"?", STR_ARG(word));
     if (str_eq(word, STR("help")) || str_eq(word, STR("version")))
-        return arena_printf(a, "Did you mean --%.*s?", STR_ARG(word));
+        return arena_printf(arena, "Did you mean --%.*s?", STR_ARG(word));
     if (str_ends(word, STR(".yml")) || str_ends(word, STR(".yaml")))
-        return arena_printf(a, "Did you mean --config.file=%.*s?", STR_ARG(word));
+        return arena_printf(arena, "Did you mean --config.file=%.*s?", STR_ARG(word));
     return STR_EMPTY;
 }
 
@@ -72,26 +74,33 @@ static const struct alias *find_alias(const char *path)
 static bool default_from_environment(void *arg, struct str flag, struct str *value)
 {
     (void)arg;
-    const char *variable = str_eq(flag, STR("config.file"))         ? "TOCSIN_CONFIG_FILE"
-                           : str_eq(flag, STR("storage.path"))      ? "TOCSIN_STORAGE_PATH"
-                           : str_eq(flag, STR("storage.tsdb.path")) ? "TOCSIN_STORAGE_TSDB_PATH"
-                           : str_eq(flag, STR("sandbox"))           ? "TOCSIN_SANDBOX"
-                                                                    : NULL;
+    static const struct {
+        const char *flag, *variable;
+    } defaults[] = {
+        { "config.file", "TOCSIN_CONFIG_FILE" },
+        { "storage.path", "TOCSIN_STORAGE_PATH" },
+        { "storage.tsdb.path", "TOCSIN_STORAGE_TSDB_PATH" },
+        { "sandbox", "TOCSIN_SANDBOX" },
+    };
 
-    const char *text = variable ? getenv(variable) : NULL;
-    if (text)
-        *value = str_c(text);
-    return text != NULL;
+    for (size_t i = 0; i < ARRAY_LEN(defaults); i++) {
+        const char *text = getenv(defaults[i].variable);
+        if (text && str_eq(flag, str_c(defaults[i].flag))) {
+            *value = str_c(text);
+            return true;
+        }
+    }
+    return false;
 }
 
-static int show_help(const struct command_line *cl)
+static int show_help(const struct command_line *line)
 {
     struct buf out = { 0 }, about = { 0 };
     buf_c(&about, description);
     buf_c(&about, "\nThese subcommands replace Thanos components. Each has its own --help:\n\n");
 
     roles_write(&about);
-    command_line_help(cl, "tocsin", about.p, &out);
+    command_line_help(line, "tocsin", about.p, &out);
     fwrite(out.p, 1, out.n, stdout);
     buf_deinit(&out);
     buf_deinit(&about);
@@ -100,18 +109,19 @@ static int show_help(const struct command_line *cl)
 
 /* Checks that no server-only flag is given in agent mode, and no agent-only flag in server mode.
  * Otherwise, prints the offending flags and returns false. */
-static bool check_mode_flags(const struct command_line *cl, bool agent)
+static bool check_mode_flags(const struct command_line *line, bool agent)
 {
-    static const char *const server[] = { "storage.tsdb.", "storage.remote.read-", "web.search.",
-                                          "rules.",        "alertmanager.",        "query." };
+    static const char *const server_prefixes[] = { "storage.tsdb.", "storage.remote.read-",
+                                                   "web.search.",   "rules.",
+                                                   "alertmanager.", "query." };
 
     struct buf offending = { 0 };
     for (size_t i = 0; i < tocsin_command.flags_count; i++) {
         struct str name = str_c(tocsin_command.flags[i].name);
         bool agent_only = str_starts(name, STR("storage.agent.")), server_only = false;
-        for (size_t k = 0; k < ARRAY_LEN(server); k++)
-            server_only = server_only || str_starts(name, str_c(server[k]));
-        if ((agent ? server_only : agent_only) && command_line_given(cl, name))
+        for (size_t k = 0; k < ARRAY_LEN(server_prefixes); k++)
+            server_only = server_only || str_starts(name, str_c(server_prefixes[k]));
+        if ((agent ? server_only : agent_only) && command_line_given(line, name))
             buf_printf(&offending, "%s\"--%.*s\"", offending.n ? " " : "", STR_ARG(name));
     }
 
@@ -124,14 +134,14 @@ static bool check_mode_flags(const struct command_line *cl, bool agent)
 }
 
 /* Applies the --storage.agent.* flags to the TSDB options. */
-static void apply_agent_options(struct options *o)
+static void apply_agent_options(struct options *options)
 {
-    o->tsdb.path = o->agent.path;
-    o->tsdb.path_given = true;
-    o->tsdb.no_lockfile = o->agent.no_lockfile;
-    o->tsdb.wal_compression = o->agent.wal_compression;
-    o->tsdb.wal_compression_type = o->agent.wal_compression_type;
-    o->tsdb.wal_segment_bytes = o->agent.wal_segment_bytes;
+    options->tsdb.path = options->agent.path;
+    options->tsdb.path_given = true;
+    options->tsdb.no_lockfile = options->agent.no_lockfile;
+    options->tsdb.wal_compression = options->agent.wal_compression;
+    options->tsdb.wal_compression_type = options->agent.wal_compression_type;
+    options->tsdb.wal_segment_bytes = options->agent.wal_segment_bytes;
 }
 
 int main(int argc, char **argv)
@@ -151,9 +161,9 @@ int main(int argc, char **argv)
         crash_forbid_dumps();
 
     arena_init(&arena, ARENA_NO_LIMIT);
-    struct command_line cl = { .arena = &arena,
-                               .values = &options,
-                               .source = default_from_environment };
+    struct command_line line = { .arena = &arena,
+                                 .values = &options,
+                                 .source = default_from_environment };
     const struct alias *alias = find_alias(argc > 0 ? argv[0] : "");
     int code;
     const bool expanded = command_line_expand(&arena, &argc, &argv, &err);
@@ -161,13 +171,13 @@ int main(int argc, char **argv)
 
     if (role) {
         code = role_main(role, &arena, argc, argv, default_from_environment);
-    } else if (!expanded || !command_line_parse(&cl, &tocsin_command, argc, argv, &err)) {
-        if (cl.rejected_word.n)
-            cl.hint = subcommand_hint(&arena, cl.rejected_word);
-        code = usage_error("tocsin", &cl, &err);
-    } else if (cl.help || cl.help_long || cl.help_man) {
-        code = show_help(&cl);
-    } else if (cl.version) {
+    } else if (!expanded || !command_line_parse(&line, &tocsin_command, argc, argv, &err)) {
+        if (line.rejected_word.n)
+            line.hint = subcommand_hint(&arena, line.rejected_word);
+        code = roles_usage_error("tocsin", &line, &err);
+    } else if (line.help || line.help_long || line.help_man) {
+        code = show_help(&line);
+    } else if (line.version) {
         struct buf out = { 0 };
         if (alias) /* Scripts parse this line and expect the version of the replaced program. */
             buf_printf(&out, "%s, version %s (branch: HEAD, revision: %s)\n", alias->name,
@@ -176,21 +186,22 @@ int main(int argc, char **argv)
         fwrite(out.p, 1, out.n, stdout);
         buf_deinit(&out);
         code = 0;
-    } else if (!check_mode_flags(&cl, options.agent.enabled)) {
-        code = 3;
+    } else if (!check_mode_flags(&line, options.agent.enabled)) {
+        code = EXIT_WRONG_MODE;
     } else {
         options.tsdb.path_given =
-            command_line_given(&cl, STR("storage.tsdb.path")) || (alias && alias->opens_tsdb);
+            command_line_given(&line, STR("storage.tsdb.path")) || (alias && alias->opens_tsdb);
         options.alerting.storage_path_on_command_line =
-            command_line_given(&cl, STR("storage.path"));
-        options.tsdb.path_on_command_line = command_line_given(&cl, STR("storage.tsdb.path"));
+            command_line_given(&line, STR("storage.path"));
+        options.tsdb.path_on_command_line = command_line_given(&line, STR("storage.tsdb.path"));
 
         if (options.agent.enabled)
             apply_agent_options(&options);
-        if (alias && !command_line_given(&cl, STR("config.file")) && !getenv("TOCSIN_CONFIG_FILE"))
+        if (alias && !command_line_given(&line, STR("config.file")) &&
+            !getenv("TOCSIN_CONFIG_FILE"))
             options.config_files = (struct str_list){ &alias->config_file, 1 };
 
-        setup_logging(&cl, options.log_level, options.log_format);
+        roles_setup_logging(&line, options.log_level, options.log_format);
         code = app_run(&options, TOCSIN_COMMIT);
     }
 

@@ -18,7 +18,7 @@ struct shared_options {
     struct role_options o;
 };
 
-const struct role *role_find(struct arena *a, int argc, char **argv)
+const struct role *role_find(struct arena *arena, int argc, char **argv)
 {
     static const struct flag shared[] = { ROLE_FLAGS(struct shared_options, o) };
     struct command subcommands[ARRAY_LEN(roles)];
@@ -33,11 +33,12 @@ const struct role *role_find(struct arena *a, int argc, char **argv)
                                      .commands = subcommands,
                                      .commands_count = ARRAY_LEN(subcommands) };
 
-    struct command_line cl = { .arena = a, .values = ARENA_NEW(a, struct shared_options) };
-    if (command_line_parse(&cl, &program, argc, argv, &ignored) && cl.nothing_named)
+    struct command_line line = { .arena = arena,
+                                 .values = ARENA_NEW(arena, struct shared_options) };
+    if (command_line_parse(&line, &program, argc, argv, &ignored) && line.nothing_named)
         return NULL;
     for (size_t i = 0; i < ARRAY_LEN(roles); i++)
-        if (cl.path[1] == &subcommands[i])
+        if (line.path[1] == &subcommands[i])
             return roles[i];
     return NULL;
 }
@@ -58,15 +59,16 @@ struct str roles_similar(struct str word)
         &(struct command){ .commands = subcommands, .commands_count = ARRAY_LEN(roles) }, word);
 }
 
-int usage_error(const char *program, const struct command_line *cl, const struct err *err)
+int roles_usage_error(const char *program, const struct command_line *line, const struct err *err)
 {
     fprintf(stderr, "%s: error: %s, try --help\n", program, err->text);
-    if (cl->hint.n)
-        fprintf(stderr, "%.*s\n", STR_ARG(cl->hint));
+    if (line->hint.n)
+        fprintf(stderr, "%.*s\n", STR_ARG(line->hint));
     return 1;
 }
 
-void setup_logging(const struct command_line *cl, struct str level_name, struct str format_name)
+void roles_setup_logging(const struct command_line *line, struct str level_name,
+                         struct str format_name)
 {
     enum log_level level;
     enum log_format format = LOG_LOGFMT; /* The journald format is also written as logfmt. */
@@ -78,41 +80,41 @@ void setup_logging(const struct command_line *cl, struct str level_name, struct 
     log_configure(level, format);
     log_queue_enable();
 
-    for (const struct flag *f = cl->path[0]->flags;
-         f < cl->path[0]->flags + cl->path[0]->flags_count; f++)
-        if (f->inactive && command_line_given(cl, str_c(f->name)))
-            log_warn("Ignoring flag that has no effect in tocsin", LOG_CSTR("flag", f->name));
+    for (const struct flag *flag = line->path[0]->flags;
+         flag < line->path[0]->flags + line->path[0]->flags_count; flag++)
+        if (flag->inactive && command_line_given(line, str_c(flag->name)))
+            log_warn("Ignoring flag that has no effect in tocsin", LOG_CSTR("flag", flag->name));
 }
 
-int role_main(const struct role *role, struct arena *a, int argc, char **argv,
+int role_main(const struct role *role, struct arena *arena, int argc, char **argv,
               flag_source *defaults)
 {
     struct err err = { 0 };
     struct buf out = { 0 };
     int code = 0;
-    struct str name = arena_printf(a, "tocsin %s", role->name);
+    struct str name = arena_printf(arena, "tocsin %s", role->name);
     const struct command subcommand = { .name = role->name };
     const struct command program = { .flags = role->flags->flags,
                                      .flags_count = role->flags->flags_count,
                                      .commands = &subcommand,
                                      .commands_count = 1 };
 
-    struct command_line cl = { .arena = a,
-                               .values = arena_alloc(a, role->options_bytes),
-                               .source = defaults };
-    if (!command_line_parse(&cl, &program, argc, argv, &err)) {
-        code = usage_error(name.p, &cl, &err);
-    } else if (cl.help || cl.help_long || cl.help_man) {
-        cl.path[0] = role->flags; /* Print the help as if the role were a separate program. */
-        cl.depth = cl.named_depth = 1;
-        command_line_help(&cl, name.p, role->help, &out);
-    } else if (cl.version) {
+    struct command_line line = { .arena = arena,
+                                 .values = arena_alloc(arena, role->options_bytes),
+                                 .source = defaults };
+    if (!command_line_parse(&line, &program, argc, argv, &err)) {
+        code = roles_usage_error(name.p, &line, &err);
+    } else if (line.help || line.help_long || line.help_man) {
+        line.path[0] = role->flags; /* Print the help as if the role were a separate program. */
+        line.depth = line.named_depth = 1;
+        command_line_help(&line, name.p, role->help, &out);
+    } else if (line.version) {
         app_version_block(&out, STR("tocsin"), TOCSIN_COMMIT);
     } else {
-        const struct role_options *options = cl.values;
+        const struct role_options *options = line.values;
         log_as_go_kit();
-        setup_logging(&cl, options->log_level, options->log_format);
-        code = role->run(&cl);
+        roles_setup_logging(&line, options->log_level, options->log_format);
+        code = role->run(&line);
     }
 
     fwrite(buf_view(&out).p, 1, out.n, stdout);

@@ -8,11 +8,11 @@
 
 /* Returns the role that argv names, or NULL if it names none. Flags that all roles accept may
  * precede the name. Parsing allocates from the arena. */
-const struct role *role_find(struct arena *a, int argc, char **argv);
+const struct role *role_find(struct arena *arena, int argc, char **argv);
 
 /* Parses argv, in which role_find() found the role, and runs the role. `defaults` supplies the values
  * of flags that argv lacks. Returns the exit code. */
-int role_main(const struct role *role, struct arena *a, int argc, char **argv,
+int role_main(const struct role *role, struct arena *arena, int argc, char **argv,
               flag_source *defaults);
 
 /* Appends one line with the name and summary of each role, for --help. */
@@ -20,12 +20,13 @@ void roles_write(struct buf *out);
 
 /* Configures logging for a role or the server, and logs a warning for each flag that was given but
  * has no effect. The level and format must have been validated by the flag parser. */
-void setup_logging(const struct command_line *cl, struct str level_name, struct str format_name);
+void roles_setup_logging(const struct command_line *line, struct str level_name,
+                         struct str format_name);
 
 /* Returns the name of the role that `word` is a misspelling of, or an empty string. */
 struct str roles_similar(struct str word);
 
 /* Prints a command-line error and its hint to stderr, and returns the exit code. */
-int usage_error(const char *program, const struct command_line *cl, const struct err *err);
+int roles_usage_error(const char *program, const struct command_line *line, const struct err *err);
 
 #endif

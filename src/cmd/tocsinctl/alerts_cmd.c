@@ -12,35 +12,35 @@
 #define COMPARED_MAX      500 /* Comparing labels takes quadratic time in the number of alerts. */
 #define SHARED_BYTES_MIN  6   /* A shorter common prefix is not abbreviated. */
 
-static bool read_alert(struct ctl *c, struct str raw, struct shown_alert *alert)
+static bool read_alert(struct ctl *ctl, struct str raw, struct shown_alert *alert)
 {
-    json_t *object = ctl_json_parse(raw, &c->err);
+    json_t *object = ctl_json_parse(raw, &ctl->err);
     if (!object)
         return false;
 
     *alert = (struct shown_alert){
         .raw = raw,
-        .labels = ctl_json_labels(c->arena, object, "labels"),
-        .annotations = ctl_json_labels(c->arena, object, "annotations"),
-        .generator_url = js_copy(c->arena, object, "generatorURL"),
-        .fingerprint = js_copy(c->arena, object, "fingerprint"),
-        .state = js_copy(c->arena, js_at(object, "status"), "state"),
+        .labels = ctl_json_labels(ctl->arena, object, "labels"),
+        .annotations = ctl_json_labels(ctl->arena, object, "annotations"),
+        .generator_url = js_copy(ctl->arena, object, "generatorURL"),
+        .fingerprint = js_copy(ctl->arena, object, "fingerprint"),
+        .state = js_copy(ctl->arena, js_at(object, "status"), "state"),
     };
-    const bool ok = ctl_json_time(object, "startsAt", &alert->starts_at, &c->err) &&
-                    ctl_json_time(object, "endsAt", &alert->ends_at, &c->err);
+    const bool ok = ctl_json_time(object, "startsAt", &alert->starts_at, &ctl->err) &&
+                    ctl_json_time(object, "endsAt", &alert->ends_at, &ctl->err);
     json_decref(object);
     return ok;
 }
 
-bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out, size_t *count)
+bool alerts_read(struct ctl *ctl, struct str body, struct shown_alert **out, size_t *count)
 {
     struct str_list texts;
-    if (!ctl_json_split(c, body, &texts))
+    if (!ctl_json_split(ctl, body, &texts))
         return false;
 
-    struct shown_alert *alerts = arena_alloc_array(c->arena, texts.n, sizeof *alerts);
+    struct shown_alert *alerts = arena_alloc_array(ctl->arena, texts.n, sizeof *alerts);
     for (size_t i = 0; i < texts.n; i++) {
-        if (!read_alert(c, texts.v[i], &alerts[i]))
+        if (!read_alert(ctl, texts.v[i], &alerts[i]))
             return false;
         alerts[i].position = i;
     }
@@ -53,70 +53,72 @@ static int by_start(const void *left, const void *right)
 {
     const struct shown_alert *a = left, *b = right;
     int order = wire_time_cmp(a->starts_at.t, b->starts_at.t);
-    return order ? order : a->position < b->position ? -1 : a->position > b->position;
+    if (order != 0 || a->position == b->position)
+        return order;
+    return a->position < b->position ? -1 : 1;
 }
 
-struct str alerts_map_text(struct arena *a, struct labels ls)
+struct str alerts_labels_text(struct arena *arena, struct labels labels)
 {
-    struct str *parts = arena_alloc_array(a, ls.n, sizeof *parts);
-    for (size_t i = 0; i < ls.n; i++)
+    struct str *parts = arena_alloc_array(arena, labels.n, sizeof *parts);
+    for (size_t i = 0; i < labels.n; i++)
         parts[i] = arena_concat(
-            a, (struct str[]){ ls.v[i].name, STR("=\""), ls.v[i].value, STR("\"") }, 4);
-    str_sort(parts, ls.n);
+            arena, (struct str[]){ labels.v[i].name, STR("=\""), labels.v[i].value, STR("\"") }, 4);
+    str_sort(parts, labels.n);
 
     struct buf out = { 0 };
-    for (size_t i = 0; i < ls.n; i++) {
+    for (size_t i = 0; i < labels.n; i++) {
         buf_c(&out, i ? " " : "");
         buf_str(&out, parts[i]);
     }
-    return arena_str_take(a, &out);
+    return arena_str_take(arena, &out);
 }
 
-struct str alerts_map_value(struct labels ls, struct str name)
+struct str alerts_label_value(struct labels labels, struct str name)
 {
-    for (size_t i = 0; i < ls.n; i++)
-        if (str_eq(ls.v[i].name, name))
-            return ls.v[i].value;
+    for (size_t i = 0; i < labels.n; i++)
+        if (str_eq(labels.v[i].name, name))
+            return labels.v[i].value;
     return STR_EMPTY;
 }
 
-static void print_simple(struct ctl *c, const struct shown_alert *v, size_t n)
+static void print_simple(struct ctl *ctl, const struct shown_alert *alerts, size_t n)
 {
-    struct ctl_table t;
-    ctl_table_init(&t, c->arena, 4);
+    struct ctl_table table;
+    ctl_table_init(&table, ctl->arena, 4);
     static const struct str headings[] = { STR_INIT("Alertname"), STR_INIT("Starts At"),
                                            STR_INIT("Summary"), STR_INIT("State") };
 
     for (size_t i = 0; i < ARRAY_LEN(headings); i++)
-        ctl_table_cell(&t, headings[i]);
+        ctl_table_cell(&table, headings[i]);
 
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
-        ctl_table_date(c, &t, &v[i].starts_at);
-        ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
-        ctl_table_cell(&t, v[i].state);
+        ctl_table_cell(&table, alerts_label_value(alerts[i].labels, STR("alertname")));
+        ctl_table_date(ctl, &table, &alerts[i].starts_at);
+        ctl_table_cell(&table, alerts_label_value(alerts[i].annotations, STR("summary")));
+        ctl_table_cell(&table, alerts[i].state);
     }
 
-    ctl_table_write(&t, &c->out);
+    ctl_table_write(&table, &ctl->out);
 }
 
 /* Returns whether all alerts with this name have the label with the same value. Sets *shared to the
  * length of the common prefix of their values. Returns false with a prefix of 0 if there are more
  * than COMPARED_MAX alerts. */
-static bool is_common(const struct shown_alert *v, size_t n, struct str alertname,
-                      const struct label *l, size_t *shared)
+static bool is_common(const struct shown_alert *alerts, size_t n, struct str alertname,
+                      const struct label *label, size_t *shared)
 {
     bool common = n <= COMPARED_MAX;
-    *shared = common ? l->value.n : 0;
+    *shared = common ? label->value.n : 0;
     for (size_t i = 0; n <= COMPARED_MAX && i < n; i++) {
-        if (!str_eq(alerts_map_value(v[i].labels, STR("alertname")), alertname))
+        if (!str_eq(alerts_label_value(alerts[i].labels, STR("alertname")), alertname))
             continue;
-        struct str other = alerts_map_value(v[i].labels, l->name);
+        struct str other = alerts_label_value(alerts[i].labels, label->name);
         size_t same = 0;
-        while (same < *shared && same < other.n && other.p[same] == l->value.p[same])
+        while (same < *shared && same < other.n && other.p[same] == label->value.p[same])
             same++;
         *shared = same;
-        common = common && str_eq(other, l->value);
+        common = common && str_eq(other, label->value);
     }
     return common;
 }
@@ -139,31 +141,34 @@ enum layout { LAYOUT_WIDE, LAYOUT_NARROW };
 /* Adds a cell with all labels except alertname. The labels that distinguish the alert from others
  * with its name come first, because the cell may be truncated. Returns the number of characters
  * that those labels need. */
-static size_t labels_cell(struct ctl_table *t, const struct shown_alert *v, size_t n,
-                          const struct shown_alert *a, enum layout layout)
+static size_t labels_cell(struct ctl_table *table, const struct shown_alert *alerts, size_t n,
+                          const struct shown_alert *alert, enum layout layout)
 {
     struct buf distinct = { 0 }, rest = { 0 };
-    struct str name = alerts_map_value(a->labels, STR("alertname"));
+    struct str name = alerts_label_value(alert->labels, STR("alertname"));
 
-    for (size_t i = 0, shared; i < a->labels.n; i++) {
-        const struct label *l = &a->labels.v[i];
-        if (str_eq(l->name, STR("alertname")))
+    for (size_t i = 0, shared; i < alert->labels.n; i++) {
+        const struct label *label = &alert->labels.v[i];
+        if (str_eq(label->name, STR("alertname")))
             continue;
-        struct buf *to = is_common(v, n, name, l, &shared) ? &rest : &distinct;
-        buf_printf(to, "%s%.*s=", to->n ? " " : "", STR_ARG(l->name));
-        write_abbreviated(to, l->value, to == &distinct && layout == LAYOUT_NARROW ? shared : 0);
+        struct buf *to = is_common(alerts, n, name, label, &shared) ? &rest : &distinct;
+        buf_printf(to, "%s%.*s=", to->n ? " " : "", STR_ARG(label->name));
+        write_abbreviated(to, label->value,
+                          to == &distinct && layout == LAYOUT_NARROW ? shared : 0);
     }
 
-    size_t runes = utf8_count(buf_view(&distinct)) + (distinct.n && rest.n);
+    size_t runes = utf8_count(buf_view(&distinct));
+    if (distinct.n && rest.n)
+        runes++; /* Leave room for the ellipsis of a truncated cell. */
     buf_printf(&distinct, "%s%.*s", distinct.n && rest.n ? " " : "", STR_ARG(buf_view(&rest)));
-    ctl_table_take(t, &distinct);
+    ctl_table_take(table, &distinct);
     buf_deinit(&rest);
     return runes;
 }
 
 /* Prints the table for a terminal, with one line per alert. If the distinguishing labels do not
  * fit, prints the narrow layout, which omits the summary and abbreviates values. */
-static void print_for_terminal(struct ctl *c, const struct shown_alert *v, size_t n,
+static void print_for_terminal(struct ctl *ctl, const struct shown_alert *alerts, size_t n,
                                enum layout layout)
 {
     static const struct str headings[] = { STR_INIT("Alertname"), STR_INIT("Alert"),
@@ -171,170 +176,174 @@ static void print_for_terminal(struct ctl *c, const struct shown_alert *v, size_
                                            STR_INIT("Labels"),    STR_INIT("Summary") };
     enum { LABELS_COLUMN = 4 };
 
-    struct ctl_table t;
-    size_t *distinct = arena_alloc_array(c->arena, n, sizeof *distinct);
-    ctl_table_init(&t, c->arena, layout == LAYOUT_WIDE ? ARRAY_LEN(headings) : LABELS_COLUMN + 1);
-    for (size_t i = 0; i < t.columns; i++)
-        ctl_table_cell(&t, headings[i]);
+    struct ctl_table table;
+    size_t *distinct = arena_alloc_array(ctl->arena, n, sizeof *distinct);
+    ctl_table_init(&table, ctl->arena,
+                   layout == LAYOUT_WIDE ? ARRAY_LEN(headings) : LABELS_COLUMN + 1);
+    for (size_t i = 0; i < table.columns; i++)
+        ctl_table_cell(&table, headings[i]);
 
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, alerts_map_value(v[i].labels, STR("alertname")));
-        ctl_table_cell(&t, utf8_prefix(v[i].fingerprint, FINGERPRINT_SHOWN));
-        ctl_table_cell(&t, v[i].state);
-        ctl_table_date(c, &t, &v[i].starts_at);
-        distinct[i] = labels_cell(&t, v, n, &v[i], layout);
+        ctl_table_cell(&table, alerts_label_value(alerts[i].labels, STR("alertname")));
+        ctl_table_cell(&table, utf8_prefix(alerts[i].fingerprint, FINGERPRINT_SHOWN));
+        ctl_table_cell(&table, alerts[i].state);
+        ctl_table_date(ctl, &table, &alerts[i].starts_at);
+        distinct[i] = labels_cell(&table, alerts, n, &alerts[i], layout);
         if (layout == LAYOUT_WIDE)
-            ctl_table_cell(&t, alerts_map_value(v[i].annotations, STR("summary")));
+            ctl_table_cell(&table, alerts_label_value(alerts[i].annotations, STR("summary")));
     }
 
     bool fits =
-        ctl_table_fit(&t, layout == LAYOUT_WIDE ? LABELS_COLUMN : 0, ctl_terminal_columns(c));
+        ctl_table_fit(&table, layout == LAYOUT_WIDE ? LABELS_COLUMN : 0, ctl_terminal_columns(ctl));
     for (size_t i = 0; fits && i < n; i++)
-        fits = utf8_count(t.cells[(i + 1) * t.columns + LABELS_COLUMN]) >= distinct[i];
+        fits = utf8_count(table.cells[(i + 1) * table.columns + LABELS_COLUMN]) >= distinct[i];
     if (fits || layout == LAYOUT_NARROW)
-        ctl_table_write(&t, &c->out);
+        ctl_table_write(&table, &ctl->out);
     else
-        print_for_terminal(c, v, n, LAYOUT_NARROW);
+        print_for_terminal(ctl, alerts, n, LAYOUT_NARROW);
 }
 
-static void print_extended(struct ctl *c, const struct shown_alert *v, size_t n)
+static void print_extended(struct ctl *ctl, const struct shown_alert *alerts, size_t n)
 {
-    struct ctl_table t;
-    ctl_table_init(&t, c->arena, 6);
+    struct ctl_table table;
+    ctl_table_init(&table, ctl->arena, 6);
     static const struct str headings[] = { STR_INIT("Labels"),        STR_INIT("Annotations"),
                                            STR_INIT("Starts At"),     STR_INIT("Ends At"),
                                            STR_INIT("Generator URL"), STR_INIT("State") };
 
     for (size_t i = 0; i < ARRAY_LEN(headings); i++)
-        ctl_table_cell(&t, headings[i]);
+        ctl_table_cell(&table, headings[i]);
 
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, alerts_map_text(c->arena, v[i].labels));
-        ctl_table_cell(&t, alerts_map_text(c->arena, v[i].annotations));
-        ctl_table_date(c, &t, &v[i].starts_at);
-        ctl_table_date(c, &t, &v[i].ends_at);
-        ctl_table_cell(&t, v[i].generator_url);
-        ctl_table_cell(&t, v[i].state);
+        ctl_table_cell(&table, alerts_labels_text(ctl->arena, alerts[i].labels));
+        ctl_table_cell(&table, alerts_labels_text(ctl->arena, alerts[i].annotations));
+        ctl_table_date(ctl, &table, &alerts[i].starts_at);
+        ctl_table_date(ctl, &table, &alerts[i].ends_at);
+        ctl_table_cell(&table, alerts[i].generator_url);
+        ctl_table_cell(&table, alerts[i].state);
     }
 
-    ctl_table_write(&t, &c->out);
+    ctl_table_write(&table, &ctl->out);
 }
 
-void alerts_sort(struct shown_alert *v, size_t n)
+void alerts_sort(struct shown_alert *alerts, size_t n)
 {
-    mem_sort(v, n, sizeof *v, by_start);
+    mem_sort(alerts, n, sizeof *alerts, by_start);
 }
 
-void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n)
+void alerts_print_table(struct ctl *ctl, const struct shown_alert *alerts, size_t n)
 {
-    if (str_eq(c->f.output, STR("extended")))
-        print_extended(c, v, n);
-    else if (ctl_terminal_columns(c))
-        print_for_terminal(c, v, n, LAYOUT_WIDE);
+    if (str_eq(ctl->flags.output, STR("extended")))
+        print_extended(ctl, alerts, n);
+    else if (ctl_terminal_columns(ctl))
+        print_for_terminal(ctl, alerts, n, LAYOUT_WIDE);
     else
-        print_simple(c, v, n);
+        print_simple(ctl, alerts, n);
 }
 
-bool alerts_print(struct ctl *c, struct str body)
+bool alerts_print(struct ctl *ctl, struct str body)
 {
-    struct shown_alert *v;
+    struct shown_alert *alerts;
     size_t n;
-    if (!alerts_read(c, body, &v, &n))
+    if (!alerts_read(ctl, body, &alerts, &n))
         return false;
 
-    if (str_eq(c->f.output, STR("json"))) {
-        buf_str(&c->out, str_trim(body));
-        buf_byte(&c->out, '\n');
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        buf_str(&ctl->out, str_trim(body));
+        buf_byte(&ctl->out, '\n');
         return true;
     }
 
-    alerts_sort(v, n);
-    if (ctl_terminal_columns(c))
-        alerts_explain(c, v, n);
-    alerts_print_table(c, v, n);
+    alerts_sort(alerts, n);
+    if (ctl_terminal_columns(ctl))
+        alerts_explain(ctl, alerts, n);
+    alerts_print_table(ctl, alerts, n);
     return true;
 }
 
 /* The filters are sent unparsed, so the server validates them. */
-void alerts_filter_query(struct ctl *c, struct buf *q)
+void alerts_filter_query(struct ctl *ctl, struct buf *query)
 {
-    struct str_list texts = ctl_matcher_texts(c);
+    struct str_list texts = ctl_matcher_texts(ctl);
     for (size_t i = 0; i < texts.n; i++)
-        http_form_add(q, "filter", texts.v[i]);
+        http_form_add(query, "filter", texts.v[i]);
 }
 
-void alerts_matchers_query(const struct matchers *ms, struct buf *q)
+void alerts_matchers_query(const struct matchers *matchers, struct buf *query)
 {
     struct buf text = { 0 };
-    for (size_t i = 0; i < ms->n; i++) {
+    for (size_t i = 0; i < matchers->n; i++) {
         buf_reset(&text);
-        matcher_write(&text, &ms->v[i]);
-        http_form_add(q, "filter", buf_view(&text));
+        matcher_write(&text, &matchers->v[i]);
+        http_form_add(query, "filter", buf_view(&text));
     }
     buf_deinit(&text);
 }
 
-struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a)
+struct matchers alerts_matchers(struct ctl *ctl, const struct shown_alert *alert)
 {
-    struct matchers ms = { .v = arena_alloc_array(c->arena, a->labels.n, sizeof *ms.v),
-                           .n = a->labels.n };
-    for (size_t i = 0; i < ms.n; i++)
-        ms.v[i] = (struct matcher){ .op = MATCH_EQ,
-                                    .name = a->labels.v[i].name,
-                                    .value = a->labels.v[i].value };
-    return ms;
+    struct matchers matchers = { .v = arena_alloc_array(ctl->arena, alert->labels.n,
+                                                        sizeof *matchers.v),
+                                 .n = alert->labels.n };
+    for (size_t i = 0; i < matchers.n; i++)
+        matchers.v[i] = (struct matcher){ .op = MATCH_EQ,
+                                          .name = alert->labels.v[i].name,
+                                          .value = alert->labels.v[i].value };
+    return matchers;
 }
 
-int ctl_alert_query(struct ctl *c)
+int ctl_alert_query(struct ctl *ctl)
 {
-    struct buf q = { 0 };
-    bool none = !c->f.silenced && !c->f.inhibited && !c->f.active && !c->f.unprocessed;
-    buf_printf(&q, "/alerts?active=%s", c->f.active || none ? "true" : "false");
-    alerts_filter_query(c, &q);
-    buf_printf(&q, "&inhibited=%s", c->f.inhibited ? "true" : "false");
-    if (c->f.receiver.n)
-        http_form_add(&q, "receiver", c->f.receiver);
-    buf_printf(&q, "&silenced=%s&unprocessed=%s", c->f.silenced ? "true" : "false",
-               c->f.unprocessed ? "true" : "false");
+    struct buf query = { 0 };
+    bool no_state_flag = !ctl->flags.alert.silenced && !ctl->flags.alert.inhibited &&
+                         !ctl->flags.alert.active && !ctl->flags.alert.unprocessed;
+    buf_printf(&query, "/alerts?active=%s",
+               ctl->flags.alert.active || no_state_flag ? "true" : "false");
+    alerts_filter_query(ctl, &query);
+    buf_printf(&query, "&inhibited=%s", ctl->flags.alert.inhibited ? "true" : "false");
+    if (ctl->flags.receiver.n)
+        http_form_add(&query, "receiver", ctl->flags.receiver);
+    buf_printf(&query, "&silenced=%s&unprocessed=%s", ctl->flags.alert.silenced ? "true" : "false",
+               ctl->flags.alert.unprocessed ? "true" : "false");
 
-    struct str path = arena_str_take(c->arena, &q), body;
-    if (!ctl_replicas_get(c, path, "/alerts", "getAlerts", "fingerprint", &body))
-        return ctl_fail(c);
-    return alerts_print(c, body) ? 0 : ctl_fail(c);
+    struct str path = arena_str_take(ctl->arena, &query), body;
+    if (!ctl_replicas_get(ctl, path, "/alerts", "getAlerts", "fingerprint", &body))
+        return ctl_fail(ctl);
+    return alerts_print(ctl, body) ? 0 : ctl_fail(ctl);
 }
 
-int ctl_alert_add(struct ctl *c)
+int ctl_alert_add(struct ctl *ctl)
 {
     struct labels labels, annotations;
-    if (!ctl_parse_pairs(c, ctl_matcher_texts(c), "labels must be specified as key=value pairs",
+    if (!ctl_parse_pairs(ctl, ctl_matcher_texts(ctl), "labels must be specified as key=value pairs",
                          &labels) ||
-        !ctl_parse_pairs(c, c->f.annotations, "annotations must be specified as key=value pairs",
-                         &annotations))
-        return ctl_fail(c);
+        !ctl_parse_pairs(ctl, ctl->flags.annotations,
+                         "annotations must be specified as key=value pairs", &annotations))
+        return ctl_fail(ctl);
 
     struct go_time start = { .t = WIRE_TIME_ZERO }, end = { .t = WIRE_TIME_ZERO };
-    if ((c->f.start.n && !ctl_parse_time(c->f.start, &start, &c->err)) ||
-        (c->f.end.n && !ctl_parse_time(c->f.end, &end, &c->err)))
-        return ctl_fail(c);
+    if ((ctl->flags.start.n && !ctl_parse_time(ctl->flags.start, &start, &ctl->err)) ||
+        (ctl->flags.end.n && !ctl_parse_time(ctl->flags.end, &end, &ctl->err)))
+        return ctl_fail(ctl);
 
     struct buf body = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &body);
-    jw_array(&w);
-    jw_object(&w);
-    jw_key(&w, STR("annotations"));
-    labels_write_json(&w, annotations);
-    ctl_write_time(&w, STR("endsAt"), &end);
-    ctl_write_time(&w, STR("startsAt"), &start);
-    if (c->f.generator_url.n)
-        jw_kv(&w, STR("generatorURL"), c->f.generator_url);
-    jw_key(&w, STR("labels"));
-    labels_write_json(&w, labels);
-    jw_object_end(&w);
-    jw_array_end(&w);
+    struct json_writer writer;
+    json_writer_init(&writer, &body);
+    jw_array(&writer);
+    jw_object(&writer);
+    jw_key(&writer, STR("annotations"));
+    labels_write_json(&writer, annotations);
+    ctl_write_time(&writer, STR("endsAt"), &end);
+    ctl_write_time(&writer, STR("startsAt"), &start);
+    if (ctl->flags.alert.generator_url.n)
+        jw_kv(&writer, STR("generatorURL"), ctl->flags.alert.generator_url);
+    jw_key(&writer, STR("labels"));
+    labels_write_json(&writer, labels);
+    jw_object_end(&writer);
+    jw_array_end(&writer);
 
-    struct str text = arena_str_take(c->arena, &body), response;
-    return ctl_api_ok(c, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &response)
+    struct str text = arena_str_take(ctl->arena, &body), response;
+    return ctl_api_ok(ctl, "POST", STR("/alerts"), text, "/alerts", "postAlerts", &response)
                ? 0
-               : ctl_fail(c);
+               : ctl_fail(ctl);
 }

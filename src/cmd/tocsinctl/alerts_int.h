@@ -1,4 +1,4 @@
-/* Reads and prints the alerts that the API returns. All results are allocated in c->arena or the
+/* Reads and prints the alerts that the API returns. All results are allocated in ctl->arena or the
  * given arena. */
 #ifndef TOCSIN_CMD_TOCSINCTL_ALERTS_INT_H
 #define TOCSIN_CMD_TOCSINCTL_ALERTS_INT_H
@@ -16,39 +16,39 @@ struct shown_alert {
     size_t position; /* The index in the response. It breaks ties when sorting. */
 };
 
-/* Parses a JSON array of alerts. The alerts may point into body. Sets c->err on failure. */
-MUST_CHECK bool alerts_read(struct ctl *c, struct str body, struct shown_alert **out,
+/* Parses a JSON array of alerts. The alerts may point into body. Sets ctl->err on failure. */
+MUST_CHECK bool alerts_read(struct ctl *ctl, struct str body, struct shown_alert **out,
                             size_t *count);
 
-/* Appends the alerts in body to c->out in the format that --output selects. Fails like
+/* Appends the alerts in body to ctl->out in the format that --output selects. Fails like
  * alerts_read(). */
-MUST_CHECK bool alerts_print(struct ctl *c, struct str body);
+MUST_CHECK bool alerts_print(struct ctl *ctl, struct str body);
 
 /* Sorts alerts by start time, oldest first. */
-void alerts_sort(struct shown_alert *v, size_t n);
+void alerts_sort(struct shown_alert *alerts, size_t n);
 
-/* Requests the notification status of the last active alerts in v, within a limit on their number
+/* Requests the notification status of the last active alerts in alerts, within a limit on their number
  * and on time. If an alert is not being notified, its state is replaced with the reason: "muted"
  * (by a time interval), "no integration" or "failing". Errors are ignored, so nothing changes with
  * an Alertmanager, which lacks the endpoint. */
-void alerts_explain(struct ctl *c, struct shown_alert *v, size_t n);
+void alerts_explain(struct ctl *ctl, struct shown_alert *alerts, size_t n);
 
-/* Appends the alerts to c->out as a simple or extended table. */
-void alerts_print_table(struct ctl *c, const struct shown_alert *v, size_t n);
+/* Appends the alerts to ctl->out as a simple or extended table. */
+void alerts_print_table(struct ctl *ctl, const struct shown_alert *alerts, size_t n);
 
 /* Formats labels as a="b" c="d", sorted as text. Values are not escaped. */
-struct str alerts_map_text(struct arena *a, struct labels ls);
+struct str alerts_labels_text(struct arena *arena, struct labels labels);
 
-/* Returns the value of a label or annotation, or an empty string. ls need not be sorted. */
-struct str alerts_map_value(struct labels ls, struct str name);
+/* Returns the value of a label or annotation, or an empty string. labels need not be sorted. */
+struct str alerts_label_value(struct labels labels, struct str name);
 
 /* Appends a filter parameter for each text that ctl_matcher_texts() returns. */
-void alerts_filter_query(struct ctl *c, struct buf *query);
+void alerts_filter_query(struct ctl *ctl, struct buf *query);
 
 /* Appends a filter parameter for each matcher. */
-void alerts_matchers_query(const struct matchers *ms, struct buf *query);
+void alerts_matchers_query(const struct matchers *matchers, struct buf *query);
 
 /* Returns an equality matcher for each label of the alert. */
-struct matchers alerts_matchers(struct ctl *c, const struct shown_alert *a);
+struct matchers alerts_matchers(struct ctl *ctl, const struct shown_alert *alert);
 
 #endif

@@ -1,6 +1,7 @@
 /* The subcommand `backtest`. It starts a backtest on the server, polls it and prints its report. */
 #include "cmd/tocsinctl/ctl.h"
 
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 
@@ -23,21 +24,21 @@ struct status {
 };
 
 /* Sends a request below /api/v1/backtests and reads the status in its response. */
-static bool request(struct ctl *c, const char *method, struct str server, struct str form,
-                    struct status *s)
+static bool request(struct ctl *ctl, const char *method, struct str server, struct str form,
+                    struct status *status)
 {
     struct ctl_response response;
-    struct str path =
-        arena_printf(c->arena, "/api/v1/backtests%s%.*s", s->id.n ? "/" : "", STR_ARG(s->id));
-    if (!ctl_http(c, method, server, path, form,
+    struct str path = arena_printf(ctl->arena, "/api/v1/backtests%s%.*s", status->id.n ? "/" : "",
+                                   STR_ARG(status->id));
+    if (!ctl_http(ctl, method, server, path, form,
                   form.n ? STR("application/x-www-form-urlencoded") : STR_EMPTY, &response))
         return false;
 
-    json_t *envelope = ctl_json_parse(response.body, &c->err);
+    json_t *envelope = ctl_json_parse(response.body, &ctl->err);
     if (response.status != 200) {
         const struct str error = js_str(envelope, "error");
-        err_set(&c->err, ERR_INVALID, "the server responded with status %d: %.*s", response.status,
-                STR_ARG(error.n ? error : str_trim(response.body)));
+        err_set(&ctl->err, ERR_INVALID, "the server responded with status %d: %.*s",
+                response.status, STR_ARG(error.n ? error : str_trim(response.body)));
         json_decref(envelope);
         return false;
     }
@@ -45,40 +46,41 @@ static bool request(struct ctl *c, const char *method, struct str server, struct
         return false;
 
     const json_t *data = js_at(envelope, "data");
-    const struct str data_text = ctl_json_member_text(c->arena, response.body, "data", STR_EMPTY);
-    *s = (struct status){
-        .id = js_copy(c->arena, data, "id"),
-        .state = js_copy(c->arena, data, "state"),
-        .error = js_copy(c->arena, data, "error"),
+    const struct str data_text = ctl_json_member_text(ctl->arena, response.body, "data", STR_EMPTY);
+    *status = (struct status){
+        .id = js_copy(ctl->arena, data, "id"),
+        .state = js_copy(ctl->arena, data, "state"),
+        .error = js_copy(ctl->arena, data, "error"),
         .progress = json_number_value(js_at(data, "progress")),
-        .report = ctl_json_member_text(c->arena, data_text, "report", STR_EMPTY),
+        .report = ctl_json_member_text(ctl->arena, data_text, "report", STR_EMPTY),
     };
     json_decref(envelope);
     return true;
 }
 
-static bool add_file(struct ctl *c, struct buf *form, const char *name, struct str path)
+static bool add_file(struct ctl *ctl, struct buf *form, const char *name, struct str path)
 {
     struct str text;
     if (path.n == 0)
         return true;
-    if (!ctl_read_file(c, path, &text, &c->err))
+    if (!ctl_read_file(ctl, path, &text, &ctl->err))
         return false;
     http_form_add(form, name, text);
-    return text.n > 0 || err_set(&c->err, ERR_INVALID, "%.*s is empty", STR_ARG(path));
+    return text.n > 0 || err_set(&ctl->err, ERR_INVALID, "%.*s is empty", STR_ARG(path));
 }
 
-static bool build_form(struct ctl *c, struct buf *form)
+static bool build_form(struct ctl *ctl, struct buf *form)
 {
     struct go_time end = { .t = clock_wall() };
-    if (c->f.end.n && !ctl_parse_time(c->f.end, &end, &c->err))
-        return err_wrap(&c->err, "--end");
+    if (ctl->flags.end.n && !ctl_parse_time(ctl->flags.end, &end, &ctl->err))
+        return err_wrap(&ctl->err, "--end");
 
-    const wall_ms end_ms = wire_time_to_ms(end.t), start_ms = end_ms - c->f.within_ns / 1000000;
+    const wall_ms end_ms = wire_time_to_ms(end.t),
+                  start_ms = end_ms - ctl->flags.within_ns / CTL_NS_PER_MS;
     buf_printf(form, "start=%.3f&end=%.3f&all_rules=%s", (double)start_ms / 1000,
-               (double)end_ms / 1000, c->f.all_rules ? "true" : "false");
-    return add_file(c, form, "rules", c->f.import_file) &&
-           add_file(c, form, "config", c->f.config_file);
+               (double)end_ms / 1000, ctl->flags.backtest.all_rules ? "true" : "false");
+    return add_file(ctl, form, "rules", ctl->flags.input_file) &&
+           add_file(ctl, form, "config", ctl->flags.config_file);
 }
 
 /* ---- Printing ---- */
@@ -94,15 +96,14 @@ static int64_t peak_of(const json_t *row)
         const json_t *timeline = js_at(js_at(row, sides[side]), "timeline");
         for (size_t i = 0; i < json_array_size(timeline); i++) {
             const int64_t value = json_integer_value(json_array_get(timeline, i));
-            if (value > peak)
-                peak = value;
+            peak = max_i64(peak, value);
         }
     }
     return peak;
 }
 
 /* Draws one character for each period. The height is relative to `peak`. */
-static struct str draw_timeline(struct ctl *c, const json_t *timeline, int64_t peak)
+static struct str draw_timeline(struct ctl *ctl, const json_t *timeline, int64_t peak)
 {
     static const char *const bars[] = { "▁", "▂", "▃", "▄", "▅", "▆", "▇", "█" };
     const double highest_bar = ARRAY_LEN(bars) - 1;
@@ -111,43 +112,43 @@ static struct str draw_timeline(struct ctl *c, const json_t *timeline, int64_t p
         const int64_t value = json_integer_value(json_array_get(timeline, i));
         buf_c(&text, value <= 0 ? "." : bars[(int)(highest_bar * (double)value / (double)peak)]);
     }
-    return arena_str_take(c->arena, &text);
+    return arena_str_take(ctl->arena, &text);
 }
 
 /* Adds one element of an array of the report to a table. */
-typedef bool add_row_fn(struct ctl *c, struct ctl_table *table, const json_t *row);
+typedef bool add_row_fn(struct ctl *ctl, struct ctl_table *table, const json_t *row);
 
-static bool add_comparison(struct ctl *c, struct ctl_table *table, const json_t *row)
+static bool add_comparison(struct ctl *ctl, struct ctl_table *table, const json_t *row)
 {
     for (size_t i = 0; i < ARRAY_LEN(sides); i++) {
         const json_t *side = js_at(row, sides[i]);
-        const struct str count = js_scalar(c->arena, js_at(side, "count"));
-        ctl_table_cell(table, i == 0 ? ctl_one_line(c->arena, js_str(row, "name")) : STR(""));
+        const struct str count = js_scalar(ctl->arena, js_at(side, "count"));
+        ctl_table_cell(table, i == 0 ? ctl_one_line(ctl->arena, js_str(row, "name")) : STR(""));
         ctl_table_cell(table, str_c(sides[i]));
         ctl_table_cell(table, count.n ? count : STR("-"));
-        ctl_table_cell(table, draw_timeline(c, js_at(side, "timeline"), peak_of(row)));
+        ctl_table_cell(table, draw_timeline(ctl, js_at(side, "timeline"), peak_of(row)));
     }
     return true;
 }
 
-static bool add_notification(struct ctl *c, struct ctl_table *table, const json_t *row)
+static bool add_notification(struct ctl *ctl, struct ctl_table *table, const json_t *row)
 {
     static const char *const keys[] = { "side", "receiver", "integration", "firing", "resolved" };
     struct go_time time;
-    if (!ctl_json_time(row, "time", &time, &c->err))
+    if (!ctl_json_time(row, "time", &time, &ctl->err))
         return false;
 
-    ctl_table_date(c, table, &time);
+    ctl_table_date(ctl, table, &time);
     for (size_t i = 0; i < ARRAY_LEN(keys); i++)
-        ctl_table_cell(table, ctl_one_line(c->arena, js_scalar(c->arena, js_at(row, keys[i]))));
+        ctl_table_cell(table, ctl_one_line(ctl->arena, js_scalar(ctl->arena, js_at(row, keys[i]))));
     struct buf group = { 0 };
-    labels_write(&group, ctl_json_labels(c->arena, row, "groupLabels"));
+    labels_write(&group, ctl_json_labels(ctl->arena, row, "groupLabels"));
     ctl_table_take(table, &group);
     return true;
 }
 
 /* Prints one array of the report as a table, unless it is empty. Commas separate the headings. */
-static bool print_table(struct ctl *c, const json_t *rows, struct str headings, size_t columns,
+static bool print_table(struct ctl *ctl, const json_t *rows, struct str headings, size_t columns,
                         add_row_fn *add_row)
 {
     if (json_array_size(rows) == 0)
@@ -155,80 +156,80 @@ static bool print_table(struct ctl *c, const json_t *rows, struct str headings, 
 
     struct ctl_table table;
     struct str heading;
-    ctl_table_init(&table, c->arena, columns);
+    ctl_table_init(&table, ctl->arena, columns);
     while (str_split(&headings, ',', &heading))
         ctl_table_cell(&table, heading);
     for (size_t i = 0; i < json_array_size(rows); i++)
-        if (!add_row(c, &table, json_array_get(rows, i)))
+        if (!add_row(ctl, &table, json_array_get(rows, i)))
             return false;
 
-    buf_byte(&c->out, '\n');
-    ctl_table_write_plain(&table, 2, 0, columns - 1, &c->out);
+    buf_byte(&ctl->out, '\n');
+    ctl_table_write_plain(&table, 2, 0, columns - 1, &ctl->out);
     return true;
 }
 
-static bool print_tables(struct ctl *c, const json_t *report)
+static bool print_tables(struct ctl *ctl, const json_t *report)
 {
-    const bool lists_notifications = str_eq(c->f.output, STR("extended"));
+    const bool lists_notifications = str_eq(ctl->flags.output, STR("extended"));
     if (lists_notifications && js_bool(report, "truncated"))
-        ctl_warn(c, STR("only the first notifications are listed; the counts include all"));
+        ctl_warn(ctl, STR("only the first notifications are listed; the counts include all"));
 
-    buf_printf(&c->out, "From %.*s to %.*s\n", STR_ARG(js_str(report, "start")),
+    buf_printf(&ctl->out, "From %.*s to %.*s\n", STR_ARG(js_str(report, "start")),
                STR_ARG(js_str(report, "end")));
-    if (!print_table(c, js_at(report, "alerts"), STR("Alert,Configuration,Fired,Timeline"), 4,
+    if (!print_table(ctl, js_at(report, "alerts"), STR("Alert,Configuration,Fired,Timeline"), 4,
                      add_comparison) ||
-        !print_table(c, js_at(report, "receivers"),
+        !print_table(ctl, js_at(report, "receivers"),
                      STR("Receiver,Configuration,Notifications,Timeline"), 4, add_comparison))
         return false;
     return !lists_notifications ||
-           print_table(c, js_at(report, "notifications"),
+           print_table(ctl, js_at(report, "notifications"),
                        STR("Time,Configuration,Receiver,Integration,Firing,Resolved,Group"), 7,
                        add_notification);
 }
 
-static bool print_report(struct ctl *c, struct str text)
+static bool print_report(struct ctl *ctl, struct str text)
 {
-    json_t *report = ctl_json_parse(text, &c->err);
+    json_t *report = ctl_json_parse(text, &ctl->err);
     if (!report)
         return false;
 
     const json_t *warnings = js_at(report, "warnings");
     for (size_t i = 0; i < json_array_size(warnings); i++)
-        ctl_warn(c, js_text(json_array_get(warnings, i)));
+        ctl_warn(ctl, js_text(json_array_get(warnings, i)));
 
     bool ok = true;
-    if (str_eq(c->f.output, STR("json")))
-        buf_printf(&c->out, "%.*s\n", STR_ARG(text));
+    if (str_eq(ctl->flags.output, STR("json")))
+        buf_printf(&ctl->out, "%.*s\n", STR_ARG(text));
     else
-        ok = print_tables(c, report);
+        ok = print_tables(ctl, report);
     json_decref(report);
     return ok;
 }
 
-int ctl_backtest(struct ctl *c)
+int ctl_backtest(struct ctl *ctl)
 {
     struct buf buffer = { 0 };
     struct str server = STR_EMPTY;
-    bool ok = ctl_default_server(c, &server, NULL, "required flag --url not provided") &&
-              build_form(c, &buffer);
-    const struct str form = arena_str_take(c->arena, &buffer);
+    bool ok = ctl_default_server(ctl, &server, NULL, "required flag --url not provided") &&
+              build_form(ctl, &buffer);
+    const struct str form = arena_str_take(ctl->arena, &buffer);
 
     /* The first signal cancels the backtest, and the second one ends the program. */
     const struct sigaction action = { .sa_handler = on_signal, .sa_flags = (int)SA_RESETHAND };
     sigaction(SIGINT, &action, NULL);
     sigaction(SIGTERM, &action, NULL);
 
-    struct status s = { .id = STR("") };
-    ok = ok && request(c, "POST", server, form, &s);
-    while (ok && str_eq(s.state, STR("running"))) {
-        ctl_progress(c, "Backtesting", s.progress);
+    struct status status = { .id = STR("") };
+    ok = ok && request(ctl, "POST", server, form, &status);
+    while (ok && str_eq(status.state, STR("running"))) {
+        ctl_progress(ctl, "Backtesting", status.progress);
         (void)poll(NULL, 0, POLL_MS);
-        ok = request(c, interrupted ? "DELETE" : "GET", server, STR_EMPTY, &s);
+        ok = request(ctl, interrupted ? "DELETE" : "GET", server, STR_EMPTY, &status);
     }
-    ctl_progress_erase(c);
+    ctl_progress_erase(ctl);
 
-    if (ok && !str_eq(s.state, STR("done")))
-        return s.error.n ? ctl_failf(c, "%.*s", STR_ARG(s.error))
-                         : ctl_failf(c, "the backtest was cancelled");
-    return ok && print_report(c, s.report) ? 0 : ctl_fail(c);
+    if (ok && !str_eq(status.state, STR("done")))
+        return status.error.n ? ctl_failf(ctl, "%.*s", STR_ARG(status.error))
+                              : ctl_failf(ctl, "the backtest was cancelled");
+    return ok && print_report(ctl, status.report) ? 0 : ctl_fail(ctl);
 }

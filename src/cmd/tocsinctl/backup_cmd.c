@@ -10,6 +10,7 @@
 #include "cmd/tocsinctl/ctl.h"
 
 #include "backup/unpack.h"
+#include "base/minmax.h"
 #include "io/os/clock_io.h"
 #include "io/os/disk_space.h"
 #include "io/os/fs_posix.h"
@@ -64,17 +65,17 @@ static bool check_interrupted(struct err *err)
 
 /* ---- Reporting ---- */
 
-static struct str size_text(struct ctl *c, uint64_t bytes)
+static struct str size_text(struct ctl *ctl, uint64_t bytes)
 {
     static const char *const units[] = { "KiB", "MiB", "GiB", "TiB" };
     if (bytes < 1024)
-        return arena_printf(c->arena, "%u B", (unsigned)bytes);
+        return arena_printf(ctl->arena, "%u B", (unsigned)bytes);
 
     size_t unit = 0;
     uint64_t tenths = bytes * 10 / 1024;
     for (; tenths >= 10240 && unit + 1 < ARRAY_LEN(units); unit++)
         tenths /= 1024;
-    return arena_printf(c->arena, "%llu.%u %s", (unsigned long long)(tenths / 10),
+    return arena_printf(ctl->arena, "%llu.%u %s", (unsigned long long)(tenths / 10),
                         (unsigned)(tenths % 10), units[unit]);
 }
 
@@ -84,7 +85,7 @@ struct progress {
     mono_ms line_at; /* The earliest time for the next line in a log. */
 };
 
-static struct progress progress_start(const char *what, uint64_t total_bytes)
+static struct progress initial_progress(const char *what, uint64_t total_bytes)
 {
     return (struct progress){ .what = what,
                               .total_bytes = total_bytes,
@@ -93,41 +94,42 @@ static struct progress progress_start(const char *what, uint64_t total_bytes)
 
 /* Redraws the progress line on a terminal. Otherwise it prints a line now and then, because backups
  * often run in a job or through `kubectl exec`. */
-static void progress_add(struct ctl *c, struct progress *p, size_t bytes)
+static void progress_add(struct ctl *ctl, struct progress *progress, size_t bytes)
 {
-    p->done_bytes += bytes;
-    const double part = (double)p->done_bytes / (double)p->total_bytes;
-    ctl_progress(c, p->what, part);
-    if (mono_before(clock_mono(), p->line_at) || c->f.quiet || isatty(STDERR_FILENO))
+    progress->done_bytes += bytes;
+    const double part = (double)progress->done_bytes / (double)progress->total_bytes;
+    ctl_progress(ctl, progress->what, part);
+    if (mono_before(clock_mono(), progress->line_at) || ctl->flags.quiet || isatty(STDERR_FILENO))
         return;
 
-    p->line_at = mono_add(clock_mono(), PROGRESS_LINE_INTERVAL_MS);
-    (void)ctl_write(stderr, arena_printf(c->arena, "%s: %d%% of %.*s\n", p->what, (int)(part * 100),
-                                         STR_ARG(size_text(c, p->total_bytes))));
+    progress->line_at = mono_add(clock_mono(), PROGRESS_LINE_INTERVAL_MS);
+    (void)ctl_write(stderr, arena_printf(ctl->arena, "%s: %d%% of %.*s\n", progress->what,
+                                         (int)(part * 100),
+                                         STR_ARG(size_text(ctl, progress->total_bytes))));
 }
 
 /* Appends the result of a subcommand: the manifest for -o json, and otherwise the headline and a line
  * for each part. `notes` holds a text for the end of each line, and may be NULL. */
-static void write_summary(struct ctl *c, const struct backup_manifest *m, const char *headline,
-                          const struct str *notes, struct buf *out)
+static void write_summary(struct ctl *ctl, const struct backup_manifest *manifest,
+                          const char *headline, const struct str *notes, struct buf *out)
 {
-    if (c->f.quiet)
+    if (ctl->flags.quiet)
         return;
-    if (str_eq(c->f.output, STR("json"))) {
-        backup_manifest_encode(m, out);
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        backup_manifest_encode(manifest, out);
         return;
     }
 
     buf_printf(out, "%s the backup of ", headline);
-    rfc3339_write_ms(out, wire_time_from_ms(m->created_at));
+    rfc3339_write_ms(out, wire_time_from_ms(manifest->created_at));
     buf_c(out, ":\n");
     for (enum backup_part part = 0; part < BACKUP_PARTS; part++) {
         uint64_t bytes;
-        const size_t count = backup_manifest_measure(m, part, &bytes);
+        const size_t count = backup_manifest_measure(manifest, part, &bytes);
         const struct str note = notes ? notes[part] : STR_EMPTY;
         if (count)
             buf_printf(out, "  %.*s: %zu file%s, %.*s%.*s\n", STR_ARG(backup_part_name(part)),
-                       count, count == 1 ? "" : "s", STR_ARG(size_text(c, bytes)), STR_ARG(note));
+                       count, count == 1 ? "" : "s", STR_ARG(size_text(ctl, bytes)), STR_ARG(note));
     }
 }
 
@@ -144,72 +146,74 @@ struct output {
     const char *temporary; /* The file that is written, or NULL for standard output. */
 };
 
-static bool output_open(struct ctl *c, struct output *o)
+/* Opens standard output, or a temporary file next to the destination. */
+static bool output_open(struct ctl *ctl, struct output *output)
 {
-    if (is_standard_stream(c->f.backup_file)) {
-        *o = (struct output){ .fd = STDOUT_FILENO, .path = "standard output" };
+    if (is_standard_stream(ctl->flags.backup.file)) {
+        *output = (struct output){ .fd = STDOUT_FILENO, .path = "standard output" };
         return !isatty(STDOUT_FILENO) ||
-               err_set(&c->err, ERR_INVALID, "cannot write an archive to a terminal");
+               err_set(&ctl->err, ERR_INVALID, "cannot write an archive to a terminal");
     }
 
     /* The final rename would replace a device or a link, such as /dev/stdout. */
     struct stat st;
-    *o = (struct output){ .path = arena_cstr(c->arena, c->f.backup_file) };
-    if (lstat(o->path, &st) == 0 && !S_ISREG(st.st_mode))
-        return err_set(&c->err, ERR_INVALID,
-                       "%s is not a regular file; use - to write to standard output", o->path);
+    *output = (struct output){ .path = arena_cstr(ctl->arena, ctl->flags.backup.file) };
+    if (lstat(output->path, &st) == 0 && !S_ISREG(st.st_mode))
+        return err_set(&ctl->err, ERR_INVALID,
+                       "%s is not a regular file; use - to write to standard output", output->path);
 
     /* mkstemp() makes the file readable only by its owner. */
     struct buf name = { 0 };
-    buf_printf(&name, "%s.tmp-XXXXXX", o->path);
-    o->fd = mkstemp(name.p);
-    bool ok = o->fd >= 0 || err_errno(&c->err, errno, "create %s", o->path);
-    o->temporary = arena_str_take(c->arena, &name).p;
+    buf_printf(&name, "%s.tmp-XXXXXX", output->path);
+    output->fd = mkstemp(name.p);
+    bool ok = output->fd >= 0 || err_errno(&ctl->err, errno, "create %s", output->path);
+    output->temporary = arena_str_take(ctl->arena, &name).p;
     return ok;
 }
 
-static bool output_write(const struct output *o, struct str bytes, struct err *err)
+static bool output_write(const struct output *output, struct str bytes, struct err *err)
 {
     while (bytes.n) {
         if (!check_interrupted(err))
             return false;
-        const ssize_t n = write(o->fd, bytes.p, bytes.n);
+        const ssize_t n = write(output->fd, bytes.p, bytes.n);
         if (n >= 0)
             bytes = str_from(bytes, (size_t)n);
         else if (errno == EAGAIN)
-            (void)poll(&(struct pollfd){ .fd = o->fd, .events = POLLOUT }, 1, INTERRUPT_POLL_MS);
+            (void)poll(&(struct pollfd){ .fd = output->fd, .events = POLLOUT }, 1,
+                       INTERRUPT_POLL_MS);
         else if (errno != EINTR)
-            return err_errno(err, errno, "write %s", o->path);
+            return err_errno(err, errno, "write %s", output->path);
     }
     return true;
 }
 
 /* Replaces the destination durably with the temporary file. */
-static bool output_commit(const struct output *o, struct err *err)
+static bool output_commit(const struct output *output, struct err *err)
 {
-    if (!o->temporary)
+    if (!output->temporary)
         return true;
-    if (fsync(o->fd) != 0)
-        return err_errno(err, errno, "sync %s", o->path);
+    if (fsync(output->fd) != 0)
+        return err_errno(err, errno, "sync %s", output->path);
 
     struct fs *fs = fs_posix();
-    return fs->rename(fs, str_c(o->temporary), str_c(o->path), err) &&
-           fs->sync_dir(fs, fs_dir_of(str_c(o->path)), err);
+    return fs->rename(fs, str_c(output->temporary), str_c(output->path), err) &&
+           fs->sync_dir(fs, fs_dir_of(str_c(output->path)), err);
 }
 
 /* Closes the temporary file, and removes it unless it was renamed. */
-static void output_close(const struct output *o)
+static void output_close(const struct output *output)
 {
-    if (o->temporary) {
-        close(o->fd);
-        unlink(o->temporary);
+    if (output->temporary) {
+        close(output->fd);
+        unlink(output->temporary);
     }
 }
 
 /* ---- backup ---- */
 
 struct backup {
-    struct ctl *c;
+    struct ctl *ctl;
     struct output output;
     struct backup_manifest manifest; /* The merged manifest. */
     struct backup_writer writer;
@@ -221,59 +225,63 @@ struct backup {
 };
 
 /* Appends the contents of consecutive files to the output. */
-static bool write_contents(struct backup *b, struct str bytes, struct err *err)
+static bool write_contents(struct backup *backup, struct str bytes, struct err *err)
 {
     while (bytes.n) {
-        const uint64_t left = b->writer.left_bytes;
-        const struct str chunk = str_sub(bytes, 0, left < READ_BYTES ? (size_t)left : READ_BYTES);
+        const uint64_t left = backup->writer.left_bytes;
+        const struct str chunk = str_sub(bytes, 0, (size_t)min_u64(left, READ_BYTES));
         bytes = str_from(bytes, chunk.n);
-        backup_writer_add(&b->writer, chunk, &b->unwritten);
+        backup_writer_add(&backup->writer, chunk, &backup->unwritten);
 
         /* The last chunk and the checksums wait until the input has been verified. */
-        if (b->writer.left_bytes) {
-            if (!output_write(&b->output, buf_view(&b->unwritten), err))
+        if (backup->writer.left_bytes) {
+            if (!output_write(&backup->output, buf_view(&backup->unwritten), err))
                 return false;
-            buf_reset(&b->unwritten);
+            buf_reset(&backup->unwritten);
         }
-        progress_add(b->c, &b->progress, chunk.n);
+        progress_add(backup->ctl, &backup->progress, chunk.n);
     }
     return true;
 }
 
-static bool merge_manifest(void *arg, const struct backup_manifest *m, struct err *err)
+/* Adds the files of one archive to the merged manifest. After the last one, starts the output. */
+static bool merge_manifest(void *arg, const struct backup_manifest *manifest, struct err *err)
 {
-    struct backup *b = arg;
-    if (!b->manifest.tocsin_version.p) {
-        b->manifest.created_at = m->created_at;
-        b->manifest.tocsin_version = arena_str(b->c->arena, m->tocsin_version);
+    struct backup *backup = arg;
+    if (!backup->manifest.tocsin_version.p) {
+        backup->manifest.created_at = manifest->created_at;
+        backup->manifest.tocsin_version = arena_str(backup->ctl->arena, manifest->tocsin_version);
     }
-    for (const struct backup_file *f = m->files; f && f < m->files + m->files_count; f++)
-        if (!backup_manifest_add(&b->manifest, b->c->arena, f->name, f->size_bytes, err))
+    for (const struct backup_file *f = manifest->files;
+         f && f < manifest->files + manifest->files_count; f++)
+        if (!backup_manifest_add(&backup->manifest, backup->ctl->arena, f->name, f->size_bytes,
+                                 err))
             return false;
 
-    if (!b->is_last_archive)
-        return m->total_bytes <= HELD_BYTES_MAX ||
+    if (!backup->is_last_archive)
+        return manifest->total_bytes <= HELD_BYTES_MAX ||
                err_set(err, ERR_LIMIT, "the alerting data exceeds 1 GiB");
-    if (b->manifest.files_count == 0)
-        return err_set(err, ERR_NOT_FOUND, "the server has no data to back up%s",
-                       b->c->f.backup_tsdb ? "" : " other than its samples, which need --tsdb");
+    if (backup->manifest.files_count == 0)
+        return err_set(
+            err, ERR_NOT_FOUND, "the server has no data to back up%s",
+            backup->ctl->flags.backup.tsdb ? "" : " other than its samples, which need --tsdb");
 
-    b->progress = progress_start("Backing up", b->manifest.total_bytes);
-    backup_writer_init(&b->writer, &b->manifest, &b->unwritten);
-    bool ok = write_contents(b, buf_view(&b->held), err);
-    buf_deinit(&b->held);
+    backup->progress = initial_progress("Backing up", backup->manifest.total_bytes);
+    backup_writer_init(&backup->writer, &backup->manifest, &backup->unwritten);
+    bool ok = write_contents(backup, buf_view(&backup->held), err);
+    buf_deinit(&backup->held);
     return ok;
 }
 
 static bool merge_contents(void *arg, const struct backup_file *file, uint64_t offset,
                            struct str bytes, struct err *err)
 {
-    struct backup *b = arg;
+    struct backup *backup = arg;
     (void)file;
     (void)offset;
-    if (b->is_last_archive)
-        return write_contents(b, bytes, err);
-    buf_str(&b->held, bytes);
+    if (backup->is_last_archive)
+        return write_contents(backup, bytes, err);
+    buf_str(&backup->held, bytes);
     return true;
 }
 
@@ -283,79 +291,83 @@ static bool feed_reader(void *reader, struct str bytes, struct err *err)
 }
 
 /* Requests the archive of one component, verifies it, and adds it to the backup. */
-static bool fetch_archive(struct backup *b, struct str path, int64_t first_byte_ms)
+static bool fetch_archive(struct backup *backup, struct str path, int64_t first_byte_ms)
 {
     struct backup_reader *reader =
-        backup_reader_new(&(struct backup_visitor){ merge_manifest, merge_contents, b });
+        backup_reader_new(&(struct backup_visitor){ merge_manifest, merge_contents, backup });
     const struct ctl_download download = { .path = path,
                                            .first_byte_ms = first_byte_ms,
                                            .cancelled = &interrupted,
                                            .receive = feed_reader,
                                            .arg = reader };
-    bool ok = ctl_download(b->c, &download) && backup_reader_finish(reader, &b->c->err);
+    bool ok =
+        ctl_download(backup->ctl, &download) && backup_reader_finish(reader, &backup->ctl->err);
     backup_reader_free(reader);
     return ok;
 }
 
-static bool fetch_archives(struct backup *b)
+/* Asks the server for its components, and adds the archive of each to the backup. */
+static bool fetch_archives(struct backup *backup)
 {
-    struct ctl *c = b->c;
+    struct ctl *ctl = backup->ctl;
     struct str body;
-    if (!ctl_api_ok(c, "GET", STR("/tocsin/session"), STR_EMPTY, "/tocsin/session", "getSession",
+    if (!ctl_api_ok(ctl, "GET", STR("/tocsin/session"), STR_EMPTY, "/tocsin/session", "getSession",
                     &body))
         return false;
-    json_t *session = ctl_json_parse(body, &c->err);
+    json_t *session = ctl_json_parse(body, &ctl->err);
     if (!session)
         return false;
     const bool has_alerts = js_bool(session, "alerts"), has_metrics = js_bool(session, "metrics");
     json_decref(session);
 
     if (!has_alerts && !has_metrics)
-        return err_set(&c->err, ERR_INVALID, "the server has no component with data to back up");
-    if (c->f.backup_tsdb && !has_metrics)
-        return err_set(&c->err, ERR_INVALID, "--tsdb: the server has no TSDB");
+        return err_set(&ctl->err, ERR_INVALID, "the server has no component with data to back up");
+    if (ctl->flags.backup.tsdb && !has_metrics)
+        return err_set(&ctl->err, ERR_INVALID, "--tsdb: the server has no TSDB");
 
-    b->is_last_archive = !has_metrics;
-    if (has_alerts && !fetch_archive(b, STR("/api/v2/tocsin/backup"), 0))
+    backup->is_last_archive = !has_metrics;
+    if (has_alerts && !fetch_archive(backup, STR("/api/v2/tocsin/backup"), 0))
         return false;
 
-    b->is_last_archive = true;
-    if (!c->f.backup_tsdb)
-        return !has_metrics || fetch_archive(b, STR("/api/v1/admin/backup"), 0);
-    ctl_progress(c, "Waiting for a snapshot of the TSDB", 0);
-    return fetch_archive(b, STR("/api/v1/admin/backup?tsdb=true"), TSDB_SNAPSHOT_TIMEOUT_MS);
+    backup->is_last_archive = true;
+    if (!ctl->flags.backup.tsdb)
+        return !has_metrics || fetch_archive(backup, STR("/api/v1/admin/backup"), 0);
+    ctl_progress(ctl, "Waiting for a snapshot of the TSDB", 0);
+    return fetch_archive(backup, STR("/api/v1/admin/backup?tsdb=true"), TSDB_SNAPSHOT_TIMEOUT_MS);
 }
 
-int ctl_backup(struct ctl *c)
+int ctl_backup(struct ctl *ctl)
 {
-    struct backup b = { .c = c };
-    if (!ctl_connect(c))
-        return ctl_fail(c);
+    struct backup backup = { .ctl = ctl };
+    if (!ctl_connect(ctl))
+        return ctl_fail(ctl);
     catch_signals();
-    if (!output_open(c, &b.output))
-        return ctl_fail(c);
+    if (!output_open(ctl, &backup.output))
+        return ctl_fail(ctl);
 
-    bool ok = fetch_archives(&b) && output_write(&b.output, buf_view(&b.unwritten), &c->err) &&
-              output_commit(&b.output, &c->err);
-    ctl_progress_erase(c);
-    output_close(&b.output);
-    backup_writer_deinit(&b.writer);
-    buf_deinit(&b.unwritten);
-    buf_deinit(&b.held);
+    bool ok = fetch_archives(&backup) &&
+              output_write(&backup.output, buf_view(&backup.unwritten), &ctl->err) &&
+              output_commit(&backup.output, &ctl->err);
+    ctl_progress_erase(ctl);
+    output_close(&backup.output);
+    backup_writer_deinit(&backup.writer);
+    buf_deinit(&backup.unwritten);
+    buf_deinit(&backup.held);
     if (!ok)
-        return ctl_fail(c);
+        return ctl_fail(ctl);
 
-    struct buf aside = { 0 }; /* The summary must not follow an archive on standard output. */
-    write_summary(c, &b.manifest, "Saved", NULL, b.output.temporary ? &c->out : &aside);
-    (void)ctl_write(stderr, buf_view(&aside));
-    buf_deinit(&aside);
+    struct buf for_stderr = { 0 }; /* The summary must not follow an archive on standard output. */
+    write_summary(ctl, &backup.manifest, "Saved", NULL,
+                  backup.output.temporary ? &ctl->out : &for_stderr);
+    (void)ctl_write(stderr, buf_view(&for_stderr));
+    buf_deinit(&for_stderr);
     return 0;
 }
 
 /* ---- restore ---- */
 
 struct restore {
-    struct ctl *c;
+    struct ctl *ctl;
     struct str dirs[BACKUP_PARTS]; /* Empty for a part that is not written. */
     bool skips[BACKUP_PARTS];
     const struct backup_manifest *manifest;
@@ -364,34 +376,36 @@ struct restore {
 };
 
 /* Sets the destination of each part from the flags. */
-static bool choose_destinations(struct ctl *c, struct restore *r)
+static bool choose_destinations(struct ctl *ctl, struct restore *restore)
 {
-    const struct ctl_flags *f = &c->f;
-    r->dirs[BACKUP_PART_ALERTING] = f->storage_path.n ? f->storage_path : f->tsdb_path;
-    r->dirs[BACKUP_PART_RULES] = f->ruler_path;
-    r->dirs[BACKUP_PART_TSDB] = f->tsdb_path.n ? f->tsdb_path : f->storage_path;
+    restore->dirs[BACKUP_PART_ALERTING] =
+        ctl->flags.backup.storage_path.n ? ctl->flags.backup.storage_path : ctl->flags.tsdb.path;
+    restore->dirs[BACKUP_PART_RULES] = ctl->flags.backup.ruler_path;
+    restore->dirs[BACKUP_PART_TSDB] =
+        ctl->flags.tsdb.path.n ? ctl->flags.tsdb.path : ctl->flags.backup.storage_path;
 
-    for (size_t i = 0; i < f->skipped_parts.n; i++) {
+    for (size_t i = 0; i < ctl->flags.backup.skipped_parts.n; i++) {
         enum backup_part part = 0;
-        while (part < BACKUP_PARTS && !str_eq(backup_part_name(part), f->skipped_parts.v[i]))
+        while (part < BACKUP_PARTS &&
+               !str_eq(backup_part_name(part), ctl->flags.backup.skipped_parts.v[i]))
             part++;
         if (part == BACKUP_PARTS)
-            return err_set(&c->err, ERR_INVALID,
+            return err_set(&ctl->err, ERR_INVALID,
                            "--skip: expected alerting, rules or tsdb, got \"%.*s\"",
-                           STR_ARG(f->skipped_parts.v[i]));
-        r->skips[part] = true;
+                           STR_ARG(ctl->flags.backup.skipped_parts.v[i]));
+        restore->skips[part] = true;
     }
 
     for (size_t part = 0; part < BACKUP_PARTS; part++) {
-        r->skips[part] |= f->verify_only;
-        if (r->skips[part])
-            r->dirs[part] = STR_EMPTY;
+        restore->skips[part] |= ctl->flags.backup.verify_only;
+        if (restore->skips[part])
+            restore->dirs[part] = STR_EMPTY;
     }
     return true;
 }
 
 /* Fails if the file system that will hold dir has fewer than needed_bytes available. */
-static bool check_space(struct ctl *c, struct str dir, uint64_t needed_bytes, struct err *err)
+static bool check_space(struct ctl *ctl, struct str dir, uint64_t needed_bytes, struct err *err)
 {
     struct disk_space space;
     struct str existing = dir;
@@ -405,102 +419,106 @@ static bool check_space(struct ctl *c, struct str dir, uint64_t needed_bytes, st
     if (space.total_bytes == 0 || space.available_bytes >= needed_bytes)
         return true;
     return err_set(err, ERR_LIMIT, "directory \"%.*s\" needs %.*s, but only %.*s is available",
-                   STR_ARG(dir), STR_ARG(size_text(c, needed_bytes)),
-                   STR_ARG(size_text(c, space.available_bytes)));
+                   STR_ARG(dir), STR_ARG(size_text(ctl, needed_bytes)),
+                   STR_ARG(size_text(ctl, space.available_bytes)));
 }
 
-static bool begin_restore(void *arg, const struct backup_manifest *m, struct err *err)
+/* Checks that each part has a destination with enough space, before anything is written. */
+static bool begin_restore(void *arg, const struct backup_manifest *manifest, struct err *err)
 {
     static const char *const flags[BACKUP_PARTS] = { [BACKUP_PART_ALERTING] = "--storage.path",
                                                      [BACKUP_PART_RULES] = "--ruler.path",
                                                      [BACKUP_PART_TSDB] = "--storage.tsdb.path" };
-    struct restore *r = arg;
+    struct restore *restore = arg;
     for (enum backup_part part = 0; part < BACKUP_PARTS; part++) {
         const struct str name = backup_part_name(part);
         uint64_t bytes;
-        if (r->skips[part] || backup_manifest_measure(m, part, &bytes) == 0)
+        if (restore->skips[part] || backup_manifest_measure(manifest, part, &bytes) == 0)
             continue;
-        if (r->dirs[part].n == 0)
+        if (restore->dirs[part].n == 0)
             return err_set(err, ERR_INVALID,
                            "the backup has the part \"%.*s\"; set %s, or use --skip=%.*s",
                            STR_ARG(name), flags[part], STR_ARG(name));
-        if (!check_space(r->c, r->dirs[part], bytes, err))
+        if (!check_space(restore->ctl, restore->dirs[part], bytes, err))
             return false;
     }
 
-    r->manifest = m;
-    r->progress = progress_start(r->c->f.verify_only ? "Verifying" : "Restoring", m->total_bytes);
-    return backup_unpacker_begin(r->unpacker, m, err);
+    restore->manifest = manifest;
+    restore->progress = initial_progress(
+        restore->ctl->flags.backup.verify_only ? "Verifying" : "Restoring", manifest->total_bytes);
+    return backup_unpacker_begin(restore->unpacker, manifest, err);
 }
 
 static bool restore_contents(void *arg, const struct backup_file *file, uint64_t offset,
                              struct str bytes, struct err *err)
 {
-    struct restore *r = arg;
-    progress_add(r->c, &r->progress, bytes.n);
-    return backup_unpacker_write(r->unpacker, file, offset, bytes, err);
+    struct restore *restore = arg;
+    progress_add(restore->ctl, &restore->progress, bytes.n);
+    return backup_unpacker_write(restore->unpacker, file, offset, bytes, err);
 }
 
 /* Passes the whole input to the reader. Returns true if it was a valid archive. */
-static bool read_archive(struct ctl *c, int fd, struct backup_reader *reader)
+static bool read_archive(struct ctl *ctl, int fd, struct backup_reader *reader)
 {
-    char *chunk = arena_alloc(c->arena, READ_BYTES);
-    while (check_interrupted(&c->err)) {
+    char *chunk = arena_alloc(ctl->arena, READ_BYTES);
+    while (check_interrupted(&ctl->err)) {
         /* The timeout covers a signal that arrives just before the wait begins. */
         if (poll(&(struct pollfd){ .fd = fd, .events = POLLIN }, 1, INTERRUPT_POLL_MS) <= 0)
             continue;
 
         const ssize_t n = read(fd, chunk, READ_BYTES);
         if (n == 0)
-            return backup_reader_finish(reader, &c->err);
+            return backup_reader_finish(reader, &ctl->err);
         if (n < 0 && errno != EINTR && errno != EAGAIN)
-            return err_errno(&c->err, errno, "read");
-        if (n > 0 && !backup_reader_feed(reader, str_of(chunk, (size_t)n), &c->err))
+            return err_errno(&ctl->err, errno, "read");
+        if (n > 0 && !backup_reader_feed(reader, str_of(chunk, (size_t)n), &ctl->err))
             return false;
     }
     return false;
 }
 
-static void write_restore_summary(struct ctl *c, const struct restore *r)
+static void write_restore_summary(struct ctl *ctl, const struct restore *restore)
 {
     struct str notes[BACKUP_PARTS];
     for (size_t part = 0; part < BACKUP_PARTS; part++)
-        notes[part] = r->skips[part] ? STR(", skipped")
-                                     : arena_printf(c->arena, ", in %.*s", STR_ARG(r->dirs[part]));
-    if (c->f.verify_only)
-        write_summary(c, r->manifest, "Verified", NULL, &c->out);
+        notes[part] = restore->skips[part]
+                          ? STR(", skipped")
+                          : arena_printf(ctl->arena, ", in %.*s", STR_ARG(restore->dirs[part]));
+    if (ctl->flags.backup.verify_only)
+        write_summary(ctl, restore->manifest, "Verified", NULL, &ctl->out);
     else
-        write_summary(c, r->manifest, "Restored", notes, &c->out);
+        write_summary(ctl, restore->manifest, "Restored", notes, &ctl->out);
 }
 
-int ctl_restore(struct ctl *c)
+int ctl_restore(struct ctl *ctl)
 {
-    struct restore r = { .c = c };
-    if (!choose_destinations(c, &r))
-        return ctl_fail(c);
+    struct restore restore = { .ctl = ctl };
+    if (!choose_destinations(ctl, &restore))
+        return ctl_fail(ctl);
 
-    const bool is_stdin = is_standard_stream(c->f.backup_file);
-    const char *path = is_stdin ? "standard input" : arena_cstr(c->arena, c->f.backup_file);
+    const bool is_stdin = is_standard_stream(ctl->flags.backup.file);
+    const char *path = is_stdin ? "standard input" : arena_cstr(ctl->arena, ctl->flags.backup.file);
     const int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        err_errno(&c->err, errno, "open %s", path);
-        return ctl_fail(c);
+        err_errno(&ctl->err, errno, "open %s", path);
+        return ctl_fail(ctl);
     }
 
     catch_signals();
-    r.unpacker = backup_unpacker_new(fs_posix(), r.dirs);
+    restore.unpacker = backup_unpacker_new(fs_posix(), restore.dirs);
     struct backup_reader *reader =
-        backup_reader_new(&(struct backup_visitor){ begin_restore, restore_contents, &r });
-    bool ok = read_archive(c, fd, reader) && backup_unpacker_commit(r.unpacker, &c->err);
-    ctl_progress_erase(c);
+        backup_reader_new(&(struct backup_visitor){ begin_restore, restore_contents, &restore });
+    bool ok = read_archive(ctl, fd, reader) && backup_unpacker_commit(restore.unpacker, &ctl->err);
+    ctl_progress_erase(ctl);
     if (ok)
-        write_restore_summary(c, &r);
+        write_restore_summary(ctl, &restore);
 
-    struct err left = { 0 };
-    if (!backup_unpacker_close(r.unpacker, &left))
-        ctl_warn(c, arena_printf(c->arena, "failed to remove the incomplete files: %s", left.text));
+    struct err cleanup_err = { 0 };
+    if (!backup_unpacker_close(restore.unpacker, &cleanup_err))
+        ctl_warn(ctl, arena_printf(ctl->arena, "failed to remove the incomplete files: %s",
+                                   cleanup_err.text));
     backup_reader_free(reader);
     if (!is_stdin)
         close(fd);
-    return ok ? 0 : ctl_fail_in(c, path);
+    return ok ? 0 : ctl_fail_in(ctl, path);
 }

@@ -9,22 +9,23 @@
 
 #define CONFIG_BYTES_MAX ((size_t)1 << 20)
 
-/* Opens the bucket that the --objstore flags describe. Returns NULL and sets c->err on failure. */
-static struct objstore *open_bucket(struct ctl *c)
+/* Opens the bucket that the --objstore flags describe. Returns NULL and sets ctl->err on failure. */
+static struct objstore *open_bucket(struct ctl *ctl)
 {
     struct buf text = { 0 };
-    struct objstore *o = NULL;
-    buf_str(&text, c->f.bucket_config);
-    bool ok = c->f.bucket_config_file.n == 0 ||
-              fs_read_file(fs_posix(), c->f.bucket_config_file, CONFIG_BYTES_MAX, &text, &c->err);
+    struct objstore *store = NULL;
+    buf_str(&text, ctl->flags.bucket.config);
+    bool ok =
+        ctl->flags.bucket.config_file.n == 0 ||
+        fs_read_file(fs_posix(), ctl->flags.bucket.config_file, CONFIG_BYTES_MAX, &text, &ctl->err);
     if (ok && text.n == 0)
-        ok = err_set(&c->err, ERR_INVALID,
+        ok = err_set(&ctl->err, ERR_INVALID,
                      "either --objstore.config or --objstore.config-file is required");
     if (ok)
-        o = objstore_open(buf_view(&text), env_get, fs_posix(), STR("tocsinctl/" TOCSIN_VERSION),
-                          &c->err);
+        store = objstore_open(buf_view(&text), env_get, fs_posix(),
+                              STR("tocsinctl/" TOCSIN_VERSION), &ctl->err);
     buf_deinit(&text);
-    return o;
+    return store;
 }
 
 /* ---- ls ---- */
@@ -41,159 +42,166 @@ static const char *const mark_names[BLOCK_MARKS] = {
     [MARK_NO_DOWNSAMPLE] = "no-downsample",
 };
 
-static struct str marks_text(struct arena *a, const struct bucket_block *b)
+static struct str marks_text(struct arena *arena, const struct bucket_block *block)
 {
     struct str text = STR_EMPTY;
     for (int i = 0; i < BLOCK_MARKS; i++)
-        if (b->marked[i])
-            text = arena_printf(a, "%.*s%s%s", STR_ARG(text), text.n ? "," : "", mark_names[i]);
+        if (block->marked[i])
+            text = arena_printf(arena, "%.*s%s%s", STR_ARG(text), text.n ? "," : "", mark_names[i]);
     return text;
 }
 
-static struct str time_text(struct arena *a, int64_t ms)
+static struct str time_text(struct arena *arena, int64_t ms)
 {
-    struct buf b = { 0 };
-    rfc3339_write_nano(&b, wire_time_from_ms(ms), 0);
-    return arena_str_take(a, &b);
+    struct buf text = { 0 };
+    rfc3339_write_nano(&text, wire_time_from_ms(ms), 0);
+    return arena_str_take(arena, &text);
+}
+
+static struct str resolution_text(int64_t resolution_ms)
+{
+    if (resolution_ms == RESOLUTION_RAW)
+        return STR("raw");
+    return resolution_ms == RESOLUTION_5M ? STR("5m") : STR("1h");
 }
 
 /* Adds the table row of a block. An incomplete block shows its state in place of its start time. */
-static void add_block_row(struct ctl *c, struct ctl_table *t, const struct bucket_block *b)
+static void add_block_row(struct ctl *ctl, struct ctl_table *table,
+                          const struct bucket_block *block)
 {
-    static const char *const resolutions[] = { "raw", "5m", "1h" };
     struct buf labels = { 0 };
-    bool complete = b->state == BLOCK_COMPLETE;
-    int64_t r = b->thanos.resolution_ms;
-    labels_write(&labels, b->thanos.labels);
+    bool complete = block->state == BLOCK_COMPLETE;
+    labels_write(&labels, block->thanos.labels);
 
-    ctl_table_cell(t, ulid_str(&b->ulid));
-    ctl_table_cell(t, complete ? time_text(c->arena, b->meta.mint) : str_c(state_names[b->state]));
-    ctl_table_cell(t, complete ? time_text(c->arena, b->meta.maxt) : STR_EMPTY);
-    ctl_table_cell(t, complete ? str_c(resolutions[r == RESOLUTION_RAW  ? 0
-                                                   : r == RESOLUTION_5M ? 1
-                                                                        : 2])
-                               : STR_EMPTY);
-    ctl_table_cell(t, arena_printf(c->arena, "%llu", (unsigned long long)b->meta.stats.series));
-    ctl_table_cell(t, arena_printf(c->arena, "%llu", (unsigned long long)b->meta.stats.samples));
-    ctl_table_cell(t, arena_printf(c->arena, "%.1f MiB", (double)b->size_bytes / (1 << 20)));
-    ctl_table_cell(t, complete ? buf_view(&labels) : STR_EMPTY);
-    ctl_table_cell(t, marks_text(c->arena, b));
+    ctl_table_cell(table, ulid_str(&block->ulid));
+    ctl_table_cell(table, complete ? time_text(ctl->arena, block->meta.mint)
+                                   : str_c(state_names[block->state]));
+    ctl_table_cell(table, complete ? time_text(ctl->arena, block->meta.maxt) : STR_EMPTY);
+    ctl_table_cell(table, complete ? resolution_text(block->thanos.resolution_ms) : STR_EMPTY);
+    ctl_table_cell(table,
+                   arena_printf(ctl->arena, "%llu", (unsigned long long)block->meta.stats.series));
+    ctl_table_cell(table,
+                   arena_printf(ctl->arena, "%llu", (unsigned long long)block->meta.stats.samples));
+    ctl_table_cell(table,
+                   arena_printf(ctl->arena, "%.1f MiB", (double)block->size_bytes / (1 << 20)));
+    ctl_table_cell(table, complete ? buf_view(&labels) : STR_EMPTY);
+    ctl_table_cell(table, marks_text(ctl->arena, block));
     buf_deinit(&labels);
 }
 
-static void print_table(struct ctl *c, const struct bucket_blocks *all)
+static void print_table(struct ctl *ctl, const struct bucket_blocks *blocks)
 {
     static const char *const headings[] = { "Block",   "From", "Until",  "Resolution", "Series",
                                             "Samples", "Size", "Labels", "Marks" };
-    struct ctl_table t;
-    ctl_table_init(&t, c->arena, ARRAY_LEN(headings));
+    struct ctl_table table;
+    ctl_table_init(&table, ctl->arena, ARRAY_LEN(headings));
     for (size_t i = 0; i < ARRAY_LEN(headings); i++)
-        ctl_table_cell(&t, str_c(headings[i]));
-    for (size_t i = 0; i < all->n; i++)
-        add_block_row(c, &t, all->v[i]);
-    ctl_table_write(&t, &c->out);
+        ctl_table_cell(&table, str_c(headings[i]));
+    for (size_t i = 0; i < blocks->n; i++)
+        add_block_row(ctl, &table, blocks->v[i]);
+    ctl_table_write(&table, &ctl->out);
 }
 
-static void print_json(struct ctl *c, const struct bucket_blocks *all)
+static void print_json(struct ctl *ctl, const struct bucket_blocks *blocks)
 {
-    struct json_writer w;
-    json_writer_init(&w, &c->out);
-    jw_array(&w);
-    for (size_t i = 0; i < all->n; i++) {
-        const struct bucket_block *b = all->v[i];
+    struct json_writer writer;
+    json_writer_init(&writer, &ctl->out);
+    jw_array(&writer);
+    for (size_t i = 0; i < blocks->n; i++) {
+        const struct bucket_block *block = blocks->v[i];
         const struct {
             struct str name;
             int64_t v;
         } numbers[] = {
-            { STR("minTime"), b->meta.mint },
-            { STR("maxTime"), b->meta.maxt },
-            { STR("resolution"), b->thanos.resolution_ms },
-            { STR("series"), (int64_t)b->meta.stats.series },
-            { STR("samples"), (int64_t)b->meta.stats.samples },
-            { STR("bytes"), (int64_t)b->size_bytes },
+            { STR("minTime"), block->meta.mint },
+            { STR("maxTime"), block->meta.maxt },
+            { STR("resolution"), block->thanos.resolution_ms },
+            { STR("series"), (int64_t)block->meta.stats.series },
+            { STR("samples"), (int64_t)block->meta.stats.samples },
+            { STR("bytes"), (int64_t)block->size_bytes },
         };
 
-        jw_object(&w);
-        jw_kv(&w, STR("ulid"), ulid_str(&b->ulid));
-        jw_kv(&w, STR("state"), str_c(state_names[b->state]));
-        jw_key(&w, STR("labels"));
-        labels_write_json(&w, b->thanos.labels);
+        jw_object(&writer);
+        jw_kv(&writer, STR("ulid"), ulid_str(&block->ulid));
+        jw_kv(&writer, STR("state"), str_c(state_names[block->state]));
+        jw_key(&writer, STR("labels"));
+        labels_write_json(&writer, block->thanos.labels);
         for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
-            jw_kv_i64(&w, numbers[k].name, numbers[k].v);
+            jw_kv_i64(&writer, numbers[k].name, numbers[k].v);
         }
-        jw_key_array(&w, STR("marks"));
+        jw_key_array(&writer, STR("marks"));
         for (int k = 0; k < BLOCK_MARKS; k++)
-            if (b->marked[k])
-                jw_str(&w, str_c(mark_names[k]));
-        jw_array_end(&w);
-        jw_object_end(&w);
+            if (block->marked[k])
+                jw_str(&writer, str_c(mark_names[k]));
+        jw_array_end(&writer);
+        jw_object_end(&writer);
     }
 
-    jw_array_end(&w);
-    buf_byte(&c->out, '\n');
+    jw_array_end(&writer);
+    buf_byte(&ctl->out, '\n');
 }
 
-int ctl_bucket_ls(struct ctl *c)
+int ctl_bucket_ls(struct ctl *ctl)
 {
-    struct bucket_blocks all = { 0 };
-    struct objstore *o = open_bucket(c);
-    if (!o)
-        return ctl_fail(c);
+    struct bucket_blocks blocks = { 0 };
+    struct objstore *store = open_bucket(ctl);
+    if (!store)
+        return ctl_fail(ctl);
 
-    bool ok = bucket_blocks_sync(&all, objstore_bucket(o), NULL, NULL, &c->err);
-    if (ok && str_eq(c->f.output, STR("json")))
-        print_json(c, &all);
+    bool ok = bucket_blocks_sync(&blocks, objstore_bucket(store), NULL, NULL, &ctl->err);
+    if (ok && str_eq(ctl->flags.output, STR("json")))
+        print_json(ctl, &blocks);
     else if (ok)
-        print_table(c, &all);
+        print_table(ctl, &blocks);
 
-    bucket_blocks_deinit(&all);
-    objstore_free(o);
-    return ok ? 0 : ctl_fail(c);
+    bucket_blocks_deinit(&blocks);
+    objstore_free(store);
+    return ok ? 0 : ctl_fail(ctl);
 }
 
 /* ---- mark ---- */
 
 /* Adds or removes the mark of one block and prints the result. */
-static bool mark_one(struct ctl *c, struct bucket *b, struct str name, enum block_mark mark)
+static bool mark_one(struct ctl *ctl, struct bucket *bucket, struct str name, enum block_mark mark)
 {
-    struct ulid u;
+    struct ulid ulid;
     bool added, exists;
-    if (!ulid_parse(name, &u))
-        return err_set(&c->err, ERR_INVALID, "\"%.*s\" is not a valid block ULID", STR_ARG(name));
+    if (!ulid_parse(name, &ulid))
+        return err_set(&ctl->err, ERR_INVALID, "\"%.*s\" is not a valid block ULID", STR_ARG(name));
 
-    struct str meta = arena_printf(c->arena, "%s/meta.json", u.text);
-    if (c->f.bucket_unmark) {
-        if (!bucket_block_unmark(b, &u, mark, &c->err))
+    struct str meta = arena_printf(ctl->arena, "%s/meta.json", ulid.text);
+    if (ctl->flags.bucket.unmark) {
+        if (!bucket_block_unmark(bucket, &ulid, mark, &ctl->err))
             return false;
-        buf_printf(&c->out, "%s: mark removed\n", u.text);
+        buf_printf(&ctl->out, "%s: mark removed\n", ulid.text);
         return true;
     }
 
-    if (!bucket_exists(b, meta, &exists, &c->err))
+    if (!bucket_exists(bucket, meta, &exists, &ctl->err))
         return false;
     if (!exists)
-        return err_set(&c->err, ERR_NOT_FOUND, "block %s not found", u.text);
+        return err_set(&ctl->err, ERR_NOT_FOUND, "block %s not found", ulid.text);
 
-    if (!bucket_block_mark(b, &u, mark, STR("manual"), c->f.bucket_details, clock_wall_ms(), &added,
-                           &c->err))
+    if (!bucket_block_mark(bucket, &ulid, mark, STR("manual"), ctl->flags.bucket.details,
+                           clock_wall_ms(), &added, &ctl->err))
         return false;
-    buf_printf(&c->out, "%s: %s\n", u.text, added ? "marked" : "already marked");
+    buf_printf(&ctl->out, "%s: %s\n", ulid.text, added ? "marked" : "already marked");
     return true;
 }
 
-int ctl_bucket_mark(struct ctl *c)
+int ctl_bucket_mark(struct ctl *ctl)
 {
     int mark = 0;
-    struct objstore *o = open_bucket(c);
-    if (!o)
-        return ctl_fail(c);
+    struct objstore *store = open_bucket(ctl);
+    if (!store)
+        return ctl_fail(ctl);
 
-    while (mark + 1 < BLOCK_MARKS && !str_eq(c->f.bucket_marker, str_c(mark_names[mark])))
+    while (mark + 1 < BLOCK_MARKS && !str_eq(ctl->flags.bucket.marker, str_c(mark_names[mark])))
         mark++;
 
     bool ok = true;
-    for (size_t i = 0; ok && i < c->f.ids.n; i++)
-        ok = mark_one(c, objstore_bucket(o), c->f.ids.v[i], (enum block_mark)mark);
-    objstore_free(o);
-    return ok ? 0 : ctl_fail(c);
+    for (size_t i = 0; ok && i < ctl->flags.ids.n; i++)
+        ok = mark_one(ctl, objstore_bucket(store), ctl->flags.ids.v[i], (enum block_mark)mark);
+    objstore_free(store);
+    return ok ? 0 : ctl_fail(ctl);
 }

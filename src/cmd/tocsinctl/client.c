@@ -6,6 +6,7 @@
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "base/version.h"
 #include "io/auth/auth.h"
@@ -25,6 +26,8 @@
 /* With several servers, one that does not return its status within this time is skipped. */
 #define STATUS_MS 3000
 
+#define TIMEOUT_DEFAULT_MS   30000
+#define OWN_HEADERS_MAX      3 /* Accept, Content-Type and Authorization. */
 #define DOWNLOAD_CHECK_MS    100
 #define ERROR_BODY_BYTES_MAX ((size_t)512)
 
@@ -38,7 +41,7 @@ struct ctl_client {
     struct http_client *http;
     struct http_client_config config;
 
-    /* This arena is separate from c->arena, which some subcommands replace temporarily. */
+    /* This arena is separate from ctl->arena, which some subcommands replace temporarily. */
     struct arena config_arena;
     struct yaml_doc doc;
     struct server *servers; /* From --url. */
@@ -49,286 +52,292 @@ struct ctl_client {
 };
 
 struct pending {
-    struct ctl_request pub; /* The part that the caller sees. */
-    struct ctl *c;
+    struct ctl_request request; /* The part that the caller sees. */
+    struct ctl *ctl;
     struct http_call call;
 };
 
 /* Stores the result of a request and stops the loop, so that the waiting function returns. */
-static void call_done(void *arg, const struct http_result *r)
+static void call_done(void *arg, const struct http_result *result)
 {
-    struct pending *p = arg;
-    struct ctl_request *q = &p->pub;
-    q->ok = r->arrived && r->err.code == ERR_NONE;
-    q->done = true;
-    if (q->ok) {
-        q->response.status = r->status;
-        q->response.body = arena_str(p->c->arena, r->body);
+    struct pending *pending = arg;
+    struct ctl_request *request = &pending->request;
+    request->ok = result->arrived && result->err.code == ERR_NONE;
+    request->done = true;
+    if (request->ok) {
+        request->response.status = result->status;
+        request->response.body = arena_str(pending->ctl->arena, result->body);
     } else {
-        q->err = r->err;
+        request->err = result->err;
     }
-    loop_stop(p->c->client->loop);
+    loop_stop(pending->ctl->client->loop);
 }
 
 /* Loads --http.config.file and checks its TLS settings. */
-static bool load_http_config(struct ctl *c, struct ctl_client *cl)
+static bool load_http_config(struct ctl *ctl, struct ctl_client *client)
 {
     struct str text;
-    struct binding b = { .arena = &cl->config_arena, .file = c->f.http_config_file };
-    struct str path = c->f.http_config_file;
-    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(&cl->doc, text, &c->err) &&
-              bind_document(&b, &http_client_config_bind, cl->doc.root, &cl->config, &c->err);
+    struct binding b = { .arena = &client->config_arena, .file = ctl->flags.http_config_file };
+    struct str path = ctl->flags.http_config_file;
+    bool ok =
+        ctl_read_file(ctl, path, &text, &ctl->err) && yaml_parse(&client->doc, text, &ctl->err) &&
+        bind_document(&b, &http_client_config_bind, client->doc.root, &client->config, &ctl->err);
     if (ok)
-        http_client_config_resolve(&cl->config, fs_dir_of(path), &cl->config_arena);
+        http_client_config_resolve(&client->config, fs_dir_of(path), &client->config_arena);
 
-    if (ok && tls_check_client_config(&cl->config, fs_posix(), &c->err))
+    if (ok && tls_check_client_config(&client->config, fs_posix(), &ctl->err))
         return true;
-    c->no_blank_line = true;
-    return err_wrap(&c->err, "%s",
+    ctl->no_blank_line = true;
+    return err_wrap(&ctl->err, "%s",
                     ok ? "failed to create a new HTTP client" : "failed to load HTTP config file");
 }
 
 /* Parses one --url. The scheme defaults to http and the host to localhost:9093. */
-static bool read_url(struct ctl *c, struct str text, struct server *out)
+static bool read_url(struct ctl *ctl, struct str text, struct server *out)
 {
-    struct http_url u;
+    struct http_url url;
     if (str_starts(text, STR("//")))
-        text = arena_printf(c->arena, "http:%.*s", STR_ARG(text));
+        text = arena_printf(ctl->arena, "http:%.*s", STR_ARG(text));
     else if (str_find(text, STR("://")) == STR_NPOS)
-        text = arena_printf(c->arena, "http://%.*s", STR_ARG(text));
-    if (!http_url_parse(c->arena, text, &u, &c->err))
+        text = arena_printf(ctl->arena, "http://%.*s", STR_ARG(text));
+    if (!http_url_parse(ctl->arena, text, &url, &ctl->err))
         return false;
 
-    if (u.has_user && c->f.http_config_file.n) {
-        c->no_blank_line = true;
-        return err_set(&c->err, ERR_INVALID,
+    if (url.has_user && ctl->flags.http_config_file.n) {
+        ctl->no_blank_line = true;
+        return err_set(&ctl->err, ERR_INVALID,
                        "basic authentication and http.config.file are mutually exclusive");
     }
-    if (u.has_user) {
+    if (url.has_user) {
         struct buf header = { 0 };
-        http_basic_write(&header, u.user, u.password);
-        out->authorization = arena_str_take(c->arena, &header);
-        u.has_user = false;
+        http_basic_write(&header, url.user, url.password);
+        out->authorization = arena_str_take(ctl->arena, &header);
+        url.has_user = false;
     }
 
-    if (u.host.n == 0)
-        u.host = STR("localhost:9093");
-    u.path = http_path_clean(c->arena, arena_printf(c->arena, "/%.*s", STR_ARG(u.path)));
-    u.path.n -= u.path.n == 1;
+    if (url.host.n == 0)
+        url.host = STR("localhost:9093");
+    url.path = http_path_clean(ctl->arena, arena_printf(ctl->arena, "/%.*s", STR_ARG(url.path)));
+    if (str_eq(url.path, STR("/")))
+        url.path.n = 0;
 
     /* Drop the query and fragment, which a URL copied from a browser may have. */
-    u.raw_path = u.raw_query = u.fragment = u.raw_fragment = STR_EMPTY;
-    u.force_query = false;
-    out->base = http_url_text(c->arena, &u);
+    url.raw_path = url.raw_query = url.fragment = url.raw_fragment = STR_EMPTY;
+    url.force_query = false;
+    out->base = http_url_text(ctl->arena, &url);
     return true;
 }
 
 /* Parses all server URLs, rejects duplicates, and selects the first server. */
-static bool read_urls(struct ctl *c, struct ctl_client *cl)
+static bool read_urls(struct ctl *ctl, struct ctl_client *client)
 {
-    cl->servers = arena_alloc_array(c->arena, c->f.urls.n, sizeof *cl->servers);
-    for (size_t i = 0; i < c->f.urls.n; i++) {
-        struct server *s = &cl->servers[i];
-        *s = (struct server){ .base = STR_EMPTY };
-        if (!read_url(c, c->f.urls.v[i], s))
+    client->servers = arena_alloc_array(ctl->arena, ctl->flags.urls.n, sizeof *client->servers);
+    for (size_t i = 0; i < ctl->flags.urls.n; i++) {
+        struct server *server = &client->servers[i];
+        *server = (struct server){ .base = STR_EMPTY };
+        if (!read_url(ctl, ctl->flags.urls.v[i], server))
             return false;
         for (size_t k = 0; k < i; k++)
-            if (str_eq(cl->servers[k].base, s->base))
-                return err_set(&c->err, ERR_INVALID,
+            if (str_eq(client->servers[k].base, server->base))
+                return err_set(&ctl->err, ERR_INVALID,
                                "flag 'alertmanager.url' cannot be repeated for one server: %.*s",
-                               STR_ARG(s->base));
+                               STR_ARG(server->base));
     }
 
-    cl->servers_count = c->f.urls.n;
-    cl->current = cl->servers[0];
+    client->servers_count = ctl->flags.urls.n;
+    client->current = client->servers[0];
     return true;
 }
 
-static struct ctl_client *make_client(struct ctl *c)
+static struct ctl_client *make_client(struct ctl *ctl)
 {
-    struct ctl_client *cl = MEM_NEW(struct ctl_client);
-    cl->loop = loop_new("ctl");
-    cl->http = http_client_new(
-        cl->loop,
+    struct ctl_client *client = MEM_NEW(struct ctl_client);
+    client->loop = loop_new("ctl");
+    client->http = http_client_new(
+        client->loop,
         &(struct http_client_options){
-            .user_agent = arena_printf(c->arena, "%s/" VERSION_OF_ALERTMANAGER, c->name) });
+            .user_agent = arena_printf(ctl->arena, "%s/" VERSION_OF_ALERTMANAGER, ctl->name) });
 
-    arena_init(&cl->config_arena, ARENA_NO_LIMIT);
-    http_client_config_init(&cl->config);
+    arena_init(&client->config_arena, ARENA_NO_LIMIT);
+    http_client_config_init(&client->config);
 
     /* Like Go's default client, use the proxy variables unless a file configures the client. */
-    cl->config.proxy.proxy_from_environment = c->f.http_config_file.n == 0;
+    client->config.proxy.proxy_from_environment = ctl->flags.http_config_file.n == 0;
 
-    c->client = cl;
-    ctl_client_reset_deadline(c);
-    return cl;
+    ctl->client = client;
+    ctl_client_reset_deadline(ctl);
+    return client;
 }
 
 /* Creates a request that times out at the client's deadline, without sending it. */
-static struct pending *prepare_request(struct ctl *c, const char *method, struct str url,
+static struct pending *prepare_request(struct ctl *ctl, const char *method, struct str url,
                                        struct str body, struct str content_type)
 {
-    struct ctl_client *cl = c->client;
-    struct pending *p = ARENA_NEW(c->arena, struct pending);
-    struct http_header *headers = arena_alloc_array(c->arena, 3 + cl->headers.n, sizeof *headers);
+    struct ctl_client *client = ctl->client;
+    struct pending *pending = ARENA_NEW(ctl->arena, struct pending);
+    struct http_header *headers =
+        arena_alloc_array(ctl->arena, OWN_HEADERS_MAX + client->headers.n, sizeof *headers);
 
-    size_t n = 0;
-    headers[n++] = (struct http_header){ STR("Accept"), STR("application/json") };
+    size_t headers_count = 0;
+    headers[headers_count++] = (struct http_header){ STR("Accept"), STR("application/json") };
     if (content_type.n)
-        headers[n++] = (struct http_header){ STR("Content-Type"), content_type };
-    if (cl->current.authorization.n)
-        headers[n++] = (struct http_header){ STR("Authorization"), cl->current.authorization };
-    for (size_t i = 0; i < cl->headers.n; i++)
-        headers[n++] = (struct http_header){ cl->headers.v[i].name, cl->headers.v[i].value };
+        headers[headers_count++] = (struct http_header){ STR("Content-Type"), content_type };
+    if (client->current.authorization.n)
+        headers[headers_count++] =
+            (struct http_header){ STR("Authorization"), client->current.authorization };
+    for (size_t i = 0; i < client->headers.n; i++)
+        headers[headers_count++] =
+            (struct http_header){ client->headers.v[i].name, client->headers.v[i].value };
 
-    int64_t left = cl->deadline.ms - clock_mono().ms;
-    p->c = c;
-    p->call = (struct http_call){ .method = str_c(method),
-                                  .url = url,
-                                  .headers = headers,
-                                  .headers_count = n,
-                                  .body = body,
-                                  .config = &cl->config,
-                                  .timeout_ms = left > 0 ? left : 1,
-                                  .response_bytes_max = API_RESPONSE_BYTES_MAX,
-                                  .done = call_done,
-                                  .arg = p };
-    return p;
+    int64_t left_ms = client->deadline.ms - clock_mono().ms;
+    pending->ctl = ctl;
+    pending->call = (struct http_call){ .method = str_c(method),
+                                        .url = url,
+                                        .headers = headers,
+                                        .headers_count = headers_count,
+                                        .body = body,
+                                        .config = &client->config,
+                                        .timeout_ms = max_i64(left_ms, 1),
+                                        .response_bytes_max = API_RESPONSE_BYTES_MAX,
+                                        .done = call_done,
+                                        .arg = pending };
+    return pending;
 }
 
-static struct ctl_request *start_request(struct ctl *c, const char *method, struct str url,
+static struct ctl_request *start_request(struct ctl *ctl, const char *method, struct str url,
                                          struct str body, struct str content_type)
 {
-    struct pending *p = prepare_request(c, method, url, body, content_type);
-    http_client_send(c->client->http, &p->call);
-    return &p->pub;
+    struct pending *pending = prepare_request(ctl, method, url, body, content_type);
+    http_client_send(ctl->client->http, &pending->call);
+    return &pending->request;
 }
 
-/* Runs the loop until the request is done. Sets c->err if no response was received. */
-static bool await_response(struct ctl *c, const struct ctl_request *q,
+/* Runs the loop until the request is done. Sets ctl->err if no response was received. */
+static bool await_response(struct ctl *ctl, const struct ctl_request *request,
                            struct ctl_response *response)
 {
-    while (!q->done)
-        loop_run(c->client->loop);
-    if (q->ok)
-        *response = q->response;
+    while (!request->done)
+        loop_run(ctl->client->loop);
+    if (request->ok)
+        *response = request->response;
     else
-        c->err = q->err;
-    return q->ok;
+        ctl->err = request->err;
+    return request->ok;
 }
 
 /* Returns the major and minor version, such as "0.34" for "0.34.1". */
-static struct str minor_version(struct str v)
+static struct str minor_version(struct str version)
 {
-    size_t first = str_find_byte(v, '.');
+    size_t first = str_find_byte(version, '.');
     if (first == STR_NPOS)
-        return v;
-    size_t second = str_find_byte(str_from(v, first + 1), '.');
-    return second == STR_NPOS ? v : str_sub(v, 0, first + 1 + second);
+        return version;
+    size_t second = str_find_byte(str_from(version, first + 1), '.');
+    return second == STR_NPOS ? version : str_sub(version, 0, first + 1 + second);
 }
 
-/* Requests the status of the current server. Leaves c->err unchanged. */
-static bool get_status(struct ctl *c, struct ctl_response *response)
+/* Requests the status of the current server. Leaves ctl->err unchanged. */
+static bool get_status(struct ctl *ctl, struct ctl_response *response)
 {
-    struct err saved_err = c->err;
-    bool ok = await_response(c, ctl_api_begin(c, "GET", STR("/status"), STR_EMPTY), response) &&
+    struct err saved_err = ctl->err;
+    bool ok = await_response(ctl, ctl_api_begin(ctl, "GET", STR("/status"), STR_EMPTY), response) &&
               response->status == 200;
-    c->err = saved_err;
+    ctl->err = saved_err;
     return ok;
 }
 
 /* Selects the first server that returns its status. If none does, selects the first server, so that
  * the next request reports its error. */
-static bool choose_server(struct ctl *c, struct ctl_response *response)
+static bool choose_server(struct ctl *ctl, struct ctl_response *response)
 {
-    struct ctl_client *cl = c->client;
-    if (cl->servers_count == 1)
-        return get_status(c, response);
-    for (size_t i = 0; i < cl->servers_count; i++) {
-        ctl_client_limit_deadline(c, STATUS_MS);
-        cl->current = cl->servers[i];
-        bool ok = get_status(c, response);
-        ctl_client_reset_deadline(c);
+    struct ctl_client *client = ctl->client;
+    if (client->servers_count == 1)
+        return get_status(ctl, response);
+    for (size_t i = 0; i < client->servers_count; i++) {
+        ctl_client_limit_deadline(ctl, STATUS_MS);
+        client->current = client->servers[i];
+        bool ok = get_status(ctl, response);
+        ctl_client_reset_deadline(ctl);
         if (ok)
             return true;
     }
-    cl->current = cl->servers[0];
+    client->current = client->servers[0];
     return false;
 }
 
 /* Warns if the server has a different minor version. A tocsin server reports "tocsin-<version>" as
  * its revision and is compared with this build. Any other server is compared with the Alertmanager
  * version that tocsin is compatible with. */
-static void check_version(struct ctl *c, struct ctl_response response)
+static void check_version(struct ctl *ctl, struct ctl_response response)
 {
     json_t *status = ctl_json_parse(response.body, &(struct err){ 0 });
-    struct str version = js_copy(c->arena, js_at(status, "versionInfo"), "version");
-    const struct str revision = js_copy(c->arena, js_at(status, "versionInfo"), "revision");
+    struct str version = js_copy(ctl->arena, js_at(status, "versionInfo"), "version");
+    const struct str revision = js_copy(ctl->arena, js_at(status, "versionInfo"), "revision");
     json_decref(status);
 
     const struct str prefix = STR("tocsin-");
     struct str own = STR(VERSION_OF_ALERTMANAGER);
-    bool tocsin = str_starts(revision, prefix);
-    if (tocsin) {
+    bool is_tocsin = str_starts(revision, prefix);
+    if (is_tocsin) {
         version = str_from(revision, prefix.n);
         own = STR(TOCSIN_VERSION);
     }
     if (version.n && !str_eq(minor_version(version), minor_version(own)))
         fprintf(stderr, "Warning: %s version (%.*s) and %s version (%.*s) are different.\n",
-                c->name, STR_ARG(own), tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
+                ctl->name, STR_ARG(own), is_tocsin ? "tocsin" : "alertmanager", STR_ARG(version));
 }
 
-bool ctl_no_server(struct ctl *c, const char *message)
+bool ctl_no_server(struct ctl *ctl, const char *message)
 {
-    c->no_blank_line = true;
-    c->hint =
+    ctl->no_blank_line = true;
+    ctl->hint =
         STR("Name the server with --url, as in --url=http://localhost:9093, or set TOCSIN_URL.");
-    return err_set(&c->err, ERR_INVALID, "%s", message);
+    return err_set(&ctl->err, ERR_INVALID, "%s", message);
 }
 
-bool ctl_default_server(struct ctl *c, struct str *server, const char *fallback,
+bool ctl_default_server(struct ctl *ctl, struct str *server, const char *fallback,
                         const char *missing)
 {
     if (server->n == 0)
-        *server = c->f.urls.n ? c->f.urls.v[0] : str_c(fallback);
-    c->usage_error = server->n == 0;
-    return server->n || ctl_no_server(c, missing ? missing : "the value of --url is empty");
+        *server = ctl->flags.urls.n ? ctl->flags.urls.v[0] : str_c(fallback);
+    ctl->usage_error = server->n == 0;
+    return server->n || ctl_no_server(ctl, missing ? missing : "the value of --url is empty");
 }
 
-bool ctl_connect(struct ctl *c)
+bool ctl_connect(struct ctl *ctl)
 {
-    if (c->client)
+    if (ctl->client)
         return true;
-    if (c->f.urls.n == 0 || c->f.urls.v[0].n == 0)
-        return ctl_no_server(c, "required flag --alertmanager.url not provided");
+    if (ctl->flags.urls.n == 0 || ctl->flags.urls.v[0].n == 0)
+        return ctl_no_server(ctl, "required flag --alertmanager.url not provided");
 
-    struct ctl_client *cl = make_client(c);
-    if (!read_urls(c, cl) || (c->f.http_config_file.n && !load_http_config(c, cl)))
+    struct ctl_client *client = make_client(ctl);
+    if (!read_urls(ctl, client) ||
+        (ctl->flags.http_config_file.n && !load_http_config(ctl, client)))
         return false;
 
     struct ctl_response status;
-    if ((c->f.version_check || cl->servers_count > 1) && choose_server(c, &status) &&
-        c->f.version_check)
-        check_version(c, status);
+    if ((ctl->flags.version_check || client->servers_count > 1) && choose_server(ctl, &status) &&
+        ctl->flags.version_check)
+        check_version(ctl, status);
     return true;
 }
 
-struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path,
+struct ctl_request *ctl_api_begin(struct ctl *ctl, const char *method, struct str path,
                                   struct str body)
 {
-    struct str url =
-        arena_printf(c->arena, "%.*s/api/v2%.*s", STR_ARG(c->client->current.base), STR_ARG(path));
-    return start_request(c, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
+    struct str url = arena_printf(ctl->arena, "%.*s/api/v2%.*s", STR_ARG(ctl->client->current.base),
+                                  STR_ARG(path));
+    return start_request(ctl, method, url, body, body.n ? STR("application/json") : STR_EMPTY);
 }
 
-void ctl_api_wait(struct ctl *c)
+void ctl_api_wait(struct ctl *ctl)
 {
-    loop_run(c->client->loop);
+    loop_run(ctl->client->loop);
 }
 
 /* The state of ctl_download(). */
 struct transfer {
-    struct ctl *c;
+    struct ctl *ctl;
     const struct ctl_download *download;
     struct buf start; /* The start of the body, for the text of an error response. */
     struct err err;   /* The first error. */
@@ -337,23 +346,24 @@ struct transfer {
 
 static bool transfer_receive(void *arg, struct str bytes)
 {
-    struct transfer *t = arg;
-    buf_str(&t->start, str_sub(bytes, 0, ERROR_BODY_BYTES_MAX - t->start.n));
-    bool ok = t->download->receive(t->download->arg, bytes, &t->err);
-    ctl_client_reset_deadline(t->c); /* The time that the callback took is not a pause. */
+    struct transfer *transfer = arg;
+    buf_str(&transfer->start, str_sub(bytes, 0, ERROR_BODY_BYTES_MAX - transfer->start.n));
+    bool ok = transfer->download->receive(transfer->download->arg, bytes, &transfer->err);
+    ctl_client_reset_deadline(transfer->ctl); /* The time that the callback took is not a pause. */
     return ok;
 }
 
-static void transfer_done(void *arg, const struct http_result *r)
+static void transfer_done(void *arg, const struct http_result *result)
 {
-    struct transfer *t = arg;
-    if (r->status >= 300)
-        err_set(&t->err, ERR_INVALID, "POST %.*s: status %d: %.*s", STR_ARG(t->download->path),
-                r->status, STR_ARG(str_trim(buf_view(&t->start))));
-    else if (t->err.code == ERR_NONE)
-        t->err = r->err;
-    t->done = true;
-    loop_stop(t->c->client->loop);
+    struct transfer *transfer = arg;
+    if (result->status >= 300)
+        err_set(&transfer->err, ERR_INVALID, "POST %.*s: status %d: %.*s",
+                STR_ARG(transfer->download->path), result->status,
+                STR_ARG(str_trim(buf_view(&transfer->start))));
+    else if (transfer->err.code == ERR_NONE)
+        transfer->err = result->err;
+    transfer->done = true;
+    loop_stop(transfer->ctl->client->loop);
 }
 
 static void wake_up(void *loop)
@@ -361,76 +371,75 @@ static void wake_up(void *loop)
     loop_stop(loop);
 }
 
-bool ctl_download(struct ctl *c, const struct ctl_download *download)
+bool ctl_download(struct ctl *ctl, const struct ctl_download *download)
 {
-    struct ctl_client *cl = c->client;
-    struct transfer t = { .c = c, .download = download };
-    struct loop_timer timer = { .fire = wake_up, .arg = cl->loop };
-    const struct str url =
-        arena_printf(c->arena, "%.*s%.*s", STR_ARG(cl->current.base), STR_ARG(download->path));
+    struct ctl_client *client = ctl->client;
+    struct transfer transfer = { .ctl = ctl, .download = download };
+    struct loop_timer timer = { .fire = wake_up, .arg = client->loop };
+    const struct str url = arena_printf(ctl->arena, "%.*s%.*s", STR_ARG(client->current.base),
+                                        STR_ARG(download->path));
 
-    struct http_call *call = &prepare_request(c, "POST", url, STR_EMPTY, STR_EMPTY)->call;
+    struct http_call *call = &prepare_request(ctl, "POST", url, STR_EMPTY, STR_EMPTY)->call;
     call->timeout_ms = 0;
     call->on_body_chunk = transfer_receive;
     call->done = transfer_done;
-    call->arg = &t;
+    call->arg = &transfer;
 
     const mono_ms first_byte_at = mono_add(clock_mono(), download->first_byte_ms);
-    ctl_client_reset_deadline(c);
-    if (mono_before(cl->deadline, first_byte_at))
-        cl->deadline = first_byte_at;
+    ctl_client_reset_deadline(ctl);
+    client->deadline = mono_max(client->deadline, first_byte_at);
 
-    http_client_send(cl->http, call);
-    loop_timer_every(cl->loop, &timer, DOWNLOAD_CHECK_MS);
-    while (!t.done && !*download->cancelled && mono_before(clock_mono(), cl->deadline))
-        loop_run(cl->loop);
-    loop_timer_stop(cl->loop, &timer);
-    buf_deinit(&t.start);
+    http_client_send(client->http, call);
+    loop_timer_every(client->loop, &timer, DOWNLOAD_CHECK_MS);
+    while (!transfer.done && !*download->cancelled && mono_before(clock_mono(), client->deadline))
+        loop_run(client->loop);
+    loop_timer_stop(client->loop, &timer);
+    buf_deinit(&transfer.start);
 
-    if (t.done)
-        return t.err.code == ERR_NONE || err_copy(&c->err, &t.err);
-    http_client_cancel(cl->http, call);
+    if (transfer.done)
+        return transfer.err.code == ERR_NONE || err_copy(&ctl->err, &transfer.err);
+    http_client_cancel(client->http, call);
     if (*download->cancelled)
-        return err_set(&c->err, ERR_CANCELLED, "interrupted by a signal");
-    return err_set(&c->err, ERR_TIMEOUT, "POST %.*s: timed out waiting for data from the server",
+        return err_set(&ctl->err, ERR_CANCELLED, "interrupted by a signal");
+    return err_set(&ctl->err, ERR_TIMEOUT, "POST %.*s: timed out waiting for data from the server",
                    STR_ARG(download->path));
 }
 
-struct str ctl_server_url(struct ctl *c, struct str url)
+struct str ctl_server_url(struct ctl *ctl, struct str url)
 {
     if (!str_contains(url, STR("://")))
-        url = arena_printf(c->arena, "http://%.*s", STR_ARG(url));
+        url = arena_printf(ctl->arena, "http://%.*s", STR_ARG(url));
     while (str_ends(url, STR("/")))
         url.n--;
     return url;
 }
 
 /* Creates a client without a server list, for ctl_http(). */
-static bool connect_without_servers(struct ctl *c)
+static bool connect_without_servers(struct ctl *ctl)
 {
     struct labels headers;
-    if (!ctl_split_pairs(c, c->f.headers, &headers))
+    if (!ctl_split_pairs(ctl, ctl->flags.headers, &headers))
         return false;
     for (size_t i = 0; i < headers.n; i++)
         if (!http_header_name_valid(headers.v[i].name) ||
             !http_header_value_valid(headers.v[i].value))
-            return err_set(&c->err, ERR_INVALID, "'%.*s' is not a valid HTTP header",
-                           STR_ARG(c->f.headers.v[i]));
+            return err_set(&ctl->err, ERR_INVALID, "'%.*s' is not a valid HTTP header",
+                           STR_ARG(ctl->flags.headers.v[i]));
 
-    struct ctl_client *cl = make_client(c);
-    cl->headers = labels_copy(&cl->config_arena, headers);
-    return c->f.http_config_file.n == 0 || load_http_config(c, cl);
+    struct ctl_client *client = make_client(ctl);
+    client->headers = labels_copy(&client->config_arena, headers);
+    return ctl->flags.http_config_file.n == 0 || load_http_config(ctl, client);
 }
 
-bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
+bool ctl_http(struct ctl *ctl, const char *method, struct str server, struct str path,
               struct str body, struct str content_type, struct ctl_response *response)
 {
-    if (!c->client && !connect_without_servers(c))
+    if (!ctl->client && !connect_without_servers(ctl))
         return false;
-    ctl_client_reset_deadline(c); /* Each request gets the full timeout. */
+    ctl_client_reset_deadline(ctl); /* Each request gets the full timeout. */
     struct str url =
-        arena_printf(c->arena, "%.*s%.*s", STR_ARG(ctl_server_url(c, server)), STR_ARG(path));
-    return await_response(c, start_request(c, method, url, body, content_type), response);
+        arena_printf(ctl->arena, "%.*s%.*s", STR_ARG(ctl_server_url(ctl, server)), STR_ARG(path));
+    return await_response(ctl, start_request(ctl, method, url, body, content_type), response);
 }
 
 /* Returns the name that the OpenAPI specification gives to this status of the operation, or NULL if
@@ -446,11 +455,12 @@ static const char *status_name(int status, const char *operation)
         { 500, "InternalServerError", "getAlerts postAlerts getSilences getSilence deleteSilence" },
     };
 
-    for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-        for (struct str rest = str_c(kinds[i].operations), one;
-             kinds[i].status == status && str_split(&rest, ' ', &one);)
-            if (str_eq(one, str_c(operation)))
+    for (size_t i = 0; i < ARRAY_LEN(kinds); i++) {
+        struct str rest = str_c(kinds[i].operations), listed;
+        while (kinds[i].status == status && str_split(&rest, ' ', &listed))
+            if (str_eq(listed, str_c(operation)))
                 return kinds[i].kind;
+    }
     return NULL;
 }
 
@@ -473,60 +483,60 @@ bool ctl_response_check(const struct ctl_response *response, const char *method,
                    operation, kind, bodyless ? "" : " ", bodyless ? 0 : (int)text.n, text.p);
 }
 
-bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
+bool ctl_api_ok(struct ctl *ctl, const char *method, struct str path, struct str body,
                 const char *path_pattern, const char *operation, struct str *out)
 {
     struct ctl_response response;
-    if (!ctl_connect(c) || !await_response(c, ctl_api_begin(c, method, path, body), &response) ||
-        !ctl_response_check(&response, method, path, path_pattern, operation, &c->err))
+    if (!ctl_connect(ctl) ||
+        !await_response(ctl, ctl_api_begin(ctl, method, path, body), &response) ||
+        !ctl_response_check(&response, method, path, path_pattern, operation, &ctl->err))
         return false;
     *out = response.body;
     return true;
 }
 
-json_t *ctl_status(struct ctl *c, struct str *body)
+json_t *ctl_status(struct ctl *ctl, struct str *body)
 {
-    if (!ctl_api_ok(c, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body))
+    if (!ctl_api_ok(ctl, "GET", STR("/status"), STR_EMPTY, "/status", "getStatus", body))
         return NULL;
-    return ctl_json_parse(*body, &c->err);
+    return ctl_json_parse(*body, &ctl->err);
 }
 
-void ctl_client_reset_deadline(struct ctl *c)
+void ctl_client_reset_deadline(struct ctl *ctl)
 {
-    ASSERT(c->client);
-    c->client->deadline =
-        mono_add(clock_mono(), c->f.timeout_ns > 0 ? c->f.timeout_ns / 1000000 : 30000);
+    ASSERT(ctl->client);
+    ctl->client->deadline =
+        mono_add(clock_mono(), ctl->flags.timeout_ns > 0 ? ctl->flags.timeout_ns / CTL_NS_PER_MS
+                                                         : TIMEOUT_DEFAULT_MS);
 }
 
-void ctl_client_limit_deadline(struct ctl *c, int64_t ms)
+void ctl_client_limit_deadline(struct ctl *ctl, int64_t ms)
 {
-    mono_ms soon = mono_add(clock_mono(), ms);
-    if (soon.ms < c->client->deadline.ms)
-        c->client->deadline = soon;
+    ctl->client->deadline = mono_min(ctl->client->deadline, mono_add(clock_mono(), ms));
 }
 
-size_t ctl_servers_count(const struct ctl *c)
+size_t ctl_servers_count(const struct ctl *ctl)
 {
-    return c->client->servers_count;
+    return ctl->client->servers_count;
 }
 
-struct str ctl_use_server(struct ctl *c, size_t i)
+struct str ctl_use_server(struct ctl *ctl, size_t i)
 {
-    ASSERT(i < c->client->servers_count);
-    c->client->current = c->client->servers[i];
-    return c->client->current.base;
+    ASSERT(i < ctl->client->servers_count);
+    ctl->client->current = ctl->client->servers[i];
+    return ctl->client->current.base;
 }
 
-void ctl_client_free(struct ctl *c)
+void ctl_client_free(struct ctl *ctl)
 {
-    struct ctl_client *cl = c->client;
-    if (!cl)
+    struct ctl_client *client = ctl->client;
+    if (!client)
         return;
 
-    http_client_free(cl->http);
-    loop_free(cl->loop);
-    yaml_doc_deinit(&cl->doc);
-    arena_deinit(&cl->config_arena);
-    mem_free(cl);
-    c->client = NULL;
+    http_client_free(client->http);
+    loop_free(client->loop);
+    yaml_doc_deinit(&client->doc);
+    arena_deinit(&client->config_arena);
+    mem_free(client);
+    ctl->client = NULL;
 }

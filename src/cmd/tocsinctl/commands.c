@@ -13,27 +13,28 @@ static const struct flag global_flags[] = {
                "Base URL of the server, for every command that contacts one. Repeat it for each "
                "replica to merge their lists of alerts and silences."),
     HTTP_CONFIG,
-    F(GO_DURATION, timeout_ns, "timeout", 0, "30s",
-      "Give up when the server has not responded within this time."),
-    F(BOOL, version_check, "version-check", 0, "true",
-      "Warn when the server's release differs from that of this client."),
+    CTL_FLAG(GO_DURATION, timeout_ns, "timeout", 0, "30s",
+             "Give up when the server has not responded within this time."),
+    CTL_FLAG(BOOL, version_check, "version-check", 0, "true",
+             "Warn when the server's release differs from that of this client."),
 
     FLAGS_HEADING("Output flags"),
-    F(ENUM, output, "output", 'o', "simple",
-      "Print a short table, a table with all fields, or JSON for scripts.",
-      .choices = "simple,extended,json"),
-    F(STR, date_format, "date.format", 0, CTL_DATE_FORMAT,
-      "Go time layout for timestamps, or \"relative\" for the distance from now. Simple tables on "
-      "a terminal use relative times by default.",
-      .placeholder = "LAYOUT"),
-    F(BOOL, verbose, "verbose", 'v', "false",
-      "Print the warnings and notes that otherwise appear only on a terminal."),
+    CTL_FLAG(ENUM, output, "output", 'o', "simple",
+             "Print a short table, a table with all fields, or JSON for scripts.",
+             .choices = "simple,extended,json"),
+    CTL_FLAG(STR, date_format, "date.format", 0, CTL_DATE_FORMAT,
+             "Go time layout for timestamps, or \"relative\" for the distance from now. Simple "
+             "tables on "
+             "a terminal use relative times by default.",
+             .placeholder = "LAYOUT"),
+    CTL_FLAG(BOOL, verbose, "verbose", 'v', "false",
+             "Print the warnings and notes that otherwise appear only on a terminal."),
 
     FLAGS_HEADING("Feature flags"),
-    F(STRS, enable_features, "enable-feature", 0, NULL,
-      "Optional matcher or PromQL features to turn on, separated by commas, such as "
-      "utf8-strict-mode. Use the same list as the server.",
-      .placeholder = "NAME,..."),
+    CTL_FLAG(STRS, enable_features, "enable-feature", 0, NULL,
+             "Optional matcher or PromQL features to turn on, separated by commas, such as "
+             "utf8-strict-mode. Use the same list as the server.",
+             .placeholder = "NAME,..."),
 };
 
 #define MATCHER_SYNTAX                                                                             \
@@ -46,58 +47,65 @@ static const struct command_arg matcher_args[] = {
 };
 
 #define AUTHOR                                                                                     \
-    F(STR, author, "author", 'a', NULL,                                                            \
-      "Name to record as the creator. The default is your login name.", .placeholder = "NAME")
+    CTL_FLAG(STR, author, "author", 'a', NULL,                                                     \
+             "Name to record as the creator. The default is your login name.",                     \
+             .placeholder = "NAME")
 #define RECEIVER                                                                                   \
-    F(STR, receiver, "receiver", 'r', NULL,                                                        \
-      "Include only alerts that are routed to a receiver whose name matches this regular "         \
-      "expression.",                                                                               \
-      .placeholder = "REGEX")
+    CTL_FLAG(STR, receiver, "receiver", 'r', NULL,                                                 \
+             "Include only alerts that are routed to a receiver whose name matches this regular "  \
+             "expression.",                                                                        \
+             .placeholder = "REGEX")
 #define POLLING                                                                                    \
-    F(GO_DURATION, watch_interval_ns, "interval", 0, "2s", "Time between polls of the server."),   \
-        F(I64, watch_polls, "count", 0, "0",                                                       \
-          "Exit after this many polls. With 0, run until interrupted.")
+    CTL_FLAG(GO_DURATION, watch.interval_ns, "interval", 0, "2s",                                  \
+             "Time between polls of the server."),                                                 \
+        CTL_FLAG(I64, watch.polls, "count", 0, "0",                                                \
+                 "Exit after this many polls. With 0, run until interrupted.")
 
 /* ---- alert ---- */
 
 static const struct flag alert_query_flags[] = {
-    F(BOOL, active, "active", 'a', "false",
-      "Include alerts that are neither silenced nor inhibited."),
-    F(BOOL, silenced, "silenced", 's', "false", "Include alerts that a silence mutes."),
-    F(BOOL, inhibited, "inhibited", 'i', "false", "Include alerts that an inhibition rule mutes."),
-    F(BOOL, unprocessed, "unprocessed", 'u', "false",
-      "Include alerts whose state the server has not determined yet."),
+    CTL_FLAG(BOOL, alert.active, "active", 'a', "false",
+             "Include alerts that are neither silenced nor inhibited."),
+    CTL_FLAG(BOOL, alert.silenced, "silenced", 's', "false",
+             "Include alerts that a silence mutes."),
+    CTL_FLAG(BOOL, alert.inhibited, "inhibited", 'i', "false",
+             "Include alerts that an inhibition rule mutes."),
+    CTL_FLAG(BOOL, alert.unprocessed, "unprocessed", 'u', "false",
+             "Include alerts whose state the server has not determined yet."),
     RECEIVER,
 };
 static const struct flag alert_add_flags[] = {
-    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
-      .placeholder = "NAME=VALUE"),
-    F(STR, start, "start", 0, NULL, "When the alert began, as " TIME_SYNTAX ". The default is now.",
-      .placeholder = "TIME"),
-    F(STR, end, "end", 0, NULL,
-      "When the alert resolves. By default the server's resolve_timeout applies.",
-      .placeholder = "TIME"),
-    F(STR, generator_url, "generator-url", 0, NULL,
-      "Link to the origin of the alert, which notifications show.", .placeholder = "URL"),
+    CTL_FLAG(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
+             .placeholder = "NAME=VALUE"),
+    CTL_FLAG(STR, start, "start", 0, NULL,
+             "When the alert began, as " TIME_SYNTAX ". The default is now.",
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, end, "end", 0, NULL,
+             "When the alert resolves. By default the server's resolve_timeout applies.",
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, alert.generator_url, "generator-url", 0, NULL,
+             "Link to the origin of the alert, which notifications show.", .placeholder = "URL"),
 };
 static const struct command_arg alert_add_args[] = {
     ARG(matchers, "label", true, "Label of the alert, as name=value."),
 };
 static const struct flag alert_watch_flags[] = { RECEIVER, POLLING };
 static const struct flag alert_ack_flags[] = {
-    F(STR, fingerprint, "alert", 0, NULL,
-      "Select one alert by its fingerprint, or by a unique prefix of it.",
-      .placeholder = "FINGERPRINT"),
+    CTL_FLAG(STR, fingerprint, "alert", 0, NULL,
+             "Select one alert by its fingerprint, or by a unique prefix of it.",
+             .placeholder = "FINGERPRINT"),
     AUTHOR,
-    F(STR, comment, "comment", 'c', NULL, "Note to store with the acknowledgement."),
+    CTL_FLAG(STR, comment, "comment", 'c', NULL, "Note to store with the acknowledgement."),
 };
 
 static const struct flag alert_history_flags[] = {
-    F(GO_DURATION, within_ns, "since", 0, "24h", "List the events of this period, which ends now."),
-    F(I64, limit, "limit", 0, "100", "List at most this many events, counted from the newest."),
-    F(STR, receiver, "receiver", 'r', NULL, "List only the events of the receiver with this name.",
-      .placeholder = "NAME"),
-    F(BOOL, failed, "failed", 0, "false", "List only notifications that failed."),
+    CTL_FLAG(GO_DURATION, within_ns, "since", 0, "24h",
+             "List the events of this period, which ends now."),
+    CTL_FLAG(I64, limit, "limit", 0, "100",
+             "List at most this many events, counted from the newest."),
+    CTL_FLAG(STR, receiver, "receiver", 'r', NULL,
+             "List only the events of the receiver with this name.", .placeholder = "NAME"),
+    CTL_FLAG(BOOL, alert.failed, "failed", 0, "false", "List only notifications that failed."),
 };
 
 static const struct command alert_commands[] = {
@@ -178,60 +186,66 @@ static const struct command alert_commands[] = {
 /* ---- silence ---- */
 
 #define SILENCE_END                                                                                \
-    F(STR, end, "end", 0, NULL,                                                                    \
-      "When the silence ends, as " TIME_SYNTAX ". Takes precedence over --duration.",              \
-      .placeholder = "TIME")
-#define IDS_ONLY F(BOOL, quiet, "quiet", 'q', "false", "Print nothing but the ID of each silence.")
+    CTL_FLAG(STR, end, "end", 0, NULL,                                                             \
+             "When the silence ends, as " TIME_SYNTAX ". Takes precedence over --duration.",       \
+             .placeholder = "TIME")
+#define IDS_ONLY                                                                                   \
+    CTL_FLAG(BOOL, quiet, "quiet", 'q', "false", "Print nothing but the ID of each silence.")
 
 static const struct flag silence_add_flags[] = {
-    F(STR, comment, "comment", 'c', NULL,
-      "Reason for the silence. It is required unless a defaults file sets require-comment to "
-      "false."),
-    F(BOOL, require_comment, "require-comment", 0, "true", "Reject a silence without a comment.",
-      .hidden = true),
+    CTL_FLAG(
+        STR, comment, "comment", 'c', NULL,
+        "Reason for the silence. It is required unless a defaults file sets require-comment to "
+        "false."),
+    CTL_FLAG(BOOL, silence.require_comment, "require-comment", 0, "true",
+             "Reject a silence without a comment.", .hidden = true),
     AUTHOR,
-    F(STR, duration, "duration", 'd', "1h",
-      "How long the silence lasts from its start, such as 90m or 2d.", .placeholder = "DURATION"),
-    F(STR, start, "start", 0, NULL, "When the silence begins. The default is now.",
-      .placeholder = "TIME"),
+    CTL_FLAG(STR, silence.duration, "duration", 'd', "1h",
+             "How long the silence lasts from its start, such as 90m or 2d.",
+             .placeholder = "DURATION"),
+    CTL_FLAG(STR, start, "start", 0, NULL, "When the silence begins. The default is now.",
+             .placeholder = "TIME"),
     SILENCE_END,
-    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the silence. Repeatable.",
-      .placeholder = "NAME=VALUE"),
-    F(STR, fingerprint, "alert", 0, NULL,
-      "Match all labels of the alert that has this fingerprint, or this unique prefix of one.",
-      .placeholder = "FINGERPRINT"),
-    F(BOOL, preview, "preview", 0, "false",
-      "List the alerts that the silence would mute, without creating it."),
+    CTL_FLAG(STRS, annotations, "annotation", 0, NULL, "Annotation of the silence. Repeatable.",
+             .placeholder = "NAME=VALUE"),
+    CTL_FLAG(
+        STR, fingerprint, "alert", 0, NULL,
+        "Match all labels of the alert that has this fingerprint, or this unique prefix of one.",
+        .placeholder = "FINGERPRINT"),
+    CTL_FLAG(BOOL, silence.preview, "preview", 0, "false",
+             "List the alerts that the silence would mute, without creating it."),
 };
 static const struct command_arg silence_expire_args[] = {
     ARG(ids, "id", true, "ID of a silence to end."),
 };
 static const struct flag silence_import_flags[] = {
-    F(BOOL, force, "force", 'f', "false",
-      "Ignore the IDs in the input and create every silence as a new one."),
-    F(I64, workers, "worker", 'w', "8", "Number of requests to keep in flight."),
+    CTL_FLAG(BOOL, silence.force, "force", 'f', "false",
+             "Ignore the IDs in the input and create every silence as a new one."),
+    CTL_FLAG(I64, silence.workers, "worker", 'w', "8", "Number of requests to keep in flight."),
 };
 static const struct command_arg silence_import_args[] = {
-    ARG(import_file, "file", false, "JSON array of silences. The default is standard input."),
+    ARG(input_file, "file", false, "JSON array of silences. The default is standard input."),
 };
 static const struct flag silence_query_flags[] = {
-    F(BOOL, expired, "expired", 0, "false", "List only silences that have ended."),
-    F(GO_DURATION, within_ns, "within", 0, NULL,
-      "List only silences that end within this time from now or, with --expired, ended at most "
-      "this long ago."),
-    F(STR, created_by, "created-by", 0, NULL, "List only silences with this author.",
-      .placeholder = "NAME"),
-    F(STR, id, "id", 0, NULL, "List only the silence with this ID.", .placeholder = "ID"),
+    CTL_FLAG(BOOL, silence.expired, "expired", 0, "false", "List only silences that have ended."),
+    CTL_FLAG(
+        GO_DURATION, within_ns, "within", 0, NULL,
+        "List only silences that end within this time from now or, with --expired, ended at most "
+        "this long ago."),
+    CTL_FLAG(STR, silence.created_by, "created-by", 0, NULL, "List only silences with this author.",
+             .placeholder = "NAME"),
+    CTL_FLAG(STR, silence.id, "id", 0, NULL, "List only the silence with this ID.",
+             .placeholder = "ID"),
     IDS_ONLY,
 };
 static const struct command_arg silence_query_args[] = {
     ARG(matchers, "matcher", true, "Label matcher that selects silences."),
 };
 static const struct flag silence_update_flags[] = {
-    F(STR, comment, "comment", 'c', NULL, "New comment."),
-    F(STR, duration, "duration", 'd', NULL, "New length, measured from the start of the silence.",
-      .placeholder = "DURATION"),
-    F(STR, start, "start", 0, NULL, "New start time.", .placeholder = "TIME"),
+    CTL_FLAG(STR, comment, "comment", 'c', NULL, "New comment."),
+    CTL_FLAG(STR, silence.duration, "duration", 'd', NULL,
+             "New length, measured from the start of the silence.", .placeholder = "DURATION"),
+    CTL_FLAG(STR, start, "start", 0, NULL, "New start time.", .placeholder = "TIME"),
     SILENCE_END,
     IDS_ONLY,
 };
@@ -321,14 +335,15 @@ static const struct command cluster_commands[] = {
 /* ---- config, check-config ---- */
 
 static const struct flag routes_flags[] = {
-    F(EXISTING_FILE, config_file, "config.file", 0, NULL,
-      "Read the routes from this file, not from the server."),
+    CTL_FLAG(EXISTING_FILE, config_file, "config.file", 0, NULL,
+             "Read the routes from this file, not from the server."),
 };
 static const struct flag routes_test_flags[] = {
-    F(STR, verify_receivers, "verify.receivers", 0, NULL,
-      "Exit with 1 unless the result is exactly this list of receivers.",
-      .placeholder = "NAME,..."),
-    F(BOOL, tree, "tree", 0, "false", "Also draw the branches of the routing tree that match."),
+    CTL_FLAG(STR, routes.verify_receivers, "verify.receivers", 0, NULL,
+             "Exit with 1 unless the result is exactly this list of receivers.",
+             .placeholder = "NAME,..."),
+    CTL_FLAG(BOOL, routes.tree, "tree", 0, "false",
+             "Also draw the branches of the routing tree that match."),
 };
 static const struct command_arg routes_test_args[] = {
     ARG(matchers, "label", true, "Label of the imaginary alert, as name=value."),
@@ -356,7 +371,7 @@ static const struct command routes_commands[] = {
 };
 
 static const struct command_arg diff_args[] = {
-    ARG(import_file, "new-file", false, "Configuration file that you plan to load.",
+    ARG(input_file, "new-file", false, "Configuration file that you plan to load.",
         .required = true),
 };
 static const struct command config_commands[] = {
@@ -399,18 +414,20 @@ static const struct command_arg check_config_args[] = {
 /* ---- template ---- */
 
 static const struct flag render_flags[] = {
-    F(STRS, template_globs, "template.glob", 0, NULL,
-      "Load the template files that match this pattern, in addition to the built-in templates. "
-      "Repeatable.",
-      .required = true, .placeholder = "PATTERN"),
-    F(STR, template_text, "template.text", 0, NULL,
-      "Template source to execute. It can call the loaded templates.", .required = true,
-      .placeholder = "TEXT"),
-    F(ENUM, template_type, "template.type", 0, "text",
-      "With html, values are escaped as they would be in an HTML email.", .choices = "html,text"),
-    F(EXISTING_FILE, template_data, "template.data", 0, NULL,
-      "JSON file with the notification to render, such as the body of a webhook request. A "
-      "built-in sample is the default."),
+    CTL_FLAG(
+        STRS, template.globs, "template.glob", 0, NULL,
+        "Load the template files that match this pattern, in addition to the built-in templates. "
+        "Repeatable.",
+        .required = true, .placeholder = "PATTERN"),
+    CTL_FLAG(STR, template.text, "template.text", 0, NULL,
+             "Template source to execute. It can call the loaded templates.", .required = true,
+             .placeholder = "TEXT"),
+    CTL_FLAG(ENUM, template.type, "template.type", 0, "text",
+             "With html, values are escaped as they would be in an HTML email.",
+             .choices = "html,text"),
+    CTL_FLAG(EXISTING_FILE, template.data, "template.data", 0, NULL,
+             "JSON file with the notification to render, such as the body of a webhook request. A "
+             "built-in sample is the default."),
 };
 static const struct command template_commands[] = {
     {
@@ -426,10 +443,12 @@ static const struct command template_commands[] = {
 /* ---- receiver ---- */
 
 static const struct flag receiver_test_flags[] = {
-    F(BOOL, send, "send", 0, "false", "Send the notification instead of only printing it."),
-    F(BOOL, resolved, "resolved", 0, "false", "Present the alert as resolved."),
-    F(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
-      .placeholder = "NAME=VALUE"),
+    CTL_FLAG(BOOL, receiver_test.send, "send", 0, "false",
+             "Send the notification instead of only printing it."),
+    CTL_FLAG(BOOL, receiver_test.resolved, "resolved", 0, "false",
+             "Present the alert as resolved."),
+    CTL_FLAG(STRS, annotations, "annotation", 0, NULL, "Annotation of the alert. Repeatable.",
+             .placeholder = "NAME=VALUE"),
 };
 static const struct command_arg receiver_test_args[] = {
     ARG(receiver, "receiver", false, "Name of a receiver in the server's configuration.",
@@ -455,43 +474,44 @@ static const struct command receiver_commands[] = {
 /* ---- backtest ---- */
 
 static const struct flag backtest_flags[] = {
-    F(GO_DURATION, within_ns, "since", 0, "24h", "Length of the period to replay."),
-    F(STR, end, "end", 0, NULL, "End of the period, as " TIME_SYNTAX ". The default is now.",
-      .placeholder = "TIME"),
-    F(EXISTING_FILE, config_file, "config.file", 0, NULL,
-      "Proposed routing configuration. The default is that of the server."),
-    F(BOOL, all_rules, "all-rules", 0, "false",
-      "Also replay the loaded groups that the rule file does not replace."),
+    CTL_FLAG(GO_DURATION, within_ns, "since", 0, "24h", "Length of the period to replay."),
+    CTL_FLAG(STR, end, "end", 0, NULL, "End of the period, as " TIME_SYNTAX ". The default is now.",
+             .placeholder = "TIME"),
+    CTL_FLAG(EXISTING_FILE, config_file, "config.file", 0, NULL,
+             "Proposed routing configuration. The default is that of the server."),
+    CTL_FLAG(BOOL, backtest.all_rules, "all-rules", 0, "false",
+             "Also replay the loaded groups that the rule file does not replace."),
 };
 static const struct command_arg backtest_args[] = {
-    ARG(import_file, "rule-file", false, "Proposed rules. The default is all loaded rules."),
+    ARG(input_file, "rule-file", false, "Proposed rules. The default is all loaded rules."),
 };
 
 /* ---- listen ---- */
 
 static const struct flag listen_flags[] = {
-    F(I64, listen_count, "count", 0, "0",
-      "Exit after this many notifications. With 0, run until interrupted."),
+    CTL_FLAG(I64, listen.count, "count", 0, "0",
+             "Exit after this many notifications. With 0, run until interrupted."),
 };
 static const struct command_arg listen_args[] = {
-    ARG(listen_address, "address", false, "Address to listen on. The default is 127.0.0.1:5001."),
+    ARG(listen.address, "address", false, "Address to listen on. The default is 127.0.0.1:5001."),
 };
 
 /* ---- bucket ---- */
 
 #define BUCKET_FLAGS                                                                               \
-    F(EXISTING_FILE, bucket_config_file, "objstore.config-file", 0, NULL,                          \
-      "YAML file, in the format of Thanos, that describes the bucket and its credentials."),       \
-        F(STR, bucket_config, "objstore.config", 0, NULL,                                          \
-          "Inline form of --objstore.config-file.", .placeholder = "YAML")
+    CTL_FLAG(                                                                                      \
+        EXISTING_FILE, bucket.config_file, "objstore.config-file", 0, NULL,                        \
+        "YAML file, in the format of Thanos, that describes the bucket and its credentials."),     \
+        CTL_FLAG(STR, bucket.config, "objstore.config", 0, NULL,                                   \
+                 "Inline form of --objstore.config-file.", .placeholder = "YAML")
 
 static const struct flag bucket_ls_flags[] = { BUCKET_FLAGS };
 static const struct flag bucket_mark_flags[] = {
     BUCKET_FLAGS,
-    F(ENUM, bucket_marker, "marker", 0, "no-compact", "Kind of mark.",
-      .choices = "deletion,no-compact,no-downsample"),
-    F(STR, bucket_details, "details", 0, NULL, "Reason to store in the mark."),
-    F(BOOL, bucket_unmark, "remove", 0, "false", "Remove the mark instead of adding it."),
+    CTL_FLAG(ENUM, bucket.marker, "marker", 0, "no-compact", "Kind of mark.",
+             .choices = "deletion,no-compact,no-downsample"),
+    CTL_FLAG(STR, bucket.details, "details", 0, NULL, "Reason to store in the mark."),
+    CTL_FLAG(BOOL, bucket.unmark, "remove", 0, "false", "Remove the mark instead of adding it."),
 };
 static const struct command_arg bucket_mark_args[] = {
     ARG(ids, "blocks", true, "ULIDs of the blocks.", .required = true),
@@ -523,11 +543,12 @@ static const struct command bucket_commands[] = {
 /* ---- token ---- */
 
 static const struct flag token_create_flags[] = {
-    F(STRS, roles, "role", 0, NULL, "Role of the token: read, send, silence or admin. Repeatable.",
-      .required = true, .placeholder = "ROLE"),
+    CTL_FLAG(STRS, token.roles, "role", 0, NULL,
+             "Role of the token: read, send, silence or admin. Repeatable.", .required = true,
+             .placeholder = "ROLE"),
 };
 static const struct command_arg token_create_args[] = {
-    ARG(token_name, "name", false, "Name of the client in silences and audit records.",
+    ARG(token.name, "name", false, "Name of the client in silences and audit records.",
         .required = true),
 };
 static const struct command token_commands[] = {
@@ -546,34 +567,36 @@ static const struct command token_commands[] = {
 
 /* ---- backup and restore ---- */
 
-#define NO_PROGRESS F(BOOL, quiet, "quiet", 'q', "false", "Print neither progress nor a summary.")
+#define NO_PROGRESS                                                                                \
+    CTL_FLAG(BOOL, quiet, "quiet", 'q', "false", "Print neither progress nor a summary.")
 
 static const struct flag backup_flags[] = {
-    F(BOOL, backup_tsdb, "tsdb", 0, "false",
-      "Include the samples. The server must run with --web.enable-admin-api."),
+    CTL_FLAG(BOOL, backup.tsdb, "tsdb", 0, "false",
+             "Include the samples. The server must run with --web.enable-admin-api."),
     NO_PROGRESS,
 };
 static const struct command_arg backup_args[] = {
-    ARG(backup_file, "file", false, "Archive to write, or - for standard output.",
+    ARG(backup.file, "file", false, "Archive to write, or - for standard output.",
         .required = true),
 };
 static const struct flag restore_flags[] = {
-    F(STR, storage_path, "storage.path", 0, NULL,
-      "Directory for silences, the notification log and the history. The default is "
-      "--storage.tsdb.path.",
-      .placeholder = "DIR"),
-    F(STR, tsdb_path, "storage.tsdb.path", 0, NULL,
-      "Directory for the samples. The default is --storage.path.", .placeholder = "DIR"),
-    F(STR, ruler_path, "ruler.path", 0, NULL, "Directory for the rule groups of the ruler API.",
-      .placeholder = "DIR"),
-    F(STRS, skipped_parts, "skip", 0, NULL,
-      "Part of the backup to leave out: alerting, rules or tsdb. Repeatable.",
-      .placeholder = "PART"),
-    F(BOOL, verify_only, "verify-only", 0, "false", "Check the archive and write nothing."),
+    CTL_FLAG(STR, backup.storage_path, "storage.path", 0, NULL,
+             "Directory for silences, the notification log and the history. The default is "
+             "--storage.tsdb.path.",
+             .placeholder = "DIR"),
+    CTL_FLAG(STR, tsdb.path, "storage.tsdb.path", 0, NULL,
+             "Directory for the samples. The default is --storage.path.", .placeholder = "DIR"),
+    CTL_FLAG(STR, backup.ruler_path, "ruler.path", 0, NULL,
+             "Directory for the rule groups of the ruler API.", .placeholder = "DIR"),
+    CTL_FLAG(STRS, backup.skipped_parts, "skip", 0, NULL,
+             "Part of the backup to leave out: alerting, rules or tsdb. Repeatable.",
+             .placeholder = "PART"),
+    CTL_FLAG(BOOL, backup.verify_only, "verify-only", 0, "false",
+             "Check the archive and write nothing."),
     NO_PROGRESS,
 };
 static const struct command_arg restore_args[] = {
-    ARG(backup_file, "file", false, "Archive to read, or - for standard input.", .required = true),
+    ARG(backup.file, "file", false, "Archive to read, or - for standard input.", .required = true),
 };
 
 /* ---- top level ---- */

@@ -4,11 +4,11 @@
 
 #include "cmd/tocsinctl/ctl.h"
 
-#define F(kind_, field, name_, letter_, fallback_, help_, ...)                                     \
+#define CTL_FLAG(kind_, field, name_, letter_, fallback_, help_, ...)                              \
     { .name = (name_),                                                                             \
       .letter = (letter_),                                                                         \
       .kind = FLAG_##kind_,                                                                        \
-      .offset = offsetof(struct ctl, f.field),                                                     \
+      .offset = offsetof(struct ctl, flags.field),                                                 \
       .fallback = (fallback_),                                                                     \
       .help = (help_),                                                                             \
       __VA_ARGS__ }
@@ -16,7 +16,7 @@
     { .name = (name_),                                                                             \
       .help = (help_),                                                                             \
       .repeated = (repeated_),                                                                     \
-      .offset = offsetof(struct ctl, f.field),                                                     \
+      .offset = offsetof(struct ctl, flags.field),                                                 \
       __VA_ARGS__ }
 
 /* Each of these sets one array of a struct command together with its length. */
@@ -26,10 +26,11 @@
 
 /* Flags that several tables contain. */
 #define SERVER_URL(aliases_, help_)                                                                \
-    F(STRS, urls, "url", 0, NULL, help_, .aliases = (aliases_), .placeholder = "URL")
+    CTL_FLAG(STRS, urls, "url", 0, NULL, help_, .aliases = (aliases_), .placeholder = "URL")
 #define HTTP_CONFIG                                                                                \
-    F(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL,                                \
-      "YAML file with the TLS, authentication and proxy settings for requests, in the format of "  \
-      "an http_config section.")
+    CTL_FLAG(EXISTING_FILE, http_config_file, "http.config.file", 0, NULL,                         \
+             "YAML file with the TLS, authentication and proxy settings for requests, in the "     \
+             "format of "                                                                          \
+             "an http_config section.")
 
 #endif

@@ -17,22 +17,23 @@
 
 /* ---- Loading ---- */
 
-static struct config *load_text(struct ctl *c, struct str text, struct config_options options,
+static struct config *load_text(struct ctl *ctl, struct str text, struct config_options options,
                                 struct notices *notices, struct err *err)
 {
     struct config *config = NULL;
-    options.matcher_mode = c->mode;
+    options.matcher_mode = ctl->matcher_mode;
     options.local_zone = zones_get(STR("Local"));
     options.environment = env_get;
     return config_load(text, &options, &config, notices, err) ? config : NULL;
 }
 
-struct config *ctl_load_config_file(struct ctl *c, struct config_options options,
+struct config *ctl_load_config_file(struct ctl *ctl, struct config_options options,
                                     struct notices *notices, struct err *err)
 {
     struct str text;
-    return ctl_read_file(c, options.path, &text, err) ? load_text(c, text, options, notices, err)
-                                                      : NULL;
+    return ctl_read_file(ctl, options.path, &text, err)
+               ? load_text(ctl, text, options, notices, err)
+               : NULL;
 }
 
 /* ---- check-config ---- */
@@ -48,33 +49,33 @@ static bool check_templates(const struct config *config, struct err *err)
     return ok;
 }
 
-static bool print_result(struct ctl *c, bool ok, const char *error)
+static bool print_result(struct ctl *ctl, bool ok, const char *error)
 {
-    buf_printf(&c->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : error);
+    buf_printf(&ctl->out, "  %s%s\n", ok ? "SUCCESS" : "FAILED: ", ok ? "" : error);
     return ok;
 }
 
-/* Checks one file and its templates. Prints the result to c->out and notices to stderr. */
-static bool check_file(struct ctl *c, struct str path)
+/* Checks one file and its templates. Prints the result to ctl->out and notices to stderr. */
+static bool check_file(struct ctl *ctl, struct str path)
 {
     struct notices notices;
     struct err err = { 0 };
     struct buf errors = { 0 };
     notices_init(&notices);
     struct config *config = ctl_load_config_file(
-        c, (struct config_options){ .path = path, .fs = fs_posix(), .errors = &errors }, &notices,
+        ctl, (struct config_options){ .path = path, .fs = fs_posix(), .errors = &errors }, &notices,
         &err);
 
-    buf_printf(&c->out, "Checking '%.*s'", STR_ARG(path));
-    bool ok = print_result(c, config != NULL, errors.n ? errors.p : err.text);
+    buf_printf(&ctl->out, "Checking '%.*s'", STR_ARG(path));
+    bool ok = print_result(ctl, config != NULL, errors.n ? errors.p : err.text);
     buf_deinit(&errors);
     if (config) {
-        buf_printf(&c->out,
+        buf_printf(&ctl->out,
                    "Found:\n - global config\n%s - %zu inhibit rules\n - %zu receivers\n - %zu "
                    "templates\n",
                    config->route ? " - route\n" : "", config->inhibit_rules_count,
                    config->receivers_count, config->templates.n);
-        ok = config->templates.n == 0 || print_result(c, check_templates(config, &err), err.text);
+        ok = config->templates.n == 0 || print_result(ctl, check_templates(config, &err), err.text);
     }
     config_release(config);
 
@@ -85,45 +86,48 @@ static bool check_file(struct ctl *c, struct str path)
         buf_deinit(&line);
     }
     notices_deinit(&notices);
-    buf_byte(&c->out, '\n');
+    buf_byte(&ctl->out, '\n');
     return ok;
 }
 
-int ctl_check_config(struct ctl *c)
+int ctl_check_config(struct ctl *ctl)
 {
     static const struct str standard_input = STR_INIT("/dev/stdin");
-    struct str_list files = c->f.files.n ? c->f.files : (struct str_list){ &standard_input, 1 };
-    if (c->f.files.n == 0 && isatty(0))
-        return ctl_failf(c, "Failed to read from standard input");
+    struct str_list files =
+        ctl->flags.files.n ? ctl->flags.files : (struct str_list){ &standard_input, 1 };
+    if (ctl->flags.files.n == 0 && isatty(STDIN_FILENO))
+        return ctl_failf(ctl, "Failed to read from standard input");
 
     size_t failed = 0;
     for (size_t i = 0; i < files.n; i++)
-        failed += !check_file(c, files.v[i]);
+        if (!check_file(ctl, files.v[i]))
+            failed++;
     if (failed)
-        return ctl_failf(c, "failed to validate %zu file(s)", failed);
+        return ctl_failf(ctl, "failed to validate %zu file(s)", failed);
     return 0;
 }
 
 /* ---- config show ---- */
 
-int ctl_config_show(struct ctl *c)
+int ctl_config_show(struct ctl *ctl)
 {
     static const char *const build_keys[] = { "buildUser", "goVersion", "revision",
                                               "version",   "branch",    "buildDate" };
     struct str body;
-    json_t *status = ctl_status(c, &body);
+    json_t *status = ctl_status(ctl, &body);
     if (!status)
-        return ctl_fail(c);
+        return ctl_fail(ctl);
 
     const struct str original = js_text(js_at(status, "config.original"));
-    buf_str(&c->out, str_eq(c->f.output, STR("json")) ? str_trim(body) : original);
-    buf_byte(&c->out, '\n');
+    buf_str(&ctl->out, str_eq(ctl->flags.output, STR("json")) ? str_trim(body) : original);
+    buf_byte(&ctl->out, '\n');
 
-    if (str_eq(c->f.output, STR("extended"))) {
+    if (str_eq(ctl->flags.output, STR("extended"))) {
         const json_t *build = js_at(status, "versionInfo");
         for (size_t i = 0; i < ARRAY_LEN(build_keys); i++)
-            buf_printf(&c->out, "%s %.*s\n", build_keys[i], STR_ARG(js_str(build, build_keys[i])));
-        buf_printf(&c->out, "uptime %.*s\n", STR_ARG(js_str(status, "uptime")));
+            buf_printf(&ctl->out, "%s %.*s\n", build_keys[i],
+                       STR_ARG(js_str(build, build_keys[i])));
+        buf_printf(&ctl->out, "uptime %.*s\n", STR_ARG(js_str(status, "uptime")));
     }
     json_decref(status);
     return 0;
@@ -131,100 +135,107 @@ int ctl_config_show(struct ctl *c)
 
 /* ---- config routes ---- */
 
-struct config *ctl_load_running_config(struct ctl *c)
+struct config *ctl_load_running_config(struct ctl *ctl)
 {
     struct str body;
-    json_t *status = ctl_status(c, &body);
+    json_t *status = ctl_status(ctl, &body);
     if (!status)
         return NULL;
-    const struct str original = js_copy(c->arena, js_at(status, "config"), "original");
+    const struct str original = js_copy(ctl->arena, js_at(status, "config"), "original");
     json_decref(status);
-    return load_text(c, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
-                     NULL, &c->err);
+    return load_text(ctl, original, (struct config_options){ .path = STR(""), .fs = fs_posix() },
+                     NULL, &ctl->err);
 }
 
 /* Loads --config.file if it is given, and the server's configuration otherwise. */
-static struct config *load_file_or_running(struct ctl *c)
+static struct config *load_file_or_running(struct ctl *ctl)
 {
-    c->no_blank_line = true;
-    if (c->f.config_file.n == 0 && c->f.urls.n == 0) {
-        ctl_no_server(c, "You have to specify one of --config.file or --alertmanager.url flags.");
+    ctl->no_blank_line = true;
+    if (ctl->flags.config_file.n == 0 && ctl->flags.urls.n == 0) {
+        ctl_no_server(ctl, "You have to specify one of --config.file or --alertmanager.url flags.");
         return NULL;
     }
 
-    if (c->f.config_file.n) {
-        if (c->persona == CTL_AMTOOL ? c->f.urls.n > 0 : command_line_given(c->line, STR("url")))
+    if (ctl->flags.config_file.n) {
+        if (ctl->persona == CTL_AMTOOL ? ctl->flags.urls.n > 0
+                                       : command_line_given(ctl->line, STR("url")))
             fprintf(stderr, "Warning: --config.file flag overrides the --alertmanager.url.\n");
         return ctl_load_config_file(
-            c, (struct config_options){ .path = c->f.config_file, .fs = fs_posix() }, NULL,
-            &c->err);
+            ctl, (struct config_options){ .path = ctl->flags.config_file, .fs = fs_posix() }, NULL,
+            &ctl->err);
     }
 
-    c->no_blank_line = false;
-    return ctl_load_running_config(c);
+    ctl->no_blank_line = false;
+    return ctl_load_running_config(ctl);
 }
 
-struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config)
+struct route_tree *ctl_routes_of(struct ctl *ctl, const struct config *config)
 {
-    if (!config || !(config->route || err_set(&c->err, ERR_INVALID, "no routes provided")))
+    if (!config)
         return NULL;
-    return route_tree_new(config->route, &(struct route_env){ 0 }, &c->err);
+    if (!config->route) {
+        err_set(&ctl->err, ERR_INVALID, "no routes provided");
+        return NULL;
+    }
+    return route_tree_new(config->route, &(struct route_env){ 0 }, &ctl->err);
 }
 
-int ctl_routes_show(struct ctl *c)
+int ctl_routes_show(struct ctl *ctl)
 {
-    struct config *config = load_file_or_running(c);
-    struct route_tree *t = ctl_routes_of(c, config);
-    int code = t ? 0 : ctl_fail(c);
-    if (t)
-        route_print_tree(&c->out, t);
-    route_tree_release(t);
+    struct config *config = load_file_or_running(ctl);
+    struct route_tree *tree = ctl_routes_of(ctl, config);
+    int code = tree ? 0 : ctl_fail(ctl);
+    if (tree)
+        route_print_tree(&ctl->out, tree);
+    route_tree_release(tree);
     config_release(config);
     return code;
 }
 
 /* Parses the name=value arguments into a sorted label set. */
-static bool parse_labels(struct ctl *c, struct labels *out)
+static bool parse_labels(struct ctl *ctl, struct labels *out)
 {
-    struct label *v = arena_alloc_array(c->arena, c->f.matchers.n, sizeof *v);
-    for (size_t i = 0; i < c->f.matchers.n; i++) {
+    struct label *pairs = arena_alloc_array(ctl->arena, ctl->flags.matchers.n, sizeof *pairs);
+    for (size_t i = 0; i < ctl->flags.matchers.n; i++) {
         struct matcher m;
-        if (!matcher_parse(c->arena, c->mode, c->f.matchers.v[i], &m, NULL, &c->err))
-            return err_wrap(&c->err, "Failed to parse labels");
-        v[i] = (struct label){ m.name, m.value };
+        if (!matcher_parse(ctl->arena, ctl->matcher_mode, ctl->flags.matchers.v[i], &m, NULL,
+                           &ctl->err))
+            return err_wrap(&ctl->err, "Failed to parse labels");
+        pairs[i] = (struct label){ m.name, m.value };
         bool equal = m.op == MATCH_EQ;
         matcher_deinit(&m);
         if (!equal)
-            return err_set(&c->err, ERR_INVALID, "Labels must be specified as key=value pairs");
+            return err_set(&ctl->err, ERR_INVALID, "Labels must be specified as key=value pairs");
     }
 
-    *out = labels_normalize(v, c->f.matchers.n);
+    *out = labels_normalize(pairs, ctl->flags.matchers.n);
     return true;
 }
 
-int ctl_routes_test(struct ctl *c)
+int ctl_routes_test(struct ctl *ctl)
 {
-    struct config *config = load_file_or_running(c);
-    struct route_tree *t = ctl_routes_of(c, config);
-    struct labels ls;
-    bool ok = t && parse_labels(c, &ls);
+    struct config *config = load_file_or_running(ctl);
+    struct route_tree *tree = ctl_routes_of(ctl, config);
+    struct labels labels;
+    bool ok = tree && parse_labels(ctl, &labels);
     int code = 0;
 
     if (ok) {
         struct buf receivers = { 0 };
-        if (c->f.tree)
-            route_print_match(&c->out, t, ls);
-        route_print_receivers(&receivers, t, ls);
-        buf_str(&c->out, buf_view(&receivers));
-        buf_byte(&c->out, '\n');
-        if (c->f.verify_receivers.n && !str_eq(c->f.verify_receivers, buf_view(&receivers))) {
-            buf_c(&c->out, "WARNING: Expected receivers did not match resolved receivers.\n");
+        if (ctl->flags.routes.tree)
+            route_print_match(&ctl->out, tree, labels);
+        route_print_receivers(&receivers, tree, labels);
+        buf_str(&ctl->out, buf_view(&receivers));
+        buf_byte(&ctl->out, '\n');
+        if (ctl->flags.routes.verify_receivers.n &&
+            !str_eq(ctl->flags.routes.verify_receivers, buf_view(&receivers))) {
+            buf_c(&ctl->out, "WARNING: Expected receivers did not match resolved receivers.\n");
             code = 1;
         }
         buf_deinit(&receivers);
     }
 
-    route_tree_release(t);
+    route_tree_release(tree);
     config_release(config);
-    return ok ? code : ctl_fail(c);
+    return ok ? code : ctl_fail(ctl);
 }

@@ -8,14 +8,14 @@
 
 /* Loads the file options.path, with the matcher mode of the command and the local time zone and
  * environment. notices may be NULL. Returns NULL and sets err on failure. */
-struct config *ctl_load_config_file(struct ctl *c, struct config_options options,
+struct config *ctl_load_config_file(struct ctl *ctl, struct config_options options,
                                     struct notices *notices, struct err *err);
 
-/* Loads the configuration that the server reports. Returns NULL and sets c->err on failure. */
-struct config *ctl_load_running_config(struct ctl *c);
+/* Loads the configuration that the server reports. Returns NULL and sets ctl->err on failure. */
+struct config *ctl_load_running_config(struct ctl *ctl);
 
-/* Builds the routing tree of a configuration. Returns NULL and sets c->err on failure. If config is
+/* Builds the routing tree of a configuration. Returns NULL and sets ctl->err on failure. If config is
  * NULL, returns NULL and keeps the error from loading it. */
-struct route_tree *ctl_routes_of(struct ctl *c, const struct config *config);
+struct route_tree *ctl_routes_of(struct ctl *ctl, const struct config *config);
 
 #endif

@@ -4,6 +4,7 @@
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/utf8.h"
 #include "base/version.h"
 #include "base/yaml/doc.h"
@@ -48,29 +49,29 @@ static bool check_scalar_mapping(const struct yaml_node *root, struct err *err)
 }
 
 /* Adds the file at path to the defaults. A missing file is not an error. */
-static bool load_defaults(struct defaults *d, struct ctl *c, struct str path)
+static bool load_defaults(struct defaults *defaults, struct ctl *ctl, struct str path)
 {
-    if (access(arena_cstr(c->arena, path), F_OK) != 0)
+    if (access(arena_cstr(ctl->arena, path), F_OK) != 0)
         return true;
     struct str text;
-    struct yaml_doc *doc = &d->docs[d->count++];
-    bool ok = ctl_read_file(c, path, &text, &c->err) && yaml_parse(doc, text, &c->err) &&
-              check_scalar_mapping(doc->root, &c->err);
-    return ok || err_wrap(&c->err, "could not load config file: %.*s", STR_ARG(path));
+    struct yaml_doc *doc = &defaults->docs[defaults->count++];
+    bool ok = ctl_read_file(ctl, path, &text, &ctl->err) && yaml_parse(doc, text, &ctl->err) &&
+              check_scalar_mapping(doc->root, &ctl->err);
+    return ok || err_wrap(&ctl->err, "could not load config file: %.*s", STR_ARG(path));
 }
 
 /* Looks up the default of a flag. Two flags also have the key that amtool uses for them. */
 static bool default_for(void *arg, struct str name, struct str *value)
 {
-    struct defaults *d = arg;
+    struct defaults *defaults = arg;
     const bool is_url = str_eq(name, STR("url"));
-    if (is_url && d->url.n) {
-        *value = d->url;
+    if (is_url && defaults->url.n) {
+        *value = defaults->url;
         return true;
     }
 
-    for (size_t i = 0; i < d->count; i++) {
-        const struct yaml_node *root = d->docs[i].root;
+    for (size_t i = 0; i < defaults->count; i++) {
+        const struct yaml_node *root = defaults->docs[i].root;
         const struct yaml_node *node = is_url ? yaml_get(root, STR("alertmanager.url")) : NULL;
         if (!node)
             node = yaml_get(root, name);
@@ -84,44 +85,49 @@ static bool default_for(void *arg, struct str name, struct str *value)
     return false;
 }
 
-static bool open_defaults(struct defaults *d, struct ctl *c)
+static bool open_defaults(struct defaults *defaults, struct ctl *ctl)
 {
     const char *home = getenv("HOME");
     const struct str paths[DEFAULTS_FILES] = {
-        arena_printf(c->arena, "%s/.config/amtool/config.yml", home ? home : ""),
+        arena_printf(ctl->arena, "%s/.config/amtool/config.yml", home ? home : ""),
         STR("/etc/amtool/config.yml"),
-        arena_printf(c->arena, "%s/.config/prometheus/amtool.yml", home ? home : ""),
+        arena_printf(ctl->arena, "%s/.config/prometheus/amtool.yml", home ? home : ""),
         STR("/etc/prometheus/amtool.yml"),
     };
 
-    if (c->persona == CTL_TOCSINCTL)
-        d->url = str_c(getenv("TOCSIN_URL"));
+    if (ctl->persona == CTL_TOCSINCTL)
+        defaults->url = str_c(getenv("TOCSIN_URL"));
 
     bool ok = true;
     for (size_t i = 0; ok && i < ARRAY_LEN(paths); i++)
-        ok = load_defaults(d, c, paths[i]);
+        ok = load_defaults(defaults, ctl, paths[i]);
     return ok;
 }
 
 /* ---- Helpers for subcommands ---- */
 
-int ctl_fail(struct ctl *c)
+bool ctl_shows_notes(const struct ctl *ctl)
 {
-    ASSERT(c->err.code != ERR_NONE);
+    return isatty(STDERR_FILENO) || ctl->flags.verbose;
+}
+
+int ctl_fail(struct ctl *ctl)
+{
+    ASSERT(ctl->err.code != ERR_NONE);
     return 1;
 }
 
-int ctl_fail_in(struct ctl *c, const char *what)
+int ctl_fail_in(struct ctl *ctl, const char *what)
 {
-    err_wrap(&c->err, "%s", what);
-    return ctl_fail(c);
+    err_wrap(&ctl->err, "%s", what);
+    return ctl_fail(ctl);
 }
 
-int ctl_failf(struct ctl *c, const char *fmt, ...)
+int ctl_failf(struct ctl *ctl, const char *fmt, ...)
 {
     va_list ap;
     va_start(ap, fmt);
-    err_vset(&c->err, ERR_INVALID, fmt, ap);
+    err_vset(&ctl->err, ERR_INVALID, fmt, ap);
     va_end(ap);
     return 1;
 }
@@ -129,72 +135,73 @@ int ctl_failf(struct ctl *c, const char *fmt, ...)
 /* Appends the distance from now to t in its largest unit and the next smaller one. */
 static void write_relative(struct buf *out, struct wire_time t)
 {
-    int64_t s = (wire_time_to_ms(t) - wire_time_to_ms(clock_wall())) / 1000;
-    int64_t left = s < 0 ? -s : s;
+    int64_t ahead_s = (wire_time_to_ms(t) - wire_time_to_ms(clock_wall())) / 1000;
+    int64_t rest_s = ahead_s < 0 ? -ahead_s : ahead_s;
     static const struct {
         int64_t seconds;
         char unit;
     } units[] = { { 86400, 'd' }, { 3600, 'h' }, { 60, 'm' }, { 1, 's' } };
 
     size_t i = 0;
-    while (i + 1 < ARRAY_LEN(units) && left < units[i].seconds)
+    while (i + 1 < ARRAY_LEN(units) && rest_s < units[i].seconds)
         i++;
 
-    if (s > 0)
+    if (ahead_s > 0)
         buf_c(out, "in ");
-    buf_printf(out, "%lld%c", (long long)(left / units[i].seconds), units[i].unit);
-    left %= units[i].seconds;
-    if (i + 1 < ARRAY_LEN(units) && left >= units[i + 1].seconds)
-        buf_printf(out, "%lld%c", (long long)(left / units[i + 1].seconds), units[i + 1].unit);
-    if (s <= 0)
+    buf_printf(out, "%lld%c", (long long)(rest_s / units[i].seconds), units[i].unit);
+    rest_s %= units[i].seconds;
+    if (i + 1 < ARRAY_LEN(units) && rest_s >= units[i + 1].seconds)
+        buf_printf(out, "%lld%c", (long long)(rest_s / units[i + 1].seconds), units[i + 1].unit);
+    if (ahead_s <= 0)
         buf_c(out, " ago");
 }
 
 #define COLUMNS_IF_UNKNOWN 80
 
-size_t ctl_terminal_columns(const struct ctl *c)
+size_t ctl_terminal_columns(const struct ctl *ctl)
 {
     struct winsize size = { 0 };
-    if (!isatty(1) || !str_eq(c->f.output, STR("simple")))
+    if (!isatty(STDOUT_FILENO) || !str_eq(ctl->flags.output, STR("simple")))
         return 0;
-    return ioctl(1, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col : COLUMNS_IF_UNKNOWN;
+    return ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col ? size.ws_col
+                                                                       : COLUMNS_IF_UNKNOWN;
 }
 
-void ctl_write_date(struct ctl *c, struct buf *out, const struct go_time *at)
+void ctl_write_date(struct ctl *ctl, struct buf *out, const struct go_time *at)
 {
     bool relative_by_default =
-        str_eq(c->f.date_format, STR(CTL_DATE_FORMAT)) && ctl_terminal_columns(c);
-    if (relative_by_default || str_eq(c->f.date_format, STR("relative")))
+        str_eq(ctl->flags.date_format, STR(CTL_DATE_FORMAT)) && ctl_terminal_columns(ctl);
+    if (relative_by_default || str_eq(ctl->flags.date_format, STR("relative")))
         write_relative(out, at->t);
     else
-        go_time_format(out, c->f.date_format, at);
+        go_time_format(out, ctl->flags.date_format, at);
 }
 
-void ctl_table_date(struct ctl *c, struct ctl_table *t, const struct go_time *at)
+void ctl_table_date(struct ctl *ctl, struct ctl_table *table, const struct go_time *at)
 {
-    struct buf b = { 0 };
-    ctl_write_date(c, &b, at);
-    ctl_table_take(t, &b);
+    struct buf text = { 0 };
+    ctl_write_date(ctl, &text, at);
+    ctl_table_take(table, &text);
 }
 
-void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t)
+void ctl_write_time(struct json_writer *writer, struct str key, const struct go_time *t)
 {
-    jw_key(w, key);
-    buf_byte(w->out, '"');
-    go_time_format(w->out, STR("2006-01-02T15:04:05.000Z07:00"), t);
-    buf_byte(w->out, '"');
-    w->need_comma = true;
+    jw_key(writer, key);
+    buf_byte(writer->out, '"');
+    go_time_format(writer->out, STR("2006-01-02T15:04:05.000Z07:00"), t);
+    buf_byte(writer->out, '"');
+    writer->need_comma = true;
 }
 
-struct str_list ctl_matcher_texts(struct ctl *c)
+struct str_list ctl_matcher_texts(struct ctl *ctl)
 {
-    struct str_list texts = c->f.matchers;
+    struct str_list texts = ctl->flags.matchers;
     struct matcher m;
     struct err ignored = { 0 };
     if (texts.n == 0)
         return texts;
 
-    if (matcher_parse(c->arena, c->mode, texts.v[0], &m, NULL, &ignored)) {
+    if (matcher_parse(ctl->arena, ctl->matcher_mode, texts.v[0], &m, NULL, &ignored)) {
         matcher_deinit(&m);
         return texts;
     }
@@ -203,32 +210,33 @@ struct str_list ctl_matcher_texts(struct ctl *c)
     buf_c(&name, "alertname=");
     go_quote(&name, texts.v[0]);
 
-    struct str *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
-    memcpy(v, texts.v, texts.n * sizeof *v);
-    v[0] = arena_str_take(c->arena, &name);
-    return (struct str_list){ .v = v, .n = texts.n };
+    struct str *rewritten = arena_alloc_array(ctl->arena, texts.n, sizeof *rewritten);
+    memcpy(rewritten, texts.v, texts.n * sizeof *rewritten);
+    rewritten[0] = arena_str_take(ctl->arena, &name);
+    return (struct str_list){ .v = rewritten, .n = texts.n };
 }
 
 /* Logs a warning to stderr if only the classic matcher parser accepted the input, or if the two
  * parsers disagreed about it. */
-static void log_matcher_notice(struct str input, const struct matcher_notice *n)
+static void log_matcher_notice(struct str input, const struct matcher_notice *notice)
 {
-    if (!n->classic_used && !n->disagreement)
+    if (!notice->classic_used && !notice->disagreement)
         return;
     struct buf line = { 0 };
     buf_c(&line, "level=WARN msg=");
-    go_quote(&line, n->disagreement ? STR("The classic and the UTF-8 matcher syntax read this "
-                                          "input differently; using the classic meaning")
-                                    : STR("Only the classic matcher syntax accepts this input, so "
-                                          "it would be rejected with "
-                                          "--enable-feature=utf8-strict-mode. Put each value in "
-                                          "double quotes and write each backslash twice."));
+    go_quote(&line, notice->disagreement
+                        ? STR("The classic and the UTF-8 matcher syntax read this "
+                              "input differently; using the classic meaning")
+                        : STR("Only the classic matcher syntax accepts this input, so "
+                              "it would be rejected with "
+                              "--enable-feature=utf8-strict-mode. Put each value in "
+                              "double quotes and write each backslash twice."));
 
     buf_c(&line, " input=");
     go_quote(&line, input);
-    if (n->suggestion.n) {
+    if (notice->suggestion.n) {
         buf_c(&line, " suggestion=");
-        go_quote(&line, n->suggestion);
+        go_quote(&line, notice->suggestion);
     }
 
     buf_byte(&line, '\n');
@@ -236,12 +244,13 @@ static void log_matcher_notice(struct str input, const struct matcher_notice *n)
     buf_deinit(&line);
 }
 
-bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *out)
+bool ctl_parse_matchers(struct ctl *ctl, struct str_list texts, struct matchers *out)
 {
-    *out = (struct matchers){ .v = arena_alloc_array(c->arena, texts.n, sizeof *out->v) };
+    *out = (struct matchers){ .v = arena_alloc_array(ctl->arena, texts.n, sizeof *out->v) };
     for (size_t i = 0; i < texts.n; i++) {
         struct matcher_notice notice = { 0 };
-        if (!matcher_parse(c->arena, c->mode, texts.v[i], &out->v[i], &notice, &c->err)) {
+        if (!matcher_parse(ctl->arena, ctl->matcher_mode, texts.v[i], &out->v[i], &notice,
+                           &ctl->err)) {
             matchers_deinit(out);
             return false;
         }
@@ -251,50 +260,50 @@ bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *o
     return true;
 }
 
-bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error, struct labels *out)
+bool ctl_parse_pairs(struct ctl *ctl, struct str_list texts, const char *error, struct labels *out)
 {
-    struct matchers ms;
-    if (!ctl_parse_matchers(c, texts, &ms))
+    struct matchers matchers;
+    if (!ctl_parse_matchers(ctl, texts, &matchers))
         return false;
 
-    struct label *v = arena_alloc_array(c->arena, ms.n, sizeof *v);
+    struct label *pairs = arena_alloc_array(ctl->arena, matchers.n, sizeof *pairs);
     bool ok = true;
-    for (size_t i = 0; i < ms.n && ok; i++) {
-        v[i] = (struct label){ ms.v[i].name, ms.v[i].value };
-        ok = ms.v[i].op == MATCH_EQ || err_set(&c->err, ERR_INVALID, "%s", error);
+    for (size_t i = 0; i < matchers.n && ok; i++) {
+        pairs[i] = (struct label){ matchers.v[i].name, matchers.v[i].value };
+        ok = matchers.v[i].op == MATCH_EQ || err_set(&ctl->err, ERR_INVALID, "%s", error);
     }
 
-    size_t n = ms.n;
-    matchers_deinit(&ms);
-    *out = (struct labels){ v, n };
+    size_t n = matchers.n;
+    matchers_deinit(&matchers);
+    *out = (struct labels){ pairs, n };
     return ok;
 }
 
-bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out)
+bool ctl_split_pairs(struct ctl *ctl, struct str_list texts, struct labels *out)
 {
-    struct label *v = arena_alloc_array(c->arena, texts.n, sizeof *v);
+    struct label *pairs = arena_alloc_array(ctl->arena, texts.n, sizeof *pairs);
     for (size_t i = 0; i < texts.n; i++) {
         struct str text = texts.v[i];
-        size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':'),
-               at = equals < colon ? equals : colon;
+        size_t equals = str_find_byte(text, '='), colon = str_find_byte(text, ':');
+        size_t at = min_size(equals, colon);
         if (at == STR_NPOS)
-            return err_set(&c->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
-        v[i] = (struct label){ str_sub(text, 0, at), str_from(text, at + 1) };
+            return err_set(&ctl->err, ERR_INVALID, "expected KEY=VALUE got '%.*s'", STR_ARG(text));
+        pairs[i] = (struct label){ str_sub(text, 0, at), str_from(text, at + 1) };
     }
-    *out = (struct labels){ v, texts.n };
+    *out = (struct labels){ pairs, texts.n };
     return true;
 }
 
-bool ctl_parse_time(struct str s, struct go_time *t, struct err *err)
+bool ctl_parse_time(struct str text, struct go_time *t, struct err *err)
 {
-    return go_time_parse(GO_TIME_RFC3339, s, t, err);
+    return go_time_parse(GO_TIME_RFC3339, text, t, err);
 }
 
 static bool read_standard_input(struct buf *out, struct err *err)
 {
     char chunk[65536];
     for (;;) {
-        ssize_t n = read(0, chunk, sizeof chunk);
+        ssize_t n = read(STDIN_FILENO, chunk, sizeof chunk);
         if (n < 0)
             return err_set(err, ERR_IO, "read /dev/stdin: failed");
         if (n == 0)
@@ -305,13 +314,13 @@ static bool read_standard_input(struct buf *out, struct err *err)
     }
 }
 
-bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err)
+bool ctl_read_file(struct ctl *ctl, struct str path, struct str *out, struct err *err)
 {
     struct buf text = { 0 };
     bool is_input = str_eq(path, STR("-")) || str_eq(path, STR("/dev/stdin"));
     bool ok = is_input ? read_standard_input(&text, err)
                        : fs_read_file(fs_posix(), path, INPUT_BYTES_MAX, &text, err);
-    *out = arena_str_take(c->arena, &text);
+    *out = arena_str_take(ctl->arena, &text);
     return ok;
 }
 
@@ -319,36 +328,38 @@ bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *
 
 /* Enables a PromQL feature. An unknown name is only a warning under the name promtool; otherwise
  * the function returns false. */
-static bool read_promql_feature(struct ctl *c, struct str name)
+static bool read_promql_feature(struct ctl *ctl, struct str name)
 {
     unsigned feature = promql_feature(name);
-    c->promql_features |= feature;
+    ctl->promql_features |= feature;
     if (feature || str_eq(name, STR("promql-duration-expr")))
         return true;
-    if (c->persona == CTL_PROMTOOL)
-        buf_printf(&c->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s",
+    if (ctl->persona == CTL_PROMTOOL)
+        buf_printf(&ctl->out, "  WARNING: Unknown feature passed to --enable-feature: %.*s",
                    STR_ARG(name));
-    return c->persona == CTL_PROMTOOL;
+    return ctl->persona == CTL_PROMTOOL;
 }
 
 /* Applies --enable-feature. Alertmanager features that affect only the server are accepted and
  * ignored. */
-static bool read_features(struct ctl *c)
+static bool read_features(struct ctl *ctl)
 {
+    static const struct str server_only[] = {
+        STR_INIT("alert-names-in-metrics"), STR_INIT("receiver-name-in-metrics"),
+        STR_INIT("group-key-in-metrics"),   STR_INIT("auto-gomemlimit"),
+        STR_INIT("event-recorder"),
+    };
     bool classic = false, utf8 = false;
-    for (size_t i = 0; i < c->f.enable_features.n; i++) {
-        struct str rest = c->f.enable_features.v[i], name;
+    for (size_t i = 0; i < ctl->flags.enable_features.n; i++) {
+        struct str rest = ctl->flags.enable_features.v[i], name;
         while (rest.n && str_split(&rest, ',', &name)) {
             if (str_eq(name, STR("classic-mode")))
                 classic = true;
             else if (str_eq(name, STR("utf8-strict-mode")))
                 utf8 = true;
-            else if (!str_eq(name, STR("alert-names-in-metrics")) &&
-                     !str_eq(name, STR("receiver-name-in-metrics")) &&
-                     !str_eq(name, STR("group-key-in-metrics")) &&
-                     !str_eq(name, STR("auto-gomemlimit")) &&
-                     !str_eq(name, STR("event-recorder")) && !read_promql_feature(c, name))
-                return err_set(&c->err, ERR_INVALID,
+            else if (!str_among(server_only, ARRAY_LEN(server_only), name) &&
+                     !read_promql_feature(ctl, name))
+                return err_set(&ctl->err, ERR_INVALID,
                                "error parsing the feature flag list: unknown option '%.*s' for "
                                "--enable-feature",
                                STR_ARG(name));
@@ -356,18 +367,21 @@ static bool read_features(struct ctl *c)
     }
 
     if (classic && utf8)
-        return err_set(&c->err, ERR_INVALID,
+        return err_set(&ctl->err, ERR_INVALID,
                        "error parsing the feature flag list: cannot have both classic and UTF-8 "
                        "modes enabled");
-    c->mode = classic ? MATCHER_CLASSIC : utf8 ? MATCHER_UTF8 : c->mode;
+    if (classic)
+        ctl->matcher_mode = MATCHER_CLASSIC;
+    else if (utf8)
+        ctl->matcher_mode = MATCHER_UTF8;
     return true;
 }
 
-static void write_version(struct ctl *c)
+static void write_version(struct ctl *ctl)
 {
-    buf_printf(&c->out, "%s, version %s (branch: HEAD, revision: %s)\n", c->name, TOCSIN_VERSION,
-               c->commit);
-    buf_printf(&c->out, "  %-18s\n  %-18s\n  %-18s %s\n  %-18s %s\n  %-18s %s\n",
+    buf_printf(&ctl->out, "%s, version %s (branch: HEAD, revision: %s)\n", ctl->name,
+               TOCSIN_VERSION, ctl->commit);
+    buf_printf(&ctl->out, "  %-18s\n  %-18s\n  %-18s %s\n  %-18s %s\n  %-18s %s\n",
                "build user:", "build date:", "go version:", "none",
                "platform:", "linux/" VERSION_ARCH, "tags:", "tocsin");
 }
@@ -403,16 +417,16 @@ static const char amtool_description[] =
 
 /* Handles the shell completion flags, which must be the first argument. Returns whether one was
  * given. */
-static bool handle_completion(struct ctl *c, int argc, char **argv)
+static bool handle_completion(struct ctl *ctl, int argc, char **argv)
 {
     if (argc < 2)
         return false;
     if (strcmp(argv[1], "--completion-bash") == 0)
-        command_line_complete(c->program, argc - 2, argv + 2, &c->out);
+        command_line_complete(ctl->program, argc - 2, argv + 2, &ctl->out);
     else if (strcmp(argv[1], "--completion-script-bash") == 0)
-        command_line_completion_script(c->name, false, &c->out);
+        command_line_completion_script(ctl->name, false, &ctl->out);
     else if (strcmp(argv[1], "--completion-script-zsh") == 0)
-        command_line_completion_script(c->name, true, &c->out);
+        command_line_completion_script(ctl->name, true, &ctl->out);
     else
         return false;
     return true;
@@ -420,82 +434,86 @@ static bool handle_completion(struct ctl *c, int argc, char **argv)
 
 /* Explains on a terminal that a word which looks like a command was taken as an alert name, because
  * the result is otherwise just an empty table. */
-static void note_implied_command(struct ctl *c)
+static void note_implied_command(struct ctl *ctl)
 {
-    const struct command_line *line = c->line;
+    const struct command_line *line = ctl->line;
     struct str word = line->implying_word;
-    if (c->persona != CTL_TOCSINCTL || word.n == 0 || !(isatty(2) || c->f.verbose))
+    if (ctl->persona != CTL_TOCSINCTL || word.n == 0 || !ctl_shows_notes(ctl))
         return;
     for (size_t i = 0; i < word.n; i++)
         if (word.p[i] < 'a' || word.p[i] > 'z')
             return;
 
     const char *group = line->path[line->depth - 2]->name;
-    ctl_warn(c, arena_printf(c->arena,
-                             "\"%.*s\" is not a command and is read as alertname=%.*s; see "
-                             "\"tocsinctl help %s\"",
-                             STR_ARG(word), STR_ARG(word), group));
+    ctl_warn(ctl, arena_printf(ctl->arena,
+                               "\"%.*s\" is not a command and is read as alertname=%.*s; see "
+                               "\"tocsinctl help %s\"",
+                               STR_ARG(word), STR_ARG(word), group));
 }
 
 /* Parses the command line and runs the subcommand, or prints the help or version. Returns the exit
  * code. */
-static int run_subcommand(struct ctl *c, struct defaults *d, int argc, char **argv)
+static int run_subcommand(struct ctl *ctl, struct defaults *defaults, int argc, char **argv)
 {
-    struct command_line line = { .arena = c->arena,
-                                 .values = c,
+    struct command_line line = { .arena = ctl->arena,
+                                 .values = ctl,
                                  .source = default_for,
-                                 .source_arg = d,
-                                 .rejects_typos = c->persona == CTL_TOCSINCTL };
-    c->line = &line;
+                                 .source_arg = defaults,
+                                 .rejects_typos = ctl->persona == CTL_TOCSINCTL };
+    ctl->line = &line;
 
-    if (handle_completion(c, argc, argv))
+    if (handle_completion(ctl, argc, argv))
         return 0;
 
-    if (c->persona != CTL_PROMTOOL && !open_defaults(d, c))
+    if (ctl->persona != CTL_PROMTOOL && !open_defaults(defaults, ctl))
         return 1;
-    if (!command_line_parse(&line, c->program, argc, argv, &c->err)) {
-        c->usage_error = true;
-        c->hint = line.hint;
+    if (!command_line_parse(&line, ctl->program, argc, argv, &ctl->err)) {
+        ctl->usage_error = true;
+        ctl->hint = line.hint;
         return 1;
     }
 
     if (line.version) {
-        write_version(c);
+        write_version(ctl);
         return 0;
     }
 
     const struct command *leaf = command_line_leaf(&line);
     if (!line.help && !line.help_long && !line.help_man && leaf && leaf->run) {
-        note_implied_command(c);
-        return read_features(c) ? leaf->run(c) : 1;
+        note_implied_command(ctl);
+        return read_features(ctl) ? leaf->run(ctl) : 1;
     }
 
-    const char *description = c->persona == CTL_PROMTOOL ? promtool_description
-                              : c->persona == CTL_AMTOOL ? amtool_description
-                                                         : tocsinctl_description;
-    command_line_help(&line, c->name, description, &c->out);
+    static const char *const descriptions[] = {
+        [CTL_TOCSINCTL] = tocsinctl_description,
+        [CTL_AMTOOL] = amtool_description,
+        [CTL_PROMTOOL] = promtool_description,
+    };
+    command_line_help(&line, ctl->name, descriptions[ctl->persona], &ctl->out);
     return 0;
 }
 
 /* Returns a copy of a command without aliases and extensions. amtool reads these words as alert
  * names, and so must a replacement. */
-static struct command without_extensions(struct arena *a, const struct command *c)
+static struct command without_extensions(struct arena *arena, const struct command *command)
 {
-    struct command copy = *c, *kept = arena_alloc_array(a, c->commands_count, sizeof *kept);
+    struct command copy = *command,
+                   *kept = arena_alloc_array(arena, command->commands_count, sizeof *kept);
     copy.aliases = NULL;
     copy.commands = kept;
     copy.commands_count = 0;
-    for (size_t i = 0; i < c->commands_count; i++)
-        if (!c->commands[i].is_extension)
-            kept[copy.commands_count++] = without_extensions(a, &c->commands[i]);
+    for (size_t i = 0; i < command->commands_count; i++)
+        if (!command->commands[i].is_extension)
+            kept[copy.commands_count++] = without_extensions(arena, &command->commands[i]);
     return copy;
 }
 
 /* Returns amtool's command table with promtool's commands appended. */
-static struct command combined_program(struct arena *a)
+static struct command combined_program(struct arena *arena)
 {
     size_t own = amtool_program.commands_count, more = promtool_program.commands_count;
-    struct command program = amtool_program, *all = arena_alloc_array(a, own + more, sizeof *all);
+    struct command program = amtool_program,
+                   *all = arena_alloc_array(arena, own + more, sizeof *all);
     memcpy(all, amtool_program.commands, own * sizeof *all);
     memcpy(all + own, promtool_program.commands, more * sizeof *all);
     program.commands = all;
@@ -513,22 +531,23 @@ const char *ctl_name(const char *path)
                : NULL;
 }
 
-/* Prints c->err in the format of the program being replaced. promtool adds a prefix only to usage
+/* Prints ctl->err in the format of the program being replaced. promtool adds a prefix only to usage
  * errors. tocsinctl adds the hint, if there is one. */
-static void print_error(const struct ctl *c)
+static void print_error(const struct ctl *ctl)
 {
-    struct str hint = c->hint;
-    if (hint.n == 0 && (isatty(2) || c->f.verbose))
-        hint = ctl_error_hint(&c->err);
+    struct str hint = ctl->hint;
+    if (hint.n == 0 && ctl_shows_notes(ctl))
+        hint = ctl_error_hint(&ctl->err);
 
-    if (c->persona == CTL_TOCSINCTL && hint.n)
-        fprintf(stderr, "%s: error: %s\n%.*s\n", c->name, c->err.text, STR_ARG(hint));
-    else if (c->persona != CTL_PROMTOOL)
-        fprintf(stderr, "%s: error: %s\n%s", c->name, c->err.text, c->no_blank_line ? "" : "\n");
-    else if (c->usage_error)
-        fprintf(stderr, "%s: error: %s, try --help\n", c->name, c->err.text);
+    if (ctl->persona == CTL_TOCSINCTL && hint.n)
+        fprintf(stderr, "%s: error: %s\n%.*s\n", ctl->name, ctl->err.text, STR_ARG(hint));
+    else if (ctl->persona != CTL_PROMTOOL)
+        fprintf(stderr, "%s: error: %s\n%s", ctl->name, ctl->err.text,
+                ctl->no_blank_line ? "" : "\n");
+    else if (ctl->usage_error)
+        fprintf(stderr, "%s: error: %s, try --help\n", ctl->name, ctl->err.text);
     else
-        fprintf(stderr, "%s\n", c->err.text);
+        fprintf(stderr, "%s\n", ctl->err.text);
 }
 
 int ctl_main(int argc, char **argv, const char *commit)
@@ -539,31 +558,35 @@ int ctl_main(int argc, char **argv, const char *commit)
     systemd_process_init();
 
     const char *name = argc > 0 ? ctl_name(argv[0]) : NULL;
-    struct ctl c = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
-    c.persona = strcmp(c.name, "promtool") == 0 ? CTL_PROMTOOL
-                : strcmp(c.name, "amtool") == 0 ? CTL_AMTOOL
-                                                : CTL_TOCSINCTL;
-    const struct command program = c.persona == CTL_PROMTOOL ? promtool_program
-                                   : c.persona == CTL_AMTOOL
-                                       ? without_extensions(&arena, &amtool_program)
-                                       : combined_program(&arena);
-    c.program = &program;
+    struct ctl ctl = { .name = name ? name : "tocsinctl", .commit = commit, .arena = &arena };
+    struct command program;
+    if (strcmp(ctl.name, "promtool") == 0) {
+        ctl.persona = CTL_PROMTOOL;
+        program = promtool_program;
+    } else if (strcmp(ctl.name, "amtool") == 0) {
+        ctl.persona = CTL_AMTOOL;
+        program = without_extensions(&arena, &amtool_program);
+    } else {
+        ctl.persona = CTL_TOCSINCTL;
+        program = combined_program(&arena);
+    }
+    ctl.program = &program;
 
     log_configure(LOG_WARN, LOG_LOGFMT);
-    int code = run_subcommand(&c, &defaults, argc, argv);
+    int code = run_subcommand(&ctl, &defaults, argc, argv);
 
-    ctl_client_free(&c);
-    ctl_progress_erase(&c);
+    ctl_client_free(&ctl);
+    ctl_progress_erase(&ctl);
 
     /* A failed write must fail the command, for example an export of silences to a full disk. */
-    if (!ctl_write(stdout, buf_view(&c.out)) && errno != EPIPE && code == 0) {
-        err_errno(&c.err, errno, "write /dev/stdout");
+    if (!ctl_write(stdout, buf_view(&ctl.out)) && errno != EPIPE && code == 0) {
+        err_errno(&ctl.err, errno, "write /dev/stdout");
         code = 1;
     }
-    if (c.err.code != ERR_NONE && code != 0)
-        print_error(&c);
+    if (ctl.err.code != ERR_NONE && code != 0)
+        print_error(&ctl);
 
-    buf_deinit(&c.out);
+    buf_deinit(&ctl.out);
     for (size_t i = 0; i < defaults.count; i++)
         yaml_doc_deinit(&defaults.docs[i]);
     arena_deinit(&arena);

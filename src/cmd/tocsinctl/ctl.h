@@ -1,12 +1,12 @@
 /* The command-line client. tocsinctl offers the subcommands of amtool and promtool, and some of its
  * own. When invoked as amtool or promtool, it replaces that program.
  *
- * A subcommand is a function that receives a struct ctl. It reads its flags from c->f, appends its
- * output to c->out and returns the exit code. ctl_main() writes c->out to stdout whether or not the
- * subcommand succeeded. On failure, the subcommand sets c->err and returns ctl_fail(c).
+ * A subcommand is a function that receives a struct ctl. It reads its flags from ctl->flags, appends its
+ * output to ctl->out and returns the exit code. ctl_main() writes ctl->out to stdout whether or not the
+ * subcommand succeeded. On failure, the subcommand sets ctl->err and returns ctl_fail(ctl).
  *
- * Unless stated otherwise, functions run on the main thread, allocate their results in c->arena,
- * and report errors in c->err. A process runs one subcommand. The command-line interface follows
+ * Unless stated otherwise, functions run on the main thread, allocate their results in ctl->arena,
+ * and report errors in ctl->err. A process runs one subcommand. The command-line interface follows
  * Alertmanager's cli/ and Prometheus's cmd/promtool. */
 #ifndef TOCSIN_CMD_TOCSINCTL_CTL_H
 #define TOCSIN_CMD_TOCSINCTL_CTL_H
@@ -29,6 +29,8 @@
 #include <stdint.h>
 #include <stdio.h>
 
+#define CTL_NS_PER_MS 1000000 /* Duration flags hold nanoseconds. */
+
 /* The values of flags that only promtool's subcommands have. */
 struct promtool_flags {
     bool experimental, syntax_only, lint_fatal, ignore_unknown, agent, debug, diff, coverage;
@@ -47,54 +49,68 @@ struct ctl_flags {
     int64_t timeout_ns;
     struct str_list enable_features;
 
-    /* Flags of `alert`. */
-    bool inhibited, silenced, active, unprocessed, failed;
-    struct str receiver, generator_url, fingerprint;
+    /* Flags and arguments that several groups of commands have. */
     struct str_list matchers; /* Also holds the labels of `alert add` and `config routes test`. */
-    struct str_list annotations;
-    struct str start, end;
+    struct str_list headers;  /* Each is "NAME=VALUE". ctl_http() sends them. */
+    struct str_list labels, annotations, ids, queries, files, test_files;
+    struct str receiver, fingerprint, author, comment, start, end, config_file, input_file, format;
+    int64_t within_ns, limit;
+    bool quiet, extended;
 
-    /* Flags of `silence`. */
-    bool expired, quiet, require_comment, force, preview;
-    struct str created_by, id, author, duration, comment;
-    int64_t within_ns;
-    struct str_list ids;
-    int64_t workers;
-    struct str import_file;
-
-    /* Flags of `check-config` and `config`. */
-    struct str_list files;
-    struct str config_file, verify_receivers;
-    bool tree;
-
-    /* Flags of `template render`. */
-    struct str_list template_globs;
-    struct str template_text, template_type, template_data;
-
-    /* Flags of the subcommands that amtool does not have. */
-    int64_t watch_interval_ns, watch_polls;
-    struct str listen_address;
-    int64_t listen_count;
-    struct str bucket_config, bucket_config_file, bucket_marker, bucket_details;
-    bool bucket_unmark;
-    struct str token_name;
-    struct str_list roles;
-    struct str backup_file, storage_path, ruler_path;
-    struct str_list skipped_parts;
-    bool backup_tsdb, verify_only;
-    bool resolved, send, all_rules;
-
-    /* Flags of promtool's subcommands. */
-    struct str tsdb_path, format, match, pattern, input, output_dir;
-    struct str_list tsdb_args, labels;
-    struct str_list queries;
-    struct str_list headers; /* Each is "NAME=VALUE". ctl_http() sends them. */
-    bool human, extended, native_histograms;
-    int64_t limit, min_time, max_time, max_block_duration_ms, metrics_count, scrapes_count;
-    struct str query_start, query_end, query_step, query_time;
-    struct str_list test_files;
-    struct str out_path;
-    struct promtool_flags p;
+    /* The remaining flags, by the command that they mainly belong to. */
+    struct {
+        bool inhibited, silenced, active, unprocessed, failed;
+        struct str generator_url;
+    } alert;
+    struct {
+        bool expired, require_comment, force, preview;
+        struct str created_by, id, duration;
+        int64_t workers;
+    } silence;
+    struct {
+        struct str verify_receivers;
+        bool tree;
+    } routes;
+    struct {
+        struct str_list globs;
+        struct str text, type, data;
+    } template;
+    struct {
+        int64_t interval_ns, polls;
+    } watch;
+    struct {
+        struct str address;
+        int64_t count;
+    } listen;
+    struct {
+        struct str config, config_file, marker, details;
+        bool unmark;
+    } bucket;
+    struct {
+        struct str name;
+        struct str_list roles;
+    } token;
+    struct {
+        struct str file, storage_path, ruler_path;
+        struct str_list skipped_parts;
+        bool tsdb, verify_only;
+    } backup;
+    struct {
+        bool resolved, send;
+    } receiver_test;
+    struct {
+        bool all_rules;
+    } backtest;
+    struct {
+        struct str start, end, step, time;
+    } query;
+    struct {
+        struct str path, match, output_dir, out_path;
+        struct str_list args;
+        bool human;
+        int64_t min_time, max_time, max_block_duration_ms, metrics_count, scrapes_count;
+    } tsdb;
+    struct promtool_flags promtool;
 };
 
 /* The state of one invocation. */
@@ -105,14 +121,14 @@ struct ctl {
     const struct command *program;
     struct arena *arena;
     struct command_line *line;
-    struct ctl_flags f;
+    struct ctl_flags flags;
     struct buf out; /* Output that has not been written to stdout yet. */
     struct err err;
     struct str hint;    /* How to correct the error, or empty. Only tocsinctl prints it. */
     bool no_blank_line; /* No blank line follows the error message. */
     bool usage_error;   /* The error is about the command line. */
     struct ctl_client *client;
-    enum matcher_mode mode;
+    enum matcher_mode matcher_mode;
     unsigned promql_features; /* The enum promql_features bits from --enable-feature. */
     struct {
         const char *what; /* NULL if no progress line is displayed. */
@@ -127,14 +143,17 @@ const char *ctl_name(const char *path);
 /* Runs the client and returns the exit code. commit identifies the build in --version. */
 int ctl_main(int argc, char **argv, const char *commit);
 
-/* Returns the exit code 1. c->err must already be set. */
-int ctl_fail(struct ctl *c);
+/* Returns whether stderr is a terminal or --verbose is given. Scripts get no optional notes. */
+bool ctl_shows_notes(const struct ctl *ctl);
 
-/* Sets c->err to the formatted message and returns 1. */
-int ctl_failf(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Returns the exit code 1. ctl->err must already be set. */
+int ctl_fail(struct ctl *ctl);
 
-/* Adds `what` as a prefix to the message in c->err and returns 1. */
-int ctl_fail_in(struct ctl *c, const char *what);
+/* Sets ctl->err to the formatted message and returns 1. */
+int ctl_failf(struct ctl *ctl, const char *fmt, ...) PRINTF_LIKE(2, 3);
+
+/* Adds `what` as a prefix to the message in ctl->err and returns 1. */
+int ctl_fail_in(struct ctl *ctl, const char *what);
 
 /* Returns a sentence that says how to correct a common error, or an empty string (hints.c). */
 struct str ctl_error_hint(const struct err *err);
@@ -153,14 +172,14 @@ void ctl_escape_controls(struct buf *out, struct str text);
 bool ctl_write(FILE *to, struct str text);
 
 /* Prints "<program>: warning: <text>" to stderr. */
-void ctl_warn(struct ctl *c, struct str text);
+void ctl_warn(struct ctl *ctl, struct str text);
 
 /* Redraws the progress line on stderr. `part` ranges from 0 to 1, and `what` must remain valid
  * until the line is erased. Does nothing with --quiet or if stderr is not a terminal. */
-void ctl_progress(struct ctl *c, const char *what, double part);
+void ctl_progress(struct ctl *ctl, const char *what, double part);
 
 /* Erases the progress line. Call it before printing anything else. */
-void ctl_progress_erase(struct ctl *c);
+void ctl_progress_erase(struct ctl *ctl);
 
 /* ---- Tables of text (table.c). A table and its cells live in the arena. ---- */
 
@@ -172,27 +191,27 @@ struct ctl_table {
     size_t count, capacity;
 };
 /* Starts an empty table with 1 to CTL_COLUMNS_MAX columns. */
-void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns);
-/* Adds a copy of s as the next cell. Cells fill the table row by row. */
-void ctl_table_cell(struct ctl_table *t, struct str s);
-/* Adds the contents of b as the next cell and frees them. */
-void ctl_table_take(struct ctl_table *t, struct buf *b);
+void ctl_table_init(struct ctl_table *table, struct arena *arena, size_t columns);
+/* Adds a copy of text as the next cell. Cells fill the table row by row. */
+void ctl_table_cell(struct ctl_table *table, struct str text);
+/* Adds the contents of text as the next cell and frees them. */
+void ctl_table_take(struct ctl_table *table, struct buf *text);
 /* Appends the table in the layout of amtool. Every column, including the last, is two characters
  * wider than its widest cell. A tab in a cell adds a column, and a line break starts a new line. */
-void ctl_table_write(const struct ctl_table *t, struct buf *out);
-/* Appends the table in the layout of promtool. The first `padded` columns are `gap` bytes wider
- * than their widest cell and at least `least` bytes wide. The others are not padded. */
-void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded,
-                           struct buf *out);
-/* Returns a copy of s in the arena, with a space in place of each control character. */
-struct str ctl_one_line(struct arena *a, struct str s);
+void ctl_table_write(const struct ctl_table *table, struct buf *out);
+/* Appends the table in the layout of promtool. The first padded_columns are `gap` bytes wider
+ * than their widest cell and at least width_min bytes wide. The others are not padded. */
+void ctl_table_write_plain(const struct ctl_table *table, size_t gap, size_t width_min,
+                           size_t padded_columns, struct buf *out);
+/* Returns a copy of text in the arena, with a space in place of each control character. */
+struct str ctl_one_line(struct arena *arena, struct str text);
 /* Reduces each cell to one line, then shortens columns from the right until a line has at most
- * `width` characters. Never shortens the first `whole` columns. Returns false if it does not fit. */
-bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width);
+ * `width` characters. Never shortens the first fixed_columns. Returns false if it does not fit. */
+bool ctl_table_fit(struct ctl_table *table, size_t fixed_columns, size_t width);
 
 /* Returns the width of the terminal if stdout is one and the output format is "simple". Otherwise,
  * returns 0, and tables must keep amtool's layout because a script may parse them. */
-size_t ctl_terminal_columns(const struct ctl *c);
+size_t ctl_terminal_columns(const struct ctl *ctl);
 
 /* ---- HTTP client (client.c) ---- */
 
@@ -210,11 +229,11 @@ struct ctl_request {
 
 /* Starts a request to /api/v2<path>. Several requests may be in flight at once. The client must be
  * connected, and body must remain valid until the request is done. */
-struct ctl_request *ctl_api_begin(struct ctl *c, const char *method, struct str path,
+struct ctl_request *ctl_api_begin(struct ctl *ctl, const char *method, struct str path,
                                   struct str body);
 
 /* Waits until at least one request in flight is done. */
-void ctl_api_wait(struct ctl *c);
+void ctl_api_wait(struct ctl *ctl);
 
 /* Returns true if the status is 200. Otherwise, sets err as ctl_api_ok() does, with ERR_NOT_FOUND
  * for status 404 and ERR_INVALID for any other. */
@@ -226,7 +245,7 @@ MUST_CHECK bool ctl_response_check(const struct ctl_response *response, const ch
  * other than 200 gives an error in amtool's format, such as `[GET /alerts][400] getAlertsBadRequest
  * "text"`. path_pattern and operation are the path and operation ID from the OpenAPI specification,
  * and appear only in that error. */
-MUST_CHECK bool ctl_api_ok(struct ctl *c, const char *method, struct str path, struct str body,
+MUST_CHECK bool ctl_api_ok(struct ctl *ctl, const char *method, struct str path, struct str body,
                            const char *path_pattern, const char *operation, struct str *response);
 
 /* A POST request whose response is processed in chunks. */
@@ -245,53 +264,53 @@ struct ctl_download {
 /* Performs a download from the current server, and returns true if the status is 200 and the body is
  * complete. --timeout limits each pause instead of the whole transfer. The status is known only at
  * the end, so `receive` may see the body of an error response. The client must be connected. */
-MUST_CHECK bool ctl_download(struct ctl *c, const struct ctl_download *download);
+MUST_CHECK bool ctl_download(struct ctl *ctl, const struct ctl_download *download);
 
 /* Requests /api/v2/status. Sets *body to the response and returns it as ctl_json_parse() does. */
-json_t *ctl_status(struct ctl *c, struct str *body);
+json_t *ctl_status(struct ctl *ctl, struct str *body);
 
 /* Sends one request to any path of a server, for promtool's subcommands. Each call has its own
  * timeout. Returns true if a response was received, whatever its status. */
-MUST_CHECK bool ctl_http(struct ctl *c, const char *method, struct str server, struct str path,
+MUST_CHECK bool ctl_http(struct ctl *ctl, const char *method, struct str server, struct str path,
                          struct str body, struct str content_type, struct ctl_response *response);
 
 /* Resolves the server for ctl_http(). If *server is empty, sets it to the first --url or else to
  * `fallback`. If that is NULL, fails with the usage error `missing`. */
-MUST_CHECK bool ctl_default_server(struct ctl *c, struct str *server, const char *fallback,
+MUST_CHECK bool ctl_default_server(struct ctl *ctl, struct str *server, const char *fallback,
                                    const char *missing);
 
-/* Sets c->err to `message`, adds a hint on how to name the server, and returns false. */
-bool ctl_no_server(struct ctl *c, const char *message);
+/* Sets ctl->err to `message`, adds a hint on how to name the server, and returns false. */
+bool ctl_no_server(struct ctl *ctl, const char *message);
 
 /* Returns the base URL that ctl_http() uses for `server`. The scheme defaults to http, and trailing
  * slashes are removed. */
-struct str ctl_server_url(struct ctl *c, struct str server);
+struct str ctl_server_url(struct ctl *ctl, struct str server);
 
 /* Creates the client from --url and --http.config.file, selects the first server that
  * responds, and checks its version. Does nothing if the client exists. An unreachable server is not
  * an error here. */
-MUST_CHECK bool ctl_connect(struct ctl *c);
+MUST_CHECK bool ctl_connect(struct ctl *ctl);
 
 /* Sets the deadline to --timeout from now. Subcommands that poll call it before each request. */
-void ctl_client_reset_deadline(struct ctl *c);
+void ctl_client_reset_deadline(struct ctl *ctl);
 
 /* Limits the deadline of subsequent requests to `ms` milliseconds from now. */
-void ctl_client_limit_deadline(struct ctl *c, int64_t ms);
+void ctl_client_limit_deadline(struct ctl *ctl, int64_t ms);
 
 /* Returns the number of servers given with --url. The client must be connected. */
-size_t ctl_servers_count(const struct ctl *c);
+size_t ctl_servers_count(const struct ctl *ctl);
 
 /* Directs subsequent API requests to server i. Returns its URL without credentials. */
-struct str ctl_use_server(struct ctl *c, size_t i);
+struct str ctl_use_server(struct ctl *ctl, size_t i);
 
 /* Frees the client, if there is one. */
-void ctl_client_free(struct ctl *c);
+void ctl_client_free(struct ctl *ctl);
 
 /* Requests a JSON array from every --url and merges the arrays (replicas.c). The
  * member `key` identifies an item. Prints a warning for each replica that fails, and for items that
  * are missing or have a different state on some replica. Fails if no replica responds or a response
  * is malformed. With one URL, it is equivalent to a GET with ctl_api_ok(). */
-MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *path_pattern,
+MUST_CHECK bool ctl_replicas_get(struct ctl *ctl, struct str path, const char *path_pattern,
                                  const char *operation, const char *key, struct str *body);
 
 /* ---- JSON responses (json_response.c) ---- */
@@ -301,7 +320,7 @@ MUST_CHECK bool ctl_replicas_get(struct ctl *c, struct str path, const char *pat
 json_t *ctl_json_parse(struct str text, struct err *err);
 
 /* Divides a JSON array into the texts of its elements, which point into it. */
-MUST_CHECK bool ctl_json_split(struct ctl *c, struct str array, struct str_list *elements);
+MUST_CHECK bool ctl_json_split(struct ctl *ctl, struct str array, struct str_list *elements);
 
 /* Returns a member of an object exactly as the server wrote it, or `fallback` if it is missing. */
 struct str ctl_json_member_text(struct arena *arena, struct str object, const char *key,
@@ -318,79 +337,79 @@ struct labels ctl_json_labels(struct arena *arena, const json_t *object, const c
 /* ---- Helpers for subcommands (ctl.c) ---- */
 
 /* Writes a JSON member with an RFC 3339 time, in milliseconds and in the time's own zone. */
-void ctl_write_time(struct json_writer *w, struct str key, const struct go_time *t);
+void ctl_write_time(struct json_writer *writer, struct str key, const struct go_time *t);
 
 #define CTL_DATE_FORMAT "2006-01-02 15:04:05 MST"
 
 /* Appends a time in the layout of --date.format. The layout "relative" gives text such as "2h5m
  * ago" or "in 3d", and so does the default layout in a simple table on a terminal. */
-void ctl_write_date(struct ctl *c, struct buf *out, const struct go_time *at);
+void ctl_write_date(struct ctl *ctl, struct buf *out, const struct go_time *at);
 
 /* Like ctl_write_date(), but adds the text as the next cell of a table. */
-void ctl_table_date(struct ctl *c, struct ctl_table *t, const struct go_time *at);
+void ctl_table_date(struct ctl *ctl, struct ctl_table *table, const struct go_time *at);
 
 /* Returns the matcher arguments. If the first one is not a valid matcher, it is replaced with
  * alertname="<argument>". */
-struct str_list ctl_matcher_texts(struct ctl *c);
+struct str_list ctl_matcher_texts(struct ctl *ctl);
 
 /* Parses one matcher from each text. On success, the caller must call matchers_deinit(). */
-MUST_CHECK bool ctl_parse_matchers(struct ctl *c, struct str_list texts, struct matchers *out);
+MUST_CHECK bool ctl_parse_matchers(struct ctl *ctl, struct str_list texts, struct matchers *out);
 
 /* Parses an RFC 3339 time. Errors have the wording of Go's time package. */
-MUST_CHECK bool ctl_parse_time(struct str s, struct go_time *t, struct err *err);
+MUST_CHECK bool ctl_parse_time(struct str text, struct go_time *t, struct err *err);
 
 /* Reads a file of at most 256 MiB into the arena. "-" and "/dev/stdin" mean standard input. */
-MUST_CHECK bool ctl_read_file(struct ctl *c, struct str path, struct str *out, struct err *err);
+MUST_CHECK bool ctl_read_file(struct ctl *ctl, struct str path, struct str *out, struct err *err);
 
 /* Splits each text at its first "=" or ":" into a name and a value, and keeps the order. Fails if a
  * text has neither. */
-MUST_CHECK bool ctl_split_pairs(struct ctl *c, struct str_list texts, struct labels *out);
+MUST_CHECK bool ctl_split_pairs(struct ctl *ctl, struct str_list texts, struct labels *out);
 
 /* Parses name=value pairs with the matcher syntax. Fails with the message `error` if an operator is
  * not "=". */
-MUST_CHECK bool ctl_parse_pairs(struct ctl *c, struct str_list texts, const char *error,
+MUST_CHECK bool ctl_parse_pairs(struct ctl *ctl, struct str_list texts, const char *error,
                                 struct labels *out);
 
 /* The subcommands. Each returns the exit code. The command tables contain their help texts. */
-int ctl_alert_query(struct ctl *c);
-int ctl_alert_add(struct ctl *c);
-int ctl_alert_watch(struct ctl *c);
-int ctl_alert_history(struct ctl *c);
-int ctl_alert_why(struct ctl *c);
-int ctl_alert_ack(struct ctl *c);
-int ctl_silence_query(struct ctl *c);
-int ctl_silence_add(struct ctl *c);
-int ctl_silence_expire(struct ctl *c);
-int ctl_silence_update(struct ctl *c);
-int ctl_silence_import(struct ctl *c);
-int ctl_check_config(struct ctl *c);
-int ctl_config_show(struct ctl *c);
-int ctl_routes_show(struct ctl *c);
-int ctl_routes_test(struct ctl *c);
-int ctl_config_diff(struct ctl *c);
-int ctl_cluster_show(struct ctl *c);
-int ctl_cluster_watch(struct ctl *c);
-int ctl_listen(struct ctl *c);
-int ctl_backtest(struct ctl *c);
-int ctl_receiver_test(struct ctl *c);
-int ctl_bucket_ls(struct ctl *c);
-int ctl_bucket_mark(struct ctl *c);
-int ctl_token_create(struct ctl *c);
-int ctl_backup(struct ctl *c);
-int ctl_restore(struct ctl *c);
-int ctl_template_render(struct ctl *c);
-int ctl_tsdb_list(struct ctl *c);
-int ctl_tsdb_dump(struct ctl *c);
-int ctl_tsdb_dump_openmetrics(struct ctl *c);
-int ctl_tsdb_analyze(struct ctl *c);
-int ctl_tsdb_create_blocks(struct ctl *c);
-int ctl_tsdb_bench_write(struct ctl *c);
+int ctl_alert_query(struct ctl *ctl);
+int ctl_alert_add(struct ctl *ctl);
+int ctl_alert_watch(struct ctl *ctl);
+int ctl_alert_history(struct ctl *ctl);
+int ctl_alert_why(struct ctl *ctl);
+int ctl_alert_ack(struct ctl *ctl);
+int ctl_silence_query(struct ctl *ctl);
+int ctl_silence_add(struct ctl *ctl);
+int ctl_silence_expire(struct ctl *ctl);
+int ctl_silence_update(struct ctl *ctl);
+int ctl_silence_import(struct ctl *ctl);
+int ctl_check_config(struct ctl *ctl);
+int ctl_config_show(struct ctl *ctl);
+int ctl_routes_show(struct ctl *ctl);
+int ctl_routes_test(struct ctl *ctl);
+int ctl_config_diff(struct ctl *ctl);
+int ctl_cluster_show(struct ctl *ctl);
+int ctl_cluster_watch(struct ctl *ctl);
+int ctl_listen(struct ctl *ctl);
+int ctl_backtest(struct ctl *ctl);
+int ctl_receiver_test(struct ctl *ctl);
+int ctl_bucket_ls(struct ctl *ctl);
+int ctl_bucket_mark(struct ctl *ctl);
+int ctl_token_create(struct ctl *ctl);
+int ctl_backup(struct ctl *ctl);
+int ctl_restore(struct ctl *ctl);
+int ctl_template_render(struct ctl *ctl);
+int ctl_tsdb_list(struct ctl *ctl);
+int ctl_tsdb_dump(struct ctl *ctl);
+int ctl_tsdb_dump_openmetrics(struct ctl *ctl);
+int ctl_tsdb_analyze(struct ctl *ctl);
+int ctl_tsdb_create_blocks(struct ctl *ctl);
+int ctl_tsdb_bench_write(struct ctl *ctl);
 
-int ctl_query_instant(struct ctl *c);
-int ctl_query_range(struct ctl *c);
-int ctl_query_series(struct ctl *c);
-int ctl_query_labels(struct ctl *c);
-int ctl_test_promql(struct ctl *c);
+int ctl_query_instant(struct ctl *ctl);
+int ctl_query_range(struct ctl *ctl);
+int ctl_query_series(struct ctl *ctl);
+int ctl_query_labels(struct ctl *ctl);
+int ctl_test_promql(struct ctl *ctl);
 
 /* The command tables. tocsinctl uses both. amtool uses the first without its extensions. */
 extern const struct command amtool_program;   /* commands.c */

@@ -11,19 +11,19 @@ json_t *ctl_json_parse(struct str text, struct err *err)
     return NULL;
 }
 
-bool ctl_json_split(struct ctl *c, struct str array, struct str_list *elements)
+bool ctl_json_split(struct ctl *ctl, struct str array, struct str_list *elements)
 {
     struct str *texts = NULL, text;
     size_t count = 0, capacity = 0;
     struct json_reader reader;
-    json_reader_init(&reader, array, c->arena);
+    json_reader_init(&reader, array, ctl->arena);
     jr_array(&reader);
     while (jr_element(&reader) && jr_raw(&reader, &text)) {
-        ARENA_RESERVE(c->arena, texts, capacity, count + 1);
+        ARENA_RESERVE(ctl->arena, texts, capacity, count + 1);
         texts[count++] = text;
     }
     *elements = (struct str_list){ texts, count };
-    return jr_finish(&reader, &c->err);
+    return jr_finish(&reader, &ctl->err);
 }
 
 struct str ctl_json_member_text(struct arena *arena, struct str object, const char *key,

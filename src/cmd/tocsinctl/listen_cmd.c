@@ -17,8 +17,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#define STOP_TIMEOUT_MS 1000
+
 struct listener {
-    struct ctl *c;
+    struct ctl *ctl;
     _Atomic int64_t left; /* Notifications left before exiting. 0 means no limit. */
     int ended[2];         /* A pipe that is written after the last notification. */
 };
@@ -52,13 +54,14 @@ static void format_alert(struct arena *arena, const json_t *alert, struct buf *o
 {
     const struct str status = js_str(alert, "status");
     const struct str summary = js_text(js_at(alert, "annotations.summary"));
-    const struct str names = alerts_map_text(arena, ctl_json_labels(arena, alert, "labels"));
+    const struct str names = alerts_labels_text(arena, ctl_json_labels(arena, alert, "labels"));
     append_line(out, arena_printf(arena, "    %-8.*s %.*s%s%.*s", STR_ARG(status), STR_ARG(names),
                                   summary.n ? "  " : "", STR_ARG(summary)));
 }
 
 /* Formats a webhook payload as a header line and one line per alert. */
-static bool format_notification(struct arena *a, struct str body, struct buf *out, struct err *err)
+static bool format_notification(struct arena *arena, struct str body, struct buf *out,
+                                struct err *err)
 {
     json_t *payload = ctl_json_parse(body, err);
     if (!payload)
@@ -67,88 +70,90 @@ static bool format_notification(struct arena *a, struct str body, struct buf *ou
     const struct str status = js_str(payload, "status"), receiver = js_str(payload, "receiver");
     struct str reason = js_str(payload, "notification_reason");
     go_time_format(out, STR("15:04:05"), &(struct go_time){ .t = clock_wall() });
-    struct str names = alerts_map_text(a, ctl_json_labels(a, payload, "groupLabels"));
+    struct str names = alerts_labels_text(arena, ctl_json_labels(arena, payload, "groupLabels"));
     if (reason.n)
-        reason = arena_printf(a, "  (%.*s)", STR_ARG(reason));
-    append_line(out, arena_printf(a, "  NOTIFICATION  %.*s  %.*s  to %.*s%.*s", STR_ARG(status),
+        reason = arena_printf(arena, "  (%.*s)", STR_ARG(reason));
+    append_line(out, arena_printf(arena, "  NOTIFICATION  %.*s  %.*s  to %.*s%.*s", STR_ARG(status),
                                   STR_ARG(names), STR_ARG(receiver), STR_ARG(reason)));
 
     const json_t *alerts = js_at(payload, "alerts");
     for (size_t i = 0; i < json_array_size(alerts); i++)
-        format_alert(a, json_array_get(alerts, i), out);
+        format_alert(arena, json_array_get(alerts, i), out);
     json_decref(payload);
     return true;
 }
 
 /* Counts one notification, and wakes the main thread after the last one. */
-static void count_down(struct listener *l)
+static void count_down(struct listener *listener)
 {
-    int64_t left = atomic_load(&l->left);
-    while (left > 0 && !atomic_compare_exchange_weak(&l->left, &left, left - 1))
+    int64_t left = atomic_load(&listener->left);
+    while (left > 0 && !atomic_compare_exchange_weak(&listener->left, &left, left - 1))
         ;
-    if (left == 1 && write(l->ended[1], "", 1) < 0)
+    if (left == 1 && write(listener->ended[1], "", 1) < 0)
         perror("tocsinctl"); /* The pipe cannot be full, since this is the only write. */
 }
 
 /* Handles one request on the HTTP server thread. */
-static void handle_request(void *arg, struct http_exchange *x)
+static void handle_request(void *arg, struct http_exchange *exchange)
 {
-    struct listener *l = arg;
+    struct listener *listener = arg;
     struct buf out = { 0 };
     struct err err = { 0 };
 
-    if (!str_eq(x->request.method, STR("POST"))) {
-        http_response_text(&x->response, 405, STR("text/plain"),
+    if (!str_eq(exchange->request.method, STR("POST"))) {
+        http_response_text(&exchange->response, 405, STR("text/plain"),
                            STR("Send notifications with POST.\n"));
-    } else if (!format_notification(x->request.arena, x->request.body, &out, &err)) {
+    } else if (!format_notification(exchange->request.arena, exchange->request.body, &out, &err)) {
         buf_reset(&out);
-        buf_printf(&out, "%s: invalid webhook payload: ", l->c->name);
+        buf_printf(&out, "%s: invalid webhook payload: ", listener->ctl->name);
         append_line(&out, err_text(&err));
         (void)ctl_write(stderr, buf_view(&out));
-        http_response_text(&x->response, 400, STR("text/plain"), str_c(err.text));
+        http_response_text(&exchange->response, 400, STR("text/plain"), str_c(err.text));
     } else {
-        if (str_eq(l->c->f.output, STR("json"))) {
+        if (str_eq(listener->ctl->flags.output, STR("json"))) {
             buf_reset(&out);
-            append_json_line(&out, str_trim(x->request.body));
+            append_json_line(&out, str_trim(exchange->request.body));
         }
         (void)ctl_write(stdout, buf_view(&out));
-        http_response_text(&x->response, 200, STR("text/plain"), STR_EMPTY);
-        count_down(l);
+        http_response_text(&exchange->response, 200, STR("text/plain"), STR_EMPTY);
+        count_down(listener);
     }
 
     buf_deinit(&out);
-    http_exchange_finish(x);
+    http_exchange_finish(exchange);
 }
 
-int ctl_listen(struct ctl *c)
+int ctl_listen(struct ctl *ctl)
 {
-    struct listener l = { .c = c, .left = c->f.listen_count };
-    struct http_listener address = { .address = c->f.listen_address.n ? c->f.listen_address
-                                                                      : STR("127.0.0.1:5001"),
+    struct listener listener = { .ctl = ctl, .left = ctl->flags.listen.count };
+    struct http_listener address = { .address = ctl->flags.listen.address.n
+                                                    ? ctl->flags.listen.address
+                                                    : STR("127.0.0.1:5001"),
                                      .fd = -1 };
     struct http_server_config config = { .listeners = &address,
                                          .listeners_count = 1,
                                          .limits = { .threads = 1 },
                                          .handle = handle_request,
-                                         .arg = &l };
+                                         .arg = &listener };
 
-    if (pipe(l.ended) != 0)
-        return ctl_failf(c, "failed to create a pipe");
+    if (pipe(listener.ended) != 0)
+        return ctl_failf(ctl, "failed to create a pipe");
 
-    struct http_server *server = http_server_new(&config, &c->err);
-    bool ok = server && http_server_start(server, &c->err);
+    struct http_server *server = http_server_new(&config, &ctl->err);
+    bool ok = server && http_server_start(server, &ctl->err);
     if (ok) {
-        fprintf(stderr, "%s: listening for notifications on http://%.*s/\n", c->name,
+        fprintf(stderr, "%s: listening for notifications on http://%.*s/\n", ctl->name,
                 STR_ARG(http_server_address(server, 0)));
-        struct pollfd ends[] = { { .fd = l.ended[0], .events = POLLIN },
-                                 { .fd = 1 } }; /* This entry detects that stdout was closed. */
+        struct pollfd ends[] = {
+            { .fd = listener.ended[0], .events = POLLIN }, { .fd = STDOUT_FILENO }
+        }; /* This entry detects that stdout was closed. */
         while (poll(ends, ARRAY_LEN(ends), -1) < 0)
             ;
-        http_server_stop(server, 1000);
+        http_server_stop(server, STOP_TIMEOUT_MS);
     }
 
     http_server_free(server);
-    close(l.ended[0]);
-    close(l.ended[1]);
-    return ok ? 0 : ctl_fail(c);
+    close(listener.ended[0]);
+    close(listener.ended[1]);
+    return ok ? 0 : ctl_fail(ctl);
 }

@@ -30,7 +30,7 @@ struct point {
 /* One `le` series of a classic histogram. */
 struct bucket_series {
     double le;
-    struct point *v;
+    struct point *points;
     size_t n, capacity;
     struct bucket_series *next;
 };
@@ -68,18 +68,19 @@ static void summary_write(struct buf *out, const struct summary *s)
 }
 
 /* Ends the line of a series with its figures, and adds those to the final report. */
-static void report_series(struct buf *out, const struct usage *u, struct summary report[FIGURES])
+static void report_series(struct buf *out, const struct usage *usage,
+                          struct summary report[FIGURES])
 {
-    summary_write(out, &u->populated);
-    if (u->populated.max != u->buckets)
-        buf_printf(out, "/%zu", u->buckets);
+    summary_write(out, &usage->populated);
+    if (usage->populated.max != usage->buckets)
+        buf_printf(out, "/%zu", usage->buckets);
     buf_byte(out, '\n');
 
     const size_t figures[FIGURES] = {
-        [FIGURE_MIN] = u->populated.min,
-        [FIGURE_AVG] = u->populated.sum / u->populated.count,
-        [FIGURE_MAX] = u->populated.max,
-        [FIGURE_BUCKETS] = u->buckets,
+        [FIGURE_MIN] = usage->populated.min,
+        [FIGURE_AVG] = usage->populated.sum / usage->populated.count,
+        [FIGURE_MAX] = usage->populated.max,
+        [FIGURE_BUCKETS] = usage->buckets,
     };
     for (size_t i = 0; i < FIGURES; i++)
         summary_observe(&report[i], figures[i]);
@@ -104,46 +105,47 @@ static void write_report(struct buf *out, const char *kind, const struct summary
 
 /* ---- Reading the query result ---- */
 
-static void read_values(struct json_reader *r, struct arena *a, struct bucket_series *s)
+static void read_values(struct json_reader *reader, struct arena *arena,
+                        struct bucket_series *series)
 {
-    jr_array(r);
-    while (jr_element(r)) {
-        double t = 0, v = 0;
+    jr_array(reader);
+    while (jr_element(reader)) {
+        double seconds = 0, value = 0;
         struct str text = STR_EMPTY;
-        jr_array(r);
-        if (jr_element(r))
-            jr_f64(r, &t);
-        if (jr_element(r) && jr_str(r, &text) && !num_parse_f64(text, &v, NULL))
-            v = 0;
-        while (jr_element(r))
-            jr_skip(r);
+        jr_array(reader);
+        if (jr_element(reader))
+            jr_f64(reader, &seconds);
+        if (jr_element(reader) && jr_str(reader, &text) && !num_parse_f64(text, &value, NULL))
+            value = 0;
+        while (jr_element(reader))
+            jr_skip(reader);
 
-        ARENA_RESERVE(a, s->v, s->capacity, s->n + 1);
-        s->v[s->n++] = (struct point){ (int64_t)(t * 1000), v };
+        ARENA_RESERVE(arena, series->points, series->capacity, series->n + 1);
+        series->points[series->n++] = (struct point){ (int64_t)(seconds * 1000), value };
     }
 }
 
 /* Adds the buckets of one native histogram sample to `seen`, and returns their number. A bucket is
  * identified by the text of its bounds. */
-static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *seen)
+static size_t read_buckets(struct json_reader *reader, struct arena *arena, struct map *seen)
 {
     size_t n = 0;
-    jr_array(r);
-    while (jr_element(r)) {
+    jr_array(reader);
+    while (jr_element(reader)) {
         struct str lower = STR_EMPTY, upper = STR_EMPTY;
         int64_t boundaries = 0;
-        jr_array(r);
-        if (jr_element(r))
-            jr_i64(r, &boundaries);
-        if (jr_element(r))
-            jr_str(r, &lower);
-        if (jr_element(r))
-            jr_str(r, &upper);
-        while (jr_element(r))
-            jr_skip(r);
+        jr_array(reader);
+        if (jr_element(reader))
+            jr_i64(reader, &boundaries);
+        if (jr_element(reader))
+            jr_str(reader, &lower);
+        if (jr_element(reader))
+            jr_str(reader, &upper);
+        while (jr_element(reader))
+            jr_skip(reader);
 
         map_put(seen,
-                arena_printf(a, "%lld %.*s %.*s", (long long)boundaries, STR_ARG(lower),
+                arena_printf(arena, "%lld %.*s %.*s", (long long)boundaries, STR_ARG(lower),
                              STR_ARG(upper)),
                 seen);
         n++;
@@ -152,96 +154,97 @@ static size_t read_buckets(struct json_reader *r, struct arena *a, struct map *s
 }
 
 /* Measures the bucket usage of a native histogram series. */
-static void read_histograms(struct json_reader *r, struct arena *a, struct usage *u)
+static void read_histograms(struct json_reader *reader, struct arena *arena, struct usage *usage)
 {
     struct map seen = { 0 };
     struct str key;
-    jr_array(r);
-    while (jr_element(r)) {
+    jr_array(reader);
+    while (jr_element(reader)) {
         size_t n = 0;
-        jr_array(r);
-        if (jr_element(r))
-            jr_skip(r);
-        if (jr_element(r) && jr_object(r))
-            while (jr_member(r, &key)) {
+        jr_array(reader);
+        if (jr_element(reader))
+            jr_skip(reader);
+        if (jr_element(reader) && jr_object(reader))
+            while (jr_member(reader, &key)) {
                 if (str_eq(key, STR("buckets")))
-                    n = read_buckets(r, a, &seen);
+                    n = read_buckets(reader, arena, &seen);
                 else
-                    jr_skip(r);
+                    jr_skip(reader);
             }
-        while (jr_element(r))
-            jr_skip(r);
-        summary_observe(&u->populated, n);
+        while (jr_element(reader))
+            jr_skip(reader);
+        summary_observe(&usage->populated, n);
     }
 
-    u->buckets = seen.count;
+    usage->buckets = seen.count;
     map_deinit(&seen);
 }
 
 /* Adds a float series to its classic histogram. Ignores a series that is not a bucket. */
-static void add_bucket(struct analysis *x, struct labels ls, struct bucket_series *s)
+static void add_bucket(struct analysis *analysis, struct labels labels,
+                       struct bucket_series *series)
 {
-    struct arena *a = x->ctl->arena;
-    struct str name = labels_get(ls, STR("__name__")), le = labels_get(ls, STR("le"));
-    struct label *v = arena_alloc_array(a, ls.n, sizeof *v);
+    struct arena *arena = analysis->ctl->arena;
+    struct str name = labels_get(labels, STR("__name__")), le = labels_get(labels, STR("le"));
+    struct label *pairs = arena_alloc_array(arena, labels.n, sizeof *pairs);
     struct buf key = { 0 };
     size_t n = 0;
 
-    if (le.n == 0 || !str_ends(name, STR("_bucket")) || !num_parse_f64(le, &s->le, NULL))
+    if (le.n == 0 || !str_ends(name, STR("_bucket")) || !num_parse_f64(le, &series->le, NULL))
         return;
 
-    for (size_t i = 0; i < ls.n; i++)
-        if (!str_eq(ls.v[i].name, STR("__name__")) && !str_eq(ls.v[i].name, STR("le")))
-            v[n++] = ls.v[i];
+    for (size_t i = 0; i < labels.n; i++)
+        if (!str_eq(labels.v[i].name, STR("__name__")) && !str_eq(labels.v[i].name, STR("le")))
+            pairs[n++] = labels.v[i];
     buf_str(&key, name);
-    labels_write(&key, (struct labels){ v, n });
+    labels_write(&key, (struct labels){ pairs, n });
 
-    struct classic *c = map_get(&x->classics_by_name, buf_view(&key));
-    if (!c) {
-        c = ARENA_NEW(a, struct classic);
-        c->name = arena_str(a, buf_view(&key));
-        map_put(&x->classics_by_name, c->name, c);
-        *x->end = c;
-        x->end = &c->next;
+    struct classic *histogram = map_get(&analysis->classics_by_name, buf_view(&key));
+    if (!histogram) {
+        histogram = ARENA_NEW(arena, struct classic);
+        histogram->name = arena_str(arena, buf_view(&key));
+        map_put(&analysis->classics_by_name, histogram->name, histogram);
+        *analysis->end = histogram;
+        analysis->end = &histogram->next;
     }
     buf_deinit(&key);
 
-    struct bucket_series **at = &c->buckets;
-    while (*at && (*at)->le <= s->le)
+    struct bucket_series **at = &histogram->buckets;
+    while (*at && (*at)->le <= series->le)
         at = &(*at)->next;
-    s->next = *at;
-    *at = s;
-    c->buckets_count++;
+    series->next = *at;
+    *at = series;
+    histogram->buckets_count++;
 }
 
 /* Reads one series. A native histogram is reported immediately, and a classic bucket is stored. */
-static void read_series(struct analysis *x, struct json_reader *r)
+static void read_series(struct analysis *analysis, struct json_reader *reader)
 {
-    struct arena *a = x->ctl->arena;
-    struct bucket_series *s = ARENA_NEW(a, struct bucket_series);
-    struct labels ls = { 0 };
+    struct arena *arena = analysis->ctl->arena;
+    struct bucket_series *series = ARENA_NEW(arena, struct bucket_series);
+    struct labels labels = { 0 };
     struct usage native = { 0 };
     struct str key;
 
-    jr_object(r);
-    while (jr_member(r, &key)) {
+    jr_object(reader);
+    while (jr_member(reader, &key)) {
         if (str_eq(key, STR("metric")))
-            labels_read_json(r, a, &ls);
+            labels_read_json(reader, arena, &labels);
         else if (str_eq(key, STR("values")))
-            read_values(r, a, s);
+            read_values(reader, arena, series);
         else if (str_eq(key, STR("histograms")))
-            read_histograms(r, a, &native);
+            read_histograms(reader, arena, &native);
         else
-            jr_skip(r);
+            jr_skip(reader);
     }
 
-    if (s->n) {
-        add_bucket(x, ls, s);
+    if (series->n) {
+        add_bucket(analysis, labels, series);
     } else if (native.populated.count > 1) {
-        buf_c(&x->ctl->out, "- ");
-        promtool_write_metric(&x->ctl->out, ls);
-        buf_c(&x->ctl->out, " (native): ");
-        report_series(&x->ctl->out, &native, x->native);
+        buf_c(&analysis->ctl->out, "- ");
+        promtool_write_metric(&analysis->ctl->out, labels);
+        buf_c(&analysis->ctl->out, " (native): ");
+        report_series(&analysis->ctl->out, &native, analysis->native);
     }
 }
 
@@ -251,43 +254,47 @@ static void read_series(struct analysis *x, struct json_reader *r)
 static bool same_times(const struct bucket_series *a, const struct bucket_series *b)
 {
     size_t i = 0;
-    while (i < a->n && i < b->n && a->v[i].t == b->v[i].t)
+    while (i < a->n && i < b->n && a->points[i].t == b->points[i].t)
         i++;
     return i == a->n && i == b->n;
 }
 
 /* Classic buckets are cumulative, so a bucket is populated if its value differs from that of the
  * bucket below it. Fails unless all buckets have samples at the same times. */
-static bool measure_classic(struct ctl *c, const struct classic *h, struct usage *u)
+static bool measure_classic(struct ctl *ctl, const struct classic *histogram, struct usage *usage)
 {
-    size_t samples = h->buckets->n;
-    size_t *populated = arena_alloc_array(c->arena, samples, sizeof *populated);
+    size_t samples = histogram->buckets->n;
+    size_t *populated = arena_alloc_array(ctl->arena, samples, sizeof *populated);
 
-    for (const struct bucket_series *b = h->buckets, *below = NULL; b; below = b, b = b->next) {
-        if (!same_times(b, h->buckets))
-            return err_set(&c->err, ERR_INVALID, "the buckets of %.*s have different timestamps",
-                           STR_ARG(h->name));
+    const struct bucket_series *below = NULL;
+    for (const struct bucket_series *bucket = histogram->buckets; bucket; bucket = bucket->next) {
+        if (!same_times(bucket, histogram->buckets))
+            return err_set(&ctl->err, ERR_INVALID, "the buckets of %.*s have different timestamps",
+                           STR_ARG(histogram->name));
         for (size_t i = 0; i < samples; i++)
-            populated[i] += b->v[i].v != (below ? below->v[i].v : 0);
+            if (bucket->points[i].v != (below ? below->points[i].v : 0))
+                populated[i]++;
+        below = bucket;
     }
 
-    *u = (struct usage){ .buckets = h->buckets_count };
+    *usage = (struct usage){ .buckets = histogram->buckets_count };
     for (size_t i = 0; i < samples; i++)
-        summary_observe(&u->populated, populated[i]);
+        summary_observe(&usage->populated, populated[i]);
     return true;
 }
 
-static bool write_classics(struct analysis *x)
+static bool write_classics(struct analysis *analysis)
 {
-    struct ctl *c = x->ctl;
-    for (const struct classic *h = x->classics; h; h = h->next) {
+    struct ctl *ctl = analysis->ctl;
+    for (const struct classic *histogram = analysis->classics; histogram;
+         histogram = histogram->next) {
         struct usage usage;
-        if (h->buckets->n < 2)
+        if (histogram->buckets->n < 2)
             continue;
-        if (!measure_classic(c, h, &usage))
+        if (!measure_classic(ctl, histogram, &usage))
             return false;
-        buf_printf(&c->out, "- %.*s (classic): ", STR_ARG(h->name));
-        report_series(&c->out, &usage, x->classic);
+        buf_printf(&ctl->out, "- %.*s (classic): ", STR_ARG(histogram->name));
+        report_series(&ctl->out, &usage, analysis->classic);
     }
     return true;
 }
@@ -295,61 +302,63 @@ static bool write_classics(struct analysis *x)
 /* ---- Subcommand ---- */
 
 /* Queries the samples of one selector up to `end` and prints a line for each histogram. */
-static bool analyze(struct analysis *x, struct str matcher, wall_ms end)
+static bool analyze(struct analysis *analysis, struct str matcher, wall_ms end)
 {
-    struct ctl *c = x->ctl;
+    struct ctl *ctl = analysis->ctl;
     struct buf expr = { 0 };
-    struct json_reader r;
+    struct json_reader reader;
     struct promtool_result response;
 
     buf_printf(&expr, "%.*s[", STR_ARG(matcher));
-    duration_write(&expr, c->f.p.span_ns / 1000000);
+    duration_write(&expr, ctl->flags.promtool.span_ns / CTL_NS_PER_MS);
     buf_byte(&expr, ']');
-    if (!promtool_fetch_instant(
-            c,
-            &(struct promtool_range){ c->f.p.server, arena_str_take(c->arena, &expr), .end = end },
-            &response))
+    if (!promtool_fetch_instant(ctl,
+                                &(struct promtool_query){ ctl->flags.promtool.server,
+                                                          arena_str_take(ctl->arena, &expr),
+                                                          .end = end },
+                                &response))
         return false;
 
-    x->classics = NULL;
-    x->end = &x->classics;
-    map_reset(&x->classics_by_name);
+    analysis->classics = NULL;
+    analysis->end = &analysis->classics;
+    map_reset(&analysis->classics_by_name);
 
-    json_reader_init(&r, response.result, c->arena);
-    jr_array(&r);
-    while (jr_element(&r))
-        read_series(x, &r);
-    return jr_finish(&r, &c->err) && write_classics(x);
+    json_reader_init(&reader, response.result, ctl->arena);
+    jr_array(&reader);
+    while (jr_element(&reader))
+        read_series(analysis, &reader);
+    return jr_finish(&reader, &ctl->err) && write_classics(analysis);
 }
 
-int promtool_query_analyze(struct ctl *c)
+int promtool_query_analyze(struct ctl *ctl)
 {
-    struct analysis x = { .ctl = c };
+    struct analysis analysis = { .ctl = ctl };
     wall_ms end = clock_wall_ms();
 
-    if (!ctl_default_server(c, &c->f.p.server, NULL, "required flag(s) '--server' not provided"))
-        return ctl_fail(c);
-    if (!str_eq(c->f.p.metric_type, STR("histogram")))
-        return ctl_failf(c, "analyze type is %.*s, must be 'histogram'",
-                         STR_ARG(c->f.p.metric_type));
-    if (c->f.query_time.n && !promtool_parse_time(c->f.query_time, &end, &c->err))
-        return ctl_fail(c);
+    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, NULL,
+                            "required flag(s) '--server' not provided"))
+        return ctl_fail(ctl);
+    if (!str_eq(ctl->flags.promtool.metric_type, STR("histogram")))
+        return ctl_failf(ctl, "analyze type is %.*s, must be 'histogram'",
+                         STR_ARG(ctl->flags.promtool.metric_type));
+    if (ctl->flags.query.time.n && !promtool_parse_time(ctl->flags.query.time, &end, &ctl->err))
+        return ctl_fail(ctl);
 
-    buf_c(&c->out, "Bucket stats for each histogram series over time\n"
-                   "------------------------------------------------\n"
-                   "Each line gives the lowest, mean and highest count of non-empty buckets. A\n"
-                   "fourth value, if present, counts all buckets including the empty ones.\n\n");
+    buf_c(&ctl->out, "Bucket stats for each histogram series over time\n"
+                     "------------------------------------------------\n"
+                     "Each line gives the lowest, mean and highest count of non-empty buckets. A\n"
+                     "fourth value, if present, counts all buckets including the empty ones.\n\n");
 
     bool ok = true;
-    for (size_t i = 0; ok && i < c->f.matchers.n; i++)
-        ok = analyze(&x, c->f.matchers.v[i], end);
-    map_deinit(&x.classics_by_name);
+    for (size_t i = 0; ok && i < ctl->flags.matchers.n; i++)
+        ok = analyze(&analysis, ctl->flags.matchers.v[i], end);
+    map_deinit(&analysis.classics_by_name);
     if (!ok)
-        return ctl_fail(c);
+        return ctl_fail(ctl);
 
-    buf_c(&c->out, "\nAggregated bucket stats\n-----------------------\nEach line shows "
-                   "min/avg/max over the series above.\n");
-    write_report(&c->out, "Native", x.native);
-    write_report(&c->out, "Classic", x.classic);
+    buf_c(&ctl->out, "\nAggregated bucket stats\n-----------------------\nEach line shows "
+                     "min/avg/max over the series above.\n");
+    write_report(&ctl->out, "Native", analysis.native);
+    write_report(&ctl->out, "Classic", analysis.classic);
     return 0;
 }

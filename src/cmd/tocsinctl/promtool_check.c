@@ -13,30 +13,33 @@
 
 #include <stdio.h>
 
-void promtool_eprintf(struct ctl *c, const char *fmt, ...)
+void promtool_eprintf(struct ctl *ctl, const char *fmt, ...)
 {
     va_list ap;
-    (void)ctl_write(stdout, buf_view(&c->out));
-    buf_reset(&c->out);
+    (void)ctl_write(stdout, buf_view(&ctl->out));
+    buf_reset(&ctl->out);
     va_start(ap, fmt);
     vfprintf(stderr, fmt, ap);
     va_end(ap);
 }
 
-bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files, struct err *err)
+bool promtool_glob(struct ctl *ctl, struct str pattern, struct promtool_files *files,
+                   struct err *err)
 {
     struct buf names = { 0 };
     bool ok = glob_list(fs_posix(), pattern, &names, err);
-    for (struct str rest = arena_str_take(c->arena, &names); rest.n;
-         str_split(&rest, '\0', &files->v[files->n++]))
-        ARENA_RESERVE(c->arena, files->v, files->capacity, files->n + 1);
+    struct str rest = arena_str_take(ctl->arena, &names), name;
+    while (rest.n && str_split(&rest, '\0', &name)) {
+        ARENA_RESERVE(ctl->arena, files->v, files->capacity, files->n + 1);
+        files->v[files->n++] = name;
+    }
     return ok;
 }
 
-struct promtool_lint promtool_read_lint(struct ctl *c, bool for_config)
+struct promtool_lint promtool_read_lint(struct ctl *ctl, bool for_config)
 {
     struct promtool_lint lint = { .duplicates = false };
-    struct str rest = c->f.p.lint, option;
+    struct str rest = ctl->flags.promtool.lint, option;
     while (rest.n && str_split(&rest, ',', &option)) {
         bool all = str_eq(option, STR("all"));
         if (str_eq(option, STR("none")) && !for_config)
@@ -47,9 +50,9 @@ struct promtool_lint promtool_read_lint(struct ctl *c, bool for_config)
         if (all || str_eq(option, STR("duplicate-rules")))
             lint.duplicates = true;
         else if (!for_config || !str_eq(option, STR("too-long-scrape-interval")))
-            buf_printf(&c->out, "WARNING: unknown lint option: %s\n", bind_quote(option).text);
+            buf_printf(&ctl->out, "WARNING: unknown lint option: %s\n", bind_quote(option).text);
         if (for_config && (all || str_eq(option, STR("too-long-scrape-interval"))))
-            lint.lookback_ms = c->f.p.lookback_ns / 1000000;
+            lint.lookback_ms = ctl->flags.promtool.lookback_ns / CTL_NS_PER_MS;
     }
     return lint;
 }
@@ -58,7 +61,7 @@ struct promtool_lint promtool_read_lint(struct ctl *c, bool for_config)
 
 /* Checks the files from which an HTTP client reads its credentials. Each must exist, unless only
  * syntax is checked, and a certificate file and a key file must be configured together. */
-static bool check_credential_files(const struct ctl *c, const struct http_client_config *http,
+static bool check_credential_files(const struct ctl *ctl, const struct http_client_config *http,
                                    struct err *err)
 {
     const struct http_tls_config *tls = &http->tls_config;
@@ -82,19 +85,19 @@ static bool check_credential_files(const struct ctl *c, const struct http_client
         if (files[i].missing_partner)
             return err_set(err, ERR_INVALID, "%s file %s specified without %s file", files[i].role,
                            bind_quote(path).text, files[i].missing_partner);
-        if (!c->f.p.syntax_only && !fs->stat(fs, path, &unused, err))
+        if (!ctl->flags.promtool.syntax_only && !fs->stat(fs, path, &unused, err))
             return err_wrap(err, "error checking %s file %s", files[i].role, bind_quote(path).text);
     }
     return true;
 }
 
 /* Collects the files that match the patterns. A pattern without "*" must match a file. */
-static bool find_rule_files(struct ctl *c, struct str_list patterns, struct promtool_files *out,
+static bool find_rule_files(struct ctl *ctl, struct str_list patterns, struct promtool_files *out,
                             struct err *err)
 {
     for (size_t i = 0; i < patterns.n; i++) {
         size_t before = out->n;
-        if (!promtool_glob(c, patterns.v[i], out, err))
+        if (!promtool_glob(ctl, patterns.v[i], out, err))
             return false;
         if (out->n == before && str_find_byte(patterns.v[i], '*') == STR_NPOS)
             return err_set(err, ERR_NOT_FOUND, "%s does not point to an existing file",
@@ -106,21 +109,21 @@ static bool find_rule_files(struct ctl *c, struct str_list patterns, struct prom
 /* ---- check config ---- */
 
 /* Checks agent mode restrictions, credential files and targets, and collects the rule files. */
-static bool check_parts(struct ctl *c, const struct prometheus_config *p,
+static bool check_parts(struct ctl *ctl, const struct prometheus_config *prometheus,
                         struct promtool_files *rule_files, struct err *err)
 {
-    bool syntax_only = c->f.p.syntax_only;
-    if ((c->f.p.agent && !prometheus_config_check_agent(p, err)) ||
-        (!syntax_only && !find_rule_files(c, p->rule_files, rule_files, err)))
+    bool syntax_only = ctl->flags.promtool.syntax_only;
+    if ((ctl->flags.promtool.agent && !prometheus_config_check_agent(prometheus, err)) ||
+        (!syntax_only && !find_rule_files(ctl, prometheus->rule_files, rule_files, err)))
         return false;
 
-    for (size_t i = 0; i < p->jobs_count; i++)
-        if (!check_credential_files(c, &p->jobs[i]->http, err) ||
-            !promtool_check_targets(c, p->jobs[i], err))
+    for (size_t i = 0; i < prometheus->jobs_count; i++)
+        if (!check_credential_files(ctl, &prometheus->jobs[i]->http, err) ||
+            !promtool_check_targets(ctl, prometheus->jobs[i], err))
             return false;
 
-    for (size_t i = 0; i < p->alerting.alertmanagers_count; i++)
-        if (!promtool_check_alertmanagers(c, &p->alerting.alertmanagers[i], err))
+    for (size_t i = 0; i < prometheus->alerting.alertmanagers_count; i++)
+        if (!promtool_check_alertmanagers(ctl, &prometheus->alerting.alertmanagers[i], err))
             return false;
     return true;
 }
@@ -135,27 +138,29 @@ struct config_report {
 };
 
 /* Loads and checks one file. A lookback_ms of 0 disables the search for a slow job. */
-static struct config_report inspect_config(struct ctl *c, struct str path, int64_t lookback_ms)
+static struct config_report inspect_config(struct ctl *ctl, struct str path, int64_t lookback_ms)
 {
     struct config_report report = { 0 };
     struct buf errors = { 0 };
     const struct config_options options = { .path = path,
-                                            .fs = c->f.p.syntax_only ? NULL : fs_posix(),
+                                            .fs =
+                                                ctl->flags.promtool.syntax_only ? NULL : fs_posix(),
                                             .tsdb_path_given = true,
                                             .errors = &errors };
-    struct config *config = ctl_load_config_file(c, options, NULL, &report.error);
-    report.load_errors = arena_str_take(c->arena, &errors);
+    struct config *config = ctl_load_config_file(ctl, options, NULL, &report.error);
+    report.load_errors = arena_str_take(ctl->arena, &errors);
     if (!config)
         return report;
 
-    const struct prometheus_config *p = &config->prometheus;
-    if (check_parts(c, p, &report.rule_files, &report.error) && lookback_ms > 0) {
+    const struct prometheus_config *prometheus = &config->prometheus;
+    if (check_parts(ctl, prometheus, &report.rule_files, &report.error) && lookback_ms > 0) {
         size_t i = 0;
-        while (i < p->jobs_count && p->jobs[i]->interval_ms < lookback_ms)
+        while (i < prometheus->jobs_count && prometheus->jobs[i]->interval_ms < lookback_ms)
             i++;
-        if (i < p->jobs_count) {
-            report.slow_job = arena_printf(c->arena, "%.*s", STR_ARG(p->jobs[i]->job_name));
-            report.slow_interval_ms = p->jobs[i]->interval_ms;
+        if (i < prometheus->jobs_count) {
+            report.slow_job =
+                arena_printf(ctl->arena, "%.*s", STR_ARG(prometheus->jobs[i]->job_name));
+            report.slow_interval_ms = prometheus->jobs[i]->interval_ms;
         }
     }
     config_release(config);
@@ -163,24 +168,26 @@ static struct config_report inspect_config(struct ctl *c, struct str path, int64
 }
 
 /* Prints a report in promtool's format, which scripts parse. */
-static void print_config_report(struct ctl *c, struct str path, const struct config_report *report)
+static void print_config_report(struct ctl *ctl, struct str path,
+                                const struct config_report *report)
 {
     if (report->error.code != ERR_NONE) {
         const struct str text =
             report->load_errors.n ? report->load_errors : err_text(&report->error);
-        promtool_eprintf(c, "  FAILED: %.*s\n", STR_ARG(text));
-        buf_byte(&c->out, '\n');
+        promtool_eprintf(ctl, "  FAILED: %.*s\n", STR_ARG(text));
+        buf_byte(&ctl->out, '\n');
         return;
     }
 
     if (report->rule_files.n > 0)
-        buf_printf(&c->out, "  SUCCESS: %zu rule files found\n", report->rule_files.n);
-    buf_printf(&c->out, " SUCCESS: %.*s is valid prometheus config file syntax\n\n", STR_ARG(path));
+        buf_printf(&ctl->out, "  SUCCESS: %zu rule files found\n", report->rule_files.n);
+    buf_printf(&ctl->out, " SUCCESS: %.*s is valid prometheus config file syntax\n\n",
+               STR_ARG(path));
 
     if (report->slow_interval_ms > 0) {
         struct buf interval = { 0 };
         duration_write(&interval, report->slow_interval_ms);
-        promtool_eprintf(c,
+        promtool_eprintf(ctl,
                          "  FAILED: too long scrape interval found, data point will be marked as "
                          "stale - job: %.*s, interval: %s\n",
                          STR_ARG(report->slow_job), interval.p);
@@ -188,44 +195,44 @@ static void print_config_report(struct ctl *c, struct str path, const struct con
     }
 }
 
-int promtool_check_config(struct ctl *c)
+int promtool_check_config(struct ctl *ctl)
 {
-    struct promtool_lint lint = promtool_read_lint(c, true);
+    struct promtool_lint lint = promtool_read_lint(ctl, true);
     struct promtool_outcome outcome = { .failed = false };
-    int64_t lookback_ms = c->f.p.syntax_only ? 0 : lint.lookback_ms;
+    int64_t lookback_ms = ctl->flags.promtool.syntax_only ? 0 : lint.lookback_ms;
 
-    for (size_t i = 0; i < c->f.files.n; i++) {
-        struct str path = c->f.files.v[i];
-        buf_printf(&c->out, "Checking %.*s\n", STR_ARG(path));
-        struct config_report report = inspect_config(c, path, lookback_ms);
-        print_config_report(c, path, &report);
+    for (size_t i = 0; i < ctl->flags.files.n; i++) {
+        struct str path = ctl->flags.files.v[i];
+        buf_printf(&ctl->out, "Checking %.*s\n", STR_ARG(path));
+        struct config_report report = inspect_config(ctl, path, lookback_ms);
+        print_config_report(ctl, path, &report);
 
         bool invalid = report.error.code != ERR_NONE;
         outcome.errors |= invalid;
         outcome.failed |= invalid || report.slow_interval_ms > 0;
         if (!invalid) {
             struct str_list rule_files = { report.rule_files.v, report.rule_files.n };
-            promtool_check_rule_files(c, rule_files, lint.duplicates, &outcome);
+            promtool_check_rule_files(ctl, rule_files, lint.duplicates, &outcome);
         }
     }
-    return promtool_exit_code(c, &outcome);
+    return promtool_exit_code(ctl, &outcome);
 }
 
 /* ---- check web-config ---- */
 
 /* Parses a web configuration file and loads its TLS certificates. */
-static bool check_web_file(struct ctl *c, struct str path, struct err *err)
+static bool check_web_file(struct ctl *ctl, struct str path, struct err *err)
 {
     struct str text;
     struct web_config web = { 0 };
     struct notices notices;
     notices_init(&notices);
-    const bool ok = ctl_read_file(c, path, &text, err) &&
-                    web_config_parse(c->arena, text, fs_dir_of(path), &notices, &web, err);
+    const bool ok = ctl_read_file(ctl, path, &text, err) &&
+                    web_config_parse(ctl->arena, text, fs_dir_of(path), &notices, &web, err);
     for (size_t i = 0; i < notices.n; i++)
         if (notices.v[i].kind == NOTICE_WARNING)
-            ctl_warn(c, arena_printf(c->arena, "%.*s: line %u: %.*s", STR_ARG(path),
-                                     notices.v[i].line, STR_ARG(notices.v[i].text)));
+            ctl_warn(ctl, arena_printf(ctl->arena, "%.*s: line %u: %.*s", STR_ARG(path),
+                                       notices.v[i].line, STR_ARG(notices.v[i].text)));
     notices_deinit(&notices);
     if (!ok)
         return false;
@@ -235,15 +242,16 @@ static bool check_web_file(struct ctl *c, struct str path, struct err *err)
     return tls || !web.tls_enabled;
 }
 
-int promtool_check_web_config(struct ctl *c)
+int promtool_check_web_config(struct ctl *ctl)
 {
     int code = 0;
-    for (size_t i = 0; i < c->f.files.n; i++) {
+    for (size_t i = 0; i < ctl->flags.files.n; i++) {
         struct err err = { 0 };
-        bool ok = check_web_file(c, c->f.files.v[i], &err);
-        promtool_eprintf(c, "%.*s %s%s\n", STR_ARG(c->f.files.v[i]),
+        bool ok = check_web_file(ctl, ctl->flags.files.v[i], &err);
+        promtool_eprintf(ctl, "%.*s %s%s\n", STR_ARG(ctl->flags.files.v[i]),
                          ok ? "SUCCESS" : "FAILED: ", ok ? "" : err.text);
-        code |= !ok;
+        if (!ok)
+            code = 1;
     }
     return code;
 }
@@ -251,29 +259,29 @@ int promtool_check_web_config(struct ctl *c)
 /* ---- check healthy, check ready ---- */
 
 /* Requests a health endpoint with a timeout of 10 seconds, and fails unless the status is 200. */
-static int check_server(struct ctl *c, const char *path)
+static int check_server(struct ctl *ctl, const char *path)
 {
     struct ctl_response response;
     struct str server = STR_EMPTY;
-    c->f.timeout_ns = INT64_C(10000000000);
+    ctl->flags.timeout_ns = INT64_C(10000000000);
 
-    if (!ctl_default_server(c, &server, PROMTOOL_DEFAULT_URL, NULL) ||
-        !ctl_http(c, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &response))
-        return ctl_fail(c);
+    if (!ctl_default_server(ctl, &server, PROMTOOL_DEFAULT_URL, NULL) ||
+        !ctl_http(ctl, "GET", server, str_c(path), STR_EMPTY, STR_EMPTY, &response))
+        return ctl_fail(ctl);
     if (response.status != 200)
-        return ctl_failf(c, "check failed: URL=%.*s, status=%d", STR_ARG(ctl_server_url(c, server)),
-                         response.status);
+        return ctl_failf(ctl, "check failed: URL=%.*s, status=%d",
+                         STR_ARG(ctl_server_url(ctl, server)), response.status);
 
-    promtool_eprintf(c, "  SUCCESS:  %.*s\n", STR_ARG(response.body));
+    promtool_eprintf(ctl, "  SUCCESS:  %.*s\n", STR_ARG(response.body));
     return 0;
 }
 
-int promtool_check_healthy(struct ctl *c)
+int promtool_check_healthy(struct ctl *ctl)
 {
-    return check_server(c, "/-/healthy");
+    return check_server(ctl, "/-/healthy");
 }
 
-int promtool_check_ready(struct ctl *c)
+int promtool_check_ready(struct ctl *ctl)
 {
-    return check_server(c, "/-/ready");
+    return check_server(ctl, "/-/ready");
 }

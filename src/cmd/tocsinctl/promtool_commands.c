@@ -11,42 +11,43 @@
 #define TIME_SYNTAX  "as an RFC 3339 timestamp or in Unix seconds"
 
 #define IGNORE_UNKNOWN                                                                             \
-    F(BOOL, p.ignore_unknown, "ignore-unknown-fields", 0, "false",                                 \
-      "Accept rule files with extra fields, although a server would reject them.")
+    CTL_FLAG(BOOL, promtool.ignore_unknown, "ignore-unknown-fields", 0, "false",                   \
+             "Accept rule files with extra fields, although a server would reject them.")
 #define HEADER                                                                                     \
-    F(STRS, headers, "header", 0, NULL, "HTTP header to add to each request. Repeatable.",         \
-      .placeholder = "NAME=VALUE")
+    CTL_FLAG(STRS, headers, "header", 0, NULL, "HTTP header to add to each request. Repeatable.",  \
+             .placeholder = "NAME=VALUE")
 #define MATCH(...)                                                                                 \
-    F(STRS, matchers, "match", 0, NULL,                                                            \
-      "Include the series that this selector matches. Repeatable.", .placeholder = "SELECTOR",     \
-      __VA_ARGS__)
+    CTL_FLAG(STRS, matchers, "match", 0, NULL,                                                     \
+             "Include the series that this selector matches. Repeatable.",                         \
+             .placeholder = "SELECTOR", __VA_ARGS__)
 
 /* ---- check ---- */
 
 #define LINT(checks_)                                                                              \
-    F(STR, p.lint, "lint", 0, "duplicate-rules",                                                   \
-      "Additional checks to run, separated by commas: " checks_ ", all or none.",                  \
-      .placeholder = "CHECK,..."),                                                                 \
-        F(BOOL, p.lint_fatal, "lint-fatal", 0, "false",                                            \
-          "Exit with 3 when a --lint check finds a problem.")
+    CTL_FLAG(STR, promtool.lint, "lint", 0, "duplicate-rules",                                     \
+             "Additional checks to run, separated by commas: " checks_ ", all or none.",           \
+             .placeholder = "CHECK,..."),                                                          \
+        CTL_FLAG(BOOL, promtool.lint_fatal, "lint-fatal", 0, "false",                              \
+                 "Exit with 3 when a --lint check finds a problem.")
 
 static const struct flag check_flags[] = {
-    F(GO_DURATION, p.lookback_ns, "query.lookback-delta", 0, "5m",
-      "Lookback that the too-long-scrape-interval check compares scrape intervals with."),
+    CTL_FLAG(GO_DURATION, promtool.lookback_ns, "query.lookback-delta", 0, "5m",
+             "Lookback that the too-long-scrape-interval check compares scrape intervals with."),
 };
 static const struct flag check_sd_flags[] = {
-    F(GO_DURATION, p.wait_ns, "timeout", 0, "30s", "How long to collect targets."),
+    CTL_FLAG(GO_DURATION, promtool.wait_ns, "timeout", 0, "30s", "How long to collect targets."),
 };
 static const struct command_arg check_sd_args[] = {
     ARG(config_file, "config-file", false, "File that defines the scrape job.", .required = true,
         .existing = true),
-    ARG(p.job, "job", false, "Its job_name.", .required = true),
+    ARG(promtool.job, "job", false, "Its job_name.", .required = true),
 };
 static const struct flag check_config_flags[] = {
-    F(BOOL, p.syntax_only, "syntax-only", 0, "false",
-      "Do not open the rule files, certificates and other files that the configuration refers to."),
-    F(BOOL, p.agent, "agent", 0, "false",
-      "Apply the restrictions of agent mode: no rule_files, alerting or remote_read."),
+    CTL_FLAG(BOOL, promtool.syntax_only, "syntax-only", 0, "false",
+             "Do not open the rule files, certificates and other files that the configuration "
+             "refers to."),
+    CTL_FLAG(BOOL, promtool.agent, "agent", 0, "false",
+             "Apply the restrictions of agent mode: no rule_files, alerting or remote_read."),
     LINT("duplicate-rules, too-long-scrape-interval"),
     IGNORE_UNKNOWN,
 };
@@ -65,9 +66,10 @@ static const struct command_arg check_rules_args[] = {
         .existing = true),
 };
 static const struct flag check_metrics_flags[] = {
-    F(BOOL, extended, "extended", 0, "false", "Also print the number of series of each metric."),
-    F(STR, p.lint, "lint", 0, "all", "Set to none to skip the checks of naming conventions.",
-      .placeholder = "all|none"),
+    CTL_FLAG(BOOL, extended, "extended", 0, "false",
+             "Also print the number of series of each metric."),
+    CTL_FLAG(STR, promtool.lint, "lint", 0, "all",
+             "Set to none to skip the checks of naming conventions.", .placeholder = "all|none"),
 };
 
 static const struct command check_commands[] = {
@@ -132,39 +134,41 @@ static const struct command check_commands[] = {
 /* ---- query ---- */
 
 #define QUERY_PATH                                                                                 \
-    F(STR, tsdb_path, "storage.tsdb.path", 0, NULL,                                                \
-      "Read this TSDB directory instead of querying a server.", .placeholder = "DIR")
+    CTL_FLAG(STR, tsdb.path, "storage.tsdb.path", 0, NULL,                                         \
+             "Read this TSDB directory instead of querying a server.", .placeholder = "DIR")
 #define QUERY_SPAN                                                                                 \
-    F(STR, query_start, "start", 0, NULL, "Beginning of the time range, " TIME_SYNTAX ".",         \
-      .placeholder = "TIME"),                                                                      \
-        F(STR, query_end, "end", 0, NULL, "End of the time range, in the same form as --start.",   \
-          .placeholder = "TIME")
+    CTL_FLAG(STR, query.start, "start", 0, NULL, "Beginning of the time range, " TIME_SYNTAX ".",  \
+             .placeholder = "TIME"),                                                               \
+        CTL_FLAG(STR, query.end, "end", 0, NULL,                                                   \
+                 "End of the time range, in the same form as --start.", .placeholder = "TIME")
 
 static const struct flag query_flags[] = {
-    F(ENUM, format, "format", 'o', "promql", "Print results in PromQL notation or as JSON.",
-      .choices = "promql,json"),
+    CTL_FLAG(ENUM, format, "format", 'o', "promql", "Print results in PromQL notation or as JSON.",
+             .choices = "promql,json"),
     HTTP_CONFIG,
 };
 static const struct flag query_analyze_flags[] = {
-    F(STR, p.metric_type, "type", 0, NULL,
-      "Kind of metric to analyze. Only histograms are supported.", .required = true,
-      .placeholder = "histogram"),
+    CTL_FLAG(STR, promtool.metric_type, "type", 0, NULL,
+             "Kind of metric to analyze. Only histograms are supported.", .required = true,
+             .placeholder = "histogram"),
     MATCH(.required = true),
-    F(GO_DURATION, p.span_ns, "duration", 0, "1h", "Length of the period to examine."),
-    F(STR, query_time, "time", 0, NULL, "End of that period, " TIME_SYNTAX ". The default is now.",
-      .placeholder = "TIME"),
+    CTL_FLAG(GO_DURATION, promtool.span_ns, "duration", 0, "1h",
+             "Length of the period to examine."),
+    CTL_FLAG(STR, query.time, "time", 0, NULL,
+             "End of that period, " TIME_SYNTAX ". The default is now.", .placeholder = "TIME"),
 };
 static const struct flag query_instant_flags[] = {
-    F(STR, query_time, "time", 0, NULL,
-      "Moment at which to evaluate, " TIME_SYNTAX ". The default is now.", .placeholder = "TIME"),
+    CTL_FLAG(STR, query.time, "time", 0, NULL,
+             "Moment at which to evaluate, " TIME_SYNTAX ". The default is now.",
+             .placeholder = "TIME"),
     HEADER,
     QUERY_PATH,
 };
 static const struct flag query_range_flags[] = {
     QUERY_SPAN,
-    F(STR, query_step, "step", 0, NULL,
-      "Time between evaluations. The default gives about 250 points, at least 1s apart.",
-      .placeholder = "DURATION"),
+    CTL_FLAG(STR, query.step, "step", 0, NULL,
+             "Time between evaluations. The default gives about 250 points, at least 1s apart.",
+             .placeholder = "DURATION"),
     HEADER,
     QUERY_PATH,
 };
@@ -230,7 +234,7 @@ static const struct command query_commands[] = {
 /* ---- debug ---- */
 
 static const struct command_arg debug_args[] = {
-    ARG(p.server, "server", false, SERVER_ARG),
+    ARG(promtool.server, "server", false, SERVER_ARG),
 };
 static const struct command debug_commands[] = {
     {
@@ -260,19 +264,19 @@ static const struct command debug_commands[] = {
 /* ---- push ---- */
 
 static const struct flag push_flags[] = {
-    F(STRS, labels, "label", 0, "job=promtool", "Add this label to every series. Repeatable.",
-      .placeholder = "NAME=VALUE"),
-    F(STR, p.message, "protobuf_message", 0, "prometheus.WriteRequest",
-      "Set to io.prometheus.write.v2.Request for remote write 2.0.", .placeholder = "NAME"),
-    F(STR, p.write_path, "remote-write.path", 0, "/api/v1/write", "Path of the receiving endpoint.",
-      .placeholder = "PATH"),
-    F(GO_DURATION, p.wait_ns, "timeout", 0, "30s",
-      "Give up when the receiver has not responded within this time."),
+    CTL_FLAG(STRS, labels, "label", 0, "job=promtool",
+             "Add this label to every series. Repeatable.", .placeholder = "NAME=VALUE"),
+    CTL_FLAG(STR, promtool.message, "protobuf_message", 0, "prometheus.WriteRequest",
+             "Set to io.prometheus.write.v2.Request for remote write 2.0.", .placeholder = "NAME"),
+    CTL_FLAG(STR, promtool.write_path, "remote-write.path", 0, "/api/v1/write",
+             "Path of the receiving endpoint.", .placeholder = "PATH"),
+    CTL_FLAG(GO_DURATION, promtool.wait_ns, "timeout", 0, "30s",
+             "Give up when the receiver has not responded within this time."),
     HEADER,
     HTTP_CONFIG,
 };
 static const struct command_arg push_args[] = {
-    ARG(p.server, "remote-write-url", false, "URL of the receiver, unless --url gives it."),
+    ARG(promtool.server, "remote-write-url", false, "URL of the receiver, unless --url gives it."),
     ARG(files, "metric-files", true,
         "Files in the text exposition format. Without one, standard input is sent.",
         .existing = true),
@@ -295,8 +299,9 @@ static const struct command_arg format_args[] = {
     ARG(queries, "query", true, "Expression to reformat.", .required = true),
 };
 static const struct flag set_flags[] = {
-    F(ENUM, p.match_type, "type", 't', "=", "Operator of the matcher: =, !=, =~ or !~.",
-      .choices = "=,!=,=~,!~", .placeholder = "OPERATOR"),
+    CTL_FLAG(ENUM, promtool.match_type, "type", 't', "=",
+             "Operator of the matcher: =, !=, =~ or !~.", .choices = "=,!=,=~,!~",
+             .placeholder = "OPERATOR"),
 };
 static const struct command_arg set_args[] = {
     ARG(queries, "query name value", true,
@@ -342,19 +347,19 @@ static const struct command promql_commands[] = {
 /* ---- test ---- */
 
 static const struct flag test_flags[] = {
-    F(STR, p.junit, "junit", 0, NULL, "Also write the results to this file as a JUnit report.",
-      .placeholder = "FILE"),
+    CTL_FLAG(STR, promtool.junit, "junit", 0, NULL,
+             "Also write the results to this file as a JUnit report.", .placeholder = "FILE"),
 };
 static const struct flag test_rules_flags[] = {
-    F(STRS, p.run, "run", 0, NULL,
-      "Skip the tests whose name this regular expression does not match. Repeatable.",
-      .placeholder = "REGEX"),
-    F(BOOL, p.diff, "diff", 0, "false",
-      "For a failed test, print only the missing and the unexpected alerts."),
-    F(BOOL, p.debug, "debug", 0, "false",
-      "Print the input series and the series that the rules produced."),
-    F(BOOL, p.coverage, "coverage", 0, "false",
-      "List the rules that did not fire or record a sample in any test."),
+    CTL_FLAG(STRS, promtool.run, "run", 0, NULL,
+             "Skip the tests whose name this regular expression does not match. Repeatable.",
+             .placeholder = "REGEX"),
+    CTL_FLAG(BOOL, promtool.diff, "diff", 0, "false",
+             "For a failed test, print only the missing and the unexpected alerts."),
+    CTL_FLAG(BOOL, promtool.debug, "debug", 0, "false",
+             "Print the input series and the series that the rules produced."),
+    CTL_FLAG(BOOL, promtool.coverage, "coverage", 0, "false",
+             "List the rules that did not fire or record a sample in any test."),
     IGNORE_UNKNOWN,
 };
 static const struct command_arg test_rules_args[] = {
@@ -387,45 +392,48 @@ static const struct command test_commands[] = {
 
 #define DB_PATH_HELP "TSDB directory. The default is data/."
 #define HUMAN_READABLE                                                                             \
-    F(BOOL, human, "human-readable", 'r', "false",                                                 \
-      "Show dates and sizes with units instead of raw numbers.")
+    CTL_FLAG(BOOL, tsdb.human, "human-readable", 'r', "false",                                     \
+             "Show dates and sizes with units instead of raw numbers.")
 #define DUMP_FLAGS                                                                                 \
     MATCH(),                                                                                       \
-        F(I64, min_time, "min-time", 0, "-9223372036854775808",                                    \
-          "Skip samples before this Unix time in milliseconds."),                                  \
-        F(I64, max_time, "max-time", 0, "9223372036854775807",                                     \
-          "Skip samples after this Unix time in milliseconds."),                                   \
-        F(STR, p.sandbox, "sandbox-dir-root", 0, NULL, "A dump needs no temporary files.",         \
-          .inactive = true)
+        CTL_FLAG(I64, tsdb.min_time, "min-time", 0, "-9223372036854775808",                        \
+                 "Skip samples before this Unix time in milliseconds."),                           \
+        CTL_FLAG(I64, tsdb.max_time, "max-time", 0, "9223372036854775807",                         \
+                 "Skip samples after this Unix time in milliseconds."),                            \
+        CTL_FLAG(STR, promtool.sandbox, "sandbox-dir-root", 0, NULL,                               \
+                 "A dump needs no temporary files.", .inactive = true)
 
-static const struct command_arg db_args[] = { ARG(tsdb_args, "db path", true, DB_PATH_HELP) };
+static const struct command_arg db_args[] = { ARG(tsdb.args, "db path", true, DB_PATH_HELP) };
 static const struct flag list_flags[] = { HUMAN_READABLE };
 static const struct flag dump_flags[] = {
     DUMP_FLAGS,
-    F(ENUM, format, "format", 0, "prom",
-      "Print one line per sample, or the labels of each series as JSON.",
-      .choices = "prom,seriesjson"),
+    CTL_FLAG(ENUM, format, "format", 0, "prom",
+             "Print one line per sample, or the labels of each series as JSON.",
+             .choices = "prom,seriesjson"),
 };
 static const struct flag dump_openmetrics_flags[] = { DUMP_FLAGS };
 static const struct flag analyze_flags[] = {
-    F(I64, limit, "limit", 0, "20", "Length of each ranking."),
-    F(BOOL, extended, "extended", 0, "false", "Also read the chunks and report how full they are."),
-    F(STR, match, "match", 0, NULL, "Count only the series that this selector matches.",
-      .placeholder = "SELECTOR"),
+    CTL_FLAG(I64, limit, "limit", 0, "20", "Length of each ranking."),
+    CTL_FLAG(BOOL, extended, "extended", 0, "false",
+             "Also read the chunks and report how full they are."),
+    CTL_FLAG(STR, tsdb.match, "match", 0, NULL, "Count only the series that this selector matches.",
+             .placeholder = "SELECTOR"),
 };
 static const struct command_arg analyze_args[] = {
-    ARG(tsdb_args, "db path, block id", true,
+    ARG(tsdb.args, "db path, block id", true,
         DB_PATH_HELP " A block's ULID may follow; the default is the newest block."),
 };
 
 static const struct flag bench_flags[] = {
-    F(STR, out_path, "out", 0, "benchout", "Directory in which to create the benchmark's TSDB.",
-      .placeholder = "DIR"),
-    F(I64, metrics_count, "metrics", 0, "10000", "How many series to take from the file."),
-    F(I64, scrapes_count, "scrapes", 0, "3000", "How many samples to append to each series."),
+    CTL_FLAG(STR, tsdb.out_path, "out", 0, "benchout",
+             "Directory in which to create the benchmark's TSDB.", .placeholder = "DIR"),
+    CTL_FLAG(I64, tsdb.metrics_count, "metrics", 0, "10000",
+             "How many series to take from the file."),
+    CTL_FLAG(I64, tsdb.scrapes_count, "scrapes", 0, "3000",
+             "How many samples to append to each series."),
 };
 static const struct command_arg bench_args[] = {
-    ARG(tsdb_args, "file", true, "Label sets of the series, as one JSON object per line."),
+    ARG(tsdb.args, "file", true, "Label sets of the series, as one JSON object per line."),
 };
 static const struct command bench_commands[] = {
     {
@@ -440,19 +448,21 @@ static const struct command bench_commands[] = {
 
 static const struct flag backfill_flags[] = {
     HUMAN_READABLE,
-    F(BOOL, quiet, "quiet", 'q', "false", "Omit the list of new blocks and the progress display."),
-    F(PROM_DURATION, max_block_duration_ms, "max-block-duration", 0, "2h",
-      "Longest time range of a new block. Values below 2h count as 2h.", .hidden = true),
+    CTL_FLAG(BOOL, quiet, "quiet", 'q', "false",
+             "Omit the list of new blocks and the progress display."),
+    CTL_FLAG(PROM_DURATION, tsdb.max_block_duration_ms, "max-block-duration", 0, "2h",
+             "Longest time range of a new block. Values below 2h count as 2h.", .hidden = true),
 };
 static const struct flag rule_blocks_flags[] = {
-    F(STR, query_start, "start", 0, NULL, "Beginning of the period to fill, " TIME_SYNTAX ".",
-      .required = true, .placeholder = "TIME"),
-    F(STR, query_end, "end", 0, NULL, "End of the period to fill. The default is three hours ago.",
-      .placeholder = "TIME"),
-    F(GO_DURATION, p.eval_interval_ns, "eval-interval", 0, "60s",
-      "Time between samples for groups that have no interval field."),
-    F(STR, output_dir, "output-dir", 0, "data/", "Where to write the blocks.",
-      .placeholder = "DIR"),
+    CTL_FLAG(STR, query.start, "start", 0, NULL,
+             "Beginning of the period to fill, " TIME_SYNTAX ".", .required = true,
+             .placeholder = "TIME"),
+    CTL_FLAG(STR, query.end, "end", 0, NULL,
+             "End of the period to fill. The default is three hours ago.", .placeholder = "TIME"),
+    CTL_FLAG(GO_DURATION, promtool.eval_interval_ns, "eval-interval", 0, "60s",
+             "Time between samples for groups that have no interval field."),
+    CTL_FLAG(STR, tsdb.output_dir, "output-dir", 0, "data/", "Where to write the blocks.",
+             .placeholder = "DIR"),
     HTTP_CONFIG,
 };
 static const struct command_arg rule_blocks_args[] = {
@@ -460,11 +470,11 @@ static const struct command_arg rule_blocks_args[] = {
         .required = true, .existing = true),
 };
 static const struct flag openmetrics_flags[] = {
-    F(STRS, labels, "label", 0, NULL, "Add this label to every series. Repeatable.",
-      .placeholder = "NAME=VALUE"),
+    CTL_FLAG(STRS, labels, "label", 0, NULL, "Add this label to every series. Repeatable.",
+             .placeholder = "NAME=VALUE"),
 };
 static const struct command_arg openmetrics_args[] = {
-    ARG(tsdb_args, "input file, output directory", true,
+    ARG(tsdb.args, "input file, output directory", true,
         "OpenMetrics file in which every sample has a timestamp, then the directory for the "
         "blocks, by default data/."),
 };
@@ -550,11 +560,11 @@ static const struct command tsdb_commands[] = {
 
 static const struct flag promtool_flags[] = {
     SERVER_URL("server", "Base URL of the server, for every command that contacts one."),
-    F(BOOL, p.experimental, "experimental", 0, "false", "Allow the promql commands."),
-    F(STRS, enable_features, "enable-feature", 0, NULL,
-      "Optional PromQL features to turn on, separated by commas, such as "
-      "promql-experimental-functions. Use the same list as the server.",
-      .placeholder = "NAME,..."),
+    CTL_FLAG(BOOL, promtool.experimental, "experimental", 0, "false", "Allow the promql commands."),
+    CTL_FLAG(STRS, enable_features, "enable-feature", 0, NULL,
+             "Optional PromQL features to turn on, separated by commas, such as "
+             "promql-experimental-functions. Use the same list as the server.",
+             .placeholder = "NAME,..."),
 };
 
 static const struct command promtool_commands[] = {

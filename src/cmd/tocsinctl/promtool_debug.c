@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #define ARCHIVE     "debug.tar.gz"
+#define GZIP_MAGIC  "\x1f\x8b"
 #define TAR_BLOCK   512
 #define PROFILE_MAX ((size_t)256 << 20)
 
@@ -30,97 +31,105 @@ static const struct endpoint {
     { METRICS, false, "/metrics", "metrics.txt" },
 };
 
+/* The header of a file in the archive. Numbers are octal text. */
+struct ustar_header {
+    char name[100], mode[8], uid[8], gid[8], size[12], mtime[12], checksum[8];
+    char type, link_name[100], magic[6], version[2];
+    char unused[247];
+};
+_Static_assert(sizeof(struct ustar_header) == TAR_BLOCK, "a header fills one block");
+
 /* Appends a file in the POSIX ustar format: a header, the contents, and zeros up to the next block.
  * The header checksum is computed with its own field set to spaces. */
 static void add_file(struct buf *tar, const char *name, struct str bytes)
 {
-    char header[TAR_BLOCK] = { 0 };
+    struct ustar_header header = { .mode = "0000644",
+                                   .uid = "0000000",
+                                   .gid = "0000000",
+                                   .mtime = "00000000000",
+                                   .type = '0',
+                                   .magic = "ustar",
+                                   .version = { '0', '0' } };
+    snprintf(header.name, sizeof header.name, "%s", name);
+    snprintf(header.size, sizeof header.size, "%011llo", (unsigned long long)bytes.n);
+
     unsigned sum = 0;
+    memset(header.checksum, ' ', sizeof header.checksum);
+    for (size_t i = 0; i < sizeof header; i++)
+        sum += ((const unsigned char *)&header)[i];
+    snprintf(header.checksum, sizeof header.checksum, "%06o", sum);
 
-    snprintf(header, 100, "%s", name);
-    snprintf(header + 100, 8, "%07o", 0644U);
-    snprintf(header + 108, 8, "%07o", 0U);
-    snprintf(header + 116, 8, "%07o", 0U);
-    snprintf(header + 124, 12, "%011llo", (unsigned long long)bytes.n);
-    snprintf(header + 136, 12, "%011o", 0U);
-    memset(header + 148, ' ', 8);
-    header[156] = '0';
-    memcpy(header + 257,
-           "ustar\0"
-           "00",
-           8);
-
-    for (size_t i = 0; i < TAR_BLOCK; i++)
-        sum += (unsigned char)header[i];
-    snprintf(header + 148, 8, "%06o", sum);
-
-    buf_append(tar, header, TAR_BLOCK);
+    buf_append(tar, &header, sizeof header);
     buf_str(tar, bytes);
     buf_fill(tar, '\0', (TAR_BLOCK - bytes.n % TAR_BLOCK) % TAR_BLOCK);
 }
 
 /* Downloads one endpoint into the archive. A status other than 200 is only a warning. */
-static bool collect(struct ctl *c, const struct endpoint *e, struct buf *tar)
+static bool collect(struct ctl *ctl, const struct endpoint *endpoint, struct buf *tar)
 {
     struct ctl_response response;
     struct buf plain = { 0 };
 
-    buf_printf(&c->out, "collecting: %.*s%s\n", STR_ARG(ctl_server_url(c, c->f.p.server)), e->path);
-    if (!ctl_http(c, "GET", c->f.p.server, str_c(e->path), STR_EMPTY, STR_EMPTY, &response))
-        return err_wrap(&c->err, "error executing HTTP request");
+    buf_printf(&ctl->out, "collecting: %.*s%s\n",
+               STR_ARG(ctl_server_url(ctl, ctl->flags.promtool.server)), endpoint->path);
+    if (!ctl_http(ctl, "GET", ctl->flags.promtool.server, str_c(endpoint->path), STR_EMPTY,
+                  STR_EMPTY, &response))
+        return err_wrap(&ctl->err, "error executing HTTP request");
     if (response.status != 200) {
-        promtool_eprintf(c, "  WARNING: skipped because the server returned status %d\n",
+        promtool_eprintf(ctl, "  WARNING: skipped because the server returned status %d\n",
                          response.status);
         return true;
     }
 
     struct str bytes = response.body;
-    bool compressed = e->gzipped && str_starts(bytes, STR("\x1f\x8b"));
-    bool ok = !compressed || gzip_decode(bytes, PROFILE_MAX, &plain, &c->err) ||
-              err_wrap(&c->err, "error post-processing HTTP response body");
+    bool compressed = endpoint->gzipped && str_starts(bytes, STR(GZIP_MAGIC));
+    bool ok = !compressed || gzip_decode(bytes, PROFILE_MAX, &plain, &ctl->err) ||
+              err_wrap(&ctl->err, "error post-processing HTTP response body");
     if (ok)
-        add_file(tar, e->file, compressed ? buf_view(&plain) : bytes);
+        add_file(tar, endpoint->file, compressed ? buf_view(&plain) : bytes);
     buf_deinit(&plain);
     return ok;
 }
 
 /* Writes an archive with the endpoints in `groups`, and returns the exit code. */
-static int write_archive(struct ctl *c, int groups)
+static int write_archive(struct ctl *ctl, int groups)
 {
     struct buf tar = { 0 }, compressed = { 0 };
-    if (!ctl_default_server(c, &c->f.p.server, NULL, "required argument 'server' not provided"))
-        return ctl_fail(c);
+    if (!ctl_default_server(ctl, &ctl->flags.promtool.server, NULL,
+                            "required argument 'server' not provided"))
+        return ctl_fail(ctl);
 
     bool ok = true;
-    c->f.timeout_ns = TIMEOUT_NS;
+    ctl->flags.timeout_ns = TIMEOUT_NS;
     for (size_t i = 0; ok && i < ARRAY_LEN(endpoints); i++)
-        ok = !(endpoints[i].group & groups) || collect(c, &endpoints[i], &tar);
+        ok = !(endpoints[i].group & groups) || collect(ctl, &endpoints[i], &tar);
 
-    buf_fill(&tar, '\0', (size_t)2 * TAR_BLOCK);
+    buf_fill(&tar, '\0', (size_t)2 * TAR_BLOCK); /* Two empty blocks end the archive. */
     if (ok) {
         gzip_encode(buf_view(&tar), -1, &compressed);
-        ok = fs_replace_file(fs_posix(), STR(ARCHIVE), buf_view(&compressed), &c->err);
+        ok = fs_replace_file(fs_posix(), STR(ARCHIVE), buf_view(&compressed), &ctl->err);
     }
     buf_deinit(&tar);
     buf_deinit(&compressed);
 
     if (!ok)
-        return ctl_fail_in(c, "error completing debug command");
-    buf_c(&c->out, "Compiling debug information complete, all files written in \"" ARCHIVE "\".\n");
+        return ctl_fail_in(ctl, "error completing debug command");
+    buf_c(&ctl->out,
+          "Compiling debug information complete, all files written in \"" ARCHIVE "\".\n");
     return 0;
 }
 
-int promtool_debug_pprof(struct ctl *c)
+int promtool_debug_pprof(struct ctl *ctl)
 {
-    return write_archive(c, PROFILES);
+    return write_archive(ctl, PROFILES);
 }
 
-int promtool_debug_metrics(struct ctl *c)
+int promtool_debug_metrics(struct ctl *ctl)
 {
-    return write_archive(c, METRICS);
+    return write_archive(ctl, METRICS);
 }
 
-int promtool_debug_all(struct ctl *c)
+int promtool_debug_all(struct ctl *ctl)
 {
-    return write_archive(c, PROFILES | METRICS);
+    return write_archive(ctl, PROFILES | METRICS);
 }

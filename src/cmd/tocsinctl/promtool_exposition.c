@@ -17,23 +17,23 @@ struct reader {
 
     /* compounds indexes histograms and summaries by name and labels. */
     struct map families, compounds;
-    struct exposition_family **end;
-    struct label *labels; /* The labels of the current line. */
+    struct exposition_family **end; /* Receives the next family that gets a sample. */
+    struct label *labels;           /* The labels of the current line. */
     size_t labels_count, labels_capacity;
     struct buf scratch;
 };
 
 /* ---- Tokens ---- */
 
-static char peek(const struct reader *r)
+static char peek(const struct reader *reader)
 {
-    return r->rest.n ? r->rest.p[0] : '\n';
+    return reader->rest.n ? reader->rest.p[0] : '\n';
 }
 
-static struct str consume(struct reader *r, size_t n)
+static struct str consume(struct reader *reader, size_t n)
 {
-    struct str consumed = str_sub(r->rest, 0, n);
-    r->rest = str_from(r->rest, n);
+    struct str consumed = str_sub(reader->rest, 0, n);
+    reader->rest = str_from(reader->rest, n);
     return consumed;
 }
 
@@ -43,112 +43,113 @@ static bool is_blank(char c)
 }
 
 /* Skips spaces and tabs, and returns the next character without consuming it. */
-static char skip_blanks(struct reader *r)
+static char skip_blanks(struct reader *reader)
 {
-    while (is_blank(peek(r)))
-        consume(r, 1);
-    return peek(r);
+    while (is_blank(peek(reader)))
+        consume(reader, 1);
+    return peek(reader);
 }
 
-static struct str read_word(struct reader *r)
+static struct str read_word(struct reader *reader)
 {
     size_t n = 0;
-    while (n < r->rest.n && !is_blank(r->rest.p[n]))
+    while (n < reader->rest.n && !is_blank(reader->rest.p[n]))
         n++;
-    return consume(r, n);
+    return consume(reader, n);
 }
 
 /* Reads and unescapes text up to the character `end`, which is not consumed, or to the end of the
  * line. */
-static bool read_escaped(struct reader *r, char end, struct str *out)
+static bool read_escaped(struct reader *reader, char end, struct str *out)
 {
-    buf_reset(&r->scratch);
-    for (; r->rest.n && peek(r) != end; consume(r, 1)) {
-        char c = peek(r);
+    buf_reset(&reader->scratch);
+    for (; reader->rest.n && peek(reader) != end; consume(reader, 1)) {
+        char c = peek(reader);
         if (c == '\\') {
-            consume(r, 1);
-            c = peek(r);
+            consume(reader, 1);
+            c = peek(reader);
             if (c != '\\' && c != '"' && c != 'n')
-                return err_set(r->err, ERR_INVALID, "invalid escape sequence '\\%c'", c);
+                return err_set(reader->err, ERR_INVALID, "invalid escape sequence '\\%c'", c);
             c = c == 'n' ? '\n' : c;
         }
-        buf_byte(&r->scratch, c);
+        buf_byte(&reader->scratch, c);
     }
-    *out = arena_str(r->arena, buf_view(&r->scratch));
+    *out = arena_str(reader->arena, buf_view(&reader->scratch));
     return true;
 }
 
-static bool read_quoted(struct reader *r, const char *what, struct str *out)
+static bool read_quoted(struct reader *reader, const char *what, struct str *out)
 {
-    consume(r, 1);
-    if (!read_escaped(r, '"', out))
+    consume(reader, 1);
+    if (!read_escaped(reader, '"', out))
         return false;
-    if (consume(r, 1).n == 0)
-        return err_set(r->err, ERR_INVALID, "%s %s contains unescaped new-line", what,
+    if (consume(reader, 1).n == 0)
+        return err_set(reader->err, ERR_INVALID, "%s %s contains unescaped new-line", what,
                        bind_quote(*out).text);
     return utf8_valid(*out) ||
-           err_set(r->err, ERR_INVALID, "invalid %s %s", what, bind_quote(*out).text);
+           err_set(reader->err, ERR_INVALID, "invalid %s %s", what, bind_quote(*out).text);
 }
 
 enum name_of { OF_METRIC, OF_LABEL };
 
 /* Reads a quoted or unquoted name. *out is empty if no name starts here. */
-static bool read_name(struct reader *r, enum name_of of, struct str *out)
+static bool read_name(struct reader *reader, enum name_of of, struct str *out)
 {
     size_t n = 0;
-    if (peek(r) == '"')
-        return read_quoted(r, of == OF_METRIC ? "metric name" : "label name", out);
+    if (peek(reader) == '"')
+        return read_quoted(reader, of == OF_METRIC ? "metric name" : "label name", out);
 
-    for (; n < r->rest.n; n++) {
-        char c = r->rest.p[n];
+    for (; n < reader->rest.n; n++) {
+        char c = reader->rest.p[n];
         if (!ascii_is_alpha(c) && c != '_' && !(n && ascii_is_digit(c)) &&
             !(of == OF_METRIC && c == ':'))
             break;
     }
-    *out = consume(r, n);
+    *out = consume(reader, n);
     return true;
 }
 
 /* Parses a float, but rejects the hexadecimal form. */
-static bool parse_float(struct str s, double *v)
+static bool parse_float(struct str text, double *value)
 {
-    return str_find_byte(s, 'p') == STR_NPOS && str_find_byte(s, 'P') == STR_NPOS &&
-           num_parse_f64(s, v, NULL);
+    return str_find_byte(text, 'p') == STR_NPOS && str_find_byte(text, 'P') == STR_NPOS &&
+           num_parse_f64(text, value, NULL);
 }
 
 /* ---- Families ---- */
 
-struct str exposition_bound_label(const struct exposition_family *f)
+struct str exposition_bound_label(const struct exposition_family *family)
 {
-    if (f->type == EXPFMT_TYPE_HISTOGRAM || f->type == EXPFMT_GAUGE_HISTOGRAM)
+    if (family->type == EXPFMT_TYPE_HISTOGRAM || family->type == EXPFMT_GAUGE_HISTOGRAM)
         return STR("le");
-    return f->type == EXPFMT_SUMMARY ? STR("quantile") : STR_EMPTY;
+    return family->type == EXPFMT_SUMMARY ? STR("quantile") : STR_EMPTY;
 }
 
 /* Returns the family of a metric name, and creates it if necessary. x_count and x_sum belong to a
  * histogram or summary x, and x_bucket belongs to a histogram x. */
-static struct exposition_family *family_of(struct reader *r, struct str name)
+static struct exposition_family *family_of(struct reader *reader, struct str name)
 {
     static const struct str suffixes[] = { STR_INIT("_bucket"), STR_INIT("_count"),
                                            STR_INIT("_sum") };
-    struct exposition_family *f = map_get(&r->families, name);
-    for (size_t i = 0; !f && i < ARRAY_LEN(suffixes); i++) {
-        f = str_ends(name, suffixes[i])
-                ? map_get(&r->families, str_sub(name, 0, name.n - suffixes[i].n))
-                : NULL;
-        if (f && (exposition_bound_label(f).n == 0 || (f->type == EXPFMT_SUMMARY && i == 0)))
-            f = NULL;
+    struct exposition_family *family = map_get(&reader->families, name);
+    for (size_t i = 0; !family && i < ARRAY_LEN(suffixes); i++) {
+        family = str_ends(name, suffixes[i])
+                     ? map_get(&reader->families, str_sub(name, 0, name.n - suffixes[i].n))
+                     : NULL;
+        if (family && (exposition_bound_label(family).n == 0 ||
+                       (family->type == EXPFMT_SUMMARY && str_ends(name, STR("_bucket")))))
+            family = NULL;
     }
 
-    if (!f) {
-        f = ARENA_NEW(r->arena, struct exposition_family);
-        f->name = name;
-        map_put(&r->families, name, f);
+    if (!family) {
+        family = ARENA_NEW(reader->arena, struct exposition_family);
+        family->name = name;
+        map_put(&reader->families, name, family);
     }
-    return f;
+    return family;
 }
 
-static bool read_type(struct reader *r, struct exposition_family *f)
+static bool read_type(struct reader *reader, struct exposition_family *family)
 {
     static const struct {
         struct str word;
@@ -163,103 +164,106 @@ static bool read_type(struct reader *r, struct exposition_family *f)
         { STR_INIT("gauge_histogram"), EXPFMT_GAUGE_HISTOGRAM },
     };
 
-    if (f->has_type)
-        return err_set(r->err, ERR_INVALID,
+    if (family->has_type)
+        return err_set(reader->err, ERR_INVALID,
                        "second TYPE line for metric name %s, or TYPE reported after samples",
-                       bind_quote(f->name).text);
+                       bind_quote(family->name).text);
 
-    f->has_type = true;
+    family->has_type = true;
     for (size_t i = 0; i < ARRAY_LEN(types); i++) {
-        f->type = types[i].type;
-        if (str_eq_nocase(r->rest, types[i].word))
+        family->type = types[i].type;
+        if (str_eq_nocase(reader->rest, types[i].word))
             return true;
     }
-    return err_set(r->err, ERR_INVALID, "unknown metric type %s", bind_quote(r->rest).text);
+    return err_set(reader->err, ERR_INVALID, "unknown metric type %s",
+                   bind_quote(reader->rest).text);
 }
 
 /* Reads a line that starts with "#". Comments other than HELP and TYPE are ignored. */
-static bool read_comment(struct reader *r)
+static bool read_comment(struct reader *reader)
 {
-    consume(r, 1);
-    skip_blanks(r);
-    struct str keyword = read_word(r), name;
+    consume(reader, 1);
+    skip_blanks(reader);
+    struct str keyword = read_word(reader), name;
     bool is_help = str_eq(keyword, STR("HELP"));
     if (!is_help && !str_eq(keyword, STR("TYPE")))
         return true;
 
-    skip_blanks(r);
-    if (!read_name(r, OF_METRIC, &name))
+    skip_blanks(reader);
+    if (!read_name(reader, OF_METRIC, &name))
         return false;
-    if (r->rest.n && (name.n == 0 || !is_blank(peek(r))))
-        return err_set(r->err, ERR_INVALID, "invalid metric name in comment");
-    if (skip_blanks(r) == '\n')
+    if (reader->rest.n && (name.n == 0 || !is_blank(peek(reader))))
+        return err_set(reader->err, ERR_INVALID, "invalid metric name in comment");
+    if (skip_blanks(reader) == '\n')
         return true;
 
-    struct exposition_family *f = family_of(r, name);
+    struct exposition_family *family = family_of(reader, name);
     if (!is_help)
-        return read_type(r, f);
-    if (f->has_help)
-        return err_set(r->err, ERR_INVALID, "second HELP line for metric name %s",
-                       bind_quote(f->name).text);
-    f->has_help = true;
-    return read_escaped(r, '\n', &f->help);
+        return read_type(reader, family);
+    if (family->has_help)
+        return err_set(reader->err, ERR_INVALID, "second HELP line for metric name %s",
+                       bind_quote(family->name).text);
+    family->has_help = true;
+    return read_escaped(reader, '\n', &family->help);
 }
 
 /* ---- Samples ---- */
 
 /* Sets an error that quotes the next character, and returns false. */
-static bool unexpected(struct reader *r, const char *what)
+static bool unexpected(struct reader *reader, const char *what)
 {
-    const char c = peek(r);
-    struct str quoted = arena_printf(r->arena, "%s", bind_quote(str_of(&c, 1)).text);
-    return err_set(r->err, ERR_INVALID, "%s '%.*s'", what,
+    const char c = peek(reader);
+    struct str quoted = arena_printf(reader->arena, "%s", bind_quote(str_of(&c, 1)).text);
+    return err_set(reader->err, ERR_INVALID, "%s '%.*s'", what,
                    STR_ARG(c == '"' ? STR("\"") : str_sub(quoted, 1, quoted.n - 2)));
 }
 
 /* Reads the value of a label, starting at the "=" after its name. */
-static bool read_label(struct reader *r, struct str metric, struct str name)
+static bool read_label(struct reader *reader, struct str metric, struct str name)
 {
     struct str value;
     if (str_eq(name, STR("__name__")))
-        return err_set(r->err, ERR_INVALID, "label name \"__name__\" is reserved");
-    if (r->labels_count == EXPFMT_LABELS_MAX)
-        return err_set(r->err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
-    for (size_t i = 0; i < r->labels_count; i++)
-        if (str_eq(r->labels[i].name, name))
-            return err_set(r->err, ERR_INVALID, "duplicate label names for metric %s",
+        return err_set(reader->err, ERR_INVALID, "label name \"__name__\" is reserved");
+    if (reader->labels_count == EXPFMT_LABELS_MAX)
+        return err_set(reader->err, ERR_LIMIT, "more than %d labels", EXPFMT_LABELS_MAX);
+    for (size_t i = 0; i < reader->labels_count; i++)
+        if (str_eq(reader->labels[i].name, name))
+            return err_set(reader->err, ERR_INVALID, "duplicate label names for metric %s",
                            bind_quote(metric).text);
 
-    consume(r, 1);
-    if (skip_blanks(r) != '"')
-        return unexpected(r, "expected '\"' at start of label value, found");
-    if (!read_quoted(r, "label value", &value))
+    consume(reader, 1);
+    if (skip_blanks(reader) != '"')
+        return unexpected(reader, "expected '\"' at start of label value, found");
+    if (!read_quoted(reader, "label value", &value))
         return false;
 
-    MEM_RESERVE(r->labels, r->labels_capacity, r->labels_count + 1);
-    r->labels[r->labels_count++] = (struct label){ name, value };
-    return skip_blanks(r) == ',' || peek(r) == '}' ||
-           err_set(r->err, ERR_INVALID, "unexpected end of label value %s", bind_quote(value).text);
+    MEM_RESERVE(reader->labels, reader->labels_capacity, reader->labels_count + 1);
+    reader->labels[reader->labels_count++] = (struct label){ name, value };
+    return skip_blanks(reader) == ',' || peek(reader) == '}' ||
+           err_set(reader->err, ERR_INVALID, "unexpected end of label value %s",
+                   bind_quote(value).text);
 }
 
 /* Reads the label list. It may contain the metric name if none preceded the brace. */
-static bool read_braces(struct reader *r, struct str *metric)
+static bool read_braces(struct reader *reader, struct str *metric)
 {
-    while (consume(r, 1).p[0] != '}') {
+    /* Each round consumes the brace or comma at which the previous one stopped. */
+    while (consume(reader, 1).p[0] != '}') {
         struct str name;
-        if (skip_blanks(r) == '}')
+        if (skip_blanks(reader) == '}')
             continue;
-        if (!read_name(r, OF_LABEL, &name))
+        if (!read_name(reader, OF_LABEL, &name))
             return false;
         if (name.n == 0)
-            return err_set(r->err, ERR_INVALID, "invalid label name for metric %s",
+            return err_set(reader->err, ERR_INVALID, "invalid label name for metric %s",
                            bind_quote(*metric).text);
 
-        char next = skip_blanks(r);
+        char next = skip_blanks(reader);
         if (metric->n == 0 && (next == ',' || next == '}'))
             *metric = name;
         else if (next != '=')
-            return unexpected(r, "expected '=' after label name, found");
-        else if (!read_label(r, *metric, name))
+            return unexpected(reader, "expected '=' after label name, found");
+        else if (!read_label(reader, *metric, name))
             return false;
     }
     return true;
@@ -267,128 +271,144 @@ static bool read_braces(struct reader *r, struct str *metric)
 
 /* Removes the "le" or "quantile" label from the current labels and parses it into *bound. *bound is
  * NaN if the label is absent. */
-static bool extract_bound(struct reader *r, struct str bound_label, double *bound)
+static bool extract_bound(struct reader *reader, struct str bound_label, double *bound)
 {
     size_t n = 0;
     *bound = NAN;
-    for (size_t i = 0; i < r->labels_count; i++) {
-        struct label l = r->labels[i];
-        if (!str_eq(l.name, bound_label))
-            r->labels[n++] = l;
-        else if (!parse_float(l.value, bound))
-            return err_set(r->err, ERR_INVALID, "expected float as value for '%.*s' label, got %s",
-                           STR_ARG(bound_label), bind_quote(l.value).text);
+    for (size_t i = 0; i < reader->labels_count; i++) {
+        struct label label = reader->labels[i];
+        if (!str_eq(label.name, bound_label))
+            reader->labels[n++] = label;
+        else if (!parse_float(label.value, bound))
+            return err_set(reader->err, ERR_INVALID,
+                           "expected float as value for '%.*s' label, got %s", STR_ARG(bound_label),
+                           bind_quote(label.value).text);
     }
-    r->labels_count = n;
+    reader->labels_count = n;
     return true;
 }
 
 /* Returns the metric for the current labels. The lines of one histogram or summary share a metric,
  * and every other line creates a new one. */
-static struct exposition_metric *metric_of(struct reader *r, struct exposition_family *f)
+static struct exposition_metric *metric_of(struct reader *reader, struct exposition_family *family)
 {
-    struct labels labels = labels_copy(r->arena, (struct labels){ r->labels, r->labels_count });
-    bool compound = exposition_bound_label(f).n > 0;
+    struct labels labels =
+        labels_copy(reader->arena, (struct labels){ reader->labels, reader->labels_count });
+    bool compound = exposition_bound_label(family).n > 0;
 
-    buf_reset(&r->scratch);
-    go_quote(&r->scratch, f->name);
-    labels_write_prometheus(&r->scratch, labels_normalize(r->labels, r->labels_count));
-    struct exposition_metric *m = compound ? map_get(&r->compounds, buf_view(&r->scratch)) : NULL;
-    if (m)
-        return m;
+    buf_reset(&reader->scratch);
+    go_quote(&reader->scratch, family->name);
+    labels_write_prometheus(&reader->scratch,
+                            labels_normalize(reader->labels, reader->labels_count));
+    struct exposition_metric *metric =
+        compound ? map_get(&reader->compounds, buf_view(&reader->scratch)) : NULL;
+    if (metric)
+        return metric;
 
-    m = ARENA_NEW(r->arena, struct exposition_metric);
-    m->labels = labels;
+    metric = ARENA_NEW(reader->arena, struct exposition_metric);
+    metric->labels = labels;
     if (compound)
-        map_put(&r->compounds, arena_str(r->arena, buf_view(&r->scratch)), m);
+        map_put(&reader->compounds, arena_str(reader->arena, buf_view(&reader->scratch)), metric);
 
-    if (f->metrics_count++ == 0) {
-        *r->end = f;
-        r->end = &f->next;
+    family->metrics_count++;
+    if (family->metrics_count == 1) {
+        *reader->end = family;
+        reader->end = &family->next;
     }
-    *(f->metrics ? &f->last_metric->next : &f->metrics) = m;
-    return f->last_metric = m;
+    if (family->metrics)
+        family->last_metric->next = metric;
+    else
+        family->metrics = metric;
+    family->last_metric = metric;
+    return metric;
 }
 
-static bool read_time(struct reader *r, wall_ms *t)
+static bool read_time(struct reader *reader, wall_ms *t)
 {
-    skip_blanks(r);
-    struct str word = read_word(r);
+    skip_blanks(reader);
+    struct str word = read_word(reader);
     if (!num_parse_i64(word, 10, t))
-        return err_set(r->err, ERR_INVALID, "expected integer as timestamp, got %s",
+        return err_set(reader->err, ERR_INVALID, "expected integer as timestamp, got %s",
                        bind_quote(word).text);
-    return r->rest.n == 0 || err_set(r->err, ERR_INVALID, "spurious string after timestamp: %s",
-                                     bind_quote(r->rest).text);
+    return reader->rest.n == 0 ||
+           err_set(reader->err, ERR_INVALID, "spurious string after timestamp: %s",
+                   bind_quote(reader->rest).text);
 }
 
-static bool read_sample(struct reader *r)
+/* Reads a sample line and adds it to its family. */
+static bool read_sample(struct reader *reader)
 {
     struct str name;
-    double v, bound;
-    r->labels_count = 0;
+    double value, bound;
+    reader->labels_count = 0;
 
-    if (!read_name(r, OF_METRIC, &name) || (skip_blanks(r) == '{' && !read_braces(r, &name)))
+    if (!read_name(reader, OF_METRIC, &name) ||
+        (skip_blanks(reader) == '{' && !read_braces(reader, &name)))
         return false;
     if (name.n == 0)
-        return err_set(r->err, ERR_INVALID, "invalid metric name");
+        return err_set(reader->err, ERR_INVALID, "invalid metric name");
 
-    struct exposition_family *f = family_of(r, name);
-    struct str bound_label = exposition_bound_label(f), suffix = str_from(name, f->name.n);
-    f->has_type = true;
-    if (!extract_bound(r, bound_label, &bound))
+    struct exposition_family *family = family_of(reader, name);
+    struct str bound_label = exposition_bound_label(family),
+               suffix = str_from(name, family->name.n);
+    family->has_type = true;
+    if (!extract_bound(reader, bound_label, &bound))
         return false;
 
-    skip_blanks(r);
-    struct str word = read_word(r);
-    if (!parse_float(word, &v))
-        return err_set(r->err, ERR_INVALID, "expected float as value, got %s",
+    skip_blanks(reader);
+    struct str word = read_word(reader);
+    if (!parse_float(word, &value))
+        return err_set(reader->err, ERR_INVALID, "expected float as value, got %s",
                        bind_quote(word).text);
 
-    struct exposition_metric *m = metric_of(r, f);
-    bool counts = str_eq(bound_label, STR("le"));
+    struct exposition_metric *metric = metric_of(reader, family);
+    bool is_histogram = str_eq(bound_label, STR("le"));
     if (bound_label.n == 0 || str_eq(suffix, STR("_sum"))) {
-        m->value = v;
+        metric->value = value;
     } else if (str_eq(suffix, STR("_count"))) {
-        if (counts && v < 0)
-            return err_set(r->err, ERR_INVALID, "negative count for histogram %s",
-                           bind_quote(f->name).text);
-        m->count = v;
+        if (is_histogram && value < 0)
+            return err_set(reader->err, ERR_INVALID, "negative count for histogram %s",
+                           bind_quote(family->name).text);
+        metric->count = value;
     } else if (!isnan(bound)) {
-        if (counts && v < 0)
-            return err_set(r->err, ERR_INVALID, "negative bucket population for histogram %s",
-                           bind_quote(f->name).text);
-        struct exposition_part *part = ARENA_NEW(r->arena, struct exposition_part);
-        *part = (struct exposition_part){ .bound = bound, .value = v };
-        *(m->parts ? &m->last_part->next : &m->parts) = part;
-        m->last_part = part;
-        m->parts_count++;
+        if (is_histogram && value < 0)
+            return err_set(reader->err, ERR_INVALID, "negative bucket population for histogram %s",
+                           bind_quote(family->name).text);
+        struct exposition_part *part = ARENA_NEW(reader->arena, struct exposition_part);
+        *part = (struct exposition_part){ .bound = bound, .value = value };
+        if (metric->parts)
+            metric->last_part->next = part;
+        else
+            metric->parts = part;
+        metric->last_part = part;
+        metric->parts_count++;
     }
 
-    return r->rest.n == 0 || read_time(r, &m->t);
+    return reader->rest.n == 0 || read_time(reader, &metric->t);
 }
 
-bool exposition_parse(struct arena *a, struct str text, struct exposition_family **out,
+bool exposition_parse(struct arena *arena, struct str text, struct exposition_family **out,
                       struct err *err)
 {
-    struct reader r = { .arena = a, .err = err, .end = out };
+    struct reader reader = { .arena = arena, .err = err, .end = out };
     const char *end = text.p + text.n;
-    size_t number = 0;
+    size_t line_number = 0;
     bool ok = true;
     *out = NULL;
 
-    while (ok && str_split(&text, '\n', &r.rest)) {
-        number++;
-        if (skip_blanks(&r) == '\n')
+    while (ok && str_split(&text, '\n', &reader.rest)) {
+        line_number++;
+        if (skip_blanks(&reader) == '\n')
             continue;
-        if (r.rest.p + r.rest.n == end)
+        if (reader.rest.p + reader.rest.n == end)
             ok = err_set(err, ERR_INVALID, "unexpected end of input stream");
         else
-            ok = peek(&r) == '#' ? read_comment(&r) : read_sample(&r);
+            ok = peek(&reader) == '#' ? read_comment(&reader) : read_sample(&reader);
     }
 
-    map_deinit(&r.families);
-    map_deinit(&r.compounds);
-    mem_free(r.labels);
-    buf_deinit(&r.scratch);
-    return ok || err_wrap(err, "text format parsing error in line %zu", number);
+    map_deinit(&reader.families);
+    map_deinit(&reader.compounds);
+    mem_free(reader.labels);
+    buf_deinit(&reader.scratch);
+    return ok || err_wrap(err, "text format parsing error in line %zu", line_number);
 }

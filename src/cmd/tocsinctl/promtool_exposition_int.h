@@ -43,10 +43,10 @@ struct exposition_family {
 /* Parses text and returns the list of families that have samples, ordered by their first sample.
  * The result points into the arena and the text. On failure, err gives the line, as in "text format
  * parsing error in line 3: ...". */
-MUST_CHECK bool exposition_parse(struct arena *a, struct str text, struct exposition_family **out,
-                                 struct err *err);
+MUST_CHECK bool exposition_parse(struct arena *arena, struct str text,
+                                 struct exposition_family **out, struct err *err);
 
 /* Returns "le" for a histogram, "quantile" for a summary, and an empty string otherwise. */
-struct str exposition_bound_label(const struct exposition_family *f);
+struct str exposition_bound_label(const struct exposition_family *family);
 
 #endif

@@ -1,6 +1,6 @@
 /* The promtool subcommands and their shared helpers. Scripts parse promtool's output, so these
  * subcommands use its wording, and keep its order of messages on stdout and stderr. Results are
- * allocated in c->arena. A function without an err parameter reports errors in c->err. */
+ * allocated in ctl->arena. A function without an err parameter reports errors in ctl->err. */
 #ifndef TOCSIN_CMD_TOCSINCTL_PROMTOOL_INT_H
 #define TOCSIN_CMD_TOCSINCTL_PROMTOOL_INT_H
 
@@ -13,33 +13,33 @@
 #define PROMTOOL_DEFAULT_URL "http://localhost:9090" /* For the commands that have a default. */
 
 /* The subcommands. Each returns the exit code. */
-int promtool_check_config(struct ctl *c);
-int promtool_check_rules(struct ctl *c);
-int promtool_check_web_config(struct ctl *c);
-int promtool_check_healthy(struct ctl *c);
-int promtool_check_ready(struct ctl *c);
-int promtool_check_metrics(struct ctl *c);
-int promtool_check_sd(struct ctl *c);
-int promtool_query_analyze(struct ctl *c);
-int promtool_test_rules(struct ctl *c);
-int promtool_debug_pprof(struct ctl *c);
-int promtool_debug_metrics(struct ctl *c);
-int promtool_debug_all(struct ctl *c);
-int promtool_push_metrics(struct ctl *c);
-int promtool_promql_format(struct ctl *c);
-int promtool_promql_set(struct ctl *c);
-int promtool_promql_delete(struct ctl *c);
-int promtool_create_rule_blocks(struct ctl *c);
+int promtool_check_config(struct ctl *ctl);
+int promtool_check_rules(struct ctl *ctl);
+int promtool_check_web_config(struct ctl *ctl);
+int promtool_check_healthy(struct ctl *ctl);
+int promtool_check_ready(struct ctl *ctl);
+int promtool_check_metrics(struct ctl *ctl);
+int promtool_check_sd(struct ctl *ctl);
+int promtool_query_analyze(struct ctl *ctl);
+int promtool_test_rules(struct ctl *ctl);
+int promtool_debug_pprof(struct ctl *ctl);
+int promtool_debug_metrics(struct ctl *ctl);
+int promtool_debug_all(struct ctl *ctl);
+int promtool_push_metrics(struct ctl *ctl);
+int promtool_promql_format(struct ctl *ctl);
+int promtool_promql_set(struct ctl *ctl);
+int promtool_promql_delete(struct ctl *ctl);
+int promtool_create_rule_blocks(struct ctl *ctl);
 
-/* Flushes c->out to stdout and then prints a message to stderr, which preserves their order. */
-void promtool_eprintf(struct ctl *c, const char *fmt, ...) PRINTF_LIKE(2, 3);
+/* Flushes ctl->out to stdout and then prints a message to stderr, which preserves their order. */
+void promtool_eprintf(struct ctl *ctl, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
 /* Parses Unix seconds or an RFC 3339 time into milliseconds. */
-MUST_CHECK bool promtool_parse_time(struct str s, wall_ms *t, struct err *err);
+MUST_CHECK bool promtool_parse_time(struct str text, wall_ms *t, struct err *err);
 
-/* Parses the value of a time flag. Leaves *t unchanged if s is empty. `what` names the time in the
+/* Parses the value of a time flag. Leaves *t unchanged if text is empty. `what` names the time in the
  * error message, for example "start". */
-MUST_CHECK bool promtool_flag_time(struct ctl *c, struct str s, const char *what, wall_ms *t);
+MUST_CHECK bool promtool_flag_time(struct ctl *ctl, struct str text, const char *what, wall_ms *t);
 
 /* A growing list of paths in the arena. */
 struct promtool_files {
@@ -48,11 +48,11 @@ struct promtool_files {
 };
 
 /* Appends the paths that match a glob pattern to files. It is not an error if none match. */
-MUST_CHECK bool promtool_glob(struct ctl *c, struct str pattern, struct promtool_files *files,
+MUST_CHECK bool promtool_glob(struct ctl *ctl, struct str pattern, struct promtool_files *files,
                               struct err *err);
 
 /* The parameters of a query. */
-struct promtool_range {
+struct promtool_query {
     struct str server, expr;
     wall_ms start, end;
     int64_t step_ms;
@@ -63,13 +63,13 @@ struct promtool_result {
     struct str result; /* The JSON of data.result, or of data if that is an array. */
 };
 
-/* Runs a range query on q->server. Fails if the request fails or the server returns an error. */
-MUST_CHECK bool promtool_fetch_range(struct ctl *c, const struct promtool_range *q,
-                                     struct promtool_result *a);
+/* Runs a range query on query->server. Fails if the request fails or the server returns an error. */
+MUST_CHECK bool promtool_fetch_range(struct ctl *ctl, const struct promtool_query *query,
+                                     struct promtool_result *result);
 
-/* Runs an instant query at the time q->end. Fails like a range query. */
-MUST_CHECK bool promtool_fetch_instant(struct ctl *c, const struct promtool_range *q,
-                                       struct promtool_result *a);
+/* Runs an instant query at the time query->end. Fails like a range query. */
+MUST_CHECK bool promtool_fetch_instant(struct ctl *ctl, const struct promtool_query *query,
+                                       struct promtool_result *result);
 
 /* ---- Query results (promtool_response.c) ---- */
 
@@ -80,20 +80,20 @@ struct promtool_series {
 };
 
 /* Reads one series of a vector or matrix. Errors are recorded in the reader. */
-struct promtool_series promtool_read_series(struct json_reader *r);
+struct promtool_series promtool_read_series(struct json_reader *reader);
 
 /* Reads one float point, sets *t and returns the value. Errors are recorded in the reader. */
-double promtool_read_point(struct json_reader *r, wall_ms *t);
+double promtool_read_point(struct json_reader *reader, wall_ms *t);
 
 /* Appends labels in the form name{a="b", c="d"}. */
-void promtool_write_metric(struct buf *out, struct labels ls);
+void promtool_write_metric(struct buf *out, struct labels labels);
 
-/* Appends a query result to c->out as text. `type` is the API's resultType. Fails if the JSON is
+/* Appends a query result to ctl->out as text. `type` is the API's resultType. Fails if the JSON is
  * malformed. */
-MUST_CHECK bool promtool_print_text(struct ctl *c, struct str type, struct str result);
+MUST_CHECK bool promtool_print_text(struct ctl *ctl, struct str type, struct str result);
 
-/* Appends a query result to c->out as JSON. `type` is empty for an array of label sets or strings.
+/* Appends a query result to ctl->out as JSON. `type` is empty for an array of label sets or strings.
  */
-MUST_CHECK bool promtool_print_json(struct ctl *c, struct str type, struct str result);
+MUST_CHECK bool promtool_print_json(struct ctl *ctl, struct str type, struct str result);
 
 #endif

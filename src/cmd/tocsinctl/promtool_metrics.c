@@ -21,12 +21,14 @@ struct problems {
 };
 
 static void PRINTF_LIKE(3, 4)
-    add_problem(struct problems *p, const struct exposition_family *f, const char *fmt, ...)
+    add_problem(struct problems *problems, const struct exposition_family *family, const char *fmt,
+                ...)
 {
-    ARENA_RESERVE(p->arena, p->v, p->capacity, p->n + 1);
+    ARENA_RESERVE(problems->arena, problems->v, problems->capacity, problems->n + 1);
     va_list ap;
     va_start(ap, fmt);
-    p->v[p->n++] = (struct problem){ f->name, arena_vprintf(p->arena, fmt, ap) };
+    problems->v[problems->n++] =
+        (struct problem){ family->name, arena_vprintf(problems->arena, fmt, ap) };
     va_end(ap);
 }
 
@@ -66,14 +68,14 @@ static const struct unit *find_unit(struct str word)
 }
 
 /* Reports a metric if the first unit in its name is not a base unit. */
-static void lint_units(struct problems *p, const struct exposition_family *f)
+static void lint_units(struct problems *problems, const struct exposition_family *family)
 {
-    struct str rest = f->name, word;
+    struct str rest = family->name, word;
     const struct unit *unit = NULL;
-    while (rest.n && str_split(&rest, '_', &word) && !(unit = find_unit(word)))
-        ;
+    while (!unit && rest.n && str_split(&rest, '_', &word))
+        unit = find_unit(word);
     if (unit && !str_eq(word, unit->base))
-        add_problem(p, f, "is measured in %.*s; convert it to %.*s", STR_ARG(word),
+        add_problem(problems, family, "is measured in %.*s; convert it to %.*s", STR_ARG(word),
                     STR_ARG(unit->base));
 }
 
@@ -88,67 +90,72 @@ static bool has_word(struct str name, struct str word)
     return false;
 }
 
-static bool is_camel_case(struct str s)
+static bool is_camel_case(struct str text)
 {
-    for (size_t i = 1; i < s.n; i++)
-        if (s.p[i - 1] >= 'a' && s.p[i - 1] <= 'z' && s.p[i] >= 'A' && s.p[i] <= 'Z')
+    for (size_t i = 1; i < text.n; i++)
+        if (text.p[i - 1] >= 'a' && text.p[i - 1] <= 'z' && text.p[i] >= 'A' && text.p[i] <= 'Z')
             return true;
     return false;
 }
 
-static void lint_name(struct problems *p, const struct exposition_family *f)
+static void lint_name(struct problems *problems, const struct exposition_family *family)
 {
-    bool counter = f->type == EXPFMT_COUNTER, histogram = f->type == EXPFMT_TYPE_HISTOGRAM,
-         summary = f->type == EXPFMT_SUMMARY;
-    bool total = str_ends(f->name, STR("_total")), typed = f->type != EXPFMT_UNKNOWN;
+    bool counter = family->type == EXPFMT_COUNTER,
+         histogram = family->type == EXPFMT_TYPE_HISTOGRAM,
+         summary = family->type == EXPFMT_SUMMARY;
+    bool total = str_ends(family->name, STR("_total")), typed = family->type != EXPFMT_UNKNOWN;
 
     if (counter && !total)
-        add_problem(p, f, "is a counter, but its name does not end in _total");
+        add_problem(problems, family, "is a counter, but its name does not end in _total");
     if (typed && !counter && total)
-        add_problem(p, f, "ends in _total, which is reserved for counters");
-    if (typed && !histogram && str_ends(f->name, STR("_bucket")))
-        add_problem(p, f, "ends in _bucket, which is reserved for histograms");
-    if (typed && !histogram && !summary && str_ends(f->name, STR("_count")))
-        add_problem(p, f, "ends in _count, which is reserved for histograms and summaries");
-    if (typed && !histogram && !summary && str_ends(f->name, STR("_sum")))
-        add_problem(p, f, "ends in _sum, which is reserved for histograms and summaries");
+        add_problem(problems, family, "ends in _total, which is reserved for counters");
+    if (typed && !histogram && str_ends(family->name, STR("_bucket")))
+        add_problem(problems, family, "ends in _bucket, which is reserved for histograms");
+    if (typed && !histogram && !summary && str_ends(family->name, STR("_count")))
+        add_problem(problems, family,
+                    "ends in _count, which is reserved for histograms and summaries");
+    if (typed && !histogram && !summary && str_ends(family->name, STR("_sum")))
+        add_problem(problems, family,
+                    "ends in _sum, which is reserved for histograms and summaries");
 
-    if (typed && has_word(f->name, expfmt_type_text(f->type)))
-        add_problem(p, f, "repeats its type (%.*s) in its name",
-                    STR_ARG(expfmt_type_text(f->type)));
-    if (str_find_byte(f->name, ':') != STR_NPOS)
-        add_problem(p, f, "contains a colon, which is reserved for recording rules");
-    if (is_camel_case(f->name))
-        add_problem(p, f, "has a camelCase name; separate words with underscores");
+    if (typed && has_word(family->name, expfmt_type_text(family->type)))
+        add_problem(problems, family, "repeats its type (%.*s) in its name",
+                    STR_ARG(expfmt_type_text(family->type)));
+    if (str_find_byte(family->name, ':') != STR_NPOS)
+        add_problem(problems, family, "contains a colon, which is reserved for recording rules");
+    if (is_camel_case(family->name))
+        add_problem(problems, family, "has a camelCase name; separate words with underscores");
     for (size_t i = 0; i < ARRAY_LEN(abbreviations); i++)
-        if (has_word(f->name, abbreviations[i]))
-            add_problem(p, f, "abbreviates a unit; spell the unit out");
+        if (has_word(family->name, abbreviations[i]))
+            add_problem(problems, family, "abbreviates a unit; spell the unit out");
 }
 
-static void lint_labels(struct problems *p, const struct exposition_family *f)
+static void lint_labels(struct problems *problems, const struct exposition_family *family)
 {
-    for (const struct exposition_metric *m = f->metrics; m; m = m->next)
-        for (size_t k = 0; k < m->labels.n; k++) {
-            struct str name = m->labels.v[k].name;
-            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_TYPE_HISTOGRAM &&
+    for (const struct exposition_metric *metric = family->metrics; metric; metric = metric->next)
+        for (size_t k = 0; k < metric->labels.n; k++) {
+            struct str name = metric->labels.v[k].name;
+            if (family->type != EXPFMT_UNKNOWN && family->type != EXPFMT_TYPE_HISTOGRAM &&
                 str_eq(name, STR("le")))
-                add_problem(p, f, "has the label le, which is reserved for histograms");
-            if (f->type != EXPFMT_UNKNOWN && f->type != EXPFMT_SUMMARY &&
+                add_problem(problems, family, "has the label le, which is reserved for histograms");
+            if (family->type != EXPFMT_UNKNOWN && family->type != EXPFMT_SUMMARY &&
                 str_eq(name, STR("quantile")))
-                add_problem(p, f, "has the label quantile, which is reserved for summaries");
+                add_problem(problems, family,
+                            "has the label quantile, which is reserved for summaries");
             if (is_camel_case(name))
-                add_problem(p, f, "has a camelCase label; separate words with underscores");
+                add_problem(problems, family,
+                            "has a camelCase label; separate words with underscores");
         }
 }
 
-static void lint_duplicates(struct problems *p, const struct exposition_family *f)
+static void lint_duplicates(struct problems *problems, const struct exposition_family *family)
 {
     struct map seen = { 0 };
-    for (const struct exposition_metric *m = f->metrics; m; m = m->next) {
+    for (const struct exposition_metric *metric = family->metrics; metric; metric = metric->next) {
         struct buf key = { 0 };
-        labels_write(&key, m->labels);
-        if (map_put(&seen, arena_str_take(p->arena, &key), p))
-            add_problem(p, f, "has two series with the same labels");
+        labels_write(&key, metric->labels);
+        if (map_put(&seen, arena_str_take(problems->arena, &key), problems))
+            add_problem(problems, family, "has two series with the same labels");
     }
     map_deinit(&seen);
 }
@@ -161,29 +168,31 @@ static int problem_cmp(const void *a, const void *b)
 }
 
 /* Prints all problems to stderr, sorted by metric, and returns their number. */
-static size_t lint(struct ctl *c, const struct exposition_family *family_list)
+static size_t lint(struct ctl *ctl, const struct exposition_family *family_list)
 {
-    struct problems p = { .arena = c->arena };
-    for (const struct exposition_family *f = family_list; f; f = f->next) {
-        if (!f->has_help)
-            add_problem(&p, f, "has no HELP line");
-        lint_units(&p, f);
-        lint_name(&p, f);
-        lint_labels(&p, f);
-        lint_duplicates(&p, f);
+    struct problems problems = { .arena = ctl->arena };
+    for (const struct exposition_family *family = family_list; family; family = family->next) {
+        if (!family->has_help)
+            add_problem(&problems, family, "has no HELP line");
+        lint_units(&problems, family);
+        lint_name(&problems, family);
+        lint_labels(&problems, family);
+        lint_duplicates(&problems, family);
     }
 
-    mem_sort(p.v, p.n, sizeof *p.v, problem_cmp);
-    for (size_t i = 0; i < p.n; i++)
-        promtool_eprintf(c, "%.*s %.*s\n", STR_ARG(p.v[i].metric), STR_ARG(p.v[i].text));
-    return p.n;
+    mem_sort(problems.v, problems.n, sizeof *problems.v, problem_cmp);
+    for (size_t i = 0; i < problems.n; i++)
+        promtool_eprintf(ctl, "%.*s %.*s\n", STR_ARG(problems.v[i].metric),
+                         STR_ARG(problems.v[i].text));
+    return problems.n;
 }
 
 /* ---- Cardinality ---- */
 
 struct row {
     struct str name;
-    size_t series, number;
+    size_t series;
+    size_t position; /* In the input. It breaks ties when sorting. */
 };
 
 static int row_cmp(const void *a, const void *b)
@@ -191,72 +200,72 @@ static int row_cmp(const void *a, const void *b)
     const struct row *x = a, *y = b;
     if (x->series != y->series)
         return x->series > y->series ? -1 : 1;
-    return x->number < y->number ? -1 : 1;
+    return x->position < y->position ? -1 : 1;
 }
 
-static void add_row(struct ctl_table *t, struct str metric, struct str series, struct str share)
+static void add_row(struct ctl_table *table, struct str metric, struct str series, struct str share)
 {
-    ctl_table_cell(t, metric);
-    ctl_table_cell(t, series);
-    ctl_table_cell(t, share);
+    ctl_table_cell(table, metric);
+    ctl_table_cell(table, series);
+    ctl_table_cell(table, share);
 }
 
 /* Prints the number of series in each family, largest first. All histograms or summaries of a
  * family are assumed to have as many buckets or quantiles as the first. */
-static void write_cardinality(struct ctl *c, const struct exposition_family *family_list)
+static void write_cardinality(struct ctl *ctl, const struct exposition_family *family_list)
 {
     size_t families = 0, n = 0, total = 0;
-    for (const struct exposition_family *f = family_list; f; f = f->next)
+    for (const struct exposition_family *family = family_list; family; family = family->next)
         families++;
 
-    struct row *rows = arena_alloc_array(c->arena, families, sizeof *rows);
-    for (const struct exposition_family *f = family_list; f; f = f->next) {
-        bool compound = f->type == EXPFMT_TYPE_HISTOGRAM || f->type == EXPFMT_SUMMARY;
-        rows[n] =
-            (struct row){ f->name, f->metrics_count * (compound ? 2 + f->metrics->parts_count : 1),
-                          n };
+    struct row *rows = arena_alloc_array(ctl->arena, families, sizeof *rows);
+    for (const struct exposition_family *family = family_list; family; family = family->next) {
+        bool compound = family->type == EXPFMT_TYPE_HISTOGRAM || family->type == EXPFMT_SUMMARY;
+        size_t series_per_metric =
+            compound ? family->metrics->parts_count + 2 : 1; /* _sum, _count */
+        rows[n] = (struct row){ family->name, family->metrics_count * series_per_metric, n };
         total += rows[n++].series;
     }
     mem_sort(rows, n, sizeof *rows, row_cmp);
 
-    struct ctl_table t;
-    ctl_table_init(&t, c->arena, 3);
-    add_row(&t, STR("Metric"), STR("Cardinality"), STR("Percentage"));
+    struct ctl_table table;
+    ctl_table_init(&table, ctl->arena, 3);
+    add_row(&table, STR("Metric"), STR("Cardinality"), STR("Percentage"));
     for (size_t i = 0; i < n; i++)
-        add_row(&t, rows[i].name, arena_printf(c->arena, "%zu", rows[i].series),
-                arena_printf(c->arena, "%.2f%%", (double)rows[i].series / (double)total * 100));
-    add_row(&t, STR("Total"), arena_printf(c->arena, "%zu", total), STR("100%"));
-    ctl_table_write_plain(&t, COLUMN_GAP, 0, t.columns, &c->out);
+        add_row(&table, rows[i].name, arena_printf(ctl->arena, "%zu", rows[i].series),
+                arena_printf(ctl->arena, "%.2f%%", (double)rows[i].series / (double)total * 100));
+    add_row(&table, STR("Total"), arena_printf(ctl->arena, "%zu", total), STR("100%"));
+    ctl_table_write_plain(&table, COLUMN_GAP, 0, table.columns, &ctl->out);
 }
 
 /* ---- Subcommand ---- */
 
-int promtool_check_metrics(struct ctl *c)
+int promtool_check_metrics(struct ctl *ctl)
 {
-    bool lints = !str_eq(c->f.p.lint, STR("none"));
+    bool lints = !str_eq(ctl->flags.promtool.lint, STR("none"));
     struct exposition_family *family_list;
     struct str text;
     struct err err = { 0 };
 
-    if (!lints && !c->f.extended) {
+    if (!lints && !ctl->flags.extended) {
         promtool_eprintf(
-            c,
+            ctl,
             "error: at least one of --extended or linting must be enabled\n"
             "Use --extended for cardinality analysis, or remove --lint=none to enable linting\n");
         return 1;
     }
 
-    if (!ctl_read_file(c, STR("-"), &text, &err) ||
-        !exposition_parse(c->arena, text, &family_list, &err)) {
-        promtool_eprintf(c, "%s %s\n",
+    if (!ctl_read_file(ctl, STR("-"), &text, &err) ||
+        !exposition_parse(ctl->arena, text, &family_list, &err)) {
+        promtool_eprintf(ctl, "%s %s\n",
                          lints ? "error while linting:"
                                : "error while parsing text to metric families:",
                          err.text);
         return 1;
     }
 
-    size_t problems = lints ? lint(c, family_list) : 0;
-    if (c->f.extended)
-        write_cardinality(c, family_list);
+    size_t problems = lints ? lint(ctl, family_list) : 0;
+    if (ctl->flags.extended)
+        write_cardinality(ctl, family_list);
     return problems ? PROMTOOL_LINT_CODE : 0;
 }

@@ -11,7 +11,7 @@ struct promtool_lint {
 
 /* Parses --lint and prints a warning for each unknown option. for_config enables the options that
  * only `check config` has. */
-struct promtool_lint promtool_read_lint(struct ctl *c, bool for_config);
+struct promtool_lint promtool_read_lint(struct ctl *ctl, bool for_config);
 
 /* The combined outcome of all checked files. */
 struct promtool_outcome {
@@ -22,11 +22,11 @@ struct promtool_outcome {
 
 /* Returns 1 after an error, PROMTOOL_LINT_CODE after a lint problem with --lint-fatal, and 0
  * otherwise. */
-int promtool_exit_code(const struct ctl *c, const struct promtool_outcome *outcome);
+int promtool_exit_code(const struct ctl *ctl, const struct promtool_outcome *outcome);
 
 /* Checks each rule file, prints the result and updates *outcome. `duplicates` enables the search
  * for duplicate rules. */
-void promtool_check_rule_files(struct ctl *c, struct str_list files, bool duplicates,
+void promtool_check_rule_files(struct ctl *ctl, struct str_list files, bool duplicates,
                                struct promtool_outcome *outcome);
 
 /* ---- Targets (promtool_targets.c) ---- */
@@ -38,11 +38,11 @@ struct alertmanager_config;
 /* Checks that the targets in a job's static_configs and file_sd_configs files are valid after
  * relabeling. With --syntax-only, the files are not read. Sets err for the first invalid target or
  * file. */
-MUST_CHECK bool promtool_check_targets(struct ctl *c, const struct scrape_config *job,
+MUST_CHECK bool promtool_check_targets(struct ctl *ctl, const struct scrape_config *job,
                                        struct err *err);
 
 /* Performs the same check for an entry of alerting.alertmanagers. */
-MUST_CHECK bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
+MUST_CHECK bool promtool_check_alertmanagers(struct ctl *ctl, const struct alertmanager_config *am,
                                              struct err *err);
 
 #endif

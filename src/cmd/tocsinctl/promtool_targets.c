@@ -16,17 +16,17 @@
 
 /* ---- Listed targets ---- */
 
-static struct target_group group_of(struct arena *a, const struct static_config *s)
+static struct target_group group_of(struct arena *arena, const struct static_config *config)
 {
-    struct labels *targets = arena_alloc_array(a, s->targets.n, sizeof *targets);
-    for (size_t i = 0; i < s->targets.n; i++) {
-        struct label *address = ARENA_NEW(a, struct label);
-        *address = (struct label){ STR("__address__"), s->targets.v[i] };
-        targets[i] = (struct labels){ address, s->targets.v[i].n > 0 };
+    struct labels *targets = arena_alloc_array(arena, config->targets.n, sizeof *targets);
+    for (size_t i = 0; i < config->targets.n; i++) {
+        struct label *address = ARENA_NEW(arena, struct label);
+        *address = (struct label){ STR("__address__"), config->targets.v[i] };
+        targets[i] = (struct labels){ address, config->targets.v[i].n > 0 ? 1 : 0 };
     }
-    return (struct target_group){ .labels = s->labels,
+    return (struct target_group){ .labels = config->labels,
                                   .targets = targets,
-                                  .targets_count = s->targets.n };
+                                  .targets_count = config->targets.n };
 }
 
 /* The configuration section that the targets belong to. Exactly one field is set. */
@@ -36,98 +36,99 @@ struct consumer {
 };
 
 /* Relabels an Alertmanager target and checks its address. A dropped target is valid. */
-static bool check_alertmanager(struct ctl *c, const struct alertmanager_config *am,
+static bool check_alertmanager(struct ctl *ctl, const struct alertmanager_config *am,
                                struct labels target, struct labels group, struct err *err)
 {
-    struct label *v = arena_alloc_array(c->arena, target.n + group.n + 1, sizeof *v);
+    struct label *pairs = arena_alloc_array(ctl->arena, target.n + group.n + 1, sizeof *pairs);
     size_t n = 0;
     for (size_t i = 0; i < group.n; i++)
-        v[n++] = group.v[i];
-    v[n++] = (struct label){ STR("__scheme__"), am->scheme };
+        pairs[n++] = group.v[i];
+    pairs[n++] = (struct label){ STR("__scheme__"), am->scheme };
     for (size_t i = 0; i < target.n; i++)
-        v[n++] = target.v[i];
+        pairs[n++] = target.v[i];
 
-    struct labels labels = labels_normalize(v, n);
-    return !relabel_apply(am->relabel, am->relabel_count, labels, c->arena, &labels) ||
+    struct labels labels = labels_normalize(pairs, n);
+    return !relabel_apply(am->relabel, am->relabel_count, labels, ctl->arena, &labels) ||
            target_address_check(labels_get(labels, STR("__address__")), err);
 }
 
-static bool check_job_target(struct ctl *c, const struct scrape_config *job,
+static bool check_job_target(struct ctl *ctl, const struct scrape_config *job,
                              const struct target_group *group, size_t i, struct err *err)
 {
     struct labels labels;
     bool dropped;
-    return target_labels(job, target_discovered(job, group, i, c->arena), c->arena, &labels,
+    return target_labels(job, target_discovered(job, group, i, ctl->arena), ctl->arena, &labels,
                          &dropped, err);
 }
 
-static bool check_groups(struct ctl *c, struct consumer section, const struct static_config *v,
-                         size_t n, struct err *err)
+static bool check_groups(struct ctl *ctl, struct consumer section,
+                         const struct static_config *configs, size_t n, struct err *err)
 {
     for (size_t i = 0; i < n; i++) {
-        const struct target_group group = group_of(c->arena, &v[i]);
+        const struct target_group group = group_of(ctl->arena, &configs[i]);
         for (size_t k = 0; k < group.targets_count; k++) {
             if (section.alertmanager &&
-                !check_alertmanager(c, section.alertmanager, group.targets[k], group.labels, err))
+                !check_alertmanager(ctl, section.alertmanager, group.targets[k], group.labels, err))
                 return false;
-            if (section.job && !check_job_target(c, section.job, &group, k, err))
+            if (section.job && !check_job_target(ctl, section.job, &group, k, err))
                 return err_wrap(err, "instance %zu in group %zu", k, i);
         }
     }
     return true;
 }
 
-static bool read_list(struct ctl *c, struct str path, struct target_list *out, struct err *err)
+static bool read_list(struct ctl *ctl, struct str path, struct target_list *out, struct err *err)
 {
     struct buf text = { 0 };
     bool json = str_ends(path, STR(".json")) || str_ends(path, STR(".JSON"));
     bool ok = fs_read_file(fs_posix(), path, FILE_BYTES_MAX, &text, err);
-    struct str contents = arena_str_take(c->arena, &text);
-    return ok && (json ? target_list_read_json(c->arena, contents, out, err)
-                       : target_list_read_yaml(c->arena, contents, out, err));
+    struct str contents = arena_str_take(ctl->arena, &text);
+    return ok && (json ? target_list_read_json(ctl->arena, contents, out, err)
+                       : target_list_read_yaml(ctl->arena, contents, out, err));
 }
 
 /* Checks the target files that match a pattern. `where` names the section in the warning that is
  * printed if no file matches. */
-static bool check_lists(struct ctl *c, struct str pattern, struct consumer section,
+static bool check_lists(struct ctl *ctl, struct str pattern, struct consumer section,
                         const char *where, struct err *err)
 {
     struct promtool_files files = { 0 };
-    bool ok = promtool_glob(c, pattern, &files, err);
+    bool ok = promtool_glob(ctl, pattern, &files, err);
     if (ok && files.n == 0)
-        buf_printf(&c->out, "  WARNING: file %s for file_sd in %s does not exist\n",
+        buf_printf(&ctl->out, "  WARNING: file %s for file_sd in %s does not exist\n",
                    bind_quote(pattern).text, where);
 
     for (size_t i = 0; ok && i < files.n; i++) {
         struct target_list list = { 0 };
-        ok = read_list(c, files.v[i], &list, err) ||
+        ok = read_list(ctl, files.v[i], &list, err) ||
              err_wrap(err, "checking SD file %s", bind_quote(pattern).text);
-        ok = ok && check_groups(c, section, list.v, list.n, err);
+        ok = ok && check_groups(ctl, section, list.v, list.n, err);
     }
     return ok;
 }
 
 /* Checks the targets in the file_sd files and static_configs of one section. */
-static bool check_listed_targets(struct ctl *c, const struct discovery_configs *d,
+static bool check_listed_targets(struct ctl *ctl, const struct discovery_configs *configs,
                                  struct consumer section, const char *where, struct err *err)
 {
-    struct str_list lists = discovery_configs_target_files(d, c->arena);
-    for (size_t i = 0; i < lists.n && !c->f.p.syntax_only; i++)
-        if (!check_lists(c, lists.v[i], section, where, err))
+    struct str_list lists = discovery_configs_target_files(configs, ctl->arena);
+    for (size_t i = 0; i < lists.n && !ctl->flags.promtool.syntax_only; i++)
+        if (!check_lists(ctl, lists.v[i], section, where, err))
             return false;
-    return check_groups(c, section, d->statics, d->statics_count, err);
+    return check_groups(ctl, section, configs->statics, configs->statics_count, err);
 }
 
-bool promtool_check_targets(struct ctl *c, const struct scrape_config *job, struct err *err)
+bool promtool_check_targets(struct ctl *ctl, const struct scrape_config *job, struct err *err)
 {
-    struct str where = arena_printf(c->arena, "scrape job %s", bind_quote(job->job_name).text);
-    return check_listed_targets(c, &job->discovery, (struct consumer){ .job = job }, where.p, err);
+    struct str where = arena_printf(ctl->arena, "scrape job %s", bind_quote(job->job_name).text);
+    return check_listed_targets(ctl, &job->discovery, (struct consumer){ .job = job }, where.p,
+                                err);
 }
 
-bool promtool_check_alertmanagers(struct ctl *c, const struct alertmanager_config *am,
+bool promtool_check_alertmanagers(struct ctl *ctl, const struct alertmanager_config *am,
                                   struct err *err)
 {
-    return check_listed_targets(c, &am->discovery, (struct consumer){ .alertmanager = am },
+    return check_listed_targets(ctl, &am->discovery, (struct consumer){ .alertmanager = am },
                                 "alertmanager config", err);
 }
 
@@ -142,12 +143,12 @@ struct search {
 /* Keeps the latest target set, and stops discovery early if it is final. */
 static void on_update(void *arg, struct str consumer, const struct target_set *set)
 {
-    struct search *s = arg;
+    struct search *search = arg;
     (void)consumer;
-    target_set_release(s->found);
-    s->found = set;
-    if (s->settled && set->groups_count)
-        loop_stop(s->loop);
+    target_set_release(search->found);
+    search->found = set;
+    if (search->settled && set->groups_count)
+        loop_stop(search->loop);
 }
 
 static void on_timeout(void *arg)
@@ -155,112 +156,117 @@ static void on_timeout(void *arg)
     loop_stop(arg);
 }
 
-static bool only_statics(const struct discovery_configs *d)
+static bool only_statics(const struct discovery_configs *configs)
 {
     for (size_t i = 0; i < DISCOVERY_KINDS_MAX; i++)
-        if (d->kinds[i].n)
+        if (configs->kinds[i].n)
             return false;
     return true;
 }
 
 /* Runs discovery for a job until the timeout. Returns the last target set, which the caller must
  * release, or NULL if there was no update. */
-static const struct target_set *find_targets(struct ctl *c, const struct scrape_config *job)
+static const struct target_set *find_targets(struct ctl *ctl, const struct scrape_config *job)
 {
-    struct search s = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
-    const struct discovery_options options = { .loop = s.loop,
+    struct search search = { .loop = loop_new("ctl"), .settled = only_statics(&job->discovery) };
+    const struct discovery_options options = { .loop = search.loop,
                                                .fs = fs_posix(),
                                                .user_agent = STR("Prometheus/3.14.0"),
                                                .purpose = "scrape",
                                                .settle_ms = 100,
                                                .updated = on_update,
-                                               .arg = &s };
+                                               .arg = &search };
     const struct discovery_consumer consumer = { .name = job->job_name,
                                                  .configs = &job->discovery };
-    struct loop_timer timer = { .fire = on_timeout, .arg = s.loop };
+    struct loop_timer timer = { .fire = on_timeout, .arg = search.loop };
 
     struct discovery *d = discovery_new(&options);
-    loop_timer_in(s.loop, &timer, c->f.p.wait_ns / 1000000);
+    loop_timer_in(search.loop, &timer, ctl->flags.promtool.wait_ns / CTL_NS_PER_MS);
     discovery_apply(d, &consumer, 1);
-    loop_run(s.loop);
+    loop_run(search.loop);
 
-    loop_timer_stop(s.loop, &timer);
+    loop_timer_stop(search.loop, &timer);
     discovery_free(d);
-    loop_free(s.loop);
-    return s.found;
+    loop_free(search.loop);
+    return search.found;
 }
 
-static void write_labels(struct buf *out, const char *key, struct labels ls)
+static void write_labels(struct buf *out, const char *key, struct labels labels)
 {
-    struct json_writer w;
-    json_writer_init(&w, out);
+    struct json_writer writer;
+    json_writer_init(&writer, out);
     buf_printf(out, "    \"%s\": {", key);
-    for (size_t i = 0; i < ls.n; i++) {
+    for (size_t i = 0; i < labels.n; i++) {
         buf_c(out, i ? ",\n      " : "\n      ");
-        jw_str(&w, ls.v[i].name);
+        jw_str(&writer, labels.v[i].name);
         buf_c(out, ": ");
-        w.need_comma = false;
-        jw_str(&w, ls.v[i].value);
-        w.need_comma = false;
+        writer.need_comma = false;
+        jw_str(&writer, labels.v[i].value);
+        writer.need_comma = false;
     }
-    buf_c(out, ls.n ? "\n    }" : "}");
+    buf_c(out, labels.n ? "\n    }" : "}");
 }
 
-static void write_target(struct ctl *c, const struct scrape_config *job,
+static void write_target(struct ctl *ctl, const struct scrape_config *job,
                          const struct target_group *group, size_t i, bool first)
 {
-    struct labels discovered = target_discovered(job, group, i, c->arena), labels = { 0 };
+    struct labels discovered = target_discovered(job, group, i, ctl->arena), labels = { 0 };
     struct err err = { 0 };
-    bool dropped = false, ok = target_labels(job, discovered, c->arena, &labels, &dropped, &err);
+    bool dropped = false;
+    bool ok = target_labels(job, discovered, ctl->arena, &labels, &dropped, &err);
 
-    buf_c(&c->out, first ? "\n  {\n" : ",\n  {\n");
-    write_labels(&c->out, "discoveredLabels", discovered);
-    buf_c(&c->out, ",\n");
-    write_labels(&c->out, "labels", ok && !dropped ? labels : (struct labels){ 0 });
+    buf_c(&ctl->out, first ? "\n  {\n" : ",\n  {\n");
+    write_labels(&ctl->out, "discoveredLabels", discovered);
+    buf_c(&ctl->out, ",\n");
+    write_labels(&ctl->out, "labels", ok && !dropped ? labels : (struct labels){ 0 });
     if (!ok)
-        buf_printf(&c->out, ",\n    \"error\": %s", bind_quote(err_text(&err)).text);
-    buf_c(&c->out, "\n  }");
+        buf_printf(&ctl->out, ",\n    \"error\": %s", bind_quote(err_text(&err)).text);
+    buf_c(&ctl->out, "\n  }");
 }
 
-static int show_targets(struct ctl *c, const struct scrape_config *job)
+static int show_targets(struct ctl *ctl, const struct scrape_config *job)
 {
-    const struct target_set *found = find_targets(c, job);
+    const struct target_set *found = find_targets(ctl, job);
     bool first = true;
 
-    buf_byte(&c->out, '[');
+    buf_byte(&ctl->out, '[');
     for (size_t i = 0; found && i < found->groups_count; i++)
-        for (size_t k = 0; k < found->groups[i]->targets_count; k++, first = false)
-            write_target(c, job, found->groups[i], k, first);
-    buf_c(&c->out, first ? "]" : "\n]");
+        for (size_t k = 0; k < found->groups[i]->targets_count; k++) {
+            write_target(ctl, job, found->groups[i], k, first);
+            first = false;
+        }
+    buf_c(&ctl->out, first ? "]" : "\n]");
     target_set_release(found);
     return 0;
 }
 
-int promtool_check_sd(struct ctl *c)
+int promtool_check_sd(struct ctl *ctl)
 {
     struct err err = { 0 };
-    const struct config_options options = { .path = c->f.config_file,
+    const struct config_options options = { .path = ctl->flags.config_file,
                                             .fs = fs_posix(),
                                             .tsdb_path_given = true };
-    struct config *config = ctl_load_config_file(c, options, NULL, &err);
+    struct config *config = ctl_load_config_file(ctl, options, NULL, &err);
     int code = 1;
 
     if (!config) {
-        promtool_eprintf(c, "Cannot load config: %s\n", err.text);
+        promtool_eprintf(ctl, "Cannot load config: %s\n", err.text);
         return 1;
     }
 
-    const struct prometheus_config *p = &config->prometheus;
+    const struct prometheus_config *prometheus = &config->prometheus;
     const struct scrape_config *job = NULL;
-    for (size_t i = 0; i < p->jobs_count && !job; i++)
-        job = str_eq(p->jobs[i]->job_name, c->f.p.job) ? p->jobs[i] : NULL;
+    for (size_t i = 0; i < prometheus->jobs_count && !job; i++)
+        job = str_eq(prometheus->jobs[i]->job_name, ctl->flags.promtool.job) ? prometheus->jobs[i]
+                                                                             : NULL;
 
     if (job) {
-        code = show_targets(c, job);
+        code = show_targets(ctl, job);
     } else {
-        promtool_eprintf(c, "Job %.*s not found. Select one of:\n", STR_ARG(c->f.p.job));
-        for (size_t i = 0; i < p->jobs_count; i++)
-            promtool_eprintf(c, "\t%.*s\n", STR_ARG(p->jobs[i]->job_name));
+        promtool_eprintf(ctl, "Job %.*s not found. Select one of:\n",
+                         STR_ARG(ctl->flags.promtool.job));
+        for (size_t i = 0; i < prometheus->jobs_count; i++)
+            promtool_eprintf(ctl, "\t%.*s\n", STR_ARG(prometheus->jobs[i]->job_name));
     }
     config_release(config);
     return code;

@@ -12,96 +12,98 @@ static void print_text(struct buf *out, struct str heading, struct str text)
     struct str line;
     buf_printf(out, "  %.*s:", STR_ARG(heading));
     while (str_split(&text, '\n', &line)) {
-        line.n -= str_ends(line, STR("\r"));
+        if (str_ends(line, STR("\r")))
+            line.n--;
         buf_printf(out, "%s%.*s", is_one_line ? " " : "\n    ", STR_ARG(line));
     }
     buf_byte(out, '\n');
 }
 
-static void print_request(struct ctl *c, const json_t *request)
+static void print_request(struct ctl *ctl, const json_t *request)
 {
-    buf_printf(&c->out, "  Request: %.*s %.*s\n", STR_ARG(js_str(request, "method")),
+    buf_printf(&ctl->out, "  Request: %.*s %.*s\n", STR_ARG(js_str(request, "method")),
                STR_ARG(js_str(request, "url")));
-    print_text(&c->out, STR("Request body"), js_str(request, "body"));
-    print_text(&c->out, STR("Response status"), js_scalar(c->arena, js_at(request, "status")));
-    print_text(&c->out, STR("Response body"), js_str(request, "response"));
+    print_text(&ctl->out, STR("Request body"), js_str(request, "body"));
+    print_text(&ctl->out, STR("Response status"), js_scalar(ctl->arena, js_at(request, "status")));
+    print_text(&ctl->out, STR("Response body"), js_str(request, "response"));
 }
 
 /* Prints the result of one integration, and returns whether it succeeded. */
-static bool print_integration(struct ctl *c, const json_t *integration)
+static bool print_integration(struct ctl *ctl, const json_t *integration)
 {
     const struct str error = js_str(integration, "error");
     const struct str template_error = js_str(integration, "templateError");
-    buf_printf(&c->out, "%.*s: %.*s\n", STR_ARG(js_str(integration, "name")),
+    buf_printf(&ctl->out, "%.*s: %.*s\n", STR_ARG(js_str(integration, "name")),
                STR_ARG(js_str(integration, "result")));
-    print_text(&c->out, STR("Error"), error);
-    print_text(&c->out, STR("Template error"), template_error);
-    if (c->f.resolved && json_is_false(js_at(integration, "sendResolved")))
-        buf_c(&c->out, "  Note: send_resolved is false, so real resolutions are not sent.\n");
+    print_text(&ctl->out, STR("Error"), error);
+    print_text(&ctl->out, STR("Template error"), template_error);
+    if (ctl->flags.receiver_test.resolved && json_is_false(js_at(integration, "sendResolved")))
+        buf_c(&ctl->out, "  Note: send_resolved is false, so real resolutions are not sent.\n");
 
     struct js_cursor field = { .object = js_at(integration, "fields") };
     while (js_next(&field))
-        print_text(&c->out, field.name, js_text(field.value));
+        print_text(&ctl->out, field.name, js_text(field.value));
 
     const json_t *requests = js_at(integration, "requests");
     for (size_t i = 0; i < json_array_size(requests); i++)
-        print_request(c, json_array_get(requests, i));
+        print_request(ctl, json_array_get(requests, i));
     return error.n == 0 && template_error.n == 0;
 }
 
-static void write_pairs(struct json_writer *w, struct str key, struct labels pairs)
+static void write_pairs(struct json_writer *writer, struct str key, struct labels pairs)
 {
-    jw_key_object(w, key);
+    jw_key_object(writer, key);
     for (size_t i = 0; i < pairs.n; i++)
-        jw_kv(w, pairs.v[i].name, pairs.v[i].value);
-    jw_object_end(w);
+        jw_kv(writer, pairs.v[i].name, pairs.v[i].value);
+    jw_object_end(writer);
 }
 
-int ctl_receiver_test(struct ctl *c)
+int ctl_receiver_test(struct ctl *ctl)
 {
     struct labels labels, annotations;
-    if (!ctl_parse_pairs(c, ctl_matcher_texts(c), "labels must have the form name=value",
+    if (!ctl_parse_pairs(ctl, ctl_matcher_texts(ctl), "labels must have the form name=value",
                          &labels) ||
-        !ctl_parse_pairs(c, c->f.annotations, "annotations must have the form name=value",
+        !ctl_parse_pairs(ctl, ctl->flags.annotations, "annotations must have the form name=value",
                          &annotations))
-        return ctl_fail(c);
+        return ctl_fail(ctl);
 
     struct buf request = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &request);
-    jw_object(&w);
-    jw_kv(&w, STR("receiver"), c->f.receiver);
-    write_pairs(&w, STR("labels"), labels);
-    write_pairs(&w, STR("annotations"), annotations);
-    jw_kv_bool(&w, STR("resolved"), c->f.resolved);
-    jw_kv_bool(&w, STR("send"), c->f.send);
-    jw_object_end(&w);
+    struct json_writer writer;
+    json_writer_init(&writer, &request);
+    jw_object(&writer);
+    jw_kv(&writer, STR("receiver"), ctl->flags.receiver);
+    write_pairs(&writer, STR("labels"), labels);
+    write_pairs(&writer, STR("annotations"), annotations);
+    jw_kv_bool(&writer, STR("resolved"), ctl->flags.receiver_test.resolved);
+    jw_kv_bool(&writer, STR("send"), ctl->flags.receiver_test.send);
+    jw_object_end(&writer);
 
     struct str body;
-    if (!ctl_api_ok(c, "POST", STR("/tocsin/receivers/test"), arena_str_take(c->arena, &request),
-                    "/tocsin/receivers/test", "testReceiver", &body))
-        return ctl_fail(c);
-    json_t *report = ctl_json_parse(body, &c->err);
+    if (!ctl_api_ok(ctl, "POST", STR("/tocsin/receivers/test"),
+                    arena_str_take(ctl->arena, &request), "/tocsin/receivers/test", "testReceiver",
+                    &body))
+        return ctl_fail(ctl);
+    json_t *report = ctl_json_parse(body, &ctl->err);
     if (!report)
-        return ctl_fail(c);
+        return ctl_fail(ctl);
 
     const json_t *integrations = js_at(report, "integrations");
     const size_t count = json_array_size(integrations);
     size_t failed = 0;
     for (size_t i = 0; i < count; i++) {
-        buf_c(&c->out, i > 0 ? "\n" : "");
-        if (!print_integration(c, json_array_get(integrations, i)))
+        buf_c(&ctl->out, i > 0 ? "\n" : "");
+        if (!print_integration(ctl, json_array_get(integrations, i)))
             failed++;
     }
     json_decref(report);
 
-    if (str_eq(c->f.output, STR("json"))) {
-        buf_reset(&c->out);
-        buf_str(&c->out, body);
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        buf_reset(&ctl->out);
+        buf_str(&ctl->out, body);
     } else if (count == 0) {
-        buf_c(&c->out, "The receiver has no integrations, so it discards notifications.\n");
-    } else if (!c->f.send) {
-        buf_c(&c->out, "\nNothing was sent. Add --send to send this notification.\n");
+        buf_c(&ctl->out, "The receiver has no integrations, so it discards notifications.\n");
+    } else if (!ctl->flags.receiver_test.send) {
+        buf_c(&ctl->out, "\nNothing was sent. Add --send to send this notification.\n");
     }
-    return failed ? ctl_failf(c, "%zu of %zu integrations failed", failed, count) : 0;
+    return failed ? ctl_failf(ctl, "%zu of %zu integrations failed", failed, count) : 0;
 }

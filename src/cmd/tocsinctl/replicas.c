@@ -14,8 +14,9 @@ struct item {
     size_t replica;
 };
 
+/* The items of all replicas. urls and responded are indexed by replica. */
 struct view {
-    struct ctl *c;
+    struct ctl *ctl;
     const char *key_name;
     struct str *urls;
     bool *responded;
@@ -26,23 +27,23 @@ struct view {
 };
 
 /* Adds the items in the response of one replica. */
-static bool add_items(struct view *v, struct str body, size_t replica)
+static bool add_items(struct view *view, struct str body, size_t replica)
 {
-    struct arena *arena = v->c->arena;
+    struct arena *arena = view->ctl->arena;
     struct str_list texts;
-    if (!ctl_json_split(v->c, body, &texts))
+    if (!ctl_json_split(view->ctl, body, &texts))
         return false;
 
     for (size_t i = 0; i < texts.n; i++) {
-        json_t *object = ctl_json_parse(texts.v[i], &v->c->err);
+        json_t *object = ctl_json_parse(texts.v[i], &view->ctl->err);
         if (!object)
             return false;
 
         /* Warnings describe an alert by its name and a silence by its comment. */
         const json_t *labels = js_at(object, "labels");
-        ARENA_RESERVE(arena, v->items, v->capacity, v->count + 1);
-        v->items[v->count++] = (struct item){
-            .key = js_copy(arena, object, v->key_name),
+        ARENA_RESERVE(arena, view->items, view->capacity, view->count + 1);
+        view->items[view->count++] = (struct item){
+            .key = js_copy(arena, object, view->key_name),
             .state = js_copy(arena, js_at(object, "status"), "state"),
             .name =
                 labels ? js_copy(arena, labels, "alertname") : js_copy(arena, object, "comment"),
@@ -58,112 +59,120 @@ static int by_key(const void *left, const void *right)
 {
     const struct item *a = left, *b = right;
     int order = str_cmp(a->key, b->key);
-    return order ? order : a->replica < b->replica ? -1 : a->replica > b->replica;
+    if (order != 0 || a->replica == b->replica)
+        return order;
+    return a->replica < b->replica ? -1 : 1;
 }
 
-/* Warns if an item is missing from a replica or its states differ. `same` holds its n copies in
+/* Warns if an item is missing from a replica or its states differ. The n copies are in
  * replica order. A missing expired silence is not reported, because each replica has its own
  * retention. */
-static void report_differences(struct view *v, const struct item *same, size_t n)
+static void report_differences(struct view *view, const struct item *copies, size_t n)
 {
     struct buf text = { 0 };
     bool states_differ = false;
-    size_t k = 0;
+    size_t next_copy = 0;
     for (size_t i = 1; i < n; i++)
-        states_differ = states_differ || !str_eq(same[i].state, same[0].state);
+        states_differ = states_differ || !str_eq(copies[i].state, copies[0].state);
 
-    for (size_t i = 0; i < v->replicas_count; i++) {
-        bool present = k < n && same[k].replica == i;
-        if (v->responded[i] && !present && !str_eq(same[0].state, STR("expired")))
-            buf_printf(&text, "%smissing on %.*s", text.n ? ", " : "", STR_ARG(v->urls[i]));
+    for (size_t i = 0; i < view->replicas_count; i++) {
+        bool present = next_copy < n && copies[next_copy].replica == i;
+        if (view->responded[i] && !present && !str_eq(copies[0].state, STR("expired")))
+            buf_printf(&text, "%smissing on %.*s", text.n ? ", " : "", STR_ARG(view->urls[i]));
         else if (present && states_differ)
-            buf_printf(&text, "%s%.*s on %.*s", text.n ? ", " : "", STR_ARG(same[k].state),
-                       STR_ARG(v->urls[i]));
-        k += present;
+            buf_printf(&text, "%s%.*s on %.*s", text.n ? ", " : "",
+                       STR_ARG(copies[next_copy].state), STR_ARG(view->urls[i]));
+        if (present)
+            next_copy++;
     }
 
-    if (text.n && v->differences++ < DIFFERENCES_MAX)
-        ctl_warn(v->c,
-                 arena_printf(v->c->arena, "replicas differ: %.*s %.*s: %.*s", STR_ARG(same[0].key),
-                              STR_ARG(same[0].name), STR_ARG(buf_view(&text))));
+    if (text.n)
+        view->differences++;
+    if (text.n && view->differences <= DIFFERENCES_MAX)
+        ctl_warn(view->ctl, arena_printf(view->ctl->arena, "replicas differ: %.*s %.*s: %.*s",
+                                         STR_ARG(copies[0].key), STR_ARG(copies[0].name),
+                                         STR_ARG(buf_view(&text))));
     buf_deinit(&text);
 }
 
 /* Returns a JSON array with one copy of each item, sorted by key. */
-static struct str merge(struct view *v)
+static struct str merge(struct view *view)
 {
     struct buf out = { 0 };
-    mem_sort(v->items, v->count, sizeof *v->items, by_key);
+    mem_sort(view->items, view->count, sizeof *view->items, by_key);
 
     buf_byte(&out, '[');
-    for (size_t i = 0, n; i < v->count; i += n) {
-        for (n = 1; i + n < v->count && str_eq(v->items[i + n].key, v->items[i].key);)
-            n++;
-        report_differences(v, &v->items[i], n);
+    for (size_t i = 0; i < view->count;) {
+        size_t copies = 1;
+        while (i + copies < view->count && str_eq(view->items[i + copies].key, view->items[i].key))
+            copies++;
+        report_differences(view, &view->items[i], copies);
         if (i)
             buf_byte(&out, ',');
-        buf_str(&out, v->items[i].raw);
+        buf_str(&out, view->items[i].raw);
+        i += copies;
     }
     buf_byte(&out, ']');
 
-    if (v->differences > DIFFERENCES_MAX)
-        ctl_warn(v->c, arena_printf(v->c->arena, "replicas differ in %zu more items",
-                                    v->differences - DIFFERENCES_MAX));
-    return arena_str_take(v->c->arena, &out);
+    if (view->differences > DIFFERENCES_MAX)
+        ctl_warn(view->ctl, arena_printf(view->ctl->arena, "replicas differ in %zu more items",
+                                         view->differences - DIFFERENCES_MAX));
+    return arena_str_take(view->ctl->arena, &out);
 }
 
 /* Sends the request to all replicas concurrently and collects their items. Returns false if a
- * response is malformed, or if all replicas fail, in which case c->err has the last error. */
-static bool fetch_from_all(struct view *v, struct str path, const char *path_pattern,
+ * response is malformed, or if all replicas fail, in which case ctl->err has the last error. */
+static bool fetch_from_all(struct view *view, struct str path, const char *path_pattern,
                            const char *operation)
 {
-    struct ctl *c = v->c;
+    struct ctl *ctl = view->ctl;
     struct ctl_request **requests =
-        arena_alloc_array(c->arena, v->replicas_count, sizeof(struct ctl_request *));
-    bool any = false;
+        arena_alloc_array(ctl->arena, view->replicas_count, sizeof(struct ctl_request *));
+    bool any_responded = false;
 
-    ctl_client_limit_deadline(c, RESPONSE_TIMEOUT_MS);
-    for (size_t i = 0; i < v->replicas_count; i++) {
-        v->urls[i] = ctl_use_server(c, i);
-        requests[i] = ctl_api_begin(c, "GET", path, STR_EMPTY);
+    ctl_client_limit_deadline(ctl, RESPONSE_TIMEOUT_MS);
+    for (size_t i = 0; i < view->replicas_count; i++) {
+        view->urls[i] = ctl_use_server(ctl, i);
+        requests[i] = ctl_api_begin(ctl, "GET", path, STR_EMPTY);
     }
 
-    for (size_t i = 0; i < v->replicas_count; i++) {
+    for (size_t i = 0; i < view->replicas_count; i++) {
         while (!requests[i]->done)
-            ctl_api_wait(c);
+            ctl_api_wait(ctl);
         struct err err = requests[i]->err;
-        v->responded[i] = requests[i]->ok && ctl_response_check(&requests[i]->response, "GET", path,
-                                                                path_pattern, operation, &err);
+        view->responded[i] =
+            requests[i]->ok &&
+            ctl_response_check(&requests[i]->response, "GET", path, path_pattern, operation, &err);
 
-        if (v->responded[i] && !any)
-            ctl_use_server(c, i); /* Later requests go to the first replica that responded. */
-        any = any || v->responded[i];
-        if (!v->responded[i]) {
-            ctl_warn(c, arena_printf(c->arena, "request to %.*s failed: %s", STR_ARG(v->urls[i]),
-                                     err.text));
-            c->err = err;
-        } else if (!add_items(v, requests[i]->response.body, i)) {
+        if (view->responded[i] && !any_responded)
+            ctl_use_server(ctl, i); /* Later requests go to the first replica that responded. */
+        any_responded = any_responded || view->responded[i];
+        if (!view->responded[i]) {
+            ctl_warn(ctl, arena_printf(ctl->arena, "request to %.*s failed: %s",
+                                       STR_ARG(view->urls[i]), err.text));
+            ctl->err = err;
+        } else if (!add_items(view, requests[i]->response.body, i)) {
             return false;
         }
     }
-    return any;
+    return any_responded;
 }
 
-bool ctl_replicas_get(struct ctl *c, struct str path, const char *path_pattern,
+bool ctl_replicas_get(struct ctl *ctl, struct str path, const char *path_pattern,
                       const char *operation, const char *key, struct str *body)
 {
-    if (!ctl_connect(c))
+    if (!ctl_connect(ctl))
         return false;
-    size_t n = ctl_servers_count(c);
+    size_t n = ctl_servers_count(ctl);
     if (n == 1)
-        return ctl_api_ok(c, "GET", path, STR_EMPTY, path_pattern, operation, body);
+        return ctl_api_ok(ctl, "GET", path, STR_EMPTY, path_pattern, operation, body);
 
-    struct view v = { .c = c, .key_name = key, .replicas_count = n };
-    v.urls = arena_alloc_array(c->arena, n, sizeof *v.urls);
-    v.responded = arena_alloc_array(c->arena, n, sizeof *v.responded);
+    struct view view = { .ctl = ctl, .key_name = key, .replicas_count = n };
+    view.urls = arena_alloc_array(ctl->arena, n, sizeof *view.urls);
+    view.responded = arena_alloc_array(ctl->arena, n, sizeof *view.responded);
 
-    if (!fetch_from_all(&v, path, path_pattern, operation))
+    if (!fetch_from_all(&view, path, path_pattern, operation))
         return false;
-    *body = merge(&v);
+    *body = merge(&view);
     return true;
 }

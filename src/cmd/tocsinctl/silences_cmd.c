@@ -3,6 +3,7 @@
 #include "cmd/tocsinctl/silences_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/url/url.h"
 #include "io/os/clock_io.h"
 #include "model/duration.h"
@@ -38,37 +39,38 @@ static struct matchers read_matchers(struct arena *arena, const json_t *list)
     return (struct matchers){ matchers, count };
 }
 
-static bool read_silence(struct ctl *c, struct str raw, struct shown_silence *silence)
+static bool read_silence(struct ctl *ctl, struct str raw, struct shown_silence *silence)
 {
-    json_t *object = ctl_json_parse(raw, &c->err);
+    json_t *object = ctl_json_parse(raw, &ctl->err);
     if (!object)
         return false;
 
     *silence = (struct shown_silence){
         .raw = raw,
-        .id = js_copy(c->arena, object, "id"),
-        .created_by = js_copy(c->arena, object, "createdBy"),
-        .comment = js_copy(c->arena, object, "comment"),
-        .state = js_copy(c->arena, js_at(object, "status"), "state"),
-        .error = js_copy(c->arena, js_at(object, "status"), "error"),
-        .matchers = read_matchers(c->arena, js_at(object, "matchers")),
+        .id = js_copy(ctl->arena, object, "id"),
+        .created_by = js_copy(ctl->arena, object, "createdBy"),
+        .comment = js_copy(ctl->arena, object, "comment"),
+        .state = js_copy(ctl->arena, js_at(object, "status"), "state"),
+        .error = js_copy(ctl->arena, js_at(object, "status"), "error"),
+        .matchers = read_matchers(ctl->arena, js_at(object, "matchers")),
     };
-    const bool ok = ctl_json_time(object, "startsAt", &silence->starts_at, &c->err) &&
-                    ctl_json_time(object, "endsAt", &silence->ends_at, &c->err) &&
-                    ctl_json_time(object, "updatedAt", &silence->updated_at, &c->err);
+    const bool ok = ctl_json_time(object, "startsAt", &silence->starts_at, &ctl->err) &&
+                    ctl_json_time(object, "endsAt", &silence->ends_at, &ctl->err) &&
+                    ctl_json_time(object, "updatedAt", &silence->updated_at, &ctl->err);
     json_decref(object);
     return ok;
 }
 
-static bool read_silences(struct ctl *c, struct str body, struct shown_silence **out, size_t *count)
+static bool read_silences(struct ctl *ctl, struct str body, struct shown_silence **out,
+                          size_t *count)
 {
     struct str_list texts;
-    if (!ctl_json_split(c, body, &texts))
+    if (!ctl_json_split(ctl, body, &texts))
         return false;
 
-    struct shown_silence *silences = arena_alloc_array(c->arena, texts.n, sizeof *silences);
+    struct shown_silence *silences = arena_alloc_array(ctl->arena, texts.n, sizeof *silences);
     for (size_t i = 0; i < texts.n; i++) {
-        if (!read_silence(c, texts.v[i], &silences[i]))
+        if (!read_silence(ctl, texts.v[i], &silences[i]))
             return false;
         silences[i].position = i;
     }
@@ -81,41 +83,44 @@ static bool read_silences(struct ctl *c, struct str body, struct shown_silence *
 
 /* Adds a cell with the matchers. To save space on a terminal, a leading alertname="X" is shown as
  * X, which the command line also accepts. */
-static void matchers_cell(struct ctl *c, struct ctl_table *t, const struct shown_silence *s,
-                          bool braces)
+static void matchers_cell(struct ctl *ctl, struct ctl_table *table,
+                          const struct shown_silence *silence, bool braces)
 {
-    struct buf b = { 0 };
+    struct buf text = { 0 };
     if (braces)
-        buf_byte(&b, '{');
+        buf_byte(&text, '{');
 
-    for (size_t i = 0; i < s->matchers.n; i++) {
+    for (size_t i = 0; i < silence->matchers.n; i++) {
         if (i)
-            buf_byte(&b, braces ? ',' : ' ');
-        const struct matcher *m = &s->matchers.v[i];
+            buf_byte(&text, braces ? ',' : ' ');
+        const struct matcher *m = &silence->matchers.v[i];
         if (i == 0 && m->op == MATCH_EQ && m->value.n && str_eq(m->name, STR("alertname")) &&
-            ctl_terminal_columns(c))
-            buf_str(&b, m->value);
+            ctl_terminal_columns(ctl))
+            buf_str(&text, m->value);
         else
-            matcher_write(&b, m);
+            matcher_write(&text, m);
     }
 
     if (braces)
-        buf_byte(&b, '}');
-    ctl_table_take(t, &b);
+        buf_byte(&text, '}');
+    ctl_table_take(table, &text);
 }
 
 static int by_end(const void *left, const void *right)
 {
     const struct shown_silence *a = left, *b = right;
     int order = wire_time_cmp(a->ends_at.t, b->ends_at.t);
-    return order ? order : a->position < b->position ? -1 : a->position > b->position;
+    if (order != 0 || a->position == b->position)
+        return order;
+    return a->position < b->position ? -1 : 1;
 }
 
 enum width { WIDTH_TIGHT, WIDTH_SIMPLE, WIDTH_EXTENDED };
 
 /* Prints the table of silences. IDs are never truncated, because users copy them into other
  * commands. If the table does not fit the terminal, the author column is omitted. */
-static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, enum width width)
+static void print_table(struct ctl *ctl, const struct shown_silence *silences, size_t n,
+                        enum width width)
 {
     static const struct {
         const char *text;
@@ -130,163 +135,169 @@ static void print_table(struct ctl *c, const struct shown_silence *v, size_t n, 
     static const size_t columns[] = { [WIDTH_TIGHT] = 4, [WIDTH_SIMPLE] = 5, [WIDTH_EXTENDED] = 7 };
 
     bool wide = width == WIDTH_EXTENDED;
-    struct ctl_table t;
-    ctl_table_init(&t, c->arena, columns[width]);
+    struct ctl_table table;
+    ctl_table_init(&table, ctl->arena, columns[width]);
     for (size_t i = 0; i < ARRAY_LEN(headings); i++)
         if (width >= headings[i].from)
-            ctl_table_cell(&t, str_c(headings[i].text));
+            ctl_table_cell(&table, str_c(headings[i].text));
 
     for (size_t i = 0; i < n; i++) {
-        ctl_table_cell(&t, v[i].id);
-        matchers_cell(c, &t, &v[i], wide);
+        ctl_table_cell(&table, silences[i].id);
+        matchers_cell(ctl, &table, &silences[i], wide);
         if (wide)
-            ctl_table_date(c, &t, &v[i].starts_at);
-        ctl_table_date(c, &t, &v[i].ends_at);
+            ctl_table_date(ctl, &table, &silences[i].starts_at);
+        ctl_table_date(ctl, &table, &silences[i].ends_at);
         if (wide)
-            ctl_table_date(c, &t, &v[i].updated_at);
+            ctl_table_date(ctl, &table, &silences[i].updated_at);
         if (width != WIDTH_TIGHT)
-            ctl_table_cell(&t, v[i].created_by);
-        ctl_table_cell(&t, v[i].comment);
+            ctl_table_cell(&table, silences[i].created_by);
+        ctl_table_cell(&table, silences[i].comment);
     }
 
-    if (!ctl_terminal_columns(c) || ctl_table_fit(&t, 1, ctl_terminal_columns(c)) ||
+    if (!ctl_terminal_columns(ctl) || ctl_table_fit(&table, 1, ctl_terminal_columns(ctl)) ||
         width == WIDTH_TIGHT)
-        ctl_table_write(&t, &c->out);
+        ctl_table_write(&table, &ctl->out);
     else
-        print_table(c, v, n, WIDTH_TIGHT);
+        print_table(ctl, silences, n, WIDTH_TIGHT);
 }
 
-static void print_silences(struct ctl *c, struct shown_silence *v, size_t n)
+static void print_silences(struct ctl *ctl, struct shown_silence *silences, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        if (v[i].error.n)
-            ctl_warn(c,
-                     arena_printf(c->arena, "%.*s: %.*s", STR_ARG(v[i].id), STR_ARG(v[i].error)));
+        if (silences[i].error.n)
+            ctl_warn(ctl, arena_printf(ctl->arena, "%.*s: %.*s", STR_ARG(silences[i].id),
+                                       STR_ARG(silences[i].error)));
 
-    if (c->f.quiet) {
+    if (ctl->flags.quiet) {
         for (size_t i = 0; i < n; i++)
-            buf_printf(&c->out, "%.*s\n", STR_ARG(v[i].id));
+            buf_printf(&ctl->out, "%.*s\n", STR_ARG(silences[i].id));
         return;
     }
 
-    if (str_eq(c->f.output, STR("json"))) {
-        buf_byte(&c->out, '[');
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        buf_byte(&ctl->out, '[');
         for (size_t i = 0; i < n; i++) {
             if (i)
-                buf_byte(&c->out, ',');
-            buf_str(&c->out, v[i].raw);
+                buf_byte(&ctl->out, ',');
+            buf_str(&ctl->out, silences[i].raw);
         }
-        buf_c(&c->out, "]\n");
+        buf_c(&ctl->out, "]\n");
         return;
     }
 
-    mem_sort(v, n, sizeof *v, by_end);
-    print_table(c, v, n, str_eq(c->f.output, STR("extended")) ? WIDTH_EXTENDED : WIDTH_SIMPLE);
+    mem_sort(silences, n, sizeof *silences, by_end);
+    print_table(ctl, silences, n,
+                str_eq(ctl->flags.output, STR("extended")) ? WIDTH_EXTENDED : WIDTH_SIMPLE);
 }
 
 /* ---- query ---- */
 
 /* Returns whether a silence passes the filter flags of `silence query`. */
-static bool passes_filters(const struct ctl *c, const struct shown_silence *s, struct wire_time now)
+static bool passes_filters(const struct ctl *ctl, const struct shown_silence *silence,
+                           struct wire_time now)
 {
-    bool expired = wire_time_cmp(s->ends_at.t, now) < 0;
-    if (expired != c->f.expired)
+    bool expired = wire_time_cmp(silence->ends_at.t, now) < 0;
+    if (expired != ctl->flags.silence.expired)
         return false;
 
-    if (c->f.within_ns > 0) {
-        if (!c->f.expired && wire_time_cmp(s->ends_at.t, wire_time_add_ns(now, c->f.within_ns)) > 0)
+    if (ctl->flags.within_ns > 0) {
+        if (!ctl->flags.silence.expired &&
+            wire_time_cmp(silence->ends_at.t, wire_time_add_ns(now, ctl->flags.within_ns)) > 0)
             return false;
-        if (c->f.expired && wire_time_cmp(s->ends_at.t, wire_time_add_ns(now, -c->f.within_ns)) < 0)
+        if (ctl->flags.silence.expired &&
+            wire_time_cmp(silence->ends_at.t, wire_time_add_ns(now, -ctl->flags.within_ns)) < 0)
             return false;
     }
 
-    if (c->f.created_by.n && !str_eq(s->created_by, c->f.created_by))
+    if (ctl->flags.silence.created_by.n &&
+        !str_eq(silence->created_by, ctl->flags.silence.created_by))
         return false;
-    return c->f.id.n == 0 || str_eq(s->id, c->f.id);
+    return ctl->flags.silence.id.n == 0 || str_eq(silence->id, ctl->flags.silence.id);
 }
 
-int ctl_silence_query(struct ctl *c)
+int ctl_silence_query(struct ctl *ctl)
 {
-    struct buf q = { 0 };
-    struct str_list texts = ctl_matcher_texts(c);
-    buf_c(&q, "/silences");
+    struct buf query = { 0 };
+    struct str_list texts = ctl_matcher_texts(ctl);
+    buf_c(&query, "/silences");
     for (size_t i = 0; i < texts.n; i++) {
-        buf_c(&q, i ? "&filter=" : "?filter=");
-        http_query_escape(&q, texts.v[i]);
+        buf_c(&query, i ? "&filter=" : "?filter=");
+        http_query_escape(&query, texts.v[i]);
     }
 
-    struct str path = arena_str_take(c->arena, &q), body;
-    struct shown_silence *v;
+    struct str path = arena_str_take(ctl->arena, &query), body;
+    struct shown_silence *silences;
     size_t n, kept = 0;
-    if (!ctl_replicas_get(c, path, "/silences", "getSilences", "id", &body) ||
-        !read_silences(c, body, &v, &n))
-        return ctl_fail(c);
+    if (!ctl_replicas_get(ctl, path, "/silences", "getSilences", "id", &body) ||
+        !read_silences(ctl, body, &silences, &n))
+        return ctl_fail(ctl);
 
     struct wire_time now = clock_wall();
     for (size_t i = 0; i < n; i++)
-        if (passes_filters(c, &v[i], now))
-            v[kept++] = v[i];
-    print_silences(c, v, kept);
+        if (passes_filters(ctl, &silences[i], now))
+            silences[kept++] = silences[i];
+    print_silences(ctl, silences, kept);
     return 0;
 }
 
 /* ---- Helpers shared with `silence add` ---- */
 
-bool silence_read_span(struct ctl *c, struct go_time *start, struct go_time *end,
-                       bool duration_given)
+bool ctl_silence_read_span(struct ctl *ctl, struct go_time *start, struct go_time *end,
+                           bool duration_given)
 {
     int64_t ms;
-    if (c->f.start.n && !ctl_parse_time(c->f.start, start, &c->err))
+    if (ctl->flags.start.n && !ctl_parse_time(ctl->flags.start, start, &ctl->err))
         return false;
-    if (c->f.end.n)
-        return ctl_parse_time(c->f.end, end, &c->err);
+    if (ctl->flags.end.n)
+        return ctl_parse_time(ctl->flags.end, end, &ctl->err);
     if (!duration_given)
         return true;
 
-    if (!duration_parse(c->f.duration, &ms, &c->err))
+    if (!duration_parse(ctl->flags.silence.duration, &ms, &ctl->err))
         return false;
     if (ms == 0)
-        return err_set(&c->err, ERR_INVALID, "silence duration must be greater than 0");
+        return err_set(&ctl->err, ERR_INVALID, "silence duration must be greater than 0");
     *end = (struct go_time){ .t = wire_time_add_ms(start->t, ms) };
     return true;
 }
 
-static bool read_new_id(struct ctl *c, struct str response, struct str *id, struct err *err)
+static bool read_new_id(struct ctl *ctl, struct str response, struct str *id, struct err *err)
 {
     json_t *object = ctl_json_parse(response, err);
     if (!object)
         return false;
-    *id = js_copy(c->arena, object, "silenceID");
+    *id = js_copy(ctl->arena, object, "silenceID");
     json_decref(object);
     return true;
 }
 
-bool silence_post(struct ctl *c, struct str body, struct str *id)
+bool ctl_silence_post(struct ctl *ctl, struct str body, struct str *id)
 {
     struct str response;
-    return ctl_api_ok(c, "POST", STR("/silences"), body, "/silences", "postSilences", &response) &&
-           read_new_id(c, response, id, &c->err);
+    return ctl_api_ok(ctl, "POST", STR("/silences"), body, "/silences", "postSilences",
+                      &response) &&
+           read_new_id(ctl, response, id, &ctl->err);
 }
 
 /* ---- expire, update ---- */
 
-static struct str silence_path(struct ctl *c, struct str id)
+static struct str silence_path(struct ctl *ctl, struct str id)
 {
-    struct buf b = { 0 };
-    buf_c(&b, "/silence/");
-    http_path_escape(&b, id);
-    return arena_str_take(c->arena, &b);
+    struct buf text = { 0 };
+    buf_c(&text, "/silence/");
+    http_path_escape(&text, id);
+    return arena_str_take(ctl->arena, &text);
 }
 
-int ctl_silence_expire(struct ctl *c)
+int ctl_silence_expire(struct ctl *ctl)
 {
     struct str response;
-    if (c->f.ids.n == 0)
-        return ctl_failf(c, "no silence IDs specified");
-    for (size_t i = 0; i < c->f.ids.n; i++)
-        if (!ctl_api_ok(c, "DELETE", silence_path(c, c->f.ids.v[i]), STR_EMPTY,
+    if (ctl->flags.ids.n == 0)
+        return ctl_failf(ctl, "no silence IDs specified");
+    for (size_t i = 0; i < ctl->flags.ids.n; i++)
+        if (!ctl_api_ok(ctl, "DELETE", silence_path(ctl, ctl->flags.ids.v[i]), STR_EMPTY,
                         "/silence/{silenceID}", "deleteSilence", &response))
-            return ctl_fail(c);
+            return ctl_fail(ctl);
     return 0;
 }
 
@@ -294,84 +305,89 @@ enum silence_form { FORM_POSTED, FORM_SHOWN };
 
 /* Encodes a silence for a POST request or for output. The output form includes the status and
  * update time. */
-static struct str silence_json(struct ctl *c, const struct shown_silence *s, enum silence_form form)
+static struct str silence_json(struct ctl *ctl, const struct shown_silence *silence,
+                               enum silence_form form)
 {
-    struct buf b = { 0 };
-    struct json_writer w;
+    struct buf text = { 0 };
+    struct json_writer writer;
 
-    json_writer_init(&w, &b);
-    jw_object(&w);
-    jw_kv(&w, STR("id"), s->id);
+    json_writer_init(&writer, &text);
+    jw_object(&writer);
+    jw_kv(&writer, STR("id"), silence->id);
     if (form == FORM_SHOWN) {
-        jw_key_object(&w, STR("status"));
-        jw_kv(&w, STR("state"), s->state);
-        jw_object_end(&w);
-        ctl_write_time(&w, STR("updatedAt"), &s->updated_at);
+        jw_key_object(&writer, STR("status"));
+        jw_kv(&writer, STR("state"), silence->state);
+        jw_object_end(&writer);
+        ctl_write_time(&writer, STR("updatedAt"), &silence->updated_at);
     }
 
-    const struct str annotations = ctl_json_member_text(c->arena, s->raw, "annotations", STR_EMPTY);
+    const struct str annotations =
+        ctl_json_member_text(ctl->arena, silence->raw, "annotations", STR_EMPTY);
     if (annotations.n) {
-        jw_key(&w, STR("annotations"));
-        jw_raw(&w, annotations);
+        jw_key(&writer, STR("annotations"));
+        jw_raw(&writer, annotations);
     }
-    jw_kv(&w, STR("comment"), s->comment);
-    jw_kv(&w, STR("createdBy"), s->created_by);
-    ctl_write_time(&w, STR("endsAt"), &s->ends_at);
-    jw_key(&w, STR("matchers"));
-    jw_raw(&w, ctl_json_member_text(c->arena, s->raw, "matchers", STR("[]")));
-    ctl_write_time(&w, STR("startsAt"), &s->starts_at);
-    jw_object_end(&w);
-    return arena_str_take(c->arena, &b);
+    jw_kv(&writer, STR("comment"), silence->comment);
+    jw_kv(&writer, STR("createdBy"), silence->created_by);
+    ctl_write_time(&writer, STR("endsAt"), &silence->ends_at);
+    jw_key(&writer, STR("matchers"));
+    jw_raw(&writer, ctl_json_member_text(ctl->arena, silence->raw, "matchers", STR("[]")));
+    ctl_write_time(&writer, STR("startsAt"), &silence->starts_at);
+    jw_object_end(&writer);
+    return arena_str_take(ctl->arena, &text);
 }
 
-static bool get_silence(struct ctl *c, struct str id, struct shown_silence *s)
+static bool get_silence(struct ctl *ctl, struct str id, struct shown_silence *silence)
 {
     struct str body;
-    return ctl_api_ok(c, "GET", silence_path(c, id), STR_EMPTY, "/silence/{silenceID}",
+    return ctl_api_ok(ctl, "GET", silence_path(ctl, id), STR_EMPTY, "/silence/{silenceID}",
                       "getSilence", &body) &&
-           read_silence(c, str_trim(body), s);
+           read_silence(ctl, str_trim(body), silence);
 }
 
-/* Fetches a silence, applies the flags to it and posts it. On success, *s is the updated silence.
+/* Fetches a silence, applies the flags to it and posts it. On success, *silence is the updated silence.
  */
-static bool update_one(struct ctl *c, struct str id, struct shown_silence *s)
+static bool update_one(struct ctl *ctl, struct str id, struct shown_silence *silence)
 {
-    if (!get_silence(c, id, s) ||
-        !silence_read_span(c, &s->starts_at, &s->ends_at, c->f.duration.n > 0))
+    if (!get_silence(ctl, id, silence) ||
+        !ctl_silence_read_span(ctl, &silence->starts_at, &silence->ends_at,
+                               ctl->flags.silence.duration.n > 0))
         return false;
 
-    if (wire_time_cmp(s->starts_at.t, s->ends_at.t) > 0)
-        return err_set(&c->err, ERR_INVALID, "silence cannot start after it ends");
-    if (c->f.comment.n)
-        s->comment = c->f.comment;
+    if (wire_time_cmp(silence->starts_at.t, silence->ends_at.t) > 0)
+        return err_set(&ctl->err, ERR_INVALID, "silence cannot start after it ends");
+    if (ctl->flags.comment.n)
+        silence->comment = ctl->flags.comment;
 
-    if (!silence_post(c, silence_json(c, s, FORM_POSTED), &s->id))
+    if (!ctl_silence_post(ctl, silence_json(ctl, silence, FORM_POSTED), &silence->id))
         return false;
 
     /* Read the silence back. Behind a load balancer, the request may reach a replica that has not
      * received the update yet. In that case, show the silence as it was posted. */
     struct shown_silence stored;
-    if (get_silence(c, s->id, &stored) && wire_time_cmp(stored.updated_at.t, s->updated_at.t) > 0)
-        *s = stored;
+    if (get_silence(ctl, silence->id, &stored) &&
+        wire_time_cmp(stored.updated_at.t, silence->updated_at.t) > 0)
+        *silence = stored;
     else
-        s->raw = silence_json(c, s, FORM_SHOWN);
-    c->err = (struct err){ 0 };
+        silence->raw = silence_json(ctl, silence, FORM_SHOWN);
+    ctl->err = (struct err){ 0 };
 
-    silence_report_muted(c, &s->matchers, &s->starts_at);
+    ctl_silence_report_muted(ctl, &silence->matchers, &silence->starts_at);
     return true;
 }
 
-int ctl_silence_update(struct ctl *c)
+int ctl_silence_update(struct ctl *ctl)
 {
-    if (c->f.ids.n == 0)
-        return ctl_failf(c, "no silence IDs specified");
-    struct shown_silence *v = arena_alloc_array(c->arena, c->f.ids.n, sizeof *v);
-    for (size_t i = 0; i < c->f.ids.n; i++) {
-        if (!update_one(c, c->f.ids.v[i], &v[i]))
-            return ctl_fail(c);
-        v[i].position = i;
+    if (ctl->flags.ids.n == 0)
+        return ctl_failf(ctl, "no silence IDs specified");
+    struct shown_silence *silences =
+        arena_alloc_array(ctl->arena, ctl->flags.ids.n, sizeof *silences);
+    for (size_t i = 0; i < ctl->flags.ids.n; i++) {
+        if (!update_one(ctl, ctl->flags.ids.v[i], &silences[i]))
+            return ctl_fail(ctl);
+        silences[i].position = i;
     }
-    print_silences(c, v, c->f.ids.n);
+    print_silences(ctl, silences, ctl->flags.ids.n);
     return 0;
 }
 
@@ -379,26 +395,26 @@ int ctl_silence_update(struct ctl *c)
 
 /* Returns the JSON of a silence without its read-only members. Unless keep_id is true, the ID is
  * also removed, so that the server creates a new silence. */
-static struct str import_body(struct ctl *c, struct str raw, bool keep_id)
+static struct str import_body(struct ctl *ctl, struct str raw, bool keep_id)
 {
-    struct json_reader r;
+    struct json_reader reader;
     struct str key, value;
-    struct buf b = { 0 };
-    struct json_writer w;
-    json_writer_init(&w, &b);
-    json_reader_init(&r, raw, c->arena);
+    struct buf text = { 0 };
+    struct json_writer writer;
+    json_writer_init(&writer, &text);
+    json_reader_init(&reader, raw, ctl->arena);
 
-    jw_object(&w);
-    if (jr_object(&r))
-        while (jr_member(&r, &key) && jr_raw(&r, &value)) {
+    jw_object(&writer);
+    if (jr_object(&reader))
+        while (jr_member(&reader, &key) && jr_raw(&reader, &value)) {
             bool read_only = str_eq(key, STR("status")) || str_eq(key, STR("updatedAt"));
             if (read_only || (str_eq(key, STR("id")) && !keep_id))
                 continue;
-            jw_key(&w, key);
-            jw_raw(&w, value);
+            jw_key(&writer, key);
+            jw_raw(&writer, value);
         }
-    jw_object_end(&w);
-    return arena_str_take(c->arena, &b);
+    jw_object_end(&writer);
+    return arena_str_take(ctl->arena, &text);
 }
 
 /* A slot for one request in flight. --worker sets the number of slots. */
@@ -409,113 +425,113 @@ struct import_worker {
 };
 
 struct silence_import {
-    struct ctl *c;
+    struct ctl *ctl;
     struct import_worker *workers;
     size_t workers_count, busy, total, failed;
 };
 
-static void import_send(struct silence_import *im, struct import_worker *w, bool keep_id)
+static void import_send(struct silence_import *import, struct import_worker *worker, bool keep_id)
 {
-    w->sent_without_id = !keep_id;
-    w->request =
-        ctl_api_begin(im->c, "POST", STR("/silences"), import_body(im->c, w->raw, keep_id));
+    worker->sent_without_id = !keep_id;
+    worker->request = ctl_api_begin(import->ctl, "POST", STR("/silences"),
+                                    import_body(import->ctl, worker->raw, keep_id));
 }
 
-static void import_fail(struct silence_import *im, struct str raw, const struct err *reason)
+static void import_fail(struct silence_import *import, struct str raw, const struct err *reason)
 {
-    struct shown_silence s = { .id = STR_EMPTY };
-    (void)read_silence(im->c, raw, &s);
-    ctl_progress_erase(im->c);
-    fprintf(stderr, "Error adding silence id='%.*s': %s\n", STR_ARG(s.id), reason->text);
-    im->failed++;
+    struct shown_silence silence = { .id = STR_EMPTY };
+    (void)read_silence(import->ctl, raw, &silence);
+    ctl_progress_erase(import->ctl);
+    fprintf(stderr, "Error adding silence id='%.*s': %s\n", STR_ARG(silence.id), reason->text);
+    import->failed++;
 }
 
 /* Handles a finished request. If the server does not know the ID, retries without it. */
-static void import_finish(struct silence_import *im, struct import_worker *w)
+static void import_finish(struct silence_import *import, struct import_worker *worker)
 {
-    struct ctl *c = im->c;
-    const struct ctl_request *q = w->request;
-    struct err err = q->err;
+    struct ctl *ctl = import->ctl;
+    const struct ctl_request *request = worker->request;
+    struct err err = request->err;
     struct str id = STR_EMPTY;
-    bool ok = q->ok &&
-              ctl_response_check(&q->response, "POST", STR("/silences"), "/silences",
+    bool ok = request->ok &&
+              ctl_response_check(&request->response, "POST", STR("/silences"), "/silences",
                                  "postSilences", &err) &&
-              read_new_id(c, q->response.body, &id, &err);
+              read_new_id(ctl, request->response.body, &id, &err);
 
-    if (!ok && err.code == ERR_NOT_FOUND && !w->sent_without_id) {
-        import_send(im, w, false);
+    if (!ok && err.code == ERR_NOT_FOUND && !worker->sent_without_id) {
+        import_send(import, worker, false);
         return;
     }
 
-    w->request = NULL;
-    im->busy--;
+    worker->request = NULL;
+    import->busy--;
     if (ok)
-        buf_printf(&c->out, "%.*s\n", STR_ARG(id));
+        buf_printf(&ctl->out, "%.*s\n", STR_ARG(id));
     else
-        import_fail(im, w->raw, &err);
+        import_fail(import, worker->raw, &err);
 }
 
 /* Waits until at least one more worker is free or, if `all` is true, until all are. */
-static void import_wait(struct silence_import *im, bool all)
+static void import_wait(struct silence_import *import, bool all)
 {
-    size_t enough = all || im->busy == 0 ? 0 : im->busy - 1;
-    while (im->busy > enough) {
-        ctl_api_wait(im->c);
-        for (size_t i = 0; i < im->workers_count; i++)
-            if (im->workers[i].request && im->workers[i].request->done)
-                import_finish(im, &im->workers[i]);
+    size_t busy_max = all || import->busy == 0 ? 0 : import->busy - 1;
+    while (import->busy > busy_max) {
+        ctl_api_wait(import->ctl);
+        for (size_t i = 0; i < import->workers_count; i++)
+            if (import->workers[i].request && import->workers[i].request->done)
+                import_finish(import, &import->workers[i]);
     }
 }
 
 /* Starts the import of one silence, after waiting for a free worker if necessary. */
-static void import_one(struct silence_import *im, struct str raw)
+static void import_one(struct silence_import *import, struct str raw)
 {
-    if (im->busy == im->workers_count)
-        import_wait(im, false);
-    struct import_worker *w = im->workers;
-    while (w->request)
-        w++;
+    if (import->busy == import->workers_count)
+        import_wait(import, false);
+    struct import_worker *worker = import->workers;
+    while (worker->request)
+        worker++;
 
-    w->raw = raw;
-    im->busy++;
-    im->total++;
-    import_send(im, w, !im->c->f.force);
+    worker->raw = raw;
+    import->busy++;
+    import->total++;
+    import_send(import, worker, !import->ctl->flags.silence.force);
 }
 
-int ctl_silence_import(struct ctl *c)
+int ctl_silence_import(struct ctl *ctl)
 {
-    struct silence_import im = { .c = c };
-    struct json_reader r;
+    struct silence_import import = { .ctl = ctl };
+    struct json_reader reader;
     struct err reason = { 0 };
     struct str text, raw;
-    im.workers_count = c->f.workers < 1                    ? 1
-                       : c->f.workers > IMPORT_WORKERS_MAX ? IMPORT_WORKERS_MAX
-                                                           : (size_t)c->f.workers;
-    im.workers = arena_alloc_array(c->arena, im.workers_count, sizeof *im.workers);
+    import.workers_count =
+        (size_t)min_i64(max_i64(ctl->flags.silence.workers, 1), IMPORT_WORKERS_MAX);
+    import.workers = arena_alloc_array(ctl->arena, import.workers_count, sizeof *import.workers);
 
-    if (!ctl_read_file(c, c->f.import_file.n ? c->f.import_file : STR("/dev/stdin"), &text,
-                       &c->err))
-        return ctl_fail(c);
+    if (!ctl_read_file(ctl, ctl->flags.input_file.n ? ctl->flags.input_file : STR("/dev/stdin"),
+                       &text, &ctl->err))
+        return ctl_fail(ctl);
 
-    json_reader_init(&r, text, c->arena);
-    enum jr_type first = jr_peek(&r);
+    json_reader_init(&reader, text, ctl->arena);
+    enum jr_type first = jr_peek(&reader);
 
     /* The message is the one that Go's JSON decoder gives for input that is not an array. */
-    if (first != JR_ARRAY && !r.failed && first != JR_NONE)
-        return ctl_failf(c, NOT_JSON "not at beginning of value");
+    if (first != JR_ARRAY && !reader.failed && first != JR_NONE)
+        return ctl_failf(ctl, NOT_JSON "not at beginning of value");
 
     /* Connect even for an empty list, so that a missing URL or a version mismatch is reported. */
-    if (jr_array(&r) && !ctl_connect(c))
-        return ctl_fail(c);
+    if (jr_array(&reader) && !ctl_connect(ctl))
+        return ctl_fail(ctl);
 
-    while (jr_element(&r) && jr_raw(&r, &raw)) {
-        import_one(&im, raw);
-        ctl_progress(c, "importing silences", (double)r.at / (double)text.n);
+    while (jr_element(&reader) && jr_raw(&reader, &raw)) {
+        import_one(&import, raw);
+        ctl_progress(ctl, "importing silences", (double)reader.at / (double)text.n);
     }
-    import_wait(&im, true);
+    import_wait(&import, true);
 
-    if (!jr_finish(&r, &reason))
-        return ctl_failf(c, NOT_JSON "%s", reason.text);
-    return im.failed ? ctl_failf(c, "couldn't import %zu out of %zu silences", im.failed, im.total)
-                     : 0;
+    if (!jr_finish(&reader, &reason))
+        return ctl_failf(ctl, NOT_JSON "%s", reason.text);
+    return import.failed ? ctl_failf(ctl, "couldn't import %zu out of %zu silences", import.failed,
+                                     import.total)
+                         : 0;
 }

@@ -8,37 +8,33 @@
 #include "cmd/tocsinctl/ctl.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/utf8.h"
 
 #define COLUMN_GAP       2
 #define FITTED_WIDTH_MIN 12 /* ctl_table_fit() does not make a column narrower than this */
 
-void ctl_table_init(struct ctl_table *t, struct arena *a, size_t columns)
+void ctl_table_init(struct ctl_table *table, struct arena *arena, size_t columns)
 {
     ASSERT(columns > 0 && columns <= CTL_COLUMNS_MAX);
-    *t = (struct ctl_table){ .arena = a, .columns = columns };
+    *table = (struct ctl_table){ .arena = arena, .columns = columns };
 }
 
-void ctl_table_cell(struct ctl_table *t, struct str s)
+void ctl_table_cell(struct ctl_table *table, struct str text)
 {
-    ARENA_RESERVE(t->arena, t->cells, t->capacity, t->count + 1);
-    t->cells[t->count++] = arena_str(t->arena, s);
+    ARENA_RESERVE(table->arena, table->cells, table->capacity, table->count + 1);
+    table->cells[table->count++] = arena_str(table->arena, text);
 }
 
-void ctl_table_take(struct ctl_table *t, struct buf *b)
+void ctl_table_take(struct ctl_table *table, struct buf *text)
 {
-    ctl_table_cell(t, buf_view(b));
-    buf_deinit(b);
+    ctl_table_cell(table, buf_view(text));
+    buf_deinit(text);
 }
 
-static size_t larger(size_t a, size_t b)
+static bool ends_row(const struct ctl_table *table, size_t cell)
 {
-    return a > b ? a : b;
-}
-
-static bool ends_row(const struct ctl_table *t, size_t cell)
-{
-    return (cell + 1) % t->columns == 0;
+    return (cell + 1) % table->columns == 0;
 }
 
 /* ---- Elastic tabstops ---- */
@@ -77,7 +73,7 @@ static void traverse(struct str text, struct blocks *blocks, struct buf *out)
             struct str cell = str_sub(text, start, i - start);
             size_t length = utf8_count(cell);
             size_t *width = block_width(blocks, position++, &begun);
-            *width = larger(*width, length);
+            *width = max_size(*width, length);
             if (out) {
                 buf_str(out, cell);
                 buf_fill(out, ' ', *width - length + COLUMN_GAP);
@@ -96,12 +92,12 @@ static void traverse(struct str text, struct blocks *blocks, struct buf *out)
     }
 }
 
-void ctl_table_write(const struct ctl_table *t, struct buf *out)
+void ctl_table_write(const struct ctl_table *table, struct buf *out)
 {
     struct buf text = { 0 };
-    for (size_t i = 0; i < t->count; i++) {
-        buf_str(&text, t->cells[i]);
-        buf_c(&text, ends_row(t, i) ? "\t\n" : "\t");
+    for (size_t i = 0; i < table->count; i++) {
+        buf_str(&text, table->cells[i]);
+        buf_c(&text, ends_row(table, i) ? "\t\n" : "\t");
     }
 
     struct blocks blocks = { 0 };
@@ -115,62 +111,64 @@ void ctl_table_write(const struct ctl_table *t, struct buf *out)
 
 /* ---- Fixed columns ---- */
 
-void ctl_table_write_plain(const struct ctl_table *t, size_t gap, size_t least, size_t padded,
-                           struct buf *out)
+void ctl_table_write_plain(const struct ctl_table *table, size_t gap, size_t width_min,
+                           size_t padded_columns, struct buf *out)
 {
     size_t widths[CTL_COLUMNS_MAX] = { 0 };
-    for (size_t i = 0; i < t->count; i++)
-        widths[i % t->columns] = larger(widths[i % t->columns], t->cells[i].n + gap);
+    for (size_t i = 0; i < table->count; i++)
+        widths[i % table->columns] = max_size(widths[i % table->columns], table->cells[i].n + gap);
 
-    for (size_t i = 0; i < t->count; i++) {
-        size_t column = i % t->columns;
-        buf_str(out, t->cells[i]);
-        if (column < padded)
-            buf_fill(out, ' ', larger(widths[column], least) - t->cells[i].n);
-        if (ends_row(t, i))
+    for (size_t i = 0; i < table->count; i++) {
+        size_t column = i % table->columns;
+        buf_str(out, table->cells[i]);
+        if (column < padded_columns)
+            buf_fill(out, ' ', max_size(widths[column], width_min) - table->cells[i].n);
+        if (ends_row(table, i))
             buf_byte(out, '\n');
     }
 }
 
 /* ---- Fitting a table to the terminal ---- */
 
-struct str ctl_one_line(struct arena *a, struct str s)
+struct str ctl_one_line(struct arena *arena, struct str text)
 {
     struct buf line = { 0 };
-    for (size_t size; s.n > 0; s = str_from(s, size)) {
-        bool is_control = ctl_is_control(utf8_decode(s, &size));
-        buf_str(&line, is_control ? STR(" ") : str_sub(s, 0, size));
+    for (size_t size; text.n > 0; text = str_from(text, size)) {
+        bool is_control = ctl_is_control(utf8_decode(text, &size));
+        buf_str(&line, is_control ? STR(" ") : str_sub(text, 0, size));
     }
-    return arena_str_take(a, &line);
+    return arena_str_take(arena, &line);
 }
 
 /* Shortens the cells of a column to `width` characters, including an ellipsis. */
-static void truncate_column(struct ctl_table *t, size_t column, size_t width)
+static void truncate_column(struct ctl_table *table, size_t column, size_t width)
 {
-    for (size_t i = column; i < t->count; i += t->columns) {
-        if (utf8_count(t->cells[i]) > width) {
-            struct str parts[] = { utf8_prefix(t->cells[i], width - 1), STR("\u2026") };
-            t->cells[i] = arena_concat(t->arena, parts, ARRAY_LEN(parts));
+    for (size_t i = column; i < table->count; i += table->columns) {
+        if (utf8_count(table->cells[i]) > width) {
+            struct str parts[] = { utf8_prefix(table->cells[i], width - 1), STR("\u2026") };
+            table->cells[i] = arena_concat(table->arena, parts, ARRAY_LEN(parts));
         }
     }
 }
 
-bool ctl_table_fit(struct ctl_table *t, size_t whole, size_t width)
+bool ctl_table_fit(struct ctl_table *table, size_t fixed_columns, size_t width)
 {
     size_t widths[CTL_COLUMNS_MAX] = { 0 };
-    for (size_t i = 0; i < t->count; i++) {
-        t->cells[i] = ctl_one_line(t->arena, t->cells[i]);
-        widths[i % t->columns] = larger(widths[i % t->columns], utf8_count(t->cells[i]));
+    for (size_t i = 0; i < table->count; i++) {
+        table->cells[i] = ctl_one_line(table->arena, table->cells[i]);
+        widths[i % table->columns] =
+            max_size(widths[i % table->columns], utf8_count(table->cells[i]));
     }
 
     size_t total = 0;
-    for (size_t column = 0; column < t->columns; column++)
+    for (size_t column = 0; column < table->columns; column++)
         total += widths[column] + COLUMN_GAP;
 
-    for (size_t column = t->columns; total > width && column-- > whole;) {
-        size_t spare = larger(widths[column], FITTED_WIDTH_MIN) - FITTED_WIDTH_MIN;
-        size_t cut = spare < total - width ? spare : total - width;
-        truncate_column(t, column, widths[column] - cut);
+    for (size_t column = table->columns; total > width && column > fixed_columns;) {
+        column--;
+        size_t spare = max_size(widths[column], FITTED_WIDTH_MIN) - FITTED_WIDTH_MIN;
+        size_t cut = min_size(spare, total - width);
+        truncate_column(table, column, widths[column] - cut);
         total -= cut;
     }
     return total <= width;

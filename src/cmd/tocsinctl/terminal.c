@@ -39,24 +39,28 @@ bool ctl_write(FILE *to, struct str text)
     return ok;
 }
 
-void ctl_warn(struct ctl *c, struct str text)
+void ctl_warn(struct ctl *ctl, struct str text)
 {
-    (void)ctl_write(stderr, arena_printf(c->arena, "%s: warning: %.*s\n", c->name, STR_ARG(text)));
+    (void)ctl_write(stderr,
+                    arena_printf(ctl->arena, "%s: warning: %.*s\n", ctl->name, STR_ARG(text)));
 }
 
-void ctl_progress(struct ctl *c, const char *what, double part)
+void ctl_progress(struct ctl *ctl, const char *what, double part)
 {
-    int percent = part > 0 ? part < 1 ? (int)(part * 100) : 100 : 0;
-    if (c->f.quiet || (what == c->progress.what && percent == c->progress.percent) || !isatty(2))
+    int percent = 0;
+    if (part > 0)
+        percent = part < 1 ? (int)(part * 100) : 100;
+    if (ctl->flags.quiet || (what == ctl->progress.what && percent == ctl->progress.percent) ||
+        !isatty(STDERR_FILENO))
         return;
-    c->progress.what = what;
-    c->progress.percent = percent;
+    ctl->progress.what = what;
+    ctl->progress.percent = percent;
     fprintf(stderr, ERASE_LINE "%s: %d%%", what, percent);
 }
 
-void ctl_progress_erase(struct ctl *c)
+void ctl_progress_erase(struct ctl *ctl)
 {
-    if (c->progress.what)
+    if (ctl->progress.what)
         fputs(ERASE_LINE, stderr);
-    c->progress.what = NULL;
+    ctl->progress.what = NULL;
 }

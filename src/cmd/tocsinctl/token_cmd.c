@@ -12,15 +12,15 @@
 #define TOKEN_RANDOM_BYTES 32
 
 /* Collects the roles of all --role flags, each of which may be a list with commas. */
-static bool parse_roles(struct ctl *c, unsigned *roles)
+static bool parse_roles(struct ctl *ctl, unsigned *roles)
 {
     *roles = 0;
-    for (size_t i = 0; i < c->f.roles.n; i++) {
-        struct str rest = c->f.roles.v[i], name;
+    for (size_t i = 0; i < ctl->flags.token.roles.n; i++) {
+        struct str rest = ctl->flags.token.roles.v[i], name;
         while (str_split(&rest, ',', &name)) {
             const unsigned role = access_role_parse(name);
             if (!role)
-                return err_set(&c->err, ERR_INVALID,
+                return err_set(&ctl->err, ERR_INVALID,
                                "--role: unknown role \"%.*s\"; use read, send, silence or admin",
                                STR_ARG(name));
             *roles |= role;
@@ -41,45 +41,46 @@ static struct str generate_token(struct arena *arena)
 }
 
 /* Writes the members of an entry of access_control.tokens. */
-static void write_entry(struct json_writer *w, struct str name, struct str token, unsigned roles)
+static void write_entry(struct json_writer *writer, struct str name, struct str token,
+                        unsigned roles)
 {
     struct buf hash = { 0 };
     hash_sha256_hex(token, &hash);
-    jw_kv(w, STR("name"), name);
-    jw_kv(w, STR("sha256"), buf_view(&hash));
+    jw_kv(writer, STR("name"), name);
+    jw_kv(writer, STR("sha256"), buf_view(&hash));
     buf_deinit(&hash);
 
-    jw_key_array(w, STR("roles"));
+    jw_key_array(writer, STR("roles"));
     for (unsigned role = ACCESS_READ; role <= ACCESS_ADMIN; role <<= 1)
         if (roles & role)
-            jw_str(w, access_role_name((enum access_role)role));
-    jw_array_end(w);
+            jw_str(writer, access_role_name((enum access_role)role));
+    jw_array_end(writer);
 }
 
-int ctl_token_create(struct ctl *c)
+int ctl_token_create(struct ctl *ctl)
 {
     unsigned roles;
-    if (!parse_roles(c, &roles))
-        return ctl_fail(c);
-    if (c->f.token_name.n == 0 || !utf8_valid(c->f.token_name))
-        return ctl_failf(c, "the name must be a non-empty UTF-8 string");
+    if (!parse_roles(ctl, &roles))
+        return ctl_fail(ctl);
+    if (ctl->flags.token.name.n == 0 || !utf8_valid(ctl->flags.token.name))
+        return ctl_failf(ctl, "the name must be a non-empty UTF-8 string");
 
-    const struct str token = generate_token(c->arena);
-    const bool is_json = str_eq(c->f.output, STR("json"));
+    const struct str token = generate_token(ctl->arena);
+    const bool is_json = str_eq(ctl->flags.output, STR("json"));
     if (!is_json)
-        buf_printf(&c->out,
+        buf_printf(&ctl->out,
                    "Give this token to the client. It is not stored anywhere:\n\n%.*s\n\n"
                    "Add this entry to access_control.tokens in the web configuration:\n\n- ",
                    STR_ARG(token));
 
     /* JSON is valid YAML, and it quotes any name correctly. */
-    struct json_writer w;
-    json_writer_init(&w, &c->out);
-    jw_object(&w);
-    write_entry(&w, c->f.token_name, token, roles);
+    struct json_writer writer;
+    json_writer_init(&writer, &ctl->out);
+    jw_object(&writer);
+    write_entry(&writer, ctl->flags.token.name, token, roles);
     if (is_json)
-        jw_kv(&w, STR("token"), token);
-    jw_object_end(&w);
-    buf_byte(&c->out, '\n');
+        jw_kv(&writer, STR("token"), token);
+    jw_object_end(&writer);
+    buf_byte(&ctl->out, '\n');
     return 0;
 }

@@ -1,18 +1,18 @@
-/* Helpers that the `tsdb` subcommands share. Errors are reported in c->err. */
+/* Helpers that the `tsdb` subcommands share. Errors are reported in ctl->err. */
 #ifndef TOCSIN_CMD_TOCSINCTL_TSDB_INT_H
 #define TOCSIN_CMD_TOCSINCTL_TSDB_INT_H
 
 #include "cmd/tocsinctl/ctl.h"
 
 /* Returns positional argument i, or the default directory "data/" if it is absent. */
-struct str tsdb_cmd_dir(const struct ctl *c, size_t i);
+struct str tsdb_cmd_dir(const struct ctl *ctl, size_t i);
 
-/* Writes c->out to stdout if it has reached 64 KiB or `all` is true. This bounds the memory that
+/* Writes ctl->out to stdout if it has reached 64 KiB or `all` is true. This bounds the memory that
  * large outputs need. */
-MUST_CHECK bool tsdb_cmd_flush(struct ctl *c, bool all);
+MUST_CHECK bool tsdb_cmd_flush(struct ctl *ctl, bool all);
 
-/* Appends s as a quoted OpenMetrics label value. */
-void tsdb_cmd_quote(struct buf *out, struct str s);
+/* Appends text as a quoted OpenMetrics label value. */
+void tsdb_cmd_quote(struct buf *out, struct str text);
 
 /* Returns the largest block length in the sequence 2h, 6h, 18h, ... that does not exceed max_ms.
  * The result is in milliseconds, and is between 2h and 2h * 3^9. */
@@ -24,7 +24,7 @@ enum import_verbosity { IMPORT_VERBOSE, IMPORT_SILENT };
 
 /* Writes the samples of an OpenMetrics text as blocks in `dir`, which is created if necessary.
  * Applies --max-block-duration and --label. Blocks that were written before a failure remain. */
-MUST_CHECK bool tsdb_cmd_import(struct ctl *c, struct str text, struct str dir,
+MUST_CHECK bool tsdb_cmd_import(struct ctl *ctl, struct str text, struct str dir,
                                 enum import_verbosity verbosity);
 
 #endif

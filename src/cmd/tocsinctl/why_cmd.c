@@ -10,29 +10,29 @@
 #define EXPLAIN_MS    5000
 
 /* Requests the explanations of the alerts that the query selects. Frees the query. */
-static bool request_explanations(struct ctl *c, struct buf *query, struct str *body)
+static bool request_explanations(struct ctl *ctl, struct buf *query, struct str *body)
 {
-    struct str path = arena_printf(c->arena, "/tocsin/why?&%.*s", STR_ARG(buf_view(query)));
+    struct str path = arena_printf(ctl->arena, "/tocsin/why?&%.*s", STR_ARG(buf_view(query)));
     buf_deinit(query);
-    return ctl_api_ok(c, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", body);
+    return ctl_api_ok(ctl, "GET", path, STR_EMPTY, "/tocsin/why", "getWhy", body);
 }
 
 /* Prints one line with unprintable characters escaped. Labels, comments and receiver responses are
  * untrusted, and must not control the terminal or forge a line. */
-static void print_line(struct ctl *c, struct str text)
+static void print_line(struct ctl *ctl, struct str text)
 {
     for (size_t size; text.n; text = str_from(text, size)) {
         rune r = utf8_decode(text, &size);
         if (rune_is_printable(r))
-            utf8_append(&c->out, r);
+            utf8_append(&ctl->out, r);
         else
-            buf_printf(&c->out, "\\u%04x", (unsigned)r);
+            buf_printf(&ctl->out, "\\u%04x", (unsigned)r);
     }
-    buf_byte(&c->out, '\n');
+    buf_byte(&ctl->out, '\n');
 }
 
 /* Prints a line from the server, with its timestamps converted to --date.format. */
-static void print_with_dates(struct ctl *c, struct str text)
+static void print_with_dates(struct ctl *ctl, struct str text)
 {
     const size_t length = sizeof "2006-01-02T15:04:05.000Z" - 1;
     struct buf line = { 0 };
@@ -43,13 +43,13 @@ static void print_with_dates(struct ctl *c, struct str text)
         bool is_time = text.n >= length && text.p[length - 1] == 'Z' &&
                        ctl_parse_time((struct str){ text.p, length }, &at, &ignored);
         if (is_time)
-            ctl_write_date(c, &line, &at);
+            ctl_write_date(ctl, &line, &at);
         else
             buf_byte(&line, text.p[0]);
         consumed = is_time ? length : 1;
     }
 
-    print_line(c, buf_view(&line));
+    print_line(ctl, buf_view(&line));
     buf_deinit(&line);
 }
 
@@ -62,44 +62,45 @@ static const char *step_mark(const json_t *step)
     return json_is_true(ok) ? "+" : "x";
 }
 
-static void print_explanation(struct ctl *c, const json_t *explanation)
+static void print_explanation(struct ctl *ctl, const json_t *explanation)
 {
-    if (c->out.n)
-        buf_byte(&c->out, '\n');
-    print_with_dates(c, js_str(explanation, "summary"));
-    buf_c(&c->out, "  ");
-    print_line(c, alerts_map_text(c->arena, ctl_json_labels(c->arena, explanation, "labels")));
+    if (ctl->out.n)
+        buf_byte(&ctl->out, '\n');
+    print_with_dates(ctl, js_str(explanation, "summary"));
+    buf_c(&ctl->out, "  ");
+    print_line(ctl,
+               alerts_labels_text(ctl->arena, ctl_json_labels(ctl->arena, explanation, "labels")));
 
     const json_t *steps = js_at(explanation, "steps");
     for (size_t i = 0; i < json_array_size(steps); i++) {
         const json_t *step = json_array_get(steps, i);
-        print_with_dates(c, arena_printf(c->arena, "  %s %-9.*s %.*s", step_mark(step),
-                                         STR_ARG(js_str(step, "step")),
-                                         STR_ARG(js_str(step, "text"))));
+        print_with_dates(ctl, arena_printf(ctl->arena, "  %s %-9.*s %.*s", step_mark(step),
+                                           STR_ARG(js_str(step, "step")),
+                                           STR_ARG(js_str(step, "text"))));
     }
 }
 
-int ctl_alert_why(struct ctl *c)
+int ctl_alert_why(struct ctl *ctl)
 {
     struct buf query = { 0 };
     struct str body;
-    alerts_filter_query(c, &query);
+    alerts_filter_query(ctl, &query);
     if (query.n == 0)
-        return ctl_failf(c, "no matchers specified");
-    if (!request_explanations(c, &query, &body))
-        return ctl_fail(c);
+        return ctl_failf(ctl, "no matchers specified");
+    if (!request_explanations(ctl, &query, &body))
+        return ctl_fail(ctl);
 
-    if (str_eq(c->f.output, STR("json"))) {
-        buf_str(&c->out, body);
+    if (str_eq(ctl->flags.output, STR("json"))) {
+        buf_str(&ctl->out, body);
         return 0;
     }
 
-    json_t *explanations = js_parse(body, &c->err);
-    const bool ok = explanations && js_expect(explanations, JSON_ARRAY, &c->err);
+    json_t *explanations = js_parse(body, &ctl->err);
+    const bool ok = explanations && js_expect(explanations, JSON_ARRAY, &ctl->err);
     for (size_t i = 0; i < json_array_size(explanations); i++)
-        print_explanation(c, json_array_get(explanations, i));
+        print_explanation(ctl, json_array_get(explanations, i));
     json_decref(explanations);
-    return ok ? 0 : ctl_fail(c);
+    return ok ? 0 : ctl_fail(ctl);
 }
 
 /* Reduces the steps of an explanation to the state that the alert table shows. The steps of a
@@ -127,17 +128,17 @@ static struct str summarize_state(const json_t *steps)
 }
 
 /* Updates the state of one alert from its explanation. Returns false if the request fails. */
-static bool explain(struct ctl *c, struct shown_alert *alert)
+static bool explain(struct ctl *ctl, struct shown_alert *alert)
 {
     struct buf query = { 0 };
     struct str body;
-    const struct matchers matchers = alerts_matchers(c, alert);
+    const struct matchers matchers = alerts_matchers(ctl, alert);
     alerts_matchers_query(&matchers, &query);
-    if (!request_explanations(c, &query, &body))
+    if (!request_explanations(ctl, &query, &body))
         return false;
 
     /* The filter also matches alerts that have additional labels. */
-    json_t *explanations = js_parse(body, &c->err);
+    json_t *explanations = js_parse(body, &ctl->err);
     for (size_t i = 0; i < json_array_size(explanations); i++) {
         const json_t *explanation = json_array_get(explanations, i);
         if (json_object_size(js_at(explanation, "labels")) == alert->labels.n)
@@ -147,14 +148,17 @@ static bool explain(struct ctl *c, struct shown_alert *alert)
     return true;
 }
 
-void alerts_explain(struct ctl *c, struct shown_alert *v, size_t n)
+void alerts_explain(struct ctl *ctl, struct shown_alert *alerts, size_t n)
 {
-    struct err saved_err = c->err;
+    struct err saved_err = ctl->err;
     size_t requests = 0;
-    ctl_client_limit_deadline(c, EXPLAIN_MS);
-    for (size_t i = n; i-- > 0;)
-        if (str_eq(v[i].state, STR("active")) &&
-            (requests++ == EXPLAINED_MAX || !explain(c, &v[i])))
+    ctl_client_limit_deadline(ctl, EXPLAIN_MS);
+    for (size_t i = n; i-- > 0;) {
+        if (!str_eq(alerts[i].state, STR("active")))
+            continue;
+        if (requests == EXPLAINED_MAX || !explain(ctl, &alerts[i]))
             break;
-    c->err = saved_err;
+        requests++;
+    }
+    ctl->err = saved_err;
 }

@@ -1,12 +1,12 @@
 /* The test file format and the JUnit report of `test rules`. The format is specified in "Unit
  * testing for rules" in the Prometheus documentation. */
-#ifndef TOCSIN_CMD_TOCSINCTL_UNIT_TEST_INT_H
-#define TOCSIN_CMD_TOCSINCTL_UNIT_TEST_INT_H
+#ifndef TOCSIN_CMD_TOCSINCTL_RULE_TEST_INT_H
+#define TOCSIN_CMD_TOCSINCTL_RULE_TEST_INT_H
 
 #include "base/yaml/bind.h"
 #include "cmd/tocsinctl/promtool_int.h"
 
-/* ---- Test files (unit_test_file.c) ---- */
+/* ---- Test files (rule_test_file.c) ---- */
 
 struct test_series {
     struct str series, values;
@@ -59,10 +59,10 @@ struct test_file {
 
 /* Decodes a test file and fills in the default intervals. The result points into the arena and the
  * YAML document. Sets err if the file is invalid. */
-MUST_CHECK bool test_file_bind(struct arena *a, const struct yaml_node *root, struct test_file *out,
-                               struct err *err);
+MUST_CHECK bool test_file_bind(struct arena *arena, const struct yaml_node *root,
+                               struct test_file *out, struct err *err);
 
-/* ---- JUnit (unit_test_junit.c) ---- */
+/* ---- JUnit (rule_test_junit.c) ---- */
 
 struct junit {                /* A report under construction. The zero value is an empty report. */
     struct buf suites, cases; /* The XML of the finished suites and of the current one. */
@@ -72,15 +72,15 @@ struct junit {                /* A report under construction. The zero value is 
 };
 
 /* Adds a test case to the current suite, with one failure element per message. */
-void junit_case(struct junit *j, struct str name, struct str_list failures);
+void junit_case(struct junit *junit, struct str name, struct str_list failures);
 
 /* Adds an error to the current suite when its file could not be loaded. */
-void junit_abort(struct junit *j, struct str reason);
+void junit_abort(struct junit *junit, struct str reason);
 
 /* Finishes the current suite with its name and start time. */
-void junit_end_suite(struct junit *j, struct str name, struct wire_time started);
+void junit_end_suite(struct junit *junit, struct str name, struct wire_time started);
 
 /* Returns the XML document in the arena and frees the report. The last suite must be finished. */
-struct str junit_finish(struct junit *j, struct arena *a);
+struct str junit_finish(struct junit *junit, struct arena *arena);
 
 #endif

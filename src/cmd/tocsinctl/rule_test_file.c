@@ -1,7 +1,9 @@
 /* The schema of the YAML files that `test rules` reads. */
-#include "cmd/tocsinctl/unit_test_int.h"
+#include "cmd/tocsinctl/rule_test_int.h"
 
 #include "model/config_types.h"
+
+#define INTERVAL_DEFAULT_MS 60000
 
 static bool read_start(struct binding *b, struct str text, void *out, struct err *err)
 {
@@ -83,16 +85,16 @@ static const struct bind file_fields[] = {
 };
 static const struct bind_type file_bind = BIND_TYPE(struct test_file, file_fields);
 
-bool test_file_bind(struct arena *a, const struct yaml_node *root, struct test_file *out,
+bool test_file_bind(struct arena *arena, const struct yaml_node *root, struct test_file *out,
                     struct err *err)
 {
-    struct binding b = { .arena = a };
+    struct binding b = { .arena = arena };
     *out = (struct test_file){ .interval_ms = 0 };
     if (!bind_document(&b, &file_bind, root, out, err))
         return false;
 
     if (out->interval_ms == 0)
-        out->interval_ms = 60000;
+        out->interval_ms = INTERVAL_DEFAULT_MS;
     for (size_t i = 0; i < out->tests_count; i++)
         if (out->tests[i].interval_ms == 0)
             out->tests[i].interval_ms = out->interval_ms;

@@ -1,0 +1,524 @@
+/* The subcommands `query instant`, `range`, `series` and `labels`.
+ *
+ * A query is sent to a server or, with --storage.tsdb.path, evaluated on a data directory that is
+ * opened read-only. Both paths produce the JSON of the HTTP API, so they share the code that prints
+ * results. */
+#include "cmd/tocsinctl/promtool_int.h"
+
+#include "base/json/writer.h"
+#include "base/num.h"
+#include "base/yaml/bind.h"
+#include "io/os/clock_io.h"
+#include "io/os/fs_posix.h"
+#include "model/duration.h"
+#include "promql/promql.h"
+#include "tsdb/tsdb.h"
+
+#include <math.h>
+
+#define FEATURES (PROMQL_EXPERIMENTAL_FUNCTIONS | PROMQL_EXTENDED_RANGES | PROMQL_FILL_MODIFIERS)
+
+#define RANGE_DEFAULT_MS 300000
+#define POINTS_DEFAULT   250
+#define UNIX_SECONDS_MAX 1e15 /* Its milliseconds still fit into 64 bits. */
+
+/* The default request timeout, as in promtool. */
+#define TIMEOUT_NS INT64_C(120000000000)
+
+/* ---- Arguments ---- */
+
+bool promtool_parse_time(struct str text, wall_ms *ms, struct err *err)
+{
+    double seconds;
+    struct wire_time t;
+    int32_t offset;
+    if (num_parse_f64(text, &seconds, NULL) && fabs(seconds) < UNIX_SECONDS_MAX) {
+        *ms = (wall_ms)llround(seconds * 1000);
+        return true;
+    }
+    if (rfc3339_parse(text, &t, &offset)) {
+        *ms = wire_time_to_ms(t);
+        return true;
+    }
+    return err_set(err, ERR_INVALID, "cannot parse %s to a valid timestamp", bind_quote(text).text);
+}
+
+bool promtool_flag_time(struct ctl *ctl, struct str text, const char *what, wall_ms *t)
+{
+    return text.n == 0 || promtool_parse_time(text, t, &ctl->err) ||
+           err_wrap(&ctl->err, "error parsing %s time", what);
+}
+
+static bool ends_with_port(struct str text)
+{
+    size_t n = text.n;
+    while (n && ascii_is_digit(text.p[n - 1]))
+        n--;
+    return n && n < text.n && text.p[n - 1] == ':';
+}
+
+/* Reads the arguments [<server>] <operand>. `operand` is the name of the last argument in error
+ * messages, or NULL if the command has none. The server may be omitted if --url names it, and must
+ * be if a data directory is given. */
+static bool read_arguments(struct ctl *ctl, const char *operand, struct promtool_query *query)
+{
+    struct str_list args = ctl->flags.queries;
+    const size_t operands = operand ? 1 : 0;
+
+    /* With --url, the first of several words is more likely part of an unquoted expression, unless
+     * it has the form of a server. Without --url, promtool takes even a single word as the server. */
+    if (!ctl->flags.tsdb.path.n) {
+        struct str first = args.n ? args.v[0] : STR_EMPTY;
+        bool is_url = str_starts(first, STR("http://")) || str_starts(first, STR("https://"));
+        bool is_server = args.n > operands
+                             ? !ctl->flags.urls.n || is_url || ends_with_port(first)
+                             : is_url || (ctl->persona == CTL_PROMTOOL && !ctl->flags.urls.n);
+        if (args.n && is_server) {
+            query->server = args.v[0];
+            args = (struct str_list){ args.v + 1, args.n - 1 };
+        }
+        if (!ctl_default_server(ctl, &query->server, NULL,
+                                "required argument 'server' not provided"))
+            return false;
+    }
+
+    ctl->usage_error = args.n != operands;
+    if (args.n < operands)
+        return err_set(&ctl->err, ERR_INVALID, "required argument '%s' not provided", operand);
+    if (args.n > operands) {
+        ctl->hint = operand ? STR("Put an argument that contains spaces in quotes.") : STR_EMPTY;
+        return err_set(&ctl->err, ERR_INVALID, "unexpected %.*s", STR_ARG(args.v[operands]));
+    }
+    query->expr = operand ? args.v[0] : STR_EMPTY;
+    return true;
+}
+
+/* ---- Printing ---- */
+
+static bool wants_json(const struct ctl *ctl)
+{
+    return str_eq(ctl->flags.format, STR("json")) || str_eq(ctl->flags.output, STR("json"));
+}
+
+static void write_seconds(struct buf *out, int64_t ms)
+{
+    num_write_f64(out, (double)ms / 1000, 'f', -1);
+}
+
+static void encode_point(struct buf *out, const struct promql_series *series, size_t i,
+                         bool histogram)
+{
+    buf_byte(out, '[');
+    write_seconds(out, histogram ? series->ht[i] : series->t[i]);
+    buf_byte(out, ',');
+    if (histogram) {
+        promql_write_histogram(out, series->h[i]);
+    } else {
+        buf_byte(out, '"');
+        promql_write_value(out, series->v[i]);
+        buf_byte(out, '"');
+    }
+    buf_byte(out, ']');
+}
+
+static void encode_points(struct buf *out, const struct promql_series *series, bool histogram,
+                          bool vector)
+{
+    size_t n = histogram ? series->hn : series->n;
+    if (n == 0)
+        return;
+    if (vector)
+        buf_c(out, histogram ? ",\"histogram\":" : ",\"value\":");
+    else
+        buf_c(out, histogram ? ",\"histograms\":[" : ",\"values\":[");
+    for (size_t k = 0; k < n; k++) {
+        if (k)
+            buf_byte(out, ',');
+        encode_point(out, series, k, histogram);
+    }
+    if (!vector)
+        buf_byte(out, ']');
+}
+
+static void encode_labels(struct buf *out, struct labels labels)
+{
+    struct json_writer writer;
+    json_writer_init(&writer, out);
+    labels_write_json(&writer, labels);
+}
+
+/* Encodes a local query result like the API's data.result. */
+static void encode_result(struct buf *out, const struct promql_result *result)
+{
+    bool vector = result->type == PROMQL_VECTOR;
+    buf_byte(out, '[');
+    if (result->type == PROMQL_STRING || result->type == PROMQL_SCALAR) {
+        struct json_writer writer;
+        struct buf value = { 0 };
+        write_seconds(out, result->t);
+        buf_byte(out, ',');
+        if (result->type == PROMQL_SCALAR)
+            promql_write_value(&value, result->scalar);
+        json_writer_init(&writer, out);
+        jw_str(&writer, result->type == PROMQL_SCALAR ? buf_view(&value) : result->string);
+        buf_deinit(&value);
+    }
+
+    for (size_t i = 0; i < result->n; i++) {
+        const struct promql_series *series = &result->series[i];
+        buf_c(out, i ? ",{\"metric\":" : "{\"metric\":");
+        encode_labels(out, series->labels);
+        encode_points(out, series, false, vector);
+        encode_points(out, series, true, vector);
+        buf_byte(out, '}');
+    }
+    buf_byte(out, ']');
+}
+
+static bool print_result(struct ctl *ctl, struct str type, struct str result)
+{
+    return wants_json(ctl) ? promtool_print_json(ctl, type, result)
+                           : promtool_print_text(ctl, type, result);
+}
+
+/* ---- Querying a data directory ---- */
+
+static bool open_directory(struct ctl *ctl, struct tsdb **db)
+{
+    const struct tsdb_options options = {
+        .fs = fs_posix(), .dir = ctl->flags.tsdb.path, .read_only = true, .no_lock = true
+    };
+    return tsdb_open(&options, clock_wall_ms(), db, &ctl->err);
+}
+
+/* Evaluates a query locally and prints the result. A step of 0 selects an instant query. */
+static bool query_directory(struct ctl *ctl, const struct promtool_query *query)
+{
+    struct tsdb *db;
+    struct promql_result *result = NULL;
+    struct promql_expr *expr = promql_parse(query->expr, FEATURES, &ctl->err);
+    if (!expr)
+        return false;
+
+    bool ok = open_directory(ctl, &db);
+    if (ok) {
+        const struct promql_run run = { .storage = tsdb_storage(db),
+                                        .start_ms = query->start,
+                                        .end_ms = query->end,
+                                        .step_ms = query->step_ms,
+                                        .is_range = query->step_ms > 0,
+                                        .features = FEATURES };
+        struct buf json = { 0 };
+        ok = promql_run(expr, &run, &result, &ctl->err);
+        if (ok)
+            encode_result(&json, result);
+        ok = ok && print_result(ctl, promql_type_text(result->type), buf_view(&json));
+        buf_deinit(&json);
+        promql_result_free(result);
+        tsdb_close(db);
+    }
+    promql_expr_free(expr);
+    return ok;
+}
+
+/* ---- Querying a server ---- */
+
+/* Percent-encodes all bytes except letters, digits and those in `plain`. */
+static void write_escaped(struct buf *out, struct str text, struct str plain)
+{
+    for (size_t i = 0; i < text.n; i++) {
+        if (ascii_is_alnum(text.p[i]) || str_find_byte(plain, text.p[i]) != STR_NPOS)
+            buf_byte(out, text.p[i]);
+        else
+            buf_printf(out, "%%%02X", (unsigned)(unsigned char)text.p[i]);
+    }
+}
+
+static void form_add(struct buf *form, const char *name, struct str value)
+{
+    buf_printf(form, "%s%s=", form->n ? "&" : "", name);
+    write_escaped(form, value, STR("_."));
+}
+
+static void form_add_time(struct buf *form, const char *name, wall_ms t)
+{
+    form_add(form, name, STR_EMPTY);
+    num_write_f64(form, (double)t / 1000, 'f', 3);
+}
+
+/* Parses the envelope of an API response. Fails with the server's error unless the status is
+ * "success". */
+static bool parse_response(struct ctl *ctl, struct str body, struct promtool_result *result)
+{
+    struct str status = STR_EMPTY, error_type = STR_EMPTY, error = STR_EMPTY, data = STR_EMPTY;
+    struct str key;
+    struct json_reader reader;
+    json_reader_init(&reader, body, ctl->arena);
+    jr_object(&reader);
+    while (jr_member(&reader, &key)) {
+        if (str_eq(key, STR("status")))
+            jr_str(&reader, &status);
+        else if (str_eq(key, STR("errorType")))
+            jr_str(&reader, &error_type);
+        else if (str_eq(key, STR("error")))
+            jr_str(&reader, &error);
+        else if (str_eq(key, STR("data")))
+            jr_raw(&reader, &data);
+        else
+            jr_skip(&reader);
+    }
+    if (!jr_finish(&reader, &ctl->err))
+        return err_wrap(&ctl->err, "bad_response");
+
+    if (str_starts(data, STR("["))) {
+        result->result = data;
+    } else {
+        const struct str type = ctl_json_member_text(ctl->arena, data, "resultType", STR_EMPTY);
+        result->result_type = str_trim_set(type, STR("\""));
+        result->result = ctl_json_member_text(ctl->arena, data, "result", STR_EMPTY);
+    }
+    return str_eq(status, STR("success")) ||
+           err_set(&ctl->err, ERR_UNAVAILABLE, "%.*s: %.*s", STR_ARG(error_type), STR_ARG(error));
+}
+
+/* Returns the text that promtool prints before an unexpected HTTP status. */
+static const char *status_prefix(int status)
+{
+    if (status / 100 == 4)
+        return "client_error: client error:";
+    if (status / 100 == 5)
+        return "server_error: server error:";
+    return "bad_response: bad response code";
+}
+
+/* Sends an API request with the given parameters, and frees them. If a POST is rejected with status
+ * 403, 405 or 501, as some proxies do, the request is repeated as a GET. */
+static bool api_request(struct ctl *ctl, struct str server, const char *method, struct str path,
+                        struct buf *params, struct promtool_result *result)
+{
+    const struct str form = arena_str_take(ctl->arena, params),
+                     with_form[] = { path, form.n ? STR("?") : STR_EMPTY, form };
+    struct ctl_response response;
+    bool post = str_eq(str_c(method), STR("POST"));
+    *result = (struct promtool_result){ STR_EMPTY, STR_EMPTY };
+
+    if (!command_line_given(ctl->line, STR("timeout")))
+        ctl->flags.timeout_ns = TIMEOUT_NS;
+
+    if (post && !ctl_http(ctl, method, server, path, form, STR("application/x-www-form-urlencoded"),
+                          &response))
+        return false;
+    if ((!post || response.status == 403 || response.status == 405 || response.status == 501) &&
+        !ctl_http(ctl, "GET", server, arena_concat(ctl->arena, with_form, ARRAY_LEN(with_form)),
+                  STR_EMPTY, STR_EMPTY, &response))
+        return false;
+
+    if (response.status / 100 == 2 || response.status == 400 || response.status == 422)
+        return parse_response(ctl, response.body, result);
+    return err_set(&ctl->err, ERR_UNAVAILABLE, "%s %d%s%.*s%s", status_prefix(response.status),
+                   response.status, response.body.n ? " (detail: " : "",
+                   STR_ARG(str_trim(response.body)), response.body.n ? ")" : "");
+}
+
+bool promtool_fetch_instant(struct ctl *ctl, const struct promtool_query *query,
+                            struct promtool_result *result)
+{
+    struct buf form = { 0 };
+    form_add(&form, "query", query->expr);
+    form_add_time(&form, "time", query->end);
+    return api_request(ctl, query->server, "POST", STR("/api/v1/query"), &form, result);
+}
+
+bool promtool_fetch_range(struct ctl *ctl, const struct promtool_query *query,
+                          struct promtool_result *result)
+{
+    struct buf form = { 0 };
+    form_add(&form, "query", query->expr);
+    form_add_time(&form, "start", query->start);
+    form_add_time(&form, "end", query->end);
+    form_add_time(&form, "step", query->step_ms);
+    return api_request(ctl, query->server, "POST", STR("/api/v1/query_range"), &form, result);
+}
+
+/* ---- Subcommands ---- */
+
+static int query_exit_code(struct ctl *ctl, bool ok)
+{
+    return ok ? 0 : ctl_fail_in(ctl, "query error");
+}
+
+int ctl_query_instant(struct ctl *ctl)
+{
+    struct promtool_query query = { .end = clock_wall_ms() };
+    struct promtool_result result;
+    if (!read_arguments(ctl, "expr", &query) ||
+        !promtool_flag_time(ctl, ctl->flags.query.time, "evaluation", &query.end))
+        return ctl_fail(ctl);
+    query.start = query.end;
+    if (ctl->flags.tsdb.path.n)
+        return query_exit_code(ctl, query_directory(ctl, &query));
+    return query_exit_code(ctl, promtool_fetch_instant(ctl, &query, &result) &&
+                                    print_result(ctl, result.result_type, result.result));
+}
+
+int ctl_query_range(struct ctl *ctl)
+{
+    struct promtool_query query = { .end = clock_wall_ms() };
+    struct promtool_result result;
+    int64_t step_ns = 0;
+
+    if (!read_arguments(ctl, "expr", &query) ||
+        (ctl->flags.query.step.n &&
+         !flag_duration_parse(ctl->flags.query.step, &step_ns, &ctl->err)) ||
+        !promtool_flag_time(ctl, ctl->flags.query.end, "end", &query.end))
+        return ctl_fail(ctl);
+
+    query.start = query.end - RANGE_DEFAULT_MS;
+    if (!promtool_flag_time(ctl, ctl->flags.query.start, "start", &query.start))
+        return ctl_fail(ctl);
+    if (query.start >= query.end)
+        return ctl_failf(ctl, "start time is not before end time");
+
+    double default_step_s = floor((double)(query.end - query.start) / 1000 / POINTS_DEFAULT);
+    query.step_ms = step_ns ? step_ns / CTL_NS_PER_MS : (int64_t)(fmax(default_step_s, 1) * 1000);
+    if (ctl->flags.tsdb.path.n == 0)
+        return query_exit_code(ctl, promtool_fetch_range(ctl, &query, &result) &&
+                                        print_result(ctl, STR("matrix"), result.result));
+
+    if (query.step_ms <= 0 || (query.end - query.start) / query.step_ms > PROMQL_STEPS_MAX)
+        return ctl_failf(ctl, "exceeded maximum resolution of 11,000 points per timeseries");
+    return query_exit_code(ctl, query_directory(ctl, &query));
+}
+
+/* Prints a JSON array of label sets or strings, one per line, or as JSON if that was requested. */
+static bool print_list(struct ctl *ctl, struct str list)
+{
+    struct json_reader reader;
+    struct str text;
+    if (wants_json(ctl))
+        return promtool_print_json(ctl, STR_EMPTY, list);
+
+    json_reader_init(&reader, list, ctl->arena);
+    jr_array(&reader);
+    while (jr_element(&reader)) {
+        if (jr_peek(&reader) == JR_STRING) {
+            jr_str(&reader, &text);
+            buf_str(&ctl->out, text);
+        } else {
+            struct labels labels;
+            labels_read_json(&reader, ctl->arena, &labels);
+            labels_write(&ctl->out, labels);
+        }
+        buf_byte(&ctl->out, '\n');
+    }
+    return jr_finish(&reader, &ctl->err);
+}
+
+/* Writes the elements of a series or label value list from a local querier. */
+typedef bool list_elements(struct ctl *ctl, const struct promtool_query *query,
+                           struct querier *querier, struct json_writer *writer);
+
+static bool list_series(struct ctl *ctl, const struct promtool_query *query,
+                        struct querier *querier, struct json_writer *writer)
+{
+    bool ok = true;
+    (void)query;
+    for (size_t i = 0; ok && i < ctl->flags.matchers.n; i++) {
+        struct matchers matchers;
+        struct series_set *set;
+        struct series *series;
+        if (!promql_parse_selector(ctl->arena, ctl->flags.matchers.v[i], &matchers, &ctl->err))
+            return false;
+        ok = querier_select(querier, &matchers, NULL, &set, &ctl->err);
+        while (ok) {
+            ok = series_set_next(set, &series, &ctl->err);
+            if (!ok || !series)
+                break;
+            labels_write_json(writer, series->labels);
+        }
+        matchers_deinit(&matchers);
+    }
+    return ok;
+}
+
+static bool list_values(struct ctl *ctl, const struct promtool_query *query,
+                        struct querier *querier, struct json_writer *writer)
+{
+    struct strs values = { 0 };
+    bool ok = querier_label_values(querier, query->expr, NULL, 0, &values, &ctl->err);
+    for (size_t i = 0; ok && i < values.n; i++)
+        jw_str(writer, values.v[i]);
+    return ok;
+}
+
+static bool list_directory(struct ctl *ctl, const struct promtool_query *query,
+                           list_elements *elements)
+{
+    struct tsdb *db;
+    struct querier *querier;
+    struct buf json = { 0 };
+    struct json_writer writer;
+    if (!open_directory(ctl, &db))
+        return false;
+
+    json_writer_init(&writer, &json);
+    bool ok = storage_querier(tsdb_storage(db), ctl->arena, query->start, query->end, &querier,
+                              &ctl->err);
+    if (ok) {
+        jw_array(&writer);
+        ok = elements(ctl, query, querier, &writer);
+        jw_array_end(&writer);
+        querier_close(querier);
+    }
+
+    tsdb_close(db);
+    ok = ok && print_list(ctl, buf_view(&json));
+    buf_deinit(&json);
+    return ok;
+}
+
+/* Runs `query series` or `query labels`. It requests `path` from the server, or calls list_local
+ * for a data directory. */
+static int run_list_query(struct ctl *ctl, struct promtool_query query, const char *method,
+                          struct str path, list_elements *list_local)
+{
+    struct promtool_result result;
+    struct buf form = { 0 };
+
+    query.start = INT64_MIN / 2;
+    query.end = INT64_MAX / 2;
+    if (!promtool_flag_time(ctl, ctl->flags.query.start, "start", &query.start) ||
+        !promtool_flag_time(ctl, ctl->flags.query.end, "end", &query.end))
+        return ctl_fail(ctl);
+    if (ctl->flags.tsdb.path.n)
+        return query_exit_code(ctl, list_directory(ctl, &query, list_local));
+
+    if (ctl->flags.query.start.n)
+        form_add_time(&form, "start", query.start);
+    if (ctl->flags.query.end.n)
+        form_add_time(&form, "end", query.end);
+    for (size_t i = 0; i < ctl->flags.matchers.n; i++)
+        form_add(&form, "match[]", ctl->flags.matchers.v[i]);
+    return query_exit_code(ctl, api_request(ctl, query.server, method, path, &form, &result) &&
+                                    print_list(ctl, result.result));
+}
+
+int ctl_query_series(struct ctl *ctl)
+{
+    struct promtool_query query = { 0 };
+    if (!read_arguments(ctl, NULL, &query))
+        return ctl_fail(ctl);
+    return run_list_query(ctl, query, "POST", STR("/api/v1/series"), list_series);
+}
+
+int ctl_query_labels(struct ctl *ctl)
+{
+    struct promtool_query query = { 0 };
+    struct buf path = { 0 };
+    if (!read_arguments(ctl, "name", &query))
+        return ctl_fail(ctl);
+    buf_c(&path, "/api/v1/label/");
+    write_escaped(&path, query.expr, STR("_"));
+    buf_c(&path, "/values");
+    return run_list_query(ctl, query, "GET", arena_str_take(ctl->arena, &path), list_values);
+}
