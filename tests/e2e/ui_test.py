@@ -1035,7 +1035,7 @@ def test_ui_performance_budgets_are_met(w, b):
     budget(
         "growth of the binary",
         os.path.getsize(
-            *glob.glob(f"{BIN}/CMakeFiles/tocsin_server_web.dir/**/embedded.S.o", recursive=True)
+            *glob.glob(f"{BIN}/CMakeFiles/tocsin_api_web.dir/**/embedded.S.o", recursive=True)
         ),
         400_000,
     )
