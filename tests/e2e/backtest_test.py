@@ -227,7 +227,7 @@ def test_invalid_input_and_limits_are_reported():
         assert status == 400 and text in response["error"], response
 
     for form, text in (
-        ({"rules": "groups: [{name: g, rules: [{alert: A, expr: '1 +'}]}]"}, "rules: 1:"),
+        ({"rules": "groups: [{name: g, rules: [{alert: A, expr: '1 +'}]}]"}, "rules: line 1:"),
         ({"rules": "groups: [{name: g, rules: [{record: a, expr: b}]}]"}, "no alerting rule"),
         (
             {

@@ -273,6 +273,16 @@ def fill(port, base):
     return ids
 
 
+# Configuration errors differ from amtool's on purpose: they give the file, line and key path.
+REWORDED_ERRORS = {
+    "undefined receiver": "bad.yml:1: route: undefined receiver",
+    "yaml: line 1:": "torn.yml:2: invalid YAML:",
+    "yaml: unmarshal errors:\n  line 1: field bogus not found in type config.plain": (
+        "extra.yml:1: route.bogus: unknown key"
+    ),
+}
+
+
 class Session:
     """Runs one client program against a dedicated server."""
 
@@ -312,7 +322,9 @@ class Session:
         text = (
             re.sub(r"(?m)^0x[0-9a-f]+$|^id \d+$", "an id", text) if quiet_update else text
         )  # amtool prints a pointer.
-        return re.sub(r"into config\.\w+", "into TYPE", text)
+        for theirs, ours in REWORDED_ERRORS.items():
+            text = text.replace(f"FAILED: {theirs}", f"FAILED: {ours}")
+        return text
 
     def run(self, line, server):
         argv = words(line)

@@ -47,7 +47,7 @@ struct notices {
 void notices_init(struct notices *notices);
 void notices_deinit(struct notices *notices);
 
-/* Adds a notice, copying its text and field values. Does nothing if ns is NULL. */
+/* Adds a notice, copying its text and field values. Does nothing if notices is NULL. */
 void notice_add(struct notices *notices, enum notice_kind kind, uint32_t line,
                 const struct notice_field *fields, size_t fields_count, const char *fmt, ...)
     PRINTF_LIKE(6, 7);
