@@ -78,7 +78,7 @@ static bool walk(struct reloader *reloader, struct str path, int depth, visit_fi
     bool ok = depth < DEPTH_MAX ? fs->list(fs, path, &names, err)
                                 : err_set(err, ERR_LIMIT, "%.*s: directories are nested too deeply",
                                           STR_ARG(path));
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);)
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);)
         ok = walk(reloader, path_set(&child, "%.*s/%.*s", STR_ARG(path), STR_ARG(name)), depth + 1,
                   visit, out, err);
     path_deinit(&child);
@@ -164,7 +164,7 @@ static bool signal_process(struct reloader *reloader, struct err *err)
         return false;
     }
 
-    for (rest = buf_view(&names); !pid && names_next(&rest, &name);)
+    for (rest = buf_view(&names); !pid && file_names_next(&rest, &name);)
         if (num_parse_u64(name, 10, &number) &&
             process_has_name(reloader->options.fs, name, reloader->options.process_name))
             pid = number;

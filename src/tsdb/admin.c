@@ -141,7 +141,7 @@ static bool link_files(struct fs *fs, struct str from, struct str to, struct err
     struct buf names = { 0 };
     struct str rest, name;
     bool ok = fs->mkdir(fs, to, err) && fs->list(fs, from, &names, err);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         struct fs_stat st;
         struct str src = PATH("%.*s/%.*s", STR_ARG(from), STR_ARG(name));
         struct str dst = PATH("%.*s/%.*s", STR_ARG(to), STR_ARG(name));

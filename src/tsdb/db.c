@@ -141,7 +141,7 @@ static bool scan_dir(struct tsdb *db, struct scan *scan, struct err *err)
     struct str rest, name;
     struct ulid ulid;
     bool ok = db->fs->list(db->fs, tsdb_dir(db), &names, err);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         if (ulid_parse(name, &ulid))
             scan_block(db, name, &ulid, scan);
         if (str_ends(name, STR(SUFFIX_QUARANTINED)))
@@ -410,7 +410,7 @@ static bool remove_temporary(struct tsdb *db, const char *sub, struct err *err)
     bool ok = db->fs->list(db->fs, dir, &names, &list_err) || list_err.code == ERR_NOT_FOUND ||
               err_copy(err, &list_err);
 
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         if (!is_temporary(name))
             continue;
         struct str path = PATH("%.*s%s/%.*s", STR_ARG(tsdb_dir(db)), sub, STR_ARG(name));

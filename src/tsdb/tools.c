@@ -29,7 +29,7 @@ static bool open_blocks(struct fs *fs, struct str dir, struct block_list *blocks
     struct ulid ulid;
     bool ok = fs->list(fs, dir, &names, err);
 
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         if (!ulid_parse(name, &ulid))
             continue;
         struct block *block = block_open(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);

@@ -713,7 +713,7 @@ static void op_damage(struct sim *s)
         if (!fs->list(fs, buf_view(&path), &bytes, &err) || bytes.n == 0)
             break;
         rest = buf_view(&bytes);
-        for (uint64_t n = 1; names_next(&rest, &name); n++)
+        for (uint64_t n = 1; file_names_next(&rest, &name); n++)
             picked = rng_below(&s->rng, n) ? picked : name;
         buf_byte(&path, '/');
         buf_str(&path, picked);

@@ -86,7 +86,7 @@ static bool upload_chunks(struct upload *upload, struct err *err)
     bool ok =
         upload->fs->list(upload->fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(upload->dir)), &names, err);
     rest = buf_view(&names);
-    while (ok && names_next(&rest, &name))
+    while (ok && file_names_next(&rest, &name))
         ok = upload_file(upload, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)), err);
     buf_deinit(&names);
     return ok;
@@ -163,7 +163,7 @@ static bool is_file_of_block(struct str name)
         return true;
     uint32_t number;
     return str_starts(name, STR(NAME_CHUNKS "/")) &&
-           name_number(str_from(name, strlen(NAME_CHUNKS "/")), &number);
+           file_name_number(str_from(name, strlen(NAME_CHUNKS "/")), &number);
 }
 
 static bool fetch_object(void *arg, const struct bucket_object *object, struct err *err)

@@ -221,7 +221,7 @@ static void remove_unused_files(struct remote_sender *sender, const struct entry
         sender->options.fs->list(sender->options.fs, sender->options.dir, &names, &ignored);
 
     rest = buf_view(&names);
-    while (listed && names_next(&rest, &name)) {
+    while (listed && file_names_next(&rest, &name)) {
         bool used = false;
         for (size_t i = 0; i < n; i++)
             used =

@@ -208,7 +208,7 @@ static bool list_local(struct shipper *shipper, struct local_blocks *local, stru
     bool listed = shipper->options.fs->list(shipper->options.fs, shipper->options.dir, &names, err);
 
     rest = buf_view(&names);
-    while (listed && names_next(&rest, &name)) {
+    while (listed && file_names_next(&rest, &name)) {
         if (!ulid_parse(name, &ulid))
             continue;
         MEM_RESERVE(local->v, local->capacity, local->n + 1);
@@ -328,7 +328,7 @@ static bool link_block(struct fs *fs, struct str from, struct str to, struct err
               fs_mkdir_all(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(to)), err) &&
               fs->list(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(from)), &names, err);
     rest = buf_view(&names);
-    while (ok && names_next(&rest, &name))
+    while (ok && file_names_next(&rest, &name))
         ok = link_file(fs, from, to, PATH(NAME_CHUNKS "/%.*s", STR_ARG(name)).p, err);
     ok = ok && link_file(fs, from, to, NAME_INDEX, err) && link_file(fs, from, to, NAME_META, err);
     buf_deinit(&names);

@@ -105,7 +105,7 @@ static bool on_chunk_file(void *arg, const struct bucket_object *object, struct 
     struct cached_block *cached = arg;
     uint32_t number;
     struct str name = str_from(object->name, str_rfind_byte(object->name, '/') + 1);
-    if (!name_number(name, &number))
+    if (!file_name_number(name, &number))
         return true;
     if (number != cached->files_count + 1)
         return err_set(err, ERR_CORRUPT, "block %s: chunk file %zu is missing", cached->ulid.text,

@@ -338,7 +338,7 @@ static void clean_cache_dir(struct bucket_store *store, const struct view *view)
     struct err ignored;
     bool ok = store->options.fs->list(store->options.fs, store->options.dir, &names, &ignored);
     rest = buf_view(&names);
-    while (ok && names_next(&rest, &name)) {
+    while (ok && file_names_next(&rest, &name)) {
         struct fs_stat st;
         struct ulid ulid;
         if (!ulid_parse(name, &ulid))

@@ -120,12 +120,12 @@ void file_map_close(struct file_map *mapping)
     *mapping = (struct file_map){ 0 };
 }
 
-bool names_next(struct str *rest, struct str *name)
+bool file_names_next(struct str *rest, struct str *name)
 {
     return rest->n > 0 && str_split(rest, '\0', name);
 }
 
-bool name_number(struct str name, uint32_t *n)
+bool file_name_number(struct str name, uint32_t *n)
 {
     uint64_t v;
     if (name.n > 20 || !num_parse_u64(name, 10, &v) || v > INT32_MAX)

@@ -92,9 +92,9 @@ void file_map_close(struct file_map *mapping);
 
 /* Takes the next name from a NUL-separated list that fs->list returned. Returns false at the
  * end. */
-bool names_next(struct str *rest, struct str *name);
+bool file_names_next(struct str *rest, struct str *name);
 
 /* Parses a file name that consists of a decimal number below 2^31, with optional leading zeros. */
-bool name_number(struct str name, uint32_t *n);
+bool file_name_number(struct str name, uint32_t *n);
 
 #endif

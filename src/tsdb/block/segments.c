@@ -47,15 +47,15 @@ bool segments_open(struct segments_reader *reader, struct fs *fs, struct str dir
     *reader = (struct segments_reader){ 0 };
 
     bool ok = fs->list(fs, PATH("%.*s/" NAME_CHUNKS, STR_ARG(dir)), &names, err);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);)
-        if (name_number(name, &number))
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);)
+        if (file_name_number(name, &number))
             n++;
     if (ok && n > SEGMENTS_MAX)
         ok = err_set(err, ERR_LIMIT, "%.*s: %zu chunk files", STR_ARG(dir), n);
 
     reader->files = mem_alloc_array(ok ? n : 0, sizeof *reader->files);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
-        if (name_number(name, &number))
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
+        if (file_name_number(name, &number))
             ok = open_file(reader, fs,
                            PATH("%.*s/" NAME_CHUNKS "/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }

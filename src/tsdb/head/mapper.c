@@ -81,7 +81,7 @@ static bool is_temporary_name(struct str name)
 {
     uint32_t number;
     return str_ends(name, STR(SUFFIX_TMP)) &&
-           name_number(str_sub(name, 0, name.n - strlen(SUFFIX_TMP)), &number);
+           file_name_number(str_sub(name, 0, name.n - strlen(SUFFIX_TMP)), &number);
 }
 
 static bool list_files(struct mapper *mapper, struct err *err)
@@ -91,11 +91,11 @@ static bool list_files(struct mapper *mapper, struct err *err)
     uint32_t number;
     bool ok = mapper->fs->list(mapper->fs, buf_view(&mapper->dir.text), &names, err);
 
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         struct str path = PATH("%.*s/%.*s", STR_ARG(buf_view(&mapper->dir.text)), STR_ARG(name));
         if (!mapper->read_only && is_temporary_name(name))
             ok = mapper->fs->remove(mapper->fs, path, err);
-        if (!name_number(name, &number))
+        if (!file_name_number(name, &number))
             continue;
         struct mapper_file *file = add_file(mapper, number);
         file->finished = true;

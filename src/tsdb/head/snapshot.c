@@ -31,7 +31,7 @@ static bool parse_name(struct str name, struct snapshot_position *p)
         return false;
     name = str_from(name, sizeof NAME_CHUNK_SNAPSHOT - 1);
     size_t dot = str_find_byte(name, '.');
-    if (dot == STR_NPOS || !name_number(str_of(name.p, dot), &segment) ||
+    if (dot == STR_NPOS || !file_name_number(str_of(name.p, dot), &segment) ||
         !num_parse_i64(str_from(name, dot + 1), 10, &offset) || offset < 0)
         return false;
     *p = (struct snapshot_position){ segment, (uint64_t)offset };
@@ -46,7 +46,7 @@ static bool find_last(struct head *head, struct snapshot_position *position, str
     bool found = false;
     bool listed = head->fs->list(head->fs, buf_view(&head->dir.text), &names, &ignored);
 
-    for (rest = buf_view(&names); listed && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); listed && file_names_next(&rest, &name);) {
         struct snapshot_position p;
         if (!parse_name(name, &p))
             continue;

@@ -22,7 +22,7 @@
 static bool checkpoint_number(struct str name, uint32_t *number)
 {
     return str_starts(name, STR(NAME_CHECKPOINT)) &&
-           name_number(str_from(name, sizeof NAME_CHECKPOINT - 1), number);
+           file_name_number(str_from(name, sizeof NAME_CHECKPOINT - 1), number);
 }
 
 bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *number, struct err *err)
@@ -35,7 +35,7 @@ bool checkpoint_last(struct fs *fs, struct str dir, bool *found, uint32_t *numbe
               err_copy(err, &list_err);
     *found = false;
 
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         struct fs_stat st;
         if (!checkpoint_number(name, &n))
             continue;
@@ -80,7 +80,7 @@ bool checkpoints_remove_below(struct fs *fs, struct str dir, uint32_t number, st
     struct str rest, name;
     uint32_t n;
     bool ok = fs->list(fs, dir, &names, err);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
         if (checkpoint_number(name, &n) && n < number)
             ok = fs_remove_tree(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }

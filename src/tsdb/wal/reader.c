@@ -43,8 +43,8 @@ bool wal_segments_list_with_gaps(struct fs *fs, struct str dir, struct wal_segme
         return cause.code == ERR_NOT_FOUND || err_copy(err, &cause);
     }
 
-    for (rest = buf_view(&names); names_next(&rest, &name);) {
-        if (!name_number(name, &number))
+    for (rest = buf_view(&names); file_names_next(&rest, &name);) {
+        if (!file_name_number(name, &number))
             continue;
         out->v = mem_realloc_array(out->v, out->n + 1, sizeof *out->v);
         out->v[out->n++] = number;
@@ -333,8 +333,8 @@ static bool remove_later_segments(struct fs *fs, struct str dir, uint32_t segmen
     struct str rest, name;
     uint32_t number;
     bool ok = fs->list(fs, dir, &names, err);
-    for (rest = buf_view(&names); ok && names_next(&rest, &name);) {
-        if (name_number(name, &number) && number > segment)
+    for (rest = buf_view(&names); ok && file_names_next(&rest, &name);) {
+        if (file_name_number(name, &number) && number > segment)
             ok = fs->remove(fs, PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), err);
     }
     buf_deinit(&names);

@@ -416,7 +416,7 @@ static uint64_t tree_bytes(struct fs *fs, struct str dir, unsigned levels)
     struct err ignored;
     uint64_t total = 0;
     bool listed = levels > 0 && fs->list(fs, dir, &names, &ignored);
-    for (struct str rest = buf_view(&names); listed && names_next(&rest, &name);) {
+    for (struct str rest = buf_view(&names); listed && file_names_next(&rest, &name);) {
         struct fs_stat st;
         struct str path = PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name));
         if (fs->stat(fs, path, &st, &ignored))

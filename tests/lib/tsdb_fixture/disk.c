@@ -231,7 +231,7 @@ static void copy_tree(struct memfs *from, struct memfs *to, struct str path)
         memfs_put(to, path, buf_view(&bytes));
     } else if (memfs_fs(from)->list(memfs_fs(from), path, &bytes, &err)) {
         assert_true(fs_mkdir_all(memfs_fs(to), path, &err));
-        for (struct str rest = buf_view(&bytes); names_next(&rest, &name);)
+        for (struct str rest = buf_view(&bytes); file_names_next(&rest, &name);)
             copy_tree(from, to, PATH("%.*s/%.*s", STR_ARG(path), STR_ARG(name)));
     }
     buf_deinit(&bytes);
@@ -277,7 +277,7 @@ static void files(void)
         struct str name, dir = scenario_word(i);
         buf_printf(&out, "%.*s:%s", STR_ARG(dir),
                    below()->list(below(), dir, &names, &err) ? "" : " is not there");
-        for (struct str rest = buf_view(&names); names_next(&rest, &name);) {
+        for (struct str rest = buf_view(&names); file_names_next(&rest, &name);) {
             struct fs_stat st;
             assert_true(
                 below()->stat(below(), PATH("%.*s/%.*s", STR_ARG(dir), STR_ARG(name)), &st, &err));

@@ -105,7 +105,7 @@ static void assert_files(const char *wanted)
     struct fs_stat st;
     buf_reset(&text);
     assert_true(fs->list(fs, STR("c"), &names, &err));
-    for (struct str rest = buf_view(&names); names_next(&rest, &name);) {
+    for (struct str rest = buf_view(&names); file_names_next(&rest, &name);) {
         assert_true(fs->stat(fs, PATH("c/%.*s", STR_ARG(name)), &st, &err));
         buf_printf(&text, "%s%.*s:%d", text.n ? " " : "", STR_ARG(name), (int)st.size_bytes);
     }

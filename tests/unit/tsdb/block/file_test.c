@@ -124,11 +124,11 @@ static void block_file_names_are_iterated_and_parsed_as_numbers(void **state)
                           "a"),
                name;
     struct buf b = { 0 };
-    for (uint32_t n; names_next(&rest, &name);)
-        buf_str(&b, name_number(name, &n) ? text_of("%u ", n) : STR("- "));
+    for (uint32_t n; file_names_next(&rest, &name);)
+        buf_str(&b, file_name_number(name, &n) ? text_of("%u ", n) : STR("- "));
     assert_string_equal(taken(&b), "12 2147483647 - 7 - - - ");
     rest = STR("");
-    assert_false(names_next(&rest, &name));
+    assert_false(file_names_next(&rest, &name));
 }
 
 int main(void)
