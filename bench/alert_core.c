@@ -113,7 +113,7 @@ static double settle(struct alert_fixture *w, double *longest, size_t *steps)
         ++*steps;
         for (size_t i = 0; i < w->out.n; i++)
             if (w->out.v[i].kind == NOTIFY_ATTEMPT) {
-                notification_release(w->out.v[i].attempt.n);
+                notification_release(w->out.v[i].attempt.notification);
                 notify_receivers_release(w->out.v[i].attempt.receivers);
                 w->records++;
             }

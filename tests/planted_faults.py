@@ -38,13 +38,13 @@ FAULTS = [
     (
         "state: one source of a pair resolves the alert",
         "alert/reports.c",
-        "wall_max(status.disputed_until, set->local.grace_until)",
+        "max_i64(status.disputed_until, set->local.grace_until)",
         "set->local.grace_until",
     ),
     (
         "state: an expiry resolves the alert although it could not be renewed",
         "alert/reports.c",
-        "wall_max(status.disputed_until, set->local.grace_until)",
+        "max_i64(status.disputed_until, set->local.grace_until)",
         "status.disputed_until",
     ),
     (
@@ -98,8 +98,8 @@ FAULTS = [
     (
         "deduplication: a withheld resolution hides the next incident",
         "dispatch/notify/stages.c",
-        "wall_max(a->slot->incident.reopened_at, a->restarted_at)",
-        "a->restarted_at",
+        "max_i64(alert->slot->incident.reopened_at, alert->restarted_at)",
+        "alert->restarted_at",
     ),
     (
         "deduplication: uncertain alerts are notified",
@@ -110,20 +110,20 @@ FAULTS = [
     (
         "deduplication: a partial resolution is not sent",
         "dispatch/notify/dedup.c",
-        "q->send_resolved && !resolved_logged",
+        "input->send_resolved && !resolved_logged",
         "false",
     ),
     (
         "deduplication: acknowledged alerts are repeated",
         "dispatch/notify/stages.c",
-        "if (!all_acknowledged(c, r))",
+        "if (!all_acknowledged(call, delivery))",
         "if (true)",
     ),
     (
         "deduplication: a repeated resolution does not enter its group",
         "dispatch/group.c",
-        "origin != ALERT_FROM_SENDER && resolution_was_notified(d, s, r, fp)",
-        "alert_slot_state(s, d->wall) == ALERT_RESOLVED",
+        "origin != ALERT_FROM_SENDER && resolution_was_notified(dispatcher, slot, route, fp)",
+        "alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED",
     ),
     (
         "escalation: a muted alert starts the timer",
@@ -140,25 +140,25 @@ FAULTS = [
     (
         "escalation: flapping resets the timer",
         "dispatch/derived.c",
-        "if (timer->started_at < s->incident.reopened_at)",
+        "if (is_recent && timer->started_at < slot->incident.reopened_at)",
         "if (true)",
     ),
     (
         "escalation: the steps continue after an acknowledged incident",
         "dispatch/derived.c",
-        "is_acknowledged_since(d, s, timer->reset_at) &&",
+        "is_acknowledged_since(dispatcher, slot, timer->reset_at) &&",
         "false &&",
     ),
     (
         "escalation: an acknowledgement does not stop the steps",
         "dispatch/derived.c",
-        "!(g->route->step && is_acknowledged_since(d, s, s->incident.began_at))",
+        "!(group->route->step && is_acknowledged_since(dispatcher, slot, slot->incident.began_at))",
         "true",
     ),
     (
         "escalation: a success does not cancel the fallback",
         "dispatch/derived.c",
-        "if (notify_flush_ok(f))",
+        "if (notify_flush_ok(flush))",
         "if (false)",
     ),
     (

@@ -10,18 +10,18 @@
 #include "base/mem.h"
 #include "base/wire/varint.h"
 
-static size_t values_bytes(struct labels ls)
+static size_t values_bytes(struct labels labels)
 {
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        n += uvarint_size(ls.v[i].value.n) + ls.v[i].value.n;
+    for (size_t i = 0; i < labels.n; i++)
+        n += uvarint_size(labels.v[i].value.n) + labels.v[i].value.n;
     return n;
 }
 
-static char *pack_values(char *to, struct labels ls)
+static char *pack_values(char *to, struct labels labels)
 {
-    for (size_t i = 0; i < ls.n; i++) {
-        struct str value = ls.v[i].value;
+    for (size_t i = 0; i < labels.n; i++) {
+        struct str value = labels.v[i].value;
         to += uvarint_put((uint8_t *)to, value.n);
         if (value.n)
             memcpy(to, value.p, value.n);
@@ -47,57 +47,54 @@ static struct str unpack_value(const char **from)
 static struct alert *pack_alert(struct alert_schema_table *schemas, const struct alert_spec *spec)
 {
     size_t bytes = values_bytes(spec->labels) + values_bytes(spec->annotations);
-    struct alert *a = mem_alloc(sizeof *a + bytes);
-    a->schema = alert_schema_get(schemas, spec);
+    struct alert *alert = mem_alloc(sizeof *alert + bytes);
+    alert->schema = alert_schema_get(schemas, spec);
 
-    char *annotations = pack_values(a->values, spec->labels);
-    a->annotations_at = u32_from_size((size_t)(annotations - a->values));
+    char *annotations = pack_values(alert->values, spec->labels);
+    alert->annotations_at = u32_from_size((size_t)(annotations - alert->values));
     const char *end = pack_values(annotations, spec->annotations);
-    ASSERT(end == a->values + bytes);
-    ASSERT(a->schema->labels_count == spec->labels.n &&
-           a->schema->annotations_count == spec->annotations.n); /* A3 */
+    ASSERT(end == alert->values + bytes);
+    ASSERT(alert->schema->labels_count == spec->labels.n &&
+           alert->schema->annotations_count == spec->annotations.n); /* A3 */
 
-    a->starts_at = spec->starts_at;
-    a->starts_offset_s = spec->starts_offset_s;
-    a->ends_offset_s = spec->ends_offset_s;
-    atomic_init(&a->refs, 1);
-    return a;
+    alert->starts_at = spec->starts_at;
+    alert->starts_offset_s = spec->starts_offset_s;
+    alert->ends_offset_s = spec->ends_offset_s;
+    refcount_init(&alert->refs);
+    return alert;
 }
 
 struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_spec *spec)
 {
-    struct alert *a = pack_alert(schemas, spec);
-    a->fp = labels_fingerprint(spec->labels);
-    a->nflog_hash = labels_nflog_hash(spec->labels);
-    return a;
+    struct alert *alert = pack_alert(schemas, spec);
+    alert->fp = labels_fingerprint(spec->labels);
+    alert->nflog_hash = labels_nflog_hash(spec->labels);
+    return alert;
 }
 
 struct alert *alert_new_version(struct alert_schema_table *schemas, const struct alert *previous,
                                 const struct alert_spec *spec)
 {
-    struct alert *a = pack_alert(schemas, spec);
-    a->fp = previous->fp;
-    a->nflog_hash = previous->nflog_hash;
-    return a;
+    struct alert *alert = pack_alert(schemas, spec);
+    alert->fp = previous->fp;
+    alert->nflog_hash = previous->nflog_hash;
+    return alert;
 }
 
-struct alert *alert_retain(const struct alert *a)
+struct alert *alert_retain(const struct alert *alert)
 {
     /* The reference count is the only mutable field. */
-    struct alert *counted = (struct alert *)(uintptr_t)a;
-    unsigned before = atomic_fetch_add_explicit(&counted->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0);
+    struct alert *counted = (struct alert *)(uintptr_t)alert;
+    refcount_retain(&counted->refs);
     return counted;
 }
 
-void alert_release(const struct alert *a)
+void alert_release(const struct alert *alert)
 {
-    if (!a)
+    if (!alert)
         return;
-    struct alert *counted = (struct alert *)(uintptr_t)a;
-    unsigned before = atomic_fetch_sub_explicit(&counted->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before != 1)
+    struct alert *counted = (struct alert *)(uintptr_t)alert;
+    if (!refcount_release(&counted->refs))
         return;
     alert_schema_release(counted->schema);
     mem_free(counted);
@@ -105,54 +102,55 @@ void alert_release(const struct alert *a)
 
 /* ---- Reading ---- */
 
-struct alert_walk alert_walk_labels(const struct alert *a)
+struct alert_walk alert_walk_labels(const struct alert *alert)
 {
-    const struct alert_schema *f = a->schema;
-    return (struct alert_walk){ f->names, f->names + f->labels_count, a->values };
+    const struct alert_schema *schema = alert->schema;
+    return (struct alert_walk){ schema->names, schema->names + schema->labels_count,
+                                alert->values };
 }
 
-struct alert_walk alert_walk_annotations(const struct alert *a)
+struct alert_walk alert_walk_annotations(const struct alert *alert)
 {
-    const struct alert_schema *f = a->schema;
-    const struct str *names = f->names + f->labels_count;
-    return (struct alert_walk){ names, names + f->annotations_count,
-                                a->values + a->annotations_at };
+    const struct alert_schema *schema = alert->schema;
+    const struct str *names = schema->names + schema->labels_count;
+    return (struct alert_walk){ names, names + schema->annotations_count,
+                                alert->values + alert->annotations_at };
 }
 
-bool alert_walk_next(struct alert_walk *w, struct label *l)
+bool alert_walk_next(struct alert_walk *walk, struct label *l)
 {
-    if (w->name == w->end)
+    if (walk->name == walk->end)
         return false;
-    l->name = *w->name++;
-    l->value = unpack_value(&w->value);
+    l->name = *walk->name++;
+    l->value = unpack_value(&walk->value);
     return true;
 }
 
-static struct labels unpack(struct alert_walk w, struct arena *arena)
+static struct labels unpack(struct alert_walk walk, struct arena *arena)
 {
-    size_t n = (size_t)(w.end - w.name);
+    size_t n = (size_t)(walk.end - walk.name);
     if (n == 0)
         return (struct labels){ 0 };
     struct label *v = arena_alloc_array(arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
-        v[i] = (struct label){ w.name[i], unpack_value(&w.value) };
+        v[i] = (struct label){ walk.name[i], unpack_value(&walk.value) };
     return (struct labels){ v, n };
 }
 
-struct labels alert_labels(const struct alert *a, struct arena *arena)
+struct labels alert_labels(const struct alert *alert, struct arena *arena)
 {
-    return unpack(alert_walk_labels(a), arena);
+    return unpack(alert_walk_labels(alert), arena);
 }
 
-struct labels alert_annotations(const struct alert *a, struct arena *arena)
+struct labels alert_annotations(const struct alert *alert, struct arena *arena)
 {
-    return unpack(alert_walk_annotations(a), arena);
+    return unpack(alert_walk_annotations(alert), arena);
 }
 
-struct str alert_label_value(const struct alert *a, struct str name)
+struct str alert_label_value(const struct alert *alert, struct str name)
 {
     struct label l;
-    for (struct alert_walk w = alert_walk_labels(a); alert_walk_next(&w, &l);)
+    for (struct alert_walk walk = alert_walk_labels(alert); alert_walk_next(&walk, &l);)
         if (str_eq(l.name, name))
             return l.value;
     return STR_EMPTY;

@@ -13,6 +13,7 @@
 #define TOCSIN_ALERT_ALERT_H
 
 #include "base/clock.h"
+#include "base/refcount.h"
 #include "base/str.h"
 #include "model/labels.h"
 
@@ -21,14 +22,14 @@
 #include <stdint.h>
 
 struct alert_schema {
-    atomic_uint refs;
+    struct refcount refs;
     uint32_t labels_count, annotations_count;
     uint64_t hash; /* The hash of the generator URL and the names. */
     struct str generator_url;
     struct str names[]; /* The sorted label names, followed by the sorted annotation names. */
 };
 struct alert {
-    atomic_uint refs;
+    struct refcount refs;
     uint32_t annotations_at; /* The offset of the first annotation in values. */
 
     /* The UTC offsets in which the sender wrote the times. Webhook payloads preserve them. */
@@ -74,11 +75,11 @@ struct alert *alert_new(struct alert_schema_table *schemas, const struct alert_s
 /* Like alert_new(), but spec has the labels of `previous`, so they need not be hashed again. */
 struct alert *alert_new_version(struct alert_schema_table *schemas, const struct alert *previous,
                                 const struct alert_spec *spec);
-struct alert *alert_retain(const struct alert *a);
-void alert_release(const struct alert *a);
+struct alert *alert_retain(const struct alert *alert);
+void alert_release(const struct alert *alert);
 
 /* Returns the value of a label, or an empty string if it is absent. */
-struct str alert_label_value(const struct alert *a, struct str name);
+struct str alert_label_value(const struct alert *alert, struct str name);
 
 /* An iterator in name order, used as `for (struct alert_walk w = alert_walk_labels(a);
  * alert_walk_next(&w, &l);)`. */
@@ -86,14 +87,14 @@ struct alert_walk {
     const struct str *name, *end;
     const char *value;
 };
-struct alert_walk alert_walk_labels(const struct alert *a);
-struct alert_walk alert_walk_annotations(const struct alert *a);
-bool alert_walk_next(struct alert_walk *w, struct label *l);
+struct alert_walk alert_walk_labels(const struct alert *alert);
+struct alert_walk alert_walk_annotations(const struct alert *alert);
+bool alert_walk_next(struct alert_walk *walk, struct label *l);
 
 /* Returns the labels or annotations as a set. Only the array is allocated in the arena, so the
  * alert must outlive the result. */
-struct labels alert_labels(const struct alert *a, struct arena *arena);
-struct labels alert_annotations(const struct alert *a, struct arena *arena);
+struct labels alert_labels(const struct alert *alert, struct arena *arena);
+struct labels alert_annotations(const struct alert *alert, struct arena *arena);
 
 /* Compares alerts in the order in which groups list them: by job, then by instance, then by label
  * set. An alert that lacks the job or instance label sorts last. */

@@ -38,22 +38,22 @@ struct alert_budget {
 
 struct alert_budget *alert_budget_new(struct memory_policy *memory, size_t bytes_max)
 {
-    struct alert_budget *b = MEM_NEW(struct alert_budget);
-    b->memory = memory;
-    b->limit_bytes = memory ? memory_limit_bytes(memory) : bytes_max;
-    return b;
+    struct alert_budget *budget = MEM_NEW(struct alert_budget);
+    budget->memory = memory;
+    budget->limit_bytes = memory ? memory_limit_bytes(memory) : bytes_max;
+    return budget;
 }
 
-void alert_budget_free(struct alert_budget *b)
+void alert_budget_free(struct alert_budget *budget)
 {
-    ASSERT(b->charges_count == 0);
-    mem_free(b);
+    ASSERT(budget->charges_count == 0);
+    mem_free(budget);
 }
 
-void alert_budget_set_ranking(struct alert_budget *b, alert_rank_fn *rank, void *arg)
+void alert_budget_set_ranking(struct alert_budget *budget, alert_rank_fn *rank, void *arg)
 {
-    b->rank = rank;
-    b->rank_arg = arg;
+    budget->rank = rank;
+    budget->rank_arg = arg;
 }
 
 /* ---- Accounting ---- */
@@ -86,113 +86,115 @@ static uint16_t origin_counter(const struct alert_spec *spec)
     return (uint16_t)(hash % COUNTERS);
 }
 
-size_t alert_budget_used_bytes(const struct alert_budget *b)
+size_t alert_budget_used_bytes(const struct alert_budget *budget)
 {
-    return b->charged_bytes + b->overhead_bytes;
+    return budget->charged_bytes + budget->overhead_bytes;
 }
 
-static void report_peak(struct alert_budget *b)
+static void report_peak(struct alert_budget *budget)
 {
-    const size_t bytes = alert_budget_used_bytes(b);
-    if (b->memory && bytes != b->reported_bytes)
-        memory_set_peak(b->memory, bytes);
-    b->reported_bytes = bytes;
+    const size_t bytes = alert_budget_used_bytes(budget);
+    if (budget->memory && bytes != budget->reported_bytes)
+        memory_set_peak(budget->memory, bytes);
+    budget->reported_bytes = bytes;
 }
 
-void alert_budget_release(struct alert_budget *b, struct alert_charge *charge)
+void alert_budget_release(struct alert_budget *budget, struct alert_charge *charge)
 {
     if (charge->bytes == 0)
         return;
-    ASSERT(b->by_name[charge->name] >= charge->bytes);
-    b->charged_bytes -= charge->bytes;
-    b->by_name[charge->name] -= charge->bytes;
-    b->by_origin[charge->origin] -= charge->bytes;
-    b->charges_count--;
+    ASSERT(budget->by_name[charge->name] >= charge->bytes);
+    budget->charged_bytes -= charge->bytes;
+    budget->by_name[charge->name] -= charge->bytes;
+    budget->by_origin[charge->origin] -= charge->bytes;
+    budget->charges_count--;
     *charge = (struct alert_charge){ 0 };
-    report_peak(b);
+    report_peak(budget);
 }
 
-void alert_budget_set_overhead(struct alert_budget *b, size_t bytes)
+void alert_budget_set_overhead(struct alert_budget *budget, size_t bytes)
 {
-    b->overhead_bytes = bytes;
-    report_peak(b);
+    budget->overhead_bytes = bytes;
+    report_peak(budget);
 }
 
-static size_t average_charge_bytes(const struct alert_budget *b)
+static size_t average_charge_bytes(const struct alert_budget *budget)
 {
-    return b->charges_count ? b->charged_bytes / b->charges_count : 0;
+    return budget->charges_count ? budget->charged_bytes / budget->charges_count : 0;
 }
 
-size_t alert_budget_copy_bytes(const struct alert_budget *b)
+size_t alert_budget_copy_bytes(const struct alert_budget *budget)
 {
-    return average_charge_bytes(b) / TEXT_COPIES;
+    return average_charge_bytes(budget) / TEXT_COPIES;
 }
 
-bool alert_budget_is_tight(const struct alert_budget *b)
+bool alert_budget_is_tight(const struct alert_budget *budget)
 {
-    const size_t divisor = b->was_short ? 2 * GUARANTEED_DIVISOR : 4;
-    return b->limit_bytes && alert_budget_used_bytes(b) > b->limit_bytes / divisor;
+    const size_t divisor = budget->was_short ? 2 * GUARANTEED_DIVISOR : 4;
+    return budget->limit_bytes && alert_budget_used_bytes(budget) > budget->limit_bytes / divisor;
 }
 
 /* ---- Admission ---- */
 
-static enum memory_class class_of(const struct alert_budget *b, struct alert_rank rank)
+static enum memory_class class_of(const struct alert_budget *budget, struct alert_rank rank)
 {
     if (rank.kind == ALERT_RANK_MUTED)
         return MEMORY_MUTED_ALERTS;
     if (rank.kind == ALERT_RANK_NOTIFIED &&
-        rank.group_alerts * average_charge_bytes(b) > b->limit_bytes / 100)
+        rank.group_alerts * average_charge_bytes(budget) > budget->limit_bytes / 100)
         return MEMORY_LARGE_GROUP_ALERTS;
     return MEMORY_ALERTS;
 }
 
 /* Returns the size of an alert for the policy, as a multiple of the memory of all alerts. The alerts
  * with its name, those with its origin, and its neighbours in routing each count half. */
-static double resemblance(const struct alert_budget *b, struct alert_charge charge,
+static double resemblance(const struct alert_budget *budget, struct alert_charge charge,
                           struct alert_rank rank)
 {
-    if (b->charges_count == 0)
+    if (budget->charges_count == 0)
         return 0;
 
-    const double name = (double)b->by_name[charge.name] / (double)b->charged_bytes;
-    const double origin = (double)b->by_origin[charge.origin] / (double)b->charged_bytes;
-    double routing = (double)(rank.group_alerts + rank.route_groups) / (double)b->charges_count;
+    const double name = (double)budget->by_name[charge.name] / (double)budget->charged_bytes;
+    const double origin = (double)budget->by_origin[charge.origin] / (double)budget->charged_bytes;
+    double routing =
+        (double)(rank.group_alerts + rank.route_groups) / (double)budget->charges_count;
     if (rank.kind == ALERT_RANK_UNKNOWN)
         routing = 1;
     return (name + origin + routing) / 2;
 }
 
-static bool fits(struct alert_budget *b, const struct alert_spec *spec, struct alert_charge charge,
-                 size_t more_bytes)
+static bool fits(struct alert_budget *budget, const struct alert_spec *spec,
+                 struct alert_charge charge, size_t more_bytes)
 {
-    const size_t used_bytes = alert_budget_used_bytes(b);
-    struct memory_usage usage = { .limit_bytes = b->limit_bytes, .used_bytes = used_bytes };
-    if (b->memory)
-        usage = memory_get_usage(b->memory);
+    const size_t used_bytes = alert_budget_used_bytes(budget);
+    struct memory_usage usage = { .limit_bytes = budget->limit_bytes, .used_bytes = used_bytes };
+    if (budget->memory)
+        usage = memory_get_usage(budget->memory);
 
-    b->was_short =
+    budget->was_short =
         memory_decide(MEMORY_MUTED_ALERTS, used_bytes / 2 * 3, more_bytes, usage) != MEMORY_GRANT;
-    if (!b->was_short)
+    if (!budget->was_short)
         return true;
 
     const struct alert_rank rank =
-        b->rank ? b->rank(b->rank_arg, spec->labels) : (struct alert_rank){ 0 };
-    const enum memory_class class = class_of(b, rank);
-    const double factor = resemblance(b, charge, rank);
+        budget->rank ? budget->rank(budget->rank_arg, spec->labels) : (struct alert_rank){ 0 };
+    const enum memory_class class = class_of(budget, rank);
+    const double factor = resemblance(budget, charge, rank);
 
-    const struct memory_usage guaranteed = { .limit_bytes = b->limit_bytes / GUARANTEED_DIVISOR + 1,
-                                             .used_bytes = b->charged_bytes };
-    if (memory_decide(class, (uint64_t)(factor * (double)b->charged_bytes), more_bytes,
+    const struct memory_usage guaranteed = { .limit_bytes =
+                                                 budget->limit_bytes / GUARANTEED_DIVISOR + 1,
+                                             .used_bytes = budget->charged_bytes };
+    if (memory_decide(class, (uint64_t)(factor * (double)budget->charged_bytes), more_bytes,
                       guaranteed) == MEMORY_GRANT)
         return true;
 
     const uint64_t size_bytes = (uint64_t)(factor * (double)used_bytes);
-    if (b->memory)
-        return memory_check(b->memory, class, size_bytes, more_bytes) == MEMORY_GRANT;
+    if (budget->memory)
+        return memory_check(budget->memory, class, size_bytes, more_bytes) == MEMORY_GRANT;
     return memory_decide(class, size_bytes, more_bytes, usage) == MEMORY_GRANT;
 }
 
-bool alert_budget_charge(struct alert_budget *b, const struct alert_spec *spec,
+bool alert_budget_charge(struct alert_budget *budget, const struct alert_spec *spec,
                          struct alert_charge *charge)
 {
     const size_t bytes = ALERT_FIXED_BYTES + pairs_cost(spec->labels) +
@@ -206,20 +208,20 @@ bool alert_budget_charge(struct alert_budget *b, const struct alert_spec *spec,
     if (bytes <= before + before / 8 && bytes >= before - before / 8)
         return true;
     if (builtin_alert_matches(spec)) {
-        alert_budget_release(b, charge);
+        alert_budget_release(budget, charge);
         return true;
     }
 
     const struct alert_charge next = { (uint32_t)bytes, name_counter(spec), origin_counter(spec) };
-    if (bytes > before && !fits(b, spec, next, bytes - before))
+    if (bytes > before && !fits(budget, spec, next, bytes - before))
         return false;
 
-    alert_budget_release(b, charge);
+    alert_budget_release(budget, charge);
     *charge = next;
-    b->charged_bytes += bytes;
-    b->by_name[next.name] += bytes;
-    b->by_origin[next.origin] += bytes;
-    b->charges_count++;
-    report_peak(b);
+    budget->charged_bytes += bytes;
+    budget->by_name[next.name] += bytes;
+    budget->by_origin[next.origin] += bytes;
+    budget->charges_count++;
+    report_peak(budget);
     return true;
 }

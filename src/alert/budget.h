@@ -45,33 +45,33 @@ struct alert_rank {
 
 /* Sets the function that ranks an alert while memory is short, or NULL. It must not change alerts. */
 typedef struct alert_rank alert_rank_fn(void *arg, struct labels labels);
-void alert_budget_set_ranking(struct alert_budget *b, alert_rank_fn *rank, void *arg);
+void alert_budget_set_ranking(struct alert_budget *budget, alert_rank_fn *rank, void *arg);
 
 /* Frees the budget. All charges must have been released. */
-void alert_budget_free(struct alert_budget *b);
+void alert_budget_free(struct alert_budget *budget);
 
 /* Charges the budget for an alert with the content of spec. *charge is zeroed for a new alert, and
  * holds the current charge for an alert whose annotations or generator URL change. Returns false
  * and changes nothing if the alert does not fit. */
-MUST_CHECK bool alert_budget_charge(struct alert_budget *b, const struct alert_spec *spec,
+MUST_CHECK bool alert_budget_charge(struct alert_budget *budget, const struct alert_spec *spec,
                                     struct alert_charge *charge);
 
 /* Returns a charge to the budget and zeroes it. */
-void alert_budget_release(struct alert_budget *b, struct alert_charge *charge);
+void alert_budget_release(struct alert_budget *budget, struct alert_charge *charge);
 
 /* Sets the bytes of state that alerts have caused but that no charge covers, such as aggregation
  * groups and the notification log. That state is never discarded, so it reduces the room for new
  * alerts instead. */
-void alert_budget_set_overhead(struct alert_budget *b, size_t bytes);
+void alert_budget_set_overhead(struct alert_budget *budget, size_t bytes);
 
 /* Returns the sum of all charges and the overhead, in bytes. */
-size_t alert_budget_used_bytes(const struct alert_budget *b);
+size_t alert_budget_used_bytes(const struct alert_budget *budget);
 
 /* Returns the estimated bytes of one further encoded copy of an average alert. */
-size_t alert_budget_copy_bytes(const struct alert_budget *b);
+size_t alert_budget_copy_bytes(const struct alert_budget *budget);
 
 /* Returns true if the alerts contribute to a shortage. The owner should then free resolved
  * alerts promptly. */
-bool alert_budget_is_tight(const struct alert_budget *b);
+bool alert_budget_is_tight(const struct alert_budget *budget);
 
 #endif

@@ -55,7 +55,7 @@ struct state {
 };
 
 struct builtin_alerts {
-    struct builtin_options o;
+    struct builtin_options options;
     struct state states[BUILTIN_KINDS];
     uint64_t failures, alerts_rejected; /* The counts at the previous evaluation. */
     bool is_recovering; /* The metrics process has not been ready since its last failure. */
@@ -64,18 +64,18 @@ struct builtin_alerts {
 
 struct builtin_alerts *builtin_alerts_new(const struct builtin_options *options)
 {
-    struct builtin_alerts *b = MEM_NEW(struct builtin_alerts);
-    b->o = *options;
-    return b;
+    struct builtin_alerts *alerts = MEM_NEW(struct builtin_alerts);
+    alerts->options = *options;
+    return alerts;
 }
 
-void builtin_alerts_free(struct builtin_alerts *b)
+void builtin_alerts_free(struct builtin_alerts *alerts)
 {
     for (size_t i = 0; i < BUILTIN_KINDS; i++) {
-        buf_deinit(&b->states[i].description);
-        buf_deinit(&b->states[i].reported);
+        buf_deinit(&alerts->states[i].description);
+        buf_deinit(&alerts->states[i].reported);
     }
-    mem_free(b);
+    mem_free(alerts);
 }
 
 /* ---- Labels ---- */
@@ -105,78 +105,82 @@ bool builtin_alert_matches(const struct alert_spec *spec)
 
 /* ---- Conditions ---- */
 
-static struct str describe_metrics_process(const struct builtin_alerts *b,
-                                           const struct builtin_inputs *in, struct arena *a)
+static struct str describe_metrics_process(const struct builtin_alerts *alerts,
+                                           const struct builtin_inputs *inputs, struct arena *arena)
 {
     /* The count also reveals a process that failed and was restarted between two evaluations. A
      * process stops being ready shortly before its failure is known and counted. */
-    if (in->failures > b->failures || (b->is_recovering && !in->metrics_ready))
-        return arena_printf(a,
+    if (inputs->failures > alerts->failures || (alerts->is_recovering && !inputs->metrics_ready))
+        return arena_printf(arena,
                             "The metrics process failed (%.*s). Failures since the server "
                             "started: %llu.",
-                            STR_ARG(utf8_prefix(in->last_failure, BUILTIN_TEXT_RUNES_MAX)),
-                            (unsigned long long)in->failures);
-    if (in->unready_ms >= BUILTIN_STARTUP_MS_MAX)
-        return arena_printf(a, "The metrics process has not finished starting after %lld minutes.",
-                            (long long)in->unready_ms / 60000);
+                            STR_ARG(utf8_prefix(inputs->last_failure, BUILTIN_TEXT_RUNES_MAX)),
+                            (unsigned long long)inputs->failures);
+    if (inputs->unready_ms >= BUILTIN_STARTUP_MS_MAX)
+        return arena_printf(arena,
+                            "The metrics process has not finished starting after %lld minutes.",
+                            (long long)inputs->unready_ms / 60000);
     return STR_EMPTY;
 }
 
 /* Returns the conditions that the main process observes itself. */
-static struct builtin_conditions own_conditions(const struct builtin_alerts *b,
-                                                const struct builtin_inputs *in, struct arena *a)
+static struct builtin_conditions own_conditions(const struct builtin_alerts *alerts,
+                                                const struct builtin_inputs *inputs,
+                                                struct arena *arena)
 {
-    struct builtin_conditions c = { 0 };
-    c.text[BUILTIN_METRICS_PROCESS_DOWN] = describe_metrics_process(b, in, a);
-    c.text[BUILTIN_CONFIG_INVALID] = in->config_error;
-    if (in->alerts_rejected > b->alerts_rejected)
-        c.text[BUILTIN_ALERTS_REJECTED] =
-            arena_printf(a,
+    struct builtin_conditions conditions = { 0 };
+    conditions.text[BUILTIN_METRICS_PROCESS_DOWN] = describe_metrics_process(alerts, inputs, arena);
+    conditions.text[BUILTIN_CONFIG_INVALID] = inputs->config_error;
+    if (inputs->alerts_rejected > alerts->alerts_rejected)
+        conditions.text[BUILTIN_ALERTS_REJECTED] =
+            arena_printf(arena,
                          "The memory has no room for more alerts. Alerts rejected since the "
                          "server started: %llu.",
-                         (unsigned long long)in->alerts_rejected);
-    if (in->storage_nearly_full)
-        c.text[BUILTIN_DISK_NEARLY_FULL] = STR("The file system of --storage.path is nearly full.");
-    return c;
+                         (unsigned long long)inputs->alerts_rejected);
+    if (inputs->storage_nearly_full)
+        conditions.text[BUILTIN_DISK_NEARLY_FULL] =
+            STR("The file system of --storage.path is nearly full.");
+    return conditions;
 }
 
 /* ---- States ---- */
 
-static void hold_until(struct state *s, mono_ms until)
+static void hold_until(struct state *state, mono_ms until)
 {
-    if (mono_before(s->until, until))
-        s->until = until;
+    if (mono_before(state->until, until))
+        state->until = until;
 }
 
 /* Advances one alert. Returns true if it started or resolved. */
-static bool advance(struct builtin_alerts *b, enum builtin_kind kind, mono_ms now,
+static bool advance(struct builtin_alerts *alerts, enum builtin_kind kind, mono_ms now,
                     struct wire_time wall, struct str own)
 {
-    struct state *s = &b->states[kind];
-    const enum phase before = s->phase;
+    struct state *state = &alerts->states[kind];
+    const enum phase before = state->phase;
 
-    if (own.n || s->reported.n) {
+    if (own.n || state->reported.n) {
         if (before != FIRING) {
             struct label v[LABELS];
-            s->phase = FIRING;
-            s->starts_at = wall;
-            s->until = mono_add(now, b->o.flush_delay_ms(b->o.arg, labels_of(kind, v)));
+            state->phase = FIRING;
+            state->starts_at = wall;
+            state->until = mono_add(
+                now, alerts->options.flush_delay_ms(alerts->options.arg, labels_of(kind, v)));
         }
-        hold_until(s, mono_add(now, b->o.keep_firing_ms));
+        hold_until(state, mono_add(now, alerts->options.keep_firing_ms));
         if (definitions[kind].resolves_at_once)
-            s->until = now;
+            state->until = now;
 
-        buf_reset(&s->description);
-        buf_str(&s->description, own);
-        if (own.n && s->reported.n)
-            buf_byte(&s->description, ' ');
-        buf_str(&s->description, buf_view(&s->reported));
-    } else if (before != INACTIVE && !mono_before(now, s->until)) {
-        s->phase = before == FIRING ? RESOLVED : INACTIVE;
-        s->resolved_at = wall;
-        s->until = mono_add(now, RESOLVED_MS);
+        buf_reset(&state->description);
+        buf_str(&state->description, own);
+        if (own.n && state->reported.n)
+            buf_byte(&state->description, ' ');
+        buf_str(&state->description, buf_view(&state->reported));
+    } else if (before != INACTIVE && !mono_before(now, state->until)) {
+        state->phase = before == FIRING ? RESOLVED : INACTIVE;
+        state->resolved_at = wall;
+        state->until = mono_add(now, RESOLVED_MS);
     }
-    return (before == FIRING) != (s->phase == FIRING);
+    return (before == FIRING) != (state->phase == FIRING);
 }
 
 static struct wire_time earlier(struct wire_time a, struct wire_time b)
@@ -184,67 +188,70 @@ static struct wire_time earlier(struct wire_time a, struct wire_time b)
     return wire_time_cmp(a, b) < 0 ? a : b;
 }
 
-static struct alert_spec spec_of(const struct builtin_alerts *b, enum builtin_kind kind,
-                                 struct wire_time wall, struct arena *a)
+static struct alert_spec spec_of(const struct builtin_alerts *alerts, enum builtin_kind kind,
+                                 struct wire_time wall, struct arena *arena)
 {
-    const struct definition *d = &definitions[kind];
-    const struct state *s = &b->states[kind];
+    const struct definition *definition = &definitions[kind];
+    const struct state *state = &alerts->states[kind];
 
-    struct label *annotations = arena_alloc_array(a, ANNOTATIONS, sizeof *annotations);
-    annotations[0] = (struct label){ STR("description"), arena_str(a, buf_view(&s->description)) };
-    annotations[1] = (struct label){ STR("replica"), b->o.replica };
-    annotations[2] = (struct label){ STR("summary"), arena_printf(a, "%s on %.*s.", d->summary,
-                                                                  STR_ARG(b->o.replica)) };
+    struct label *annotations = arena_alloc_array(arena, ANNOTATIONS, sizeof *annotations);
+    annotations[0] =
+        (struct label){ STR("description"), arena_str(arena, buf_view(&state->description)) };
+    annotations[1] = (struct label){ STR("replica"), alerts->options.replica };
+    annotations[2] =
+        (struct label){ STR("summary"), arena_printf(arena, "%s on %.*s.", definition->summary,
+                                                     STR_ARG(alerts->options.replica)) };
 
     struct alert_spec spec = {
-        .labels = labels_of(kind, arena_alloc_array(a, LABELS, sizeof(struct label))),
+        .labels = labels_of(kind, arena_alloc_array(arena, LABELS, sizeof(struct label))),
         .annotations = { annotations, ANNOTATIONS },
-        .generator_url = b->o.external_url,
+        .generator_url = alerts->options.external_url,
         .updated_at = wall,
         .interval_ms = BUILTIN_RESEND_MS,
     };
-    if (b->o.has_query_page)
-        spec.generator_url = arena_printf(a, "%.*s/graph?g0.expr=%s&g0.tab=1",
-                                          STR_ARG(b->o.external_url), d->metric);
+    if (alerts->options.has_query_page)
+        spec.generator_url =
+            arena_printf(arena, "%.*s/graph?g0.expr=%s&g0.tab=1",
+                         STR_ARG(alerts->options.external_url), definition->metric);
 
     /* The wall clock may have been set back since the stored times were taken. */
-    spec.ends_at = s->phase == FIRING ? wire_time_add_ms(wall, BUILTIN_LIFETIME_MS)
-                                      : earlier(s->resolved_at, wall);
-    spec.starts_at = earlier(s->starts_at, earlier(spec.ends_at, wall));
+    spec.ends_at = state->phase == FIRING ? wire_time_add_ms(wall, BUILTIN_LIFETIME_MS)
+                                          : earlier(state->resolved_at, wall);
+    spec.starts_at = earlier(state->starts_at, earlier(spec.ends_at, wall));
     return spec;
 }
 
-size_t builtin_alerts_evaluate(struct builtin_alerts *b, mono_ms now, struct wire_time wall,
+size_t builtin_alerts_evaluate(struct builtin_alerts *alerts, mono_ms now, struct wire_time wall,
                                const struct builtin_inputs *inputs, struct arena *arena,
                                struct alert_spec out[BUILTIN_KINDS])
 {
-    const struct builtin_conditions own = own_conditions(b, inputs, arena);
-    b->is_recovering =
-        !inputs->metrics_ready && (b->is_recovering || inputs->failures > b->failures);
-    b->failures = inputs->failures;
-    b->alerts_rejected = inputs->alerts_rejected;
+    const struct builtin_conditions own = own_conditions(alerts, inputs, arena);
+    alerts->is_recovering =
+        !inputs->metrics_ready && (alerts->is_recovering || inputs->failures > alerts->failures);
+    alerts->failures = inputs->failures;
+    alerts->alerts_rejected = inputs->alerts_rejected;
 
-    bool is_due = !mono_before(now, b->send_at);
+    bool is_due = !mono_before(now, alerts->send_at);
     for (enum builtin_kind kind = 0; kind < BUILTIN_KINDS; kind++) {
-        struct buf *reported = &b->states[kind].reported;
+        struct buf *reported = &alerts->states[kind].reported;
         if (inputs->metrics_ready) {
             buf_reset(reported);
             buf_str(reported, utf8_prefix(inputs->metrics.text[kind], BUILTIN_TEXT_RUNES_MAX));
         }
-        is_due |= advance(b, kind, now, wall, own.text[kind]);
+        is_due |= advance(alerts, kind, now, wall, own.text[kind]);
     }
     if (!is_due)
         return 0;
 
     size_t n = 0;
     for (enum builtin_kind kind = 0; kind < BUILTIN_KINDS; kind++)
-        if (b->states[kind].phase != INACTIVE)
-            out[n++] = spec_of(b, kind, wall, arena);
-    b->send_at = mono_add(now, BUILTIN_RESEND_MS);
+        if (alerts->states[kind].phase != INACTIVE)
+            out[n++] = spec_of(alerts, kind, wall, arena);
+    alerts->send_at = mono_add(now, BUILTIN_RESEND_MS);
     return n;
 }
 
-void builtin_alerts_retry(struct builtin_alerts *b)
+void builtin_alerts_retry(struct builtin_alerts *alerts)
 {
-    b->send_at = (mono_ms){ 0 };
+    alerts->send_at = (mono_ms){ 0 };
 }

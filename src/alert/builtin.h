@@ -78,19 +78,19 @@ struct builtin_options {
 
 struct builtin_alerts;
 struct builtin_alerts *builtin_alerts_new(const struct builtin_options *options);
-void builtin_alerts_free(struct builtin_alerts *b);
+void builtin_alerts_free(struct builtin_alerts *alerts);
 
 /* Updates the alerts from the inputs, which are copied. It should be called about once a second.
  *
  * If the alerts are due to be sent, stores all firing and recently resolved ones in `out` and
  * returns their number. Otherwise it returns 0. The alerts are allocated in the arena and have no
  * source. Durations are measured with `now`, and `wall` is used only for timestamps. */
-size_t builtin_alerts_evaluate(struct builtin_alerts *b, mono_ms now, struct wire_time wall,
+size_t builtin_alerts_evaluate(struct builtin_alerts *alerts, mono_ms now, struct wire_time wall,
                                const struct builtin_inputs *inputs, struct arena *arena,
                                struct alert_spec out[BUILTIN_KINDS]);
 
 /* Reports that the last alerts were not stored, so that the next evaluation returns them again. */
-void builtin_alerts_retry(struct builtin_alerts *b);
+void builtin_alerts_retry(struct builtin_alerts *alerts);
 
 /* Returns true if spec has exactly the labels of a built-in alert and no more text than one could
  * have. Few such alerts exist and they are small, so the alert store admits them beyond its limits,

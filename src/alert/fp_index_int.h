@@ -28,13 +28,13 @@ struct fp_index {
 };
 #define FP_INDEX_START SIZE_MAX
 
-void fp_index_deinit(struct fp_index *x);
-void fp_index_add(struct fp_index *x, fingerprint fp, uint32_t slot);
+void fp_index_deinit(struct fp_index *index);
+void fp_index_add(struct fp_index *index, fingerprint fp, uint32_t slot);
 
 /* Removes an entry, which must exist. */
-void fp_index_remove(struct fp_index *x, fingerprint fp, uint32_t slot);
+void fp_index_remove(struct fp_index *index, fingerprint fp, uint32_t slot);
 
 /* Sets *slot to the next candidate for fp and advances *at. Returns false at the end. */
-bool fp_index_next(const struct fp_index *x, fingerprint fp, size_t *at, uint32_t *slot);
+bool fp_index_next(const struct fp_index *index, fingerprint fp, size_t *at, uint32_t *slot);
 
 #endif

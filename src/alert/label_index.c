@@ -15,6 +15,7 @@
 
 #include <stdlib.h>
 
+enum { SHARD_SHIFT = 26 };
 static const uint32_t SWEEP_MIN = 16;
 static const size_t CAPACITY_MIN = 16;
 
@@ -26,19 +27,19 @@ static uint32_t hash_label(struct str name, struct str value)
 }
 
 /* The high bits of the hash select the shard, and the low bits the bucket. */
-static struct label_index_shard *shard_of(struct label_index *x, uint32_t hash)
+static struct label_index_shard *shard_of(struct label_index *index, uint32_t hash)
 {
     _Static_assert(LABEL_INDEX_SHARDS == 64, "six bits");
-    return &x->shards[hash >> 26];
+    return &index->shards[hash >> SHARD_SHIFT];
 }
 
-void alert_label_index_deinit(struct label_index *x)
+void alert_label_index_deinit(struct label_index *index)
 {
     for (size_t k = 0; k < LABEL_INDEX_SHARDS; k++)
-        mem_free(x->shards[k].buckets);
-    for (size_t i = 0; i < x->lists_count; i++)
-        mem_free(x->lists[i].slots);
-    mem_free(x->lists);
+        mem_free(index->shards[k].buckets);
+    for (size_t i = 0; i < index->lists_count; i++)
+        mem_free(index->lists[i].slots);
+    mem_free(index->lists);
 }
 
 /* Returns the bucket with this hash, or the free bucket where it belongs. */
@@ -65,85 +66,87 @@ static void grow(struct label_index_shard *shard)
 
 /* ---- Lists ---- */
 
-static struct label_index_list *list_of(const struct label_index *x,
-                                        const struct label_index_bucket *p)
+static struct label_index_list *list_of(const struct label_index *index,
+                                        const struct label_index_bucket *bucket)
 {
-    return p->slot & LABEL_INDEX_LIST ? &x->lists[p->slot & ~LABEL_INDEX_LIST] : NULL;
+    return bucket->slot & LABEL_INDEX_LIST ? &index->lists[bucket->slot & ~LABEL_INDEX_LIST] : NULL;
 }
 
-static void list_append(struct label_index_list *l, uint32_t slot)
+static void list_append(struct label_index_list *list, uint32_t slot)
 {
-    if (l->count == l->capacity) {
-        l->capacity = l->count + l->count / 2 + 2;
-        l->slots = mem_realloc_array(l->slots, l->capacity, sizeof *l->slots);
+    if (list->count == list->capacity) {
+        list->capacity = list->count + list->count / 2 + 2;
+        list->slots = mem_realloc_array(list->slots, list->capacity, sizeof *list->slots);
     }
-    l->slots[l->count++] = slot;
+    list->slots[list->count++] = slot;
 }
 
 /* Replaces the single slot number in a bucket with a list that contains it. */
-static struct label_index_list *list_new(struct label_index *x, struct label_index_bucket *p)
+static struct label_index_list *list_new(struct label_index *index,
+                                         struct label_index_bucket *bucket)
 {
-    uint32_t number = x->lists_free ? x->lists_free - 1 : u32_from_size(x->lists_count);
-    if (x->lists_free) {
-        ASSERT(!x->lists[number].slots); /* The list must be free. */
-        x->lists_free = x->lists[number].count;
+    uint32_t number = index->lists_free ? index->lists_free - 1 : u32_from_size(index->lists_count);
+    if (index->lists_free) {
+        ASSERT(!index->lists[number].slots); /* The list must be free. */
+        index->lists_free = index->lists[number].count;
     } else {
-        MEM_RESERVE(x->lists, x->lists_capacity, x->lists_count + 1);
-        x->lists_count++;
+        MEM_RESERVE(index->lists, index->lists_capacity, index->lists_count + 1);
+        index->lists_count++;
     }
 
     ASSERT(number < LABEL_INDEX_LIST);
-    struct label_index_list *l = &x->lists[number];
-    *l = (struct label_index_list){ 0 };
-    list_append(l, p->slot);
-    p->slot = number | LABEL_INDEX_LIST;
-    return l;
+    struct label_index_list *list = &index->lists[number];
+    *list = (struct label_index_list){ 0 };
+    list_append(list, bucket->slot);
+    bucket->slot = number | LABEL_INDEX_LIST;
+    return list;
 }
 
-static void list_free(struct label_index *x, struct label_index_list *l)
+static void list_free(struct label_index *index, struct label_index_list *list)
 {
-    ASSERT(l->slots); /* The list must not be free already. */
-    mem_free(l->slots);
-    *l = (struct label_index_list){ .count = x->lists_free };
-    x->lists_free = (uint32_t)(l - x->lists) + 1;
+    ASSERT(list->slots); /* The list must not be free already. */
+    mem_free(list->slots);
+    *list = (struct label_index_list){ .count = index->lists_free };
+    index->lists_free = (uint32_t)(list - index->lists) + 1;
 }
 
 /* ---- Adding and removing ---- */
 
-static void add_one(struct label_index *x, uint32_t hash, uint32_t slot)
+static void add_one(struct label_index *index, uint32_t hash, uint32_t slot)
 {
-    struct label_index_shard *shard = shard_of(x, hash);
+    struct label_index_shard *shard = shard_of(index, hash);
     if (shard->count + 1 > shard->capacity - shard->capacity / 4)
         grow(shard);
 
-    struct label_index_bucket *p = find_bucket(shard, hash);
-    if (p->hash) {
-        struct label_index_list *l = list_of(x, p);
-        list_append(l ? l : list_new(x, p), slot);
+    struct label_index_bucket *bucket = find_bucket(shard, hash);
+    if (bucket->hash) {
+        struct label_index_list *list = list_of(index, bucket);
+        list_append(list ? list : list_new(index, bucket), slot);
         return;
     }
 
-    *p = (struct label_index_bucket){ hash, slot };
+    *bucket = (struct label_index_bucket){ hash, slot };
     shard->count++;
 }
 
-void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_t slot)
+void alert_label_index_add(struct label_index *index, const struct alert *alert, uint32_t slot)
 {
     ASSERT(slot < LABEL_INDEX_LIST);
     struct label l;
-    for (struct alert_walk w = alert_walk_labels(a); alert_walk_next(&w, &l);)
-        add_one(x, hash_label(l.name, l.value), slot);
+    for (struct alert_walk walk = alert_walk_labels(alert); alert_walk_next(&walk, &l);)
+        add_one(index, hash_label(l.name, l.value), slot);
 }
 
-static void bucket_free(struct label_index *x, struct label_index_shard *shard,
-                        struct label_index_bucket *p)
+static void remove_bucket(struct label_index *index, struct label_index_shard *shard,
+                          struct label_index_bucket *bucket)
 {
-    ASSERT(p->hash && shard->count > 0);
-    struct label_index_list *l = list_of(x, p);
-    if (l)
-        list_free(x, l);
+    ASSERT(bucket->hash && shard->count > 0);
+    struct label_index_list *list = list_of(index, bucket);
+    if (list)
+        list_free(index, list);
 
-    size_t mask = shard->capacity - 1, hole = (size_t)(p - shard->buckets);
+    /* Move back each later entry whose search would otherwise stop at the hole. */
+    size_t mask = shard->capacity - 1, hole = (size_t)(bucket - shard->buckets);
     for (size_t i = (hole + 1) & mask; shard->buckets[i].hash; i = (i + 1) & mask) {
         size_t home = shard->buckets[i].hash & mask;
         if (((i - home) & mask) >= ((i - hole) & mask)) {
@@ -163,74 +166,74 @@ static int compare_u32(const void *a, const void *b)
 }
 
 /* Removes stale and duplicate entries from a list, and shrinks it if it is mostly empty. */
-static void sweep(struct label_index_list *l, uint32_t hash,
+static void sweep(struct label_index_list *list, uint32_t hash,
                   bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
-    uint32_t *v = l->slots, kept = 0;
-    qsort(v, l->count, sizeof *v, compare_u32);
-    for (uint32_t i = 0; i < l->count; i++)
+    uint32_t *v = list->slots, kept = 0;
+    qsort(v, list->count, sizeof *v, compare_u32);
+    for (uint32_t i = 0; i < list->count; i++)
         if ((kept == 0 || v[kept - 1] != v[i]) && has(arg, v[i], hash))
             v[kept++] = v[i];
 
-    l->gone = 0;
-    l->count = kept;
-    if (kept && l->capacity > 4 * kept + 4) {
-        l->capacity = kept * 2;
-        l->slots = mem_realloc_array(v, l->capacity, sizeof *v);
+    list->gone = 0;
+    list->count = kept;
+    if (kept && list->capacity > 4 * kept + 4) {
+        list->capacity = kept * 2;
+        list->slots = mem_realloc_array(v, list->capacity, sizeof *v);
     }
 }
 
-static void remove_one(struct label_index *x, uint32_t hash, uint32_t slot,
+static void remove_one(struct label_index *index, uint32_t hash, uint32_t slot,
                        bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
-    struct label_index_shard *shard = shard_of(x, hash);
-    struct label_index_bucket *p = shard->count ? find_bucket(shard, hash) : NULL;
+    struct label_index_shard *shard = shard_of(index, hash);
+    struct label_index_bucket *bucket = shard->count ? find_bucket(shard, hash) : NULL;
 
     /* If two labels of an alert have the same hash, the first removal may have freed the bucket. */
-    if (!p || !p->hash)
+    if (!bucket || !bucket->hash)
         return;
 
-    struct label_index_list *l = list_of(x, p);
-    if (!l) {
-        if (p->slot == slot)
-            bucket_free(x, shard, p);
+    struct label_index_list *list = list_of(index, bucket);
+    if (!list) {
+        if (bucket->slot == slot)
+            remove_bucket(index, shard, bucket);
         return;
     }
 
-    ASSERT(l->gone < l->count); /* X2 */
-    l->gone++;
-    if (l->gone > SWEEP_MIN && l->gone > l->count / 2)
-        sweep(l, hash, has, arg);
-    if (l->gone >= l->count)
-        bucket_free(x, shard, p);
+    ASSERT(list->gone < list->count); /* X2 */
+    list->gone++;
+    if (list->gone > SWEEP_MIN && list->gone > list->count / 2)
+        sweep(list, hash, has, arg);
+    if (list->gone >= list->count)
+        remove_bucket(index, shard, bucket);
 }
 
-void alert_label_index_remove(struct label_index *x, const struct alert *a, uint32_t slot,
+void alert_label_index_remove(struct label_index *index, const struct alert *alert, uint32_t slot,
                               bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg)
 {
     struct label l;
-    for (struct alert_walk w = alert_walk_labels(a); alert_walk_next(&w, &l);)
-        remove_one(x, hash_label(l.name, l.value), slot, has, arg);
+    for (struct alert_walk walk = alert_walk_labels(alert); alert_walk_next(&walk, &l);)
+        remove_one(index, hash_label(l.name, l.value), slot, has, arg);
 }
 
-size_t alert_label_index_find(const struct label_index *x, struct str name, struct str value,
+size_t alert_label_index_find(const struct label_index *index, struct str name, struct str value,
                               const uint32_t **slots)
 {
     *slots = NULL;
     uint32_t hash = hash_label(name, value);
-    const struct label_index_shard *shard = &x->shards[hash >> 26];
-    const struct label_index_bucket *p = shard->count ? find_bucket(shard, hash) : NULL;
-    if (!p || !p->hash)
+    const struct label_index_shard *shard = &index->shards[hash >> SHARD_SHIFT];
+    const struct label_index_bucket *bucket = shard->count ? find_bucket(shard, hash) : NULL;
+    if (!bucket || !bucket->hash)
         return 0;
-    const struct label_index_list *l = list_of(x, p);
-    *slots = l ? l->slots : &p->slot;
-    return l ? l->count : 1;
+    const struct label_index_list *list = list_of(index, bucket);
+    *slots = list ? list->slots : &bucket->slot;
+    return list ? list->count : 1;
 }
 
-bool alert_label_index_has(const struct alert *a, uint32_t hash)
+bool alert_label_index_has(const struct alert *alert, uint32_t hash)
 {
     struct label l;
-    for (struct alert_walk w = alert_walk_labels(a); alert_walk_next(&w, &l);)
+    for (struct alert_walk walk = alert_walk_labels(alert); alert_walk_next(&walk, &l);)
         if (hash_label(l.name, l.value) == hash)
             return true;
     return false;

@@ -42,20 +42,20 @@ struct label_index {
     uint32_t lists_free; /* The number of the first free list plus 1. */
 };
 
-void alert_label_index_deinit(struct label_index *x);
-void alert_label_index_add(struct label_index *x, const struct alert *a, uint32_t slot);
+void alert_label_index_deinit(struct label_index *index);
+void alert_label_index_add(struct label_index *index, const struct alert *alert, uint32_t slot);
 
 /* Removes a slot from the lists of a's labels. `has` must return whether a slot is still listed and
  * has a label with the given hash. */
-void alert_label_index_remove(struct label_index *x, const struct alert *a, uint32_t slot,
+void alert_label_index_remove(struct label_index *index, const struct alert *alert, uint32_t slot,
                               bool (*has)(void *arg, uint32_t slot, uint32_t hash), void *arg);
 
 /* Sets *slots to the candidates for a label and returns their number. They are valid until the
  * index changes. */
-size_t alert_label_index_find(const struct label_index *x, struct str name, struct str value,
+size_t alert_label_index_find(const struct label_index *index, struct str name, struct str value,
                               const uint32_t **slots);
 
 /* Returns true if the alert has a label with this hash. */
-bool alert_label_index_has(const struct alert *a, uint32_t hash);
+bool alert_label_index_has(const struct alert *alert, uint32_t hash);
 
 #endif

@@ -16,94 +16,94 @@ struct limit_bucket {
     struct wire_time first_end;
 };
 
-void alert_limit_deinit(struct limit *l)
+void alert_limit_deinit(struct limit *limit)
 {
-    struct limit_bucket *b;
-    for (size_t i = 0; (b = map_next(&l->names, &i)) != NULL;) {
-        mem_free(b->v);
-        mem_free(b);
+    struct limit_bucket *bucket;
+    for (size_t i = 0; (bucket = map_next(&limit->names, &i)) != NULL;) {
+        mem_free(bucket->v);
+        mem_free(bucket);
     }
-    map_deinit(&l->names);
+    map_deinit(&limit->names);
 }
 
-static struct limit_bucket *bucket_new(struct limit *l, struct str name)
+static struct limit_bucket *bucket_new(struct limit *limit, struct str name)
 {
-    struct limit_bucket *b = mem_alloc(sizeof *b + name.n);
-    char *text = (char *)(b + 1);
+    struct limit_bucket *bucket = mem_alloc(sizeof *bucket + name.n);
+    char *text = (char *)(bucket + 1);
     if (name.n)
         memcpy(text, name.p, name.n);
-    b->name = str_of(text, name.n);
-    map_put(&l->names, b->name, b);
-    return b;
+    bucket->name = str_of(text, name.n);
+    map_put(&limit->names, bucket->name, bucket);
+    return bucket;
 }
 
 /* Returns the index of the counted alert with the earliest end, and sets first_end to that end. */
-static size_t bucket_first(struct limit_bucket *b, const struct alert_store *st)
+static size_t bucket_first(struct limit_bucket *bucket, const struct alert_store *store)
 {
     size_t at = 0;
-    for (size_t i = 0; i < b->n; i++) {
-        const struct alert_slot *s = alert_store_get(st, b->v[i]);
+    for (size_t i = 0; i < bucket->n; i++) {
+        const struct alert_slot *slot = alert_store_get(store, bucket->v[i]);
 
         /* An alert that is no longer listed counts as resolved. */
-        struct wire_time end = s && s->listed ? s->ends_at : WIRE_TIME_ZERO;
-        if (i == 0 || wire_time_cmp(end, b->first_end) < 0) {
-            b->first_end = end;
+        struct wire_time end = slot && slot->listed ? slot->ends_at : WIRE_TIME_ZERO;
+        if (i == 0 || wire_time_cmp(end, bucket->first_end) < 0) {
+            bucket->first_end = end;
             at = i;
         }
     }
     return at;
 }
 
-bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp,
-                       struct wire_time ends_at, const struct alert_store *st)
+bool alert_limit_admit(struct limit *limit, struct wire_time now, struct str alertname,
+                       fingerprint fp, struct wire_time ends_at, const struct alert_store *store)
 {
-    if (l->max == 0)
+    if (limit->max == 0)
         return true;
 
-    struct limit_bucket *b = map_get(&l->names, alertname);
-    if (!b)
-        b = bucket_new(l, alertname);
-    ASSERT(b->n <= l->max);
-    if (b->n < l->max) {
-        MEM_RESERVE(b->v, b->capacity, b->n + 1);
-        if (b->n == 0 || wire_time_cmp(ends_at, b->first_end) < 0)
-            b->first_end = ends_at;
-        b->v[b->n++] = fp;
+    struct limit_bucket *bucket = map_get(&limit->names, alertname);
+    if (!bucket)
+        bucket = bucket_new(limit, alertname);
+    ASSERT(bucket->n <= limit->max);
+    if (bucket->n < limit->max) {
+        MEM_RESERVE(bucket->v, bucket->capacity, bucket->n + 1);
+        if (bucket->n == 0 || wire_time_cmp(ends_at, bucket->first_end) < 0)
+            bucket->first_end = ends_at;
+        bucket->v[bucket->n++] = fp;
         return true;
     }
 
-    if (wire_time_cmp(b->first_end, now) > 0)
+    if (wire_time_cmp(bucket->first_end, now) > 0)
         return false;
-    size_t at = bucket_first(b, st);
-    if (wire_time_cmp(b->first_end, now) > 0)
+    size_t at = bucket_first(bucket, store);
+    if (wire_time_cmp(bucket->first_end, now) > 0)
         return false;
-    b->v[at] = fp; /* first_end remains a lower bound, so the next admission scans again. */
+    bucket->v[at] = fp; /* first_end remains a lower bound, so the next admission scans again. */
     return true;
 }
 
-void alert_limit_moved(struct limit *l, struct str alertname, struct wire_time ends_at)
+void alert_limit_moved(struct limit *limit, struct str alertname, struct wire_time ends_at)
 {
-    struct limit_bucket *b = map_get(&l->names, alertname);
-    if (b && wire_time_cmp(ends_at, b->first_end) < 0)
-        b->first_end = ends_at;
+    struct limit_bucket *bucket = map_get(&limit->names, alertname);
+    if (bucket && wire_time_cmp(ends_at, bucket->first_end) < 0)
+        bucket->first_end = ends_at;
 }
 
-void alert_limit_forget(struct limit *l, struct str alertname, fingerprint fp)
+void alert_limit_forget(struct limit *limit, struct str alertname, fingerprint fp)
 {
-    struct limit_bucket *b = map_get(&l->names, alertname);
-    if (!b)
+    struct limit_bucket *bucket = map_get(&limit->names, alertname);
+    if (!bucket)
         return;
-    ASSERT(b->n > 0); /* Empty buckets are removed. */
-    for (size_t i = 0; i < b->n; i++) {
-        if (b->v[i] != fp)
+    ASSERT(bucket->n > 0); /* Empty buckets are removed. */
+    for (size_t i = 0; i < bucket->n; i++) {
+        if (bucket->v[i] != fp)
             continue;
-        b->v[i] = b->v[--b->n];
+        bucket->v[i] = bucket->v[--bucket->n];
         break;
     }
 
-    if (b->n == 0) {
-        map_remove(&l->names, b->name);
-        mem_free(b->v);
-        mem_free(b);
+    if (bucket->n == 0) {
+        map_remove(&limit->names, bucket->name);
+        mem_free(bucket->v);
+        mem_free(bucket);
     }
 }

@@ -17,17 +17,17 @@ struct limit {
     struct map names;
 };
 
-void alert_limit_deinit(struct limit *l);
+void alert_limit_deinit(struct limit *limit);
 
 /* Returns true and counts the alert if it may be stored. The end times of counted alerts are looked
- * up in st. */
-bool alert_limit_admit(struct limit *l, struct wire_time now, struct str alertname, fingerprint fp,
-                       struct wire_time ends_at, const struct alert_store *st);
+ * up in the store. */
+bool alert_limit_admit(struct limit *limit, struct wire_time now, struct str alertname,
+                       fingerprint fp, struct wire_time ends_at, const struct alert_store *store);
 
 /* Reports a new end time of a counted alert. */
-void alert_limit_moved(struct limit *l, struct str alertname, struct wire_time ends_at);
+void alert_limit_moved(struct limit *limit, struct str alertname, struct wire_time ends_at);
 
 /* Stops counting an alert. */
-void alert_limit_forget(struct limit *l, struct str alertname, fingerprint fp);
+void alert_limit_forget(struct limit *limit, struct str alertname, fingerprint fp);
 
 #endif

@@ -28,7 +28,7 @@
 #include "base/wire/pb.h"
 #include "base/wire/varint.h"
 
-static const uint64_t FLAG = 1;
+static const uint64_t TIMER_FLUSHED = 1;
 static const int64_t SECONDS_MIN = -62167219200; /* 0000-01-01 */
 static const int64_t SECONDS_MAX = 253402300799; /* 9999-12-31T23:59:59 */
 
@@ -73,11 +73,11 @@ static void write_text(struct buf *out, struct str s)
     buf_str(out, s);
 }
 
-static void write_pairs(struct buf *out, size_t n, struct alert_walk w)
+static void write_pairs(struct buf *out, size_t n, struct alert_walk walk)
 {
     struct label l;
     uvarint_write(out, n);
-    while (alert_walk_next(&w, &l)) {
+    while (alert_walk_next(&walk, &l)) {
         write_text(out, l.name);
         write_text(out, l.value);
     }
@@ -158,17 +158,17 @@ void alert_record_write(struct buf *out, fingerprint fp, const struct alert_repo
     pb_end(out, mark);
 }
 
-void alert_record_write_timer(struct buf *out, const struct alert_timer *t)
+void alert_record_write_timer(struct buf *out, const struct alert_timer *timer)
 {
     buf_byte(out, ALERT_RECORD_TIMER);
-    uvarint_write(out, t->flushed ? FLAG : 0);
-    write_text(out, t->route_id);
-    buf_le64(out, t->labels);
-    write_time(out, t->due);
-    if (t->config || t->failing_since)
-        buf_le64(out, t->config);
-    if (t->failing_since)
-        buf_le64(out, (uint64_t)t->failing_since);
+    uvarint_write(out, timer->flushed ? TIMER_FLUSHED : 0);
+    write_text(out, timer->route_id);
+    buf_le64(out, timer->labels);
+    write_time(out, timer->due);
+    if (timer->config || timer->failing_since)
+        buf_le64(out, timer->config);
+    if (timer->failing_since)
+        buf_le64(out, (uint64_t)timer->failing_since);
 }
 
 void alert_record_write_saved(struct buf *out, struct wire_time at)
@@ -224,20 +224,21 @@ static bool parse_offset(struct str *rest, struct wire_time t, int32_t *offset_s
     return true;
 }
 
-static bool parse_pairs(struct arena *a, struct str *rest, bool empty_values, struct labels *ls)
+static bool parse_pairs(struct arena *arena, struct str *rest, bool empty_values,
+                        struct labels *labels)
 {
     uint64_t n;
     if (!uvarint_take(rest, &n) || n > ALERT_RECORD_LABELS_MAX || n > rest->n)
         return false;
 
-    struct label *v = arena_alloc_array(a, (size_t)n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, (size_t)n, sizeof *v);
     for (size_t i = 0; i < n; i++) {
         if (!parse_text(rest, &v[i].name) || !parse_text(rest, &v[i].value) || v[i].name.n == 0)
             return false;
         if ((!empty_values && v[i].value.n == 0) || (i && str_cmp(v[i - 1].name, v[i].name) >= 0))
             return false;
     }
-    *ls = (struct labels){ v, (size_t)n };
+    *labels = (struct labels){ v, (size_t)n };
     return true;
 }
 
@@ -259,43 +260,43 @@ static bool parse_times(struct str field, wall_ms *const *times, size_t n)
 /* Decodes a report. Format version 2 kept content in each report, which is returned in *content. */
 static bool parse_report(struct str message, struct alert_report *report, struct str *content)
 {
-    struct pb_field f[REPORT_FIELDS];
-    if (!pb_last_fields(message, f, ARRAY_LEN(f)) ||
-        !parse_time(&f[REPORT_TIMES].bytes, &report->updated_at) ||
-        !parse_time(&f[REPORT_TIMES].bytes, &report->ends_at))
+    struct pb_field fields[REPORT_FIELDS];
+    if (!pb_last_fields(message, fields, ARRAY_LEN(fields)) ||
+        !parse_time(&fields[REPORT_TIMES].bytes, &report->updated_at) ||
+        !parse_time(&fields[REPORT_TIMES].bytes, &report->ends_at))
         return false;
 
-    report->source = pb_u64(&f[REPORT_SOURCE]);
-    report->group = pb_u64(&f[REPORT_GROUP]);
-    report->starts_at = pb_s64(&f[REPORT_STARTS]);
-    report->interval_ms = (uint32_t)pb_u64(&f[REPORT_INTERVAL]);
-    report->timeout = pb_u64(&f[REPORT_FLAGS]) & FLAG_TIMEOUT;
-    report->resolved = pb_u64(&f[REPORT_FLAGS]) & FLAG_RESOLVED;
-    if (f[REPORT_VERSION_2_CONTENT].bytes.n)
-        *content = f[REPORT_VERSION_2_CONTENT].bytes;
+    report->source = pb_u64(&fields[REPORT_SOURCE]);
+    report->group = pb_u64(&fields[REPORT_GROUP]);
+    report->starts_at = pb_s64(&fields[REPORT_STARTS]);
+    report->interval_ms = (uint32_t)pb_u64(&fields[REPORT_INTERVAL]);
+    report->timeout = pb_u64(&fields[REPORT_FLAGS]) & FLAG_TIMEOUT;
+    report->resolved = pb_u64(&fields[REPORT_FLAGS]) & FLAG_RESOLVED;
+    if (fields[REPORT_VERSION_2_CONTENT].bytes.n)
+        *content = fields[REPORT_VERSION_2_CONTENT].bytes;
     return !wire_time_is_zero(report->ends_at) && report->updated_at.s < UPDATED_MAX &&
            is_plausible(report->starts_at);
 }
 
-static bool parse_content(struct arena *a, struct str labels, struct str rest,
+static bool parse_content(struct arena *arena, struct str labels, struct str rest,
                           struct alert_update *update)
 {
-    struct alert_spec *spec = ARENA_NEW(a, struct alert_spec);
+    struct alert_spec *spec = ARENA_NEW(arena, struct alert_spec);
     update->content = spec;
-    return parse_pairs(a, &labels, false, &spec->labels) && spec->labels.n > 0 &&
+    return parse_pairs(arena, &labels, false, &spec->labels) && spec->labels.n > 0 &&
            labels_fingerprint(spec->labels) == update->fp && parse_time(&rest, &spec->starts_at) &&
            parse_offset(&rest, spec->starts_at, &spec->starts_offset_s) &&
            parse_offset(&rest, (struct wire_time){ 0 }, &spec->ends_offset_s) &&
-           parse_pairs(a, &rest, true, &spec->annotations) &&
+           parse_pairs(arena, &rest, true, &spec->annotations) &&
            parse_text(&rest, &spec->generator_url);
 }
 
-static bool parse_escalations(struct arena *a, struct str message, struct alert_reports *set)
+static bool parse_escalations(struct arena *arena, struct str message, struct alert_reports *set)
 {
     const size_t count = pb_count(message, FIELD_ESCALATION);
     if (count > ALERT_ESCALATIONS_MAX)
         return false;
-    set->escalations = arena_alloc_array(a, count, sizeof *set->escalations);
+    set->escalations = arena_alloc_array(arena, count, sizeof *set->escalations);
 
     struct pb_reader reader;
     struct str field;
@@ -311,24 +312,26 @@ static bool parse_escalations(struct arena *a, struct str message, struct alert_
     return true;
 }
 
-static bool parse_update(struct arena *a, struct str message, struct alert_update *update)
+/* Decodes the message of an ALERT_RECORD_REPORTS. Returns false if it violates R1 or R2. */
+static bool parse_update(struct arena *arena, struct str message, struct alert_update *update)
 {
-    struct pb_field f[ALERT_FIELDS];
+    struct pb_field fields[ALERT_FIELDS];
     const size_t count = pb_count(message, FIELD_REPORT);
-    if (!pb_last_fields(message, f, ARRAY_LEN(f)) || count > ALERT_SOURCES_MAX)
+    if (!pb_last_fields(message, fields, ARRAY_LEN(fields)) || count > ALERT_SOURCES_MAX)
         return false;
 
-    struct alert_reports *set = arena_alloc(a, sizeof *set + count * sizeof *set->v);
-    struct str content = f[FIELD_CONTENT].bytes, field;
+    struct alert_reports *set = arena_alloc(arena, sizeof *set + count * sizeof *set->v);
+    struct str content = fields[FIELD_CONTENT].bytes, field;
     struct pb_reader reader;
-    update->fp = pb_u64(&f[FIELD_FINGERPRINT]);
+    update->fp = pb_u64(&fields[FIELD_FINGERPRINT]);
     update->reports = set;
 
     pb_reader_init(&reader, message);
     while (pb_next_bytes(&reader, FIELD_REPORT, &field))
         if (!parse_report(field, &set->v[set->n++], &content))
             return false;
-    if (set->n == 0 || (content.n && !parse_content(a, f[FIELD_LABELS].bytes, content, update)))
+    if (set->n == 0 ||
+        (content.n && !parse_content(arena, fields[FIELD_LABELS].bytes, content, update)))
         return false;
 
     /* Format version 2 has no incident, so the report stands in for it. */
@@ -341,40 +344,41 @@ static bool parse_update(struct arena *a, struct str message, struct alert_updat
                                 &incident->reopened_at, &set->keep_until,    &set->content_at };
     wall_ms *const local[] = { &set->local.received_at, &set->local.grace_until,
                                &set->local.withdrawn_at };
-    return parse_times(f[FIELD_SHARED_TIMES].bytes, shared, ARRAY_LEN(shared)) &&
-           parse_times(f[FIELD_LOCAL_TIMES].bytes, local, ARRAY_LEN(local)) &&
+    return parse_times(fields[FIELD_SHARED_TIMES].bytes, shared, ARRAY_LEN(shared)) &&
+           parse_times(fields[FIELD_LOCAL_TIMES].bytes, local, ARRAY_LEN(local)) &&
            set->local.withdrawn_at >= 0 && incident->after <= incident->seen_at &&
-           parse_escalations(a, message, set);
+           parse_escalations(arena, message, set);
 }
 
-static bool parse_timer(struct str *rest, struct alert_timer *t)
+static bool parse_timer(struct str *rest, struct alert_timer *timer)
 {
     uint64_t flags;
-    if (!uvarint_take(rest, &flags) || flags > FLAG || !parse_text(rest, &t->route_id) ||
-        rest->n < 8)
+    if (!uvarint_take(rest, &flags) || flags > TIMER_FLUSHED ||
+        !parse_text(rest, &timer->route_id) || rest->n < 8)
         return false;
 
-    t->flushed = flags & FLAG;
-    t->labels = get_le64(rest->p);
+    timer->flushed = flags & TIMER_FLUSHED;
+    timer->labels = get_le64(rest->p);
     *rest = str_from(*rest, 8);
-    if (!parse_time(rest, &t->due))
+    if (!parse_time(rest, &timer->due))
         return false;
 
     if (rest->n >= 8) {
-        t->config = get_le64(rest->p);
+        timer->config = get_le64(rest->p);
         *rest = str_from(*rest, 8);
     }
     if (rest->n >= 8) {
-        t->failing_since = (wall_ms)get_le64(rest->p);
+        timer->failing_since = (wall_ms)get_le64(rest->p);
         *rest = str_from(*rest, 8);
-        return t->failing_since > 0 && t->failing_since / 1000 <= SECONDS_MAX;
+        return timer->failing_since > 0 && timer->failing_since / 1000 <= SECONDS_MAX;
     }
     return true;
 }
 
-bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *r, struct err *err)
+bool alert_record_parse(struct arena *arena, struct str bytes, struct alert_record *record,
+                        struct err *err)
 {
-    *r = (struct alert_record){ 0 };
+    *record = (struct alert_record){ 0 };
     if (bytes.n == 0 || bytes.n > ALERT_RECORD_BYTES_MAX)
         return err_set(err, ERR_CORRUPT, "record of an alert: %zu bytes", bytes.n);
 
@@ -382,35 +386,35 @@ bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *
     bool ok = false;
     switch (bytes.p[0]) {
     case ALERT_RECORD_TIMER:
-        ok = parse_timer(&rest, &r->timer) && rest.n == 0;
+        ok = parse_timer(&rest, &record->timer) && rest.n == 0;
         break;
     case ALERT_RECORD_SAVED:
-        ok = parse_time(&rest, &r->saved_at) && rest.n == 0;
+        ok = parse_time(&rest, &record->saved_at) && rest.n == 0;
         break;
     case ALERT_RECORD_NOTIFIED:
         ok = rest.n % sizeof(uint64_t) == 0;
-        r->notified = rest;
+        record->notified = rest;
         break;
     case ALERT_RECORD_REPORTS:
-        ok = parse_update(a, rest, &r->update);
+        ok = parse_update(arena, rest, &record->update);
         break;
     case ALERT_RECORD_REPLICA:
-        ok = rest.n == sizeof r->replica_id;
-        r->replica_id = ok ? get_le64(rest.p) : 0;
+        ok = rest.n == sizeof record->replica_id;
+        record->replica_id = ok ? get_le64(rest.p) : 0;
         break;
     case ALERT_RECORD_SUMS:
         ok = rest.n == 2 * CRC_BYTES;
         if (ok)
-            r->sums = (struct alert_sums){ get_le32(rest.p), get_le32(rest.p + CRC_BYTES) };
+            record->sums = (struct alert_sums){ get_le32(rest.p), get_le32(rest.p + CRC_BYTES) };
         break;
     default:
-        r->kind = ALERT_RECORD_UNKNOWN;
+        record->kind = ALERT_RECORD_UNKNOWN;
         return true;
     }
 
     if (!ok)
         return err_set(err, ERR_CORRUPT, "record of an alert: damaged, kind %d", (int)bytes.p[0]);
-    r->kind = (enum alert_record_kind)bytes.p[0];
+    record->kind = (enum alert_record_kind)bytes.p[0];
     return true;
 }
 

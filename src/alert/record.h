@@ -67,15 +67,15 @@ void alert_record_write(struct buf *out, fingerprint fp, const struct alert_repo
                         const struct alert *content, enum alert_destination to);
 
 /* Each of these appends one record without a length prefix. */
-void alert_record_write_timer(struct buf *out, const struct alert_timer *t);
+void alert_record_write_timer(struct buf *out, const struct alert_timer *timer);
 void alert_record_write_saved(struct buf *out, struct wire_time at);
 void alert_record_write_notified(struct buf *out, struct str marks);
 void alert_record_write_replica(struct buf *out, uint64_t id);
 void alert_record_write_sums(struct buf *out, struct alert_sums sums);
 
 /* Decodes and validates a record. Fails with ERR_CORRUPT. */
-MUST_CHECK bool alert_record_parse(struct arena *a, struct str bytes, struct alert_record *r,
-                                   struct err *err);
+MUST_CHECK bool alert_record_parse(struct arena *arena, struct str bytes,
+                                   struct alert_record *record, struct err *err);
 
 /* Writes a snapshot file into out, which must start empty. */
 void alert_snapshot_begin(struct buf *out);

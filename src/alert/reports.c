@@ -3,6 +3,7 @@
 #include "alert/reports.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* A resolution is kept this much longer than the reports that it is known to supersede, because
  * another replica may have deferred or lost a renewal. */
@@ -98,8 +99,8 @@ static wall_ms objection_deadline(const struct alert_reports *set,
     if (firing->interval_ms == 0)
         return expiry;
     const wall_ms since =
-        wall_max(wire_time_to_ms(resolution->ends_at), wire_time_to_ms(firing->updated_at));
-    return wall_min(expiry, since + alert_report_wait_ms(firing->interval_ms));
+        max_i64(wire_time_to_ms(resolution->ends_at), wire_time_to_ms(firing->updated_at));
+    return min_i64(expiry, since + alert_report_wait_ms(firing->interval_ms));
 }
 
 static struct wire_time earlier_time(struct wire_time a, struct wire_time b)
@@ -118,7 +119,7 @@ struct alert_status alert_reports_status(const struct alert_reports *set, struct
             continue;
         if (resolution && !updated_after(report, resolution))
             status.disputed_until =
-                wall_max(status.disputed_until, objection_deadline(set, report, resolution));
+                max_i64(status.disputed_until, objection_deadline(set, report, resolution));
         else if (!longest || wire_time_cmp(report->ends_at, longest->ends_at) > 0)
             longest = report;
     }
@@ -133,7 +134,7 @@ struct alert_status alert_reports_status(const struct alert_reports *set, struct
         status.ends_at = earlier_time(status.ends_at, wire_time_from_ms(set->local.withdrawn_at));
         status.disputed_until = 0;
     }
-    status.uncertain_until = wall_max(status.disputed_until, set->local.grace_until);
+    status.uncertain_until = max_i64(status.disputed_until, set->local.grace_until);
     return status;
 }
 
@@ -240,9 +241,9 @@ void alert_report_date_after(struct alert_report *report, const struct alert_rep
 
     const struct alert_report *rival = find_rival(set, report->source);
     if (rival && is_ordered_by_start(report))
-        report->starts_at = wall_max(report->starts_at, is_ordered_by_start(rival)
-                                                            ? rival->starts_at
-                                                            : wire_time_to_ms(rival->updated_at));
+        report->starts_at = max_i64(report->starts_at, is_ordered_by_start(rival)
+                                                           ? rival->starts_at
+                                                           : wire_time_to_ms(rival->updated_at));
 }
 
 static void remove_report(struct alert_reports *set, size_t index)
@@ -256,10 +257,12 @@ static void insert_report(struct alert_reports **address, const struct alert_rep
 {
     struct alert_reports *set = *address;
     const struct alert_report *rival = find_rival(set, report->source);
-    if (rival)
+    if (rival) {
         remove_report(set, (size_t)(rival - set->v));
-    else
-        set = *address = mem_realloc(set, sizeof *set + (set->n + 1) * sizeof *set->v);
+    } else {
+        set = mem_realloc(set, sizeof *set + (set->n + 1) * sizeof *set->v);
+        *address = set;
+    }
 
     size_t index = set->n++;
     for (; index > 0 && set->v[index - 1].source > report->source; index--)
@@ -290,8 +293,8 @@ static void apply_report(struct alert_reports **address, struct wire_time now,
     if (report->resolved) {
         wall_ms superseded_until = wire_time_to_ms(report->updated_at);
         for (size_t i = 0; i < set->n; i++)
-            superseded_until = wall_max(superseded_until, wire_time_to_ms(set->v[i].ends_at));
-        set->keep_until = wall_max(set->keep_until, superseded_until + KEEP_MARGIN_MS);
+            superseded_until = max_i64(superseded_until, wire_time_to_ms(set->v[i].ends_at));
+        set->keep_until = max_i64(set->keep_until, superseded_until + KEEP_MARGIN_MS);
     }
     insert_report(address, report);
 }
@@ -342,9 +345,9 @@ static struct alert_incident next_incident(const struct alert_reports *set, stru
     /* Only a resolution separates incidents for the peers too. An expiry here does not show that
      * they missed a report. */
     if (newest && newest->resolved)
-        next.after = wall_max(wire_time_to_ms(newest->updated_at), set->incident.seen_at + 1);
-    next.seen_at = wall_max(wire_time_to_ms(now), next.after);
-    next.began_at = wall_min(wire_time_to_ms(now), wall_max(starts_at, previous_end + 1));
+        next.after = max_i64(wire_time_to_ms(newest->updated_at), set->incident.seen_at + 1);
+    next.seen_at = max_i64(wire_time_to_ms(now), next.after);
+    next.began_at = min_i64(wire_time_to_ms(now), max_i64(starts_at, previous_end + 1));
     const bool missed_end = set->local.is_restored && previous_end > wire_time_to_ms(now);
     if (set->local.withheld || missed_end)
         next.reopened_at = wire_time_to_ms(now);
@@ -356,7 +359,7 @@ static wall_ms earliest_from(wall_ms floor, wall_ms a, wall_ms b)
 {
     const bool has_a = a != 0 && a >= floor, has_b = b != 0 && b >= floor;
     if (has_a && has_b)
-        return wall_min(a, b);
+        return min_i64(a, b);
     if (has_a)
         return a;
     return has_b ? b : 0;
@@ -370,11 +373,11 @@ static void merge_incident(struct alert_incident *own, const struct alert_incide
         own->seen_at = peer->seen_at;
         own->began_at = peer->began_at;
     } else if (peer->seen_at >= own->after) {
-        own->seen_at = wall_min(own->seen_at, peer->seen_at);
-        own->began_at = wall_min(own->began_at, peer->began_at);
+        own->seen_at = min_i64(own->seen_at, peer->seen_at);
+        own->began_at = min_i64(own->began_at, peer->began_at);
     }
-    own->after = wall_max(own->after, peer->after);
-    own->reopened_at = wall_min(wall_max(own->reopened_at, peer->reopened_at), own->seen_at);
+    own->after = max_i64(own->after, peer->after);
+    own->reopened_at = min_i64(max_i64(own->reopened_at, peer->reopened_at), own->seen_at);
 }
 
 /* Merges escalation timers: the earliest start since the latest reset counts. A reset is dated
@@ -391,7 +394,7 @@ static bool merge_escalations(struct alert_reports *set, const struct alert_repo
 
         struct alert_escalation *own = alert_reports_add_escalation(set, theirs->route);
         const wall_ms before = own->started_at;
-        own->reset_at = wall_min(wall_max(own->reset_at, theirs->reset_at), reset_at_max);
+        own->reset_at = min_i64(max_i64(own->reset_at, theirs->reset_at), reset_at_max);
         own->started_at = earliest_from(own->reset_at, own->started_at, theirs->started_at);
         changed |= own->started_at != before;
     }
@@ -409,9 +412,9 @@ bool alert_reports_receive(struct alert_reports **address, struct wire_time now,
         incident = next_incident(*address, now, report->starts_at);
 
         /* An incident from a report that was dated back must not supersede a later one on a peer. */
-        const wall_ms reported_at = wall_max(wire_time_to_ms(report->updated_at), incident.after);
-        incident.seen_at = wall_min(incident.seen_at, reported_at);
-        incident.began_at = wall_min(incident.began_at, incident.seen_at);
+        const wall_ms reported_at = max_i64(wire_time_to_ms(report->updated_at), incident.after);
+        incident.seen_at = min_i64(incident.seen_at, reported_at);
+        incident.began_at = min_i64(incident.began_at, incident.seen_at);
     }
 
     apply_report(address, now, report);
@@ -447,7 +450,7 @@ void alert_reports_note_pending(struct alert_reports *set, struct wire_time now,
 bool alert_reports_are_from_future(const struct alert_reports *set, struct wire_time now)
 {
     const wall_ms updated_at = wire_time_to_ms(alert_reports_newest(set)->updated_at);
-    return wall_max(updated_at, set->incident.seen_at) >
+    return max_i64(updated_at, set->incident.seen_at) >
            wire_time_to_ms(now) + 2 * ALERT_CLOCK_TOLERANCE_MS;
 }
 
@@ -474,7 +477,7 @@ bool alert_reports_merge(struct alert_reports **address, struct wire_time now,
     }
 
     struct alert_reports *set = *address;
-    set->keep_until = wall_max(set->keep_until, peer->keep_until);
+    set->keep_until = max_i64(set->keep_until, peer->keep_until);
 
     /* A client may never repeat its report, so a copy counts again once a peer shares it again. */
     const bool peer_fires = alert_reports_state(peer, now) == ALERT_FIRING;
@@ -517,7 +520,7 @@ void alert_reports_restore(struct alert_reports **address, struct wire_time now,
             insert_report(address, &stored->v[i]);
 
     struct alert_reports *set = *address;
-    set->keep_until = wall_max(set->keep_until, stored->keep_until);
+    set->keep_until = max_i64(set->keep_until, stored->keep_until);
     (void)merge_escalations(set, stored, INT64_MAX);
     if (!is_outdated) {
         set->incident = stored->incident;
@@ -534,12 +537,12 @@ void alert_reports_correct_clock(struct alert_reports *set, struct wire_time now
         &set->incident.reopened_at, &set->local.received_at, &set->local.withdrawn_at,
     };
     for (size_t i = 0; i < ARRAY_LEN(times); i++)
-        *times[i] = wall_min(*times[i], now_ms);
+        *times[i] = min_i64(*times[i], now_ms);
     if (set->incident.after > now_ms)
         set->incident.after = 0;
     for (size_t i = 0; i < set->escalations_count; i++) {
         struct alert_escalation *timer = &set->escalations[i];
-        timer->started_at = wall_min(timer->started_at, now_ms);
+        timer->started_at = min_i64(timer->started_at, now_ms);
         if (timer->reset_at > now_ms)
             timer->reset_at = 0;
     }
@@ -548,7 +551,7 @@ void alert_reports_correct_clock(struct alert_reports *set, struct wire_time now
     const int64_t ahead_ms = wire_time_to_ms(alert_reports_newest(set)->updated_at) - now_ms;
     for (size_t i = 0; ahead_ms > ALERT_CLOCK_TOLERANCE_MS && i < set->n; i++) {
         const wall_ms updated_at = wire_time_to_ms(set->v[i].updated_at);
-        const int64_t shift_ms = wall_min(ahead_ms + KEEP_MARGIN_MS, updated_at);
+        const int64_t shift_ms = min_i64(ahead_ms + KEEP_MARGIN_MS, updated_at);
         set->v[i].updated_at = wire_time_add_ms(set->v[i].updated_at, -shift_ms);
     }
 }

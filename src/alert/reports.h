@@ -110,16 +110,6 @@ struct alert_reports {
     struct alert_report v[]; /* Sorted by source. */
 };
 
-static inline wall_ms wall_min(wall_ms a, wall_ms b)
-{
-    return a < b ? a : b;
-}
-
-static inline wall_ms wall_max(wall_ms a, wall_ms b)
-{
-    return a > b ? a : b;
-}
-
 /* Returns how long to wait for the next report of a source that reports at this interval. It allows
  * for one missed evaluation and for a slow one. */
 static inline int64_t alert_report_wait_ms(uint32_t interval_ms)

@@ -15,35 +15,35 @@ static uint64_t mix(uint64_t h, uint64_t v)
     return h ^ (h >> 32);
 }
 
-void notified_set_deinit(struct notified_set *t)
+void notified_set_deinit(struct notified_set *set)
 {
-    map64_deinit(&t->young);
-    map64_deinit(&t->old);
-    buf_deinit(&t->unsaved);
+    map64_deinit(&set->young);
+    map64_deinit(&set->old);
+    buf_deinit(&set->unsaved);
 }
 
-uint64_t notified_set_mark(const struct alert_slot *s, uint64_t group)
+uint64_t notified_set_mark(const struct alert_slot *slot, uint64_t group)
 {
-    uint64_t h = mix(mix(1, group), s->fp);
-    return mix(h, (uint64_t)s->incident.seen_at);
+    uint64_t h = mix(mix(1, group), slot->fp);
+    return mix(h, (uint64_t)slot->incident.seen_at);
 }
 
-void notified_set_add(struct notified_set *t, uint64_t mark)
+void notified_set_add(struct notified_set *set, uint64_t mark)
 {
-    map64_put(&t->young, mark, PRESENT);
-    buf_le64(&t->unsaved, mark);
+    map64_put(&set->young, mark, PRESENT);
+    buf_le64(&set->unsaved, mark);
 }
 
-bool notified_set_has(const struct notified_set *t, uint64_t mark)
+bool notified_set_has(const struct notified_set *set, uint64_t mark)
 {
-    return map64_get(&t->young, mark) || map64_get(&t->old, mark);
+    return map64_get(&set->young, mark) || map64_get(&set->old, mark);
 }
 
-void notified_set_age(struct notified_set *t)
+void notified_set_age(struct notified_set *set)
 {
-    map64_deinit(&t->old);
-    t->old = t->young;
-    t->young = (struct map64){ 0 };
+    map64_deinit(&set->old);
+    set->old = set->young;
+    set->young = (struct map64){ 0 };
 }
 
 static void write_marks(const struct map64 *m, struct buf *out)
@@ -52,15 +52,15 @@ static void write_marks(const struct map64 *m, struct buf *out)
         buf_le64(out, map64_key_at(m, i));
 }
 
-void notified_set_write(const struct notified_set *t, struct buf *out)
+void notified_set_write(const struct notified_set *set, struct buf *out)
 {
-    write_marks(&t->young, out);
-    write_marks(&t->old, out);
+    write_marks(&set->young, out);
+    write_marks(&set->old, out);
 }
 
-void notified_set_read(struct notified_set *t, struct str marks)
+void notified_set_read(struct notified_set *set, struct str marks)
 {
     ASSERT(marks.n % MARK_BYTES == 0); /* alert_record_parse() has checked the length. */
     for (; marks.n; marks = str_from(marks, MARK_BYTES))
-        map64_put(&t->young, get_le64(marks.p), PRESENT);
+        map64_put(&set->young, get_le64(marks.p), PRESENT);
 }

@@ -14,15 +14,15 @@ struct notified_set {
     /* New markers that are not journaled yet. */
     struct buf unsaved;
 };
-void notified_set_deinit(struct notified_set *t);
-uint64_t notified_set_mark(const struct alert_slot *s, uint64_t group);
-void notified_set_add(struct notified_set *t, uint64_t mark);
-bool notified_set_has(const struct notified_set *t, uint64_t mark);
+void notified_set_deinit(struct notified_set *set);
+uint64_t notified_set_mark(const struct alert_slot *slot, uint64_t group);
+void notified_set_add(struct notified_set *set, uint64_t mark);
+bool notified_set_has(const struct notified_set *set, uint64_t mark);
 
 /* Drops the old generation after a garbage collection, which has removed the alerts that those
  * markers refer to. */
-void notified_set_age(struct notified_set *t);
-void notified_set_write(const struct notified_set *t, struct buf *out);
-void notified_set_read(struct notified_set *t, struct str marks);
+void notified_set_age(struct notified_set *set);
+void notified_set_write(const struct notified_set *set, struct buf *out);
+void notified_set_read(struct notified_set *set, struct str marks);
 
 #endif

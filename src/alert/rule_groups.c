@@ -3,6 +3,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* An even group ID has the number of its shard in the bits from this one up. */
 enum { SHARD_SHIFT = 48 };
@@ -83,24 +84,24 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
 }
 
 void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
-                        struct alert_slot *s)
+                        struct alert_slot *slot)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
-    if (!groups->fresh || s->uncertain_until <= now_ms)
+    if (!groups->fresh || slot->uncertain_until <= now_ms)
         return;
 
-    struct alert_local *local = &s->reports->local;
-    const struct alert_report *report = alert_reports_newest(s->reports);
+    struct alert_local *local = &slot->reports->local;
+    const struct alert_report *report = alert_reports_newest(slot->reports);
     if (report->resolved || !report->group || report->group == ALERT_GROUP_BUILTIN ||
         shard_of_group(report->group) != groups->shard)
         return;
 
     /* Within one run, the alerts of a slow evaluation arrive some time before its end. */
     const wall_ms reported_at = wire_time_to_ms(report->updated_at);
-    wall_ms present_until = wall_max(groups->run_started_at, local->pending_until);
+    wall_ms present_until = max_i64(groups->run_started_at, local->pending_until);
     if (reported_at >= groups->run_started_at)
         present_until =
-            wall_max(present_until, reported_at + alert_report_wait_ms(report->interval_ms));
+            max_i64(present_until, reported_at + alert_report_wait_ms(report->interval_ms));
 
     const bool is_removed = groups->is_configured && !map64_get(&groups->configured, report->group);
     const wall_ms evaluated_at = (intptr_t)map64_get(&groups->evaluated_at, report->group);
@@ -118,9 +119,9 @@ void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
     const wall_ms grace_until =
         groups->run_started_at + (was_found ? 0 : alert_report_lifetime_ms(report));
     if (!is_removed && reported_at < groups->run_started_at && !local->withdrawn_at) {
-        alert_store_withdraw(groups->alerts, now, s, grace_until);
+        alert_store_withdraw(groups->alerts, now, slot, grace_until);
     } else if (local->grace_until > grace_until) {
         local->grace_until = grace_until;
-        alert_store_changed(groups->alerts, now, s);
+        alert_store_changed(groups->alerts, now, slot);
     }
 }

@@ -49,6 +49,6 @@ bool rule_groups_record(struct rule_groups *groups, struct wire_time now,
 
 /* Applies the two conclusions to a listed alert. */
 void rule_groups_review(const struct rule_groups *groups, struct wire_time now,
-                        struct alert_slot *s);
+                        struct alert_slot *slot);
 
 #endif

@@ -12,10 +12,10 @@
 
 static const size_t SWEPT_PER_NEW = 4;
 
-static uint64_t hash_names(struct labels ls, uint64_t seed)
+static uint64_t hash_names(struct labels labels, uint64_t seed)
 {
-    for (size_t i = 0; i < ls.n; i++)
-        seed = str_hash(ls.v[i].name, seed);
+    for (size_t i = 0; i < labels.n; i++)
+        seed = str_hash(labels.v[i].name, seed);
     return seed;
 }
 
@@ -25,11 +25,11 @@ static uint64_t hash_of(const struct alert_spec *spec)
     return hash_names(spec->annotations, hash_names(spec->labels, h));
 }
 
-static size_t names_bytes(struct labels ls)
+static size_t names_bytes(struct labels labels)
 {
     size_t n = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        n += ls.v[i].name.n;
+    for (size_t i = 0; i < labels.n; i++)
+        n += labels.v[i].name.n;
     return n;
 }
 
@@ -47,68 +47,67 @@ static struct alert_schema *schema_new(const struct alert_spec *spec, uint64_t h
     size_t names = spec->labels.n + spec->annotations.n;
     size_t bytes =
         names_bytes(spec->labels) + names_bytes(spec->annotations) + spec->generator_url.n;
-    struct alert_schema *f = mem_alloc(sizeof *f + names * sizeof(struct str) + bytes);
-    char *text = (char *)(f->names + names);
+    struct alert_schema *schema = mem_alloc(sizeof *schema + names * sizeof(struct str) + bytes);
+    char *text = (char *)(schema->names + names);
 
-    f->labels_count = u32_from_size(spec->labels.n);
-    f->annotations_count = u32_from_size(spec->annotations.n);
-    f->hash = hash;
+    schema->labels_count = u32_from_size(spec->labels.n);
+    schema->annotations_count = u32_from_size(spec->annotations.n);
+    schema->hash = hash;
 
     for (size_t i = 0; i < spec->labels.n; i++)
-        f->names[i] = copy_text(&text, spec->labels.v[i].name);
+        schema->names[i] = copy_text(&text, spec->labels.v[i].name);
     for (size_t i = 0; i < spec->annotations.n; i++)
-        f->names[spec->labels.n + i] = copy_text(&text, spec->annotations.v[i].name);
-    f->generator_url = copy_text(&text, spec->generator_url);
-    ASSERT(text == (char *)(f->names + names) + bytes);
+        schema->names[spec->labels.n + i] = copy_text(&text, spec->annotations.v[i].name);
+    schema->generator_url = copy_text(&text, spec->generator_url);
+    ASSERT(text == (char *)(schema->names + names) + bytes);
 
-    atomic_init(&f->refs, 1);
-    return f;
+    refcount_init(&schema->refs);
+    return schema;
 }
 
-static bool names_equal(const struct str *names, struct labels ls)
+static bool names_equal(const struct str *names, struct labels labels)
 {
-    for (size_t i = 0; i < ls.n; i++)
-        if (!str_eq(names[i], ls.v[i].name))
+    for (size_t i = 0; i < labels.n; i++)
+        if (!str_eq(names[i], labels.v[i].name))
             return false;
     return true;
 }
 
-static bool schema_matches(const struct alert_schema *f, const struct alert_spec *spec)
+static bool schema_matches(const struct alert_schema *schema, const struct alert_spec *spec)
 {
-    return f->labels_count == spec->labels.n && f->annotations_count == spec->annotations.n &&
-           str_eq(f->generator_url, spec->generator_url) && names_equal(f->names, spec->labels) &&
-           names_equal(f->names + f->labels_count, spec->annotations);
+    return schema->labels_count == spec->labels.n &&
+           schema->annotations_count == spec->annotations.n &&
+           str_eq(schema->generator_url, spec->generator_url) &&
+           names_equal(schema->names, spec->labels) &&
+           names_equal(schema->names + schema->labels_count, spec->annotations);
 }
 
-static struct alert_schema *retain(struct alert_schema *f)
+static struct alert_schema *retain(struct alert_schema *schema)
 {
-    unsigned before = atomic_fetch_add_explicit(&f->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0);
-    return f;
+    refcount_retain(&schema->refs);
+    return schema;
 }
 
-void alert_schema_release(struct alert_schema *f)
+void alert_schema_release(struct alert_schema *schema)
 {
-    unsigned before = atomic_fetch_sub_explicit(&f->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before == 1)
-        mem_free(f);
+    if (refcount_release(&schema->refs))
+        mem_free(schema);
 }
 
 struct alert_schema *alert_schema_get(struct alert_schema_table *table,
                                       const struct alert_spec *spec)
 {
     uint64_t hash = hash_of(spec);
-    struct alert_schema *f = table ? map64_get(&table->by_hash, hash) : NULL;
-    if (f && schema_matches(f, spec))
-        return retain(f);
-    if (!table || f) /* F3 */
+    struct alert_schema *schema = table ? map64_get(&table->by_hash, hash) : NULL;
+    if (schema && schema_matches(schema, spec))
+        return retain(schema);
+    if (!table || schema) /* F3 */
         return schema_new(spec, hash);
 
-    f = schema_new(spec, hash);
+    schema = schema_new(spec, hash);
     alert_schema_table_sweep(table, SWEPT_PER_NEW);
-    map64_put(&table->by_hash, hash, retain(f));
-    return f;
+    map64_put(&table->by_hash, hash, retain(schema));
+    return schema;
 }
 
 void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets)
@@ -117,20 +116,20 @@ void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets)
         buckets = table->by_hash.capacity;
     for (size_t i = 0; i < buckets; i++) {
         table->cursor = table->cursor + 1 < table->by_hash.capacity ? table->cursor + 1 : 0;
-        struct alert_schema *f = table->by_hash.slots[table->cursor].value;
-        if (!f || atomic_load_explicit(&f->refs, memory_order_acquire) != 1)
+        struct alert_schema *schema = table->by_hash.slots[table->cursor].value;
+        if (!schema || refcount_is_shared(&schema->refs))
             continue;
 
-        const struct alert_schema *known = map64_remove(&table->by_hash, f->hash);
-        ASSERT(known == f); /* F3 */
-        alert_schema_release(f);
+        const struct alert_schema *known = map64_remove(&table->by_hash, schema->hash);
+        ASSERT(known == schema); /* F3 */
+        alert_schema_release(schema);
     }
 }
 
 void alert_schema_table_deinit(struct alert_schema_table *table)
 {
-    struct alert_schema *f;
-    for (size_t i = 0; (f = map64_next(&table->by_hash, &i)) != NULL;)
-        alert_schema_release(f);
+    struct alert_schema *schema;
+    for (size_t i = 0; (schema = map64_next(&table->by_hash, &i)) != NULL;)
+        alert_schema_release(schema);
     map64_deinit(&table->by_hash);
 }

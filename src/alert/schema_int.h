@@ -23,6 +23,6 @@ struct alert_schema *alert_schema_get(struct alert_schema_table *table,
 
 /* Examines the given number of buckets and releases the unused schemas in them. */
 void alert_schema_table_sweep(struct alert_schema_table *table, size_t buckets);
-void alert_schema_release(struct alert_schema *f);
+void alert_schema_release(struct alert_schema *schema);
 
 #endif

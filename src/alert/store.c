@@ -25,6 +25,7 @@
 #include "alert/schema_int.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 enum { CHUNK_BITS = 10, CHUNK_SLOTS = 1 << CHUNK_BITS };
 
@@ -120,297 +121,300 @@ static size_t tombstone_cost(const struct alert_reports *set)
 }
 
 /* Removes the tombstone of an alert and returns it, or returns NULL. */
-static struct alert_reports *tombstone_take(struct alert_store *st, fingerprint fp)
+static struct alert_reports *tombstone_take(struct alert_store *store, fingerprint fp)
 {
-    struct alert_reports *set = map64_remove(&st->tombstones, fp);
+    struct alert_reports *set = map64_remove(&store->tombstones, fp);
     if (set)
-        st->tombstone_bytes -= tombstone_cost(set);
+        store->tombstone_bytes -= tombstone_cost(set);
     return set;
 }
 
 /* Takes over a set, and keeps it if it is still needed. */
-static void tombstone_put(struct alert_store *st, struct wire_time now, fingerprint fp,
+static void tombstone_put(struct alert_store *store, struct wire_time now, fingerprint fp,
                           struct alert_reports *set)
 {
     bool needed = set->n > 0 && set->keep_until > wire_time_to_ms(now);
-    if (!needed || st->tombstone_bytes + tombstone_cost(set) > st->tombstone_bytes_max) {
-        counter_add(&st->stats.tombstones_dropped, needed);
+    if (!needed || store->tombstone_bytes + tombstone_cost(set) > store->tombstone_bytes_max) {
+        if (needed)
+            counter_add(&store->stats.tombstones_dropped, 1);
         alert_reports_free(set);
         return;
     }
 
-    st->tombstone_bytes += tombstone_cost(set);
-    map64_put(&st->tombstones, fp, set);
+    store->tombstone_bytes += tombstone_cost(set);
+    map64_put(&store->tombstones, fp, set);
 }
 
-static void expire_tombstones(struct alert_store *st, struct wire_time now)
+static void expire_tombstones(struct alert_store *store, struct wire_time now)
 {
-    struct map64 all = st->tombstones;
+    struct map64 all = store->tombstones;
     struct alert_reports *set;
-    st->tombstones = (struct map64){ 0 };
-    st->tombstone_bytes = 0;
+    store->tombstones = (struct map64){ 0 };
+    store->tombstone_bytes = 0;
     for (size_t cursor = 0; (set = map64_next(&all, &cursor)) != NULL;)
-        tombstone_put(st, now, map64_key_at(&all, cursor), set);
+        tombstone_put(store, now, map64_key_at(&all, cursor), set);
     map64_deinit(&all);
 }
 
-struct alert_reports *alert_store_tombstone(const struct alert_store *st, fingerprint fp)
+struct alert_reports *alert_store_tombstone(const struct alert_store *store, fingerprint fp)
 {
-    return map64_get(&st->tombstones, fp);
+    return map64_get(&store->tombstones, fp);
 }
 
-struct alert_reports *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
+struct alert_reports *alert_store_next_tombstone(const struct alert_store *store, size_t *cursor,
                                                  fingerprint *fp)
 {
-    struct alert_reports *set = map64_next(&st->tombstones, cursor);
+    struct alert_reports *set = map64_next(&store->tombstones, cursor);
     if (set)
-        *fp = map64_key_at(&st->tombstones, *cursor);
+        *fp = map64_key_at(&store->tombstones, *cursor);
     return set;
 }
 
 /* ---- Slots ---- */
 
-static struct alert_slot *slot_at(const struct alert_store *st, uint32_t index)
+static struct alert_slot *slot_at(const struct alert_store *store, uint32_t index)
 {
-    ASSERT(index < st->used);
-    return &st->chunks[index >> CHUNK_BITS][index & (CHUNK_SLOTS - 1)];
+    ASSERT(index < store->used);
+    return &store->chunks[index >> CHUNK_BITS][index & (CHUNK_SLOTS - 1)];
 }
 
-struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp)
+struct alert_slot *alert_store_get(const struct alert_store *store, fingerprint fp)
 {
     uint32_t index;
-    for (size_t at = FP_INDEX_START; fp_index_next(&st->by_fp, fp, &at, &index);)
-        if (slot_at(st, index)->fp == fp)
-            return slot_at(st, index);
+    for (size_t at = FP_INDEX_START; fp_index_next(&store->by_fp, fp, &at, &index);)
+        if (slot_at(store, index)->fp == fp)
+            return slot_at(store, index);
     return NULL;
 }
 
-static struct alert_slot *slot_new(struct alert_store *st, fingerprint fp)
+static struct alert_slot *slot_new(struct alert_store *store, fingerprint fp)
 {
-    uint32_t index = st->free_count ? st->free[--st->free_count] : st->used++;
+    uint32_t index = store->free_count ? store->free[--store->free_count] : store->used++;
     ASSERT(index < ALERT_SLOTS_MAX); /* admit() enforces the limit. */
-    if (index >> CHUNK_BITS == st->chunks_count) {
-        MEM_RESERVE(st->chunks, st->chunks_capacity, st->chunks_count + 1);
-        st->chunks[st->chunks_count++] = mem_alloc_array(CHUNK_SLOTS, sizeof(struct alert_slot));
+    if (index >> CHUNK_BITS == store->chunks_count) {
+        MEM_RESERVE(store->chunks, store->chunks_capacity, store->chunks_count + 1);
+        store->chunks[store->chunks_count++] =
+            mem_alloc_array(CHUNK_SLOTS, sizeof(struct alert_slot));
     }
 
-    struct alert_slot *s = slot_at(st, index);
-    ASSERT(!s->value); /* The slot must be free. */
-    *s = (struct alert_slot){ .fp = fp, .index = index };
-    fp_index_add(&st->by_fp, fp, index);
-    return s;
+    struct alert_slot *slot = slot_at(store, index);
+    ASSERT(!slot->value); /* The slot must be free. */
+    *slot = (struct alert_slot){ .fp = fp, .index = index };
+    fp_index_add(&store->by_fp, fp, index);
+    return slot;
 }
 
 /* Frees a slot that is neither listed nor referenced. */
-static void slot_free(struct alert_store *st, struct alert_slot *s)
+static void slot_free(struct alert_store *store, struct alert_slot *slot)
 {
-    ASSERT(!s->listed);
-    ASSERT(s->refs == 0);
-    ASSERT(!s->reports); /* S2 */
+    ASSERT(!slot->listed);
+    ASSERT(slot->refs == 0);
+    ASSERT(!slot->reports); /* S2 */
     for (size_t i = 0; i < ALERT_CACHE_OWNERS; i++)
-        if (s->cache[i] && st->hooks[i].end)
-            st->hooks[i].end(st->hooks[i].arg, s);
+        if (slot->cache[i] && store->hooks[i].end)
+            store->hooks[i].end(store->hooks[i].arg, slot);
 
-    fp_index_remove(&st->by_fp, s->fp, s->index);
-    alert_budget_release(st->budget, &s->charge);
-    alert_release(s->value);
-    MEM_RESERVE(st->free, st->free_capacity, st->free_count + 1);
-    st->free[st->free_count++] = s->index;
-    *s = (struct alert_slot){ 0 };
+    fp_index_remove(&store->by_fp, slot->fp, slot->index);
+    alert_budget_release(store->budget, &slot->charge);
+    alert_release(slot->value);
+    MEM_RESERVE(store->free, store->free_capacity, store->free_count + 1);
+    store->free[store->free_count++] = slot->index;
+    *slot = (struct alert_slot){ 0 };
 }
 
-void alert_slot_retain(struct alert_slot *s)
+void alert_slot_retain(struct alert_slot *slot)
 {
-    ASSERT(s->listed || s->refs > 0); /* The slot must be alive (S2). */
-    s->refs++;
-    ASSERT(s->refs != 0);
+    ASSERT(slot->listed || slot->refs > 0); /* The slot must be alive (S2). */
+    slot->refs++;
+    ASSERT(slot->refs != 0);
 }
 
-void alert_slot_release(struct alert_store *st, struct alert_slot *s)
+void alert_slot_release(struct alert_store *store, struct alert_slot *slot)
 {
-    ASSERT(s->refs > 0);
-    s->refs--;
-    if (s->refs == 0 && !s->listed)
-        slot_free(st, s);
+    ASSERT(slot->refs > 0);
+    slot->refs--;
+    if (slot->refs == 0 && !slot->listed)
+        slot_free(store, slot);
 }
 
-static struct str slot_name(const struct alert_slot *s)
+static struct str slot_name(const struct alert_slot *slot)
 {
-    return alert_label_value(s->value, STR("alertname"));
+    return alert_label_value(slot->value, STR("alertname"));
 }
 
-static void slot_list(struct alert_store *st, struct alert_slot *s)
+static void slot_list(struct alert_store *store, struct alert_slot *slot)
 {
-    ASSERT(!s->listed);
+    ASSERT(!slot->listed);
 
     /* Silences that were created while the slot was unlisted are missing from its cache. */
-    if (s->cache[ALERT_CACHE_SILENCE])
-        st->hooks[ALERT_CACHE_SILENCE].end(st->hooks[ALERT_CACHE_SILENCE].arg, s);
-    s->listed = true;
-    st->count++;
-    ASSERT(st->count <= st->used - st->free_count); /* S1 */
-    alert_label_index_add(&st->labels, s->value, s->index);
+    if (slot->cache[ALERT_CACHE_SILENCE])
+        store->hooks[ALERT_CACHE_SILENCE].end(store->hooks[ALERT_CACHE_SILENCE].arg, slot);
+    slot->listed = true;
+    store->count++;
+    ASSERT(store->count <= store->used - store->free_count); /* S1 */
+    alert_label_index_add(&store->labels, slot->value, slot->index);
 }
 
 static bool slot_has_label(void *arg, uint32_t index, uint32_t hash)
 {
-    const struct alert_slot *s = slot_at(arg, index);
-    return s->listed && alert_label_index_has(s->value, hash);
+    const struct alert_slot *slot = slot_at(arg, index);
+    return slot->listed && alert_label_index_has(slot->value, hash);
 }
 
-static void slot_unlist(struct alert_store *st, struct wire_time now, struct alert_slot *s)
+static void slot_unlist(struct alert_store *store, struct wire_time now, struct alert_slot *slot)
 {
-    ASSERT(s->listed && st->count > 0); /* S1 */
-    tombstone_put(st, now, s->fp, s->reports);
-    s->reports = NULL;
-    s->save_at = s->disputed_until = s->uncertain_until = 0;
-    s->listed = false;
-    st->count--;
+    ASSERT(slot->listed && store->count > 0); /* S1 */
+    tombstone_put(store, now, slot->fp, slot->reports);
+    slot->reports = NULL;
+    slot->save_at = slot->disputed_until = slot->uncertain_until = 0;
+    slot->listed = false;
+    store->count--;
 
-    alert_label_index_remove(&st->labels, s->value, s->index, slot_has_label, st);
-    alert_limit_forget(&st->limit, slot_name(s), s->fp);
-    if (s->refs == 0)
-        slot_free(st, s);
+    alert_label_index_remove(&store->labels, slot->value, slot->index, slot_has_label, store);
+    alert_limit_forget(&store->limit, slot_name(slot), slot->fp);
+    if (slot->refs == 0)
+        slot_free(store, slot);
 }
 
-enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now)
+enum alert_state alert_slot_state(const struct alert_slot *slot, struct wire_time now)
 {
-    if (wire_time_cmp(now, s->ends_at) < 0)
+    if (wire_time_cmp(now, slot->ends_at) < 0)
         return ALERT_FIRING;
-    const bool is_uncertain = s->uncertain_until && wire_time_to_ms(now) < s->uncertain_until;
+    const bool is_uncertain = slot->uncertain_until && wire_time_to_ms(now) < slot->uncertain_until;
     return is_uncertain ? ALERT_UNCERTAIN : ALERT_RESOLVED;
 }
 
 /* Derives the status of a listed slot from its reports. */
-static void slot_derive(struct alert_store *st, struct wire_time now, struct alert_slot *s)
+static void slot_derive(struct alert_store *store, struct wire_time now, struct alert_slot *slot)
 {
-    const struct alert_status status = alert_reports_status(s->reports, now);
-    const struct alert_report *newest = alert_reports_newest(s->reports);
-    s->ends_at = status.ends_at;
-    s->disputed_until = status.disputed_until;
-    s->uncertain_until = status.uncertain_until;
-    s->incident = s->reports->incident;
-    s->updated_at = newest->updated_at;
-    s->timeout = newest->timeout;
+    const struct alert_status status = alert_reports_status(slot->reports, now);
+    const struct alert_report *newest = alert_reports_newest(slot->reports);
+    slot->ends_at = status.ends_at;
+    slot->disputed_until = status.disputed_until;
+    slot->uncertain_until = status.uncertain_until;
+    slot->incident = slot->reports->incident;
+    slot->updated_at = newest->updated_at;
+    slot->timeout = newest->timeout;
 
     /* The end and its UTC offset can come from different reports. The year must have four digits. */
-    int64_t local_s = s->ends_at.s + s->value->ends_offset_s;
+    int64_t local_s = slot->ends_at.s + slot->value->ends_offset_s;
     if (UNLIKELY(local_s > SECONDS_MAX || local_s < SECONDS_MIN))
-        s->ends_at.s -= s->value->ends_offset_s;
+        slot->ends_at.s -= slot->value->ends_offset_s;
 
-    st->version++;
-    if (st->limit.max)
-        alert_limit_moved(&st->limit, slot_name(s), s->ends_at);
+    store->version++;
+    if (store->limit.max)
+        alert_limit_moved(&store->limit, slot_name(slot), slot->ends_at);
 }
 
 /* ---- Lifecycle ---- */
 
 struct alert_store *alert_store_new(const struct alert_store_options *options)
 {
-    struct alert_store *st = MEM_NEW(struct alert_store);
-    st->limit.max =
+    struct alert_store *store = MEM_NEW(struct alert_store);
+    store->limit.max =
         options->per_alertname_limit > 0 ? size_from_i64(options->per_alertname_limit) : 0;
-    st->names_in_metrics = options->names_in_metrics;
-    metric_stats_init(alert_metrics_named, alert_metrics_named_count, &st->stats);
-    gauge_set(&st->stats.limit, (double)st->limit.max);
-    st->budget = alert_budget_new(options->memory, options->bytes_max);
-    st->tombstone_bytes_max = options->bytes_max && options->bytes_max / 8 < TOMBSTONE_BYTES_MAX
-                                  ? options->bytes_max / 8
-                                  : TOMBSTONE_BYTES_MAX;
-    st->next_save_at = INT64_MAX;
-    return st;
+    store->names_in_metrics = options->names_in_metrics;
+    metric_stats_init(alert_metrics_named, alert_metrics_named_count, &store->stats);
+    gauge_set(&store->stats.limit, (double)store->limit.max);
+    store->budget = alert_budget_new(options->memory, options->bytes_max);
+    store->tombstone_bytes_max = options->bytes_max && options->bytes_max / 8 < TOMBSTONE_BYTES_MAX
+                                     ? options->bytes_max / 8
+                                     : TOMBSTONE_BYTES_MAX;
+    store->next_save_at = INT64_MAX;
+    return store;
 }
 
-void alert_store_free(struct alert_store *st)
+void alert_store_free(struct alert_store *store)
 {
-    if (!st)
+    if (!store)
         return;
-    st->tombstone_bytes_max = 0;
-    for (uint32_t i = 0; i < st->used; i++)
-        if (slot_at(st, i)->listed)
-            slot_unlist(st, WIRE_TIME_ZERO, slot_at(st, i));
-    ASSERT(st->free_count == st->used); /* This fails if a reference was not released. */
-    ASSERT(st->count == 0);             /* S1 */
+    store->tombstone_bytes_max = 0;
+    for (uint32_t i = 0; i < store->used; i++)
+        if (slot_at(store, i)->listed)
+            slot_unlist(store, WIRE_TIME_ZERO, slot_at(store, i));
+    ASSERT(store->free_count == store->used); /* This fails if a reference was not released. */
+    ASSERT(store->count == 0);                /* S1 */
 
-    for (size_t i = 0; i < st->chunks_count; i++)
-        mem_free(st->chunks[i]);
-    mem_free(st->chunks);
-    mem_free(st->free);
-    fp_index_deinit(&st->by_fp);
-    alert_label_index_deinit(&st->labels);
-    alert_schema_table_deinit(&st->schemas);
-    alert_limit_deinit(&st->limit);
-    alert_budget_free(st->budget);
-    notified_set_deinit(&st->notified);
-    expire_tombstones(st, WIRE_TIME_ZERO);
-    metric_stats_deinit(alert_metrics_named, alert_metrics_named_count, &st->stats);
-    mem_free(st);
+    for (size_t i = 0; i < store->chunks_count; i++)
+        mem_free(store->chunks[i]);
+    mem_free(store->chunks);
+    mem_free(store->free);
+    fp_index_deinit(&store->by_fp);
+    alert_label_index_deinit(&store->labels);
+    alert_schema_table_deinit(&store->schemas);
+    alert_limit_deinit(&store->limit);
+    alert_budget_free(store->budget);
+    notified_set_deinit(&store->notified);
+    expire_tombstones(store, WIRE_TIME_ZERO);
+    metric_stats_deinit(alert_metrics_named, alert_metrics_named_count, &store->stats);
+    mem_free(store);
 }
 
-struct alert_stats *alert_store_stats(struct alert_store *st)
+struct alert_stats *alert_store_stats(struct alert_store *store)
 {
-    return &st->stats;
+    return &store->stats;
 }
 
-void alert_store_set_replica_id(struct alert_store *st, uint64_t id)
+void alert_store_set_replica_id(struct alert_store *store, uint64_t id)
 {
-    st->replica_id = id;
+    store->replica_id = id;
 }
 
-uint64_t alert_store_replica_id(const struct alert_store *st)
+uint64_t alert_store_replica_id(const struct alert_store *store)
 {
-    return st->replica_id;
+    return store->replica_id;
 }
 
-struct alert_budget *alert_store_budget(const struct alert_store *st)
+struct alert_budget *alert_store_budget(const struct alert_store *store)
 {
-    return st->budget;
+    return store->budget;
 }
 
-void alert_store_set_overhead(struct alert_store *st, size_t bytes)
+void alert_store_set_overhead(struct alert_store *store, size_t bytes)
 {
-    size_t markers = st->notified.young.count + st->notified.old.count;
-    alert_budget_set_overhead(st->budget, bytes + st->tombstone_bytes + markers * MARKER_BYTES);
-    gauge_set(&st->stats.used_bytes, (double)alert_budget_used_bytes(st->budget));
+    size_t markers = store->notified.young.count + store->notified.old.count;
+    alert_budget_set_overhead(store->budget,
+                              bytes + store->tombstone_bytes + markers * MARKER_BYTES);
+    gauge_set(&store->stats.used_bytes, (double)alert_budget_used_bytes(store->budget));
 }
 
-uint64_t alert_store_stamp(struct alert_store *st)
+uint64_t alert_store_stamp(struct alert_store *store)
 {
-    return ++st->stamp;
+    return ++store->stamp;
 }
 
-void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
-                        void (*end)(void *arg, struct alert_slot *s), void *arg)
+void alert_store_on_end(struct alert_store *store, enum alert_cache_owner which,
+                        void (*end)(void *arg, struct alert_slot *slot), void *arg)
 {
     ASSERT(which < ALERT_CACHE_OWNERS);
-    st->hooks[which] = (struct end_hook){ end, arg };
+    store->hooks[which] = (struct end_hook){ end, arg };
 }
 
 /* ---- Saving ---- */
 
-static void save_by(struct alert_store *st, struct alert_slot *s, wall_ms at)
+static void save_by(struct alert_store *store, struct alert_slot *slot, wall_ms at)
 {
-    s->save_at = s->save_at ? wall_min(s->save_at, at) : at;
-    st->next_save_at = wall_min(st->next_save_at, s->save_at);
+    slot->save_at = slot->save_at ? min_i64(slot->save_at, at) : at;
+    store->next_save_at = min_i64(store->next_save_at, slot->save_at);
 }
 
 /* Schedules the saving of an update that has not changed the state of the alert. */
-static void save_later(struct alert_store *st, struct wire_time now, struct alert_slot *s)
+static void save_later(struct alert_store *store, struct wire_time now, struct alert_slot *slot)
 {
-    const struct alert_unsaved *unsaved = &s->reports->unsaved;
-    const wall_ms now_ms = wire_time_to_ms(now), end = wire_time_to_ms(s->ends_at);
+    const struct alert_unsaved *unsaved = &slot->reports->unsaved;
+    const wall_ms now_ms = wire_time_to_ms(now), end = wire_time_to_ms(slot->ends_at);
     wall_ms at = now_ms + DEFER_MS_MAX;
     if (end > now_ms && end < unsaved->saved_end)
         at = now_ms;
     else if (end > now_ms && end > unsaved->saved_end)
-        at = wall_min(at, unsaved->saved_end - (end - now_ms) / 2);
-    save_by(st, s, at < now_ms + DEFER_MS_MIN ? now_ms : at);
+        at = min_i64(at, unsaved->saved_end - (end - now_ms) / 2);
+    save_by(store, slot, at < now_ms + DEFER_MS_MIN ? now_ms : at);
 }
 
-wall_ms alert_store_take_save_time(struct alert_store *st)
+wall_ms alert_store_take_save_time(struct alert_store *store)
 {
-    const wall_ms at = st->next_save_at;
-    st->next_save_at = INT64_MAX;
+    const wall_ms at = store->next_save_at;
+    store->next_save_at = INT64_MAX;
     return at;
 }
 
@@ -419,103 +423,104 @@ bool alert_reports_are_shared(const struct alert_reports *set)
     return !set->local.is_private && !set->local.withdrawn_at;
 }
 
-struct alert_save alert_slot_begin_save(struct alert_slot *s, struct wire_time now)
+struct alert_save alert_slot_begin_save(struct alert_slot *slot, struct wire_time now)
 {
-    struct alert_unsaved *unsaved = &s->reports->unsaved;
+    struct alert_unsaved *unsaved = &slot->reports->unsaved;
     const wall_ms now_ms = wire_time_to_ms(now);
     const struct alert_save save = {
         .with_content = unsaved->content_due && unsaved->content_due <= now_ms,
-        .broadcast = unsaved->needs_broadcast && alert_reports_are_shared(s->reports),
+        .broadcast = unsaved->needs_broadcast && alert_reports_are_shared(slot->reports),
     };
 
-    unsaved->saved_end = wire_time_to_ms(s->ends_at);
+    unsaved->saved_end = wire_time_to_ms(slot->ends_at);
     unsaved->needs_broadcast = false;
     if (save.with_content)
         unsaved->content_due = 0;
-    s->save_at = unsaved->content_due;
+    slot->save_at = unsaved->content_due;
     return save;
 }
 
-bool alert_slot_has_own_content(const struct alert_slot *s, struct wire_time now)
+bool alert_slot_has_own_content(const struct alert_slot *slot, struct wire_time now)
 {
-    return wire_time_to_ms(now) - s->reports->local.received_at < OWN_CONTENT_MS;
+    return wire_time_to_ms(now) - slot->reports->local.received_at < OWN_CONTENT_MS;
 }
 
-void alert_store_changed(struct alert_store *st, struct wire_time now, struct alert_slot *s)
+void alert_store_changed(struct alert_store *store, struct wire_time now, struct alert_slot *slot)
 {
-    slot_derive(st, now, s);
-    save_by(st, s, wire_time_to_ms(now));
+    slot_derive(store, now, slot);
+    save_by(store, slot, wire_time_to_ms(now));
 }
 
-void alert_store_withdraw(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+void alert_store_withdraw(struct alert_store *store, struct wire_time now, struct alert_slot *slot,
                           wall_ms grace_until)
 {
-    struct alert_local *local = &s->reports->local;
+    struct alert_local *local = &slot->reports->local;
     if (!local->withdrawn_at)
         local->withdrawn_at = wire_time_to_ms(now);
     local->grace_until = grace_until;
     local->pending_until = 0;
-    alert_store_changed(st, now, s);
+    alert_store_changed(store, now, slot);
 }
 
 /* ---- Updates ---- */
 
 /* Returns true if the limits allow a new alert, and otherwise counts the rejection. */
-static bool admit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
+static bool admit(struct alert_store *store, struct wire_time now, const struct alert_spec *spec,
                   fingerprint fp)
 {
     struct str alertname = labels_get(spec->labels, STR("alertname"));
-    bool room = st->used - st->free_count < ALERT_SLOTS_MAX &&
-                (alert_limit_admit(&st->limit, now, alertname, fp, spec->ends_at, st) ||
+    bool room = store->used - store->free_count < ALERT_SLOTS_MAX &&
+                (alert_limit_admit(&store->limit, now, alertname, fp, spec->ends_at, store) ||
                  builtin_alert_matches(spec));
     if (!room)
-        counter_add(&st->stats.limited, 1);
-    if (!room && st->names_in_metrics)
-        counter_add(metric_vec_counter(st->stats.limited_named, &alertname), 1);
+        counter_add(&store->stats.limited, 1);
+    if (!room && store->names_in_metrics)
+        counter_add(metric_vec_counter(store->stats.limited_named, &alertname), 1);
     return room;
 }
 
-static bool same_annotations(const struct alert *a, struct labels ls)
+static bool same_annotations(const struct alert *alert, struct labels labels)
 {
-    if (a->schema->annotations_count != ls.n)
+    if (alert->schema->annotations_count != labels.n)
         return false;
     struct label ours;
-    struct alert_walk w = alert_walk_annotations(a);
-    for (size_t i = 0; alert_walk_next(&w, &ours); i++)
-        if (!str_eq(ours.name, ls.v[i].name) || !str_eq(ours.value, ls.v[i].value))
+    struct alert_walk walk = alert_walk_annotations(alert);
+    for (size_t i = 0; alert_walk_next(&walk, &ours); i++)
+        if (!str_eq(ours.name, labels.v[i].name) || !str_eq(ours.value, labels.v[i].value))
             return false;
     return true;
 }
 
-static bool same_content(const struct alert *v, const struct alert_spec *spec)
+static bool same_content(const struct alert *alert, const struct alert_spec *spec)
 {
-    return wire_time_cmp(v->starts_at, spec->starts_at) == 0 &&
-           v->starts_offset_s == spec->starts_offset_s && v->ends_offset_s == spec->ends_offset_s &&
-           str_eq(v->schema->generator_url, spec->generator_url) &&
-           same_annotations(v, spec->annotations);
+    return wire_time_cmp(alert->starts_at, spec->starts_at) == 0 &&
+           alert->starts_offset_s == spec->starts_offset_s &&
+           alert->ends_offset_s == spec->ends_offset_s &&
+           str_eq(alert->schema->generator_url, spec->generator_url) &&
+           same_annotations(alert, spec->annotations);
 }
 
 /* Gives a listed alert the content of spec, which was reported at `at`. If the budget has no room for
  * that, the alert gets the times of spec and keeps its text. Returns true if the content changed. */
-static bool set_content(struct alert_store *st, struct alert_slot *s, const struct alert_spec *spec,
-                        wall_ms at)
+static bool set_content(struct alert_store *store, struct alert_slot *slot,
+                        const struct alert_spec *spec, wall_ms at)
 {
-    const struct alert *old = s->value;
-    s->reports->content_at = at;
+    const struct alert *old = slot->value;
+    slot->reports->content_at = at;
     if (same_content(old, spec))
         return false;
 
-    if (alert_budget_charge(st->budget, spec, &s->charge)) {
-        s->value = alert_new_version(&st->schemas, old, spec);
+    if (alert_budget_charge(store->budget, spec, &slot->charge)) {
+        slot->value = alert_new_version(&store->schemas, old, spec);
     } else {
         struct arena arena;
         arena_init(&arena, ARENA_NO_LIMIT);
         struct alert_spec truncated = *spec;
         truncated.annotations = alert_annotations(old, &arena);
         truncated.generator_url = old->schema->generator_url;
-        s->value = alert_new_version(&st->schemas, old, &truncated);
+        slot->value = alert_new_version(&store->schemas, old, &truncated);
         arena_deinit(&arena);
-        counter_add(&st->stats.updates_truncated, 1);
+        counter_add(&store->stats.updates_truncated, 1);
     }
     alert_release(old);
     return true;
@@ -530,32 +535,32 @@ static void keep_earlier_start(struct alert_spec *spec, const struct alert *stor
     }
 }
 
-/* Lists an alert with the content of spec. s is its slot if that is still referenced, or NULL. The
+/* Lists an alert with the content of spec. *slot is its slot if that is still referenced, or NULL. The
  * slot gets the reports of the tombstone, if any, and the caller must establish S3. */
-static enum alert_change list_new(struct alert_store *st, struct wire_time now,
+static enum alert_change list_new(struct alert_store *store, struct wire_time now,
                                   const struct alert_spec *spec, fingerprint fp,
-                                  struct alert_slot **s)
+                                  struct alert_slot **slot)
 {
     struct alert_charge charge = { 0 };
-    if (!*s && !alert_budget_charge(st->budget, spec, &charge)) {
-        counter_add(&st->stats.over_budget, 1);
+    if (!*slot && !alert_budget_charge(store->budget, spec, &charge)) {
+        counter_add(&store->stats.over_budget, 1);
         return ALERT_OVER_BUDGET;
     }
-    if (!admit(st, now, spec, fp)) {
-        alert_budget_release(st->budget, &charge);
+    if (!admit(store, now, spec, fp)) {
+        alert_budget_release(store->budget, &charge);
         return ALERT_REJECTED;
     }
 
-    ASSERT(!*s || (*s)->refs > 0); /* S2 */
-    if (!*s) {
-        *s = slot_new(st, fp);
-        (*s)->charge = charge;
-        (*s)->value = alert_new(&st->schemas, spec);
+    ASSERT(!*slot || (*slot)->refs > 0); /* S2 */
+    if (!*slot) {
+        *slot = slot_new(store, fp);
+        (*slot)->charge = charge;
+        (*slot)->value = alert_new(&store->schemas, spec);
     }
-    slot_list(st, *s);
+    slot_list(store, *slot);
 
-    struct alert_reports *tombstone = tombstone_take(st, fp);
-    (*s)->reports = tombstone ? tombstone : alert_reports_new();
+    struct alert_reports *tombstone = tombstone_take(store, fp);
+    (*slot)->reports = tombstone ? tombstone : alert_reports_new();
     return ALERT_NEW;
 }
 
@@ -568,24 +573,24 @@ struct update_outcome {
 };
 
 /* Derives the status after an update, schedules its saving and classifies it. */
-static enum alert_change finish_update(struct alert_store *st, struct wire_time now,
-                                       struct alert_slot *s, struct update_outcome outcome)
+static enum alert_change finish_update(struct alert_store *store, struct wire_time now,
+                                       struct alert_slot *slot, struct update_outcome outcome)
 {
-    slot_derive(st, now, s);
+    slot_derive(store, now, slot);
     const wall_ms now_ms = wire_time_to_ms(now);
-    const enum alert_state state = alert_slot_state(s, now);
+    const enum alert_state state = alert_slot_state(slot, now);
     const bool new_state = outcome.newly_listed || outcome.new_incident || state != outcome.before;
 
-    struct alert_unsaved *unsaved = &s->reports->unsaved;
+    struct alert_unsaved *unsaved = &slot->reports->unsaved;
     if (new_state || (outcome.new_content && outcome.is_edit))
         unsaved->content_due = now_ms;
     else if (outcome.new_content && !unsaved->content_due)
         unsaved->content_due = now_ms + DEFER_MS_MAX;
 
     if (unsaved->content_due == now_ms || outcome.is_urgent)
-        save_by(st, s, now_ms);
+        save_by(store, slot, now_ms);
     else
-        save_later(st, now, s);
+        save_later(store, now, slot);
 
     if (outcome.newly_listed)
         return ALERT_NEW;
@@ -596,20 +601,20 @@ static enum alert_change finish_update(struct alert_store *st, struct wire_time 
 
 /* A peer whose clock is behind takes a resolution for a firing report, and may log it as one. The
  * log then does not show whether the end of the last incident was notified. */
-static void distrust_log_if_clocks_differ(const struct alert_store *st, struct alert_slot *s,
+static void distrust_log_if_clocks_differ(const struct alert_store *store, struct alert_slot *slot,
                                           enum alert_state state)
 {
-    if (st->clock_lag_ms && state != ALERT_FIRING && s->reports->n > 0)
-        s->reports->local.withheld = true;
+    if (store->clock_lag_ms && state != ALERT_FIRING && slot->reports->n > 0)
+        slot->reports->local.withheld = true;
 }
 
 /* ---- Updates from peers and from the disk ---- */
 
 /* Returns true if a peer's update has news about an unlisted alert that may need a notification. */
-static bool is_worth_listing(const struct alert_store *st, struct wire_time now,
+static bool is_worth_listing(const struct alert_store *store, struct wire_time now,
                              const struct alert_update *update)
 {
-    const struct alert_reports *tombstone = alert_store_tombstone(st, update->fp);
+    const struct alert_reports *tombstone = alert_store_tombstone(store, update->fp);
     const struct wire_time recent = wire_time_add_ms(now, -ALERT_RECENT_MS);
     for (size_t i = 0; i < update->reports->n; i++) {
         const struct alert_report *report = &update->reports->v[i];
@@ -621,111 +626,115 @@ static bool is_worth_listing(const struct alert_store *st, struct wire_time now,
 }
 
 /* Keeps the reports of an unlisted alert that has ended. Anti-entropy fetches one that has not. */
-static void merge_into_tombstone(struct alert_store *st, struct wire_time now,
+static void merge_into_tombstone(struct alert_store *store, struct wire_time now,
                                  const struct alert_update *update)
 {
     if (alert_reports_state(update->reports, now) != ALERT_RESOLVED)
         return;
-    struct alert_reports *set = tombstone_take(st, update->fp);
+    struct alert_reports *set = tombstone_take(store, update->fp);
     if (!set)
         set = alert_reports_new();
     alert_reports_restore(&set, now, update->reports);
-    tombstone_put(st, now, update->fp, set);
+    tombstone_put(store, now, update->fp, set);
 }
 
-static void merge_from_disk(struct alert_store *st, struct wire_time now, struct alert_slot *s,
-                            const struct alert_update *update)
+static void merge_from_disk(struct alert_store *store, struct wire_time now,
+                            struct alert_slot *slot, const struct alert_update *update)
 {
-    if (update->content && update->reports->content_at >= s->reports->content_at)
-        (void)set_content(st, s, update->content, update->reports->content_at);
-    alert_reports_restore(&s->reports, now, update->reports);
-    slot_derive(st, now, s);
-    s->reports->unsaved.saved_end = wire_time_to_ms(s->ends_at);
+    if (update->content && update->reports->content_at >= slot->reports->content_at)
+        (void)set_content(store, slot, update->content, update->reports->content_at);
+    alert_reports_restore(&slot->reports, now, update->reports);
+    slot_derive(store, now, slot);
+    slot->reports->unsaved.saved_end = wire_time_to_ms(slot->ends_at);
 }
 
 /* Gives the content of the previous incident the start of the current one. A renewal without content
  * can overtake the message that has it. */
-static bool restart_content(struct alert_store *st, struct alert_slot *s)
+static bool restart_content(struct alert_store *store, struct alert_slot *slot)
 {
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
-    const struct alert_spec spec = { .labels = alert_labels(s->value, &arena),
-                                     .annotations = alert_annotations(s->value, &arena),
-                                     .generator_url = s->value->schema->generator_url,
+    const struct alert_spec spec = { .labels = alert_labels(slot->value, &arena),
+                                     .annotations = alert_annotations(slot->value, &arena),
+                                     .generator_url = slot->value->schema->generator_url,
                                      .starts_at =
-                                         wire_time_from_ms(s->reports->incident.began_at) };
-    const bool changed = set_content(st, s, &spec, s->reports->content_at);
+                                         wire_time_from_ms(slot->reports->incident.began_at) };
+    const bool changed = set_content(store, slot, &spec, slot->reports->content_at);
     arena_deinit(&arena);
     return changed;
 }
 
-static enum alert_change merge_from_peer(struct alert_store *st, struct wire_time now,
-                                         struct alert_slot *s, const struct alert_update *update,
+/* Merges a peer's reports into a listed alert. The peer's content is adopted if the state changes,
+ * or if it is newer and no sender has recently reported to this replica. */
+static enum alert_change merge_from_peer(struct alert_store *store, struct wire_time now,
+                                         struct alert_slot *slot, const struct alert_update *update,
                                          struct update_outcome outcome)
 {
     const struct alert_reports *peer = update->reports;
-    const struct alert_incident previous = s->reports->incident;
-    const uint64_t hash_before = alert_reports_hash(s->reports, now);
-    distrust_log_if_clocks_differ(st, s, outcome.before);
-    const bool merged = alert_reports_merge(&s->reports, now, peer);
+    const struct alert_incident previous = slot->reports->incident;
+    const uint64_t hash_before = alert_reports_hash(slot->reports, now);
+    distrust_log_if_clocks_differ(store, slot, outcome.before);
+    const bool merged = alert_reports_merge(&slot->reports, now, peer);
 
-    struct alert_reports *set = s->reports;
+    struct alert_reports *set = slot->reports;
     const enum alert_state state = alert_reports_state(set, now);
     outcome.new_incident = set->incident.seen_at > previous.seen_at;
     outcome.is_urgent = alert_reports_hash(set, now) != hash_before;
 
     /* The peer may be waiting for a report that this replica has deferred. */
     if (set->unsaved.needs_broadcast && alert_reports_state(peer, now) != state)
-        save_by(st, s, wire_time_to_ms(now));
+        save_by(store, slot, wire_time_to_ms(now));
 
     const bool new_state = outcome.newly_listed || outcome.new_incident || state != outcome.before;
-    const bool is_newer = peer->content_at > set->content_at && !alert_slot_has_own_content(s, now);
+    const bool is_newer =
+        peer->content_at > set->content_at && !alert_slot_has_own_content(slot, now);
     if (update->content && (new_state || is_newer)) {
         struct alert_spec content = *update->content;
         if (!outcome.newly_listed && !outcome.new_incident &&
             peer->incident.after <= previous.seen_at)
-            keep_earlier_start(&content, s->value);
-        outcome.new_content = set_content(st, s, &content, peer->content_at);
+            keep_earlier_start(&content, slot->value);
+        outcome.new_content = set_content(store, slot, &content, peer->content_at);
     } else if (outcome.new_incident) {
-        outcome.new_content = restart_content(st, s);
+        outcome.new_content = restart_content(store, slot);
     }
     if (!merged && !outcome.new_content && !outcome.newly_listed)
         return ALERT_OLDER;
 
     /* The groups may have notified the resolution already, and must not get the alert again. */
-    const enum alert_change change = finish_update(st, now, s, outcome);
+    const enum alert_change change = finish_update(store, now, slot, outcome);
     return state == ALERT_RESOLVED && !new_state ? ALERT_OLDER : change;
 }
 
-enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
+enum alert_change alert_store_merge(struct alert_store *store, struct wire_time now,
                                     const struct alert_update *update, enum alert_origin origin,
-                                    struct alert_slot **slot)
+                                    struct alert_slot **slot_out)
 {
     ASSERT(update->reports->n > 0 && origin != ALERT_FROM_SENDER);
-    *slot = NULL;
+    *slot_out = NULL;
     if (origin == ALERT_FROM_PEER && alert_reports_are_from_future(update->reports, now))
         return ALERT_OLDER;
 
-    struct alert_slot *s = alert_store_get(st, update->fp);
-    struct update_outcome outcome = { .before = ALERT_RESOLVED, .newly_listed = !s || !s->listed };
+    struct alert_slot *slot = alert_store_get(store, update->fp);
+    struct update_outcome outcome = { .before = ALERT_RESOLVED,
+                                      .newly_listed = !slot || !slot->listed };
     if (!outcome.newly_listed) {
-        outcome.before = alert_slot_state(s, now);
+        outcome.before = alert_slot_state(slot, now);
     } else if (update->content &&
-               (origin == ALERT_FROM_DISK || is_worth_listing(st, now, update))) {
+               (origin == ALERT_FROM_DISK || is_worth_listing(store, now, update))) {
         struct alert_spec content = *update->content;
         content.ends_at = alert_reports_status(update->reports, now).ends_at;
-        const enum alert_change change = list_new(st, now, &content, update->fp, &s);
+        const enum alert_change change = list_new(store, now, &content, update->fp, &slot);
         if (change != ALERT_NEW)
             return change;
     } else {
-        merge_into_tombstone(st, now, update);
+        merge_into_tombstone(store, now, update);
         return update->content ? ALERT_OLDER : ALERT_UNKNOWN;
     }
 
-    *slot = s;
+    *slot_out = slot;
     if (origin == ALERT_FROM_PEER)
-        return merge_from_peer(st, now, s, update, outcome);
-    merge_from_disk(st, now, s, update);
+        return merge_from_peer(store, now, slot, update, outcome);
+    merge_from_disk(store, now, slot, update);
     return outcome.newly_listed ? ALERT_NEW : ALERT_CHANGED;
 }
 
@@ -743,22 +752,22 @@ static bool is_delayed(struct wire_time now, const struct alert_spec *spec,
 
 /* Returns true if an update that has ended by the local clock may be a firing report by the clock of
  * a peer. One that shortens the stored report `own` is a resolution by any clock. */
-static bool has_ended_only_here(const struct alert_store *st, struct wire_time now,
+static bool has_ended_only_here(const struct alert_store *store, struct wire_time now,
                                 const struct alert_spec *spec, const struct alert_report *own)
 {
     const bool shortens = own && !own->resolved && wire_time_cmp(spec->ends_at, own->ends_at) < 0;
     return !spec->group && !shortens &&
-           wire_time_to_ms(spec->ends_at) > wire_time_to_ms(now) - st->clock_lag_ms;
+           wire_time_to_ms(spec->ends_at) > wire_time_to_ms(now) - store->clock_lag_ms;
 }
 
 /* Returns true if an update that has ended may be a firing report that has expired in a socket
  * during a suspension. It is not if it shortens the source's stored report `own`. */
-static bool may_have_expired_unread(const struct alert_store *st, struct wire_time now,
+static bool may_have_expired_unread(const struct alert_store *store, struct wire_time now,
                                     struct wire_time ends_at, const struct alert_report *own)
 {
     const wall_ms end = wire_time_to_ms(ends_at);
-    return wire_time_to_ms(now) - st->resumed_at < alert_report_wait_ms(0) &&
-           end > st->suspended_at && end < st->resumed_at &&
+    return wire_time_to_ms(now) - store->resumed_at < alert_report_wait_ms(0) &&
+           end > store->suspended_at && end < store->resumed_at &&
            (!own || wire_time_cmp(ends_at, own->ends_at) > 0);
 }
 
@@ -779,19 +788,20 @@ static struct alert_spec merge_range(const struct alert *value, struct wire_time
 /* Returns the content and the times of a listed alert after an update within one incident. The end
  * is merged with the source's own report. The start is merged with the whole alert, so that it stays
  * the same while sources come and go. */
-static struct alert_spec merged_spec(const struct alert_slot *s, const struct alert_report *own,
+static struct alert_spec merged_spec(const struct alert_slot *slot, const struct alert_report *own,
                                      const struct alert_spec *spec, struct wire_time now)
 {
     struct alert_spec merged = *spec;
-    if (own && !s->reports->local.withdrawn_at)
-        merged = merge_range(s->value, own->ends_at, own->timeout, spec, now);
+    if (own && !slot->reports->local.withdrawn_at)
+        merged = merge_range(slot->value, own->ends_at, own->timeout, spec, now);
 
-    const struct alert_spec whole = merge_range(s->value, s->ends_at, s->timeout, spec, now);
+    const struct alert_spec whole =
+        merge_range(slot->value, slot->ends_at, slot->timeout, spec, now);
     const bool peer_was_faster =
         own && own->is_copy && wire_time_cmp(own->ends_at, spec->ends_at) == 0;
     if (wire_time_cmp(whole.starts_at, spec->starts_at) < 0 || peer_was_faster ||
-        alert_slot_state(s, now) == ALERT_UNCERTAIN)
-        keep_earlier_start(&merged, s->value);
+        alert_slot_state(slot, now) == ALERT_UNCERTAIN)
+        keep_earlier_start(&merged, slot->value);
     return merged;
 }
 
@@ -801,25 +811,25 @@ static struct alert_spec merged_spec(const struct alert_slot *s, const struct al
  * samples. Such a report gets the earliest time at which it can have been made, so that it loses to
  * what the peers have received since. An anonymous client may never repeat a report that loses, so
  * one without a usable start time is applied as Alertmanager would, but is not shared. */
-static bool date_report(const struct alert_store *st, struct wire_time now,
+static bool date_report(const struct alert_store *store, struct wire_time now,
                         const struct alert_reports *set, struct alert_report *report)
 {
-    const int64_t since_resumed_ms = wire_time_to_ms(now) - st->resumed_at;
+    const int64_t since_resumed_ms = wire_time_to_ms(now) - store->resumed_at;
     const bool may_be_old =
         since_resumed_ms >= 0 && since_resumed_ms < alert_report_wait_ms(report->interval_ms);
     const struct alert_report *own = alert_reports_find(set, report->source);
     const bool is_resolution =
         report->resolved &&
-        (report->group || !may_have_expired_unread(st, now, report->ends_at, own));
+        (report->group || !may_have_expired_unread(store, now, report->ends_at, own));
     const wall_ms not_before = is_resolution ? wire_time_to_ms(report->ends_at) : report->starts_at;
 
-    if (!may_be_old || not_before >= st->resumed_at || set->local.is_private) {
+    if (!may_be_old || not_before >= store->resumed_at || set->local.is_private) {
         alert_report_date_after(report, set);
         const bool is_undated = report->source == 0 && !report->resolved;
         return !may_be_old || !(is_undated || set->local.is_private);
     }
 
-    report->updated_at = wire_time_from_ms(wall_max(st->suspended_at, not_before));
+    report->updated_at = wire_time_from_ms(max_i64(store->suspended_at, not_before));
     const struct alert_report *newest = alert_reports_newest(set);
     if (newest && wire_time_cmp(report->updated_at, newest->updated_at) > 0)
         alert_report_date_after(report, set); /* It must win whatever its start time is. */
@@ -848,58 +858,58 @@ static bool is_urgent(const struct alert_reports *set, const struct alert_report
 
 /* Returns true if the limit per alertname allows a resolved alert to fire again. It may have been
  * replaced in the limit, so it must be admitted like a new one. */
-static bool readmit(struct alert_store *st, struct wire_time now, const struct alert_spec *spec,
-                    const struct alert_slot *s)
+static bool readmit(struct alert_store *store, struct wire_time now, const struct alert_spec *spec,
+                    const struct alert_slot *slot)
 {
-    alert_limit_forget(&st->limit, slot_name(s), s->fp);
-    return admit(st, now, spec, s->fp);
+    alert_limit_forget(&store->limit, slot_name(slot), slot->fp);
+    return admit(store, now, spec, slot->fp);
 }
 
-enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
-                                  const struct alert_spec *spec, struct alert_slot **slot)
+enum alert_change alert_store_put(struct alert_store *store, struct wire_time now,
+                                  const struct alert_spec *spec, struct alert_slot **slot_out)
 {
     static const struct alert_reports no_reports;
     ASSERT(!wire_time_is_zero(spec->ends_at));
     const fingerprint fp = labels_fingerprint(spec->labels);
     const uint64_t source =
-        spec->group ? alert_source_of_group(st->replica_id, spec->group) : spec->source;
+        spec->group ? alert_source_of_group(store->replica_id, spec->group) : spec->source;
     const bool resolves = wire_time_cmp(spec->ends_at, now) <= 0;
 
-    struct alert_slot *s = alert_store_get(st, fp);
-    const bool listed = s && s->listed;
-    const enum alert_state before = listed ? alert_slot_state(s, now) : ALERT_RESOLVED;
-    const struct alert_reports *set = listed ? s->reports : alert_store_tombstone(st, fp);
+    struct alert_slot *slot = alert_store_get(store, fp);
+    const bool listed = slot && slot->listed;
+    const enum alert_state before = listed ? alert_slot_state(slot, now) : ALERT_RESOLVED;
+    const struct alert_reports *set = listed ? slot->reports : alert_store_tombstone(store, fp);
     if (!set)
         set = &no_reports;
     const struct alert_report *own = alert_reports_find(set, source);
-    *slot = listed ? s : NULL;
+    *slot_out = listed ? slot : NULL;
 
     /* Some updates are no evidence of a firing or of an end, and can only prolong uncertainty. That
      * includes the alert of a rule whose evaluation took longer than its lifetime. */
     if (spec->pending || (spec->active && resolves)) {
         if (listed) {
-            alert_reports_note_pending(s->reports, now, wire_time_to_ms(spec->starts_at),
+            alert_reports_note_pending(slot->reports, now, wire_time_to_ms(spec->starts_at),
                                        spec->interval_ms);
-            slot_derive(st, now, s);
+            slot_derive(store, now, slot);
         }
         return ALERT_OLDER;
     }
-    if (resolves && before != ALERT_FIRING && has_ended_only_here(st, now, spec, own)) {
+    if (resolves && before != ALERT_FIRING && has_ended_only_here(store, now, spec, own)) {
         if (before == ALERT_UNCERTAIN && own && !own->resolved) {
-            s->reports->local.grace_until = wire_time_to_ms(spec->ends_at) + st->clock_lag_ms;
-            slot_derive(st, now, s);
+            slot->reports->local.grace_until = wire_time_to_ms(spec->ends_at) + store->clock_lag_ms;
+            slot_derive(store, now, slot);
         }
         return ALERT_OLDER;
     }
     if (before == ALERT_UNCERTAIN && !spec->group && own && !own->resolved &&
-        may_have_expired_unread(st, now, spec->ends_at, own))
+        may_have_expired_unread(store, now, spec->ends_at, own))
         return ALERT_OLDER;
     if (is_delayed(now, spec, own))
         return ALERT_OLDER;
 
     /* Alertmanager would no longer have a report that another source has resolved. */
     const bool own_is_unexpired = own && wire_time_cmp(own->ends_at, now) > 0;
-    struct alert_spec content = listed ? merged_spec(s, own, spec, now) : *spec;
+    struct alert_spec content = listed ? merged_spec(slot, own, spec, now) : *spec;
     struct alert_report report = { .source = source,
                                    .group = spec->group,
                                    .starts_at = wire_time_to_ms(spec->starts_at),
@@ -908,7 +918,7 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                    .interval_ms = spec->interval_ms,
                                    .timeout = spec->timeout,
                                    .resolved = resolves };
-    const bool is_shared = date_report(st, now, set, &report);
+    const bool is_shared = date_report(store, now, set, &report);
     if (!alert_reports_accepts(set, &report))
         return ALERT_OLDER;
 
@@ -917,140 +927,144 @@ enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
                                       .is_urgent = is_urgent(set, &report) };
     outcome.is_edit =
         own && !own->is_copy && !resolves && wire_time_cmp(report.ends_at, own->ends_at) <= 0;
-    *slot = NULL;
+    *slot_out = NULL;
     if (!listed) {
-        const enum alert_change change = list_new(st, now, spec, fp, &s);
+        const enum alert_change change = list_new(store, now, spec, fp, &slot);
         if (change != ALERT_NEW)
             return change;
-    } else if (st->limit.max && !resolves && before != ALERT_FIRING && !readmit(st, now, spec, s)) {
+    } else if (store->limit.max && !resolves && before != ALERT_FIRING &&
+               !readmit(store, now, spec, slot)) {
         return ALERT_REJECTED;
     }
-    *slot = s;
+    *slot_out = slot;
 
-    distrust_log_if_clocks_differ(st, s, before);
-    outcome.new_incident = alert_reports_receive(&s->reports, now, &report);
-    s->reports->local.is_private = !is_shared;
-    s->reports->unsaved.needs_broadcast = true;
+    distrust_log_if_clocks_differ(store, slot, before);
+    outcome.new_incident = alert_reports_receive(&slot->reports, now, &report);
+    slot->reports->local.is_private = !is_shared;
+    slot->reports->unsaved.needs_broadcast = true;
     if (outcome.new_incident && (before != ALERT_RESOLVED || own_is_unexpired)) {
         content.starts_at = spec->starts_at;
         content.starts_offset_s = spec->starts_offset_s;
     }
 
     /* One server of a pair can still repeat the resolution of the previous incident. */
-    const bool is_of_earlier_incident = wire_time_cmp(spec->ends_at, s->value->starts_at) < 0 &&
-                                        alert_reports_state(s->reports, now) == ALERT_UNCERTAIN;
+    const bool is_of_earlier_incident = wire_time_cmp(spec->ends_at, slot->value->starts_at) < 0 &&
+                                        alert_reports_state(slot->reports, now) == ALERT_UNCERTAIN;
     if (!is_of_earlier_incident)
-        outcome.new_content = set_content(st, s, &content, wire_time_to_ms(report.updated_at));
-    return finish_update(st, now, s, outcome);
+        outcome.new_content =
+            set_content(store, slot, &content, wire_time_to_ms(report.updated_at));
+    return finish_update(store, now, slot, outcome);
 }
 
 /* ---- Gaps ---- */
 
-static void extend_grace(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+static void extend_grace(struct alert_store *store, struct wire_time now, struct alert_slot *slot,
                          wall_ms until)
 {
-    if (until <= s->reports->local.grace_until)
+    if (until <= slot->reports->local.grace_until)
         return;
-    s->reports->local.grace_until = until;
-    alert_store_changed(st, now, s);
+    slot->reports->local.grace_until = until;
+    alert_store_changed(store, now, slot);
 }
 
 /* Gives the senders one lifetime to renew the alerts that expired while the process was not running,
  * or that have less time left than the gap lasted. */
-static void excuse_downtime(struct alert_store *st, struct wire_time since, struct wire_time now)
+static void excuse_downtime(struct alert_store *store, struct wire_time since, struct wire_time now)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        const struct alert_report *newest = alert_reports_newest(s->reports);
-        const wall_ms gap_start = wall_max(wire_time_to_ms(since), wire_time_to_ms(s->updated_at));
-        const bool expires_soon = wire_time_to_ms(s->ends_at) - now_ms <= now_ms - gap_start;
-        if (!newest->resolved && expires_soon && alert_slot_state(s, since) != ALERT_RESOLVED)
-            extend_grace(st, now, s,
-                         now_ms +
-                             wall_min(alert_report_lifetime_ms(newest), DOWNTIME_GRACE_MS_MAX));
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
+        const struct alert_report *newest = alert_reports_newest(slot->reports);
+        const wall_ms gap_start =
+            max_i64(wire_time_to_ms(since), wire_time_to_ms(slot->updated_at));
+        const bool expires_soon = wire_time_to_ms(slot->ends_at) - now_ms <= now_ms - gap_start;
+        if (!newest->resolved && expires_soon && alert_slot_state(slot, since) != ALERT_RESOLVED)
+            extend_grace(store, now, slot,
+                         now_ms + min_i64(alert_report_lifetime_ms(newest), DOWNTIME_GRACE_MS_MAX));
     }
 }
 
-void alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now)
+void alert_store_restored(struct alert_store *store, struct wire_time alive, struct wire_time now)
 {
-    st->started_at = wire_time_to_ms(now);
-    excuse_downtime(st, alive, now);
+    store->started_at = wire_time_to_ms(now);
+    excuse_downtime(store, alive, now);
 
     /* The disk does not say what the last flushes of the previous process withheld. */
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        struct alert_local *local = &s->reports->local;
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
+        struct alert_local *local = &slot->reports->local;
         local->is_restored = true;
-        local->withheld = alert_slot_state(s, now) != ALERT_FIRING;
-        local->received_at = wall_min(local->received_at, st->started_at - 1);
+        local->withheld = alert_slot_state(slot, now) != ALERT_FIRING;
+        local->received_at = min_i64(local->received_at, store->started_at - 1);
     }
 }
 
-void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now)
+void alert_store_resumed(struct alert_store *store, struct wire_time since, struct wire_time now)
 {
-    st->suspended_at = wire_time_to_ms(since);
-    st->resumed_at = wire_time_to_ms(now);
-    excuse_downtime(st, since, now);
+    store->suspended_at = wire_time_to_ms(since);
+    store->resumed_at = wire_time_to_ms(now);
+    excuse_downtime(store, since, now);
 }
 
-void alert_store_sharing_ended(struct alert_store *st, struct wire_time now,
+void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
                                enum alert_sharing_end why)
 {
-    st->sharing_ended_at = wire_time_to_ms(now);
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        if (alert_slot_state(s, now) != ALERT_FIRING || !alert_reports_is_copy(s->reports))
+    store->sharing_ended_at = wire_time_to_ms(now);
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
+        if (alert_slot_state(slot, now) != ALERT_FIRING || !alert_reports_is_copy(slot->reports))
             continue;
         if (why == ALERT_PEER_DIFFERS)
-            alert_store_withdraw(st, now, s, wire_time_to_ms(now) + ALERT_GRACE_MS_MAX);
+            alert_store_withdraw(store, now, slot, wire_time_to_ms(now) + ALERT_GRACE_MS_MAX);
         else
-            extend_grace(st, now, s, wire_time_to_ms(s->ends_at) + ALERT_GRACE_MS_MAX);
+            extend_grace(store, now, slot, wire_time_to_ms(slot->ends_at) + ALERT_GRACE_MS_MAX);
     }
 }
 
-void alert_store_clock_set_back(struct alert_store *st, struct wire_time now)
+void alert_store_clock_set_back(struct alert_store *store, struct wire_time now)
 {
     const wall_ms now_ms = wire_time_to_ms(now);
-    st->started_at = wall_min(st->started_at, now_ms);
-    st->sharing_ended_at = wall_min(st->sharing_ended_at, now_ms);
-    st->resumed_at = 0;
+    store->started_at = min_i64(store->started_at, now_ms);
+    store->sharing_ended_at = min_i64(store->sharing_ended_at, now_ms);
+    store->resumed_at = 0;
 
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(st, &i)) != NULL;) {
-        alert_reports_correct_clock(s->reports, now);
-        alert_store_changed(st, now, s);
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(store, &i)) != NULL;) {
+        alert_reports_correct_clock(slot->reports, now);
+        alert_store_changed(store, now, slot);
     }
     struct alert_reports *tombstone;
-    for (size_t cursor = 0; (tombstone = map64_next(&st->tombstones, &cursor)) != NULL;)
+    for (size_t cursor = 0; (tombstone = map64_next(&store->tombstones, &cursor)) != NULL;)
         alert_reports_correct_clock(tombstone, now);
 }
 
-void alert_store_set_clock_lag(struct alert_store *st, int64_t lag_ms)
+void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms)
 {
-    st->clock_lag_ms = lag_ms;
+    store->clock_lag_ms = lag_ms;
 }
 
-bool alert_store_was_received(const struct alert_store *st, const struct alert_slot *s)
+bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot)
 {
-    if (!s->listed || alert_reports_is_copy(s->reports))
+    if (!slot->listed || alert_reports_is_copy(slot->reports))
         return false;
-    return s->reports->local.received_at != 0 && s->reports->local.received_at >= st->started_at;
+    return slot->reports->local.received_at != 0 &&
+           slot->reports->local.received_at >= store->started_at;
 }
 
 /* Returns the end of the last gap that can have hidden a report of the alert. */
-static wall_ms last_gap(const struct alert_store *st, const struct alert_slot *s)
+static wall_ms last_gap(const struct alert_store *store, const struct alert_slot *slot)
 {
-    const bool is_copy = s->listed && alert_reports_is_copy(s->reports);
-    return is_copy ? wall_max(st->started_at, st->sharing_ended_at) : st->started_at;
+    const bool is_copy = slot->listed && alert_reports_is_copy(slot->reports);
+    return is_copy ? max_i64(store->started_at, store->sharing_ended_at) : store->started_at;
 }
 
-bool alert_store_predates_gap(const struct alert_store *st, const struct alert_slot *s)
+bool alert_store_predates_gap(const struct alert_store *store, const struct alert_slot *slot)
 {
-    return wire_time_to_ms(s->updated_at) < last_gap(st, s) && !alert_store_was_received(st, s);
+    return wire_time_to_ms(slot->updated_at) < last_gap(store, slot) &&
+           !alert_store_was_received(store, slot);
 }
 
-bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_slot *source,
+bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now)
 {
     if (alert_slot_state(source, now) != ALERT_FIRING ||
@@ -1058,8 +1072,9 @@ bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_sl
         return false;
 
     /* A target that only peers have received is theirs to notify if they disagree. */
-    return !alert_store_predates_gap(st, source) ||
-           target->incident.seen_at < last_gap(st, source) || !alert_store_was_received(st, target);
+    return !alert_store_predates_gap(store, source) ||
+           target->incident.seen_at < last_gap(store, source) ||
+           !alert_store_was_received(store, target);
 }
 
 /* ---- Garbage collection ---- */
@@ -1074,90 +1089,91 @@ static bool is_escalating(const struct alert_reports *set)
     return false;
 }
 
-bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
+bool alert_store_gc(struct alert_store *store, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max)
 {
-    alert_schema_table_sweep(&st->schemas, slots_max);
-    for (size_t seen = 0; *cursor < st->used && seen < slots_max; seen++) {
-        struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (s->listed && which == ALERT_GC_ALL && alert_slot_state(s, now) == ALERT_FIRING)
-            alert_reports_prune(s->reports, now);
-        if (!s->listed || alert_slot_state(s, now) != ALERT_RESOLVED ||
-            (s->refs > 0 && (which == ALERT_GC_UNUSED || is_escalating(s->reports))))
+    alert_schema_table_sweep(&store->schemas, slots_max);
+    for (size_t seen = 0; *cursor < store->used && seen < slots_max; seen++) {
+        struct alert_slot *slot = slot_at(store, (*cursor)++);
+        if (slot->listed && which == ALERT_GC_ALL && alert_slot_state(slot, now) == ALERT_FIRING)
+            alert_reports_prune(slot->reports, now);
+        if (!slot->listed || alert_slot_state(slot, now) != ALERT_RESOLVED ||
+            (slot->refs > 0 && (which == ALERT_GC_UNUSED || is_escalating(slot->reports))))
             continue;
-        slot_unlist(st, now, s);
-        st->version++;
+        slot_unlist(store, now, slot);
+        store->version++;
     }
 
-    if (*cursor < st->used || which == ALERT_GC_UNUSED)
-        return *cursor < st->used;
-    notified_set_age(&st->notified);
-    expire_tombstones(st, now);
+    if (*cursor < store->used || which == ALERT_GC_UNUSED)
+        return *cursor < store->used;
+    notified_set_age(&store->notified);
+    expire_tombstones(store, now);
     return false;
 }
 
 /* ---- Resolved notifications ---- */
 
-void alert_store_mark_notified(struct alert_store *st, const struct alert_slot *s, uint64_t group)
+void alert_store_mark_notified(struct alert_store *store, const struct alert_slot *slot,
+                               uint64_t group)
 {
-    notified_set_add(&st->notified, notified_set_mark(s, group));
+    notified_set_add(&store->notified, notified_set_mark(slot, group));
 }
 
-bool alert_store_was_notified(const struct alert_store *st, const struct alert_slot *s,
+bool alert_store_was_notified(const struct alert_store *store, const struct alert_slot *slot,
                               uint64_t group)
 {
-    return notified_set_has(&st->notified, notified_set_mark(s, group));
+    return notified_set_has(&store->notified, notified_set_mark(slot, group));
 }
 
-struct buf *alert_store_new_notified(struct alert_store *st)
+struct buf *alert_store_new_notified(struct alert_store *store)
 {
-    return &st->notified.unsaved;
+    return &store->notified.unsaved;
 }
 
-void alert_store_write_notified(const struct alert_store *st, struct buf *out)
+void alert_store_write_notified(const struct alert_store *store, struct buf *out)
 {
-    notified_set_write(&st->notified, out);
+    notified_set_write(&store->notified, out);
 }
 
-void alert_store_restore_notified(struct alert_store *st, struct str marks)
+void alert_store_restore_notified(struct alert_store *store, struct str marks)
 {
-    notified_set_read(&st->notified, marks);
+    notified_set_read(&store->notified, marks);
 }
 
 /* ---- Queries ---- */
 
-size_t alert_store_count(const struct alert_store *st)
+size_t alert_store_count(const struct alert_store *store)
 {
-    return st->count;
+    return store->count;
 }
 
-uint64_t alert_store_version(const struct alert_store *st)
+uint64_t alert_store_version(const struct alert_store *store)
 {
-    return st->version;
+    return store->version;
 }
 
-struct alert_slot *alert_store_next(const struct alert_store *st, uint32_t *cursor)
+struct alert_slot *alert_store_next(const struct alert_store *store, uint32_t *cursor)
 {
-    while (*cursor < st->used) {
-        struct alert_slot *s = slot_at(st, (*cursor)++);
-        if (s->listed)
-            return s;
+    while (*cursor < store->used) {
+        struct alert_slot *slot = slot_at(store, (*cursor)++);
+        if (slot->listed)
+            return slot;
     }
     return NULL;
 }
 
-struct alert_slot *alert_store_at(const struct alert_store *st, uint32_t index)
+struct alert_slot *alert_store_at(const struct alert_store *store, uint32_t index)
 {
-    return index < st->used && slot_at(st, index)->listed ? slot_at(st, index) : NULL;
+    return index < store->used && slot_at(store, index)->listed ? slot_at(store, index) : NULL;
 }
 
-uint32_t alert_store_slots(const struct alert_store *st)
+uint32_t alert_store_slots(const struct alert_store *store)
 {
-    return st->used;
+    return store->used;
 }
 
-size_t alert_store_candidates(const struct alert_store *st, struct str name, struct str value,
+size_t alert_store_candidates(const struct alert_store *store, struct str name, struct str value,
                               const uint32_t **indexes)
 {
-    return alert_label_index_find(&st->labels, name, value, indexes);
+    return alert_label_index_find(&store->labels, name, value, indexes);
 }

@@ -64,7 +64,7 @@ struct alert_slot {
 };
 
 /* Returns the state of an alert at `now`, which is not before its last change. */
-enum alert_state alert_slot_state(const struct alert_slot *s, struct wire_time now);
+enum alert_state alert_slot_state(const struct alert_slot *slot, struct wire_time now);
 
 struct alert_stats {
     struct counter limited;           /* alertmanager_alerts_limited_total */
@@ -92,27 +92,27 @@ struct alert_store;
 struct alert_store *alert_store_new(const struct alert_store_options *options);
 
 /* Frees the store. All slot references must have been released. */
-void alert_store_free(struct alert_store *st);
-struct alert_stats *alert_store_stats(struct alert_store *st);
+void alert_store_free(struct alert_store *store);
+struct alert_stats *alert_store_stats(struct alert_store *store);
 
 /* Set and return the persistent ID of this replica, which is 0 at first. */
-void alert_store_set_replica_id(struct alert_store *st, uint64_t id);
-uint64_t alert_store_replica_id(const struct alert_store *st);
+void alert_store_set_replica_id(struct alert_store *store, uint64_t id);
+uint64_t alert_store_replica_id(const struct alert_store *store);
 
 /* Returns the memory budget, which the store owns. */
-struct alert_budget *alert_store_budget(const struct alert_store *st);
+struct alert_budget *alert_store_budget(const struct alert_store *store);
 
 /* Sets the bytes that other modules hold because of alerts. See alert_budget_set_overhead(). */
-void alert_store_set_overhead(struct alert_store *st, size_t bytes);
+void alert_store_set_overhead(struct alert_store *store, size_t bytes);
 
 /* Returns a unique non-zero number, with which a module can tell generations of its cache entries
  * apart. */
-uint64_t alert_store_stamp(struct alert_store *st);
+uint64_t alert_store_stamp(struct alert_store *store);
 
 /* Registers a callback that runs when a slot is freed while this owner's cache entry is not NULL.
  * For ALERT_CACHE_SILENCE, it also runs when a collected slot is listed again. */
-void alert_store_on_end(struct alert_store *st, enum alert_cache_owner which,
-                        void (*end)(void *arg, struct alert_slot *s), void *arg);
+void alert_store_on_end(struct alert_store *store, enum alert_cache_owner which,
+                        void (*end)(void *arg, struct alert_slot *slot), void *arg);
 
 /* ---- Updates ---- */
 
@@ -133,7 +133,7 @@ enum alert_origin { ALERT_FROM_SENDER, ALERT_FROM_PEER, ALERT_FROM_DISK };
  * spec->updated_at must be the time of receipt, and spec->ends_at must be set. *slot receives the
  * slot, without a reference, or NULL. An update of a stored alert never fails for lack of memory: if
  * larger annotations do not fit, the alert gets the new times and keeps its text. */
-enum alert_change alert_store_put(struct alert_store *st, struct wire_time now,
+enum alert_change alert_store_put(struct alert_store *store, struct wire_time now,
                                   const struct alert_spec *spec, struct alert_slot **slot);
 
 /* The state of one alert, from a peer or from the disk. */
@@ -148,23 +148,23 @@ struct alert_update {
 /* Merges an update from a peer or from the disk, with the same results as alert_store_put(). Only an
  * update with content can list an alert, and one from a peer only if it has not ended more than
  * ALERT_RECENT_MS ago. */
-enum alert_change alert_store_merge(struct alert_store *st, struct wire_time now,
+enum alert_change alert_store_merge(struct alert_store *store, struct wire_time now,
                                     const struct alert_update *update, enum alert_origin origin,
                                     struct alert_slot **slot);
 
 /* Derives the status of a listed alert again and schedules its saving, after the caller has changed
- * the local state or an escalation timer in s->reports. */
-void alert_store_changed(struct alert_store *st, struct wire_time now, struct alert_slot *s);
+ * the local state or an escalation timer in slot->reports. */
+void alert_store_changed(struct alert_store *store, struct wire_time now, struct alert_slot *slot);
 
 /* Makes the firing reports of a listed alert stop counting on this replica. The alert is uncertain
  * until grace_until, which may be 0, or until a newer report arrives. */
-void alert_store_withdraw(struct alert_store *st, struct wire_time now, struct alert_slot *s,
+void alert_store_withdraw(struct alert_store *store, struct wire_time now, struct alert_slot *slot,
                           wall_ms grace_until);
 
 /* ---- Saving ---- */
 
 /* Returns the earliest save_at that has been set since the previous call, or INT64_MAX. */
-wall_ms alert_store_take_save_time(struct alert_store *st);
+wall_ms alert_store_take_save_time(struct alert_store *store);
 
 /* What the caller must do with the reports of an alert, besides journaling them. */
 struct alert_save {
@@ -172,50 +172,50 @@ struct alert_save {
 };
 
 /* Marks a listed alert as saved. The caller writes it with alert_record_write(). */
-struct alert_save alert_slot_begin_save(struct alert_slot *s, struct wire_time now);
+struct alert_save alert_slot_begin_save(struct alert_slot *slot, struct wire_time now);
 
 /* Returns false if peers must not get the reports, because this replica does not trust them. */
 bool alert_reports_are_shared(const struct alert_reports *set);
 
 /* Returns true if a sender has reported a listed alert to this replica so recently that it does not
  * need a peer's annotations. */
-bool alert_slot_has_own_content(const struct alert_slot *s, struct wire_time now);
+bool alert_slot_has_own_content(const struct alert_slot *slot, struct wire_time now);
 
 /* ---- Gaps, in which this replica may have missed reports. Each call scans all alerts. ---- */
 
 /* Reports that all alerts have been read from the disk. `alive` is the last time at which the
  * previous process is known to have run. */
-void alert_store_restored(struct alert_store *st, struct wire_time alive, struct wire_time now);
+void alert_store_restored(struct alert_store *store, struct wire_time alive, struct wire_time now);
 
 /* Reports that the process was suspended from `since` until `now`. Requests that were queued in
  * sockets meanwhile are about to be read. */
-void alert_store_resumed(struct alert_store *st, struct wire_time since, struct wire_time now);
+void alert_store_resumed(struct alert_store *store, struct wire_time since, struct wire_time now);
 
 /* Reports that a peer's alerts no longer arrive, which affects the alerts that only peers have
  * received. If the peer is lost, they fire until they expire. If it delivers differently, they
  * stop firing here, because they were not sent to this configuration. */
 enum alert_sharing_end { ALERT_PEER_LOST, ALERT_PEER_DIFFERS };
-void alert_store_sharing_ended(struct alert_store *st, struct wire_time now,
+void alert_store_sharing_ended(struct alert_store *store, struct wire_time now,
                                enum alert_sharing_end why);
 
 /* Corrects the stored times after the wall clock has moved backwards. */
-void alert_store_clock_set_back(struct alert_store *st, struct wire_time now);
+void alert_store_clock_set_back(struct alert_store *store, struct wire_time now);
 
 /* Sets how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if none
  * is. It is unknown which of the two is wrong. This call takes constant time. */
-void alert_store_set_clock_lag(struct alert_store *st, int64_t lag_ms);
+void alert_store_set_clock_lag(struct alert_store *store, int64_t lag_ms);
 
 /* Returns true if a sender has reported the current incident to this process. Alertmanager would
  * have the alert only in that case. */
-bool alert_store_was_received(const struct alert_store *st, const struct alert_slot *s);
+bool alert_store_was_received(const struct alert_store *store, const struct alert_slot *slot);
 
 /* Returns true if the alert has not been reported since a restart or, if only peers have received it,
  * since sharing with a peer ended. */
-bool alert_store_predates_gap(const struct alert_store *st, const struct alert_slot *s);
+bool alert_store_predates_gap(const struct alert_store *store, const struct alert_slot *slot);
 
 /* Returns true if the alert `source` may inhibit `target` at `now`. It must be firing, and if it has
  * not been reported since a gap, the target must have been known before that. A restored alert stops inhibiting when its rule has not confirmed it. */
-bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_slot *source,
+bool alert_store_may_inhibit(const struct alert_store *store, const struct alert_slot *source,
                              const struct alert_slot *target, struct wire_time now);
 
 /* ---- Garbage collection ---- */
@@ -224,15 +224,15 @@ bool alert_store_may_inhibit(const struct alert_store *st, const struct alert_sl
  * starts at 0, and returns true if more remain. ALERT_GC_UNUSED removes only unreferenced alerts
  * and does not age the markers of resolved notifications. */
 enum alert_gc { ALERT_GC_ALL, ALERT_GC_UNUSED };
-bool alert_store_gc(struct alert_store *st, enum alert_gc which, struct wire_time now,
+bool alert_store_gc(struct alert_store *store, enum alert_gc which, struct wire_time now,
                     uint32_t *cursor, size_t slots_max);
 
 /* Returns the tombstone of an unlisted alert, or NULL. */
-struct alert_reports *alert_store_tombstone(const struct alert_store *st, fingerprint fp);
+struct alert_reports *alert_store_tombstone(const struct alert_store *store, fingerprint fp);
 
 /* Returns the next tombstone and sets *fp, or returns NULL at the end. *cursor starts at 0. The
  * store must not change between calls. */
-struct alert_reports *alert_store_next_tombstone(const struct alert_store *st, size_t *cursor,
+struct alert_reports *alert_store_next_tombstone(const struct alert_store *store, size_t *cursor,
                                                  fingerprint *fp);
 
 /* ---- Resolved notifications ---- */
@@ -240,45 +240,46 @@ struct alert_reports *alert_store_next_tombstone(const struct alert_store *st, s
 /* Records that a group has sent the resolved notification and dropped the alert, so that routing
  * all alerts again does not repeat it. `group` is an ID that is stable across restarts. The marker
  * is valid until the alert fires again or is garbage-collected. */
-void alert_store_mark_notified(struct alert_store *st, const struct alert_slot *s, uint64_t group);
-bool alert_store_was_notified(const struct alert_store *st, const struct alert_slot *s,
+void alert_store_mark_notified(struct alert_store *store, const struct alert_slot *slot,
+                               uint64_t group);
+bool alert_store_was_notified(const struct alert_store *store, const struct alert_slot *slot,
                               uint64_t group);
 
 /* Returns the buffer of new markers, 8 bytes each. The caller journals them and resets the buffer.
  */
-struct buf *alert_store_new_notified(struct alert_store *st);
+struct buf *alert_store_new_notified(struct alert_store *store);
 
 /* Appends all markers to out, in the form that alert_store_restore_notified() reads. */
-void alert_store_write_notified(const struct alert_store *st, struct buf *out);
-void alert_store_restore_notified(struct alert_store *st, struct str marks);
+void alert_store_write_notified(const struct alert_store *store, struct buf *out);
+void alert_store_restore_notified(struct alert_store *store, struct str marks);
 
-void alert_slot_retain(struct alert_slot *s);
-void alert_slot_release(struct alert_store *st, struct alert_slot *s);
+void alert_slot_retain(struct alert_slot *slot);
+void alert_slot_release(struct alert_store *store, struct alert_slot *slot);
 
 /* ---- Queries ---- */
 
 /* Returns the slot of a listed or referenced alert, or NULL. */
-struct alert_slot *alert_store_get(const struct alert_store *st, fingerprint fp);
+struct alert_slot *alert_store_get(const struct alert_store *store, fingerprint fp);
 
 /* Returns the number of listed alerts. */
-size_t alert_store_count(const struct alert_store *st);
+size_t alert_store_count(const struct alert_store *store);
 
 /* Returns a number that increases with every change, including re-sends. */
-uint64_t alert_store_version(const struct alert_store *st);
+uint64_t alert_store_version(const struct alert_store *store);
 
 /* Returns the next listed slot in index order, or NULL at the end. Slots may be added or removed
  * between calls. */
-struct alert_slot *alert_store_next(const struct alert_store *st, uint32_t *cursor);
+struct alert_slot *alert_store_next(const struct alert_store *store, uint32_t *cursor);
 
 /* Sets *indexes to the slots that may have this label and returns their number. The caller must
  * filter out false positives. The array is valid until the store changes. */
-size_t alert_store_candidates(const struct alert_store *st, struct str name, struct str value,
+size_t alert_store_candidates(const struct alert_store *store, struct str name, struct str value,
                               const uint32_t **indexes);
 
 /* Returns the slot with this index, or NULL if it is not listed. */
-struct alert_slot *alert_store_at(const struct alert_store *st, uint32_t index);
+struct alert_slot *alert_store_at(const struct alert_store *store, uint32_t index);
 
 /* Returns an exclusive upper bound of the slot indexes. */
-uint32_t alert_store_slots(const struct alert_store *st);
+uint32_t alert_store_slots(const struct alert_store *store);
 
 #endif

@@ -33,6 +33,7 @@
 #include "base/bytes.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 
 #define VERSION        2
 #define ENTRY_BYTES    24
@@ -62,12 +63,12 @@ struct list_job {
     bool buckets[ALERT_SYNC_BUCKETS];
     unsigned next_bucket;
     struct alert_sync_entry *expiring;
-    size_t expiring_count, expiring_at;
+    size_t expiring_count, expiring_done;
     uint32_t round;
 };
 struct fetch_job {
     struct fetch_job *next;
-    size_t count, at;
+    size_t count, done;
     uint64_t fps[];
 };
 struct sync_peer {
@@ -89,8 +90,8 @@ struct alert_sync {
     struct map by_name;
     struct map64 wanted;
     uint32_t round;
-    size_t next_worker; /* The round-robin position among the peers. */
-    bool more;          /* Jobs may remain. */
+    size_t next_peer; /* The round-robin position among the peers. */
+    bool more;        /* Jobs may remain. */
 };
 
 #define S struct alert_sync_stats
@@ -148,40 +149,43 @@ void alert_sync_out_deinit(struct alert_sync_out *out)
 static void out_shift(struct alert_sync_out *out, bool to_pointers)
 {
     for (size_t i = 0; i < out->count; i++) {
-        struct str *s = &out->msgs[i].bytes;
-        s->p = to_pointers ? out->bytes.p + (uintptr_t)s->p
-                           : (const char *)(uintptr_t)(s->p - out->bytes.p);
+        struct str *bytes = &out->msgs[i].bytes;
+        bytes->p = to_pointers ? out->bytes.p + (uintptr_t)bytes->p
+                               : (const char *)(uintptr_t)(bytes->p - out->bytes.p);
     }
 }
 
 /* Writes a message header and returns its offset. The caller appends the body to out->bytes and
  * calls message_end(). */
-static size_t message_begin(struct alert_sync *s, uint32_t round)
+static size_t message_begin(struct alert_sync *sync, uint32_t round)
 {
-    struct buf *b = &s->out->bytes;
-    size_t at = b->n;
-    buf_byte(b, VERSION);
-    buf_byte(b, (char)(uint8_t)s->config.name.n);
-    buf_str(b, s->config.name);
-    buf_le32(b, round);
-    return at;
+    struct buf *out = &sync->out->bytes;
+    size_t message_start = out->n;
+    buf_byte(out, VERSION);
+    buf_byte(out, (char)(uint8_t)sync->config.name.n);
+    buf_str(out, sync->config.name);
+    buf_le32(out, round);
+    return message_start;
 }
 
-static void message_end(struct alert_sync *s, const struct sync_peer *to, struct str key, size_t at)
+static void message_end(struct alert_sync *sync, const struct sync_peer *to, struct str key,
+                        size_t message_start)
 {
-    struct alert_sync_out *out = s->out;
-    ASSERT(at < out->bytes.n); /* A message is never empty. */
+    struct alert_sync_out *out = sync->out;
+    ASSERT(message_start < out->bytes.n); /* A message is never empty. */
     MEM_RESERVE(out->msgs, out->capacity, out->count + 1);
-    out->msgs[out->count++] = (struct alert_sync_msg){
-        .to = to->name, .key = key, .bytes = { (const char *)(uintptr_t)at, out->bytes.n - at }
-    };
+    out->msgs[out->count++] =
+        (struct alert_sync_msg){ .to = to->name,
+                                 .key = key,
+                                 .bytes = { (const char *)(uintptr_t)message_start,
+                                            out->bytes.n - message_start } };
 }
 
-static void encode_entry(struct buf *b, struct alert_sync_entry e)
+static void encode_entry(struct buf *out, struct alert_sync_entry entry)
 {
-    buf_le64(b, e.fp);
-    buf_le64(b, (uint64_t)e.ends_at);
-    buf_le64(b, e.hash);
+    buf_le64(out, entry.fp);
+    buf_le64(out, (uint64_t)entry.ends_at);
+    buf_le64(out, entry.hash);
 }
 
 static struct alert_sync_entry decode_entry(const char *p)
@@ -199,75 +203,75 @@ static void list_clear(struct list_job *job)
     *job = (struct list_job){ 0 };
 }
 
-static void peer_free_one(struct sync_peer *p)
+static void sync_peer_free(struct sync_peer *peer)
 {
-    list_clear(&p->list);
-    while (p->fetches) {
-        struct fetch_job *job = p->fetches;
-        p->fetches = job->next;
+    list_clear(&peer->list);
+    while (peer->fetches) {
+        struct fetch_job *job = peer->fetches;
+        peer->fetches = job->next;
         mem_free(job);
     }
-    mem_free(p);
+    mem_free(peer);
 }
 
-static void peer_up(struct alert_sync *s, struct str name)
+static void peer_up(struct alert_sync *sync, struct str name)
 {
-    if (name.n == 0 || name.n > NAME_BYTES_MAX || map_get(&s->by_name, name) ||
-        s->peers_count == PEERS_MAX)
+    if (name.n == 0 || name.n > NAME_BYTES_MAX || map_get(&sync->by_name, name) ||
+        sync->peers_count == PEERS_MAX)
         return;
 
-    struct sync_peer *p = mem_alloc(sizeof *p + name.n);
-    memcpy(p + 1, name.p, name.n);
-    p->name = str_of((const char *)(p + 1), name.n);
-    MEM_RESERVE(s->peers, s->peers_capacity, s->peers_count + 1);
-    s->peers[s->peers_count++] = p;
-    map_put(&s->by_name, p->name, p);
-    ASSERT(s->by_name.count == s->peers_count);
+    struct sync_peer *peer = mem_alloc(sizeof *peer + name.n);
+    memcpy(peer + 1, name.p, name.n);
+    peer->name = str_of((const char *)(peer + 1), name.n);
+    MEM_RESERVE(sync->peers, sync->peers_capacity, sync->peers_count + 1);
+    sync->peers[sync->peers_count++] = peer;
+    map_put(&sync->by_name, peer->name, peer);
+    ASSERT(sync->by_name.count == sync->peers_count);
 
     /* Start a round early for a peer that joins. The random delay keeps a large cluster from
      * contacting it all at once. */
-    s->round_at = mono_min(
-        s->round_at,
-        mono_add(s->now, (int64_t)rng_below(&s->rng, s->peers_count <= PEERS_FEW ? 50 : 1000)));
+    const uint64_t delay_ms_max = sync->peers_count <= PEERS_FEW ? 50 : 1000;
+    const int64_t delay_ms = (int64_t)rng_below(&sync->rng, delay_ms_max);
+    sync->round_at = mono_min(sync->round_at, mono_add(sync->now, delay_ms));
 }
 
-static void peer_down(struct alert_sync *s, struct str name)
+static void peer_down(struct alert_sync *sync, struct str name)
 {
-    struct sync_peer *p = map_remove(&s->by_name, name);
-    if (!p)
+    struct sync_peer *peer = map_remove(&sync->by_name, name);
+    if (!peer)
         return;
     size_t i = 0;
-    while (s->peers[i] != p)
+    while (sync->peers[i] != peer)
         i++;
-    s->peers[i] = s->peers[--s->peers_count];
-    ASSERT(s->by_name.count == s->peers_count);
-    peer_free_one(p);
+    sync->peers[i] = sync->peers[--sync->peers_count];
+    ASSERT(sync->by_name.count == sync->peers_count);
+    sync_peer_free(peer);
 }
 
 struct alert_sync *alert_sync_new(const struct alert_sync_config *config,
                                   struct alert_sync_stats *stats)
 {
     ASSERT(config->name.n > 0 && config->name.n <= NAME_BYTES_MAX);
-    struct alert_sync *s = mem_alloc(sizeof *s + config->name.n);
-    memcpy(s + 1, config->name.p, config->name.n);
-    s->config = *config;
-    s->config.name = str_of((const char *)(s + 1), config->name.n);
-    s->stats = stats;
-    s->round_at = MONO_NEVER;
-    rng_seed(&s->rng, config->seed);
-    return s;
+    struct alert_sync *sync = mem_alloc(sizeof *sync + config->name.n);
+    memcpy(sync + 1, config->name.p, config->name.n);
+    sync->config = *config;
+    sync->config.name = str_of((const char *)(sync + 1), config->name.n);
+    sync->stats = stats;
+    sync->round_at = MONO_NEVER;
+    rng_seed(&sync->rng, config->seed);
+    return sync;
 }
 
-void alert_sync_free(struct alert_sync *s)
+void alert_sync_free(struct alert_sync *sync)
 {
-    if (!s)
+    if (!sync)
         return;
-    for (size_t i = 0; i < s->peers_count; i++)
-        peer_free_one(s->peers[i]);
-    mem_free(s->peers);
-    map_deinit(&s->by_name);
-    map64_deinit(&s->wanted);
-    mem_free(s);
+    for (size_t i = 0; i < sync->peers_count; i++)
+        sync_peer_free(sync->peers[i]);
+    mem_free(sync->peers);
+    map_deinit(&sync->by_name);
+    map64_deinit(&sync->wanted);
+    mem_free(sync);
 }
 
 /* ---- Rounds ---- */
@@ -276,161 +280,166 @@ struct entries {
     struct buf *out;
     size_t count;
 };
-static void append_entry(void *arg, struct alert_sync_entry e)
+static void append_entry(void *arg, struct alert_sync_entry entry)
 {
     struct entries *to = arg;
-    encode_entry(to->out, e);
+    encode_entry(to->out, entry);
     to->count++;
 }
 
 /* Returns the time span within which an alert counts as expiring. */
-static int64_t expiry_horizon_ms(const struct alert_sync *s)
+static int64_t expiry_horizon_ms(const struct alert_sync *sync)
 {
-    return ALERT_SYNC_INTERVAL_MS * (s->peers_count <= PEERS_ROUND ? ROUNDS_ALL : ROUNDS_RANDOM);
+    return ALERT_SYNC_INTERVAL_MS * (sync->peers_count <= PEERS_ROUND ? ROUNDS_ALL : ROUNDS_RANDOM);
 }
 
 /* Sends a digest to the first n peers. */
-static void send_digest(struct alert_sync *s, struct sync_peer *const *peers, size_t n,
+static void send_digest(struct alert_sync *sync, struct sync_peer *const *peers, size_t n,
                         const uint64_t hashes[ALERT_SYNC_BUCKETS])
 {
-    const struct alert_sync_store *st = &s->config.store;
-    size_t at = message_begin(s, s->round); /* All messages share the same bytes. */
-    struct entries entries = { &s->out->bytes, 0 };
-    for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
-        buf_le64(&s->out->bytes, hashes[b]);
-    st->expiring(st->arg, s->now_wall, s->now_wall + expiry_horizon_ms(s), EXPIRING_MAX,
-                 append_entry, &entries);
+    const struct alert_sync_store *store = &sync->config.store;
+    size_t message_start =
+        message_begin(sync, sync->round); /* All messages share the same bytes. */
+    struct entries entries = { &sync->out->bytes, 0 };
+    for (size_t bucket = 0; bucket < ALERT_SYNC_BUCKETS; bucket++)
+        buf_le64(&sync->out->bytes, hashes[bucket]);
+    store->expiring(store->arg, sync->now_wall, sync->now_wall + expiry_horizon_ms(sync),
+                    EXPIRING_MAX, append_entry, &entries);
     for (size_t i = 0; i < n; i++)
-        message_end(s, peers[i], STR(ALERT_SYNC_DIGEST), at);
-    counter_add(&s->stats->digests_sent, n);
+        message_end(sync, peers[i], STR(ALERT_SYNC_DIGEST), message_start);
+    counter_add(&sync->stats->digests_sent, n);
 }
 
 /* Sends the digest to a random sample of up to PEERS_ROUND peers and schedules the next round. */
-static void round_begin(struct alert_sync *s)
+static void round_begin(struct alert_sync *sync)
 {
-    const struct alert_sync_store *st = &s->config.store;
+    const struct alert_sync_store *store = &sync->config.store;
     uint64_t hashes[ALERT_SYNC_BUCKETS] = { 0 };
-    s->round_at = s->peers_count ? mono_add(s->now, ALERT_SYNC_INTERVAL_MS) : MONO_NEVER;
-    s->round++;
-    map64_reset(&s->wanted); /* A3 */
-    if (s->peers_count == 0)
+    sync->round_at = sync->peers_count ? mono_add(sync->now, ALERT_SYNC_INTERVAL_MS) : MONO_NEVER;
+    sync->round++;
+    map64_reset(&sync->wanted); /* A3 */
+    if (sync->peers_count == 0)
         return;
 
-    size_t sample_count = s->peers_count < PEERS_ROUND ? s->peers_count : PEERS_ROUND;
+    size_t sample_count = min_size(sync->peers_count, PEERS_ROUND);
     for (size_t i = 0; i < sample_count; i++) {
-        size_t j = i + rng_below(&s->rng, s->peers_count - i);
-        struct sync_peer *p = s->peers[j];
-        s->peers[j] = s->peers[i];
-        s->peers[i] = p;
+        size_t j = i + rng_below(&sync->rng, sync->peers_count - i);
+        struct sync_peer *peer = sync->peers[j];
+        sync->peers[j] = sync->peers[i];
+        sync->peers[i] = peer;
     }
 
-    st->bucket_hashes(st->arg, s->now_wall, hashes);
-    send_digest(s, s->peers, sample_count, hashes);
+    store->bucket_hashes(store->arg, sync->now_wall, hashes);
+    send_digest(sync, sync->peers, sample_count, hashes);
 }
 
 /* ---- Incoming messages ---- */
 
 /* Removes the header from *bytes and returns the sender, or NULL if the header is malformed or the
  * sender is not a member. */
-static struct sync_peer *read_header(struct alert_sync *s, struct str *bytes, uint32_t *round)
+static struct sync_peer *read_header(struct alert_sync *sync, struct str *bytes, uint32_t *round)
 {
     if (bytes->n < 2 || bytes->p[0] != VERSION)
         return NULL;
-    size_t n = (uint8_t)bytes->p[1];
-    if (bytes->n < 2 + n + 4)
+    size_t name_bytes = (uint8_t)bytes->p[1];
+    if (bytes->n < 2 + name_bytes + 4)
         return NULL;
-    struct sync_peer *p = map_get(&s->by_name, str_sub(*bytes, 2, n));
-    *round = get_le32(bytes->p + 2 + n);
-    *bytes = str_from(*bytes, 2 + n + 4);
-    return p;
+    struct sync_peer *peer = map_get(&sync->by_name, str_sub(*bytes, 2, name_bytes));
+    *round = get_le32(bytes->p + 2 + name_bytes);
+    *bytes = str_from(*bytes, 2 + name_bytes + 4);
+    return peer;
 }
 
 /* Creates the list job for a peer's digest. Returns false if the message is malformed. */
-static bool handle_digest(struct alert_sync *s, struct sync_peer *p, struct str body,
+static bool handle_digest(struct alert_sync *sync, struct sync_peer *peer, struct str body,
                           uint32_t round)
 {
-    const struct alert_sync_store *st = &s->config.store;
+    const struct alert_sync_store *store = &sync->config.store;
     const size_t hashes_bytes = ALERT_SYNC_BUCKETS * sizeof(uint64_t);
     uint64_t ours[ALERT_SYNC_BUCKETS] = { 0 };
     if (body.n < hashes_bytes || (body.n - hashes_bytes) % ENTRY_BYTES != 0 ||
         (body.n - hashes_bytes) / ENTRY_BYTES > EXPIRING_MAX)
         return false;
 
-    counter_add(&s->stats->digests_received, 1);
-    list_clear(&p->list); /* A2 */
-    st->bucket_hashes(st->arg, s->now_wall, ours);
-    for (size_t b = 0; b < ALERT_SYNC_BUCKETS; b++)
-        if (get_le64(body.p + b * sizeof(uint64_t)) != ours[b])
-            p->list.active = p->list.buckets[b] = true;
-    if (p->list.active && !p->knows_us) /* A4 */
-        send_digest(s, &p, 1, ours);
+    counter_add(&sync->stats->digests_received, 1);
+    list_clear(&peer->list); /* A2 */
+    store->bucket_hashes(store->arg, sync->now_wall, ours);
+    for (size_t bucket = 0; bucket < ALERT_SYNC_BUCKETS; bucket++)
+        if (get_le64(body.p + bucket * sizeof(uint64_t)) != ours[bucket])
+            peer->list.active = peer->list.buckets[bucket] = true;
+    if (peer->list.active && !peer->knows_us) /* A4 */
+        send_digest(sync, &peer, 1, ours);
 
     struct str rest = str_from(body, hashes_bytes);
     size_t count = rest.n / ENTRY_BYTES;
     if (count > 0) {
-        p->list.active = true;
-        p->list.expiring = mem_alloc_array(count, sizeof *p->list.expiring);
+        peer->list.active = true;
+        peer->list.expiring = mem_alloc_array(count, sizeof *peer->list.expiring);
         for (size_t i = 0; i < count; i++)
-            p->list.expiring[i] = decode_entry(rest.p + i * ENTRY_BYTES);
-        p->list.expiring_count = count;
+            peer->list.expiring[i] = decode_entry(rest.p + i * ENTRY_BYTES);
+        peer->list.expiring_count = count;
     }
-    p->list.round = round;
+    peer->list.round = round;
     return true;
 }
 
 /* Returns true if the peer's version of an alert should be fetched. */
-static bool is_wanted(const struct alert_sync *s, struct alert_sync_entry theirs)
+static bool is_wanted(const struct alert_sync *sync, struct alert_sync_entry theirs)
 {
-    const struct alert_sync_store *st = &s->config.store;
+    const struct alert_sync_store *store = &sync->config.store;
     struct alert_sync_entry ours = { 0 };
-    (void)st->lookup(st->arg, s->now_wall, theirs.fp, &ours);
+    (void)store->lookup(store->arg, sync->now_wall, theirs.fp, &ours);
 
-    if (ours.hash == 0)
-        return theirs.ends_at > s->now_wall - ALERT_RECENT_MS &&
-               !(st->was_rejected && st->was_rejected(st->arg, theirs.fp));
+    if (ours.hash == 0) /* The alert is unknown here, or was resolved long ago. */
+        return theirs.ends_at > sync->now_wall - ALERT_RECENT_MS &&
+               !(store->was_rejected && store->was_rejected(store->arg, theirs.fp));
     const uint64_t compared = ours.has_own_content ? ~ALERT_SYNC_CONTENT_BITS : UINT64_MAX;
-    return ((theirs.hash ^ ours.hash) & compared) != 0 ||
-           (ours.ends_at <= s->now_wall + expiry_horizon_ms(s) && theirs.ends_at > ours.ends_at &&
-            theirs.ends_at > s->now_wall);
+    const bool differs = ((theirs.hash ^ ours.hash) & compared) != 0;
+    const bool expires_here = ours.ends_at <= sync->now_wall + expiry_horizon_ms(sync);
+    const bool lasts_longer_there =
+        theirs.ends_at > ours.ends_at && theirs.ends_at > sync->now_wall;
+    return differs || (expires_here && lasts_longer_there);
 }
 
 /* Fetches the wanted alerts of a peer's list. Returns false if the message is malformed. */
-static bool handle_list(struct alert_sync *s, struct sync_peer *p, struct str body, uint32_t round)
+static bool handle_list(struct alert_sync *sync, struct sync_peer *peer, struct str body,
+                        uint32_t round)
 {
     static char requested; /* Only its address is used, as the map value. */
     if (body.n % ENTRY_BYTES != 0 || body.n / ENTRY_BYTES > ENTRIES_MAX)
         return false;
 
     /* A response from an older round may have been queued while the process was suspended. */
-    p->knows_us = p->knows_us || round == s->round;
+    peer->knows_us = peer->knows_us || round == sync->round;
 
-    size_t at = message_begin(s, s->round), count = 0;
+    size_t message_start = message_begin(sync, sync->round), count = 0;
     for (size_t i = 0; i < body.n / ENTRY_BYTES; i++) {
-        struct alert_sync_entry e = decode_entry(body.p + i * ENTRY_BYTES);
-        const uint64_t key = alert_sync_mix(e.fp, e.hash); /* A3 */
-        if (s->wanted.count >= WANTED_MAX || map64_get(&s->wanted, key) || !is_wanted(s, e))
+        struct alert_sync_entry entry = decode_entry(body.p + i * ENTRY_BYTES);
+        const uint64_t key = alert_sync_mix(entry.fp, entry.hash); /* A3 */
+        if (sync->wanted.count >= WANTED_MAX || map64_get(&sync->wanted, key) ||
+            !is_wanted(sync, entry))
             continue;
-        map64_put(&s->wanted, key, &requested);
-        buf_le64(&s->out->bytes, e.fp);
+        map64_put(&sync->wanted, key, &requested);
+        buf_le64(&sync->out->bytes, entry.fp);
         count++;
     }
 
-    ASSERT(s->wanted.count <= WANTED_MAX);
+    ASSERT(sync->wanted.count <= WANTED_MAX);
     if (count == 0) {
-        buf_truncate(&s->out->bytes, at);
+        buf_truncate(&sync->out->bytes, message_start);
         return true;
     }
-    message_end(s, p, STR(ALERT_SYNC_FETCH), at);
-    counter_add(&s->stats->fetches_sent, 1);
-    counter_add(&s->stats->alerts_fetched, count);
+    message_end(sync, peer, STR(ALERT_SYNC_FETCH), message_start);
+    counter_add(&sync->stats->fetches_sent, 1);
+    counter_add(&sync->stats->alerts_fetched, count);
     return true;
 }
 
 /* Queues a fetch job. Returns false if the message is malformed or the peer has too many jobs. */
-static bool handle_fetch(struct sync_peer *p, struct str body)
+static bool handle_fetch(struct sync_peer *peer, struct str body)
 {
     size_t count = body.n / sizeof(uint64_t), jobs = 0;
-    struct fetch_job **last = &p->fetches;
+    struct fetch_job **last = &peer->fetches;
     for (; *last; last = &(*last)->next)
         jobs++;
     if (body.n % sizeof(uint64_t) != 0 || count == 0 || count > ENTRIES_MAX || jobs >= FETCHES_MAX)
@@ -444,143 +453,151 @@ static bool handle_fetch(struct sync_peer *p, struct str body)
     return true;
 }
 
-static void handle_message(struct alert_sync *s, struct str key, struct str bytes)
+static void handle_message(struct alert_sync *sync, struct str key, struct str bytes)
 {
     uint32_t round = 0;
-    struct sync_peer *p = read_header(s, &bytes, &round);
-    bool ok = p && (str_eq(key, STR(ALERT_SYNC_DIGEST))  ? handle_digest(s, p, bytes, round)
-                    : str_eq(key, STR(ALERT_SYNC_LIST))  ? handle_list(s, p, bytes, round)
-                    : str_eq(key, STR(ALERT_SYNC_FETCH)) ? handle_fetch(p, bytes)
-                                                         : false);
+    struct sync_peer *peer = read_header(sync, &bytes, &round);
+    bool ok = false;
+    if (peer && str_eq(key, STR(ALERT_SYNC_DIGEST)))
+        ok = handle_digest(sync, peer, bytes, round);
+    else if (peer && str_eq(key, STR(ALERT_SYNC_LIST)))
+        ok = handle_list(sync, peer, bytes, round);
+    else if (peer && str_eq(key, STR(ALERT_SYNC_FETCH)))
+        ok = handle_fetch(peer, bytes);
     if (!ok)
-        counter_add(&s->stats->rejected, 1);
+        counter_add(&sync->stats->rejected, 1);
 }
 
 /* ---- Jobs ---- */
 
 /* Produces at most one LIST message from the peer's list job. */
-static void run_list_job(struct alert_sync *s, struct sync_peer *p)
+static void run_list_job(struct alert_sync *sync, struct sync_peer *peer)
 {
-    const struct alert_sync_store *st = &s->config.store;
-    struct list_job *job = &p->list;
-    ASSERT(job->active && job->expiring_at <= job->expiring_count);
-    size_t at = message_begin(s, job->round), entries_at = s->out->bytes.n;
-    struct entries entries = { &s->out->bytes, 0 };
+    const struct alert_sync_store *store = &sync->config.store;
+    struct list_job *job = &peer->list;
+    ASSERT(job->active && job->expiring_done <= job->expiring_count);
+    size_t message_start = message_begin(sync, job->round), entries_at = sync->out->bytes.n;
+    struct entries entries = { &sync->out->bytes, 0 };
 
     while (job->next_bucket < ALERT_SYNC_BUCKETS && entries.count < SLICE_ENTRIES) {
-        unsigned b = job->next_bucket++;
-        if (job->buckets[b])
-            st->bucket_list(st->arg, s->now_wall, b, append_entry, &entries);
+        unsigned bucket = job->next_bucket++;
+        if (job->buckets[bucket])
+            store->bucket_list(store->arg, sync->now_wall, bucket, append_entry, &entries);
     }
 
     size_t examined = entries.count;
-    for (; job->expiring_at < job->expiring_count && examined < SLICE_ENTRIES; examined++) {
-        struct alert_sync_entry theirs = job->expiring[job->expiring_at++], ours;
-        if (!job->buckets[theirs.fp >> 56] && st->lookup(st->arg, s->now_wall, theirs.fp, &ours) &&
+    for (; job->expiring_done < job->expiring_count && examined < SLICE_ENTRIES; examined++) {
+        struct alert_sync_entry theirs = job->expiring[job->expiring_done++], ours;
+        if (!job->buckets[alert_sync_bucket(theirs.fp)] &&
+            store->lookup(store->arg, sync->now_wall, theirs.fp, &ours) &&
             ours.ends_at > theirs.ends_at)
             append_entry(&entries, ours);
     }
 
-    bool done = job->next_bucket == ALERT_SYNC_BUCKETS && job->expiring_at == job->expiring_count;
+    bool done = job->next_bucket == ALERT_SYNC_BUCKETS && job->expiring_done == job->expiring_count;
 
     /* Truncate an oversized bucket. It will still differ in the next round. */
     if (entries.count > ENTRIES_MAX)
-        buf_truncate(&s->out->bytes, entries_at + ENTRIES_MAX * ENTRY_BYTES);
+        buf_truncate(&sync->out->bytes, entries_at + ENTRIES_MAX * ENTRY_BYTES);
     if (entries.count > 0) {
-        message_end(s, p, STR(ALERT_SYNC_LIST), at);
-        counter_add(&s->stats->lists_sent, 1);
+        message_end(sync, peer, STR(ALERT_SYNC_LIST), message_start);
+        counter_add(&sync->stats->lists_sent, 1);
     } else {
-        buf_truncate(&s->out->bytes, at);
+        buf_truncate(&sync->out->bytes, message_start);
     }
     if (done)
         list_clear(job);
 }
 
 /* Produces at most one RECORDS message from the peer's oldest fetch job. */
-static void run_fetch_job(struct alert_sync *s, struct sync_peer *p)
+static void run_fetch_job(struct alert_sync *sync, struct sync_peer *peer)
 {
-    const struct alert_sync_store *st = &s->config.store;
-    struct fetch_job *job = p->fetches;
-    ASSERT(job->at < job->count); /* Finished jobs are removed from the list. */
-    size_t at = s->out->bytes.n;  /* RECORDS messages have no header. */
+    const struct alert_sync_store *store = &sync->config.store;
+    struct fetch_job *job = peer->fetches;
+    ASSERT(job->done < job->count);            /* Finished jobs are removed from the list. */
+    size_t message_start = sync->out->bytes.n; /* RECORDS messages have no header. */
     uint64_t served = 0;
 
-    for (size_t i = 0;
-         i < SLICE_RECORDS && job->at < job->count && s->out->bytes.n - at < RECORDS_BYTES; i++)
-        served += st->encode(st->arg, job->fps[job->at++], &s->out->bytes);
-    if (s->out->bytes.n > at)
-        message_end(s, p, STR(ALERT_SYNC_RECORDS), at);
-    counter_add(&s->stats->alerts_served, served);
+    for (size_t i = 0; i < SLICE_RECORDS && job->done < job->count &&
+                       sync->out->bytes.n - message_start < RECORDS_BYTES;
+         i++) {
+        const uint64_t fp = job->fps[job->done++];
+        if (store->encode(store->arg, fp, &sync->out->bytes))
+            served++;
+    }
+    if (sync->out->bytes.n > message_start)
+        message_end(sync, peer, STR(ALERT_SYNC_RECORDS), message_start);
+    counter_add(&sync->stats->alerts_served, served);
 
-    if (job->at < job->count)
+    if (job->done < job->count)
         return;
-    p->fetches = job->next;
+    peer->fetches = job->next;
     mem_free(job);
 }
 
-static bool has_work(const struct sync_peer *p)
+static bool has_work(const struct sync_peer *peer)
 {
-    return p->list.active || p->fetches != NULL;
+    return peer->list.active || peer->fetches != NULL;
 }
 
 /* Performs one slice of a job, serving the peers in round-robin order (A1). */
-static void run_next_job(struct alert_sync *s)
+static void run_next_job(struct alert_sync *sync)
 {
-    for (size_t i = 0; i < s->peers_count; i++) {
-        struct sync_peer *p = s->peers[(s->next_worker + i) % s->peers_count];
-        if (!has_work(p))
+    for (size_t i = 0; i < sync->peers_count; i++) {
+        struct sync_peer *peer = sync->peers[(sync->next_peer + i) % sync->peers_count];
+        if (!has_work(peer))
             continue;
-        s->next_worker = (s->next_worker + i + 1) % s->peers_count;
-        if (p->fetches)
-            run_fetch_job(s, p);
+        sync->next_peer = (sync->next_peer + i + 1) % sync->peers_count;
+        if (peer->fetches)
+            run_fetch_job(sync, peer);
         else
-            run_list_job(s, p);
+            run_list_job(sync, peer);
         break;
     }
 
-    s->more = false;
-    for (size_t i = 0; i < s->peers_count; i++)
-        s->more = s->more || has_work(s->peers[i]);
+    sync->more = false;
+    for (size_t i = 0; i < sync->peers_count; i++)
+        sync->more = sync->more || has_work(sync->peers[i]);
 }
 
-void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
-                     const struct alert_sync_event *ev, struct alert_sync_out *out)
+void alert_sync_step(struct alert_sync *sync, mono_ms now, wall_ms now_wall,
+                     const struct alert_sync_event *event, struct alert_sync_out *out)
 {
-    ASSERT(!mono_before(now, s->now));
-    ASSERT(s->out == NULL); /* Store callbacks must not re-enter this function. */
-    s->now = now;
-    s->now_wall = now_wall;
-    s->out = out;
+    ASSERT(!mono_before(now, sync->now));
+    ASSERT(sync->out == NULL); /* Store callbacks must not re-enter this function. */
+    sync->now = now;
+    sync->now_wall = now_wall;
+    sync->out = out;
     out_shift(out, false);
 
-    switch (ev->kind) {
+    switch (event->kind) {
     case ALERT_SYNC_TIMER:
-        run_next_job(s);
+        run_next_job(sync);
         break;
     case ALERT_SYNC_RESUMED:
-        s->round_at = now;
-        for (size_t i = 0; i < s->peers_count; i++)
-            s->peers[i]->knows_us = false;
+        sync->round_at = now;
+        for (size_t i = 0; i < sync->peers_count; i++)
+            sync->peers[i]->knows_us = false;
         break;
     case ALERT_SYNC_PEER_UP:
-        peer_up(s, ev->name);
+        peer_up(sync, event->name);
         break;
     case ALERT_SYNC_PEER_DOWN:
-        peer_down(s, ev->name);
+        peer_down(sync, event->name);
         break;
     case ALERT_SYNC_MESSAGE:
-        handle_message(s, ev->key, ev->bytes);
-        s->more = true;
+        handle_message(sync, event->key, event->bytes);
+        sync->more = true;
         break;
     }
 
-    if (!mono_before(now, s->round_at))
-        round_begin(s);
+    if (!mono_before(now, sync->round_at))
+        round_begin(sync);
     out_shift(out, true);
-    s->out = NULL;
+    sync->out = NULL;
 }
 
-mono_ms alert_sync_deadline(const struct alert_sync *s)
+mono_ms alert_sync_deadline(const struct alert_sync *sync)
 {
-    return s->more ? s->now : s->round_at;
+    return sync->more ? sync->now : sync->round_at;
 }

@@ -43,6 +43,11 @@
 
 #define ALERT_SYNC_CONTENT_BITS UINT64_C(0xffffffff)
 
+static inline unsigned alert_sync_bucket(uint64_t fp)
+{
+    return (unsigned)(fp >> 56);
+}
+
 struct alert_sync_entry {
     uint64_t fp;
     wall_ms ends_at;
@@ -56,7 +61,7 @@ struct alert_sync_entry {
 struct alert_sync_store {
     void *arg;
 
-    /* Computes out[fp >> 56] ^= alert_sync_mix(fp, hash) for each alert whose hash is not 0. */
+    /* Computes out[bucket] ^= alert_sync_mix(fp, hash) for each alert whose hash is not 0. */
     void (*bucket_hashes)(void *arg, wall_ms now_wall, uint64_t out[ALERT_SYNC_BUCKETS]);
 
     /* Calls visit for every alert and tombstone in the bucket, even if it resolved long ago, because the peer may
@@ -123,14 +128,14 @@ struct alert_sync;
 /* Creates the state machine. config is copied, and stats must outlive the result. */
 struct alert_sync *alert_sync_new(const struct alert_sync_config *config,
                                   struct alert_sync_stats *stats);
-void alert_sync_free(struct alert_sync *s);
+void alert_sync_free(struct alert_sync *sync);
 
 /* Processes one event and appends the resulting messages to out. now must not decrease. */
-void alert_sync_step(struct alert_sync *s, mono_ms now, wall_ms now_wall,
-                     const struct alert_sync_event *ev, struct alert_sync_out *out);
+void alert_sync_step(struct alert_sync *sync, mono_ms now, wall_ms now_wall,
+                     const struct alert_sync_event *event, struct alert_sync_out *out);
 
 /* Returns the time at which the next ALERT_SYNC_TIMER event is due. */
-mono_ms alert_sync_deadline(const struct alert_sync *s);
+mono_ms alert_sync_deadline(const struct alert_sync *sync);
 
 /* Returns true if messages with this key must be passed in as ALERT_SYNC_MESSAGE. */
 bool alert_sync_key(struct str key);

@@ -34,94 +34,83 @@ static size_t filter_bit(fingerprint fp, unsigned probe)
 
 static void remember_rejected(struct alert_engine *engine, fingerprint fp)
 {
-    if (!engine->rejected)
-        engine->rejected = mem_alloc((1u << FILTER_BITS) / 8);
+    if (!engine->rejected_filter)
+        engine->rejected_filter = mem_alloc((1u << FILTER_BITS) / 8);
     for (unsigned i = 0; i < FILTER_PROBES; i++)
-        engine->rejected[filter_bit(fp, i) / 8] |= (uint8_t)(1u << filter_bit(fp, i) % 8);
+        engine->rejected_filter[filter_bit(fp, i) / 8] |= (uint8_t)(1u << filter_bit(fp, i) % 8);
 }
 
 static bool was_rejected(void *arg, uint64_t fp)
 {
     const struct alert_engine *engine = arg;
-    bool found = engine->rejected != NULL;
+    bool found = engine->rejected_filter != NULL;
     for (unsigned i = 0; found && i < FILTER_PROBES; i++)
-        found = engine->rejected[filter_bit(fp, i) / 8] >> filter_bit(fp, i) % 8 & 1;
+        found = engine->rejected_filter[filter_bit(fp, i) / 8] >> filter_bit(fp, i) % 8 & 1;
     return found;
 }
 
-void engine_alerts_collected(struct alert_engine *engine)
+void engine_forget_rejected_alerts(struct alert_engine *engine)
 {
-    if (!engine->gc_early || !alert_budget_is_tight(alert_store_budget(engine->alerts))) {
-        mem_free(engine->rejected);
-        engine->rejected = NULL;
-    }
+    mem_free(engine->rejected_filter);
+    engine->rejected_filter = NULL;
 }
 
 /* ---- Changes ---- */
 
 static void submit_records(struct alert_engine *engine)
 {
-    if (engine->disk_records.n)
-        engine_journal_append(engine, JOURNAL_SOURCES, buf_view(&engine->disk_records));
-    if (engine->peer_records.n)
+    if (engine->saving.disk_records.n)
+        engine_journal_append(engine, JOURNAL_SOURCES, buf_view(&engine->saving.disk_records));
+    if (engine->saving.peer_records.n)
         engine_emit_record(engine, ENGINE_EFFECT_BROADCAST, STR(ALERT_SYNC_RECORDS),
-                           buf_view(&engine->peer_records));
-    buf_reset(&engine->disk_records);
-    buf_reset(&engine->peer_records);
+                           buf_view(&engine->saving.peer_records));
+    buf_reset(&engine->saving.disk_records);
+    buf_reset(&engine->saving.peer_records);
 }
 
 /* Encodes an alert for submit_records() if its saving is due. */
-static void save_if_due(struct alert_engine *engine, struct engine_time now, struct alert_slot *s)
+static void save_if_due(struct alert_engine *engine, struct engine_time now,
+                        struct alert_slot *slot)
 {
-    if (s->save_at == 0 || s->save_at > wire_time_to_ms(now.wall))
+    if (slot->save_at == 0 || slot->save_at > wire_time_to_ms(now.wall))
         return;
 
-    const struct alert_save save = alert_slot_begin_save(s, now.wall);
-    const struct alert *content = save.with_content ? s->value : NULL;
-    alert_record_write(&engine->disk_records, s->fp, s->reports, content, ALERT_TO_DISK);
-    if (save.broadcast && engine->o.clustered)
-        alert_record_write(&engine->peer_records, s->fp, s->reports, content, ALERT_TO_PEERS);
-    if (engine->disk_records.n >= BATCH_BYTES_MAX)
+    const struct alert_save save = alert_slot_begin_save(slot, now.wall);
+    const struct alert *content = save.with_content ? slot->value : NULL;
+    alert_record_write(&engine->saving.disk_records, slot->fp, slot->reports, content,
+                       ALERT_TO_DISK);
+    if (save.broadcast && engine->options.clustered)
+        alert_record_write(&engine->saving.peer_records, slot->fp, slot->reports, content,
+                           ALERT_TO_PEERS);
+    if (engine->saving.disk_records.n >= BATCH_BYTES_MAX)
         submit_records(engine);
-}
-
-static void scan_by(struct alert_engine *engine, struct engine_time now, wall_ms at)
-{
-    engine->scan_at = mono_min(engine->scan_at, mono_add(now.mono, at - wire_time_to_ms(now.wall)));
-}
-
-void engine_schedule_saves(struct alert_engine *engine, struct engine_time now)
-{
-    const wall_ms at = alert_store_take_save_time(engine->alerts);
-    if (at != INT64_MAX)
-        scan_by(engine, now, at);
 }
 
 mono_ms engine_scan_deadline(const struct alert_engine *engine)
 {
-    if (engine->scan_cursor)
+    if (engine->saving.scan_cursor)
         return (mono_ms){ 0 };
-    const mono_ms earliest = mono_add(engine->scanned_at, SCAN_GAP_MS);
-    return mono_before(engine->scan_at, earliest) ? earliest : engine->scan_at;
+    const mono_ms earliest = mono_add(engine->saving.scanned_at, SCAN_GAP_MS);
+    return mono_max(engine->saving.scan_at, earliest);
 }
 
 void engine_scan_alerts(struct alert_engine *engine, struct engine_time now)
 {
-    if (engine->scan_cursor == 0) {
-        engine->scanned_at = now.mono;
-        engine->scan_at = MONO_NEVER;
+    if (engine->saving.scan_cursor == 0) {
+        engine->saving.scanned_at = now.mono;
+        engine->saving.scan_at = MONO_NEVER;
     }
 
     for (size_t i = 0; i < SCAN_SLICE; i++) {
-        struct alert_slot *s = alert_store_next(engine->alerts, &engine->scan_cursor);
-        if (!s) {
-            engine->scan_cursor = 0;
+        struct alert_slot *slot = alert_store_next(engine->alerts, &engine->saving.scan_cursor);
+        if (!slot) {
+            engine->saving.scan_cursor = 0;
             break;
         }
-        rule_groups_review(engine->rule_groups, now.wall, s);
-        save_if_due(engine, now, s);
-        if (s->save_at)
-            scan_by(engine, now, s->save_at);
+        rule_groups_review(engine->rule_groups, now.wall, slot);
+        save_if_due(engine, now, slot);
+        if (slot->save_at)
+            engine_scan_alerts_by(engine, now, slot->save_at);
     }
     submit_records(engine);
 }
@@ -130,26 +119,26 @@ void engine_scan_alerts(struct alert_engine *engine, struct engine_time now)
 static void apply_slice(struct alert_engine *engine, struct engine_time now,
                         struct dispatch_alert *alerts, size_t n, enum alert_origin origin)
 {
-    alert_engine_dispatch_event(engine, now,
-                                &(struct dispatch_event){ .kind = origin == ALERT_FROM_PEER
-                                                                      ? DISPATCH_PEER_ALERTS
-                                                                      : DISPATCH_ALERTS,
-                                                          .alerts = alerts,
-                                                          .alerts_count = n });
+    engine_run_dispatcher(engine, now,
+                          &(struct dispatch_event){ .kind = origin == ALERT_FROM_PEER
+                                                                ? DISPATCH_PEER_ALERTS
+                                                                : DISPATCH_ALERTS,
+                                                    .alerts = alerts,
+                                                    .alerts_count = n });
 
     for (size_t i = 0; i < n; i++) {
-        struct alert_slot *s = alerts[i].slot;
-        if (!s)
+        struct alert_slot *slot = alerts[i].slot;
+        if (!slot)
             continue;
-        save_if_due(engine, now, s);
+        save_if_due(engine, now, slot);
         if (alerts[i].change == ALERT_RESENT || alerts[i].change == ALERT_OLDER)
             continue;
 
-        struct engine_effect *e = engine_add_effect(engine, ENGINE_EFFECT_ALERT);
-        e->alert = alert_retain(s->value);
-        e->fires = alert_slot_state(s, now.wall) != ALERT_RESOLVED;
-        e->ended = wire_time_to_ms(wire_time_cmp(s->ends_at, s->updated_at) > 0 ? s->ends_at
-                                                                                : s->updated_at);
+        struct engine_effect *effect = engine_add_effect(engine, ENGINE_EFFECT_ALERT);
+        effect->alert = alert_retain(slot->value);
+        effect->fires = alert_slot_state(slot, now.wall) != ALERT_RESOLVED;
+        effect->ended = wire_time_to_ms(
+            wire_time_cmp(slot->ends_at, slot->updated_at) > 0 ? slot->ends_at : slot->updated_at);
     }
     submit_records(engine);
 }
@@ -172,8 +161,8 @@ static void report_over_budget(struct engine_request *request, const struct aler
             request->over_budget, request->specs_count, STR_ARG(name));
 }
 
-void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
-                       struct engine_request *request)
+void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
+                         struct engine_request *request)
 {
     const struct alert_publication *publication = request->publication;
     struct dispatch_alert slice[DISPATCH_ALERTS_MAX];
@@ -183,7 +172,7 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
         /* The time is that of the reports, which may have waited in the mailbox. */
         const struct wire_time at = request->specs_count ? request->specs[0].updated_at : now.wall;
         if (rule_groups_record(engine->rule_groups, at, publication))
-            engine->scan_at = now.mono;
+            engine->saving.scan_at = now.mono;
     }
 
     for (size_t at = 0; at < request->specs_count;) {
@@ -192,23 +181,17 @@ void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
             slice[n++] = (struct dispatch_alert){ .spec = &request->specs[at] };
         apply_slice(engine, now, slice, n, ALERT_FROM_SENDER);
 
-        for (const struct dispatch_alert *a = slice; a < slice + n; a++) {
-            if (a->change == ALERT_OVER_BUDGET && request->over_budget++ == 0)
-                first_rejected = a->spec;
+        for (const struct dispatch_alert *alert = slice; alert < slice + n; alert++) {
+            if (alert->change != ALERT_OVER_BUDGET)
+                continue;
+            if (request->over_budget == 0)
+                first_rejected = alert->spec;
+            request->over_budget++;
         }
     }
 
-    engine_heartbeats_receive(engine, now, request);
     if (first_rejected)
         report_over_budget(request, first_rejected);
-
-    /* While the disk fails, the alerts stay in memory until a snapshot persists them. If nothing is
-     * buffered, no batch would complete the request. */
-    if (engine->failing || engine->timed_out || engine->lossy ||
-        journal_buffered_bytes(engine->journal) == 0)
-        engine_respond(engine, request, true);
-    else
-        engine_await_write(engine, request);
 }
 
 /* ---- Peers ---- */
@@ -222,8 +205,9 @@ bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time n
     bool ok = true, truncated = false;
     arena_reset(&engine->record_arena);
 
-    for (size_t i = 0; ok && i < ARRAY_LEN(slice) && pb_delimited(records, &encoded, &truncated);
-         i++) {
+    for (size_t i = 0; ok && i < ARRAY_LEN(slice); i++) {
+        if (!pb_delimited(records, &encoded, &truncated))
+            break;
         struct alert_record *record = ARENA_NEW(&engine->record_arena, struct alert_record);
         ok = alert_record_parse(&engine->record_arena, encoded, record, err);
         if (ok && record->kind == ALERT_RECORD_REPORTS)
@@ -241,7 +225,8 @@ bool alert_engine_merge_alerts(struct alert_engine *engine, struct engine_time n
 
 /* ---- Anti-entropy ---- */
 
-/* Returns a hash of the annotation values of an alert. */
+/* Returns a hash of the annotation values of an alert. They are packed consecutively, so the
+ * walk only has to find their end. */
 static uint64_t annotations_hash(const struct alert *alert)
 {
     struct alert_walk walk = alert_walk_annotations(alert);
@@ -251,17 +236,17 @@ static uint64_t annotations_hash(const struct alert *alert)
     return hash_xxh64(str_of(first, (size_t)(walk.value - first)));
 }
 
-static struct alert_sync_entry entry_of_slot(const struct alert_slot *s, wall_ms now)
+static struct alert_sync_entry entry_of_slot(const struct alert_slot *slot, wall_ms now)
 {
     const struct wire_time at = wire_time_from_ms(now);
     struct alert_sync_entry entry = {
-        .fp = s->fp,
-        .ends_at = wire_time_to_ms(s->ends_at),
-        .hash = alert_reports_hash(s->reports, at) & ~ALERT_SYNC_CONTENT_BITS,
-        .has_own_content = alert_slot_has_own_content(s, at),
+        .fp = slot->fp,
+        .ends_at = wire_time_to_ms(slot->ends_at),
+        .hash = alert_reports_hash(slot->reports, at) & ~ALERT_SYNC_CONTENT_BITS,
+        .has_own_content = alert_slot_has_own_content(slot, at),
     };
-    if (alert_slot_state(s, at) == ALERT_FIRING)
-        entry.hash |= annotations_hash(s->value) & ALERT_SYNC_CONTENT_BITS;
+    if (alert_slot_state(slot, at) == ALERT_FIRING)
+        entry.hash |= annotations_hash(slot->value) & ALERT_SYNC_CONTENT_BITS;
     return entry;
 }
 
@@ -279,70 +264,72 @@ static struct alert_sync_entry entry_of_tombstone(fingerprint fp, const struct a
 static void sync_hashes(void *arg, wall_ms now, uint64_t out[ALERT_SYNC_BUCKETS])
 {
     const struct alert_engine *engine = arg;
-    const struct alert_slot *s;
-    for (uint32_t cursor = 0; (s = alert_store_next(engine->alerts, &cursor)) != NULL;) {
-        uint64_t hash = entry_of_slot(s, now).hash;
+    const struct alert_slot *slot;
+    for (uint32_t cursor = 0; (slot = alert_store_next(engine->alerts, &cursor)) != NULL;) {
+        uint64_t hash = entry_of_slot(slot, now).hash;
         if (hash)
-            out[s->fp >> 56] ^= alert_sync_mix(s->fp, hash);
+            out[alert_sync_bucket(slot->fp)] ^= alert_sync_mix(slot->fp, hash);
     }
 }
 
 static void sync_list(void *arg, wall_ms now, unsigned bucket,
-                      void (*visit)(void *visit_arg, struct alert_sync_entry e), void *visit_arg)
+                      void (*visit)(void *visit_arg, struct alert_sync_entry entry),
+                      void *visit_arg)
 {
     const struct alert_engine *engine = arg;
-    const struct alert_slot *s;
-    for (uint32_t cursor = 0; (s = alert_store_next(engine->alerts, &cursor)) != NULL;)
-        if (s->fp >> 56 == bucket)
-            visit(visit_arg, entry_of_slot(s, now));
+    const struct alert_slot *slot;
+    for (uint32_t cursor = 0; (slot = alert_store_next(engine->alerts, &cursor)) != NULL;)
+        if (alert_sync_bucket(slot->fp) == bucket)
+            visit(visit_arg, entry_of_slot(slot, now));
 
     const struct alert_reports *set;
     fingerprint fp;
     for (size_t cursor = 0; (set = alert_store_next_tombstone(engine->alerts, &cursor, &fp));)
-        if (fp >> 56 == bucket)
+        if (alert_sync_bucket(fp) == bucket)
             visit(visit_arg, entry_of_tombstone(fp, set, now));
 }
 
 static void sync_expiring(void *arg, wall_ms now, wall_ms before, size_t max,
-                          void (*visit)(void *visit_arg, struct alert_sync_entry e),
+                          void (*visit)(void *visit_arg, struct alert_sync_entry entry),
                           void *visit_arg)
 {
     const struct alert_engine *engine = arg;
-    const struct alert_slot *s;
-    for (uint32_t cursor = 0; max > 0 && (s = alert_store_next(engine->alerts, &cursor)) != NULL;) {
-        wall_ms ends = wire_time_to_ms(s->ends_at);
+    const struct alert_slot *slot;
+    for (uint32_t cursor = 0;
+         max > 0 && (slot = alert_store_next(engine->alerts, &cursor)) != NULL;) {
+        wall_ms ends = wire_time_to_ms(slot->ends_at);
         if (ends > now && ends <= before) {
-            visit(visit_arg, entry_of_slot(s, now));
+            visit(visit_arg, entry_of_slot(slot, now));
             max--;
         }
     }
 }
 
-static bool sync_lookup(void *arg, wall_ms now, uint64_t fp, struct alert_sync_entry *e)
+static bool sync_lookup(void *arg, wall_ms now, uint64_t fp, struct alert_sync_entry *entry)
 {
     const struct alert_engine *engine = arg;
-    const struct alert_slot *s = alert_store_get(engine->alerts, fp);
-    if (s && s->listed) {
-        *e = entry_of_slot(s, now);
+    const struct alert_slot *slot = alert_store_get(engine->alerts, fp);
+    if (slot && slot->listed) {
+        *entry = entry_of_slot(slot, now);
         return true;
     }
 
     const struct alert_reports *tombstone = alert_store_tombstone(engine->alerts, fp);
     if (tombstone)
-        *e = entry_of_tombstone(fp, tombstone, now);
+        *entry = entry_of_tombstone(fp, tombstone, now);
     return tombstone != NULL;
 }
 
 static bool sync_encode(void *arg, uint64_t fp, struct buf *out)
 {
     const struct alert_engine *engine = arg;
-    const struct alert_slot *s = alert_store_get(engine->alerts, fp);
-    const bool listed = s && s->listed;
+    const struct alert_slot *slot = alert_store_get(engine->alerts, fp);
+    const bool listed = slot && slot->listed;
     const struct alert_reports *set =
-        listed ? s->reports : alert_store_tombstone(engine->alerts, fp);
+        listed ? slot->reports : alert_store_tombstone(engine->alerts, fp);
     if (!set || !alert_reports_are_shared(set))
         return false;
-    alert_record_write(out, fp, set, listed ? s->value : NULL, ALERT_TO_PEERS);
+    alert_record_write(out, fp, set, listed ? slot->value : NULL, ALERT_TO_PEERS);
     return true;
 }
 

@@ -226,7 +226,7 @@ void alert_engine_submit(struct alert_engine *engine, struct engine_time now,
  * after a silence changed state. An event that reports memory pressure also starts garbage
  * collection of alerts. */
 void alert_engine_dispatch_event(struct alert_engine *engine, struct engine_time now,
-                                 const struct dispatch_event *ev);
+                                 const struct dispatch_event *event);
 
 /* Merges and journals one slice of the length-prefixed alert records that a peer has sent, and
  * removes them from *records. Fails with ERR_CORRUPT at a malformed record, after merging those

@@ -1,14 +1,18 @@
-/* The private state of the alert engine, and the functions that its source files share. The fields
- * are grouped by the file that modifies them. Everything runs on the alert thread.
+/* The private state of the alert engine, and the functions that its source files share. Everything
+ * except disk_job.c runs on the alert thread. A file calls only those below it in this list.
  *
- *      engine.c          events, effects and the dispatcher
- *      alerts.c          alerts from senders, rule groups and peers
- *      heartbeats.c      heartbeats and their alerts
- *      journal_writer.c  journal batches, waiting requests and disk failures
+ *      engine.c          events, garbage collection of alerts and the lifecycle
+ *      restore.c         the storage directory at startup
+ *      completion.c      finished and stalled disk jobs, and the requests that wait for them
+ *      snapshot.c        maintenance and snapshots
+ *      merge.c           silences and notification log entries from peers
  *      silences.c        planning and committing silence requests
- *      merge.c           state received from peers
- *      snapshot.c        garbage collection and snapshots
- *      restore.c         the storage directory at startup */
+ *      heartbeats.c      heartbeats and their alerts
+ *      alerts.c          alerts from senders, rule groups and peers
+ *      dispatcher.c      steps of the dispatcher
+ *      journal_writer.c  journal batches and test writes
+ *      effects.c         the engine's output
+ *      disk_job.c        the work of the disk thread */
 #ifndef TOCSIN_CLUSTER_ENGINE_INT_H
 #define TOCSIN_CLUSTER_ENGINE_INT_H
 
@@ -28,6 +32,7 @@ enum journal_type { /* The types of journal records. See docs/formats/journal.md
                     JOURNAL_SOURCES = 6,
 };
 
+enum { GATHER_MS = 2 };       /* The longest that a batch waits for more records. */
 enum { SLICE_RECORDS = 500 }; /* The most records that one step merges or garbage-collects. */
 
 struct engine_request_list { /* A FIFO queue of requests. */
@@ -40,7 +45,7 @@ struct merge_entry {
     struct merge_entry *next;
     const struct replicated_state *replica;
     struct buf bytes;
-    size_t at;
+    size_t merged_bytes;
 };
 
 /* The phases of a snapshot, in the order in which they run. */
@@ -56,78 +61,116 @@ enum snapshot_phase {
     SNAP_WRITING
 };
 
-struct alert_engine {
-    struct alert_engine_options o;
-    struct fs *fs;
-    struct fs_file *lock;
-    struct alert_store *alerts;
-    struct silence_store *silences;
-    struct nflog *nflog;
-    struct dispatch *dispatch;
-    struct replicated_state replicas[2];
-    struct engine_output out;
-    struct alert_engine_stats stats;
-    struct buf scratch;
-    bool stopping, done;
-
-    /* Owned by alerts.c. */
-    struct rule_groups *rule_groups;
+/* The saving and broadcasting of alert records (alerts.c). */
+struct engine_saving {
     mono_ms scan_at, scanned_at; /* The next and the last start of engine_scan_alerts(). */
     uint32_t scan_cursor;        /* 0 unless a scan is in progress. */
-    uint8_t *rejected;           /* The filter of rejected alerts, or NULL if it is empty. */
-    struct buf disk_records, peer_records;
-    struct arena record_arena;
+    struct buf disk_records, peer_records; /* Encoded, but not yet journaled or broadcast. */
+};
 
-    /* Owned by heartbeats.c. */
-    struct heartbeat *heartbeats;
-    size_t heartbeats_count;
-    struct notify_receivers *heartbeats_owner; /* Keeps their configuration alive. */
-    mono_ms heartbeats_at;                     /* When engine_heartbeats_step() is due. */
+/* The garbage collection of alerts (engine.c). */
+struct engine_alert_gc {
+    mono_ms regular_at;
+    mono_ms early_at; /* The next early collection while the memory budget is tight. */
+    bool running;
+    bool is_early; /* Memory pressure has started the current collection. */
+    uint32_t cursor;
+    uint64_t over_budget_logged; /* The number of rejected alerts that have been logged. */
+};
 
-    /* Owned by journal_writer.c. */
-    struct journal *journal;
-    struct engine_job jobs[ENGINE_JOB_KINDS];
-    bool job_out[ENGINE_JOB_KINDS];
-    mono_ms job_since[ENGINE_JOB_KINDS];
-    bool has_command; /* A silence record was proposed since the last batch. */
-    bool unsynced;    /* Data has been written but not synced. */
-    bool lossy;       /* Records were dropped, so only a snapshot can persist the full state. */
+/* The configured heartbeats (heartbeats.c). */
+struct engine_heartbeats {
+    struct heartbeat *v;
+    size_t n;
+    struct notify_receivers *owner; /* Keeps their configuration alive. */
+    mono_ms step_at;                /* When engine_heartbeats_step() is due. */
+};
+
+/* The schedule of journal batches and syncs (journal_writer.c). */
+struct engine_writer {
     struct engine_request_list waiting; /* Requests that wait for a write, in ticket order. */
+    bool has_silence;                   /* A silence record was proposed since the last batch. */
+    bool unsynced;                      /* Data has been written but not synced. */
+    bool gathering; /* The next batch waits for more records, at most until gather_until. */
+    mono_ms gather_until;
     size_t gather_count; /* The number of requests that the last synced batch completed. */
-    mono_ms gather_until, sync_at, saved_at, written_at;
-    bool gathering;
-    bool failing;   /* The last write failed. */
-    bool stalled;   /* A job has taken longer than ENGINE_STALL_MS. */
-    bool timed_out; /* The requests that waited for the stalled job have timed out. */
+    mono_ms sync_at;     /* The next sync, test write or ALERT_RECORD_SAVED record. */
+    mono_ms saved_at;    /* The last ALERT_RECORD_SAVED record. */
+    mono_ms written_at;  /* The last successful write. */
+};
+
+/* The jobs and the health of the disk (journal_writer.c and completion.c). */
+struct engine_disk {
+    struct engine_job jobs[ENGINE_JOB_KINDS];
+    bool outstanding[ENGINE_JOB_KINDS]; /* The disk thread has the job. */
+    mono_ms posted_at[ENGINE_JOB_KINDS];
+    bool failing;         /* The last write failed. */
+    bool stalled;         /* A job has taken longer than ENGINE_STALL_MS. */
+    bool timed_out;       /* The requests that waited for the stalled job have timed out. */
+    bool records_dropped; /* Only a snapshot can persist the full state. */
     mono_ms stall_check_at;
     size_t test_write_bytes; /* The size of the next test write, based on the write that failed. */
-    struct buf disk_error;
+    struct buf error;        /* Not empty exactly while the disk is failing or stalled. */
+};
 
-    /* Owned by silences.c. */
-    struct map busy; /* Maps a silence ID to the uncommitted request that changes it. */
-    struct engine_request_list blocked; /* Requests for an ID that is in busy. */
+/* Serializes the requests that change the same silence (silences.c). */
+struct engine_silence_requests {
+    struct map uncommitted;             /* Maps a silence ID to the request that is changing it. */
+    struct engine_request_list blocked; /* Further requests for those IDs. */
+};
 
-    /* Owned by merge.c. */
-    struct merge_entry *merge_queue, **merge_queue_last;
-
-    /* Owned by snapshot.c. */
+/* The progress of maintenance and of its snapshot (snapshot.c). */
+struct engine_snapshot {
     enum snapshot_phase phase;
-    uint64_t settle_ticket;
-    uint64_t replica_cursor;
+    mono_ms next_at;
+    bool repeat;            /* Another snapshot must start when the current one ends. */
+    uint64_t settle_ticket; /* The last journal record before the rotation. */
+    /* The position within the phase. Each phase uses one of these. */
+    uint64_t record_cursor;
     uint32_t alert_cursor;
     size_t cursor;
     struct stopwatch phase_watch;
     double phase_seconds[SNAP_WRITING];
-    mono_ms maintenance_at, gc_at;
-    bool snapshot_again; /* Another snapshot must start when the current one ends. */
-    uint32_t gc_cursor;
-    bool gc_under_way, gc_early;
-    mono_ms tight_gc_at;         /* The next early collection while the memory budget is tight. */
-    uint64_t over_budget_logged; /* The number of rejected alerts that have been logged. */
-    struct arena arena;          /* Holds the file paths. */
 };
 
-/* ---- engine.c ---- */
+enum { REPLICATED_SILENCES, REPLICATED_NFLOG, REPLICATED_STATES };
+
+struct alert_engine {
+    struct alert_engine_options options;
+    bool stopping, done;
+
+    /* The alerting state. */
+    struct alert_store *alerts;
+    struct rule_groups *rule_groups;
+    struct silence_store *silences;
+    struct nflog *nflog;
+    struct dispatch *dispatch;
+    struct engine_heartbeats heartbeats;
+    struct engine_alert_gc gc;
+
+    /* Persistence. */
+    struct fs *fs;
+    struct fs_file *lock;
+    struct arena paths;
+    struct journal *journal;
+    struct engine_writer writer;
+    struct engine_disk disk;
+    struct engine_saving saving;
+    struct engine_silence_requests silence_requests;
+    struct engine_snapshot snapshot;
+
+    /* State from peers. */
+    struct replicated_state replicated[REPLICATED_STATES];
+    struct merge_entry *merge_queue, **merge_queue_last;
+    uint8_t *rejected_filter; /* The Bloom filter of alerts.c, or NULL if it is empty. */
+
+    struct engine_output out;
+    struct alert_engine_stats stats;
+    struct buf scratch;        /* Holds the record that is being encoded. */
+    struct arena record_arena; /* Holds the records that are being decoded. */
+};
+
+/* ---- effects.c ---- */
 
 /* Appends an empty effect and returns it. The pointer is valid until the next effect is added. */
 struct engine_effect *engine_add_effect(struct alert_engine *engine, enum engine_effect_kind kind);
@@ -146,25 +189,31 @@ void engine_respond(struct alert_engine *engine, struct engine_request *request,
 void engine_log(struct alert_engine *engine, enum log_level level, const char *text,
                 const struct log_field *fields, size_t n);
 
+/* ---- dispatcher.c ---- */
+
+/* Runs a step of the dispatcher and journals its changes. event may be NULL, as for dispatch_step(). */
+void engine_run_dispatcher(struct alert_engine *engine, struct engine_time now,
+                           const struct dispatch_event *event);
+
+/* Brings the next engine_scan_alerts() forward to `at`, unless it is earlier already. */
+void engine_scan_alerts_by(struct alert_engine *engine, struct engine_time now, wall_ms at);
+
 /* ---- alerts.c ---- */
 
-/* Stores the alerts of a request and responds once their records are written. */
-void engine_put_alerts(struct alert_engine *engine, struct engine_time now,
-                       struct engine_request *request);
+/* Stores and journals the alerts of a request, and sets its over_budget. The caller responds. */
+void engine_store_alerts(struct alert_engine *engine, struct engine_time now,
+                         struct engine_request *request);
 
 /* Stores an alert that the engine itself has created, as if a client had sent it. */
 void engine_put_own_alert(struct alert_engine *engine, struct engine_time now,
                           const struct alert_spec *spec);
 
-/* Schedules a scan for the changes that the store has deferred since the last call. */
-void engine_schedule_saves(struct alert_engine *engine, struct engine_time now);
-
 /* Performs one slice of the scan that applies rule_groups_review() and saves deferred changes. */
 void engine_scan_alerts(struct alert_engine *engine, struct engine_time now);
 mono_ms engine_scan_deadline(const struct alert_engine *engine);
 
-/* Reports that a garbage collection of alerts has ended. */
-void engine_alerts_collected(struct alert_engine *engine);
+/* Lets anti-entropy fetch the alerts that a limit has rejected again. */
+void engine_forget_rejected_alerts(struct alert_engine *engine);
 
 /* ---- heartbeats.c ---- */
 
@@ -181,8 +230,8 @@ void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_
 
 /* ---- journal_writer.c ---- */
 
-void engine_request_list_push(struct engine_request_list *l, struct engine_request *request);
-struct engine_request *engine_request_list_pop(struct engine_request_list *l);
+void engine_request_list_push(struct engine_request_list *list, struct engine_request *request);
+struct engine_request *engine_request_list_pop(struct engine_request_list *list);
 
 /* Buffers the record of a change that has already been applied. If the buffer is full, the record
  * is dropped and a later snapshot covers it. */
@@ -200,10 +249,17 @@ mono_ms engine_oldest_job_time(const struct alert_engine *engine);
 
 /* Enters or stays in the failing state after a write of the given size has failed. */
 void engine_disk_failed(struct alert_engine *engine, const struct err *why, size_t bytes);
+/* Hands the job of this kind to the disk thread. It must not be outstanding. */
 void engine_post_job(struct alert_engine *engine, struct engine_time now,
                      enum engine_job_kind kind);
+/* Starts the periodic sync or test write if it is due. */
 void engine_disk_step(struct alert_engine *engine, struct engine_time now);
 mono_ms engine_disk_deadline(const struct alert_engine *engine);
+
+/* ---- completion.c ---- */
+
+/* Detects a stalled write or sync, and times out requests that have waited too long. */
+void engine_check_stall(struct alert_engine *engine, struct engine_time now);
 
 /* ---- silences.c ---- */
 

@@ -9,6 +9,7 @@
  * resolution by any replica therefore ends it, even if the replica that fired it has failed. */
 #include "cluster/engine_int.h"
 
+#include "base/minmax.h"
 #include "model/duration.h"
 
 enum {
@@ -35,33 +36,33 @@ struct heartbeat {
 
 /* ---- Log entries ---- */
 
-static struct nflog_receiver entry_receiver(const struct heartbeat *h, enum entry_kind kind)
+static struct nflog_receiver entry_receiver(const struct heartbeat *heartbeat, enum entry_kind kind)
 {
-    return (struct nflog_receiver){ h->config->name,
+    return (struct nflog_receiver){ heartbeat->config->name,
                                     kind == ENTRY_RECEIVED ? STR("received") : STR("expected"), 0 };
 }
 
 /* Returns the time of an entry, or 0 if there is none. */
 static wall_ms entry_read(const struct alert_engine *engine, struct engine_time now,
-                          struct heartbeat_entry *e)
+                          struct heartbeat_entry *cached)
 {
     struct wire_time timestamp;
-    const wall_ms logged = nflog_timestamp(engine->nflog, buf_view(&e->key), &timestamp)
+    const wall_ms logged = nflog_timestamp(engine->nflog, buf_view(&cached->key), &timestamp)
                                ? wire_time_to_ms(timestamp)
                                : 0;
-    if (logged != e->logged) {
+    if (logged != cached->logged) {
         struct arena arena;
         struct nflog_entry entry;
         arena_init(&arena, ARENA_NO_LIMIT);
-        e->logged = logged;
-        e->at = 0;
-        if (logged && nflog_query(engine->nflog, &arena, buf_view(&e->key), &entry))
-            e->at = nflog_entry_local_time(&entry, dispatch_clock_lag_ms(engine->dispatch));
+        cached->logged = logged;
+        cached->at = 0;
+        if (logged && nflog_query(engine->nflog, &arena, buf_view(&cached->key), &entry))
+            cached->at = nflog_entry_local_time(&entry, dispatch_clock_lag_ms(engine->dispatch));
         arena_deinit(&arena);
     }
-    if (e->at > wire_time_to_ms(now.wall))
-        e->at = wire_time_to_ms(now.wall);
-    return e->at;
+    if (cached->at > wire_time_to_ms(now.wall))
+        cached->at = wire_time_to_ms(now.wall);
+    return cached->at;
 }
 
 static void broadcast_record(struct alert_engine *engine, struct str record)
@@ -80,38 +81,41 @@ static void publish_record(struct alert_engine *engine, struct buf *record)
 }
 
 /* An entry outlives the timeout even if --data.retention is shorter. */
-static int64_t entry_life_ms(const struct heartbeat *h)
+static int64_t entry_life_ms(const struct heartbeat *heartbeat)
 {
-    return 2 * h->config->timeout_ms + ALERT_LIFETIME_MS;
+    return 2 * heartbeat->config->timeout_ms + ALERT_LIFETIME_MS;
 }
 
 /* Sets an entry to the current time. The timestamp advances by at least a millisecond, so that peers
  * see a change even if the stored one is in the future. */
-static void entry_write(struct alert_engine *engine, struct engine_time now, struct heartbeat *h,
-                        enum entry_kind kind)
+static void entry_write(struct alert_engine *engine, struct engine_time now,
+                        struct heartbeat *heartbeat, enum entry_kind kind)
 {
-    struct heartbeat_entry *e = &h->entries[kind];
-    const struct wire_time at =
-        e->logged < wire_time_to_ms(now.wall) ? now.wall : wire_time_from_ms(e->logged + 1);
+    struct heartbeat_entry *cached = &heartbeat->entries[kind];
+    const struct wire_time at = cached->logged < wire_time_to_ms(now.wall)
+                                    ? now.wall
+                                    : wire_time_from_ms(cached->logged + 1);
     const struct nflog_entry entry = { .group_key = ENTRY_GROUP_KEY,
-                                       .receiver = entry_receiver(h, kind),
-                                       .expires_at = wire_time_add_ms(at, entry_life_ms(h)) };
+                                       .receiver = entry_receiver(heartbeat, kind),
+                                       .expires_at =
+                                           wire_time_add_ms(at, entry_life_ms(heartbeat)) };
 
     struct buf record = { 0 };
     nflog_log(engine->nflog, at, &entry, 0, &record);
     publish_record(engine, &record);
-    entry_read(engine, now, e);
+    entry_read(engine, now, cached);
 }
 
 /* Keeps an existing entry from expiring. */
 static void entry_extend(struct alert_engine *engine, struct engine_time now,
-                         const struct heartbeat *h, enum entry_kind kind)
+                         const struct heartbeat *heartbeat, enum entry_kind kind)
 {
     struct nflog_entry entry;
     struct buf record = { 0 };
-    if (h->entries[kind].logged &&
-        nflog_query(engine->nflog, &engine->record_arena, buf_view(&h->entries[kind].key), &entry))
-        nflog_extend(engine->nflog, now.wall, &entry, entry_life_ms(h), &record);
+    if (heartbeat->entries[kind].logged &&
+        nflog_query(engine->nflog, &engine->record_arena, buf_view(&heartbeat->entries[kind].key),
+                    &entry))
+        nflog_extend(engine->nflog, now.wall, &entry, entry_life_ms(heartbeat), &record);
     publish_record(engine, &record);
 }
 
@@ -119,9 +123,9 @@ static void entry_extend(struct alert_engine *engine, struct engine_time now,
 
 /* Returns the shortest interval at which a heartbeat is written, which bounds the traffic that a
  * frequent one causes. It is added to the timeout, so that the alert never fires early. */
-static int64_t granularity_ms(const struct heartbeat *h)
+static int64_t granularity_ms(const struct heartbeat *heartbeat)
 {
-    return h->config->timeout_ms / 20 < 1000 ? h->config->timeout_ms / 20 : 1000;
+    return min_i64(heartbeat->config->timeout_ms / 20, 1000);
 }
 
 static bool request_has_heartbeat(const struct engine_request *request, struct engine_time now,
@@ -141,52 +145,55 @@ static bool request_has_heartbeat(const struct engine_request *request, struct e
 void engine_heartbeats_receive(struct alert_engine *engine, struct engine_time now,
                                const struct engine_request *request)
 {
-    for (size_t i = 0; i < engine->heartbeats_count; i++) {
-        struct heartbeat *h = &engine->heartbeats[i];
-        if (!request_has_heartbeat(request, now, h->config) ||
-            wire_time_to_ms(now.wall) - entry_read(engine, now, &h->entries[ENTRY_RECEIVED]) <
-                granularity_ms(h))
+    for (size_t i = 0; i < engine->heartbeats.n; i++) {
+        struct heartbeat *heartbeat = &engine->heartbeats.v[i];
+        if (!request_has_heartbeat(request, now, heartbeat->config) ||
+            wire_time_to_ms(now.wall) -
+                    entry_read(engine, now, &heartbeat->entries[ENTRY_RECEIVED]) <
+                granularity_ms(heartbeat))
             continue;
 
-        entry_write(engine, now, h, ENTRY_RECEIVED);
-        if (alert_store_get(engine->alerts, h->alert))
-            engine->heartbeats_at = now.mono;
+        entry_write(engine, now, heartbeat, ENTRY_RECEIVED);
+        if (alert_store_get(engine->alerts, heartbeat->alert))
+            engine->heartbeats.step_at = now.mono;
     }
 }
 
 /* ---- The alert ---- */
 
 static struct heartbeat_status status_of(const struct alert_engine *engine, struct engine_time now,
-                                         struct heartbeat *h)
+                                         struct heartbeat *heartbeat)
 {
-    const wall_ms received = entry_read(engine, now, &h->entries[ENTRY_RECEIVED]);
-    const wall_ms expected = entry_read(engine, now, &h->entries[ENTRY_EXPECTED]);
+    const wall_ms received = entry_read(engine, now, &heartbeat->entries[ENTRY_RECEIVED]);
+    const wall_ms expected = entry_read(engine, now, &heartbeat->entries[ENTRY_EXPECTED]);
     const wall_ms since = received ? received : expected;
-    const wall_ms due = since ? since + h->config->timeout_ms + granularity_ms(h) : 0;
-    return (struct heartbeat_status){ .name = h->config->name,
-                                      .timeout_ms = h->config->timeout_ms,
+    const wall_ms due =
+        since ? since + heartbeat->config->timeout_ms + granularity_ms(heartbeat) : 0;
+    return (struct heartbeat_status){ .name = heartbeat->config->name,
+                                      .timeout_ms = heartbeat->config->timeout_ms,
                                       .received_at = received,
                                       .due_at = due,
                                       .missed = due && due <= wire_time_to_ms(now.wall) };
 }
 
 static void put_alert(struct alert_engine *engine, struct engine_time now,
-                      const struct heartbeat *h, wall_ms starts_at, struct wire_time ends_at)
+                      const struct heartbeat *heartbeat, wall_ms starts_at,
+                      struct wire_time ends_at)
 {
     struct buf text = { 0 };
-    buf_printf(&text, "The heartbeat %.*s has not arrived within ", STR_ARG(h->config->name));
-    duration_write(&text, h->config->timeout_ms);
+    buf_printf(&text, "The heartbeat %.*s has not arrived within ",
+               STR_ARG(heartbeat->config->name));
+    duration_write(&text, heartbeat->config->timeout_ms);
     buf_byte(&text, '.');
 
     const struct label summary = { STR("summary"), buf_view(&text) };
     const wall_ms now_ms = wire_time_to_ms(now.wall);
     engine_put_own_alert(
         engine, now,
-        &(struct alert_spec){ .labels = h->config->alert_labels,
+        &(struct alert_spec){ .labels = heartbeat->config->alert_labels,
                               .annotations = { &summary, 1 },
-                              .generator_url = engine->heartbeats_owner->external_url,
-                              .starts_at =
-                                  wire_time_from_ms(starts_at < now_ms ? starts_at : now_ms),
+                              .generator_url = engine->heartbeats.owner->external_url,
+                              .starts_at = wire_time_from_ms(min_i64(starts_at, now_ms)),
                               .ends_at = ends_at,
                               .updated_at = now.wall });
     buf_deinit(&text);
@@ -194,37 +201,40 @@ static void put_alert(struct alert_engine *engine, struct engine_time now,
 
 /* Resolves the alert, and repeats the entry for a peer that fired because it has missed it. */
 static void resolve_alert(struct alert_engine *engine, struct engine_time now,
-                          const struct heartbeat *h, wall_ms starts_at)
+                          const struct heartbeat *heartbeat, wall_ms starts_at)
 {
     struct buf record = { 0 };
-    if (nflog_record(engine->nflog, buf_view(&h->entries[ENTRY_RECEIVED].key), &record))
+    if (nflog_record(engine->nflog, buf_view(&heartbeat->entries[ENTRY_RECEIVED].key), &record))
         broadcast_record(engine, buf_view(&record));
     buf_deinit(&record);
-    put_alert(engine, now, h, starts_at, now.wall);
+    put_alert(engine, now, heartbeat, starts_at, now.wall);
 }
 
 /* Brings one heartbeat's entries and alert up to date. Returns the time until it is due, or POLL_MS if
  * it is missed. */
-static int64_t evaluate(struct alert_engine *engine, struct engine_time now, struct heartbeat *h)
+static int64_t evaluate(struct alert_engine *engine, struct engine_time now,
+                        struct heartbeat *heartbeat)
 {
-    if (status_of(engine, now, h).due_at == 0)
-        entry_write(engine, now, h, ENTRY_EXPECTED);
-    const struct heartbeat_status status = status_of(engine, now, h);
+    if (status_of(engine, now, heartbeat).due_at == 0)
+        entry_write(engine, now, heartbeat, ENTRY_EXPECTED);
+    const struct heartbeat_status status = status_of(engine, now, heartbeat);
 
-    const struct alert_slot *s = alert_store_get(engine->alerts, h->alert);
-    const bool is_open = s && alert_slot_state(s, now.wall) != ALERT_RESOLVED;
+    const struct alert_slot *slot = alert_store_get(engine->alerts, heartbeat->alert);
+    const bool is_open = slot && alert_slot_state(slot, now.wall) != ALERT_RESOLVED;
     if (status.missed) {
         const struct wire_time ends_at = wire_time_add_ms(now.wall, ALERT_LIFETIME_MS);
-        if (!is_open || wire_time_cmp(wire_time_add_ms(s->ends_at, ALERT_RESEND_MS), ends_at) < 0)
-            put_alert(engine, now, h, status.due_at, ends_at);
-        entry_extend(engine, now, h, status.received_at ? ENTRY_RECEIVED : ENTRY_EXPECTED);
+        if (!is_open ||
+            wire_time_cmp(wire_time_add_ms(slot->ends_at, ALERT_RESEND_MS), ends_at) < 0)
+            put_alert(engine, now, heartbeat, status.due_at, ends_at);
+        entry_extend(engine, now, heartbeat, status.received_at ? ENTRY_RECEIVED : ENTRY_EXPECTED);
         return POLL_MS;
     }
 
     /* The alert starts at the due time. If that is about the same here, a peer's clock is merely a
      * little ahead, and no heartbeat has arrived. */
-    if (is_open && status.due_at > wire_time_to_ms(s->value->starts_at) + granularity_ms(h) / 2)
-        resolve_alert(engine, now, h, wire_time_to_ms(s->value->starts_at));
+    if (is_open &&
+        status.due_at > wire_time_to_ms(slot->value->starts_at) + granularity_ms(heartbeat) / 2)
+        resolve_alert(engine, now, heartbeat, wire_time_to_ms(slot->value->starts_at));
     return status.due_at - wire_time_to_ms(now.wall);
 }
 
@@ -233,37 +243,37 @@ void engine_heartbeats_step(struct alert_engine *engine, struct engine_time now)
     /* Until the replica is active, it may lack the heartbeats that its peers have received. */
     const bool is_active = dispatch_is_active(engine->dispatch) && !engine->stopping;
     int64_t wait_ms = POLL_MS;
-    for (size_t i = 0; is_active && i < engine->heartbeats_count; i++) {
+    for (size_t i = 0; is_active && i < engine->heartbeats.n; i++) {
         arena_reset(&engine->record_arena);
-        const int64_t due_ms = evaluate(engine, now, &engine->heartbeats[i]);
-        wait_ms = due_ms < wait_ms ? due_ms : wait_ms;
+        const int64_t due_ms = evaluate(engine, now, &engine->heartbeats.v[i]);
+        wait_ms = min_i64(due_ms, wait_ms);
     }
-    engine->heartbeats_at = mono_add(now.mono, wait_ms);
+    engine->heartbeats.step_at = mono_add(now.mono, wait_ms);
 }
 
 /* ---- Configuration and status ---- */
 
 void engine_heartbeats_configure(struct alert_engine *engine, const struct dispatch_config *config)
 {
-    for (size_t i = 0; i < engine->heartbeats_count; i++)
+    for (size_t i = 0; i < engine->heartbeats.n; i++)
         for (enum entry_kind kind = 0; kind < ENTRY_KINDS; kind++)
-            buf_deinit(&engine->heartbeats[i].entries[kind].key);
-    mem_free(engine->heartbeats);
-    notify_receivers_release(engine->heartbeats_owner);
+            buf_deinit(&engine->heartbeats.v[i].entries[kind].key);
+    mem_free(engine->heartbeats.v);
+    notify_receivers_release(engine->heartbeats.owner);
 
     const size_t count = config ? config->heartbeats_count : 0;
-    engine->heartbeats = count ? mem_alloc_array(count, sizeof *engine->heartbeats) : NULL;
-    engine->heartbeats_count = count;
-    engine->heartbeats_owner = count ? notify_receivers_retain(config->receivers) : NULL;
-    engine->heartbeats_at = count ? (mono_ms){ 0 } : MONO_NEVER;
+    engine->heartbeats.v = count ? mem_alloc_array(count, sizeof *engine->heartbeats.v) : NULL;
+    engine->heartbeats.n = count;
+    engine->heartbeats.owner = count ? notify_receivers_retain(config->receivers) : NULL;
+    engine->heartbeats.step_at = count ? (mono_ms){ 0 } : MONO_NEVER;
 
     for (size_t i = 0; i < count; i++) {
-        struct heartbeat *h = &engine->heartbeats[i];
-        h->config = &config->heartbeats[i];
-        h->alert = labels_fingerprint(h->config->alert_labels);
+        struct heartbeat *heartbeat = &engine->heartbeats.v[i];
+        heartbeat->config = &config->heartbeats[i];
+        heartbeat->alert = labels_fingerprint(heartbeat->config->alert_labels);
         for (enum entry_kind kind = 0; kind < ENTRY_KINDS; kind++) {
-            const struct nflog_receiver receiver = entry_receiver(h, kind);
-            nflog_key_write(&h->entries[kind].key, ENTRY_GROUP_KEY, &receiver);
+            const struct nflog_receiver receiver = entry_receiver(heartbeat, kind);
+            nflog_key_write(&heartbeat->entries[kind].key, ENTRY_GROUP_KEY, &receiver);
         }
     }
 }
@@ -272,21 +282,22 @@ struct heartbeat_status *alert_engine_heartbeats(struct alert_engine *engine,
                                                  struct engine_time now, struct arena *arena,
                                                  size_t *count)
 {
-    struct heartbeat_status *v = arena_alloc_array(arena, engine->heartbeats_count, sizeof *v);
-    for (size_t i = 0; i < engine->heartbeats_count; i++) {
-        v[i] = status_of(engine, now, &engine->heartbeats[i]);
-        v[i].name = arena_str(arena, v[i].name);
+    struct heartbeat_status *statuses =
+        arena_alloc_array(arena, engine->heartbeats.n, sizeof *statuses);
+    for (size_t i = 0; i < engine->heartbeats.n; i++) {
+        statuses[i] = status_of(engine, now, &engine->heartbeats.v[i]);
+        statuses[i].name = arena_str(arena, statuses[i].name);
     }
-    *count = engine->heartbeats_count;
-    return v;
+    *count = engine->heartbeats.n;
+    return statuses;
 }
 
 void engine_heartbeats_update_gauges(struct alert_engine *engine, struct engine_time now)
 {
     metric_vec_clear(engine->stats.heartbeat_received);
     metric_vec_clear(engine->stats.heartbeat_missed);
-    for (size_t i = 0; i < engine->heartbeats_count; i++) {
-        const struct heartbeat_status status = status_of(engine, now, &engine->heartbeats[i]);
+    for (size_t i = 0; i < engine->heartbeats.n; i++) {
+        const struct heartbeat_status status = status_of(engine, now, &engine->heartbeats.v[i]);
         gauge_set(metric_vec_gauge(engine->stats.heartbeat_received, &status.name),
                   (double)status.received_at / 1000);
         gauge_set(metric_vec_gauge(engine->stats.heartbeat_missed, &status.name), status.missed);

@@ -14,37 +14,40 @@
 static const size_t MERGE_BYTES_MAX = 64 * 1024;
 
 struct merge_context {
-    struct alert_engine *k;
+    struct alert_engine *engine;
     enum journal_type type;
     bool changed;
 };
 
 static void record_changed(void *arg, struct str record)
 {
-    struct merge_context *m = arg;
-    m->changed = true;
-    engine_journal_append(m->k, m->type, record);
+    struct merge_context *context = arg;
+    context->changed = true;
+    engine_journal_append(context->engine, context->type, record);
 }
 
 /* Merges one slice and returns the remaining bytes. The dispatcher then runs a step, so that
  * deliveries that wait for a notification log entry check again. */
 static struct str merge_slice(struct alert_engine *engine, struct engine_time now,
-                              const struct replicated_state *r, struct str bytes, bool *changed)
+                              const struct replicated_state *replicated, struct str bytes,
+                              bool *changed)
 {
-    struct merge_context m = { engine, str_eq(r->key, STR("sil")) ? JOURNAL_SILENCE : JOURNAL_NFLOG,
-                               false };
-    size_t consumed = r->merge(r->state, now.wall, bytes, SLICE_RECORDS, record_changed, &m);
+    struct merge_context context = {
+        engine, str_eq(replicated->key, STR("sil")) ? JOURNAL_SILENCE : JOURNAL_NFLOG, false
+    };
+    size_t consumed = replicated->merge(replicated->state, now.wall, bytes, SLICE_RECORDS,
+                                        record_changed, &context);
     ASSERT(consumed > 0 && consumed <= bytes.n);
 
-    *changed = m.changed;
-    alert_engine_dispatch_event(engine, now, NULL);
+    *changed = context.changed;
+    engine_run_dispatcher(engine, now, NULL);
     return str_from(bytes, consumed);
 }
 
-static void queue_push(struct alert_engine *engine, struct merge_entry h)
+static void queue_push(struct alert_engine *engine, struct merge_entry entry)
 {
     struct merge_entry *copy = MEM_NEW(struct merge_entry);
-    *copy = h;
+    *copy = entry;
     ASSERT(!*engine->merge_queue_last);
     *engine->merge_queue_last = copy;
     engine->merge_queue_last = &copy->next;
@@ -55,54 +58,55 @@ bool alert_engine_is_merging(const struct alert_engine *engine)
     return engine->merge_queue != NULL;
 }
 
-static void queue_entry_free(struct merge_entry *h)
+static void queue_entry_free(struct merge_entry *entry)
 {
-    buf_deinit(&h->bytes);
-    mem_free(h);
+    buf_deinit(&entry->bytes);
+    mem_free(entry);
 }
 
 void engine_merge_step(struct alert_engine *engine, struct engine_time now)
 {
-    struct merge_entry *h = engine->merge_queue;
+    struct merge_entry *entry = engine->merge_queue;
     bool changed;
-    if (!h)
+    if (!entry)
         return;
-    ASSERT(h->at < h->bytes.n); /* P1 */
+    ASSERT(entry->merged_bytes < entry->bytes.n); /* P1 */
 
-    struct str rest =
-        merge_slice(engine, now, h->replica, str_from(buf_view(&h->bytes), h->at), &changed);
-    h->at = h->bytes.n - rest.n;
+    struct str rest = merge_slice(engine, now, entry->replica,
+                                  str_from(buf_view(&entry->bytes), entry->merged_bytes), &changed);
+    entry->merged_bytes = entry->bytes.n - rest.n;
     if (rest.n)
         return;
 
-    engine->merge_queue = h->next;
+    engine->merge_queue = entry->next;
     if (!engine->merge_queue)
         engine->merge_queue_last = &engine->merge_queue;
-    queue_entry_free(h);
+    queue_entry_free(entry);
 }
 
 void engine_merge_queue_free(struct alert_engine *engine)
 {
     while (engine->merge_queue) {
-        struct merge_entry *h = engine->merge_queue;
-        engine->merge_queue = h->next;
-        queue_entry_free(h);
+        struct merge_entry *entry = engine->merge_queue;
+        engine->merge_queue = entry->next;
+        queue_entry_free(entry);
     }
 }
 
 static void receive_records(struct alert_engine *engine, struct engine_time now,
-                            const struct replicated_state *r, struct buf *bytes)
+                            const struct replicated_state *replicated, struct buf *bytes)
 {
     if (bytes->n > MERGE_BYTES_MAX) { /* P1 */
-        queue_push(engine, (struct merge_entry){ .replica = r, .bytes = *bytes });
+        queue_push(engine, (struct merge_entry){ .replica = replicated, .bytes = *bytes });
         *bytes = (struct buf){ 0 };
         return;
     }
 
     bool changed = false;
-    struct str rest = bytes->n ? merge_slice(engine, now, r, buf_view(bytes), &changed) : STR_EMPTY;
+    struct str rest =
+        bytes->n ? merge_slice(engine, now, replicated, buf_view(bytes), &changed) : STR_EMPTY;
     if (rest.n) { /* Even a small message can hold more records than one slice. */
-        struct merge_entry later = { .replica = r };
+        struct merge_entry later = { .replica = replicated };
         buf_str(&later.bytes, rest);
         queue_push(engine, later);
     }
@@ -110,14 +114,14 @@ static void receive_records(struct alert_engine *engine, struct engine_time now,
     /* Relay the message once and unchanged. Relaying each record separately would multiply the
      * traffic. */
     if (changed && bytes->n <= GOSSIP_RELAY_BYTES_MAX)
-        engine_emit_record(engine, ENGINE_EFFECT_RELAY, r->key, buf_view(bytes));
+        engine_emit_record(engine, ENGINE_EFFECT_RELAY, replicated->key, buf_view(bytes));
 }
 
 void alert_engine_receive(struct alert_engine *engine, struct engine_time now, struct str key,
                           struct buf *bytes)
 {
-    const struct replicated_state *r = alert_engine_replicated_state(engine, key);
-    if (r)
-        receive_records(engine, now, r, bytes);
+    const struct replicated_state *replicated = alert_engine_replicated_state(engine, key);
+    if (replicated)
+        receive_records(engine, now, replicated, bytes);
     buf_deinit(bytes);
 }

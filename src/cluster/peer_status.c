@@ -11,6 +11,7 @@
 #include "cluster/peer_status.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/wire/pb_time.h"
 #include "base/wire/varint.h"
 
@@ -24,7 +25,7 @@
 
 struct peer_entry {
     struct buf texts;
-    struct replica_status n; /* Its strings point into `texts`. */
+    struct replica_status status; /* Its strings point into `texts`. */
     mono_ms last_seen;
     wall_ms clock; /* The peer's wall time at local monotonic time 0. */
 };
@@ -36,77 +37,80 @@ struct peer_status_table {
 
 static void encode_text(struct buf *out, struct str s)
 {
-    s = str_sub(s, 0, s.n < TEXT_MAX ? s.n : TEXT_MAX);
+    s = str_sub(s, 0, min_size(s.n, TEXT_MAX));
     uvarint_write(out, s.n);
     buf_str(out, s);
 }
 
-void peer_status_encode(struct buf *out, const struct replica_status *n, wall_ms now,
+void peer_status_encode(struct buf *out, const struct replica_status *status, wall_ms now,
                         enum peer_status_intent intent)
 {
     const uint64_t numbers[] = { STATUS_VERSION,
-                                 n->config,
-                                 n->silences,
-                                 n->silences_count,
-                                 n->alerts_count,
+                                 status->config,
+                                 status->silences,
+                                 status->silences_count,
+                                 status->alerts_count,
                                  zigzag_encode(now),
                                  intent == PEER_STATUS_LEAVING };
     for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         uvarint_write(out, numbers[i]);
-    encode_text(out, n->name);
-    encode_text(out, n->address);
-    encode_text(out, n->version);
-    encode_text(out, n->problem);
+    encode_text(out, status->name);
+    encode_text(out, status->address);
+    encode_text(out, status->version);
+    encode_text(out, status->problem);
     buf_byte(out, 0);
-    encode_text(out, n->phase);
-    uvarint_write(out, n->replica_id);
-    uvarint_write(out, n->rules.hash);
-    uvarint_write(out, n->rules.count);
-    uvarint_write(out, n->reload_failed);
-    uvarint_write(out, n->shard);
+    encode_text(out, status->phase);
+    uvarint_write(out, status->replica_id);
+    uvarint_write(out, status->rules.hash);
+    uvarint_write(out, status->rules.count);
+    uvarint_write(out, status->reload_failed);
+    uvarint_write(out, status->shard);
 }
 
-static bool decode_text(struct str *s, struct str *text)
+static bool decode_text(struct str *rest, struct str *text)
 {
-    return uvarint_take_str(s, text) && text->n <= TEXT_MAX;
+    return uvarint_take_str(rest, text) && text->n <= TEXT_MAX;
 }
 
 /* Decodes the varints after the phase. A field that is missing stays 0. */
-static void decode_optional_numbers(struct str s, struct replica_status *n)
+static void decode_optional_numbers(struct str rest, struct replica_status *status)
 {
     uint64_t reload_failed = 0, value;
-    uint64_t *const fields[] = { &n->replica_id, &n->rules.hash, &n->rules.count, &reload_failed,
-                                 &n->shard };
-    for (size_t i = 0; i < ARRAY_LEN(fields) && uvarint_take(&s, &value); i++)
+    uint64_t *const fields[] = { &status->replica_id, &status->rules.hash, &status->rules.count,
+                                 &reload_failed, &status->shard };
+    for (size_t i = 0; i < ARRAY_LEN(fields) && uvarint_take(&rest, &value); i++)
         *fields[i] = value;
-    n->reload_failed = reload_failed != 0;
+    status->reload_failed = reload_failed != 0;
 }
 
-static bool decode_status(struct str s, struct replica_status *n, wall_ms *clock, bool *leaving)
+static bool decode_status(struct str rest, struct replica_status *status, wall_ms *clock,
+                          bool *leaving)
 {
-    uint64_t v[7];
-    *n = (struct replica_status){ .tocsin = true };
-    for (size_t i = 0; i < ARRAY_LEN(v); i++)
-        if (!uvarint_take(&s, &v[i]))
+    enum { VERSION, CONFIG, SILENCES, SILENCES_COUNT, ALERTS_COUNT, CLOCK, LEAVING, NUMBERS };
+    uint64_t numbers[NUMBERS];
+    *status = (struct replica_status){ .tocsin = true };
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
+        if (!uvarint_take(&rest, &numbers[i]))
             return false;
 
-    n->config = v[1];
-    n->silences = v[2];
-    n->silences_count = v[3];
-    n->alerts_count = v[4];
-    *clock = zigzag_decode(v[5]);
-    *leaving = v[6] != 0;
+    status->config = numbers[CONFIG];
+    status->silences = numbers[SILENCES];
+    status->silences_count = numbers[SILENCES_COUNT];
+    status->alerts_count = numbers[ALERTS_COUNT];
+    *clock = zigzag_decode(numbers[CLOCK]);
+    *leaving = numbers[LEAVING] != 0;
     if (*clock < 0 || *clock / 1000 >= PB_TIME_UPDATED_MAX)
         return false;
 
-    bool ok = v[0] == STATUS_VERSION && decode_text(&s, &n->name) && decode_text(&s, &n->address) &&
-              decode_text(&s, &n->version) && decode_text(&s, &n->problem) && n->name.n;
+    bool ok = numbers[VERSION] == STATUS_VERSION && decode_text(&rest, &status->name) &&
+              decode_text(&rest, &status->address) && decode_text(&rest, &status->version) &&
+              decode_text(&rest, &status->problem) && status->name.n;
 
-    s = str_from(s, s.n ? 1 : 0);
-    if (decode_text(&s, &n->phase))
-        decode_optional_numbers(s, n);
+    rest = str_from(rest, rest.n ? 1 : 0); /* Skip the unused byte. */
+    if (decode_text(&rest, &status->phase))
+        decode_optional_numbers(rest, status);
     else
-        n->phase = STR_EMPTY;
+        status->phase = STR_EMPTY;
     return ok;
 }
 
@@ -138,10 +142,11 @@ void peer_status_table_free(struct peer_status_table *table)
     mem_free(table);
 }
 
+/* Returns the index of the entry with this name, or table->n if there is none. */
 static size_t find_entry(const struct peer_status_table *table, struct str name)
 {
     size_t i = 0;
-    while (i < table->n && !str_eq(table->v[i]->n.name, name))
+    while (i < table->n && !str_eq(table->v[i]->status.name, name))
         i++;
     return i;
 }
@@ -155,34 +160,37 @@ static size_t least_recently_seen(const struct peer_status_table *table)
     return at;
 }
 
-/* Stores n in the entry and copies its strings. */
-static void store_status(struct peer_entry *entry, struct replica_status n)
+/* Stores status in the entry and copies its strings. */
+static void store_status(struct peer_entry *entry, struct replica_status status)
 {
-    struct str *texts[] = { &n.name, &n.address, &n.version, &n.problem, &n.phase };
+    struct str *texts[] = { &status.name, &status.address, &status.version, &status.problem,
+                            &status.phase };
     size_t at = 0;
     buf_reset(&entry->texts);
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
         buf_str(&entry->texts, *texts[i]);
-    for (size_t i = 0; i < ARRAY_LEN(texts); at += texts[i]->n, i++)
+    for (size_t i = 0; i < ARRAY_LEN(texts); i++) {
         *texts[i] = str_of(entry->texts.p + at, texts[i]->n);
-    entry->n = n;
+        at += texts[i]->n;
+    }
+    entry->status = status;
 }
 
 void peer_status_receive(struct peer_status_table *table, mono_ms now, struct str self,
                          struct str text)
 {
-    struct replica_status n;
+    struct replica_status status;
     wall_ms clock;
     bool leaving;
-    if (!decode_status(text, &n, &clock, &leaving) || str_eq(n.name, self))
+    if (!decode_status(text, &status, &clock, &leaving) || str_eq(status.name, self))
         return;
 
     for (size_t k = table->n; k-- > 0;)
-        if (n.address.n && str_eq(table->v[k]->n.address, n.address) &&
-            !str_eq(table->v[k]->n.name, n.name))
+        if (status.address.n && str_eq(table->v[k]->status.address, status.address) &&
+            !str_eq(table->v[k]->status.name, status.name))
             remove_entry(table, k);
 
-    size_t i = find_entry(table, n.name);
+    size_t i = find_entry(table, status.name);
     if (leaving) {
         if (i < table->n)
             remove_entry(table, i);
@@ -192,12 +200,12 @@ void peer_status_receive(struct peer_status_table *table, mono_ms now, struct st
     if (i == table->n && table->n == PEER_STATUS_PEERS_MAX)
         remove_entry(table, least_recently_seen(table));
     if (i >= table->n) {
-        i = table->n;
-        table->v = mem_realloc_array(table->v, ++table->n, sizeof *table->v);
+        i = table->n++;
+        table->v = mem_realloc_array(table->v, table->n, sizeof *table->v);
         table->v[i] = MEM_NEW(struct peer_entry);
     }
 
-    store_status(table->v[i], n);
+    store_status(table->v[i], status);
     table->v[i]->last_seen = now;
     table->v[i]->clock = clock - now.ms;
 }
@@ -227,51 +235,56 @@ static int by_name(const void *a, const void *b)
 
 static struct replica_status status_of(const struct peer_entry *entry, mono_ms now, wall_ms wall)
 {
-    struct replica_status n = entry->n;
-    n.last_seen_age_ms = now.ms - entry->last_seen.ms;
-    n.clock_ms = clock_ahead_ms(entry, now, wall);
-    return n;
+    struct replica_status status = entry->status;
+    status.last_seen_age_ms = now.ms - entry->last_seen.ms;
+    status.clock_ms = clock_ahead_ms(entry, now, wall);
+    return status;
 }
 
-static void copy_strings(struct arena *a, struct replica_status *n)
+static void copy_strings(struct arena *arena, struct replica_status *status)
 {
-    struct str *texts[] = { &n->name, &n->address, &n->version, &n->problem, &n->phase };
+    struct str *texts[] = { &status->name, &status->address, &status->version, &status->problem,
+                            &status->phase };
     for (size_t i = 0; i < ARRAY_LEN(texts); i++)
-        *texts[i] = arena_str(a, *texts[i]);
+        *texts[i] = arena_str(arena, *texts[i]);
 }
 
 /* Returns true if a member has the node's name, or has its address because it restarted under a new
  * name. */
-static bool is_replaced(const struct replica_view *view, const struct replica_status *n)
+static bool is_replaced(const struct replica_view *view, const struct replica_status *status)
 {
     for (size_t i = 0; i < view->members_count; i++)
-        if (str_eq(view->members[i].name, n->name) ||
-            (n->address.n && str_eq(view->members[i].address, n->address)))
+        if (str_eq(view->members[i].name, status->name) ||
+            (status->address.n && str_eq(view->members[i].address, status->address)))
             return true;
     return false;
 }
 
-struct replica_status *peer_status_list(struct peer_status_table *table, struct arena *a,
+struct replica_status *peer_status_list(struct peer_status_table *table, struct arena *arena,
                                         mono_ms now, wall_ms wall, const struct replica_view *view,
                                         const struct replica_status *self, size_t *count)
 {
-    struct replica_status *v = arena_alloc_array(a, view->members_count + table->n + 1, sizeof *v);
+    struct replica_status *statuses =
+        arena_alloc_array(arena, view->members_count + table->n + 1, sizeof *statuses);
     size_t n = 0;
     for (; n < view->members_count; n++) {
         const struct replica_member *member = &view->members[n];
         const size_t at = find_entry(table, member->name);
-        v[n] = str_eq(member->name, self->name) ? *self
-               : at < table->n                  ? status_of(table->v[at], now, wall)
-                                                : (struct replica_status){ .name = member->name };
-        v[n].address = member->address;
-        v[n].up = true;
+        if (str_eq(member->name, self->name))
+            statuses[n] = *self;
+        else if (at < table->n)
+            statuses[n] = status_of(table->v[at], now, wall);
+        else
+            statuses[n] = (struct replica_status){ .name = member->name };
+        statuses[n].address = member->address;
+        statuses[n].up = true;
     }
     if (!is_replaced(view, self)) { /* Clustering is disabled or has not started yet. */
-        v[n] = *self;
-        v[n++].up = true;
+        statuses[n] = *self;
+        statuses[n++].up = true;
     }
     for (size_t i = 0; i < n; i++)
-        copy_strings(a, &v[i]);
+        copy_strings(arena, &statuses[i]);
 
     for (size_t i = 0; i < table->n;) {
         const struct peer_entry *entry = table->v[i];
@@ -279,14 +292,14 @@ struct replica_status *peer_status_list(struct peer_status_table *table, struct 
             remove_entry(table, i);
             continue;
         }
-        if (!is_replaced(view, &entry->n)) {
-            v[n] = status_of(entry, now, wall);
-            copy_strings(a, &v[n++]);
+        if (!is_replaced(view, &entry->status)) {
+            statuses[n] = status_of(entry, now, wall);
+            copy_strings(arena, &statuses[n++]);
         }
         i++;
     }
 
-    qsort(v, n, sizeof *v, by_name);
+    qsort(statuses, n, sizeof *statuses, by_name);
     *count = n;
-    return v;
+    return statuses;
 }

@@ -23,8 +23,8 @@
 /* A replica that is leaving is shutting down and must not be reported as missing. */
 enum peer_status_intent { PEER_STATUS_STAYING, PEER_STATUS_LEAVING };
 
-/* Appends the status message of n, without the fields that the receiver derives. */
-void peer_status_encode(struct buf *out, const struct replica_status *n, wall_ms now,
+/* Appends a status message, without the fields that the receiver derives. */
+void peer_status_encode(struct buf *out, const struct replica_status *status, wall_ms now,
                         enum peer_status_intent intent);
 
 /* Decodes a status message, or returns false if it is malformed. The strings point into it. */
@@ -44,7 +44,7 @@ void peer_status_receive(struct peer_status_table *table, mono_ms now, struct st
 
 /* Returns the status of this replica, the members and the missing peers, sorted by name, and sets
  * *count. The array and its strings are allocated in the arena. */
-struct replica_status *peer_status_list(struct peer_status_table *table, struct arena *a,
+struct replica_status *peer_status_list(struct peer_status_table *table, struct arena *arena,
                                         mono_ms now, wall_ms wall, const struct replica_view *view,
                                         const struct replica_status *self, size_t *count);
 

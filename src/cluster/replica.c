@@ -50,382 +50,395 @@ static const struct metric_desc replica_metrics[] = {
 
 /* ---- Effects ---- */
 
-struct replica_effect *replica_add_effect(struct replica *r, enum replica_effect_kind kind)
+struct replica_effect *replica_add_effect(struct replica *replica, enum replica_effect_kind kind)
 {
-    MEM_RESERVE(r->effects, r->effects_capacity, r->effects_count + 1);
-    struct replica_effect *e = &r->effects[r->effects_count++];
-    *e = (struct replica_effect){ .kind = kind };
-    return e;
+    MEM_RESERVE(replica->effects, replica->effects_capacity, replica->effects_count + 1);
+    struct replica_effect *effect = &replica->effects[replica->effects_count++];
+    *effect = (struct replica_effect){ .kind = kind };
+    return effect;
 }
 
-void replica_to_gossip(struct replica *r, struct gossip_event ev)
+void replica_to_gossip(struct replica *replica, struct gossip_event event)
 {
-    if (r->o.engine.clustered && (r->o.extensions || !gossip_key_is_own(ev.key)))
-        replica_add_effect(r, REPLICA_EFFECT_GOSSIP)->gossip = ev;
+    if (replica->options.engine.clustered &&
+        (replica->options.extensions || !gossip_key_is_own(event.key)))
+        replica_add_effect(replica, REPLICA_EFFECT_GOSSIP)->gossip = event;
 }
 
-void replica_send(struct replica *r, struct str to, struct str key, struct str bytes)
+void replica_send(struct replica *replica, struct str to, struct str key, struct str bytes)
 {
-    replica_to_gossip(r, (struct gossip_event){ .kind = to.n ? GOSSIP_SEND : GOSSIP_BROADCAST,
-                                                .name = arena_str(&r->effects_arena, to),
-                                                .key = key,
-                                                .bytes = arena_str(&r->effects_arena, bytes) });
+    replica_to_gossip(replica,
+                      (struct gossip_event){ .kind = to.n ? GOSSIP_SEND : GOSSIP_BROADCAST,
+                                             .name = arena_str(&replica->effects_arena, to),
+                                             .key = key,
+                                             .bytes = arena_str(&replica->effects_arena, bytes) });
 }
 
-static void collect_notify_effect(struct replica *r, struct notify_effect *e)
+static void collect_notify_effect(struct replica *replica, struct notify_effect *effect)
 {
-    switch (e->kind) {
+    switch (effect->kind) {
     case NOTIFY_RECORD:
-        replica_exchange_logged(r);
-        replica_to_gossip(r, (struct gossip_event){
-                                 .kind = GOSSIP_BROADCAST, .key = STR("nfl"), .bytes = e->bytes });
+        replica_exchange_logged(replica);
+        replica_to_gossip(replica, (struct gossip_event){ .kind = GOSSIP_BROADCAST,
+                                                          .key = STR("nfl"),
+                                                          .bytes = effect->bytes });
         break;
     case NOTIFY_STATUS:
-        replica_send(r, STR_EMPTY, STR(SENDER_STATUS_GOSSIP_KEY), e->bytes);
+        replica_send(replica, STR_EMPTY, STR(SENDER_STATUS_GOSSIP_KEY), effect->bytes);
         break;
     case NOTIFY_ATTEMPT:
     case NOTIFY_CANCEL:
     case NOTIFY_WITHDRAW:
     case NOTIFY_NOTICE:
-        replica_add_effect(r, REPLICA_EFFECT_NOTIFY)->notify = e;
+        replica_add_effect(replica, REPLICA_EFFECT_NOTIFY)->notify = effect;
         break;
     }
 }
 
-static void collect_engine_effect(struct replica *r, struct engine_effect *e)
+static void collect_engine_effect(struct replica *replica, struct engine_effect *effect)
 {
-    if (e->kind == ENGINE_EFFECT_BROADCAST || e->kind == ENGINE_EFFECT_RELAY) {
-        if (str_eq(e->key, STR(ALERT_SYNC_RECORDS)))
-            e->bytes = replica_alerts_stamp(r, e->bytes);
-        replica_to_gossip(r, (struct gossip_event){ .kind = GOSSIP_BROADCAST,
-                                                    .key = e->key,
-                                                    .bytes = e->bytes,
-                                                    .relay = e->kind == ENGINE_EFFECT_RELAY });
+    if (effect->kind == ENGINE_EFFECT_BROADCAST || effect->kind == ENGINE_EFFECT_RELAY) {
+        if (str_eq(effect->key, STR(ALERT_SYNC_RECORDS)))
+            effect->bytes = replica_alerts_stamp(replica, effect->bytes);
+        replica_to_gossip(replica,
+                          (struct gossip_event){ .kind = GOSSIP_BROADCAST,
+                                                 .key = effect->key,
+                                                 .bytes = effect->bytes,
+                                                 .relay = effect->kind == ENGINE_EFFECT_RELAY });
         return;
     }
-    if (e->kind == ENGINE_EFFECT_SILENCE)
-        replica_status_changed(r);
-    replica_add_effect(r, REPLICA_EFFECT_ENGINE)->engine = e;
+    if (effect->kind == ENGINE_EFFECT_SILENCE)
+        replica_status_changed(replica);
+    replica_add_effect(replica, REPLICA_EFFECT_ENGINE)->engine = effect;
 }
 
 /* Converts the engine's output. The effects point into it, so the engine must not run again in this
  * step. */
-static void collect_engine_output(struct replica *r)
+static void collect_engine_output(struct replica *replica)
 {
-    struct engine_output *out = alert_engine_output(r->engine);
+    struct engine_output *out = alert_engine_output(replica->engine);
     for (size_t i = 0; i < out->notify.n; i++)
-        collect_notify_effect(r, &out->notify.v[i]);
+        collect_notify_effect(replica, &out->notify.v[i]);
     for (size_t i = 0; i < out->n; i++)
-        collect_engine_effect(r, &out->v[i]);
+        collect_engine_effect(replica, &out->v[i]);
 }
 
-static void reset_effects(struct replica *r)
+static void reset_effects(struct replica *replica)
 {
-    alert_engine_output_reset(r->engine);
-    arena_reset(&r->effects_arena);
-    buf_deinit(&r->state);
-    r->effects_count = 0;
+    alert_engine_output_reset(replica->engine);
+    arena_reset(&replica->effects_arena);
+    buf_deinit(&replica->state);
+    replica->effects_count = 0;
 }
 
 /* ---- Startup sequence ---- */
 
-static void dispatch(struct replica *r, struct dispatch_event ev)
+static void dispatch(struct replica *replica, struct dispatch_event event)
 {
-    alert_engine_dispatch_event(r->engine, r->now, &ev);
+    alert_engine_dispatch_event(replica->engine, replica->now, &event);
 }
 
-static void publish_phase(struct replica *r)
+static void publish_phase(struct replica *replica)
 {
-    for (size_t i = 0; i < ARRAY_LEN(r->stats.phase); i++)
-        gauge_set(&r->stats.phase[i], i == r->startup.phase);
-    replica_status_changed(r);
+    for (size_t i = 0; i < ARRAY_LEN(replica->stats.phase); i++)
+        gauge_set(&replica->stats.phase[i], i == replica->startup.phase);
+    replica_status_changed(replica);
 }
 
-void replica_advance_startup(struct replica *r, struct startup_event ev)
+void replica_advance_startup(struct replica *replica, struct startup_event event)
 {
-    const enum startup_action action = startup_transition(&r->startup, r->now.mono, ev);
-    const bool hold = r->startup.phase == REPLICA_SYNCING;
-    if (ev.kind == STARTUP_ON_SUSPENDED)
-        dispatch(r, (struct dispatch_event){
-                        .kind = DISPATCH_PAUSED, .hold = hold, .paused_at = ev.suspended_at });
+    const enum startup_action action =
+        startup_transition(&replica->startup, replica->now.mono, event);
+    const bool hold = replica->startup.phase == REPLICA_SYNCING;
+    if (event.kind == STARTUP_ON_SUSPENDED)
+        dispatch(replica, (struct dispatch_event){ .kind = DISPATCH_PAUSED,
+                                                   .hold = hold,
+                                                   .paused_at = event.suspended_at });
     else if (action != STARTUP_CONTINUE)
-        dispatch(r, (struct dispatch_event){ .kind = DISPATCH_HOLD, .hold = hold });
+        dispatch(replica, (struct dispatch_event){ .kind = DISPATCH_HOLD, .hold = hold });
 
     if (action == STARTUP_PULL) {
-        counter_add(&r->stats.syncs, 1);
-        replica_alerts_sync(r, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
-        replica_to_gossip(
-            r, (struct gossip_event){ .kind = GOSSIP_COMPARE, .tag = r->startup.pull_id });
+        counter_add(&replica->stats.syncs, 1);
+        replica_alerts_sync(replica, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
+        replica_to_gossip(replica, (struct gossip_event){ .kind = GOSSIP_COMPARE,
+                                                          .tag = replica->startup.pull_id });
     }
     if (action != STARTUP_CONTINUE)
-        publish_phase(r);
+        publish_phase(replica);
 }
 
-static void check_clocks(struct replica *r)
+static void check_clocks(struct replica *replica)
 {
-    const wall_ms previous_step = r->startup.stepped_wall;
-    const struct startup_clocks clocks =
-        startup_observe_clocks(&r->startup, r->now.mono, wire_time_to_ms(r->now.wall));
+    const wall_ms previous_step = replica->startup.stepped_wall;
+    const struct startup_clocks clocks = startup_observe_clocks(
+        &replica->startup, replica->now.mono, wire_time_to_ms(replica->now.wall));
     if (clocks.set_back) {
-        silence_store_clock_set_back(alert_engine_silences(r->engine), r->now.wall);
-        alert_store_clock_set_back(alert_engine_alerts(r->engine), r->now.wall);
+        silence_store_clock_set_back(alert_engine_silences(replica->engine), replica->now.wall);
+        alert_store_clock_set_back(alert_engine_alerts(replica->engine), replica->now.wall);
     }
     if (clocks.suspended)
-        replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_SUSPENDED,
-                                                           .suspended_at = previous_step });
+        replica_advance_startup(replica, (struct startup_event){ .kind = STARTUP_ON_SUSPENDED,
+                                                                 .suspended_at = previous_step });
 }
 
 /* ---- Messages from the gossip side ---- */
 
 /* Performs one slice of a message. If more remain, the message goes to the end of the task queue,
  * so that other events are processed in between. Otherwise it is freed. */
-static void run_task(struct replica *r, struct replica_message *m)
+static void run_task(struct replica *replica, struct replica_message *message)
 {
-    bool more = m->kind == MESSAGE_NEED_STATE ? replica_exchange_encode(r, m)
-                                              : replica_alerts_receive(r, m);
+    bool more = message->kind == MESSAGE_NEED_STATE ? replica_exchange_encode(replica, message)
+                                                    : replica_alerts_receive(replica, message);
     if (more) {
-        m->next = NULL;
-        *r->tasks_last = m;
-        r->tasks_last = &m->next;
+        message->next = NULL;
+        *replica->tasks_last = message;
+        replica->tasks_last = &message->next;
         return;
     }
-    if (m->kind == MESSAGE_ALERT_DATA)
-        atomic_fetch_sub(&r->queued_bytes, m->bytes.n);
-    replica_message_free(m);
+    if (message->kind == MESSAGE_ALERT_DATA)
+        atomic_fetch_sub(&replica->queued_bytes, message->bytes.n);
+    replica_message_free(message);
 }
 
-static struct replica_message *pop_task(struct replica *r)
+static struct replica_message *pop_task(struct replica *replica)
 {
-    struct replica_message *m = r->tasks;
-    if (m && (r->tasks = m->next) == NULL)
-        r->tasks_last = &r->tasks;
-    return m;
+    struct replica_message *message = replica->tasks;
+    if (!message)
+        return NULL;
+    replica->tasks = message->next;
+    if (!replica->tasks)
+        replica->tasks_last = &replica->tasks;
+    return message;
 }
 
 /* Routes a peer's message by its key. */
-static void receive_data(struct replica *r, struct replica_message *m)
+static void receive_data(struct replica *replica, struct replica_message *message)
 {
-    if (str_eq(m->key, STR(PEER_STATUS_GOSSIP_KEY))) {
-        replica_status_receive(r, buf_view(&m->bytes));
-    } else if (str_eq(m->key, STR(SENDER_STATUS_GOSSIP_KEY))) {
-        dispatch(r,
-                 (struct dispatch_event){ .kind = DISPATCH_STATUS, .status = buf_view(&m->bytes) });
-    } else if (alert_engine_replicated_state(r->engine, m->key)) {
-        if (str_eq(m->key, STR("sil")))
-            replica_status_changed(r);
-        alert_engine_receive(r->engine, r->now, m->key, &m->bytes);
+    if (str_eq(message->key, STR(PEER_STATUS_GOSSIP_KEY))) {
+        replica_status_receive(replica, buf_view(&message->bytes));
+    } else if (str_eq(message->key, STR(SENDER_STATUS_GOSSIP_KEY))) {
+        dispatch(replica, (struct dispatch_event){ .kind = DISPATCH_STATUS,
+                                                   .status = buf_view(&message->bytes) });
+    } else if (alert_engine_replicated_state(replica->engine, message->key)) {
+        if (str_eq(message->key, STR("sil")))
+            replica_status_changed(replica);
+        alert_engine_receive(replica->engine, replica->now, message->key, &message->bytes);
     } else {
-        struct replica_effect *e = replica_add_effect(r, REPLICA_EFFECT_DELIVER);
-        e->key = arena_str(&r->effects_arena, m->key);
-        e->bytes = arena_str(&r->effects_arena, buf_view(&m->bytes));
+        struct replica_effect *effect = replica_add_effect(replica, REPLICA_EFFECT_DELIVER);
+        effect->key = arena_str(&replica->effects_arena, message->key);
+        effect->bytes = arena_str(&replica->effects_arena, buf_view(&message->bytes));
     }
 }
 
-static void on_message(struct replica *r, struct replica_message *m)
+static void on_message(struct replica *replica, struct replica_message *message)
 {
-    switch (m->kind) {
+    switch (message->kind) {
     case MESSAGE_ALERT_DATA:
     case MESSAGE_NEED_STATE:
-        run_task(r, m);
+        run_task(replica, message);
         return;
     case MESSAGE_VIEW:
-        replica_view_changed(r, m);
+        replica_view_changed(replica, message);
         return;
     case MESSAGE_DATA:
-        receive_data(r, m);
+        receive_data(replica, message);
         break;
     case MESSAGE_MALFORMED:
-        ENGINE_LOG(r->engine, LOG_WARN, "Failed to merge state received from peer",
-                   LOG_STR("component", STR("cluster")), LOG_STR("key", m->key),
-                   LOG_STR("err", buf_view(&m->bytes)));
+        ENGINE_LOG(replica->engine, LOG_WARN, "Failed to merge state received from peer",
+                   LOG_STR("component", STR("cluster")), LOG_STR("key", message->key),
+                   LOG_STR("err", buf_view(&message->bytes)));
         break;
     case MESSAGE_MEMBER:
-        replica_member_changed(r, m);
+        replica_member_changed(replica, message);
         break;
     case MESSAGE_COMPARED:
         replica_advance_startup(
-            r, (struct startup_event){ .kind = STARTUP_ON_PULLED, .pull_id = m->tag });
+            replica, (struct startup_event){ .kind = STARTUP_ON_PULLED, .pull_id = message->tag });
         break;
     }
-    replica_message_free(m);
+    replica_message_free(message);
 }
 
 /* ---- Steps ---- */
 
-static void on_start(struct replica *r)
+static void on_start(struct replica *replica)
 {
-    r->started = true;
-    startup_init(&r->startup, r->now.mono, wire_time_to_ms(r->now.wall));
-    if (!r->o.engine.clustered)
-        r->startup.tick_ms = STARTUP_STANDALONE_TICK_MS;
-    publish_phase(r);
-    if (r->o.engine.clustered)
-        replica_status_start(r);
+    replica->started = true;
+    startup_init(&replica->startup, replica->now.mono, wire_time_to_ms(replica->now.wall));
+    if (!replica->options.engine.clustered)
+        replica->startup.tick_ms = STARTUP_STANDALONE_TICK_MS;
+    publish_phase(replica);
+    if (replica->options.engine.clustered)
+        replica_status_start(replica);
     else
-        replica_stand_alone(r);
+        replica_stand_alone(replica);
 }
 
-static void on_timer(struct replica *r)
+static void on_timer(struct replica *replica)
 {
-    if (r->tasks)
-        run_task(r, pop_task(r));
-    if (replica_is_due(r, alert_engine_deadline(r->engine)))
-        alert_engine_step(r->engine, r->now);
+    if (replica->tasks)
+        run_task(replica, pop_task(replica));
+    if (replica_is_due(replica, alert_engine_deadline(replica->engine)))
+        alert_engine_step(replica->engine, replica->now);
 
-    const bool merging = r->tasks || alert_engine_is_merging(r->engine);
-    replica_advance_startup(r,
+    const bool merging = replica->tasks || alert_engine_is_merging(replica->engine);
+    replica_advance_startup(replica,
                             (struct startup_event){ .kind = STARTUP_ON_TIMER, .merging = merging });
-    replica_alerts_step(r);
-    replica_exchange_step(r);
-    replica_status_step(r);
+    replica_alerts_step(replica);
+    replica_exchange_step(replica);
+    replica_status_step(replica);
 }
 
-static void on_event(struct replica *r, const struct replica_event *ev)
+static void on_event(struct replica *replica, const struct replica_event *event)
 {
-    switch (ev->kind) {
+    switch (event->kind) {
     case REPLICA_START:
-        on_start(r);
+        on_start(replica);
         break;
     case REPLICA_TIMER:
-        on_timer(r);
+        on_timer(replica);
         break;
     case REPLICA_FLUSH:
-        alert_engine_flush(r->engine, r->now);
+        alert_engine_flush(replica->engine, replica->now);
         break;
     case REPLICA_MESSAGE:
-        on_message(r, ev->message);
+        on_message(replica, event->message);
         break;
     case REPLICA_CONFIG:
-        r->config_hash = ev->config->hash;
-        replica_announce(r, ev->config->delivery_hash);
-        replica_status_changed(r);
-        dispatch(r, (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = ev->config });
+        replica->config_hash = event->config->hash;
+        replica_announce(replica, event->config->delivery_hash);
+        replica_status_changed(replica);
+        dispatch(replica,
+                 (struct dispatch_event){ .kind = DISPATCH_CONFIG, .config = event->config });
         break;
     case REPLICA_RELOADED:
-        r->reload_failed = ev->reload_failed;
-        replica_status_changed(r);
+        replica->reload_failed = event->reload_failed;
+        replica_status_changed(replica);
         break;
     case REPLICA_RULES:
-        r->rules = ev->rules;
-        replica_status_changed(r);
+        replica->rules = event->rules;
+        replica_status_changed(replica);
         break;
     case REPLICA_REQUEST:
-        alert_engine_submit(r->engine, r->now, ev->request);
+        alert_engine_submit(replica->engine, replica->now, event->request);
         break;
     case REPLICA_RESULT:
-        dispatch(r, (struct dispatch_event){ .kind = DISPATCH_RESULT, .result = ev->result });
+        dispatch(replica,
+                 (struct dispatch_event){ .kind = DISPATCH_RESULT, .result = event->result });
         break;
     case REPLICA_DISK_DONE:
-        alert_engine_job_done(r->engine, r->now, ev->job);
+        alert_engine_job_done(replica->engine, replica->now, event->job);
         break;
     case REPLICA_PROBE_DISK:
-        alert_engine_probe_disk(r->engine, r->now);
+        alert_engine_probe_disk(replica->engine, replica->now);
         break;
     case REPLICA_QUIESCE:
-        replica_status_stop(r);
-        dispatch(r, (struct dispatch_event){ .kind = DISPATCH_STOP });
+        replica_status_stop(replica);
+        dispatch(replica, (struct dispatch_event){ .kind = DISPATCH_STOP });
         break;
     case REPLICA_STOP:
-        alert_engine_stop(r->engine, r->now);
+        alert_engine_stop(replica->engine, replica->now);
         break;
     case REPLICA_CLOSE:
-        alert_engine_reject_pending(r->engine);
+        alert_engine_reject_pending(replica->engine);
         break;
     }
 }
 
-struct replica_effects replica_step(struct replica *r, struct engine_time now,
-                                    const struct replica_event *ev)
+struct replica_effects replica_step(struct replica *replica, struct engine_time now,
+                                    const struct replica_event *event)
 {
-    ASSERT(r->started == (ev->kind != REPLICA_START));
-    r->now = now;
-    if (r->started) { /* The first step keeps the output of replica_open(). */
-        reset_effects(r);
-        check_clocks(r);
+    ASSERT(replica->started == (event->kind != REPLICA_START));
+    replica->now = now;
+    if (replica->started) { /* The first step keeps the output of replica_open(). */
+        reset_effects(replica);
+        check_clocks(replica);
     }
 
-    on_event(r, ev);
-    collect_engine_output(r);
-    return (struct replica_effects){ r->effects, r->effects_count };
+    on_event(replica, event);
+    collect_engine_output(replica);
+    return (struct replica_effects){ replica->effects, replica->effects_count };
 }
 
-mono_ms replica_deadline(const struct replica *r)
+mono_ms replica_deadline(const struct replica *replica)
 {
-    if (r->tasks)
+    if (replica->tasks)
         return (mono_ms){ 0 };
-    mono_ms at = mono_min(alert_engine_deadline(r->engine), startup_deadline(&r->startup));
-    at = mono_min(at, replica_alerts_deadline(r));
-    return mono_min(at, mono_min(replica_exchange_deadline(r), replica_status_deadline(r)));
+    mono_ms at =
+        mono_min(alert_engine_deadline(replica->engine), startup_deadline(&replica->startup));
+    at = mono_min(at, replica_alerts_deadline(replica));
+    return mono_min(at,
+                    mono_min(replica_exchange_deadline(replica), replica_status_deadline(replica)));
 }
 
 /* ---- Lifecycle ---- */
 
 struct replica *replica_new(const struct replica_options *options, mono_ms now)
 {
-    struct replica *r = MEM_NEW(struct replica);
-    arena_init(&r->strings, ARENA_NO_LIMIT);
-    arena_init(&r->effects_arena, ARENA_NO_LIMIT);
-    r->o = *options;
-    r->o.name = arena_str(&r->strings, options->name);
-    r->o.hostname = arena_str(&r->strings, options->hostname);
-    r->o.version = arena_str(&r->strings, options->version);
+    struct replica *replica = MEM_NEW(struct replica);
+    arena_init(&replica->strings, ARENA_NO_LIMIT);
+    arena_init(&replica->effects_arena, ARENA_NO_LIMIT);
+    replica->options = *options;
+    replica->options.name = arena_str(&replica->strings, options->name);
+    replica->options.hostname = arena_str(&replica->strings, options->hostname);
+    replica->options.version = arena_str(&replica->strings, options->version);
 
-    r->now.mono = now;
-    r->engine = alert_engine_new(&options->engine, now);
-    r->tasks_last = &r->tasks;
-    r->view.name = r->o.name;
-    r->push_log_at = r->status_at = r->early_status_at = MONO_NEVER;
-    r->peer_status = peer_status_table_new(options->missing_ms);
-    replica_alerts_init(r);
-    return r;
+    replica->now.mono = now;
+    replica->engine = alert_engine_new(&options->engine, now);
+    replica->tasks_last = &replica->tasks;
+    replica->view.name = replica->options.name;
+    replica->push_log_at = replica->status_at = replica->early_status_at = MONO_NEVER;
+    replica->peer_status = peer_status_table_new(options->missing_ms);
+    replica_alerts_init(replica);
+    return replica;
 }
 
-bool replica_open(struct replica *r, struct fs *fs, struct str dir, struct str owner,
+bool replica_open(struct replica *replica, struct fs *fs, struct str dir, struct str owner,
                   struct engine_time now, struct err *err)
 {
-    return alert_engine_open(r->engine, fs, dir, owner, now, err);
+    return alert_engine_open(replica->engine, fs, dir, owner, now, err);
 }
 
-void replica_free(struct replica *r)
+void replica_free(struct replica *replica)
 {
-    if (!r)
+    if (!replica)
         return;
-    while (r->tasks)
-        replica_message_free(pop_task(r));
-    replica_alerts_deinit(r);
-    replica_members_deinit(r);
-    peer_status_table_free(r->peer_status);
-    alert_engine_free(r->engine);
+    while (replica->tasks)
+        replica_message_free(pop_task(replica));
+    replica_alerts_deinit(replica);
+    replica_members_deinit(replica);
+    peer_status_table_free(replica->peer_status);
+    alert_engine_free(replica->engine);
 
-    buf_deinit(&r->state);
-    mem_free(r->effects);
-    arena_deinit(&r->effects_arena);
-    arena_deinit(&r->strings);
-    mem_free(r);
+    buf_deinit(&replica->state);
+    mem_free(replica->effects);
+    arena_deinit(&replica->effects_arena);
+    arena_deinit(&replica->strings);
+    mem_free(replica);
 }
 
 /* ---- Queries ---- */
 
-bool replica_is_done(const struct replica *r)
+bool replica_is_done(const struct replica *replica)
 {
-    return alert_engine_is_done(r->engine);
+    return alert_engine_is_done(replica->engine);
 }
 
-enum replica_phase replica_phase(const struct replica *r)
+enum replica_phase replica_phase(const struct replica *replica)
 {
-    return r->startup.phase;
+    return replica->startup.phase;
 }
 
-struct alert_engine *replica_engine(const struct replica *r)
+struct alert_engine *replica_engine(const struct replica *replica)
 {
-    return r->engine;
+    return replica->engine;
 }
 
-void replica_register_metrics(struct replica *r, struct metric_registry *registry)
+void replica_register_metrics(struct replica *replica, struct metric_registry *registry)
 {
-    metric_registry_add(registry, replica_metrics, ARRAY_LEN(replica_metrics), &r->stats, NULL,
-                        NULL);
-    if (r->o.engine.clustered)
-        metric_registry_add(registry, alert_sync_metrics, alert_sync_metrics_count, &r->sync_stats,
-                            NULL, NULL);
+    metric_registry_add(registry, replica_metrics, ARRAY_LEN(replica_metrics), &replica->stats,
+                        NULL, NULL);
+    if (replica->options.engine.clustered)
+        metric_registry_add(registry, alert_sync_metrics, alert_sync_metrics_count,
+                            &replica->sync_stats, NULL, NULL);
 }

@@ -69,20 +69,20 @@ struct replica *replica_new(const struct replica_options *options, mono_ms now);
 
 /* Restores the state from the storage directory. See alert_engine_open() for the arguments and
  * errors. The first step returns the resulting log lines. */
-MUST_CHECK bool replica_open(struct replica *r, struct fs *fs, struct str dir, struct str owner,
-                             struct engine_time now, struct err *err);
+MUST_CHECK bool replica_open(struct replica *replica, struct fs *fs, struct str dir,
+                             struct str owner, struct engine_time now, struct err *err);
 
 /* Frees the replica, which may be NULL. No disk job may be running, and the gossip side must not
  * run again. */
-void replica_free(struct replica *r);
+void replica_free(struct replica *replica);
 
 /* ---- The gossip side ---- */
 
 /* An opaque message from the gossip side to the alert side. */
 struct replica_message;
 
-/* Frees a message that will not be delivered. m may be NULL. It may be called on any thread. */
-void replica_message_free(struct replica_message *m);
+/* Frees a message that will not be delivered. message may be NULL. It may be called on any thread. */
+void replica_message_free(struct replica_message *message);
 
 /* Connects a gossip node to a replica. The callbacks run on the gossip thread. */
 struct replica_port {
@@ -197,27 +197,27 @@ struct replica_effects {
  * next step, so the driver must not start a step while it performs them. now.mono must never
  * decrease, and now.wall is this replica's own clock. The call never blocks. Long work is divided
  * into slices, and replica_deadline() lies in the past while slices remain. */
-struct replica_effects replica_step(struct replica *r, struct engine_time now,
-                                    const struct replica_event *ev);
+struct replica_effects replica_step(struct replica *replica, struct engine_time now,
+                                    const struct replica_event *event);
 
 /* Returns the time at which the driver must send REPLICA_TIMER. */
-mono_ms replica_deadline(const struct replica *r);
+mono_ms replica_deadline(const struct replica *replica);
 
 /* Returns true once the final snapshot that REPLICA_STOP started has finished. */
-bool replica_is_done(const struct replica *r);
+bool replica_is_done(const struct replica *replica);
 
 /* ---- Queries ---- */
 
 /* The phases of the startup sequence. See startup.h. Only an active replica notifies. */
 enum replica_phase { REPLICA_STARTING, REPLICA_SYNCING, REPLICA_ACTIVE };
-enum replica_phase replica_phase(const struct replica *r);
+enum replica_phase replica_phase(const struct replica *replica);
 
 /* Returns "starting", "syncing" or "active". */
 struct str replica_phase_name(enum replica_phase phase);
 
 /* Returns the engine, for reading its stores and statistics. Changes must go through
  * replica_step(). It may be called on any thread. */
-struct alert_engine *replica_engine(const struct replica *r);
+struct alert_engine *replica_engine(const struct replica *replica);
 
 /* The membership as last reported by the gossip side. It is empty without clustering. */
 struct replica_view {
@@ -230,7 +230,7 @@ struct replica_view {
 };
 
 /* Returns the current view, which is valid until the next step. */
-const struct replica_view *replica_view(const struct replica *r);
+const struct replica_view *replica_view(const struct replica *replica);
 
 /* The status of one replica, as it last reported it. */
 struct replica_status {
@@ -256,10 +256,10 @@ struct replica_status {
 
 /* Returns the status of this replica, the members and the missing peers, sorted by name. The array
  * and its strings are allocated in the arena, and *count receives its length. */
-struct replica_status *replica_statuses(struct replica *r, struct engine_time now, struct arena *a,
-                                        size_t *count);
+struct replica_status *replica_statuses(struct replica *replica, struct engine_time now,
+                                        struct arena *arena, size_t *count);
 
 /* Registers the metrics of replication. The replica must outlive the registry's use of them. */
-void replica_register_metrics(struct replica *r, struct metric_registry *registry);
+void replica_register_metrics(struct replica *replica, struct metric_registry *registry);
 
 #endif

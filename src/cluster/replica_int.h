@@ -54,8 +54,8 @@ struct replica_stats {
 
 struct replica {
     /* These fields do not change after replica_new(), so the gossip thread may read them. */
-    struct replica_options o;
-    struct arena strings; /* Holds the strings of o. */
+    struct replica_options options;
+    struct arena strings; /* Holds the strings of the options. */
     struct alert_engine *engine;
 
     /* Both threads update these. */
@@ -115,82 +115,82 @@ struct tocsin_member {
 };
 
 /* Returns true if the deadline has been reached at the time of the current step. */
-static inline bool replica_is_due(const struct replica *r, mono_ms deadline)
+static inline bool replica_is_due(const struct replica *replica, mono_ms deadline)
 {
-    return !mono_before(r->now.mono, deadline);
+    return !mono_before(replica->now.mono, deadline);
 }
 
 /* ---- replica.c ---- */
 
 /* Appends an empty effect and returns it. The pointer is valid until the next effect is added. */
-struct replica_effect *replica_add_effect(struct replica *r, enum replica_effect_kind kind);
+struct replica_effect *replica_add_effect(struct replica *replica, enum replica_effect_kind kind);
 
 /* Passes an event to the gossip side. Its strings must stay valid until the next step. The event is
  * dropped without clustering, or if it has one of tocsin's keys and extensions are disabled. */
-void replica_to_gossip(struct replica *r, struct gossip_event ev);
+void replica_to_gossip(struct replica *replica, struct gossip_event event);
 
 /* Sends a copy of bytes to the named tocsin peer, or to all if `to` is empty. key must be static. */
-void replica_send(struct replica *r, struct str to, struct str key, struct str bytes);
+void replica_send(struct replica *replica, struct str to, struct str key, struct str bytes);
 
 /* Applies an event of the startup sequence and performs the resulting action. */
-void replica_advance_startup(struct replica *r, struct startup_event ev);
+void replica_advance_startup(struct replica *replica, struct startup_event event);
 
 /* ---- replica_members.c ---- */
 
 /* Announces the delivery hash of a new configuration to the peers. */
-void replica_announce(struct replica *r, uint64_t delivery_hash);
+void replica_announce(struct replica *replica, uint64_t delivery_hash);
 
 /* Processes MESSAGE_MEMBER. */
-void replica_member_changed(struct replica *r, const struct replica_message *m);
+void replica_member_changed(struct replica *replica, const struct replica_message *message);
 
 /* Processes MESSAGE_VIEW and takes ownership of the message. */
-void replica_view_changed(struct replica *r, struct replica_message *m);
+void replica_view_changed(struct replica *replica, struct replica_message *message);
 
 /* Makes a replica without clustering the only member of a settled cluster. */
-void replica_stand_alone(struct replica *r);
-void replica_members_deinit(struct replica *r);
+void replica_stand_alone(struct replica *replica);
+void replica_members_deinit(struct replica *replica);
 
 /* ---- replica_alerts.c ---- */
 
-void replica_alerts_init(struct replica *r);
-void replica_alerts_deinit(struct replica *r);
+void replica_alerts_init(struct replica *replica);
+void replica_alerts_deinit(struct replica *replica);
 
 /* Returns an alert message with the local time before it. It is valid until the next step. */
-struct str replica_alerts_stamp(struct replica *r, struct str bytes);
+struct str replica_alerts_stamp(struct replica *replica, struct str bytes);
 
 /* Runs a step of anti-entropy and sends its messages. It does nothing without clustering. */
-void replica_alerts_sync(struct replica *r, const struct alert_sync_event *ev);
+void replica_alerts_sync(struct replica *replica, const struct alert_sync_event *event);
 
 /* Processes one slice of MESSAGE_ALERT_DATA. Returns true if more remain. */
-bool replica_alerts_receive(struct replica *r, struct replica_message *m);
+bool replica_alerts_receive(struct replica *replica, struct replica_message *message);
 
-void replica_alerts_step(struct replica *r);
-mono_ms replica_alerts_deadline(const struct replica *r);
+void replica_alerts_step(struct replica *replica);
+mono_ms replica_alerts_deadline(const struct replica *replica);
 
 /* ---- replica_exchange.c ---- */
 
 /* Encodes one slice of the response to MESSAGE_NEED_STATE. Returns true if more remain. */
-bool replica_exchange_encode(struct replica *r, struct replica_message *m);
+bool replica_exchange_encode(struct replica *replica, struct replica_message *message);
 
 /* Reports that this replica has added an entry to the notification log. */
-void replica_exchange_logged(struct replica *r);
-void replica_exchange_step(struct replica *r);
-mono_ms replica_exchange_deadline(const struct replica *r);
+void replica_exchange_logged(struct replica *replica);
+void replica_exchange_step(struct replica *replica);
+mono_ms replica_exchange_deadline(const struct replica *replica);
 
 /* ---- replica_status.c ---- */
 
 /* Starts the regular broadcasts. */
-void replica_status_start(struct replica *r);
+void replica_status_start(struct replica *replica);
 
 /* Stops the broadcasts and announces that this replica is leaving. */
-void replica_status_stop(struct replica *r);
+void replica_status_stop(struct replica *replica);
 
 /* Schedules an early broadcast because this replica's status has changed. */
-void replica_status_changed(struct replica *r);
+void replica_status_changed(struct replica *replica);
 
 /* Processes a message with PEER_STATUS_GOSSIP_KEY. */
-void replica_status_receive(struct replica *r, struct str bytes);
-void replica_status_step(struct replica *r);
-mono_ms replica_status_deadline(const struct replica *r);
+void replica_status_receive(struct replica *replica, struct str bytes);
+void replica_status_step(struct replica *replica);
+mono_ms replica_status_deadline(const struct replica *replica);
 
 #endif

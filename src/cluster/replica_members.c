@@ -13,194 +13,201 @@
 
 /* ---- Sharing ---- */
 
-void replica_announce(struct replica *r, uint64_t delivery_hash)
+void replica_announce(struct replica *replica, uint64_t delivery_hash)
 {
-    if (!r->o.extensions)
+    if (!replica->options.extensions)
         return;
-    r->meta = (struct gossip_meta){ .tocsin = true,
-                                    .hostname = r->o.hostname,
-                                    .capabilities = GOSSIP_CAPABILITIES,
-                                    .delivery_hash =
-                                        delivery_hash ? delivery_hash : 1, /* 0 means none. */
-                                    .sharing_disabled = r->o.sharing_disabled };
+    replica->meta = (struct gossip_meta){ .tocsin = true,
+                                          .hostname = replica->options.hostname,
+                                          .capabilities = GOSSIP_CAPABILITIES,
+                                          .delivery_hash =
+                                              delivery_hash ? delivery_hash : 1, /* 0 means none. */
+                                          .sharing_disabled = replica->options.sharing_disabled };
 
     /* If the metadata has changed, the gossip side responds with a new view. */
     struct buf bytes = { 0 };
-    gossip_meta_encode(&bytes, &r->meta);
-    replica_to_gossip(
-        r, (struct gossip_event){ .kind = GOSSIP_SET_META,
-                                  .bytes = arena_str(&r->effects_arena, buf_view(&bytes)) });
+    gossip_meta_encode(&bytes, &replica->meta);
+    replica_to_gossip(replica, (struct gossip_event){
+                                   .kind = GOSSIP_SET_META,
+                                   .bytes = arena_str(&replica->effects_arena, buf_view(&bytes)) });
     buf_deinit(&bytes);
 }
 
-static void set_sharing(struct replica *r, struct tocsin_member *t, bool shares_alerts)
+static void set_sharing(struct replica *replica, struct tocsin_member *peer, bool shares_alerts)
 {
-    if (t->shares_alerts == shares_alerts)
+    if (peer->shares_alerts == shares_alerts)
         return;
-    t->shares_alerts = shares_alerts;
+    peer->shares_alerts = shares_alerts;
     if (!shares_alerts)
-        alert_store_sharing_ended(alert_engine_alerts(r->engine), r->now.wall, ALERT_PEER_LOST);
-    replica_alerts_sync(r, &(struct alert_sync_event){ .kind = shares_alerts ? ALERT_SYNC_PEER_UP
-                                                                             : ALERT_SYNC_PEER_DOWN,
-                                                       .name = buf_view(&t->name) });
+        alert_store_sharing_ended(alert_engine_alerts(replica->engine), replica->now.wall,
+                                  ALERT_PEER_LOST);
+    replica_alerts_sync(replica,
+                        &(struct alert_sync_event){ .kind = shares_alerts ? ALERT_SYNC_PEER_UP
+                                                                          : ALERT_SYNC_PEER_DOWN,
+                                                    .name = buf_view(&peer->name) });
 }
 
 /* Starts or ends the exchange of alerts with a member of a new view. */
-static void update_sharing(struct replica *r, const struct replica_member *member,
+static void update_sharing(struct replica *replica, const struct replica_member *member,
                            const struct gossip_meta *meta)
 {
-    struct tocsin_member *t = map_get(&r->tocsin, member->name);
-    if (!t)
+    struct tocsin_member *peer = map_get(&replica->tocsin, member->name);
+    if (!peer)
         return;
 
     /* A peer has no hash for a moment while it starts. */
     const bool differs = member->sharing == GOSSIP_SHARING_CONFIG_DIFFERS && meta->delivery_hash;
-    set_sharing(r, t, member->sharing == GOSSIP_SHARING_ACTIVE);
-    if (differs && !t->differs) {
+    set_sharing(replica, peer, member->sharing == GOSSIP_SHARING_ACTIVE);
+    if (differs && !peer->differs) {
         /* The peers that still share alerts restore the copies that came from them. */
-        alert_store_sharing_ended(alert_engine_alerts(r->engine), r->now.wall, ALERT_PEER_DIFFERS);
-        replica_alerts_sync(r, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
+        alert_store_sharing_ended(alert_engine_alerts(replica->engine), replica->now.wall,
+                                  ALERT_PEER_DIFFERS);
+        replica_alerts_sync(replica, &(struct alert_sync_event){ .kind = ALERT_SYNC_RESUMED });
     }
 
-    if (differs && !t->differs)
-        ENGINE_LOG(r->engine, LOG_WARN,
+    if (differs && !peer->differs)
+        ENGINE_LOG(replica->engine, LOG_WARN,
                    "Not sharing alerts with a peer because its routes, receivers, inhibition "
                    "rules, time intervals or templates differ",
                    LOG_STR("peer", member->host));
-    else if (t->differs && t->shares_alerts)
-        ENGINE_LOG(r->engine, LOG_INFO,
+    else if (peer->differs && peer->shares_alerts)
+        ENGINE_LOG(replica->engine, LOG_INFO,
                    "Sharing alerts with a peer whose configuration now matches",
                    LOG_STR("peer", member->host));
-    t->differs = differs;
+    peer->differs = differs;
 }
 
 /* ---- Members ---- */
 
-static void tocsin_member_free(struct tocsin_member *t)
+static void tocsin_member_free(struct tocsin_member *peer)
 {
-    buf_deinit(&t->name);
-    mem_free(t);
+    buf_deinit(&peer->name);
+    mem_free(peer);
 }
 
-void replica_member_changed(struct replica *r, const struct replica_message *m)
+void replica_member_changed(struct replica *replica, const struct replica_message *message)
 {
-    struct tocsin_member *known = map_get(&r->tocsin, m->name);
-    if (m->up && !known) { /* The view that follows decides whether it shares alerts. */
+    struct tocsin_member *known = map_get(&replica->tocsin, message->name);
+    if (message->up && !known) { /* The view that follows decides whether it shares alerts. */
         known = MEM_NEW(struct tocsin_member);
-        buf_str(&known->name, m->name);
-        map_put(&r->tocsin, buf_view(&known->name), known);
-    } else if (!m->up && known) {
-        set_sharing(r, known, false);
-        map_remove(&r->tocsin, m->name);
+        buf_str(&known->name, message->name);
+        map_put(&replica->tocsin, buf_view(&known->name), known);
+    } else if (!message->up && known) {
+        set_sharing(replica, known, false);
+        map_remove(&replica->tocsin, message->name);
         tocsin_member_free(known);
     }
 }
 
-static void store_view(struct replica *r, struct replica_message *m)
+static void store_view(struct replica *replica, struct replica_message *message)
 {
-    const struct peer_view *v = &m->view;
+    const struct peer_view *view = &message->view;
     struct replica_member *members =
-        arena_alloc_array(&m->arena, v->members_count, sizeof *members);
-    for (size_t i = 0; i < v->members_count; i++) {
+        arena_alloc_array(&message->arena, view->members_count, sizeof *members);
+    for (size_t i = 0; i < view->members_count; i++) {
         members[i] = (struct replica_member){
-            .name = v->members[i].name,
-            .address = v->members[i].address,
-            .host = v->display_names[i],
-            .capabilities = v->members[i].meta.capabilities,
-            .sharing = gossip_meta_sharing(&r->meta, &v->members[i].meta),
-            .tcp_fallback = v->members[i].tcp_fallback,
+            .name = view->members[i].name,
+            .address = view->members[i].address,
+            .host = view->display_names[i],
+            .capabilities = view->members[i].meta.capabilities,
+            .sharing = gossip_meta_sharing(&replica->meta, &view->members[i].meta),
+            .tcp_fallback = view->members[i].tcp_fallback,
         };
     }
 
-    replica_message_free(r->view_message);
-    r->view_message = m;
-    r->view = (struct replica_view){ .name = r->o.name,
-                                     .ready = v->ready,
-                                     .members = members,
-                                     .members_count = v->members_count,
-                                     .failed_count = v->failed_count };
-    memcpy(r->view.problems, v->problems, sizeof v->problems);
+    replica_message_free(replica->view_message);
+    replica->view_message = message;
+    replica->view = (struct replica_view){ .name = replica->options.name,
+                                           .ready = view->ready,
+                                           .members = members,
+                                           .members_count = view->members_count,
+                                           .failed_count = view->failed_count };
+    memcpy(replica->view.problems, view->problems, sizeof view->problems);
 }
 
-static void update_gauges(struct replica *r)
+static void update_gauges(struct replica *replica)
 {
-    size_t peers[ARRAY_LEN(r->stats.peers)] = { 0 }, tcp_fallback_peers = 0;
-    for (size_t i = 0; i < r->view.members_count; i++) {
-        const struct replica_member *member = &r->view.members[i];
-        peers[member->sharing] += !str_eq(member->name, r->o.name);
-        tcp_fallback_peers += member->tcp_fallback;
+    size_t peers[ARRAY_LEN(replica->stats.peers)] = { 0 }, tcp_fallback_peers = 0;
+    for (size_t i = 0; i < replica->view.members_count; i++) {
+        const struct replica_member *member = &replica->view.members[i];
+        if (!str_eq(member->name, replica->options.name))
+            peers[member->sharing]++;
+        if (member->tcp_fallback)
+            tcp_fallback_peers++;
     }
 
     for (size_t i = 0; i < ARRAY_LEN(peers); i++)
-        gauge_set(&r->stats.peers[i], (double)peers[i]);
-    gauge_set(&r->stats.tcp_fallback_peers, (double)tcp_fallback_peers);
+        gauge_set(&replica->stats.peers[i], (double)peers[i]);
+    gauge_set(&replica->stats.tcp_fallback_peers, (double)tcp_fallback_peers);
     for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
-        gauge_set(&r->stats.problems[i], r->view.problems[i].n > 0);
+        gauge_set(&replica->stats.problems[i], replica->view.problems[i].n > 0);
 }
 
 /* Passes the members to the startup sequence and then to the dispatcher. In this order, the
  * dispatcher is already held when it learns that gossip has settled. */
-static void apply_members(struct replica *r, const struct sender_members *members, bool settled)
+static void apply_members(struct replica *replica, const struct sender_members *members,
+                          bool settled)
 {
-    replica_advance_startup(r, (struct startup_event){ .kind = STARTUP_ON_VIEW,
-                                                       .settled = settled,
-                                                       .has_peers = members->n > 1 });
+    replica_advance_startup(replica, (struct startup_event){ .kind = STARTUP_ON_VIEW,
+                                                             .settled = settled,
+                                                             .has_peers = members->n > 1 });
     alert_engine_dispatch_event(
-        r->engine, r->now,
+        replica->engine, replica->now,
         &(struct dispatch_event){ .kind = DISPATCH_PEERS, .members = members, .settled = settled });
 }
 
-void replica_view_changed(struct replica *r, struct replica_message *m)
+void replica_view_changed(struct replica *replica, struct replica_message *message)
 {
-    const struct peer_view *v = &m->view;
-    store_view(r, m);
-    update_gauges(r);
-    if (v->members_count == 0)
+    const struct peer_view *view = &message->view;
+    store_view(replica, message);
+    update_gauges(replica);
+    if (view->members_count == 0)
         return;
 
-    for (size_t i = 0; i < v->members_count; i++)
-        update_sharing(r, &r->view.members[i], &v->members[i].meta);
+    for (size_t i = 0; i < view->members_count; i++)
+        update_sharing(replica, &replica->view.members[i], &view->members[i].meta);
 
-    struct sender_member *members = arena_alloc_array(&m->arena, v->members_count, sizeof *members);
-    r->has_upstream = false;
-    for (size_t i = 0; i < v->members_count; i++) {
-        const struct tocsin_member *t = map_get(&r->tocsin, v->members[i].name);
-        const bool self = i == v->position;
+    struct sender_member *members =
+        arena_alloc_array(&message->arena, view->members_count, sizeof *members);
+    replica->has_upstream = false;
+    for (size_t i = 0; i < view->members_count; i++) {
+        const struct tocsin_member *peer = map_get(&replica->tocsin, view->members[i].name);
+        const bool self = i == view->position;
         members[i] = (struct sender_member){
-            .name = v->members[i].name,
+            .name = view->members[i].name,
             .sends_status =
-                t && (v->members[i].meta.capabilities & GOSSIP_CAPABILITY_SENDER_STATUS),
-            .differs = gossip_meta_differs(&r->meta, &v->members[i].meta),
+                peer && (view->members[i].meta.capabilities & GOSSIP_CAPABILITY_SENDER_STATUS),
+            .differs = gossip_meta_differs(&replica->meta, &view->members[i].meta),
         };
-        r->has_upstream = r->has_upstream || (!self && !t);
+        replica->has_upstream = replica->has_upstream || (!self && !peer);
     }
 
-    struct sender_members *all = ARENA_NEW(&m->arena, struct sender_members);
-    *all = (struct sender_members){ members, v->members_count, v->position };
-    struct replica_effect *e = replica_add_effect(r, REPLICA_EFFECT_MEMBERS);
-    e->members = all;
-    e->display_names = v->display_names;
+    struct sender_members *all = ARENA_NEW(&message->arena, struct sender_members);
+    *all = (struct sender_members){ members, view->members_count, view->position };
+    struct replica_effect *effect = replica_add_effect(replica, REPLICA_EFFECT_MEMBERS);
+    effect->members = all;
+    effect->display_names = view->display_names;
 
-    replica_status_changed(r);
-    apply_members(r, all, v->ready);
+    replica_status_changed(replica);
+    apply_members(replica, all, view->ready);
 }
 
-void replica_stand_alone(struct replica *r)
+void replica_stand_alone(struct replica *replica)
 {
     const struct sender_member self = { .name = STR("self") };
-    apply_members(r, &(struct sender_members){ &self, 1, 0 }, true);
+    apply_members(replica, &(struct sender_members){ &self, 1, 0 }, true);
 }
 
-const struct replica_view *replica_view(const struct replica *r)
+const struct replica_view *replica_view(const struct replica *replica)
 {
-    return &r->view;
+    return &replica->view;
 }
 
-void replica_members_deinit(struct replica *r)
+void replica_members_deinit(struct replica *replica)
 {
-    struct tocsin_member *t;
-    for (size_t cursor = 0; (t = map_next(&r->tocsin, &cursor)) != NULL;)
-        tocsin_member_free(t);
-    map_deinit(&r->tocsin);
-    replica_message_free(r->view_message);
+    struct tocsin_member *peer;
+    for (size_t cursor = 0; (peer = map_next(&replica->tocsin, &cursor)) != NULL;)
+        tocsin_member_free(peer);
+    map_deinit(&replica->tocsin);
+    replica_message_free(replica->view_message);
 }

@@ -9,56 +9,57 @@
 
 static struct replica_message *message_new(enum replica_message_kind kind)
 {
-    struct replica_message *m = MEM_NEW(struct replica_message);
-    m->kind = kind;
-    arena_init(&m->arena, ARENA_NO_LIMIT);
-    return m;
+    struct replica_message *message = MEM_NEW(struct replica_message);
+    message->kind = kind;
+    arena_init(&message->arena, ARENA_NO_LIMIT);
+    return message;
 }
 
-void replica_message_free(struct replica_message *m)
+void replica_message_free(struct replica_message *message)
 {
-    if (!m)
+    if (!message)
         return;
-    buf_deinit(&m->bytes);
-    buf_deinit(&m->part_data);
-    arena_deinit(&m->arena);
-    mem_free(m);
+    buf_deinit(&message->bytes);
+    buf_deinit(&message->part_data);
+    arena_deinit(&message->arena);
+    mem_free(message);
 }
 
 static void post_data(struct replica_port *port, enum replica_message_kind kind, struct str key,
                       struct str bytes)
 {
-    struct replica_message *m = message_new(kind);
-    m->key = arena_str(&m->arena, key);
-    buf_str(&m->bytes, bytes);
-    port->post(port->arg, m);
+    struct replica_message *message = message_new(kind);
+    message->key = arena_str(&message->arena, key);
+    buf_str(&message->bytes, bytes);
+    port->post(port->arg, message);
 }
 
 /* Anti-entropy repairs what is dropped here. */
 static void post_alert_data(struct replica_port *port, struct str key, struct str bytes)
 {
-    struct replica *r = port->replica;
-    if (r->o.queue_bytes_max && atomic_load(&r->queued_bytes) > r->o.queue_bytes_max) {
-        counter_add_shared(&r->stats.messages_dropped, 1);
+    struct replica *replica = port->replica;
+    if (replica->options.queue_bytes_max &&
+        atomic_load(&replica->queued_bytes) > replica->options.queue_bytes_max) {
+        counter_add_shared(&replica->stats.messages_dropped, 1);
         return;
     }
-    atomic_fetch_add(&r->queued_bytes, bytes.n);
+    atomic_fetch_add(&replica->queued_bytes, bytes.n);
     post_data(port, MESSAGE_ALERT_DATA, key, bytes);
 }
 
 static void on_deliver(void *arg, struct str key, struct str bytes, bool full)
 {
     struct replica_port *port = arg;
-    struct replica *r = port->replica;
+    struct replica *replica = port->replica;
     (void)full;
-    if (gossip_key_is_own(key) && !r->o.extensions) {
-        counter_add_shared(&r->sync_stats.rejected, 1);
+    if (gossip_key_is_own(key) && !replica->options.extensions) {
+        counter_add_shared(&replica->sync_stats.rejected, 1);
         return;
     }
     if (port->intercept && port->intercept(port->arg, key, bytes))
         return;
 
-    const struct replicated_state *state = alert_engine_replicated_state(r->engine, key);
+    const struct replicated_state *state = alert_engine_replicated_state(replica->engine, key);
     struct err err = { 0 };
     if (state && !state->check(bytes, &err))
         post_data(port, MESSAGE_MALFORMED, key, err_text(&err));
@@ -70,9 +71,9 @@ static void on_deliver(void *arg, struct str key, struct str bytes, bool full)
 
 static void post_tag(struct replica_port *port, enum replica_message_kind kind, uint64_t tag)
 {
-    struct replica_message *m = message_new(kind);
-    m->tag = tag;
-    port->post(port->arg, m);
+    struct replica_message *message = message_new(kind);
+    message->tag = tag;
+    port->post(port->arg, message);
 }
 
 static void on_need_state(void *arg, uint64_t tag, bool own)
@@ -92,38 +93,40 @@ static void on_member(void *arg, struct str name, bool joined, const struct goss
     struct replica_port *port = arg;
     if (is_self)
         return;
-    struct replica_message *m = message_new(MESSAGE_MEMBER);
-    m->name = arena_str(&m->arena, name);
-    m->up = joined && meta->tocsin && port->replica->o.extensions;
-    port->post(port->arg, m);
+    struct replica_message *message = message_new(MESSAGE_MEMBER);
+    message->name = arena_str(&message->arena, name);
+    message->up = joined && meta->tocsin && port->replica->options.extensions;
+    port->post(port->arg, message);
 }
 
-static const struct str *copy_strings(struct arena *a, const struct str *v, size_t n)
+static const struct str *copy_strings(struct arena *arena, const struct str *v, size_t n)
 {
-    struct str *copy = arena_alloc_array(a, n, sizeof *copy);
+    struct str *copy = arena_alloc_array(arena, n, sizeof *copy);
     for (size_t i = 0; i < n; i++)
-        copy[i] = arena_str(a, v[i]);
+        copy[i] = arena_str(arena, v[i]);
     return copy;
 }
 
-static void on_view(void *arg, const struct peer_view *v)
+static void on_view(void *arg, const struct peer_view *view)
 {
     struct replica_port *port = arg;
-    struct replica_message *m = message_new(MESSAGE_VIEW);
-    struct peer_member *members = arena_alloc_array(&m->arena, v->members_count, sizeof *members);
-    for (size_t i = 0; i < v->members_count; i++) {
-        members[i] = v->members[i];
-        members[i].name = arena_str(&m->arena, members[i].name);
-        members[i].address = arena_str(&m->arena, members[i].address);
+    struct replica_message *message = message_new(MESSAGE_VIEW);
+    struct peer_member *members =
+        arena_alloc_array(&message->arena, view->members_count, sizeof *members);
+    for (size_t i = 0; i < view->members_count; i++) {
+        members[i] = view->members[i];
+        members[i].name = arena_str(&message->arena, members[i].name);
+        members[i].address = arena_str(&message->arena, members[i].address);
     }
 
-    m->view = *v;
-    m->view.name = arena_str(&m->arena, v->name);
-    m->view.members = members;
+    message->view = *view;
+    message->view.name = arena_str(&message->arena, view->name);
+    message->view.members = members;
     for (size_t i = 0; i < GOSSIP_PROBLEMS; i++)
-        m->view.problems[i] = arena_str(&m->arena, v->problems[i]);
-    m->view.display_names = copy_strings(&m->arena, v->display_names, v->members_count);
-    port->post(port->arg, m);
+        message->view.problems[i] = arena_str(&message->arena, view->problems[i]);
+    message->view.display_names =
+        copy_strings(&message->arena, view->display_names, view->members_count);
+    port->post(port->arg, message);
 }
 
 static void on_started(void *arg, const struct err *err)

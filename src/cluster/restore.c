@@ -32,7 +32,7 @@ static const int64_t LONG_EXPIRED_MS = 60 * 60 * 1000;
 static const int64_t REPLAY_GC_INTERVAL_MS = 5000;
 
 struct restoring {
-    struct alert_engine *k;
+    struct alert_engine *engine;
     struct wire_time alive, now;
     wall_ms next_gc_at; /* The time of the records from which the replay may collect again. */
     struct arena arena;
@@ -43,62 +43,64 @@ struct restoring {
 
 /* ---- Records ---- */
 
-static void drop_alerts_ended_by(struct restoring *r, struct wire_time t)
+static void drop_alerts_ended_by(struct restoring *restore, struct wire_time t)
 {
-    (void)alert_store_gc(r->k->alerts, ALERT_GC_UNUSED, t, &(uint32_t){ 0 }, SIZE_MAX);
+    (void)alert_store_gc(restore->engine->alerts, ALERT_GC_UNUSED, t, &(uint32_t){ 0 }, SIZE_MAX);
 }
 
 /* Frees the alerts that had ended when a journal record was written, if room is needed (R3). */
-static void make_room(struct restoring *r, struct wire_time written)
+static void make_room(struct restoring *restore, struct wire_time written)
 {
     wall_ms written_ms = wire_time_to_ms(written);
-    if (written_ms < r->next_gc_at || wire_time_cmp(written, r->now) > 0 ||
-        !alert_budget_is_tight(alert_store_budget(r->k->alerts)))
+    if (written_ms < restore->next_gc_at || wire_time_cmp(written, restore->now) > 0 ||
+        !alert_budget_is_tight(alert_store_budget(restore->engine->alerts)))
         return;
-    r->next_gc_at = written_ms + REPLAY_GC_INTERVAL_MS;
-    drop_alerts_ended_by(r, wire_time_add_ms(written, -ALERT_RECENT_MS));
+    restore->next_gc_at = written_ms + REPLAY_GC_INTERVAL_MS;
+    drop_alerts_ended_by(restore, wire_time_add_ms(written, -ALERT_RECENT_MS));
 }
 
 /* Frees the alerts for which no resolved notification can be expected any more: those that ended
  * long before the previous process stopped, and those that the notification log has forgotten. */
-static void drop_long_expired(struct restoring *r)
+static void drop_long_expired(struct restoring *restore)
 {
-    drop_alerts_ended_by(r, wire_time_add_ms(r->now, -r->k->o.retention_ms - LONG_EXPIRED_MS));
-    if (!wire_time_is_zero(r->alive) && wire_time_cmp(r->alive, r->now) <= 0)
-        drop_alerts_ended_by(r, wire_time_add_ms(r->alive, -LONG_EXPIRED_MS));
+    drop_alerts_ended_by(
+        restore,
+        wire_time_add_ms(restore->now, -restore->engine->options.retention_ms - LONG_EXPIRED_MS));
+    if (!wire_time_is_zero(restore->alive) && wire_time_cmp(restore->alive, restore->now) <= 0)
+        drop_alerts_ended_by(restore, wire_time_add_ms(restore->alive, -LONG_EXPIRED_MS));
 }
 
-static void restore_update(struct restoring *r, const struct alert_update *update)
+static void restore_update(struct restoring *restore, const struct alert_update *update)
 {
-    struct alert_slot *s;
-    make_room(r, alert_reports_newest(update->reports)->updated_at);
-    dispatch_update_budget(r->k->dispatch);
-    (void)alert_store_merge(r->k->alerts, r->now, update, ALERT_FROM_DISK, &s);
+    struct alert_slot *slot;
+    make_room(restore, alert_reports_newest(update->reports)->updated_at);
+    dispatch_update_budget(restore->engine->dispatch);
+    (void)alert_store_merge(restore->engine->alerts, restore->now, update, ALERT_FROM_DISK, &slot);
 }
 
-static void restore_alert_record(struct restoring *r, const struct alert_record *rec)
+static void restore_alert_record(struct restoring *restore, const struct alert_record *decoded)
 {
-    struct alert_store *alerts = r->k->alerts;
-    switch (rec->kind) {
+    struct alert_store *alerts = restore->engine->alerts;
+    switch (decoded->kind) {
     case ALERT_RECORD_REPORTS:
-        restore_update(r, &rec->update);
+        restore_update(restore, &decoded->update);
         return;
     case ALERT_RECORD_TIMER:
-        dispatch_restore_timer(r->k->dispatch, &rec->timer);
+        dispatch_restore_timer(restore->engine->dispatch, &decoded->timer);
         return;
     case ALERT_RECORD_SAVED:
-        if (wire_time_cmp(rec->saved_at, r->alive) > 0)
-            r->alive = rec->saved_at;
+        if (wire_time_cmp(decoded->saved_at, restore->alive) > 0)
+            restore->alive = decoded->saved_at;
         return;
     case ALERT_RECORD_NOTIFIED:
-        alert_store_restore_notified(alerts, rec->notified);
+        alert_store_restore_notified(alerts, decoded->notified);
         return;
     case ALERT_RECORD_SUMS:
-        r->has_sums = true;
-        r->sums = rec->sums;
+        restore->has_sums = true;
+        restore->sums = decoded->sums;
         return;
     case ALERT_RECORD_REPLICA:
-        alert_store_set_replica_id(alerts, rec->replica_id);
+        alert_store_set_replica_id(alerts, decoded->replica_id);
         return;
     case ALERT_RECORD_UNKNOWN:
         return;
@@ -111,15 +113,15 @@ static void log_skipped_record(struct alert_engine *engine, const char *what, co
                LOG_ERR(why));
 }
 
-static void restore_alert(struct restoring *r, struct str record)
+static void restore_alert(struct restoring *restore, struct str record)
 {
-    struct alert_record rec;
+    struct alert_record decoded;
     struct err err = { 0 };
-    arena_reset(&r->arena);
-    if (alert_record_parse(&r->arena, record, &rec, &err))
-        restore_alert_record(r, &rec);
+    arena_reset(&restore->arena);
+    if (alert_record_parse(&restore->arena, record, &decoded, &err))
+        restore_alert_record(restore, &decoded);
     else
-        log_skipped_record(r->k, "alerts", &err);
+        log_skipped_record(restore->engine, "alerts", &err);
 }
 
 static void bad_silence(void *arg, struct str id, const struct err *why)
@@ -143,13 +145,13 @@ static bool file_equals(struct fs *fs, struct str path, struct str bytes)
 static void preserve_newer(struct alert_engine *engine, struct str path, struct str bytes,
                            unsigned version)
 {
-    struct str copy = arena_printf(&engine->arena, "%.*s.newer", STR_ARG(path));
+    struct str copy = arena_printf(&engine->paths, "%.*s.newer", STR_ARG(path));
     for (unsigned n = 2; fs_exists(engine->fs, copy) && !file_equals(engine->fs, copy, bytes); n++)
-        copy = arena_printf(&engine->arena, "%.*s.newer.%u", STR_ARG(path), n);
+        copy = arena_printf(&engine->paths, "%.*s.newer.%u", STR_ARG(path), n);
 
     struct err err = { 0 };
     if (!fs_exists(engine->fs, copy) && !fs_replace_file(engine->fs, copy, bytes, &err))
-        copy = arena_printf(&engine->arena, "nowhere: %.*s", STR_ARG(err_text(&err)));
+        copy = arena_printf(&engine->paths, "nowhere: %.*s", STR_ARG(err_text(&err)));
     ENGINE_LOG(engine, LOG_WARN,
                "File was written by a newer version of tocsin; its alerts were not loaded, and "
                "senders will re-send those that are firing",
@@ -159,39 +161,40 @@ static void preserve_newer(struct alert_engine *engine, struct str path, struct 
 
 static void begin_segment(void *arg, struct str path, struct str bytes, unsigned version)
 {
-    struct restoring *r = arg;
-    r->skips_alerts = version > ALERT_FORMAT_VERSION;
-    if (r->skips_alerts)
-        preserve_newer(r->k, path, bytes, version);
+    struct restoring *restore = arg;
+    restore->skips_alerts = version > ALERT_FORMAT_VERSION;
+    if (restore->skips_alerts)
+        preserve_newer(restore->engine, path, bytes, version);
 }
 
 /* Applies one journal record. Its checksum is valid, so a record that fails to load was probably
  * accepted by an older version. It is skipped and does not prevent the start. */
 static bool replay(void *arg, uint8_t type, struct str payload, struct err *err)
 {
-    struct restoring *r = arg;
+    struct restoring *restore = arg;
     struct str record;
     struct err why = { 0 };
     (void)err;
-    if (r->skips_alerts && type != JOURNAL_SILENCE && type != JOURNAL_NFLOG)
+    if (restore->skips_alerts && type != JOURNAL_SILENCE && type != JOURNAL_NFLOG)
         return true;
 
     switch (type) {
     case JOURNAL_SILENCE:
-        if (!silence_store_load(r->k->silences, payload, bad_silence, r->k, &why))
-            log_skipped_record(r->k, "silences", &why);
+        if (!silence_store_load(restore->engine->silences, payload, bad_silence, restore->engine,
+                                &why))
+            log_skipped_record(restore->engine, "silences", &why);
         return true;
     case JOURNAL_NFLOG:
-        if (!nflog_load(r->k->nflog, payload, &why))
-            log_skipped_record(r->k, "the notification log", &why);
+        if (!nflog_load(restore->engine->nflog, payload, &why))
+            log_skipped_record(restore->engine, "the notification log", &why);
         return true;
     case JOURNAL_ALERT:
-        restore_alert(r, payload);
+        restore_alert(restore, payload);
         return true;
     case JOURNAL_ALERTS:
     case JOURNAL_SOURCES:
         while (alert_snapshot_next(&payload, &record))
-            restore_alert(r, record);
+            restore_alert(restore, record);
         return true;
     default:
         return true; /* Test writes and record types of newer versions are ignored. */
@@ -205,16 +208,16 @@ static bool read_optional(struct fs *fs, struct str path, struct buf *out, struc
     return !fs_exists(fs, path) || fs_read_file(fs, path, SNAPSHOT_BYTES_MAX, out, err);
 }
 
-static void restore_alerts_file(struct restoring *r, struct str path, struct str file)
+static void restore_alerts_file(struct restoring *restore, struct str path, struct str file)
 {
     struct str records, record;
     struct err err = { 0 };
     if (alert_snapshot_version(file) > ALERT_FORMAT_VERSION) {
-        preserve_newer(r->k, path, file, alert_snapshot_version(file));
+        preserve_newer(restore->engine, path, file, alert_snapshot_version(file));
         return;
     }
     if (!alert_snapshot_open(file, &records, &err)) {
-        ENGINE_LOG(r->k, LOG_ERROR,
+        ENGINE_LOG(restore->engine, LOG_ERROR,
                    "Alert snapshot is corrupt and was skipped; senders will re-send firing alerts",
                    LOG_ERR(&err));
         return;
@@ -224,13 +227,14 @@ static void restore_alerts_file(struct restoring *r, struct str path, struct str
     for (int pass = 0; pass < 2; pass++)
         for (struct str rest = records; alert_snapshot_next(&rest, &record);)
             if ((record.n && record.p[0] == ALERT_RECORD_TIMER) == (pass == 0))
-                restore_alert(r, record);
+                restore_alert(restore, record);
 }
 
-static bool read_alerts_file(struct restoring *r, struct err *err)
+static bool read_alerts_file(struct restoring *restore, struct err *err)
 {
-    struct fs *fs = r->k->fs;
-    struct str path = r->k->jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].path;
+    struct fs *fs = restore->engine->fs;
+    struct str path =
+        restore->engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].path;
     struct fs_file *file;
     struct fs_map map;
     if (!fs_exists(fs, path))
@@ -240,7 +244,7 @@ static bool read_alerts_file(struct restoring *r, struct err *err)
 
     bool ok = fs->map(fs, file, &map, err);
     if (ok && map.n)
-        restore_alerts_file(r, path, str_of((const char *)map.p, map.n));
+        restore_alerts_file(restore, path, str_of((const char *)map.p, map.n));
     if (ok)
         fs->unmap(fs, &map);
     fs->close(fs, file);
@@ -268,7 +272,8 @@ static size_t load_valid_records(struct alert_engine *engine, struct str file, l
     struct err ignored;
     while (uvarint_take_str(&rest, &record)) {
         size_t n = file.n - rest.n;
-        loaded += load(engine, str_sub(file, 0, n), &ignored);
+        if (load(engine, str_sub(file, 0, n), &ignored))
+            loaded++;
         file = str_from(file, n);
     }
     return loaded;
@@ -280,16 +285,16 @@ static size_t load_valid_records(struct alert_engine *engine, struct str file, l
 static bool restore_file(struct alert_engine *engine, enum engine_file_kind which, const char *name,
                          load_fn *load, uint32_t *sum, struct err *err)
 {
-    struct str path = engine->jobs[ENGINE_JOB_SNAPSHOT].files[which].path;
+    struct str path = engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[which].path;
     struct buf file = { 0 };
     struct err load_err = { 0 };
     bool ok = read_optional(engine->fs, path, &file, err);
     if (ok && !load(engine, buf_view(&file), &load_err)) {
         size_t loaded = load_valid_records(engine, buf_view(&file), load);
-        struct str copy = arena_printf(&engine->arena, "%.*s.damaged", STR_ARG(path));
+        struct str copy = arena_printf(&engine->paths, "%.*s.damaged", STR_ARG(path));
         struct err copy_err = { 0 };
         if (!fs_replace_file(engine->fs, copy, buf_view(&file), &copy_err))
-            copy = arena_printf(&engine->arena, "nowhere: %.*s", STR_ARG(err_text(&copy_err)));
+            copy = arena_printf(&engine->paths, "nowhere: %.*s", STR_ARG(err_text(&copy_err)));
         ENGINE_LOG(engine, LOG_ERROR,
                    "Snapshot is corrupt; valid records were loaded and the rest will be restored "
                    "from peers",
@@ -304,31 +309,31 @@ static bool restore_file(struct alert_engine *engine, enum engine_file_kind whic
 
 /* Returns true and logs a warning if a file's checksum differs from the recorded one (R2). An empty
  * file has no records to verify. */
-static bool checksum_mismatch(const struct restoring *r, const char *name, uint32_t written,
+static bool checksum_mismatch(const struct restoring *restore, const char *name, uint32_t written,
                               uint32_t read)
 {
-    bool mismatch = r->has_sums && read != 0 && read != written;
+    bool mismatch = restore->has_sums && read != 0 && read != written;
     if (mismatch)
-        ENGINE_LOG(r->k, LOG_WARN,
+        ENGINE_LOG(restore->engine, LOG_WARN,
                    "Snapshot checksum does not match; it was loaded, but differing records from "
                    "peers take precedence",
                    LOG_CSTR("snapshot", name));
     return mismatch;
 }
 
-static bool read_snapshots(struct restoring *r, struct err *err)
+static bool read_snapshots(struct restoring *restore, struct err *err)
 {
-    struct alert_engine *engine = r->k;
+    struct alert_engine *engine = restore->engine;
     struct alert_sums read = { 0 };
     bool ok =
         restore_file(engine, ENGINE_FILE_NFLOG, "notification log", load_nflog, &read.nflog, err) &&
         restore_file(engine, ENGINE_FILE_SILENCES, "silences", load_silences, &read.silences,
                      err) &&
-        read_alerts_file(r, err);
+        read_alerts_file(restore, err);
 
-    if (ok && checksum_mismatch(r, "notification log", r->sums.nflog, read.nflog))
+    if (ok && checksum_mismatch(restore, "notification log", restore->sums.nflog, read.nflog))
         nflog_mark_unverified(engine->nflog);
-    if (ok && checksum_mismatch(r, "silences", r->sums.silences, read.silences))
+    if (ok && checksum_mismatch(restore, "silences", restore->sums.silences, read.silences))
         silence_store_mark_unverified(engine->silences);
     return ok;
 }
@@ -368,7 +373,7 @@ static bool lock_directory(struct alert_engine *engine, struct str dir, struct s
                            struct err *err)
 {
     struct fs *fs = engine->fs;
-    struct str path = arena_printf(&engine->arena, "%.*s/tocsin.lock", STR_ARG(dir));
+    struct str path = arena_printf(&engine->paths, "%.*s/tocsin.lock", STR_ARG(dir));
     struct err why = { 0 };
 
     /* A lock file that another user created, for example root, can still be locked if it is opened
@@ -404,7 +409,7 @@ static bool lock_directory(struct alert_engine *engine, struct str dir, struct s
 static void journal_replica_id(struct alert_engine *engine)
 {
     struct rng rng =
-        engine->o.rng; /* A copy, so that silence IDs do not depend on the directory. */
+        engine->options.rng; /* A copy, so that silence IDs do not depend on the directory. */
     if (alert_store_replica_id(engine->alerts) == 0)
         alert_store_set_replica_id(engine->alerts, rng_u64(&rng) | 1);
 
@@ -455,34 +460,34 @@ bool alert_engine_open(struct alert_engine *engine, struct fs *fs, struct str di
     static const char *const names[ENGINE_FILES] = { [ENGINE_FILE_SILENCES] = "silences",
                                                      [ENGINE_FILE_NFLOG] = "nflog",
                                                      [ENGINE_FILE_ALERTS] = "alerts" };
-    struct restoring r = { .k = engine, .alive = WIRE_TIME_ZERO, .now = now.wall };
-    const struct journal_options options = { .reserve_bytes = engine->o.reserve_bytes,
+    struct restoring restore = { .engine = engine, .alive = WIRE_TIME_ZERO, .now = now.wall };
+    const struct journal_options options = { .reserve_bytes = engine->options.reserve_bytes,
                                              .reserve_type = JOURNAL_SILENCE,
                                              .version = ALERT_FORMAT_VERSION,
                                              .begin_segment = begin_segment };
     struct journal_stats stats = { 0 };
     ASSERT(!engine->fs &&
-           !engine->failing); /* The engine is opened once, before the first event. */
+           !engine->disk.failing); /* The engine is opened once, before the first event. */
 
     engine->fs = fs;
     for (size_t i = 0; i < ENGINE_FILES; i++)
-        engine->jobs[ENGINE_JOB_SNAPSHOT].files[i].path =
-            arena_printf(&engine->arena, "%.*s/%s", STR_ARG(dir), names[i]);
+        engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[i].path =
+            arena_printf(&engine->paths, "%.*s/%s", STR_ARG(dir), names[i]);
 
-    arena_init(&r.arena, ARENA_NO_LIMIT);
-    bool ok = lock_directory(engine, dir, owner, err) && read_snapshots(&r, err) &&
-              journal_open(&engine->journal, fs, dir, &options, replay, &r, &stats, err);
-    arena_deinit(&r.arena);
+    arena_init(&restore.arena, ARENA_NO_LIMIT);
+    bool ok = lock_directory(engine, dir, owner, err) && read_snapshots(&restore, err) &&
+              journal_open(&engine->journal, fs, dir, &options, replay, &restore, &stats, err);
+    arena_deinit(&restore.arena);
     if (!ok)
         return false;
 
-    drop_long_expired(&r);
-    alert_store_restored(engine->alerts, r.alive, now.wall);
+    drop_long_expired(&restore);
+    alert_store_restored(engine->alerts, restore.alive, now.wall);
     log_restored(engine, &stats);
 
     /* The alerts that became uncertain are journaled before the record that ends the downtime. */
     do
         engine_scan_alerts(engine, now);
-    while (engine->scan_cursor);
+    while (engine->saving.scan_cursor);
     return begin_journal(engine, now, dir, err);
 }

@@ -18,21 +18,21 @@ static const size_t SLICE_BYTES = 256 * 1024, SLICE_SLOTS = 2000,
 
 static void next_phase(struct alert_engine *engine)
 {
-    ASSERT(engine->phase <
+    ASSERT(engine->snapshot.phase <
            SNAP_WRITING); /* The last phase ends only when its job completes (S1). */
-    engine->phase++;
-    engine->cursor = 0;
-    engine->replica_cursor = 0;
-    engine->alert_cursor = 0;
-    engine->phase_watch = stopwatch_start();
+    engine->snapshot.phase++;
+    engine->snapshot.cursor = 0;
+    engine->snapshot.record_cursor = 0;
+    engine->snapshot.alert_cursor = 0;
+    engine->snapshot.phase_watch = stopwatch_start();
 }
 
 void engine_snapshot_start(struct alert_engine *engine)
 {
-    if (engine->phase != SNAP_IDLE)
+    if (engine->snapshot.phase != SNAP_IDLE)
         return;
-    ASSERT(!engine->job_out[ENGINE_JOB_SNAPSHOT]); /* S1 */
-    engine->snapshot_again = false;
+    ASSERT(!engine->disk.outstanding[ENGINE_JOB_SNAPSHOT]); /* S1 */
+    engine->snapshot.repeat = false;
     next_phase(engine);
     counter_add(&silence_store_stats(engine->silences)->maintenance, 1);
     counter_add(&nflog_stats(engine->nflog)->maintenance, 1);
@@ -40,26 +40,27 @@ void engine_snapshot_start(struct alert_engine *engine)
 
 static void begin_encoding(struct alert_engine *engine)
 {
-    struct engine_job *job = &engine->jobs[ENGINE_JOB_SNAPSHOT];
-    ASSERT(!engine->job_out[ENGINE_JOB_SNAPSHOT]);         /* S1 */
-    ASSERT(job->files[ENGINE_FILE_SILENCES].bytes.n == 0); /* S2 */
+    struct engine_job *job = &engine->disk.jobs[ENGINE_JOB_SNAPSHOT];
+    ASSERT(!engine->disk.outstanding[ENGINE_JOB_SNAPSHOT]); /* S1 */
+    ASSERT(job->files[ENGINE_FILE_SILENCES].bytes.n == 0);  /* S2 */
     job->drop_before = journal_rotate(engine->journal);
     job->files_done = 0;
     job->ok = true;
     job->seconds = 0;
-    engine->settle_ticket = journal_last_ticket(engine->journal);
+    engine->snapshot.settle_ticket = journal_last_ticket(engine->journal);
 }
 
 /* Returns true when no request from before the rotation is still waiting (S3). */
 static bool is_settled(const struct alert_engine *engine)
 {
-    return !engine->waiting.first || engine->waiting.first->ticket > engine->settle_ticket;
+    return !engine->writer.waiting.first ||
+           engine->writer.waiting.first->ticket > engine->snapshot.settle_ticket;
 }
 
 /* Encodes one slice of alerts. Returns true if more remain. */
 static bool encode_alerts(struct alert_engine *engine, struct engine_time now)
 {
-    struct buf *out = &engine->jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].bytes;
+    struct buf *out = &engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files[ENGINE_FILE_ALERTS].bytes;
     if (out->n == 0) {
         alert_snapshot_begin(out);
         alert_snapshot_add(out, engine_saved_record(engine, now));
@@ -69,10 +70,10 @@ static bool encode_alerts(struct alert_engine *engine, struct engine_time now)
     }
 
     for (size_t i = 0; i < SLICE_SLOTS; i++) {
-        struct alert_slot *s = alert_store_next(engine->alerts, &engine->alert_cursor);
-        if (!s)
+        struct alert_slot *slot = alert_store_next(engine->alerts, &engine->snapshot.alert_cursor);
+        if (!slot)
             return false;
-        alert_record_write(out, s->fp, s->reports, s->value, ALERT_TO_DISK);
+        alert_record_write(out, slot->fp, slot->reports, slot->value, ALERT_TO_DISK);
     }
     return true;
 }
@@ -113,24 +114,27 @@ static void end_alerts(struct alert_engine *engine, struct engine_file *files)
 static bool work_on_phase(struct alert_engine *engine, struct engine_time now,
                           struct engine_file *files)
 {
-    switch (engine->phase) {
+    switch (engine->snapshot.phase) {
     case SNAP_GC_SILENCES:
-        return silence_store_gc(engine->silences, now.wall, &engine->cursor, SLICE_RECORDS);
+        return silence_store_gc(engine->silences, now.wall, &engine->snapshot.cursor,
+                                SLICE_RECORDS);
     case SNAP_GC_NFLOG:
-        return nflog_gc(engine->nflog, now.wall, &engine->cursor, SLICE_RECORDS);
+        return nflog_gc(engine->nflog, now.wall, &engine->snapshot.cursor, SLICE_RECORDS);
     case SNAP_SETTLE:
         return !is_settled(engine);
     case SNAP_SILENCES:
-        return silence_store_snapshot(engine->silences, &engine->replica_cursor, SLICE_BYTES,
-                                      &files[ENGINE_FILE_SILENCES].bytes);
+        return silence_store_snapshot(engine->silences, &engine->snapshot.record_cursor,
+                                      SLICE_BYTES, &files[ENGINE_FILE_SILENCES].bytes);
     case SNAP_NFLOG:
-        return engine->replicas[1].encode(engine->replicas[1].state, &engine->replica_cursor,
-                                          SLICE_BYTES, &files[ENGINE_FILE_NFLOG].bytes);
+        return engine->replicated[REPLICATED_NFLOG].encode(
+            engine->replicated[REPLICATED_NFLOG].state, &engine->snapshot.record_cursor,
+            SLICE_BYTES, &files[ENGINE_FILE_NFLOG].bytes);
     case SNAP_ALERTS:
         return encode_alerts(engine, now);
     case SNAP_TIMERS:
-        return dispatch_snapshot_timers(engine->dispatch, now.mono, now.wall, &engine->cursor,
-                                        SLICE_SLOTS, &files[ENGINE_FILE_ALERTS].bytes);
+        return dispatch_snapshot_timers(engine->dispatch, now.mono, now.wall,
+                                        &engine->snapshot.cursor, SLICE_SLOTS,
+                                        &files[ENGINE_FILE_ALERTS].bytes);
     case SNAP_IDLE:
     case SNAP_WRITING:
         break;
@@ -142,19 +146,20 @@ static bool work_on_phase(struct alert_engine *engine, struct engine_time now,
  * thread. */
 void engine_snapshot_step(struct alert_engine *engine, struct engine_time now)
 {
-    struct engine_file *files = engine->jobs[ENGINE_JOB_SNAPSHOT].files;
+    struct engine_file *files = engine->disk.jobs[ENGINE_JOB_SNAPSHOT].files;
     if (work_on_phase(engine, now, files))
         return;
 
-    engine->phase_seconds[engine->phase] = stopwatch_seconds(engine->phase_watch);
-    if (engine->phase == SNAP_GC_SILENCES) {
+    engine->snapshot.phase_seconds[engine->snapshot.phase] =
+        stopwatch_seconds(engine->snapshot.phase_watch);
+    if (engine->snapshot.phase == SNAP_GC_SILENCES) {
         histogram_observe(&silence_store_stats(engine->silences)->gc_duration,
-                          engine->phase_seconds[engine->phase]);
-    } else if (engine->phase == SNAP_GC_NFLOG) {
+                          engine->snapshot.phase_seconds[engine->snapshot.phase]);
+    } else if (engine->snapshot.phase == SNAP_GC_NFLOG) {
         histogram_observe(&nflog_stats(engine->nflog)->gc_duration,
-                          engine->phase_seconds[engine->phase]);
+                          engine->snapshot.phase_seconds[engine->snapshot.phase]);
         begin_encoding(engine);
-    } else if (engine->phase == SNAP_TIMERS) {
+    } else if (engine->snapshot.phase == SNAP_TIMERS) {
         end_alerts(engine, files);
         engine_post_job(engine, now, ENGINE_JOB_SNAPSHOT);
     }
@@ -164,38 +169,39 @@ void engine_snapshot_step(struct alert_engine *engine, struct engine_time now)
 void engine_snapshot_done(struct alert_engine *engine, struct engine_time now,
                           struct engine_job *job)
 {
-    struct silence_stats *sil = silence_store_stats(engine->silences);
-    struct nflog_stats *nfl = nflog_stats(engine->nflog);
-    ASSERT(engine->phase == SNAP_WRITING && job->files_done == ENGINE_FILES); /* S1 */
-    engine->phase = SNAP_IDLE;
+    struct silence_stats *silence_stats = silence_store_stats(engine->silences);
+    struct nflog_stats *log_stats = nflog_stats(engine->nflog);
+    ASSERT(engine->snapshot.phase == SNAP_WRITING && job->files_done == ENGINE_FILES); /* S1 */
+    engine->snapshot.phase = SNAP_IDLE;
 
     if (!job->ok) {
-        counter_add(&sil->maintenance_errors, 1);
-        counter_add(&nfl->maintenance_errors, 1);
-        engine->maintenance_at = mono_min(engine->maintenance_at, mono_add(now.mono, RETRY_MS));
-        if (!engine->failing) /* A disk that is known to be failing has already been logged. */
+        counter_add(&silence_stats->maintenance_errors, 1);
+        counter_add(&log_stats->maintenance_errors, 1);
+        engine->snapshot.next_at = mono_min(engine->snapshot.next_at, mono_add(now.mono, RETRY_MS));
+        if (!engine->disk.failing) /* A disk that is known to be failing has already been logged. */
             ENGINE_LOG(engine, LOG_ERROR, "Failed to write snapshot of alerting state",
                        LOG_ERR(&job->err));
     } else {
-        gauge_set(&sil->snapshot_size, (double)job->files[ENGINE_FILE_SILENCES].bytes.n);
-        gauge_set(&nfl->snapshot_size, (double)job->files[ENGINE_FILE_NFLOG].bytes.n);
-        histogram_observe(&sil->snapshot_duration,
-                          engine->phase_seconds[SNAP_SILENCES] + job->seconds / ENGINE_FILES);
-        histogram_observe(&nfl->snapshot_duration,
-                          engine->phase_seconds[SNAP_NFLOG] + job->seconds / ENGINE_FILES);
+        gauge_set(&silence_stats->snapshot_size, (double)job->files[ENGINE_FILE_SILENCES].bytes.n);
+        gauge_set(&log_stats->snapshot_size, (double)job->files[ENGINE_FILE_NFLOG].bytes.n);
+        histogram_observe(&silence_stats->snapshot_duration,
+                          engine->snapshot.phase_seconds[SNAP_SILENCES] +
+                              job->seconds / ENGINE_FILES);
+        histogram_observe(&log_stats->snapshot_duration,
+                          engine->snapshot.phase_seconds[SNAP_NFLOG] + job->seconds / ENGINE_FILES);
     }
 
     for (size_t i = 0; i < ENGINE_FILES; i++)
         /* Snapshots are rare, so the buffers are freed rather than reused. */
         buf_deinit(&job->files[i].bytes);
     engine->done = engine->stopping;
-    if (engine->snapshot_again && !engine->done)
+    if (engine->snapshot.repeat && !engine->done)
         engine_snapshot_start(engine);
 }
 
 mono_ms engine_snapshot_deadline(const struct alert_engine *engine)
 {
-    bool busy = engine->phase != SNAP_IDLE && engine->phase != SNAP_WRITING &&
-                (engine->phase != SNAP_SETTLE || is_settled(engine));
-    return !busy ? MONO_NEVER : (mono_ms){ 0 };
+    bool busy = engine->snapshot.phase != SNAP_IDLE && engine->snapshot.phase != SNAP_WRITING &&
+                (engine->snapshot.phase != SNAP_SETTLE || is_settled(engine));
+    return busy ? (mono_ms){ 0 } : MONO_NEVER;
 }

@@ -68,7 +68,7 @@ enum startup_action {
 };
 
 /* Initializes the sequence in the STARTING phase. */
-void startup_init(struct startup *s, mono_ms now, wall_ms wall);
+void startup_init(struct startup *startup, mono_ms now, wall_ms wall);
 
 /* What the clocks have done since the previous step. */
 struct startup_clocks {
@@ -77,12 +77,13 @@ struct startup_clocks {
 };
 
 /* Records the clocks of a step. It must be called before the step does anything else. */
-struct startup_clocks startup_observe_clocks(struct startup *s, mono_ms now, wall_ms wall);
+struct startup_clocks startup_observe_clocks(struct startup *startup, mono_ms now, wall_ms wall);
 
 /* Applies an event and returns what the replica must do. */
-enum startup_action startup_transition(struct startup *s, mono_ms now, struct startup_event ev);
+enum startup_action startup_transition(struct startup *startup, mono_ms now,
+                                       struct startup_event event);
 
 /* Returns the latest time for the next step, which must send STARTUP_ON_TIMER. */
-mono_ms startup_deadline(const struct startup *s);
+mono_ms startup_deadline(const struct startup *startup);
 
 #endif

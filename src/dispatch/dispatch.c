@@ -91,346 +91,374 @@ struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms no
                               struct alert_store *alerts, struct silence_store *silences,
                               struct nflog *log)
 {
-    struct dispatch *d = MEM_NEW(struct dispatch);
-    d->options = *options;
-    d->alerts = alerts;
-    d->silences = silences;
-    d->log = log;
-    d->silencer = silencer_new(silences, alerts);
-    struct notify_options no = { options->peer_timeout_ms, options->receiver_names_in_metrics,
-                                 options->events, options->failover_timeout_ms };
-    d->notifier = notifier_new(&no, alerts, d->silencer, log, &d->options.rng);
+    struct dispatch *dispatcher = MEM_NEW(struct dispatch);
+    dispatcher->options = *options;
+    dispatcher->alerts = alerts;
+    dispatcher->silences = silences;
+    dispatcher->log = log;
+    dispatcher->silencer = silencer_new(silences, alerts);
+    struct notify_options notifier_options = { options->peer_timeout_ms,
+                                               options->receiver_names_in_metrics, options->events,
+                                               options->failover_timeout_ms };
+    dispatcher->notifier = notifier_new(&notifier_options, alerts, dispatcher->silencer, log,
+                                        &dispatcher->options.rng);
 
-    d->start_at = mono_add(now, options->start_delay_ms);
-    d->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
-    arena_init(&d->scratch, ARENA_NO_LIMIT);
+    dispatcher->start_at = mono_add(now, options->start_delay_ms);
+    dispatcher->inhibit_gc_at = mono_add(now, INHIBIT_GC_INTERVAL_MS);
+    arena_init(&dispatcher->scratch, ARENA_NO_LIMIT);
 
-    d->pool = dispatch_view_pool_new();
+    dispatcher->views.pool = dispatch_view_pool_new();
     metric_stats_init(options->group_keys_in_metrics ? dispatch_metrics_keyed : dispatch_metrics,
-                      dispatch_metrics_count, &d->stats);
+                      dispatch_metrics_count, &dispatcher->stats);
     alert_store_on_end(alerts, ALERT_CACHE_DISPATCH, dispatch_route_cache_clear, NULL);
-    alert_budget_set_ranking(alert_store_budget(alerts), dispatch_rank_alert, d);
-    return d;
+    alert_budget_set_ranking(alert_store_budget(alerts), dispatch_rank_alert, dispatcher);
+    return dispatcher;
 }
 
-static void free_restored(struct dispatch *d)
+static void free_restored(struct dispatch *dispatcher)
 {
-    struct restored_timer *t;
-    for (size_t i = 0; (t = map64_next(&d->timers_restored, &i)) != NULL;)
-        mem_free(t);
-    map64_deinit(&d->timers_restored);
+    struct restored_timer *timer;
+    for (size_t i = 0; (timer = map64_next(&dispatcher->timers_restored, &i)) != NULL;)
+        mem_free(timer);
+    map64_deinit(&dispatcher->timers_restored);
 }
 
 /* Frees the state derived from the configuration. The groups must have been retired already. */
-static void free_config_state(struct dispatch *d)
+static void free_config_state(struct dispatch *dispatcher)
 {
-    if (d->phase == PHASE_IDLE)
+    if (dispatcher->phase == PHASE_IDLE)
         return;
-    ASSERT(d->groups_count == 0); /* Groups point into the routing tree. */
+    ASSERT(dispatcher->groups_count == 0); /* Groups point into the routing tree. */
 
-    for (size_t i = 0; i < route_tree_count_all(d->config.routes); i++)
-        map64_deinit(&d->by_route[i]);
-    mem_free(d->by_route);
-    mem_free(d->due_queues);
-    router_release(d->router);
+    for (size_t i = 0; i < route_tree_count_all(dispatcher->config.routes); i++)
+        map64_deinit(&dispatcher->by_route[i]);
+    mem_free(dispatcher->by_route);
+    mem_free(dispatcher->due.queues);
+    router_release(dispatcher->router);
 
     /* After many reloads in quick succession, one inhibitor has to be freed at once. */
-    if (d->old_inhibitors_count == OLD_INHIBITORS_MAX)
-        inhibitor_free(d->old_inhibitors[--d->old_inhibitors_count]);
-    d->old_inhibitors[d->old_inhibitors_count++] = d->inhibitor;
+    if (dispatcher->old_inhibitors_count == OLD_INHIBITORS_MAX)
+        inhibitor_free(dispatcher->old_inhibitors[--dispatcher->old_inhibitors_count]);
+    dispatcher->old_inhibitors[dispatcher->old_inhibitors_count++] = dispatcher->inhibitor;
 
-    route_tree_release(d->config.routes);
-    notify_receivers_release(d->config.receivers);
+    route_tree_release(dispatcher->config.routes);
+    notify_receivers_release(dispatcher->config.receivers);
 }
 
 /* Discards the configuration that is being prepared, if any, and the routes matched in advance. */
-static void free_next_config(struct dispatch *d)
+static void free_next_config(struct dispatch *dispatcher)
 {
-    if (d->next.router) {
-        router_release(d->next.router);
-        route_tree_release(d->next.config.routes);
-        notify_receivers_release(d->next.config.receivers);
+    if (dispatcher->next.router) {
+        router_release(dispatcher->next.router);
+        route_tree_release(dispatcher->next.config.routes);
+        notify_receivers_release(dispatcher->next.config.receivers);
     }
-    mem_free(d->next.matched);
-    d->next = (struct next_config){ 0 };
+    mem_free(dispatcher->next.matched);
+    dispatcher->next = (struct next_config){ 0 };
 }
 
 /* Returns the estimated peak bytes of the groups. The charge of an alert covers one rendering. */
-static size_t groups_cost(const struct dispatch *d)
+static size_t groups_cost(const struct dispatch *dispatcher)
 {
-    size_t bytes = d->groups_bytes + d->unrouted_count * ALERT_GROUP_BYTES;
-    size_t alerts = alert_store_count(d->alerts);
-    if (d->renderings > alerts)
-        bytes += (d->renderings - alerts) * alert_budget_copy_bytes(alert_store_budget(d->alerts));
-    return d->phase != PHASE_RUNNING && d->previous_groups_bytes > bytes ? d->previous_groups_bytes
-                                                                         : bytes;
+    size_t bytes = dispatcher->memory.bytes + dispatcher->unrouted_count * ALERT_GROUP_BYTES;
+    size_t alerts = alert_store_count(dispatcher->alerts);
+    if (dispatcher->memory.renderings > alerts)
+        bytes += (dispatcher->memory.renderings - alerts) *
+                 alert_budget_copy_bytes(alert_store_budget(dispatcher->alerts));
+    return dispatcher->phase != PHASE_RUNNING && dispatcher->memory.previous_bytes > bytes
+               ? dispatcher->memory.previous_bytes
+               : bytes;
 }
 
-void dispatch_update_budget(struct dispatch *d)
+void dispatch_update_budget(struct dispatch *dispatcher)
 {
-    alert_store_set_overhead(d->alerts, groups_cost(d) + nflog_peak_bytes(d->log) +
-                                            (d->inhibitor ? inhibitor_bytes(d->inhibitor) : 0));
+    alert_store_set_overhead(
+        dispatcher->alerts,
+        groups_cost(dispatcher) + nflog_peak_bytes(dispatcher->log) +
+            (dispatcher->inhibitor ? inhibitor_bytes(dispatcher->inhibitor) : 0));
 }
 
 /* Moves all groups from the timers and the due queue to `retired`, to be freed incrementally. Their
  * flushes are abandoned immediately. */
-static void retire_groups(struct dispatch *d, struct notify_out *out)
+static void retire_groups(struct dispatch *dispatcher, struct notify_out *out)
 {
-    d->previous_groups_bytes = groups_cost(d);
-    d->groups_bytes = d->renderings = 0;
+    dispatcher->memory.previous_bytes = groups_cost(dispatcher);
+    dispatcher->memory.bytes = dispatcher->memory.renderings = 0;
 
-    d->retired =
-        mem_realloc_array(d->retired, d->retired_count + d->groups_count, sizeof(struct group *));
-    for (size_t i = 0; i < d->groups_count; i++) {
-        struct group *g = d->retired[d->retired_count++] = d->groups[i];
-        ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
-        g->tick = g->due ? g->tick : g->flush ? d->now : g->timer.deadline;
-        timer_disarm(&d->timers, &g->timer);
-        g->queued = false;
-        if (g->flush)
-            notifier_abandon(d->notifier, g->flush, out);
-        g->flush = NULL;
+    dispatcher->retired =
+        mem_realloc_array(dispatcher->retired, dispatcher->retired_count + dispatcher->groups_count,
+                          sizeof(struct group *));
+    for (size_t i = 0; i < dispatcher->groups_count; i++) {
+        struct group *group = dispatcher->groups[i];
+        dispatcher->retired[dispatcher->retired_count++] = group;
+        ASSERT(group->due || timer_is_armed(&group->timer)); /* G6 of group.c */
+        /* The group that replaces this one repeats an abandoned flush at once. */
+        if (!group->due)
+            group->tick = group->flush ? dispatcher->now : group->timer.deadline;
+        timer_disarm(&dispatcher->timers, &group->timer);
+        group->queued = false;
+        if (group->flush)
+            notifier_abandon(dispatcher->notifier, group->flush, out);
+        group->flush = NULL;
     }
 
-    ASSERT(d->timers.count == 0);
-    d->stamp = (uint32_t)alert_store_stamp(d->alerts);
-    d->due_first = d->due_last = NULL;
-    d->groups_count = 0;
-    d->version++;
+    ASSERT(dispatcher->timers.count == 0);
+    dispatcher->stamp = (uint32_t)alert_store_stamp(dispatcher->alerts);
+    dispatcher->due.first = dispatcher->due.last = NULL;
+    dispatcher->groups_count = 0;
+    dispatcher->version++;
 }
 
 /* Frees the route cache and clears the pointers to it, because the slots outlive the dispatcher. */
-static void free_route_cache(struct dispatch *d)
+static void free_route_cache(struct dispatch *dispatcher)
 {
-    struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;)
-        dispatch_route_cache_clear(NULL, s);
-    for (size_t i = 0; i < d->route_cache_chunks; i++)
-        mem_free(d->route_cache[i]);
-    mem_free(d->route_cache);
+    struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(dispatcher->alerts, &i)) != NULL;)
+        dispatch_route_cache_clear(NULL, slot);
+    for (size_t i = 0; i < dispatcher->route_cache_chunks; i++)
+        mem_free(dispatcher->route_cache[i]);
+    mem_free(dispatcher->route_cache);
 }
 
-void dispatch_free(struct dispatch *d)
+void dispatch_free(struct dispatch *dispatcher)
 {
-    if (!d)
+    if (!dispatcher)
         return;
 
     struct notify_out out;
     notify_out_init(&out);
-    retire_groups(d, &out);
-    while (d->retired_count)
-        dispatch_group_free_retired(d, d->retired[--d->retired_count]);
+    retire_groups(dispatcher, &out);
+    while (dispatcher->retired_count)
+        dispatch_group_free_retired(dispatcher, dispatcher->retired[--dispatcher->retired_count]);
     notify_out_deinit(&out);
 
-    notifier_free(d->notifier);
-    free_next_config(d);
-    free_config_state(d);
-    while (d->old_inhibitors_count)
-        inhibitor_free(d->old_inhibitors[--d->old_inhibitors_count]);
+    notifier_free(dispatcher->notifier);
+    free_next_config(dispatcher);
+    free_config_state(dispatcher);
+    while (dispatcher->old_inhibitors_count)
+        inhibitor_free(dispatcher->old_inhibitors[--dispatcher->old_inhibitors_count]);
 
-    alert_budget_set_ranking(alert_store_budget(d->alerts), NULL, NULL);
-    free_route_cache(d);
-    silencer_free(d->silencer);
-    free_restored(d);
-    dispatch_view_release(d->view);
-    dispatch_view_pool_release(d->pool);
-    timer_heap_deinit(&d->timers);
-    mem_free(d->groups);
-    mem_free(d->retired);
+    alert_budget_set_ranking(alert_store_budget(dispatcher->alerts), NULL, NULL);
+    free_route_cache(dispatcher);
+    silencer_free(dispatcher->silencer);
+    free_restored(dispatcher);
+    dispatch_view_release(dispatcher->views.latest);
+    dispatch_view_pool_release(dispatcher->views.pool);
+    timer_heap_deinit(&dispatcher->timers);
+    mem_free(dispatcher->groups);
+    mem_free(dispatcher->retired);
 
-    arena_deinit(&d->scratch);
-    buf_deinit(&d->text);
-    buf_deinit(&d->timer_records);
+    arena_deinit(&dispatcher->scratch);
+    buf_deinit(&dispatcher->text);
+    buf_deinit(&dispatcher->timer_records);
     metric_stats_deinit(dispatch_metrics, dispatch_metrics_count,
-                        &d->stats); /* Both metric tables have the same fields. */
-    mem_free(d);
+                        &dispatcher->stats); /* Both metric tables have the same fields. */
+    mem_free(dispatcher);
 }
 
-struct dispatch_stats *dispatch_stats(struct dispatch *d)
+struct dispatch_stats *dispatch_stats(struct dispatch *dispatcher)
 {
-    return &d->stats;
+    return &dispatcher->stats;
 }
 
-struct notify_stats *dispatch_notify_stats(struct dispatch *d)
+struct notify_stats *dispatch_notify_stats(struct dispatch *dispatcher)
 {
-    return notifier_stats(d->notifier);
+    return notifier_stats(dispatcher->notifier);
 }
 
-struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *d)
+struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *dispatcher)
 {
-    return &d->inhibit_stats;
+    return &dispatcher->inhibit_stats;
 }
 
 /* ---- Events ---- */
 
-static void on_config(struct dispatch *d, const struct dispatch_config *config)
+static void on_config(struct dispatch *dispatcher, const struct dispatch_config *config)
 {
-    free_next_config(d);
-    d->next.config = *config;
+    free_next_config(dispatcher);
+    dispatcher->next.config = *config;
     route_tree_retain(config->routes);
     notify_receivers_retain(config->receivers);
-    d->next.router = router_new(config->routes);
+    dispatcher->next.router = router_new(config->routes);
 
     /* Matching in advance helps only if groups are flushed meanwhile. */
-    d->next.matched_count = d->phase == PHASE_RUNNING ? alert_store_slots(d->alerts) : 0;
-    d->next.matched = mem_alloc_array(d->next.matched_count, sizeof *d->next.matched);
+    dispatcher->next.matched_count =
+        dispatcher->phase == PHASE_RUNNING ? alert_store_slots(dispatcher->alerts) : 0;
+    dispatcher->next.matched =
+        mem_alloc_array(dispatcher->next.matched_count, sizeof *dispatcher->next.matched);
 }
 
 /* Replaces the active configuration with the next one, whose references it takes over. */
-static void activate_config(struct dispatch *d, struct notify_out *out)
+static void activate_config(struct dispatch *dispatcher, struct notify_out *out)
 {
-    retire_groups(d, out);
-    free_config_state(d);
+    retire_groups(dispatcher, out);
+    free_config_state(dispatcher);
 
-    d->config = d->next.config;
-    d->router = d->next.router;
-    d->next.router = NULL;
+    dispatcher->config = dispatcher->next.config;
+    dispatcher->router = dispatcher->next.router;
+    dispatcher->next.router = NULL;
 
-    size_t routes_count = route_tree_count_all(d->config.routes);
-    d->inhibitor = inhibitor_new(d->config.rules, d->config.rules_count, d->alerts);
-    gauge_set(&d->inhibit_stats.rules, (double)d->config.rules_count);
-    d->by_route = mem_alloc_array(routes_count, sizeof *d->by_route);
-    d->due_queues = mem_alloc_array(2 * routes_count, sizeof *d->due_queues);
+    size_t routes_count = route_tree_count_all(dispatcher->config.routes);
+    dispatcher->inhibitor =
+        inhibitor_new(dispatcher->config.rules, dispatcher->config.rules_count, dispatcher->alerts);
+    gauge_set(&dispatcher->inhibit_stats.rules, (double)dispatcher->config.rules_count);
+    dispatcher->by_route = mem_alloc_array(routes_count, sizeof *dispatcher->by_route);
+    dispatcher->due.queues = mem_alloc_array(2 * routes_count, sizeof *dispatcher->due.queues);
 
-    d->phase = PHASE_LOADING;
-    d->load_cursor = 0;
-    d->unrouted_count = 0;
-    notifier_configure(d->notifier, d->config.receivers);
+    dispatcher->phase = PHASE_LOADING;
+    dispatcher->load_cursor = 0;
+    dispatcher->unrouted_count = 0;
+    notifier_configure(dispatcher->notifier, dispatcher->config.receivers);
 }
 
-/* Applies an incoming alert to the store and sets a->slot. */
-static enum alert_change store_alert(struct dispatch *d, struct dispatch_alert *a, bool from_peer)
+/* Applies an incoming alert to the store and sets alert->slot. */
+static enum alert_change store_alert(struct dispatch *dispatcher, struct dispatch_alert *alert,
+                                     bool from_peer)
 {
     if (from_peer)
-        return alert_store_merge(d->alerts, d->wall, a->update, ALERT_FROM_PEER, &a->slot);
-    return alert_store_put(d->alerts, d->wall, a->spec, &a->slot);
+        return alert_store_merge(dispatcher->alerts, dispatcher->wall, alert->update,
+                                 ALERT_FROM_PEER, &alert->slot);
+    return alert_store_put(dispatcher->alerts, dispatcher->wall, alert->spec, &alert->slot);
 }
 
 /* Passes a stored alert to the inhibitor and adds it to its groups. */
-static void route_alert(struct dispatch *d, struct alert_slot *s, enum alert_origin origin,
-                        enum alert_change change)
+static void route_alert(struct dispatch *dispatcher, struct alert_slot *slot,
+                        enum alert_origin origin, enum alert_change change)
 {
-    ASSERT(s->listed); /* D2 */
-    inhibitor_put(d->inhibitor, s);
-    dispatch_group_route(d, s, origin, change);
+    ASSERT(slot->listed); /* D2 */
+    inhibitor_put(dispatcher->inhibitor, slot);
+    dispatch_group_route(dispatcher, slot, origin, change);
 }
 
 /* Returns the cost of routing and inhibition so far under the active configuration. */
-static uint64_t routing_steps(const struct dispatch *d)
+static uint64_t routing_steps(const struct dispatch *dispatcher)
 {
-    return d->phase == PHASE_IDLE ? 0 : router_steps(d->router) + inhibitor_steps(d->inhibitor);
+    return dispatcher->phase == PHASE_IDLE
+               ? 0
+               : router_steps(dispatcher->router) + inhibitor_steps(dispatcher->inhibitor);
 }
 
 /* Passes a stored alert to the inhibitor, and leaves its groups to unrouted_slice(). */
-static void defer_routing(struct dispatch *d, struct alert_slot *s)
+static void defer_routing(struct dispatch *dispatcher, struct alert_slot *slot)
 {
-    inhibitor_put(d->inhibitor, s);
-    if (d->unrouted_count++ == 0 || s->index < d->unrouted_cursor)
-        d->unrouted_cursor = s->index;
+    inhibitor_put(dispatcher->inhibitor, slot);
+    if (dispatcher->unrouted_count == 0 || slot->index < dispatcher->unrouted_cursor)
+        dispatcher->unrouted_cursor = slot->index;
+    dispatcher->unrouted_count++;
 }
 
-static void on_alerts(struct dispatch *d, struct dispatch_alert *v, size_t n, bool from_peer,
-                      struct notify_out *out)
+/* Stores the alerts of an event and routes them (D2). Once the event has used its budget for
+ * matching, the alerts without cached routes are left to later steps. */
+static void on_alerts(struct dispatch *dispatcher, struct dispatch_alert *alerts, size_t count,
+                      bool from_peer, struct notify_out *out)
 {
     struct stopwatch watch = stopwatch_start();
-    d->rank_steps = 0;
-    uint64_t steps_end = routing_steps(d) + (d->unrouted_count ? SLICE_STEPS : EVENT_STEPS);
-    for (size_t i = 0; i < n; i++) {
-        dispatch_update_budget(d);
-        v[i].change = store_alert(d, &v[i], from_peer);
-        if (v[i].change == ALERT_REJECTED)
+    dispatcher->rank_steps = 0;
+    uint64_t steps_end =
+        routing_steps(dispatcher) + (dispatcher->unrouted_count ? SLICE_STEPS : EVENT_STEPS);
+    for (size_t i = 0; i < count; i++) {
+        dispatch_update_budget(dispatcher);
+        alerts[i].change = store_alert(dispatcher, &alerts[i], from_peer);
+        if (alerts[i].change == ALERT_REJECTED)
             notify_out_add(out, NOTIFY_NOTICE)->notice =
                 (struct notify_notice){ .kind = NOTIFY_NOTICE_ALERT_REJECTED,
                                         .err = STR("alert limit reached") };
 
-        if (v[i].change == ALERT_NEW)
-            events_alert_created(d->options.events, d->wall, v[i].slot->value, v[i].slot->ends_at);
-        if (!v[i].slot || v[i].change == ALERT_OLDER || d->phase == PHASE_IDLE ||
-            d->phase == PHASE_STOPPED)
+        if (alerts[i].change == ALERT_NEW)
+            events_alert_created(dispatcher->options.events, dispatcher->wall,
+                                 alerts[i].slot->value, alerts[i].slot->ends_at);
+        if (!alerts[i].slot || alerts[i].change == ALERT_OLDER || dispatcher->phase == PHASE_IDLE ||
+            dispatcher->phase == PHASE_STOPPED)
             continue;
 
-        if (routing_steps(d) < steps_end || dispatch_route_cache_get(d, v[i].slot))
-            route_alert(d, v[i].slot, from_peer ? ALERT_FROM_PEER : ALERT_FROM_SENDER, v[i].change);
+        if (routing_steps(dispatcher) < steps_end ||
+            dispatch_route_cache_get(dispatcher, alerts[i].slot))
+            route_alert(dispatcher, alerts[i].slot, from_peer ? ALERT_FROM_PEER : ALERT_FROM_SENDER,
+                        alerts[i].change);
         else
-            defer_routing(d, v[i].slot);
+            defer_routing(dispatcher, alerts[i].slot);
     }
 
-    if (n == 0 || d->phase == PHASE_IDLE)
+    if (count == 0 || dispatcher->phase == PHASE_IDLE)
         return;
-    counter_add(&d->stats.writes_dispatcher, n);
-    counter_add(&d->stats.writes_inhibitor, n);
-    double seconds = stopwatch_seconds(watch) / (double)n;
-    for (size_t i = 0; i < n; i++)
-        histogram_observe(&d->stats.processing, seconds);
+    counter_add(&dispatcher->stats.writes_dispatcher, count);
+    counter_add(&dispatcher->stats.writes_inhibitor, count);
+    double seconds = stopwatch_seconds(watch) / (double)count;
+    for (size_t i = 0; i < count; i++)
+        histogram_observe(&dispatcher->stats.processing, seconds);
 }
 
-static void on_stop(struct dispatch *d, struct notify_out *out)
+static void on_stop(struct dispatch *dispatcher, struct notify_out *out)
 {
-    if (d->phase == PHASE_STOPPED)
-        notifier_cancel_all(d->notifier, out);
+    if (dispatcher->phase == PHASE_STOPPED)
+        notifier_cancel_all(dispatcher->notifier, out);
 
     /* The groups are kept for the final snapshot. One that was being flushed becomes due, so that
      * the next process flushes it at once. */
-    for (size_t i = 0; i < d->groups_count; i++) {
-        struct group *g = d->groups[i];
-        if (!g->flush)
+    for (size_t i = 0; i < dispatcher->groups_count; i++) {
+        struct group *group = dispatcher->groups[i];
+        if (!group->flush)
             continue;
-        notifier_abandon(d->notifier, g->flush, out);
-        g->flush = NULL;
-        if (!g->due)
-            dispatch_group_make_due(d, g, d->now);
+        notifier_abandon(dispatcher->notifier, group->flush, out);
+        group->flush = NULL;
+        if (!group->due)
+            dispatch_group_make_due(dispatcher, group, dispatcher->now);
     }
 
-    free_next_config(d);
-    d->unrouted_count = 0;
-    if (d->phase != PHASE_IDLE)
-        d->phase = PHASE_STOPPED;
+    free_next_config(dispatcher);
+    dispatcher->unrouted_count = 0;
+    if (dispatcher->phase != PHASE_IDLE)
+        dispatcher->phase = PHASE_STOPPED;
 }
 
-static void set_hold(struct dispatch *d, bool hold)
+static void set_hold(struct dispatch *dispatcher, bool hold)
 {
-    d->held = hold && d->phase != PHASE_STOPPED;
-    notifier_hold(d->notifier, d->now, d->held);
+    dispatcher->held = hold && dispatcher->phase != PHASE_STOPPED;
+    notifier_hold(dispatcher->notifier, dispatcher->now, dispatcher->held);
 }
 
-static void on_event(struct dispatch *d, const struct dispatch_event *ev, struct notify_out *out)
+static void on_event(struct dispatch *dispatcher, const struct dispatch_event *event,
+                     struct notify_out *out)
 {
-    switch (ev->kind) {
+    switch (event->kind) {
     case DISPATCH_TIMER:
         break;
     case DISPATCH_PAUSED:
-        alert_store_resumed(d->alerts, wire_time_from_ms(ev->paused_at), d->wall);
-        set_hold(d, ev->hold);
+        alert_store_resumed(dispatcher->alerts, wire_time_from_ms(event->paused_at),
+                            dispatcher->wall);
+        set_hold(dispatcher, event->hold);
         break;
     case DISPATCH_HOLD:
-        set_hold(d, ev->hold);
+        set_hold(dispatcher, event->hold);
         break;
     case DISPATCH_CONFIG:
-        if (d->phase != PHASE_STOPPED)
-            on_config(d, ev->config);
+        if (dispatcher->phase != PHASE_STOPPED)
+            on_config(dispatcher, event->config);
         break;
     case DISPATCH_ALERTS:
     case DISPATCH_PEER_ALERTS:
-        on_alerts(d, ev->alerts, ev->alerts_count, ev->kind == DISPATCH_PEER_ALERTS, out);
+        on_alerts(dispatcher, event->alerts, event->alerts_count,
+                  event->kind == DISPATCH_PEER_ALERTS, out);
         break;
     case DISPATCH_PEERS:
-        d->settled = ev->settled;
-        d->has_peers = ev->members->n > 1;
-        notifier_set_peers(d->notifier, d->now, ev->members, ev->settled);
+        dispatcher->settled = event->settled;
+        dispatcher->has_peers = event->members->n > 1;
+        notifier_set_peers(dispatcher->notifier, dispatcher->now, event->members, event->settled);
         break;
     case DISPATCH_RESULT:
-        notifier_result(d->notifier, d->now, d->wall, ev->result, out);
+        notifier_result(dispatcher->notifier, dispatcher->now, dispatcher->wall, event->result,
+                        out);
         break;
     case DISPATCH_STATUS:
-        notifier_receive_status(d->notifier, d->wall, ev->status);
+        notifier_receive_status(dispatcher->notifier, dispatcher->wall, event->status);
         break;
     case DISPATCH_LOW_MEMORY:
-        dispatch_view_release(d->view);
-        d->view = NULL;
-        d->inhibit_gc_at = d->now;
+        dispatch_view_release(dispatcher->views.latest);
+        dispatcher->views.latest = NULL;
+        dispatcher->inhibit_gc_at = dispatcher->now;
         break;
     case DISPATCH_STOP:
-        on_stop(d, out);
+        on_stop(dispatcher, out);
         break;
     }
 }
@@ -446,18 +474,18 @@ static void sort_free_memory(void)
 
 /* Frees a slice of the groups and inhibitors of old configurations. Returns false if there were
  * none. */
-static bool retire_slice(struct dispatch *d)
+static bool retire_slice(struct dispatch *dispatcher)
 {
-    if (d->retired_count == 0 && d->old_inhibitors_count == 0)
+    if (dispatcher->retired_count == 0 && dispatcher->old_inhibitors_count == 0)
         return false;
 
-    if (d->retired_count == 0 &&
-        !inhibitor_retire(d->old_inhibitors[d->old_inhibitors_count - 1], SLICE))
-        d->old_inhibitors_count--;
-    for (size_t work = 0; d->retired_count && work < SLICE;) {
-        struct group *g = d->retired[--d->retired_count];
-        work += GROUP_COST + g->members.count;
-        dispatch_group_free_retired(d, g);
+    if (dispatcher->retired_count == 0 &&
+        !inhibitor_retire(dispatcher->old_inhibitors[dispatcher->old_inhibitors_count - 1], SLICE))
+        dispatcher->old_inhibitors_count--;
+    for (size_t work = 0; dispatcher->retired_count && work < SLICE;) {
+        struct group *group = dispatcher->retired[--dispatcher->retired_count];
+        work += GROUP_COST + group->members.count;
+        dispatch_group_free_retired(dispatcher, group);
     }
 
     sort_free_memory();
@@ -466,232 +494,254 @@ static bool retire_slice(struct dispatch *d)
 
 /* Matches a slice of the stored alerts against the next configuration (D5). Returns true if more
  * remain. */
-static bool prepare_slice(struct dispatch *d)
+static bool prepare_slice(struct dispatch *dispatcher)
 {
-    struct next_config *next = &d->next;
+    struct next_config *next = &dispatcher->next;
     uint64_t steps_end = router_steps(next->router) + SLICE_STEPS;
     for (uint64_t visits = 0; next->cursor < next->matched_count; next->cursor++, visits++) {
         if (router_steps(next->router) + visits * VISIT_STEPS >= steps_end)
             return true;
-        const struct alert_slot *s = alert_store_at(d->alerts, next->cursor);
-        if (!s)
+        const struct alert_slot *slot = alert_store_at(dispatcher->alerts, next->cursor);
+        if (!slot)
             continue;
 
-        arena_reset(&d->scratch);
-        next->matched[next->cursor] =
-            (struct matched_routes){ s->fp, router_match(next->router,
-                                                         alert_labels(s->value, &d->scratch)) };
+        arena_reset(&dispatcher->scratch);
+        next->matched[next->cursor] = (struct matched_routes){
+            slot->fp, router_match(next->router, alert_labels(slot->value, &dispatcher->scratch))
+        };
     }
     return false;
 }
 
 /* Routes a slice of the alerts that defer_routing() has left. */
-static void unrouted_slice(struct dispatch *d)
+static void unrouted_slice(struct dispatch *dispatcher)
 {
-    uint64_t steps_end = routing_steps(d) + SLICE_STEPS;
-    for (uint64_t visits = 0; routing_steps(d) + visits * VISIT_STEPS < steps_end; visits++) {
-        struct alert_slot *s = alert_store_next(d->alerts, &d->unrouted_cursor);
-        if (!s) {
-            d->unrouted_count = 0;
+    uint64_t steps_end = routing_steps(dispatcher) + SLICE_STEPS;
+    for (uint64_t visits = 0; routing_steps(dispatcher) + visits * VISIT_STEPS < steps_end;
+         visits++) {
+        struct alert_slot *slot =
+            alert_store_next(dispatcher->alerts, &dispatcher->unrouted_cursor);
+        if (!slot) {
+            dispatcher->unrouted_count = 0;
             return;
         }
-        if (dispatch_route_cache_get(d, s))
+        if (dispatch_route_cache_get(dispatcher, slot))
             continue;
 
-        dispatch_group_route(d, s, ALERT_FROM_DISK, ALERT_RESENT);
-        if (--d->unrouted_count == 0)
+        dispatch_group_route(dispatcher, slot, ALERT_FROM_DISK, ALERT_RESENT);
+        dispatcher->unrouted_count--;
+        if (dispatcher->unrouted_count == 0)
             return;
     }
 }
 
 /* Routes a slice of the stored alerts, and enters PHASE_RUNNING after the last one. */
-static void load_slice(struct dispatch *d)
+static void load_slice(struct dispatch *dispatcher)
 {
     /* Retired groups must have saved their timers for the groups that are created here. */
-    ASSERT(d->retired_count == 0);
-    uint64_t steps_end = routing_steps(d) + SLICE_STEPS;
-    for (size_t i = 0; i < LOAD_SLICE && routing_steps(d) < steps_end; i++) {
-        struct alert_slot *s = alert_store_next(d->alerts, &d->load_cursor);
-        if (!s) {
-            d->phase = PHASE_RUNNING;
-            free_next_config(d);
-            free_restored(d);
+    ASSERT(dispatcher->retired_count == 0);
+    uint64_t steps_end = routing_steps(dispatcher) + SLICE_STEPS;
+    for (size_t i = 0; i < LOAD_SLICE && routing_steps(dispatcher) < steps_end; i++) {
+        struct alert_slot *slot = alert_store_next(dispatcher->alerts, &dispatcher->load_cursor);
+        if (!slot) {
+            dispatcher->phase = PHASE_RUNNING;
+            free_next_config(dispatcher);
+            free_restored(dispatcher);
             return;
         }
-        route_alert(d, s, ALERT_FROM_DISK, ALERT_RESENT);
+        route_alert(dispatcher, slot, ALERT_FROM_DISK, ALERT_RESENT);
     }
 }
 
-bool dispatch_is_active(const struct dispatch *d)
+bool dispatch_is_active(const struct dispatch *dispatcher)
 {
-    return d->phase == PHASE_RUNNING && d->settled && !d->held && !mono_before(d->now, d->start_at);
+    return dispatcher->phase == PHASE_RUNNING && dispatcher->settled && !dispatcher->held &&
+           !mono_before(dispatcher->now, dispatcher->start_at);
 }
 
-static void flush_slice(struct dispatch *d)
+/* Queues the groups whose timers have expired, and starts a slice of the queued flushes. */
+static void flush_slice(struct dispatch *dispatcher)
 {
-    ASSERT(d->retired_count == 0 && d->old_inhibitors_count == 0); /* D1 */
+    ASSERT(dispatcher->retired_count == 0 && dispatcher->old_inhibitors_count == 0); /* D1 */
 
     /* timer_pop() preserves the deadline, which is the scheduled flush time. */
-    struct timer_entry *t;
-    for (size_t i = 0; i < SLICE && (t = timer_pop(&d->timers, d->now)) != NULL; i++)
-        dispatch_group_make_due(d, container_of(t, struct group, timer), t->deadline);
+    for (size_t i = 0; i < SLICE; i++) {
+        struct timer_entry *expired = timer_pop(&dispatcher->timers, dispatcher->now);
+        if (!expired)
+            break;
+        dispatch_group_make_due(dispatcher, container_of(expired, struct group, timer),
+                                expired->deadline);
+    }
 
-    struct group *g;
-    for (size_t work = 0; work < SLICE && notifier_backlog(d->notifier) < BACKLOG_MAX &&
-                          (g = dispatch_group_pop_due(d)) != NULL;) {
-        work += GROUP_COST + g->members.count;
-        dispatch_group_start_flush(d, g);
+    size_t work = 0;
+    while (work < SLICE && notifier_backlog(dispatcher->notifier) < BACKLOG_MAX) {
+        struct group *group = dispatch_group_pop_due(dispatcher);
+        if (!group)
+            break;
+        work += GROUP_COST + group->members.count;
+        dispatch_group_start_flush(dispatcher, group);
     }
 }
 
-static void collect_finished_flushes(struct dispatch *d)
+static void collect_finished_flushes(struct dispatch *dispatcher)
 {
-    struct notify_flush *f;
-    while ((f = notifier_done(d->notifier)) != NULL) {
-        struct group *g = notify_flush_owner(f);
-        ASSERT(g); /* Abandoned flushes never enter the done list. */
-        dispatch_group_flush_done(d, g, f);
-        notify_flush_free(d->notifier, f);
+    struct notify_flush *flush;
+    while ((flush = notifier_done(dispatcher->notifier)) != NULL) {
+        struct group *group = notify_flush_owner(flush);
+        ASSERT(group); /* Abandoned flushes never enter the done list. */
+        dispatch_group_flush_done(dispatcher, group, flush);
+        notify_flush_free(dispatcher->notifier, flush);
     }
 }
 
-static void collect_inhibitor_garbage(struct dispatch *d)
+static void collect_inhibitor_garbage(struct dispatch *dispatcher)
 {
-    if (mono_before(d->now, d->inhibit_gc_at))
+    if (mono_before(dispatcher->now, dispatcher->inhibit_gc_at))
         return;
-    d->inhibit_gc_at = mono_add(d->now, INHIBIT_GC_INTERVAL_MS);
-    if (d->inhibitor)
-        inhibitor_gc(d->inhibitor, d->wall);
+    dispatcher->inhibit_gc_at = mono_add(dispatcher->now, INHIBIT_GC_INTERVAL_MS);
+    if (dispatcher->inhibitor)
+        inhibitor_gc(dispatcher->inhibitor, dispatcher->wall);
 }
 
 /* Returns true if peers should wait for this replica. That includes a reload and a hold, which are
  * short. Peers that did not wait would overlap with its first attempts. */
-static bool is_ready_to_send(const struct dispatch *d)
+static bool is_ready_to_send(const struct dispatch *dispatcher)
 {
-    const bool is_configured = d->phase == PHASE_LOADING || d->phase == PHASE_RUNNING;
-    return is_configured && d->settled && !mono_before(d->now, d->start_at);
+    const bool is_configured =
+        dispatcher->phase == PHASE_LOADING || dispatcher->phase == PHASE_RUNNING;
+    return is_configured && dispatcher->settled &&
+           !mono_before(dispatcher->now, dispatcher->start_at);
 }
 
-void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
-                   const struct dispatch_event *ev, struct notify_out *out)
+void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wall,
+                   const struct dispatch_event *event, struct notify_out *out)
 {
-    d->now = now;
-    d->wall = wall;
+    dispatcher->now = now;
+    dispatcher->wall = wall;
 
-    if (ev)
-        on_event(d, ev, out);
+    if (event)
+        on_event(dispatcher, event, out);
 
-    if (d->next.router && !prepare_slice(d))
-        activate_config(d, out);
-    if (!retire_slice(d) && d->phase == PHASE_LOADING)
-        load_slice(d);
-    else if (d->phase == PHASE_RUNNING && d->unrouted_count)
-        unrouted_slice(d);
-    collect_inhibitor_garbage(d);
-    if (dispatch_is_active(d))
-        flush_slice(d);
+    if (dispatcher->next.router && !prepare_slice(dispatcher))
+        activate_config(dispatcher, out);
+    if (!retire_slice(dispatcher) && dispatcher->phase == PHASE_LOADING)
+        load_slice(dispatcher);
+    else if (dispatcher->phase == PHASE_RUNNING && dispatcher->unrouted_count)
+        unrouted_slice(dispatcher);
+    collect_inhibitor_garbage(dispatcher);
+    if (dispatch_is_active(dispatcher))
+        flush_slice(dispatcher);
 
-    notifier_set_ready(d->notifier, is_ready_to_send(d));
-    notifier_step(d->notifier, now, wall, SLICE, out);
-    collect_finished_flushes(d);
-    silencer_step(d->silencer, SLICE);
-    dispatch_update_budget(d);
+    notifier_set_ready(dispatcher->notifier, is_ready_to_send(dispatcher));
+    notifier_step(dispatcher->notifier, now, wall, SLICE, out);
+    collect_finished_flushes(dispatcher);
+    silencer_step(dispatcher->silencer, SLICE);
+    dispatch_update_budget(dispatcher);
 }
 
-mono_ms dispatch_next_dedup_time(const struct dispatch *d)
+mono_ms dispatch_next_dedup_time(const struct dispatch *dispatcher)
 {
-    return notifier_next_dedup_time(d->notifier);
+    return notifier_next_dedup_time(dispatcher->notifier);
 }
 
-mono_ms dispatch_deadline(const struct dispatch *d)
+mono_ms dispatch_deadline(const struct dispatch *dispatcher)
 {
-    bool may_flush = d->phase == PHASE_RUNNING && d->settled && !d->held;
-    if (d->phase == PHASE_LOADING || d->next.router || d->unrouted_count ||
-        silencer_pending(d->silencer) || (d->due_first && may_flush))
+    bool may_flush = dispatcher->phase == PHASE_RUNNING && dispatcher->settled && !dispatcher->held;
+    if (dispatcher->phase == PHASE_LOADING || dispatcher->next.router ||
+        dispatcher->unrouted_count || silencer_pending(dispatcher->silencer) ||
+        (dispatcher->due.first && may_flush))
         return (mono_ms){ 0 };
 
-    mono_ms at = mono_min(notifier_deadline(d->notifier), d->inhibit_gc_at);
+    mono_ms at = mono_min(notifier_deadline(dispatcher->notifier), dispatcher->inhibit_gc_at);
 
     if (!may_flush)
         return at; /* Only an event can allow flushing. */
-    return mono_min(at, mono_before(d->now, d->start_at) ? d->start_at : timer_next(&d->timers));
+    return mono_min(at, mono_before(dispatcher->now, dispatcher->start_at)
+                            ? dispatcher->start_at
+                            : timer_next(&dispatcher->timers));
 }
 
-int64_t dispatch_clock_lag_ms(const struct dispatch *d)
+int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher)
 {
-    return notifier_clock_lag_ms(d->notifier);
+    return notifier_clock_lag_ms(dispatcher->notifier);
 }
 
-bool dispatch_loaded(const struct dispatch *d)
+bool dispatch_loaded(const struct dispatch *dispatcher)
 {
-    return d->phase == PHASE_RUNNING && !d->next.router;
+    return dispatcher->phase == PHASE_RUNNING && !dispatcher->next.router;
 }
 
-bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *cursor)
+bool dispatch_prepare_view(struct dispatch *dispatcher, struct wire_time now, uint32_t *cursor)
 {
-    uint64_t steps_end = silencer_steps(d->silencer) + SLICE_STEPS;
-    struct alert_slot *s;
-    while (silencer_steps(d->silencer) < steps_end) {
+    uint64_t steps_end = silencer_steps(dispatcher->silencer) + SLICE_STEPS;
+    struct alert_slot *slot;
+    while (silencer_steps(dispatcher->silencer) < steps_end) {
         const uint32_t before = *cursor;
-        if ((s = alert_store_next(d->alerts, cursor)) == NULL)
+        slot = alert_store_next(dispatcher->alerts, cursor);
+        if (!slot)
             return false;
-        if (silencer_has_cached(s) && !silencer_pending(d->silencer))
+        if (silencer_has_cached(slot) && !silencer_pending(dispatcher->silencer))
             continue;
-        if (silencer_query(d->silencer, now, s, NULL, 0) == SILENCER_UNFINISHED)
+        if (silencer_query(dispatcher->silencer, now, slot, NULL, 0) == SILENCER_UNFINISHED)
             *cursor = before;
     }
     return true;
 }
 
-size_t dispatch_groups_count(const struct dispatch *d)
+size_t dispatch_groups_count(const struct dispatch *dispatcher)
 {
-    return d->groups_count;
+    return dispatcher->groups_count;
 }
 
 /* ---- Restart ---- */
 
-struct buf *dispatch_timer_records(struct dispatch *d)
+struct buf *dispatch_timer_records(struct dispatch *dispatcher)
 {
-    return &d->timer_records;
+    return &dispatcher->timer_records;
 }
 
-void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer)
+void dispatch_restore_timer(struct dispatch *dispatcher, const struct alert_timer *timer)
 {
     uint64_t id = dispatch_group_id(timer->route_id, timer->labels);
     if (wire_time_is_zero(timer->due)) {
-        mem_free(map64_remove(&d->timers_restored, id));
+        mem_free(map64_remove(&dispatcher->timers_restored, id));
     } else {
-        struct restored_timer *t = MEM_NEW(struct restored_timer);
-        *t = (struct restored_timer){ .due = timer->due,
-                                      .flushed = timer->flushed,
-                                      .config = timer->config,
-                                      .failing_since = timer->failing_since };
-        mem_free(map64_put(&d->timers_restored, id, t));
+        struct restored_timer *restored = MEM_NEW(struct restored_timer);
+        *restored = (struct restored_timer){ .due = timer->due,
+                                             .flushed = timer->flushed,
+                                             .config = timer->config,
+                                             .failing_since = timer->failing_since };
+        mem_free(map64_put(&dispatcher->timers_restored, id, restored));
     }
-    d->previous_groups_bytes = d->timers_restored.count * ALERT_GROUP_BYTES;
+    dispatcher->memory.previous_bytes = dispatcher->timers_restored.count * ALERT_GROUP_BYTES;
 }
 
-bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall,
+bool dispatch_snapshot_timers(const struct dispatch *dispatcher, mono_ms now, struct wire_time wall,
                               size_t *cursor, size_t groups_max, struct buf *out)
 {
     struct buf record = { 0 };
 
-    for (size_t i = 0; i < groups_max && *cursor < d->groups_count; i++) {
-        const struct group *g = d->groups[(*cursor)++];
-        ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 of group.c */
-        mono_ms tick = g->due ? g->tick : g->flush || g->failed ? now : g->timer.deadline;
-        struct alert_timer t = {
-            g->route->id, g->fp,          wire_time_add_ms(wall, tick.ms - now.ms),
-            g->flushed,   d->config.hash, g->failing_since
-        };
-
+    for (size_t i = 0; i < groups_max && *cursor < dispatcher->groups_count; i++) {
+        const struct group *group = dispatcher->groups[(*cursor)++];
+        ASSERT(group->due || timer_is_armed(&group->timer)); /* G6 of group.c */
+        mono_ms tick = group->timer.deadline;
+        if (group->due)
+            tick = group->tick;
+        else if (group->flush || group->failed)
+            tick = now;
+        const struct alert_timer timer = { .route_id = group->route->id,
+                                           .labels = group->fp,
+                                           .due = wire_time_add_ms(wall, tick.ms - now.ms),
+                                           .flushed = group->flushed,
+                                           .config = dispatcher->config.hash,
+                                           .failing_since = group->failing_since };
         buf_reset(&record);
-        alert_record_write_timer(&record, &t);
+        alert_record_write_timer(&record, &timer);
         alert_snapshot_add(out, buf_view(&record));
     }
 
     buf_deinit(&record);
-    return *cursor < d->groups_count;
+    return *cursor < dispatcher->groups_count;
 }
 
 /* ---- Metrics ---- */
@@ -702,63 +752,64 @@ static const struct str state_names[] = {
     [ALERT_SUPPRESSED] = STR_INIT("suppressed"),
 };
 
-static void collect_by_group(struct dispatch *d, struct wire_time now)
+static void collect_by_group(struct dispatch *dispatcher, struct wire_time now)
 {
-    metric_vec_clear(d->stats.alerts);
-    for (size_t i = 0; i < d->groups_count; i++) {
-        ASSERT(d->groups[i]->at == i); /* G1 of group.c */
-        if (d->groups[i]->route->kind != ROUTE_CONFIGURED)
+    metric_vec_clear(dispatcher->stats.alerts);
+    for (size_t i = 0; i < dispatcher->groups_count; i++) {
+        ASSERT(dispatcher->groups[i]->index == i); /* G1 of group.c */
+        if (dispatcher->groups[i]->route->kind != ROUTE_CONFIGURED)
             continue;
 
         size_t counts[ARRAY_LEN(state_names)] = { 0 };
-        struct member_cursor at = { 0 };
-        const struct alert_slot *s;
-        while ((s = group_members_next(&d->groups[i]->members, &at)) != NULL)
-            if (alert_slot_state(s, now) != ALERT_RESOLVED)
-                counts[s->mark]++;
+        struct member_cursor cursor = { 0 };
+        const struct alert_slot *slot;
+        while ((slot = group_members_next(&dispatcher->groups[i]->members, &cursor)) != NULL)
+            if (alert_slot_state(slot, now) != ALERT_RESOLVED)
+                counts[slot->mark]++;
 
         for (size_t k = 0; k < ARRAY_LEN(state_names); k++) {
-            struct str labels[] = { d->groups[i]->identity->key, state_names[k] };
-            gauge_set(metric_vec_gauge(d->stats.alerts, labels), (double)counts[k]);
+            struct str labels[] = { dispatcher->groups[i]->identity->key, state_names[k] };
+            gauge_set(metric_vec_gauge(dispatcher->stats.alerts, labels), (double)counts[k]);
         }
     }
 }
 
-static void collect_extension_gauges(struct dispatch *d, struct wire_time now)
+static void collect_extension_gauges(struct dispatch *dispatcher, struct wire_time now)
 {
-    const struct ack_index *acks = silencer_acks(d->silencer, now);
-    const struct alert_slot *s;
+    const struct ack_index *acks = silencer_acks(dispatcher->silencer, now);
+    const struct alert_slot *slot;
     size_t acknowledged = 0, uncertain = 0;
-    for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;) {
-        const enum alert_state state = alert_slot_state(s, now);
-        uncertain += state == ALERT_UNCERTAIN;
-        acknowledged +=
-            state != ALERT_RESOLVED && ack_index_find(acks, s->fp, s->incident.began_at, now);
+    for (uint32_t i = 0; (slot = alert_store_next(dispatcher->alerts, &i)) != NULL;) {
+        const enum alert_state state = alert_slot_state(slot, now);
+        if (state == ALERT_UNCERTAIN)
+            uncertain++;
+        if (state != ALERT_RESOLVED && ack_index_find(acks, slot->fp, slot->incident.began_at, now))
+            acknowledged++;
     }
-    gauge_set(&d->stats.uncertain, (double)uncertain);
-    gauge_set(&d->stats.acknowledged, (double)acknowledged);
+    gauge_set(&dispatcher->stats.uncertain, (double)uncertain);
+    gauge_set(&dispatcher->stats.acknowledged, (double)acknowledged);
 }
 
-void dispatch_collect(struct dispatch *d, struct wire_time now)
+void dispatch_collect(struct dispatch *dispatcher, struct wire_time now)
 {
-    gauge_set(&d->stats.groups, (double)d->groups_count);
-    collect_extension_gauges(d, now);
+    gauge_set(&dispatcher->stats.groups, (double)dispatcher->groups_count);
+    collect_extension_gauges(dispatcher, now);
 
-    if (d->phase == PHASE_IDLE)
+    if (dispatcher->phase == PHASE_IDLE)
         return;
-    if (d->options.group_keys_in_metrics) {
-        collect_by_group(d, now);
+    if (dispatcher->options.group_keys_in_metrics) {
+        collect_by_group(dispatcher, now);
         return;
     }
 
     size_t counts[ARRAY_LEN(state_names)] = { 0 };
-    const struct alert_slot *s;
-    for (uint32_t i = 0; (s = alert_store_next(d->alerts, &i)) != NULL;) {
-        const struct route_cache_entry *m = dispatch_route_cache_get(d, s);
-        if (m && m->groups && alert_slot_state(s, now) != ALERT_RESOLVED)
-            counts[s->mark]++;
+    const struct alert_slot *slot;
+    for (uint32_t i = 0; (slot = alert_store_next(dispatcher->alerts, &i)) != NULL;) {
+        const struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+        if (cached && cached->groups && alert_slot_state(slot, now) != ALERT_RESOLVED)
+            counts[slot->mark]++;
     }
 
     for (size_t k = 0; k < ARRAY_LEN(state_names); k++)
-        gauge_set(metric_vec_gauge(d->stats.alerts, &state_names[k]), (double)counts[k]);
+        gauge_set(metric_vec_gauge(dispatcher->stats.alerts, &state_names[k]), (double)counts[k]);
 }

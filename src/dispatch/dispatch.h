@@ -31,6 +31,7 @@
 #include "alert/inhibit/inhibit.h"
 #include "alert/record.h"
 #include "alert/store.h"
+#include "base/refcount.h"
 #include "dispatch/heartbeat_config.h"
 #include "dispatch/nflog/nflog.h"
 #include "dispatch/notify/pipeline.h"
@@ -93,20 +94,20 @@ struct dispatch;
 struct dispatch *dispatch_new(const struct dispatch_options *options, mono_ms now,
                               struct alert_store *alerts, struct silence_store *silences,
                               struct nflog *log);
-void dispatch_free(struct dispatch *d);
-struct dispatch_stats *dispatch_stats(struct dispatch *d);
-struct notify_stats *dispatch_notify_stats(struct dispatch *d);
+void dispatch_free(struct dispatch *dispatcher);
+struct dispatch_stats *dispatch_stats(struct dispatch *dispatcher);
+struct notify_stats *dispatch_notify_stats(struct dispatch *dispatcher);
 
 /* Returns the inhibitor's metrics, whose address does not change on reload. */
-struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *d);
+struct inhibit_stats *dispatch_inhibit_stats(struct dispatch *dispatcher);
 
 /* Updates the gauges that require a scan of all alerts. This takes about 1 ms per 100,000 alerts.
  */
-void dispatch_collect(struct dispatch *d, struct wire_time now);
+void dispatch_collect(struct dispatch *dispatcher, struct wire_time now);
 
 /* Reports the memory of the groups and the notification log to the budget of the alert store. The
  * dispatcher does this itself for the alerts that pass through it. */
-void dispatch_update_budget(struct dispatch *d);
+void dispatch_update_budget(struct dispatch *dispatcher);
 
 /* An alert received from a client or a peer, and the result of applying it. */
 struct dispatch_alert {
@@ -151,60 +152,60 @@ struct dispatch_event {
     wall_ms paused_at;
 };
 
-/* Applies ev, does a bounded amount of pending work and appends the effects to out. `now` and
- * `wall` are the same instant. A NULL ev means DISPATCH_TIMER. */
-void dispatch_step(struct dispatch *d, mono_ms now, struct wire_time wall,
-                   const struct dispatch_event *ev, struct notify_out *out);
+/* Applies event, does a bounded amount of pending work and appends the effects to out. `now` and
+ * `wall` are the same instant. A NULL event means DISPATCH_TIMER. */
+void dispatch_step(struct dispatch *dispatcher, mono_ms now, struct wire_time wall,
+                   const struct dispatch_event *event, struct notify_out *out);
 
 /* Returns when to step again if no event arrives, or MONO_NEVER. The time is not in the future
  * while work remains. */
-mono_ms dispatch_deadline(const struct dispatch *d);
+mono_ms dispatch_deadline(const struct dispatch *dispatcher);
 
 /* Returns when a waiting delivery next checks the notification log, or MONO_NEVER. Entries from
  * peers should have been merged by then. */
-mono_ms dispatch_next_dedup_time(const struct dispatch *d);
+mono_ms dispatch_next_dedup_time(const struct dispatch *dispatcher);
 
 /* See notifier_clock_lag_ms(). */
-int64_t dispatch_clock_lag_ms(const struct dispatch *d);
+int64_t dispatch_clock_lag_ms(const struct dispatch *dispatcher);
 
 /* Returns true while the dispatcher is running and all stored alerts are routed. GET /alerts/groups
  * waits until this is first true. */
-bool dispatch_loaded(const struct dispatch *d);
+bool dispatch_loaded(const struct dispatch *dispatcher);
 
 /* Returns true if groups may be flushed: the alerts are routed, and the replica has its peers' state. */
-bool dispatch_is_active(const struct dispatch *d);
-size_t dispatch_groups_count(const struct dispatch *d);
+bool dispatch_is_active(const struct dispatch *dispatcher);
+size_t dispatch_groups_count(const struct dispatch *dispatcher);
 
-/* Returns the next flush time of the group with these labels at route r. It is in the past while
- * the group is due or being flushed. Returns MONO_NEVER if there is no such group or r belongs to
+/* Returns the next flush time of the group with these labels at the route. It is in the past while
+ * the group is due or being flushed. Returns MONO_NEVER if there is no such group or the route belongs to
  * an older tree. */
-mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
+mono_ms dispatch_next_flush(const struct dispatch *dispatcher, const struct route *route,
                             fingerprint group_labels);
 
-/* Returns from when the derived route r notifies an alert, which is in the group with these labels.
+/* Returns from when the derived route notifies an alert, which is in the group with these labels.
  * That is the time of the escalation step, or the time at which the fallback takes over. Returns 0 if the
- * alert is not firing, the primary receiver is not failing, or r belongs to an older tree. */
-wall_ms dispatch_derived_due(const struct dispatch *d, const struct route *r,
+ * alert is not firing, the primary receiver is not failing, or the route belongs to an older tree. */
+wall_ms dispatch_derived_due(const struct dispatch *dispatcher, const struct route *route,
                              fingerprint group_labels, fingerprint alert);
 
 /* Sets the history to which flushes add their findings, such as that an alert is muted or has
- * expired. h is borrowed and may be NULL. */
-void dispatch_set_history(struct dispatch *d, struct history *h);
+ * expired. history is borrowed and may be NULL. */
+void dispatch_set_history(struct dispatch *dispatcher, struct history *history);
 
 /* ---- Restart ---- */
 
 /* Returns the buffer to which changes of group timers are appended as framed records. The caller
  * writes it to the journal and resets it. */
-struct buf *dispatch_timer_records(struct dispatch *d);
+struct buf *dispatch_timer_records(struct dispatch *dispatcher);
 
 /* Restores a group timer from the snapshot or the journal. The last record of a group wins. Must be
  * called before the first DISPATCH_CONFIG. */
-void dispatch_restore_timer(struct dispatch *d, const struct alert_timer *timer);
+void dispatch_restore_timer(struct dispatch *dispatcher, const struct alert_timer *timer);
 
 /* Appends the timers of at most groups_max groups as framed records, starting at *cursor. Returns
  * true if groups remain. A group that is being flushed is recorded as due now, because the flush
  * may fail. Also works after DISPATCH_STOP. */
-bool dispatch_snapshot_timers(const struct dispatch *d, mono_ms now, struct wire_time wall,
+bool dispatch_snapshot_timers(const struct dispatch *dispatcher, mono_ms now, struct wire_time wall,
                               size_t *cursor, size_t groups_max, struct buf *out);
 
 /* ---- Views, for other threads ---- */
@@ -233,7 +234,7 @@ struct dispatch_group_row {
 
 /* An immutable, reference-counted snapshot of all alerts and groups. */
 struct dispatch_view {
-    atomic_uint refs;
+    struct refcount refs;
     struct wire_time now;
     struct route_tree *routes;          /* Retained. */
     struct notify_receivers *receivers; /* Retained. */
@@ -248,13 +249,13 @@ struct dispatch_view {
 
 /* Does one slice of the matching of silences, of which dispatch_view() does little. *cursor starts
  * at 0. Returns true if more remains. */
-bool dispatch_prepare_view(struct dispatch *d, struct wire_time now, uint32_t *cursor);
+bool dispatch_prepare_view(struct dispatch *dispatcher, struct wire_time now, uint32_t *cursor);
 
 /* Returns a view of the current state, including groups if requested, or NULL before the first
  * configuration. The previous view is reused if nothing has changed. The caller must release it. */
-struct dispatch_view *dispatch_view(struct dispatch *d, struct wire_time now, bool groups);
+struct dispatch_view *dispatch_view(struct dispatch *dispatcher, struct wire_time now, bool groups);
 
-/* Drops a reference, on any thread. v may be NULL. */
-void dispatch_view_release(struct dispatch_view *v);
+/* Drops a reference, on any thread. view may be NULL. */
+void dispatch_view_release(struct dispatch_view *view);
 
 #endif

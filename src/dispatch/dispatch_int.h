@@ -5,12 +5,13 @@
 
 #include "base/heap.h"
 #include "base/map.h"
+#include "base/refcount.h"
 #include "dispatch/dispatch.h"
 #include "dispatch/members_int.h"
 
 /* The immutable part of a group, in one reference-counted allocation that views share. */
 struct group_identity {
-    atomic_uint refs;
+    struct refcount refs;
     struct labels labels;
     struct str key;
 };
@@ -23,7 +24,7 @@ struct group {
     uint64_t id;    /* dispatch_group_id(); stable across restarts and reloads. */
     struct group_identity *identity;
     struct members members;
-    size_t at;                  /* Index in dispatch.groups. */
+    size_t index;               /* Index in dispatch.groups. */
     struct notify_flush *flush; /* The flush in progress, or NULL. */
     bool due; /* The timer has fired. The group is queued, or waits for `flush` to end. */
     bool queued;
@@ -101,6 +102,26 @@ enum phase {
 
 enum { OLD_INHIBITORS_MAX = 4 };
 
+/* What the groups contribute to the memory budget of alerts. */
+struct group_memory {
+    size_t bytes;      /* The estimated peak, without the members. */
+    size_t renderings; /* Pairs of a member and an integration, each of which renders the alert. */
+    size_t previous_bytes; /* The cost before a reload or restart, until the groups are rebuilt. */
+};
+
+/* The groups that wait for their flush to start. */
+struct due_groups {
+    struct due_queue *queues;       /* Two per route. */
+    struct due_queue *first, *last; /* Those that are not empty, in the order of their turns. */
+};
+
+/* The state of view.c. */
+struct dispatch_views {
+    struct dispatch_view *latest; /* Retained, or NULL. */
+    struct view_pool *pool;
+    uint64_t built_count;
+};
+
 struct dispatch {
     struct dispatch_options options;
     struct alert_store *alerts;
@@ -135,18 +156,13 @@ struct dispatch {
     struct group **groups;
     size_t groups_count, groups_capacity;
 
-    /* The estimated peak bytes of the groups, and the number of pairs of a group member and an
-     * integration, each of which renders the alert. */
-    size_t groups_bytes, renderings;
-    uint64_t rank_steps; /* The cost of ranking the alerts of the current event. */
-
-    /* The cost of the groups before a reload or restart, which counts until they are rebuilt. */
-    size_t previous_groups_bytes;
+    struct group_memory memory;
+    uint64_t rank_steps;    /* The cost of ranking the alerts of the current event. */
     struct group **retired; /* Groups of previous configurations, freed incrementally. */
     size_t retired_count;
     struct timer_heap timers;
-    struct due_queue *due_queues; /* Two per route. */
-    struct due_queue *due_first, *due_last;
+    struct due_groups due;
+
     bool settled;
     bool has_peers;
     bool held;        /* See DISPATCH_HOLD. */
@@ -155,9 +171,8 @@ struct dispatch {
     struct map64 timers_restored; /* Group ID to struct restored_timer. */
     struct buf timer_records;     /* See dispatch_timer_records(). */
     uint64_t version;             /* Incremented when groups, members or muting intervals change. */
-    struct dispatch_view *view;
-    struct view_pool *pool;
-    uint64_t views; /* Number of views built. */
+    struct dispatch_views views;
+
     struct arena scratch;
     struct buf text;
     mono_ms now; /* Time of the current step. */
@@ -187,65 +202,67 @@ alert_rank_fn dispatch_rank_alert;
 /* Adds an alert to its group at each matching route where it is not a member yet, creating groups
  * as needed. `origin` and `change` describe the update that caused this. An alert that was stored
  * earlier is routed as ALERT_FROM_DISK and ALERT_RESENT. */
-void dispatch_group_route(struct dispatch *d, struct alert_slot *s, enum alert_origin origin,
-                          enum alert_change change);
+void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
+                          enum alert_origin origin, enum alert_change change);
 
 /* The progress callback of every flush, whose argument is the dispatcher and whose owner is the group. */
 notify_progress_fn dispatch_group_progress;
 
-/* Marks g as due for the flush scheduled at `tick`, and queues it unless a flush is in progress. */
-void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick);
+/* Marks the group as due for the flush scheduled at `tick`, and queues it unless a flush is in progress. */
+void dispatch_group_make_due(struct dispatch *dispatcher, struct group *group, mono_ms tick);
 
-/* Brings the next flush of g forward to `at`, unless it is earlier already. */
-void dispatch_group_flush_by(struct dispatch *d, struct group *g, mono_ms at);
+/* Brings the next flush of the group forward to `at`, unless it is earlier already. */
+void dispatch_group_flush_by(struct dispatch *dispatcher, struct group *group, mono_ms at);
 
-/* Journals the timer of g. */
-void dispatch_group_save(struct dispatch *d, const struct group *g);
+/* Journals the timer of the group. */
+void dispatch_group_save(struct dispatch *dispatcher, const struct group *group);
 
-/* Returns the group with these labels at route r, or NULL. r may belong to an older tree. */
-struct group *dispatch_group_find(const struct dispatch *d, const struct route *r,
+/* Returns the group with these labels at the route, or NULL. route may belong to an older tree. */
+struct group *dispatch_group_find(const struct dispatch *dispatcher, const struct route *route,
                                   fingerprint labels);
 
 /* Dequeues the next due group, or returns NULL. */
-struct group *dispatch_group_pop_due(struct dispatch *d);
-void dispatch_group_start_flush(struct dispatch *d, struct group *g);
+struct group *dispatch_group_pop_due(struct dispatch *dispatcher);
+void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group);
 
-/* Applies the outcome of flush f. Frees g if no alert remains in it. */
-void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f);
+/* Applies the outcome of the flush. Frees the group if no alert remains in it. */
+void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
+                               struct notify_flush *flush);
 
 /* Frees a group of a previous configuration, to which only stale cache entries still point. Its
  * timer is saved for the group that may replace it. */
-void dispatch_group_free_retired(struct dispatch *d, struct group *g);
+void dispatch_group_free_retired(struct dispatch *dispatcher, struct group *group);
 
 /* Returns a group ID that is the same in every process, so that it can be stored in files. */
 uint64_t dispatch_group_id(struct str route_id, fingerprint labels);
 
-/* Clears the route cache entry of s, if it has one. arg is unused. */
-void dispatch_route_cache_clear(void *arg, struct alert_slot *s);
+/* Clears the route cache entry of the slot, if it has one. arg is unused. */
+void dispatch_route_cache_clear(void *arg, struct alert_slot *slot);
 
 /* Drops a reference, on any thread. */
-void dispatch_group_identity_release(struct group_identity *h);
+void dispatch_group_identity_release(struct group_identity *identity);
 
-/* Returns the route cache entry of s, or NULL if it has none or a stale one. */
-struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *d,
-                                                   const struct alert_slot *s);
+/* Returns the route cache entry of the slot, or NULL if it has none or a stale one. */
+struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *dispatcher,
+                                                   const struct alert_slot *slot);
 
 /* ---- derived.c ---- */
 
 /* Schedules the flush for a member of a derived group that has been updated, or added if is_new is set. */
-void dispatch_derived_alert_updated(struct dispatch *d, struct group *g, struct alert_slot *s,
-                                    bool is_new);
+void dispatch_derived_alert_updated(struct dispatch *dispatcher, struct group *group,
+                                    struct alert_slot *slot, bool is_new);
 
 /* Schedules the following flush of a derived group whose flush is starting. Returns the number of alerts that have become due since the previous one. */
-size_t dispatch_derived_flush_started(struct dispatch *d, struct group *g,
+size_t dispatch_derived_flush_started(struct dispatch *dispatcher, struct group *group,
                                       struct notify_alert *alerts, size_t n);
 
 /* Stops the escalation timers of the resolved alerts in the flush that a configured route starts. */
-void dispatch_escalation_stop_resolved(struct dispatch *d, const struct group *g,
+void dispatch_escalation_stop_resolved(struct dispatch *dispatcher, const struct group *group,
                                        const struct notify_alert *alerts, size_t n);
 
 /* Applies the outcome of any group's flush to its own timer and to its fallback. */
-void dispatch_derived_flush_done(struct dispatch *d, struct group *g, const struct notify_flush *f);
+void dispatch_derived_flush_done(struct dispatch *dispatcher, struct group *group,
+                                 const struct notify_flush *flush);
 
 /* The callbacks of a flush, whose argument is the dispatcher and whose owner is the group. */
 notify_select_fn dispatch_derived_select;
@@ -254,20 +271,21 @@ notify_progress_fn dispatch_derived_progress;
 /* ---- view.c ---- */
 
 struct view_pool *dispatch_view_pool_new(void);
-void dispatch_view_pool_release(struct view_pool *p);
+void dispatch_view_pool_release(struct view_pool *pool);
 
 /* ---- history_events.c ---- */
 
-/* Adds the start of a flush of g to the history. */
-void dispatch_history_flush_due(struct dispatch *d, const struct group *g,
+/* Adds the start of a flush of the group to the history. */
+void dispatch_history_flush_due(struct dispatch *dispatcher, const struct group *group,
                                 const struct notify_alert *alerts, size_t n);
 
 /* Adds to the history that `count` alerts of a derived group have become due. */
-void dispatch_history_derived_due(struct dispatch *d, const struct group *g, size_t count);
+void dispatch_history_derived_due(struct dispatch *dispatcher, const struct group *group,
+                                  size_t count);
 
 /* Adds to the history which alerts of a finished flush have resolved, are firing again or are
  * muted. */
-void dispatch_history_flush_done(struct dispatch *d, const struct group *g,
+void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group *group,
                                  const struct notify_alert *alerts, size_t n);
 
 #endif

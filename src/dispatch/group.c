@@ -22,78 +22,84 @@
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
+#include "base/minmax.h"
 
 /* Alertmanager's minimum timeout for a flush. */
 static const int64_t FLUSH_TIMEOUT_MIN_MS = 10000;
 
 /* ---- Route cache ---- */
 
-static struct group **cached_groups(struct route_cache_entry *m)
+static struct group **cached_groups(struct route_cache_entry *cached)
 {
-    return m->is_many ? m->u.many : &m->u.one;
+    return cached->is_many ? cached->u.many : &cached->u.one;
 }
 
-struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *d,
-                                                   const struct alert_slot *s)
+struct route_cache_entry *dispatch_route_cache_get(const struct dispatch *dispatcher,
+                                                   const struct alert_slot *slot)
 {
-    struct route_cache_entry *m = s->cache[ALERT_CACHE_DISPATCH];
-    return m && m->stamp == d->stamp ? m : NULL;
+    struct route_cache_entry *cached = slot->cache[ALERT_CACHE_DISPATCH];
+    return cached && cached->stamp == dispatcher->stamp ? cached : NULL;
 }
 
-void dispatch_route_cache_clear(void *arg, struct alert_slot *s)
+void dispatch_route_cache_clear(void *arg, struct alert_slot *slot)
 {
     (void)arg;
-    struct route_cache_entry *m = s->cache[ALERT_CACHE_DISPATCH];
-    if (!m)
+    struct route_cache_entry *cached = slot->cache[ALERT_CACHE_DISPATCH];
+    if (!cached)
         return;
-    if (m->is_many)
-        mem_free(m->u.many);
-    *m = (struct route_cache_entry){ 0 };
-    s->cache[ALERT_CACHE_DISPATCH] = NULL;
+    if (cached->is_many)
+        mem_free(cached->u.many);
+    *cached = (struct route_cache_entry){ 0 };
+    slot->cache[ALERT_CACHE_DISPATCH] = NULL;
 }
 
-/* Returns the storage for the cache entry of s, growing the cache if necessary. */
-static struct route_cache_entry *cache_entry_storage(struct dispatch *d, const struct alert_slot *s)
+/* Returns the storage for the cache entry of the slot, growing the cache if necessary. */
+static struct route_cache_entry *cache_entry_storage(struct dispatch *dispatcher,
+                                                     const struct alert_slot *slot)
 {
-    size_t chunk = s->index / ROUTE_CACHE_CHUNK;
-    if (chunk >= d->route_cache_chunks) {
-        d->route_cache =
-            mem_realloc_array(d->route_cache, chunk + 1, sizeof(struct route_cache_entry *));
-        for (; d->route_cache_chunks <= chunk; d->route_cache_chunks++)
-            d->route_cache[d->route_cache_chunks] =
+    size_t chunk = slot->index / ROUTE_CACHE_CHUNK;
+    if (chunk >= dispatcher->route_cache_chunks) {
+        dispatcher->route_cache = mem_realloc_array(dispatcher->route_cache, chunk + 1,
+                                                    sizeof(struct route_cache_entry *));
+        for (; dispatcher->route_cache_chunks <= chunk; dispatcher->route_cache_chunks++)
+            dispatcher->route_cache[dispatcher->route_cache_chunks] =
                 mem_alloc_array(ROUTE_CACHE_CHUNK, sizeof(struct route_cache_entry));
     }
-    return &d->route_cache[chunk][s->index % ROUTE_CACHE_CHUNK];
+    return &dispatcher->route_cache[chunk][slot->index % ROUTE_CACHE_CHUNK];
 }
 
 /* Matches the alert against the routing tree and caches the result. */
-static struct route_cache_entry *cache_entry_new(struct dispatch *d, struct alert_slot *s)
+static struct route_cache_entry *cache_entry_new(struct dispatch *dispatcher,
+                                                 struct alert_slot *slot)
 {
-    dispatch_route_cache_clear(NULL, s); /* Clear an entry of a previous configuration. */
-    struct route_cache_entry *m = cache_entry_storage(d, s);
-    ASSERT(!m->set); /* The previous owner of this slot index has cleared it. */
-    m->stamp = d->stamp;
-    if (!d->next.router && s->index < d->next.matched_count &&
-        d->next.matched[s->index].fp == s->fp)
-        m->set = d->next.matched[s->index].set;
-    if (!m->set)
-        m->set = router_match(d->router, alert_labels(s->value, &d->scratch));
-    m->is_many = m->set->n_all > 1;
-    if (m->is_many)
-        m->u.many = mem_alloc_array(m->set->n_all, sizeof(struct group *));
-    s->cache[ALERT_CACHE_DISPATCH] = m;
-    return m;
+    dispatch_route_cache_clear(NULL, slot); /* Clear an entry of a previous configuration. */
+    struct route_cache_entry *cached = cache_entry_storage(dispatcher, slot);
+    ASSERT(!cached->set); /* The previous owner of this slot index has cleared it. */
+    cached->stamp = dispatcher->stamp;
+    if (!dispatcher->next.router && slot->index < dispatcher->next.matched_count &&
+        dispatcher->next.matched[slot->index].fp == slot->fp)
+        cached->set = dispatcher->next.matched[slot->index].set;
+    if (!cached->set)
+        cached->set =
+            router_match(dispatcher->router, alert_labels(slot->value, &dispatcher->scratch));
+    cached->is_many = cached->set->n_all > 1;
+    if (cached->is_many)
+        cached->u.many = mem_alloc_array(cached->set->n_all, sizeof(struct group *));
+    slot->cache[ALERT_CACHE_DISPATCH] = cached;
+    return cached;
 }
 
 /* ---- Creating and freeing groups ---- */
 
 /* Returns the first flush time of a new group: after group_wait, or now if its first alert is older
  * than that. */
-static mono_ms first_tick(const struct dispatch *d, const struct route *r,
+static mono_ms first_tick(const struct dispatch *dispatcher, const struct route *route,
                           const struct alert_slot *first)
 {
-    struct wire_time over = wire_time_add_ms(first->value->starts_at, r->group_wait_ms);
-    return wire_time_cmp(over, d->wall) < 0 ? d->now : mono_add(d->now, r->group_wait_ms);
+    struct wire_time wait_ends_at = wire_time_add_ms(first->value->starts_at, route->group_wait_ms);
+    return wire_time_cmp(wait_ends_at, dispatcher->wall) < 0
+               ? dispatcher->now
+               : mono_add(dispatcher->now, route->group_wait_ms);
 }
 
 uint64_t dispatch_group_id(struct str route_id, fingerprint labels)
@@ -110,51 +116,54 @@ uint64_t dispatch_group_id(struct str route_id, fingerprint labels)
  * The wait never exceeds that of a new timer. After a reload or a restart with a different
  * configuration, it also does not exceed Alertmanager's, because the change may have replaced the
  * receiver, removed a mute interval or shortened group_wait. */
-static bool restore_timer(struct dispatch *d, struct group *g, const struct alert_slot *first,
-                          mono_ms *tick)
+static bool restore_timer(struct dispatch *dispatcher, struct group *group,
+                          const struct alert_slot *first, mono_ms *tick)
 {
-    struct restored_timer *t = map64_remove(&d->timers_restored, g->id);
-    if (!t)
+    struct restored_timer *timer = map64_remove(&dispatcher->timers_restored, group->id);
+    if (!timer)
         return false;
 
-    int64_t ahead_ms = wire_time_sub_ns(t->due, d->wall) / 1000000;
-    int64_t longest_ms = t->flushed ? g->route->group_interval_ms : g->route->group_wait_ms;
-    *tick = ahead_ms > 0 ? mono_add(d->now, ahead_ms < longest_ms ? ahead_ms : longest_ms) : d->now;
-    if ((t->reload || t->config != d->config.hash) && (t->flushed || ahead_ms > longest_ms))
-        *tick = mono_min(*tick, first_tick(d, g->route, first));
+    int64_t ahead_ms = wire_time_sub_ns(timer->due, dispatcher->wall) / 1000000;
+    int64_t longest_ms =
+        timer->flushed ? group->route->group_interval_ms : group->route->group_wait_ms;
+    *tick =
+        ahead_ms > 0 ? mono_add(dispatcher->now, min_i64(ahead_ms, longest_ms)) : dispatcher->now;
+    if ((timer->reload || timer->config != dispatcher->config.hash) &&
+        (timer->flushed || ahead_ms > longest_ms))
+        *tick = mono_min(*tick, first_tick(dispatcher, group->route, first));
 
-    g->flushed = t->flushed;
-    g->failing_since = t->failing_since;
-    g->has_restored_tick = !t->reload && ahead_ms <= longest_ms;
-    g->restored_tick = mono_add(d->now, ahead_ms);
-    mem_free(t);
+    group->flushed = timer->flushed;
+    group->failing_since = timer->failing_since;
+    group->has_restored_tick = !timer->reload && ahead_ms <= longest_ms;
+    group->restored_tick = mono_add(dispatcher->now, ahead_ms);
+    mem_free(timer);
     return true;
 }
 
 /* Appends a journal record with the group's next flush time, or with its removal if `gone` is true.
  */
-static void journal_timer(struct dispatch *d, const struct group *g, bool gone)
+static void journal_timer(struct dispatch *dispatcher, const struct group *group, bool gone)
 {
-    ASSERT(g->due || timer_is_armed(&g->timer)); /* G6 */
-    mono_ms due = g->due ? g->tick : g->timer.deadline;
+    ASSERT(group->due || timer_is_armed(&group->timer)); /* G6 */
+    mono_ms due = group->due ? group->tick : group->timer.deadline;
 
-    const struct alert_timer t = {
-        g->route->id,
-        g->fp,
-        gone ? WIRE_TIME_ZERO : wire_time_add_ms(d->wall, due.ms - d->now.ms),
-        g->flushed,
-        d->config.hash,
-        g->failing_since
-    };
+    const struct alert_timer timer = { .route_id = group->route->id,
+                                       .labels = group->fp,
+                                       .due = gone ? WIRE_TIME_ZERO
+                                                   : wire_time_add_ms(dispatcher->wall,
+                                                                      due.ms - dispatcher->now.ms),
+                                       .flushed = group->flushed,
+                                       .config = dispatcher->config.hash,
+                                       .failing_since = group->failing_since };
 
-    buf_reset(&d->text);
-    alert_record_write_timer(&d->text, &t);
-    alert_snapshot_add(&d->timer_records, buf_view(&d->text));
+    buf_reset(&dispatcher->text);
+    alert_record_write_timer(&dispatcher->text, &timer);
+    alert_snapshot_add(&dispatcher->timer_records, buf_view(&dispatcher->text));
 }
 
-void dispatch_group_save(struct dispatch *d, const struct group *g)
+void dispatch_group_save(struct dispatch *dispatcher, const struct group *group)
 {
-    journal_timer(d, g, false);
+    journal_timer(dispatcher, group, false);
 }
 
 /* Copies s to *text, advances *text and returns the copy. */
@@ -171,468 +180,490 @@ static struct group_identity *identity_new(struct labels labels, struct str key)
     for (size_t i = 0; i < labels.n; i++)
         bytes += labels.v[i].name.n + labels.v[i].value.n;
 
-    struct group_identity *h = mem_alloc(sizeof *h + labels.n * sizeof(struct label) + bytes);
-    struct label *v = (struct label *)(void *)(h + 1);
-    char *text = (char *)(v + labels.n);
+    struct group_identity *identity =
+        mem_alloc(sizeof *identity + labels.n * sizeof(struct label) + bytes);
+    struct label *copies = (struct label *)(void *)(identity + 1);
+    char *text = (char *)(copies + labels.n);
     for (size_t i = 0; i < labels.n; i++) {
-        v[i].name = copy_text(&text, labels.v[i].name);
-        v[i].value = copy_text(&text, labels.v[i].value);
+        copies[i].name = copy_text(&text, labels.v[i].name);
+        copies[i].value = copy_text(&text, labels.v[i].value);
     }
 
-    h->labels = (struct labels){ v, labels.n };
-    h->key = copy_text(&text, key);
-    ASSERT(text == (char *)(v + labels.n) + bytes);
-    atomic_init(&h->refs, 1);
-    return h;
+    identity->labels = (struct labels){ copies, labels.n };
+    identity->key = copy_text(&text, key);
+    ASSERT(text == (char *)(copies + labels.n) + bytes);
+    refcount_init(&identity->refs);
+    return identity;
 }
 
-void dispatch_group_identity_release(struct group_identity *h)
+void dispatch_group_identity_release(struct group_identity *identity)
 {
-    unsigned before = atomic_fetch_sub_explicit(&h->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before == 1)
-        mem_free(h);
+    if (refcount_release(&identity->refs))
+        mem_free(identity);
 }
 
-static size_t integrations_count(const struct dispatch *d, const struct group *g)
+static size_t integrations_count(const struct dispatch *dispatcher, const struct group *group)
 {
-    return d->config.receivers->v[g->route->receiver_index].n;
+    return dispatcher->config.receivers->v[group->route->receiver_index].n;
 }
 
 /* Returns the estimated peak bytes of a group without its members. The key contains the labels, and
  * both are copied into the flush and into each delivery and notification. */
-static size_t group_cost(const struct dispatch *d, const struct group *g)
+static size_t group_cost(const struct dispatch *dispatcher, const struct group *group)
 {
-    size_t integrations = integrations_count(d, g);
-    return (1 + integrations) * (ALERT_GROUP_BYTES / 2 + 4 * g->identity->key.n);
+    size_t integrations = integrations_count(dispatcher, group);
+    return (1 + integrations) * (ALERT_GROUP_BYTES / 2 + 4 * group->identity->key.n);
 }
 
-static struct group *group_new(struct dispatch *d, const struct route *r, fingerprint fp,
-                               struct labels labels, const struct alert_slot *first)
+static struct group *group_new(struct dispatch *dispatcher, const struct route *route,
+                               fingerprint fp, struct labels labels, const struct alert_slot *first)
 {
-    struct group *g = MEM_NEW(struct group);
-    g->route = r;
-    g->fp = fp;
-    g->id = dispatch_group_id(r->id, fp);
+    struct group *group = MEM_NEW(struct group);
+    group->route = route;
+    group->fp = fp;
+    group->id = dispatch_group_id(route->id, fp);
 
-    buf_reset(&d->text);
-    route_group_key_write(&d->text, r, labels);
-    g->identity = identity_new(labels, buf_view(&d->text));
-    d->groups_bytes += group_cost(d, g);
+    buf_reset(&dispatcher->text);
+    route_group_key_write(&dispatcher->text, route, labels);
+    group->identity = identity_new(labels, buf_view(&dispatcher->text));
+    dispatcher->memory.bytes += group_cost(dispatcher, group);
 
-    MEM_RESERVE(d->groups, d->groups_capacity, d->groups_count + 1);
-    g->at = d->groups_count;
-    d->groups[d->groups_count++] = g;
-    const struct group *previous = map64_put(&d->by_route[r->index], fp, g);
+    MEM_RESERVE(dispatcher->groups, dispatcher->groups_capacity, dispatcher->groups_count + 1);
+    group->index = dispatcher->groups_count;
+    dispatcher->groups[dispatcher->groups_count++] = group;
+    const struct group *previous = map64_put(&dispatcher->by_route[route->index], fp, group);
     ASSERT(!previous); /* G1 */
 
     mono_ms tick;
-    if (!restore_timer(d, g, first, &tick))
-        tick = first_tick(d, r, first);
-    timer_arm(&d->timers, &g->timer, tick);
-    journal_timer(d, g, false);
-    return g;
+    if (!restore_timer(dispatcher, group, first, &tick))
+        tick = first_tick(dispatcher, route, first);
+    timer_arm(&dispatcher->timers, &group->timer, tick);
+    journal_timer(dispatcher, group, false);
+    return group;
 }
 
-static void group_free(struct group *g)
+static void group_free(struct group *group)
 {
-    ASSERT(!g->flush && !g->queued && !timer_is_armed(&g->timer));
-    group_members_deinit(&g->members);
-    dispatch_group_identity_release(g->identity);
-    mem_free(g->muted_by);
-    mem_free(g);
+    ASSERT(!group->flush && !group->queued && !timer_is_armed(&group->timer));
+    group_members_deinit(&group->members);
+    dispatch_group_identity_release(group->identity);
+    mem_free(group->muted_by);
+    mem_free(group);
 }
 
 /* Unlinks and frees an empty group of the current configuration. */
-static void group_end(struct dispatch *d, struct group *g)
+static void group_end(struct dispatch *dispatcher, struct group *group)
 {
-    ASSERT(g->members.count == 0); /* G4 */
+    ASSERT(group->members.count == 0); /* G4 */
 
-    journal_timer(d, g, true);
-    timer_disarm(&d->timers, &g->timer);
+    journal_timer(dispatcher, group, true);
+    timer_disarm(&dispatcher->timers, &group->timer);
 
-    const struct group *listed = map64_remove(&d->by_route[g->route->index], g->fp);
-    ASSERT(listed == g && d->groups[g->at] == g); /* G1 */
-    struct group *last = d->groups[--d->groups_count];
-    d->groups[g->at] = last;
-    last->at = g->at;
-    d->groups_bytes -= group_cost(d, g);
-    group_free(g);
+    const struct group *listed =
+        map64_remove(&dispatcher->by_route[group->route->index], group->fp);
+    ASSERT(listed == group && dispatcher->groups[group->index] == group); /* G1 */
+    struct group *last = dispatcher->groups[--dispatcher->groups_count];
+    dispatcher->groups[group->index] = last;
+    last->index = group->index;
+    dispatcher->memory.bytes -= group_cost(dispatcher, group);
+    group_free(group);
 }
 
-void dispatch_group_free_retired(struct dispatch *d, struct group *g)
+void dispatch_group_free_retired(struct dispatch *dispatcher, struct group *group)
 {
-    ASSERT(g->members.count > 0); /* G4 */
-    struct restored_timer *t = MEM_NEW(struct restored_timer);
-    *t = (struct restored_timer){ .due = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms),
-                                  .flushed = g->flushed,
-                                  .reload = true,
-                                  .failing_since = g->failing_since };
-    mem_free(map64_put(&d->timers_restored, g->id, t));
+    ASSERT(group->members.count > 0); /* G4 */
+    struct restored_timer *timer = MEM_NEW(struct restored_timer);
+    *timer = (struct restored_timer){ .due = wire_time_add_ms(dispatcher->wall,
+                                                              group->tick.ms - dispatcher->now.ms),
+                                      .flushed = group->flushed,
+                                      .reload = true,
+                                      .failing_since = group->failing_since };
+    mem_free(map64_put(&dispatcher->timers_restored, group->id, timer));
 
-    struct member_cursor at = { 0 };
-    struct alert_slot *s;
-    while ((s = group_members_next(&g->members, &at)) != NULL)
-        alert_slot_release(d->alerts, s);
-    group_free(g);
+    struct member_cursor cursor = { 0 };
+    struct alert_slot *slot;
+    while ((slot = group_members_next(&group->members, &cursor)) != NULL)
+        alert_slot_release(dispatcher->alerts, slot);
+    group_free(group);
 }
 
 /* ---- Membership ---- */
 
 /* Returns true if the alert is resolved and left this group before the restart or reload. */
-static bool resolution_was_notified(const struct dispatch *d, const struct alert_slot *s,
-                                    const struct route *r, fingerprint labels)
+static bool resolution_was_notified(const struct dispatch *dispatcher,
+                                    const struct alert_slot *slot, const struct route *route,
+                                    fingerprint labels)
 {
-    return alert_slot_state(s, d->wall) == ALERT_RESOLVED &&
-           alert_store_was_notified(d->alerts, s, dispatch_group_id(r->id, labels));
+    return alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED &&
+           alert_store_was_notified(dispatcher->alerts, slot, dispatch_group_id(route->id, labels));
 }
 
-static struct event_group event_group_of(const struct group *g)
+static struct event_group event_group_of(const struct group *group)
 {
-    return (struct event_group){ .key = g->identity->key,
-                                 .receiver = g->route->receiver,
-                                 .labels = g->identity->labels };
+    return (struct event_group){ .key = group->identity->key,
+                                 .receiver = group->route->receiver,
+                                 .labels = group->identity->labels };
 }
 
-/* Flushes g no later than Alertmanager would flush a group that it creates for this update. */
-static void flush_like_new_group(struct dispatch *d, struct group *g, const struct alert_slot *s,
-                                 enum alert_origin origin, enum alert_change change)
+/* Flushes the group no later than Alertmanager would flush a group that it creates for this update. */
+static void flush_like_new_group(struct dispatch *dispatcher, struct group *group,
+                                 const struct alert_slot *slot, enum alert_origin origin,
+                                 enum alert_change change)
 {
     const bool starts_firing = change == ALERT_NEW || change == ALERT_FIRES_AGAIN;
-    const bool is_awaited = g->awaits_firing && starts_firing;
-    const bool creates_upstream =
-        !g->exists_upstream && origin != ALERT_FROM_PEER && alert_store_was_received(d->alerts, s);
-    g->exists_upstream |= creates_upstream;
+    const bool is_awaited = group->awaits_firing && starts_firing;
+    const bool creates_upstream = !group->exists_upstream && origin != ALERT_FROM_PEER &&
+                                  alert_store_was_received(dispatcher->alerts, slot);
+    group->exists_upstream |= creates_upstream;
     if (is_awaited || (creates_upstream && origin == ALERT_FROM_SENDER))
-        dispatch_group_flush_by(d, g, first_tick(d, g->route, s));
+        dispatch_group_flush_by(dispatcher, group, first_tick(dispatcher, group->route, slot));
 }
 
-void dispatch_group_route(struct dispatch *d, struct alert_slot *s, enum alert_origin origin,
-                          enum alert_change change)
+void dispatch_group_route(struct dispatch *dispatcher, struct alert_slot *slot,
+                          enum alert_origin origin, enum alert_change change)
 {
-    struct route_cache_entry *m = dispatch_route_cache_get(d, s);
-    if (!m)
-        m = cache_entry_new(d, s);
+    struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+    if (!cached)
+        cached = cache_entry_new(dispatcher, slot);
 
-    if (m->groups == 0)
-        s->mark = ALERT_UNPROCESSED;
+    if (cached->groups == 0)
+        slot->mark = ALERT_UNPROCESSED;
 
-    struct group **groups = cached_groups(m);
-    for (size_t i = m->set->n; i < m->set->n_all; i++)
+    struct group **groups = cached_groups(cached);
+    /* The derived routes follow the configured ones in the set. */
+    for (size_t i = cached->set->n; i < cached->set->n_all; i++)
         if (groups[i])
-            dispatch_derived_alert_updated(d, groups[i], s,
+            dispatch_derived_alert_updated(dispatcher, groups[i], slot,
                                            change == ALERT_NEW || change == ALERT_FIRES_AGAIN);
 
-    for (size_t i = 0; i < m->set->n_all && m->groups != m->set->n_all; i++) {
+    /* Join the missing groups. A re-sent alert is in all of them already. */
+    for (size_t i = 0; i < cached->set->n_all && cached->groups != cached->set->n_all; i++) {
         if (groups[i])
             continue;
 
-        const struct route *r = route_tree_at(d->config.routes, m->set->v[i]);
-        arena_reset(&d->scratch);
-        struct labels labels =
-            route_group_labels(&d->scratch, r, alert_labels(s->value, &d->scratch));
+        const struct route *route = route_tree_at(dispatcher->config.routes, cached->set->v[i]);
+        arena_reset(&dispatcher->scratch);
+        struct labels labels = route_group_labels(&dispatcher->scratch, route,
+                                                  alert_labels(slot->value, &dispatcher->scratch));
         fingerprint fp = labels_fingerprint(labels);
-        if (origin != ALERT_FROM_SENDER && resolution_was_notified(d, s, r, fp))
+        if (origin != ALERT_FROM_SENDER && resolution_was_notified(dispatcher, slot, route, fp))
             continue;
 
-        struct group *g = map64_get(&d->by_route[r->index], fp);
-        if (!g)
-            g = group_new(d, r, fp, labels, s);
-        ASSERT(g->route == r && g->fp == fp); /* G1 */
+        struct group *group = map64_get(&dispatcher->by_route[route->index], fp);
+        if (!group)
+            group = group_new(dispatcher, route, fp, labels, slot);
+        ASSERT(group->route == route && group->fp == fp); /* G1 */
 
-        group_members_add(&g->members, s);
-        d->renderings += integrations_count(d, g);
-        g->gained |= !g->flushed || d->phase == PHASE_RUNNING;
-        alert_slot_retain(s);
-        groups[i] = g;
+        group_members_add(&group->members, slot);
+        dispatcher->memory.renderings += integrations_count(dispatcher, group);
+        group->gained |= !group->flushed || dispatcher->phase == PHASE_RUNNING;
+        alert_slot_retain(slot);
+        groups[i] = group;
 
-        const struct event_group event_group = event_group_of(g);
-        if (r->kind == ROUTE_CONFIGURED)
-            events_alert_grouped(d->options.events, d->wall, &event_group, s->value, s->ends_at);
+        const struct event_group event_group = event_group_of(group);
+        if (route->kind == ROUTE_CONFIGURED)
+            events_alert_grouped(dispatcher->options.events, dispatcher->wall, &event_group,
+                                 slot->value, slot->ends_at);
         else
-            dispatch_derived_alert_updated(d, g, s, true);
-        m->groups++;
-        d->version++;
+            dispatch_derived_alert_updated(dispatcher, group, slot, true);
+        cached->groups++;
+        dispatcher->version++;
     }
 
-    for (size_t i = 0; i < m->set->n_all; i++)
+    for (size_t i = 0; i < cached->set->n_all; i++)
         if (groups[i])
-            flush_like_new_group(d, groups[i], s, origin, change);
+            flush_like_new_group(dispatcher, groups[i], slot, origin, change);
 }
 
-/* Removes a resolved alert from g. */
-static void remove_member(struct dispatch *d, struct group *g, struct alert_slot *s)
+/* Removes a resolved alert from the group. */
+static void remove_member(struct dispatch *dispatcher, struct group *group, struct alert_slot *slot)
 {
-    struct route_cache_entry *m = dispatch_route_cache_get(d, s);
-    ASSERT(m && m->groups > 0); /* G2 */
+    struct route_cache_entry *cached = dispatch_route_cache_get(dispatcher, slot);
+    ASSERT(cached && cached->groups > 0); /* G2 */
 
-    struct group **at = cached_groups(m);
-    for (; *at != g; at++)
-        ASSERT(at + 1 < cached_groups(m) + m->set->n_all); /* G2 */
-    *at = NULL;
-    m->groups--;
+    struct group **membership = cached_groups(cached);
+    for (; *membership != group; membership++)
+        ASSERT(membership + 1 < cached_groups(cached) + cached->set->n_all); /* G2 */
+    *membership = NULL;
+    cached->groups--;
 
-    bool was_in = group_members_remove(&g->members, s);
+    bool was_in = group_members_remove(&group->members, slot);
     ASSERT(was_in); /* G2 */
-    d->renderings -= integrations_count(d, g);
-    d->version++;
+    dispatcher->memory.renderings -= integrations_count(dispatcher, group);
+    dispatcher->version++;
 
-    const struct event_group event_group = event_group_of(g);
-    if (g->route->kind == ROUTE_CONFIGURED)
-        events_alert_resolved(d->options.events, d->wall, &event_group, s->value, s->ends_at);
-    alert_slot_release(d->alerts, s);
+    const struct event_group event_group = event_group_of(group);
+    if (group->route->kind == ROUTE_CONFIGURED)
+        events_alert_resolved(dispatcher->options.events, dispatcher->wall, &event_group,
+                              slot->value, slot->ends_at);
+    alert_slot_release(dispatcher->alerts, slot);
 }
 
 /* ---- Flushes ---- */
 
-/* Makes q the last queue in the round-robin order. */
-static void due_queue_schedule(struct dispatch *d, struct due_queue *q)
+/* Makes the queue the last one in the round-robin order. */
+static void due_queue_schedule(struct dispatch *dispatcher, struct due_queue *queue)
 {
-    ASSERT(!d->due_first == !d->due_last);
-    q->next = NULL;
-    *(d->due_last ? &d->due_last->next : &d->due_first) = q;
-    d->due_last = q;
+    ASSERT(!dispatcher->due.first == !dispatcher->due.last);
+    queue->next = NULL;
+    if (dispatcher->due.last)
+        dispatcher->due.last->next = queue;
+    else
+        dispatcher->due.first = queue;
+    dispatcher->due.last = queue;
 }
 
-void dispatch_group_make_due(struct dispatch *d, struct group *g, mono_ms tick)
+void dispatch_group_make_due(struct dispatch *dispatcher, struct group *group, mono_ms tick)
 {
-    ASSERT(!g->due && !g->queued);
-    g->due = true;
-    g->tick = tick;
-    if (g->flush)
+    ASSERT(!group->due && !group->queued);
+    group->due = true;
+    group->tick = tick;
+    if (group->flush)
         return; /* G3 */
 
-    struct due_queue *q = &d->due_queues[2 * g->route->index + g->flushed];
-    if (!q->first)
-        due_queue_schedule(d, q);
-    g->queued = true;
-    g->next_due = NULL;
-    *(q->first ? &q->last->next_due : &q->first) = g;
-    q->last = g;
+    /* Each route has one queue for first flushes and one for later ones. */
+    struct due_queue *queue =
+        &dispatcher->due.queues[2 * group->route->index + (group->flushed ? 1 : 0)];
+    if (!queue->first)
+        due_queue_schedule(dispatcher, queue);
+    group->queued = true;
+    group->next_due = NULL;
+    if (queue->first)
+        queue->last->next_due = group;
+    else
+        queue->first = group;
+    queue->last = group;
 }
 
-struct group *dispatch_group_pop_due(struct dispatch *d)
+struct group *dispatch_group_pop_due(struct dispatch *dispatcher)
 {
-    struct due_queue *q = d->due_first;
-    if (!q)
+    struct due_queue *queue = dispatcher->due.first;
+    if (!queue)
         return NULL;
-    d->due_first = q->next;
-    if (!d->due_first)
-        d->due_last = NULL;
+    dispatcher->due.first = queue->next;
+    if (!dispatcher->due.first)
+        dispatcher->due.last = NULL;
 
-    struct group *g = q->first;
-    ASSERT(g->due && g->queued);
-    q->first = g->next_due;
-    if (q->first)
-        due_queue_schedule(d, q);
-    g->queued = false;
-    return g;
+    struct group *group = queue->first;
+    ASSERT(group->due && group->queued);
+    queue->first = group->next_due;
+    if (queue->first)
+        due_queue_schedule(dispatcher, queue);
+    group->queued = false;
+    return group;
 }
 
-void dispatch_group_flush_by(struct dispatch *d, struct group *g, mono_ms at)
+void dispatch_group_flush_by(struct dispatch *dispatcher, struct group *group, mono_ms at)
 {
-    if (!g->due && mono_before(at, g->timer.deadline))
-        timer_arm(&d->timers, &g->timer, at);
+    if (!group->due && mono_before(at, group->timer.deadline))
+        timer_arm(&dispatcher->timers, &group->timer, at);
 }
 
-struct group *dispatch_group_find(const struct dispatch *d, const struct route *r,
+struct group *dispatch_group_find(const struct dispatch *dispatcher, const struct route *route,
                                   fingerprint labels)
 {
-    if (d->phase != PHASE_RUNNING || r->index >= route_tree_count_all(d->config.routes) ||
-        route_tree_at(d->config.routes, r->index) != r)
+    if (dispatcher->phase != PHASE_RUNNING ||
+        route->index >= route_tree_count_all(dispatcher->config.routes) ||
+        route_tree_at(dispatcher->config.routes, route->index) != route)
         return NULL;
-    return map64_get(&d->by_route[r->index], labels);
+    return map64_get(&dispatcher->by_route[route->index], labels);
 }
 
-mono_ms dispatch_next_flush(const struct dispatch *d, const struct route *r,
+mono_ms dispatch_next_flush(const struct dispatch *dispatcher, const struct route *route,
                             fingerprint group_labels)
 {
-    const struct group *g = dispatch_group_find(d, r, group_labels);
-    ASSERT(!g || g->due || timer_is_armed(&g->timer)); /* G6 */
-    return !g ? MONO_NEVER : g->due || g->flush ? g->tick : g->timer.deadline;
+    const struct group *group = dispatch_group_find(dispatcher, route, group_labels);
+    if (!group)
+        return MONO_NEVER;
+    ASSERT(group->due || timer_is_armed(&group->timer)); /* G6 */
+    return group->due || group->flush ? group->tick : group->timer.deadline;
 }
 
 /* Notes how the flush that is starting differs from Alertmanager's, which would have resolved the
  * uncertain alerts and would lack those that no sender has reported to this process. */
-static void note_uncertain_alerts(struct dispatch *d, struct group *g,
+static void note_uncertain_alerts(struct dispatch *dispatcher, struct group *group,
                                   const struct notify_alert *alerts, size_t n)
 {
     bool any_firing = false, any_received = false, any_uncertain = false;
     for (size_t i = 0; i < n; i++) {
-        struct alert_slot *s = alerts[i].slot;
+        struct alert_slot *slot = alerts[i].slot;
         if (alerts[i].state == ALERT_FIRING) {
             any_firing = true;
-            any_received = any_received || alert_store_was_received(d->alerts, s);
+            any_received = any_received || alert_store_was_received(dispatcher->alerts, slot);
         } else if (alerts[i].state == ALERT_UNCERTAIN) {
             any_uncertain = true;
-            s->reports->local.withheld |= g->route->kind == ROUTE_CONFIGURED;
+            slot->reports->local.withheld |= group->route->kind == ROUTE_CONFIGURED;
         }
     }
 
-    g->awaits_firing = any_uncertain && !any_firing;
+    group->awaits_firing = any_uncertain && !any_firing;
     if (any_firing || any_uncertain)
-        g->exists_upstream = any_received;
+        group->exists_upstream = any_received;
 }
 
 void dispatch_group_progress(void *arg, void *owner, enum notify_progress progress)
 {
-    struct group *g = owner;
-    g->awaits_firing |= progress == NOTIFY_PROGRESS_WITHHELD;
-    dispatch_derived_progress(arg, g, progress);
+    struct group *group = owner;
+    group->awaits_firing |= progress == NOTIFY_PROGRESS_WITHHELD;
+    dispatch_derived_progress(arg, group, progress);
 }
 
-void dispatch_group_start_flush(struct dispatch *d, struct group *g)
+void dispatch_group_start_flush(struct dispatch *dispatcher, struct group *group)
 {
-    ASSERT(g->due && !g->flush && !g->queued); /* G3 */
-    ASSERT(g->members.count > 0);              /* G4 */
+    ASSERT(group->due && !group->flush && !group->queued); /* G3 */
+    ASSERT(group->members.count > 0);                      /* G4 */
 
-    const struct route *r = g->route;
-    g->due = false;
-    g->flushed = true;
+    const struct route *route = group->route;
+    group->due = false;
+    group->flushed = true;
 
     /* Return to the schedule from before the restart (G5). late_ms is negative if this flush is
      * early. */
-    int64_t late_ms = g->has_restored_tick && d->has_peers
-                          ? (d->now.ms - g->restored_tick.ms) % r->group_interval_ms
-                          : 0;
-    g->has_restored_tick = false;
-    timer_arm(&d->timers, &g->timer,
-              mono_add(d->now, late_ms < 0 ? -late_ms : r->group_interval_ms - late_ms));
+    int64_t late_ms =
+        group->has_restored_tick && dispatcher->has_peers
+            ? (dispatcher->now.ms - group->restored_tick.ms) % route->group_interval_ms
+            : 0;
+    group->has_restored_tick = false;
+    timer_arm(
+        &dispatcher->timers, &group->timer,
+        mono_add(dispatcher->now, late_ms < 0 ? -late_ms : route->group_interval_ms - late_ms));
 
-    struct notify_alert *alerts = mem_alloc_array(g->members.count, sizeof *alerts);
+    struct notify_alert *alerts = mem_alloc_array(group->members.count, sizeof *alerts);
     size_t n = 0;
-    struct member_cursor at = { 0 };
-    struct alert_slot *s;
-    while ((s = group_members_next(&g->members, &at)) != NULL) {
-        alert_slot_retain(s);
-        alerts[n++] = (struct notify_alert){ .slot = s,
-                                             .updated_at = s->updated_at,
-                                             .state = alert_slot_state(s, d->wall) };
+    struct member_cursor cursor = { 0 };
+    struct alert_slot *slot;
+    while ((slot = group_members_next(&group->members, &cursor)) != NULL) {
+        alert_slot_retain(slot);
+        alerts[n++] = (struct notify_alert){ .slot = slot,
+                                             .updated_at = slot->updated_at,
+                                             .state = alert_slot_state(slot, dispatcher->wall) };
     }
-    ASSERT(n == g->members.count);
-    note_uncertain_alerts(d, g, alerts, n);
-    dispatch_escalation_stop_resolved(d, g, alerts, n);
+    ASSERT(n == group->members.count);
+    note_uncertain_alerts(dispatcher, group, alerts, n);
+    dispatch_escalation_stop_resolved(dispatcher, group, alerts, n);
 
-    const bool is_derived = r->kind != ROUTE_CONFIGURED;
+    const bool is_derived = route->kind != ROUTE_CONFIGURED;
     if (is_derived)
-        dispatch_history_derived_due(d, g, dispatch_derived_flush_started(d, g, alerts, n));
-    else if (g->gained)
-        dispatch_history_flush_due(d, g, alerts, n);
-    g->gained = false;
+        dispatch_history_derived_due(dispatcher, group,
+                                     dispatch_derived_flush_started(dispatcher, group, alerts, n));
+    else if (group->gained)
+        dispatch_history_flush_due(dispatcher, group, alerts, n);
+    group->gained = false;
 
     struct notify_flush_spec spec = {
-        .owner = g,
-        .receivers = d->config.receivers,
-        .receiver = r->receiver_index,
-        .group_key = g->identity->key,
-        .group_labels = g->identity->labels,
-        .route_labels = r->labels,
-        .matchers = &r->matchers,
-        .active = r->active,
-        .active_count = r->active_count,
-        .mute = r->mute,
-        .mute_count = r->mute_count,
-        .repeat_interval_ms = r->repeat_interval_ms,
-        .timeout_ms = r->group_interval_ms > FLUSH_TIMEOUT_MIN_MS ? r->group_interval_ms
-                                                                  : FLUSH_TIMEOUT_MIN_MS,
-        .tick = wire_time_add_ms(d->wall, g->tick.ms - d->now.ms),
-        .taken = d->wall,
-        .inhibitor = d->inhibitor,
+        .owner = group,
+        .receivers = dispatcher->config.receivers,
+        .receiver = route->receiver_index,
+        .group_key = group->identity->key,
+        .group_labels = group->identity->labels,
+        .route_labels = route->labels,
+        .matchers = &route->matchers,
+        .active = route->active,
+        .active_count = route->active_count,
+        .mute = route->mute,
+        .mute_count = route->mute_count,
+        .repeat_interval_ms = route->repeat_interval_ms,
+        .timeout_ms = max_i64(route->group_interval_ms, FLUSH_TIMEOUT_MIN_MS),
+        .tick = wire_time_add_ms(dispatcher->wall, group->tick.ms - dispatcher->now.ms),
+        .taken = dispatcher->wall,
+        .inhibitor = dispatcher->inhibitor,
         .select = is_derived ? dispatch_derived_select : NULL,
         .progress = dispatch_group_progress,
-        .arg = d,
+        .arg = dispatcher,
     };
-    g->flush = notifier_flush(d->notifier, d->now, &spec, alerts, n);
+    group->flush = notifier_flush(dispatcher->notifier, dispatcher->now, &spec, alerts, n);
 }
 
-/* Replaces the names of the time intervals that mute g with a copy of `names`. */
-static void set_muted_by(struct dispatch *d, struct group *g, const struct str *names, size_t n)
+/* Replaces the names of the time intervals that mute the group with a copy of `names`. */
+static void set_muted_by(struct dispatch *dispatcher, struct group *group, const struct str *names,
+                         size_t n)
 {
-    ASSERT(!g->muted_by == !g->muted_by_count);
-    if (n == 0 && !g->muted_by)
+    ASSERT(!group->muted_by == !group->muted_by_count);
+    if (n == 0 && !group->muted_by)
         return;
 
-    mem_free(g->muted_by);
-    g->muted_by = NULL;
-    g->muted_by_count = n;
-    d->version++;
+    mem_free(group->muted_by);
+    group->muted_by = NULL;
+    group->muted_by_count = n;
+    dispatcher->version++;
     if (n == 0)
         return;
 
     size_t bytes = 0;
     for (size_t i = 0; i < n; i++)
         bytes += names[i].n;
-    g->muted_by = mem_alloc(n * sizeof *names + bytes);
-    char *text = (char *)(g->muted_by + n);
+    group->muted_by = mem_alloc(n * sizeof *names + bytes);
+    char *text = (char *)(group->muted_by + n);
     for (size_t i = 0; i < n; i++)
-        g->muted_by[i] = copy_text(&text, names[i]);
+        group->muted_by[i] = copy_text(&text, names[i]);
 }
 
 /* Returns true if a resolved alert was updated during its flush. A peer's copy of the resolution does
  * not count, because Alertmanager would not keep the group for it. */
-static bool was_updated(const struct notify_alert *a)
+static bool was_updated(const struct notify_alert *alert)
 {
-    const struct alert_slot *s = a->slot;
-    if (wire_time_cmp(a->updated_at, s->updated_at) == 0)
+    const struct alert_slot *slot = alert->slot;
+    if (wire_time_cmp(alert->updated_at, slot->updated_at) == 0)
         return false;
-    return !s->listed || !alert_reports_newest(s->reports)->is_copy ||
-           s->incident.seen_at > wire_time_to_ms(a->updated_at);
+    return !slot->listed || !alert_reports_newest(slot->reports)->is_copy ||
+           slot->incident.seen_at > wire_time_to_ms(alert->updated_at);
 }
 
 /* If only a peer has received a muted resolution, Alertmanager would keep the alert until it expires,
  * and could notify its end then. */
-static void note_muted_resolution(struct alert_slot *s)
+static void note_muted_resolution(struct alert_slot *slot)
 {
-    if (s->listed && alert_reports_newest(s->reports)->resolved &&
-        s->reports->local.received_at < wire_time_to_ms(s->ends_at))
-        s->reports->local.withheld = true;
+    if (slot->listed && alert_reports_newest(slot->reports)->resolved &&
+        slot->reports->local.received_at < wire_time_to_ms(slot->ends_at))
+        slot->reports->local.withheld = true;
 }
 
-void dispatch_group_flush_done(struct dispatch *d, struct group *g, struct notify_flush *f)
+void dispatch_group_flush_done(struct dispatch *dispatcher, struct group *group,
+                               struct notify_flush *flush)
 {
-    ASSERT(g->flush == f && !g->queued); /* G3 */
-    g->flush = NULL;
+    ASSERT(group->flush == flush && !group->queued); /* G3 */
+    group->flush = NULL;
 
     bool ran;
     size_t n;
-    const struct str *names = notify_flush_muted_by(f, &n, &ran);
+    const struct str *names = notify_flush_muted_by(flush, &n, &ran);
     if (ran)
-        set_muted_by(d, g, names, n);
+        set_muted_by(dispatcher, group, names, n);
 
-    const struct notify_alert *alerts = notify_flush_alerts(f, &n);
-    ASSERT(n <= g->members.count); /* Members are removed only in this function. */
-    if (g->route->kind == ROUTE_CONFIGURED)
-        dispatch_history_flush_done(d, g, alerts, n);
-    dispatch_derived_flush_done(d, g, f);
+    const struct notify_alert *alerts = notify_flush_alerts(flush, &n);
+    ASSERT(n <= group->members.count); /* Members are removed only in this function. */
+    if (group->route->kind == ROUTE_CONFIGURED)
+        dispatch_history_flush_done(dispatcher, group, alerts, n);
+    dispatch_derived_flush_done(dispatcher, group, flush);
 
     /* After a success, remove the resolved alerts that were not updated during the flush. */
-    for (size_t i = 0; notify_flush_ok(f) && i < n; i++) {
-        struct alert_slot *s = alerts[i].slot;
-        if (alerts[i].state != ALERT_RESOLVED || alert_slot_state(s, d->wall) != ALERT_RESOLVED ||
-            was_updated(&alerts[i]))
+    for (size_t i = 0; notify_flush_ok(flush) && i < n; i++) {
+        struct alert_slot *slot = alerts[i].slot;
+        if (alerts[i].state != ALERT_RESOLVED ||
+            alert_slot_state(slot, dispatcher->wall) != ALERT_RESOLVED || was_updated(&alerts[i]))
             continue;
-        remove_member(d, g, s);
+        remove_member(dispatcher, group, slot);
 
         /* A muted resolution was not sent. As in Alertmanager, a reload gives it another chance. */
-        if (alerts[i].muted || g->muted_by_count) {
-            note_muted_resolution(s);
+        if (alerts[i].muted || group->muted_by_count) {
+            note_muted_resolution(slot);
             continue;
         }
-        alert_store_mark_notified(d->alerts, s, g->id);
-        if (s->listed && dispatch_route_cache_get(d, s)->groups == 0)
-            s->reports->local.withheld = false;
+        alert_store_mark_notified(dispatcher->alerts, slot, group->id);
+        if (slot->listed && dispatch_route_cache_get(dispatcher, slot)->groups == 0)
+            slot->reports->local.withheld = false;
     }
 
-    if (g->members.count == 0) {
-        group_end(d, g);
+    if (group->members.count == 0) {
+        group_end(dispatcher, group);
         return;
     }
 
-    g->failed = !notify_flush_ok(f);
-    if (!g->failed)
-        journal_timer(d, g, false);
-    if (g->due) {
-        g->due = false;
-        dispatch_group_make_due(d, g, g->tick);
+    group->failed = !notify_flush_ok(flush);
+    if (!group->failed)
+        journal_timer(dispatcher, group, false);
+    if (group->due) {
+        group->due = false;
+        dispatch_group_make_due(dispatcher, group, group->tick);
     }
 }

@@ -27,24 +27,24 @@ static bool name_is_valid(struct str name)
 
 static bool heartbeat_check(struct binding *b, void *object, struct err *err)
 {
-    struct heartbeat_config *h = object;
-    if (!name_is_valid(h->name))
+    struct heartbeat_config *heartbeat = object;
+    if (!name_is_valid(heartbeat->name))
         return err_set(err, ERR_INVALID,
                        "invalid heartbeat name %s: use up to %d letters, digits, '-', '_' and '.', "
                        "starting with a letter or digit",
-                       bind_quote(h->name).text, NAME_BYTES_MAX);
-    if (h->timeout_ms < TIMEOUT_MIN_MS)
+                       bind_quote(heartbeat->name).text, NAME_BYTES_MAX);
+    if (heartbeat->timeout_ms < TIMEOUT_MIN_MS)
         return err_set(err, ERR_INVALID, "heartbeat %s needs a timeout of at least 1s",
-                       bind_quote(h->name).text);
-    if (!config_label_set_check(&h->labels_map, err))
+                       bind_quote(heartbeat->name).text);
+    if (!config_label_set_check(&heartbeat->labels_map, err))
         return false;
 
-    struct label *v = arena_alloc_array(b->arena, h->labels_map.n + 2, sizeof *v);
+    struct label *v = arena_alloc_array(b->arena, heartbeat->labels_map.n + 2, sizeof *v);
     size_t n = 0;
     v[n++] = (struct label){ STR("alertname"), STR("HeartbeatMissed") };
-    v[n++] = (struct label){ STR("heartbeat"), h->name };
-    for (size_t i = 0; i < h->labels_map.n; i++) {
-        const struct str_pair *pair = &h->labels_map.v[i];
+    v[n++] = (struct label){ STR("heartbeat"), heartbeat->name };
+    for (size_t i = 0; i < heartbeat->labels_map.n; i++) {
+        const struct str_pair *pair = &heartbeat->labels_map.v[i];
         if (!config_label_name_ok(b, pair->key))
             return err_set(err, ERR_INVALID, "invalid label name %s in heartbeat labels",
                            bind_quote(pair->key).text);
@@ -53,7 +53,7 @@ static bool heartbeat_check(struct binding *b, void *object, struct err *err)
                            bind_quote(pair->key).text);
         v[n++] = (struct label){ pair->key, pair->value };
     }
-    h->alert_labels = labels_normalize(v, n);
+    heartbeat->alert_labels = labels_normalize(v, n);
     return true;
 }
 

@@ -9,117 +9,125 @@
  * others. */
 #define MUTED_MAX 1000
 
-void dispatch_set_history(struct dispatch *d, struct history *h)
+void dispatch_set_history(struct dispatch *dispatcher, struct history *history)
 {
-    d->history = h;
+    dispatcher->history = history;
 }
 
-/* Returns a description of what mutes the alert, in d->text, or an empty string if nothing does any
+/* Returns a description of what mutes the alert, in dispatcher->text, or an empty string if nothing does any
  * more. Sets *since to the earliest time at which the muting can have begun. */
-static struct str describe_mute(struct dispatch *d, const struct group *g, struct alert_slot *s,
-                                struct wire_time *since)
+static struct str describe_mute(struct dispatch *dispatcher, const struct group *group,
+                                struct alert_slot *slot, struct wire_time *since)
 {
     fingerprint source;
     struct str id;
-    *since = s->value->starts_at;
-    buf_reset(&d->text);
+    *since = slot->value->starts_at;
+    buf_reset(&dispatcher->text);
 
-    if (silencer_query_cached(d->wall, s, &id, 1)) {
-        const struct silence *silence = silencer_get(d->silencer, id);
+    if (silencer_query_cached(dispatcher->wall, slot, &id, 1)) {
+        const struct silence *silence = silencer_get(dispatcher->silencer, id);
         *since = silence->starts_at;
-        buf_printf(&d->text, "by silence %.*s of %.*s", STR_ARG(id), STR_ARG(silence->created_by));
-    } else if (inhibitor_query(d->inhibitor, d->wall, s, &source)) {
-        const struct alert_slot *by = alert_store_get(d->alerts, source);
+        buf_printf(&dispatcher->text, "by silence %.*s of %.*s", STR_ARG(id),
+                   STR_ARG(silence->created_by));
+    } else if (inhibitor_query(dispatcher->inhibitor, dispatcher->wall, slot, &source)) {
+        const struct alert_slot *by = alert_store_get(dispatcher->alerts, source);
         ASSERT(by); /* The inhibitor holds a reference. */
-        buf_c(&d->text, "by an inhibition rule, because of ");
-        labels_write(&d->text, alert_labels(by->value, &d->scratch));
-    } else if (g->muted_by_count) {
-        buf_printf(&d->text, "for %.*s by the time interval %.*s", STR_ARG(g->route->receiver),
-                   STR_ARG(g->muted_by[0]));
+        buf_c(&dispatcher->text, "by an inhibition rule, because of ");
+        labels_write(&dispatcher->text, alert_labels(by->value, &dispatcher->scratch));
+    } else if (group->muted_by_count) {
+        buf_printf(&dispatcher->text, "for %.*s by the time interval %.*s",
+                   STR_ARG(group->route->receiver), STR_ARG(group->muted_by[0]));
     }
-    return buf_view(&d->text);
+    return buf_view(&dispatcher->text);
 }
 
-static void add_alert_event(struct dispatch *d, const struct alert_slot *s, struct history_event e)
+static void add_alert_event(struct dispatch *dispatcher, const struct alert_slot *slot,
+                            struct history_event event)
 {
-    arena_reset(&d->scratch);
-    e.at = wire_time_to_ms(d->wall);
-    e.labels = alert_labels(s->value, &d->scratch);
-    history_add_alert(d->history, s->value->fp, &e);
+    arena_reset(&dispatcher->scratch);
+    event.at = wire_time_to_ms(dispatcher->wall);
+    event.labels = alert_labels(slot->value, &dispatcher->scratch);
+    history_add_alert(dispatcher->history, slot->value->fp, &event);
 }
 
-static void add_due_event(struct dispatch *d, const struct group *g, size_t count)
+static void add_due_event(struct dispatch *dispatcher, const struct group *group, size_t count)
 {
-    history_add(d->history, &(struct history_event){ .kind = HISTORY_DUE,
-                                                     .at = wire_time_to_ms(d->wall),
-                                                     .group = g->identity->key,
-                                                     .receiver = g->route->receiver,
-                                                     .count = count });
+    history_add(dispatcher->history,
+                &(struct history_event){ .kind = HISTORY_DUE,
+                                         .at = wire_time_to_ms(dispatcher->wall),
+                                         .group = group->identity->key,
+                                         .receiver = group->route->receiver,
+                                         .count = count });
 }
 
 /* A group can become due in the step that received its alerts, before they were recorded as firing,
  * so this also adds those events. */
-void dispatch_history_flush_due(struct dispatch *d, const struct group *g,
+void dispatch_history_flush_due(struct dispatch *dispatcher, const struct group *group,
                                 const struct notify_alert *alerts, size_t n)
 {
-    if (!d->history)
+    if (!dispatcher->history)
         return;
 
     for (size_t i = 0; i < n; i++) {
-        const struct alert_slot *s = alerts[i].slot;
+        const struct alert_slot *slot = alerts[i].slot;
         if (alerts[i].state == ALERT_FIRING &&
-            history_last_of(d->history, s->fp) == HISTORY_RESOLVED)
-            add_alert_event(
-                d, s,
-                (struct history_event){ .kind = HISTORY_FIRING,
-                                        .seconds = (double)(wire_time_to_ms(d->wall) -
-                                                            wire_time_to_ms(s->value->starts_at)) /
-                                                   1000 });
+            history_last_of(dispatcher->history, slot->fp) == HISTORY_RESOLVED)
+            add_alert_event(dispatcher, slot,
+                            (struct history_event){
+                                .kind = HISTORY_FIRING,
+                                .seconds = (double)(wire_time_to_ms(dispatcher->wall) -
+                                                    wire_time_to_ms(slot->value->starts_at)) /
+                                           1000 });
     }
 
-    add_due_event(d, g, n);
+    add_due_event(dispatcher, group, n);
 }
 
-void dispatch_history_derived_due(struct dispatch *d, const struct group *g, size_t count)
+void dispatch_history_derived_due(struct dispatch *dispatcher, const struct group *group,
+                                  size_t count)
 {
-    if (d->history && count > 0)
-        add_due_event(d, g, count);
+    if (dispatcher->history && count > 0)
+        add_due_event(dispatcher, group, count);
 }
 
-void dispatch_history_flush_done(struct dispatch *d, const struct group *g,
+void dispatch_history_flush_done(struct dispatch *dispatcher, const struct group *group,
                                  const struct notify_alert *alerts, size_t n)
 {
     size_t muted = 0;
-    for (size_t i = 0; d->history && i < n; i++) {
-        struct alert_slot *s = alerts[i].slot;
-        enum history_kind last = history_last_of(d->history, s->fp);
+    for (size_t i = 0; dispatcher->history && i < n; i++) {
+        struct alert_slot *slot = alerts[i].slot;
+        enum history_kind last = history_last_of(dispatcher->history, slot->fp);
 
-        if (alert_slot_state(s, d->wall) == ALERT_RESOLVED) {
-            bool expired = wire_time_cmp(s->ends_at, wire_time_add_ms(s->updated_at, AHEAD_MS)) > 0;
+        if (alert_slot_state(slot, dispatcher->wall) == ALERT_RESOLVED) {
+            bool expired =
+                wire_time_cmp(slot->ends_at, wire_time_add_ms(slot->updated_at, AHEAD_MS)) > 0;
             if (last != HISTORY_RESOLVED)
                 add_alert_event(
-                    d, s,
+                    dispatcher, slot,
                     (struct history_event){
                         .kind = HISTORY_RESOLVED,
                         .text = str_c(expired ? "because no sender repeated it" : ""),
-                        .seconds = (double)wire_time_sub_ns(d->wall, s->ends_at) / 1e9 });
+                        .seconds =
+                            (double)wire_time_sub_ns(dispatcher->wall, slot->ends_at) / 1e9 });
             continue;
         }
 
-        if (last == HISTORY_RESOLVED && wire_time_cmp(s->ends_at, d->wall) > 0)
-            add_alert_event(d, s, (struct history_event){ .kind = HISTORY_FIRING });
+        if (last == HISTORY_RESOLVED && wire_time_cmp(slot->ends_at, dispatcher->wall) > 0)
+            add_alert_event(dispatcher, slot, (struct history_event){ .kind = HISTORY_FIRING });
 
-        if (last == HISTORY_MUTED || !(alerts[i].muted || g->muted_by_count) ||
-            muted++ >= MUTED_MAX)
+        if (last == HISTORY_MUTED || !(alerts[i].muted || group->muted_by_count) ||
+            muted >= MUTED_MAX)
             continue;
+        muted++;
 
         struct wire_time since;
-        struct str by = describe_mute(d, g, s, &since);
+        struct str by = describe_mute(dispatcher, group, slot, &since);
         if (by.n)
-            add_alert_event(d, s,
-                            (struct history_event){
-                                .kind = HISTORY_MUTED,
-                                .text = by,
-                                .seconds = (double)wire_time_sub_ns(d->wall, since) / 1e9 });
+            add_alert_event(
+                dispatcher, slot,
+                (struct history_event){
+                    .kind = HISTORY_MUTED,
+                    .text = by,
+                    .seconds = (double)wire_time_sub_ns(dispatcher->wall, since) / 1e9 });
     }
 }

@@ -10,12 +10,12 @@
 
 static const uint32_t RUN_MAX = 512;
 
-void group_members_deinit(struct members *m)
+void group_members_deinit(struct members *members)
 {
-    for (uint32_t i = 0; i < m->runs_count; i++)
-        mem_free(m->runs[i].v);
-    mem_free(m->runs);
-    *m = (struct members){ 0 };
+    for (uint32_t i = 0; i < members->runs_count; i++)
+        mem_free(members->runs[i].v);
+    mem_free(members->runs);
+    *members = (struct members){ 0 };
 }
 
 static int compare(const struct alert_slot *a, const struct alert_slot *b)
@@ -23,14 +23,14 @@ static int compare(const struct alert_slot *a, const struct alert_slot *b)
     return alert_compare(a->value, b->value);
 }
 
-/* Returns the last run whose first slot does not sort after s, or 0 if there is none. */
-static uint32_t find_run(const struct members *m, const struct alert_slot *s)
+/* Returns the last run whose first slot does not sort after the slot, or 0 if there is none. */
+static uint32_t find_run(const struct members *members, const struct alert_slot *slot)
 {
-    uint32_t lo = 0, hi = m->runs_count;
+    uint32_t lo = 0, hi = members->runs_count;
     while (hi - lo > 1) {
         uint32_t mid = lo + (hi - lo) / 2;
-        ASSERT(m->runs[mid].n > 0); /* M1 */
-        if (compare(m->runs[mid].v[0], s) <= 0)
+        ASSERT(members->runs[mid].n > 0); /* M1 */
+        if (compare(members->runs[mid].v[0], slot) <= 0)
             lo = mid;
         else
             hi = mid;
@@ -38,13 +38,13 @@ static uint32_t find_run(const struct members *m, const struct alert_slot *s)
     return lo;
 }
 
-/* Returns the first position in r whose slot does not sort before s. */
-static uint32_t find_position(const struct member_run *r, const struct alert_slot *s)
+/* Returns the first position in run whose slot does not sort before the slot. */
+static uint32_t find_position(const struct member_run *run, const struct alert_slot *slot)
 {
-    uint32_t lo = 0, hi = r->n;
+    uint32_t lo = 0, hi = run->n;
     while (lo < hi) {
         uint32_t mid = lo + (hi - lo) / 2;
-        if (compare(r->v[mid], s) < 0)
+        if (compare(run->v[mid], slot) < 0)
             lo = mid + 1;
         else
             hi = mid;
@@ -52,92 +52,99 @@ static uint32_t find_position(const struct member_run *r, const struct alert_slo
     return lo;
 }
 
-static void insert_run(struct members *m, uint32_t at, struct member_run r)
+static void insert_run(struct members *members, uint32_t run_index, struct member_run run)
 {
-    ASSERT(at <= m->runs_count);
-    if (m->runs_count == m->runs_capacity) {
-        m->runs_capacity = m->runs_capacity ? m->runs_capacity * 2 : 1;
-        m->runs = mem_realloc_array(m->runs, m->runs_capacity, sizeof *m->runs);
+    ASSERT(run_index <= members->runs_count);
+    if (members->runs_count == members->runs_capacity) {
+        members->runs_capacity = members->runs_capacity ? members->runs_capacity * 2 : 1;
+        members->runs =
+            mem_realloc_array(members->runs, members->runs_capacity, sizeof *members->runs);
     }
 
-    memmove(m->runs + at + 1, m->runs + at, (m->runs_count - at) * sizeof *m->runs);
-    m->runs[at] = r;
-    m->runs_count++;
+    memmove(members->runs + run_index + 1, members->runs + run_index,
+            (members->runs_count - run_index) * sizeof *members->runs);
+    members->runs[run_index] = run;
+    members->runs_count++;
 }
 
-static void split_run(struct members *m, uint32_t at)
+static void split_run(struct members *members, uint32_t run_index)
 {
-    struct member_run *left = &m->runs[at];
+    struct member_run *left = &members->runs[run_index];
     uint32_t half = left->n / 2, rest = left->n - half;
     struct member_run right = { rest, RUN_MAX, mem_alloc_array(RUN_MAX, sizeof *right.v) };
     memcpy(right.v, left->v + half, rest * sizeof *right.v);
     left->n = half;
-    insert_run(m, at + 1, right);
+    insert_run(members, run_index + 1, right);
 }
 
-void group_members_add(struct members *m, struct alert_slot *s)
+void group_members_add(struct members *members, struct alert_slot *slot)
 {
-    ASSERT(m->runs_count <= m->count); /* M1 */
-    if (m->runs_count == 0)
-        insert_run(m, 0, (struct member_run){ 0 });
+    ASSERT(members->runs_count <= members->count); /* M1 */
+    if (members->runs_count == 0)
+        insert_run(members, 0, (struct member_run){ 0 });
 
-    uint32_t at = find_run(m, s);
-    if (m->runs[at].n == RUN_MAX) {
-        split_run(m, at);
-        at = find_run(m, s);
+    uint32_t run_index = find_run(members, slot);
+    if (members->runs[run_index].n == RUN_MAX) {
+        split_run(members, run_index);
+        run_index = find_run(members, slot);
     }
 
-    struct member_run *r = &m->runs[at];
-    ASSERT(r->n < RUN_MAX); /* M2 */
-    if (r->n == r->capacity) {
-        r->capacity = r->capacity ? r->capacity * 2 : 1;
-        r->v = mem_realloc_array(r->v, r->capacity, sizeof *r->v);
+    struct member_run *run = &members->runs[run_index];
+    ASSERT(run->n < RUN_MAX); /* M2 */
+    if (run->n == run->capacity) {
+        run->capacity = run->capacity ? run->capacity * 2 : 1;
+        run->v = mem_realloc_array(run->v, run->capacity, sizeof *run->v);
     }
 
-    uint32_t position = find_position(r, s);
-    ASSERT(position == r->n || r->v[position] != s); /* s must not be a member yet. */
-    memmove(r->v + position + 1, r->v + position, (r->n - position) * sizeof *r->v);
-    r->v[position] = s;
-    r->n++;
-    m->count++;
+    uint32_t position = find_position(run, slot);
+    ASSERT(position == run->n || run->v[position] != slot); /* slot must not be a member yet. */
+    memmove(run->v + position + 1, run->v + position, (run->n - position) * sizeof *run->v);
+    run->v[position] = slot;
+    run->n++;
+    members->count++;
 }
 
-bool group_members_remove(struct members *m, const struct alert_slot *s)
+bool group_members_remove(struct members *members, const struct alert_slot *slot)
 {
-    if (m->runs_count == 0)
+    if (members->runs_count == 0)
         return false;
 
-    struct member_cursor cursor = { .run = find_run(m, s) };
-    cursor.i = find_position(&m->runs[cursor.run], s);
-    const struct alert_slot *found = group_members_next(m, &cursor);
-    if (found != s) /* If a fingerprint collision has disturbed the order, search the whole set. */
+    struct member_cursor cursor = { .run = find_run(members, slot) };
+    cursor.i = find_position(&members->runs[cursor.run], slot);
+    const struct alert_slot *found = group_members_next(members, &cursor);
+    if (found !=
+        slot) /* If a fingerprint collision has disturbed the order, search the whole set. */
         cursor = (struct member_cursor){ 0 };
-    while (found != s)
-        if ((found = group_members_next(m, &cursor)) == NULL)
+    while (found != slot) {
+        found = group_members_next(members, &cursor);
+        if (!found)
             return false;
+    }
 
-    ASSERT(m->count > 0 && cursor.i > 0);
-    const uint32_t at = cursor.run;
-    struct member_run *r = &m->runs[at];
-    memmove(r->v + cursor.i - 1, r->v + cursor.i, (r->n - cursor.i) * sizeof *r->v);
-    m->count--;
+    ASSERT(members->count > 0 && cursor.i > 0);
+    const uint32_t run_index = cursor.run;
+    struct member_run *run = &members->runs[run_index];
+    memmove(run->v + cursor.i - 1, run->v + cursor.i, (run->n - cursor.i) * sizeof *run->v);
+    members->count--;
 
-    if (--r->n == 0) {
-        mem_free(r->v);
-        m->runs_count--;
-        memmove(m->runs + at, m->runs + at + 1, (m->runs_count - at) * sizeof *m->runs);
+    run->n--;
+    if (run->n == 0) {
+        mem_free(run->v);
+        members->runs_count--;
+        memmove(members->runs + run_index, members->runs + run_index + 1,
+                (members->runs_count - run_index) * sizeof *members->runs);
     }
     return true;
 }
 
-struct alert_slot *group_members_next(const struct members *m, struct member_cursor *at)
+struct alert_slot *group_members_next(const struct members *members, struct member_cursor *cursor)
 {
-    while (at->run < m->runs_count) {
-        const struct member_run *r = &m->runs[at->run];
-        if (at->i < r->n)
-            return r->v[at->i++];
-        at->run++;
-        at->i = 0;
+    while (cursor->run < members->runs_count) {
+        const struct member_run *run = &members->runs[cursor->run];
+        if (cursor->i < run->n)
+            return run->v[cursor->i++];
+        cursor->run++;
+        cursor->i = 0;
     }
     return NULL;
 }

@@ -20,13 +20,13 @@ struct members {
     uint32_t runs_count, runs_capacity;
     size_t count;
 };
-void group_members_deinit(struct members *m);
+void group_members_deinit(struct members *members);
 
-/* Inserts s, which must not be a member yet. */
-void group_members_add(struct members *m, struct alert_slot *s);
+/* Inserts the slot, which must not be a member yet. */
+void group_members_add(struct members *members, struct alert_slot *slot);
 
-/* Removes s. Returns false if it is not a member. */
-bool group_members_remove(struct members *m, const struct alert_slot *s);
+/* Removes the slot. Returns false if it is not a member. */
+bool group_members_remove(struct members *members, const struct alert_slot *slot);
 
 /* An iteration cursor; initialize it to zero. */
 struct member_cursor {
@@ -35,6 +35,6 @@ struct member_cursor {
 
 /* Returns the next member in order, or NULL at the end. The set must not change during iteration.
  */
-struct alert_slot *group_members_next(const struct members *m, struct member_cursor *at);
+struct alert_slot *group_members_next(const struct members *members, struct member_cursor *cursor);
 
 #endif

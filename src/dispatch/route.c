@@ -31,71 +31,81 @@ struct compiler {
     struct err *err;
 };
 
-static size_t count_routes(const struct route_config *c)
+static size_t count_routes(const struct route_config *config)
 {
     size_t n = 1;
-    for (size_t i = 0; i < c->routes_count && n <= ROUTES_MAX; i++)
-        n += count_routes(&c->routes[i]);
+    for (size_t i = 0; i < config->routes_count && n <= ROUTES_MAX; i++)
+        n += count_routes(&config->routes[i]);
     return n;
 }
 
 /* ---- One route ---- */
 
-static void set_group_by(struct compiler *c, struct route *r, const struct route_config *rc)
+static void set_group_by(struct compiler *compiler, struct route *route,
+                         const struct route_config *config)
 {
-    if (rc->group_by_all) {
-        r->group_by_all = true;
+    if (config->group_by_all) {
+        route->group_by_all = true;
         return;
     }
-    if (!rc->group_by.v && rc->group_by_labels_count == 0)
+    if (!config->group_by.v && config->group_by_labels_count == 0)
         return;
 
-    struct str *v = arena_alloc_array(&c->tree->arena, rc->group_by_labels_count, sizeof *v);
-    for (size_t i = 0; i < rc->group_by_labels_count; i++)
-        v[i] = arena_str(&c->tree->arena, rc->group_by_labels[i]);
-    str_sort(v, rc->group_by_labels_count);
-    r->group_by = v;
-    r->group_by_count = rc->group_by_labels_count;
-    r->group_by_all = false;
+    struct str *v =
+        arena_alloc_array(&compiler->tree->arena, config->group_by_labels_count, sizeof *v);
+    for (size_t i = 0; i < config->group_by_labels_count; i++)
+        v[i] = arena_str(&compiler->tree->arena, config->group_by_labels[i]);
+    str_sort(v, config->group_by_labels_count);
+    route->group_by = v;
+    route->group_by_count = config->group_by_labels_count;
+    route->group_by_all = false;
 }
 
 /* Returns the parent's labels overridden by the route's own. Both inputs and the result are sorted
  * by name. */
-static struct labels merge_labels(struct arena *a, struct labels parent, struct labels own)
+static struct labels merge_labels(struct arena *arena, struct labels parent, struct labels own)
 {
     if (own.n == 0)
         return parent;
 
-    struct label *v = arena_alloc_array(a, parent.n + own.n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, parent.n + own.n, sizeof *v);
     size_t n = 0, i = 0, k = 0;
     while (i < parent.n || k < own.n) {
-        int order = i == parent.n ? 1 : k == own.n ? -1 : str_cmp(parent.v[i].name, own.v[k].name);
+        int order;
+        if (i == parent.n)
+            order = 1;
+        else if (k == own.n)
+            order = -1;
+        else
+            order = str_cmp(parent.v[i].name, own.v[k].name);
         if (order < 0) {
             v[n++] = parent.v[i++];
             continue;
         }
-        i += order == 0;
-        v[n++] = (struct label){ arena_str(a, own.v[k].name), arena_str(a, own.v[k].value) };
+        if (order == 0)
+            i++;
+        v[n++] =
+            (struct label){ arena_str(arena, own.v[k].name), arena_str(arena, own.v[k].value) };
         k++;
     }
     return (struct labels){ v, n };
 }
 
 /* Resolves the names of time intervals. */
-static bool set_windows(struct compiler *c, const struct str_list *names,
+static bool set_windows(struct compiler *compiler, const struct str_list *names,
                         const struct notify_window **out, size_t *count)
 {
-    if (names->n == 0 || !c->env->windows)
+    if (names->n == 0 || !compiler->env->windows)
         return true;
 
-    struct notify_window *v = arena_alloc_array(&c->tree->arena, names->n, sizeof *v);
+    struct notify_window *v = arena_alloc_array(&compiler->tree->arena, names->n, sizeof *v);
     for (size_t i = 0; i < names->n; i++) {
-        const struct notify_window *w = map_get(&c->windows, names->v[i]);
-        if (!w)
-            return err_set(c->err, ERR_INVALID, "undefined time interval \"%.*s\" used in route",
-                           STR_ARG(names->v[i]));
-        v[i] = *w;
-        v[i].name = arena_str(&c->tree->arena, w->name);
+        const struct notify_window *window = map_get(&compiler->windows, names->v[i]);
+        if (!window)
+            return err_set(compiler->err, ERR_INVALID,
+                           "undefined time interval \"%.*s\" used in route", STR_ARG(names->v[i]));
+        v[i] = *window;
+        v[i].name = arena_str(&compiler->tree->arena, window->name);
     }
 
     *out = v;
@@ -103,156 +113,162 @@ static bool set_windows(struct compiler *c, const struct str_list *names,
     return true;
 }
 
-static bool set_receiver(struct compiler *c, struct route *r)
+static bool set_receiver(struct compiler *compiler, struct route *route)
 {
-    if (!c->env->receivers)
+    if (!compiler->env->receivers)
         return true;
-    const struct notify_receiver *found = map_get(&c->receivers, r->receiver);
+    const struct notify_receiver *found = map_get(&compiler->receivers, route->receiver);
     if (!found)
-        return err_set(c->err, ERR_INVALID, "undefined receiver \"%.*s\" used in route",
-                       STR_ARG(r->receiver));
-    r->receiver_index = (size_t)(found - c->env->receivers);
-    ASSERT(r->receiver_index < c->env->receivers_count);
+        return err_set(compiler->err, ERR_INVALID, "undefined receiver \"%.*s\" used in route",
+                       STR_ARG(route->receiver));
+    route->receiver_index = (size_t)(found - compiler->env->receivers);
+    ASSERT(route->receiver_index < compiler->env->receivers_count);
     return true;
 }
 
-static void set_matchers(struct compiler *c, struct route_node *node, const struct matchers *ms)
+static void set_matchers(struct compiler *compiler, struct route_node *node,
+                         const struct matchers *matchers)
 {
-    struct arena *a = &c->tree->arena;
-    struct matcher *v = arena_alloc_array(a, ms->n, sizeof *v);
-    for (size_t i = 0; i < ms->n; i++)
-        v[i] = (struct matcher){ ms->v[i].op, arena_str(a, ms->v[i].name),
-                                 arena_str(a, ms->v[i].value),
-                                 ms->v[i].re ? regex_retain(ms->v[i].re) : NULL };
-    node->route.matchers = (struct matchers){ v, ms->n };
+    struct arena *arena = &compiler->tree->arena;
+    struct matcher *v = arena_alloc_array(arena, matchers->n, sizeof *v);
+    for (size_t i = 0; i < matchers->n; i++)
+        v[i] = (struct matcher){ matchers->v[i].op, arena_str(arena, matchers->v[i].name),
+                                 arena_str(arena, matchers->v[i].value),
+                                 matchers->v[i].re ? regex_retain(matchers->v[i].re) : NULL };
+    node->route.matchers = (struct matchers){ v, matchers->n };
 }
 
-/* Sets the key and ID of r. `sibling` is its position among its parent's children. */
-static void set_names(struct compiler *c, struct route *r, size_t sibling)
+/* Sets the key and ID of the route. `sibling` is its position among its parent's children. */
+static void set_names(struct compiler *compiler, struct route *route, size_t sibling)
 {
-    struct arena *a = &c->tree->arena;
-    buf_reset(&c->text);
-    matchers_write(&c->text, &r->matchers);
-    const struct str own = buf_view(&c->text);
+    struct arena *arena = &compiler->tree->arena;
+    buf_reset(&compiler->text);
+    matchers_write(&compiler->text, &route->matchers);
+    const struct str own = buf_view(&compiler->text);
 
-    if (!r->parent) {
-        r->id = r->key = arena_str(a, own);
+    if (!route->parent) {
+        route->id = route->key = arena_str(arena, own);
         return;
     }
 
-    r->key = arena_concat(a, (const struct str[]){ r->parent->key, STR("/"), own }, 3);
-    buf_printf(&c->text, "/%zu", sibling);
-    r->id = arena_concat(a, (const struct str[]){ r->parent->id, STR("/"), buf_view(&c->text) }, 3);
+    route->key = arena_concat(arena, (const struct str[]){ route->parent->key, STR("/"), own }, 3);
+    buf_printf(&compiler->text, "/%zu", sibling);
+    route->id = arena_concat(
+        arena, (const struct str[]){ route->parent->id, STR("/"), buf_view(&compiler->text) }, 3);
 }
 
-static void inherit(struct route *r, const struct route *parent)
+static void inherit(struct route *route, const struct route *parent)
 {
     if (!parent) {
-        r->group_wait_ms = GROUP_WAIT_MS;
-        r->group_interval_ms = GROUP_INTERVAL_MS;
-        r->repeat_interval_ms = REPEAT_INTERVAL_MS;
+        route->group_wait_ms = GROUP_WAIT_MS;
+        route->group_interval_ms = GROUP_INTERVAL_MS;
+        route->repeat_interval_ms = REPEAT_INTERVAL_MS;
         return;
     }
 
-    ASSERT(parent->index < r->index); /* R1 */
-    r->parent = parent;
-    r->depth = parent->depth + 1;
-    r->receiver = parent->receiver;
-    r->group_by = parent->group_by;
-    r->group_by_count = parent->group_by_count;
-    r->group_by_all = parent->group_by_all;
-    r->group_wait_ms = parent->group_wait_ms;
-    r->group_interval_ms = parent->group_interval_ms;
-    r->repeat_interval_ms = parent->repeat_interval_ms;
-    r->labels = parent->labels;
+    ASSERT(parent->index < route->index); /* R1 */
+    route->parent = parent;
+    route->depth = parent->depth + 1;
+    route->receiver = parent->receiver;
+    route->group_by = parent->group_by;
+    route->group_by_count = parent->group_by_count;
+    route->group_by_all = parent->group_by_all;
+    route->group_wait_ms = parent->group_wait_ms;
+    route->group_interval_ms = parent->group_interval_ms;
+    route->repeat_interval_ms = parent->repeat_interval_ms;
+    route->labels = parent->labels;
 }
 
 /* ---- Derived routes ---- */
 
 /* Adds a copy of `origin` with another receiver. `distinction` makes its key and ID unique. Returns
  * NULL on failure. */
-static struct route *derive(struct compiler *c, const struct route *origin, enum route_kind kind,
-                            struct str receiver, struct labels distinction)
+static struct route *derive(struct compiler *compiler, const struct route *origin,
+                            enum route_kind kind, struct str receiver, struct labels distinction)
 {
-    struct route_tree *t = c->tree;
-    if (t->n + t->derived_count >= ROUTES_MAX) {
-        err_set(c->err, ERR_LIMIT, "more than %d routes, counting escalation steps and fallbacks",
-                ROUTES_MAX);
+    struct route_tree *tree = compiler->tree;
+    if (tree->n + tree->derived_count >= ROUTES_MAX) {
+        err_set(compiler->err, ERR_LIMIT,
+                "more than %d routes, counting escalation steps and fallbacks", ROUTES_MAX);
         return NULL;
     }
 
-    struct route *r = ARENA_NEW(&t->arena, struct route);
-    *r = *origin;
-    r->kind = kind;
-    r->index = u32_from_size(t->n + t->derived_count);
-    r->fallback = NULL;
-    r->receiver = arena_str(&t->arena, receiver);
-    ARENA_RESERVE(&t->arena, t->derived, t->derived_capacity, t->derived_count + 1);
-    t->derived[t->derived_count++] = r;
+    struct route *route = ARENA_NEW(&tree->arena, struct route);
+    *route = *origin;
+    route->kind = kind;
+    route->index = u32_from_size(tree->n + tree->derived_count);
+    route->fallback = NULL;
+    route->receiver = arena_str(&tree->arena, receiver);
+    ARENA_RESERVE(&tree->arena, tree->derived, tree->derived_capacity, tree->derived_count + 1);
+    tree->derived[tree->derived_count++] = route;
 
-    buf_reset(&c->text);
-    buf_str(&c->text, key_suffixes[kind]);
-    labels_write(&c->text, distinction);
-    r->key = arena_concat(&t->arena, (const struct str[]){ origin->key, buf_view(&c->text) }, 2);
-    r->id = arena_concat(&t->arena, (const struct str[]){ origin->id, buf_view(&c->text) }, 2);
-    return set_receiver(c, r) ? r : NULL;
+    buf_reset(&compiler->text);
+    buf_str(&compiler->text, key_suffixes[kind]);
+    labels_write(&compiler->text, distinction);
+    route->key = arena_concat(&tree->arena,
+                              (const struct str[]){ origin->key, buf_view(&compiler->text) }, 2);
+    route->id = arena_concat(&tree->arena,
+                             (const struct str[]){ origin->id, buf_view(&compiler->text) }, 2);
+    return set_receiver(compiler, route) ? route : NULL;
 }
 
-/* Derives a route for each receiver in the chain of fallbacks that starts at r's receiver. */
-static bool derive_fallbacks(struct compiler *c, struct route *r)
+/* Derives a route for each receiver in the chain of fallbacks that starts at the route's receiver. */
+static bool derive_fallbacks(struct compiler *compiler, struct route *route)
 {
     const struct delayed_receiver *config;
-    while ((config = c->env->receivers[r->receiver_index].fallback) != NULL) {
-        const struct label from = { STR("from"), r->receiver };
+    while ((config = compiler->env->receivers[route->receiver_index].fallback) != NULL) {
+        const struct label from = { STR("from"), route->receiver };
         struct route *fallback =
-            derive(c, r, ROUTE_FALLBACK, config->receiver, (struct labels){ &from, 1 });
+            derive(compiler, route, ROUTE_FALLBACK, config->receiver, (struct labels){ &from, 1 });
         if (!fallback)
             return false;
 
-        fallback->primary = r;
+        fallback->primary = route;
         fallback->fallback_after_ms = config->after_ms;
-        r->fallback = fallback;
-        r = fallback;
+        route->fallback = fallback;
+        route = fallback;
     }
     return true;
 }
 
-/* Derives the routes of r, with the escalation steps of `steps`. A step's key names its receiver
+/* Derives the routes of the route, with the escalation steps of `steps`. A step's key names its receiver
  * instead of its position, so that a reload that adds or delays a step repeats no notification. */
-static bool derive_routes(struct compiler *c, struct route *r, const struct route_config *steps)
+static bool derive_routes(struct compiler *compiler, struct route *route,
+                          const struct route_config *steps)
 {
-    if (!c->env->receivers)
+    if (!compiler->env->receivers)
         return true;
 
-    const size_t first = c->tree->derived_count;
-    if (!derive_fallbacks(c, r))
+    const size_t first = compiler->tree->derived_count;
+    if (!derive_fallbacks(compiler, route))
         return false;
 
     /* The ID is stored and replicated. Sibling routes can have the same key. */
-    r->escalation_id =
-        steps->escalation_count ? (sender_key(r->key) ^ sender_key(r->receiver)) | 1 : 0;
+    route->escalation_id =
+        steps->escalation_count ? (sender_key(route->key) ^ sender_key(route->receiver)) | 1 : 0;
     for (size_t i = 0; i < steps->escalation_count; i++) {
         const struct delayed_receiver *config = &steps->escalation[i];
         size_t use = 1;
         for (size_t k = 0; k < i; k++)
-            use += str_eq(steps->escalation[k].receiver, config->receiver);
+            if (str_eq(steps->escalation[k].receiver, config->receiver))
+                use++;
 
         const struct label distinction[] = { { STR("to"), config->receiver },
                                              { STR("use"),
-                                               arena_printf(&c->tree->arena, "%zu", use) } };
-        struct route *step = derive(c, r, ROUTE_ESCALATION, config->receiver,
+                                               arena_printf(&compiler->tree->arena, "%zu", use) } };
+        struct route *step = derive(compiler, route, ROUTE_ESCALATION, config->receiver,
                                     (struct labels){ distinction, use > 1 ? 2 : 1 });
         if (!step)
             return false;
 
         step->step = u32_from_size(i + 1);
         step->step_after_ms = config->after_ms;
-        if (!derive_fallbacks(c, step))
+        if (!derive_fallbacks(compiler, step))
             return false;
     }
 
-    r->derived_first = u32_from_size(c->tree->n + first);
-    r->derived_count = u32_from_size(c->tree->derived_count - first);
+    route->derived_first = u32_from_size(compiler->tree->n + first);
+    route->derived_count = u32_from_size(compiler->tree->derived_count - first);
     return true;
 }
 
@@ -264,30 +280,33 @@ uint64_t route_child_hash(struct str name, struct str value)
 }
 
 /* Returns the hash of key i of a matcher. The prefix is key 0 of a matcher without values. */
-static uint64_t key_hash(const struct matcher *m, const struct matcher_keys *keys, size_t i)
+static uint64_t key_hash(const struct matcher *matcher, const struct matcher_keys *keys, size_t i)
 {
-    return route_child_hash(m->name, keys->values_count ? keys->values[i] : keys->prefix);
+    return route_child_hash(matcher->name, keys->values_count ? keys->values[i] : keys->prefix);
 }
 
 static size_t keys_count(const struct matcher_keys *keys)
 {
-    return keys->values_count ? keys->values_count : keys->prefix.n > 0;
+    if (keys->values_count)
+        return keys->values_count;
+    return keys->prefix.n > 0 ? 1 : 0;
 }
 
-/* Returns the matcher of r whose keys the fewest siblings use so far, or NULL if none has keys.
+/* Returns the matcher of the route whose keys the fewest siblings use so far, or NULL if none has keys.
  * `uses` maps the hash of a key to that number, cast to a pointer. */
-static const struct matcher *best_matcher(const struct route *r, const struct map64 *uses)
+static const struct matcher *best_matcher(const struct route *route, const struct map64 *uses)
 {
     const struct matcher *best = NULL;
     size_t best_uses = SIZE_MAX;
-    for (const struct matcher *m = r->matchers.v; m < r->matchers.v + r->matchers.n; m++) {
-        const struct matcher_keys keys = matcher_keys_of(m);
+    for (const struct matcher *matcher = route->matchers.v;
+         matcher < route->matchers.v + route->matchers.n; matcher++) {
+        const struct matcher_keys keys = matcher_keys_of(matcher);
         size_t total = 0;
         for (size_t i = 0; i < keys_count(&keys); i++)
-            total += 1 + (uintptr_t)map64_get(uses, key_hash(m, &keys, i));
+            total += 1 + (uintptr_t)map64_get(uses, key_hash(matcher, &keys, i));
         if (total && total < best_uses) {
             best_uses = total;
-            best = m;
+            best = matcher;
         }
     }
     return best;
@@ -302,45 +321,45 @@ static int compare_refs(const void *a, const void *b)
 }
 
 /* Builds the child index of node (see struct child_index). */
-static void index_children(struct compiler *c, struct route_node *node)
+static void index_children(struct compiler *compiler, struct route_node *node)
 {
-    struct arena *a = &c->tree->arena;
+    struct arena *arena = &compiler->tree->arena;
     size_t n = node->route.children_count;
-    struct child_index *x = &node->index;
+    struct child_index *index = &node->index;
     if (n < INDEX_CHILDREN_MIN) {
-        x->plain = node->route.children;
-        x->plain_count = n;
+        index->plain = node->route.children;
+        index->plain_count = n;
         return;
     }
 
     struct child_ref *refs = NULL;
     size_t refs_capacity = 0;
-    uint32_t *plain = arena_alloc_array(a, n, sizeof *plain);
-    struct child_name *names = arena_alloc_array(a, n, sizeof *names);
+    uint32_t *plain = arena_alloc_array(arena, n, sizeof *plain);
+    struct child_name *names = arena_alloc_array(arena, n, sizeof *names);
     struct map by_name = { 0 };
     struct map64 uses = { 0 };
 
     for (size_t i = 0; i < n; i++) {
         uint32_t child = node->route.children[i];
-        const struct matcher *m = best_matcher(&c->tree->v[child].route, &uses);
-        if (!m) {
-            plain[x->plain_count++] = child;
+        const struct matcher *matcher = best_matcher(&compiler->tree->v[child].route, &uses);
+        if (!matcher) {
+            plain[index->plain_count++] = child;
             continue;
         }
 
-        const struct matcher_keys keys = matcher_keys_of(m);
+        const struct matcher_keys keys = matcher_keys_of(matcher);
         for (size_t k = 0; k < keys_count(&keys); k++) {
-            uint64_t hash = key_hash(m, &keys, k);
-            ARENA_RESERVE(a, refs, refs_capacity, x->refs_count + 1);
-            refs[x->refs_count++] = (struct child_ref){ hash, child };
+            uint64_t hash = key_hash(matcher, &keys, k);
+            ARENA_RESERVE(arena, refs, refs_capacity, index->refs_count + 1);
+            refs[index->refs_count++] = (struct child_ref){ hash, child };
             map64_put(&uses, hash, (void *)((uintptr_t)map64_get(&uses, hash) + 1));
         }
 
-        struct child_name *name = map_get(&by_name, m->name);
+        struct child_name *name = map_get(&by_name, matcher->name);
         if (!name) {
-            name = &names[x->names_count++];
-            *name = (struct child_name){ .name = m->name };
-            map_put(&by_name, m->name, name);
+            name = &names[index->names_count++];
+            *name = (struct child_name){ .name = matcher->name };
+            map_put(&by_name, matcher->name, name);
         }
         if (keys.prefix.n)
             name->prefix_lengths |= UINT64_C(1) << keys.prefix.n;
@@ -348,49 +367,55 @@ static void index_children(struct compiler *c, struct route_node *node)
 
     map_deinit(&by_name);
     map64_deinit(&uses);
-    mem_sort(refs, x->refs_count, sizeof *refs, compare_refs);
-    x->refs = refs;
-    x->plain = plain;
-    x->names = names;
+    mem_sort(refs, index->refs_count, sizeof *refs, compare_refs);
+    index->refs = refs;
+    index->plain = plain;
+    index->names = names;
 }
 
-/* Compiles rc and its descendants into the next free nodes, and sets *index to the index of rc's
- * node. `steps` is the route from which rc inherits its escalation. */
-static bool compile(struct compiler *c, const struct route_config *rc, const struct route *parent,
-                    const struct route_config *steps, size_t sibling, uint32_t *index)
+/* Compiles config and its descendants into the next free nodes, and sets *index to the index of its
+ * node. `steps` is the route from which config inherits its escalation. */
+static bool compile(struct compiler *compiler, const struct route_config *config,
+                    const struct route *parent, const struct route_config *steps, size_t sibling,
+                    uint32_t *index)
 {
-    ASSERT(c->next < c->tree->n);
-    struct route_node *node = &c->tree->v[c->next];
-    struct route *r = &node->route;
-    r->index = *index = u32_from_size(c->next++);
-    inherit(r, parent);
+    ASSERT(compiler->next < compiler->tree->n);
+    struct route_node *node = &compiler->tree->v[compiler->next];
+    struct route *route = &node->route;
+    route->index = u32_from_size(compiler->next++);
+    *index = route->index;
+    inherit(route, parent);
 
-    if (rc->receiver.n)
-        r->receiver = arena_str(&c->tree->arena, rc->receiver);
-    set_group_by(c, r, rc);
-    set_matchers(c, node, &rc->all_matchers);
-    set_names(c, r, sibling);
-    r->labels = merge_labels(&c->tree->arena, r->labels, rc->labels);
-    r->continues = rc->continues;
+    if (config->receiver.n)
+        route->receiver = arena_str(&compiler->tree->arena, config->receiver);
+    set_group_by(compiler, route, config);
+    set_matchers(compiler, node, &config->all_matchers);
+    set_names(compiler, route, sibling);
+    route->labels = merge_labels(&compiler->tree->arena, route->labels, config->labels);
+    route->continues = config->continues;
 
-    r->group_wait_ms = rc->group_wait.set ? rc->group_wait.v : r->group_wait_ms;
-    r->group_interval_ms = rc->group_interval.set ? rc->group_interval.v : r->group_interval_ms;
-    r->repeat_interval_ms = rc->repeat_interval.set ? rc->repeat_interval.v : r->repeat_interval_ms;
+    route->group_wait_ms = config->group_wait.set ? config->group_wait.v : route->group_wait_ms;
+    route->group_interval_ms =
+        config->group_interval.set ? config->group_interval.v : route->group_interval_ms;
+    route->repeat_interval_ms =
+        config->repeat_interval.set ? config->repeat_interval.v : route->repeat_interval_ms;
 
-    steps = rc->escalation ? rc : steps;
-    if (!set_receiver(c, r) ||
-        !set_windows(c, &rc->mute_time_intervals, &r->mute, &r->mute_count) ||
-        !set_windows(c, &rc->active_time_intervals, &r->active, &r->active_count) ||
-        !derive_routes(c, r, steps))
+    steps = config->escalation ? config : steps;
+    if (!set_receiver(compiler, route) ||
+        !set_windows(compiler, &config->mute_time_intervals, &route->mute, &route->mute_count) ||
+        !set_windows(compiler, &config->active_time_intervals, &route->active,
+                     &route->active_count) ||
+        !derive_routes(compiler, route, steps))
         return false;
 
-    uint32_t *children = arena_alloc_array(&c->tree->arena, rc->routes_count, sizeof *children);
-    for (size_t i = 0; i < rc->routes_count; i++)
-        if (!compile(c, &rc->routes[i], r, steps, i, &children[i]))
+    uint32_t *children =
+        arena_alloc_array(&compiler->tree->arena, config->routes_count, sizeof *children);
+    for (size_t i = 0; i < config->routes_count; i++)
+        if (!compile(compiler, &config->routes[i], route, steps, i, &children[i]))
             return false;
-    r->children = children;
-    r->children_count = rc->routes_count;
-    index_children(c, node);
+    route->children = children;
+    route->children_count = config->routes_count;
+    index_children(compiler, node);
     return true;
 }
 
@@ -405,87 +430,87 @@ struct route_tree *route_tree_new(const struct route_config *root, const struct 
         return NULL;
     }
 
-    struct route_tree *t = MEM_NEW(struct route_tree);
-    atomic_init(&t->refs, 1);
-    arena_init(&t->arena, ARENA_NO_LIMIT);
-    t->v = mem_alloc_array(n, sizeof *t->v);
-    t->n = n;
+    struct route_tree *tree = MEM_NEW(struct route_tree);
+    refcount_init(&tree->refs);
+    arena_init(&tree->arena, ARENA_NO_LIMIT);
+    tree->v = mem_alloc_array(n, sizeof *tree->v);
+    tree->n = n;
 
-    struct compiler c = { .tree = t, .env = env, .err = err };
+    struct compiler compiler = { .tree = tree, .env = env, .err = err };
     for (size_t i = 0; env->windows && i < env->windows_count; i++)
-        map_put(&c.windows, env->windows[i].name, (void *)(uintptr_t)&env->windows[i]);
+        map_put(&compiler.windows, env->windows[i].name, (void *)(uintptr_t)&env->windows[i]);
     for (size_t i = 0; env->receivers && i < env->receivers_count; i++)
-        map_put(&c.receivers, env->receivers[i].name, (void *)(uintptr_t)&env->receivers[i]);
+        map_put(&compiler.receivers, env->receivers[i].name, (void *)(uintptr_t)&env->receivers[i]);
 
     uint32_t index;
-    bool ok = compile(&c, root, NULL, root, 0, &index);
-    ASSERT(!ok || c.next == n);
+    bool ok = compile(&compiler, root, NULL, root, 0, &index);
+    ASSERT(!ok || compiler.next == n);
 
-    map_deinit(&c.windows);
-    map_deinit(&c.receivers);
-    buf_deinit(&c.text);
+    map_deinit(&compiler.windows);
+    map_deinit(&compiler.receivers);
+    buf_deinit(&compiler.text);
 
     if (!ok) {
-        route_tree_release(t);
+        route_tree_release(tree);
         return NULL;
     }
-    return t;
+    return tree;
 }
 
-struct route_tree *route_tree_retain(struct route_tree *t)
+struct route_tree *route_tree_retain(struct route_tree *tree)
 {
-    unsigned before = atomic_fetch_add_explicit(&t->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0);
-    return t;
+    refcount_retain(&tree->refs);
+    return tree;
 }
 
-void route_tree_release(struct route_tree *t)
+void route_tree_release(struct route_tree *tree)
 {
-    if (!t || atomic_fetch_sub_explicit(&t->refs, 1, memory_order_acq_rel) != 1)
+    if (!tree || !refcount_release(&tree->refs))
         return;
 
-    for (size_t i = 0; i < t->n; i++)
-        for (size_t k = 0; k < t->v[i].route.matchers.n; k++)
-            regex_release(t->v[i].route.matchers.v[k].re);
-    mem_free(t->v);
-    arena_deinit(&t->arena);
-    mem_free(t);
+    for (size_t i = 0; i < tree->n; i++)
+        for (size_t k = 0; k < tree->v[i].route.matchers.n; k++)
+            regex_release(tree->v[i].route.matchers.v[k].re);
+    mem_free(tree->v);
+    arena_deinit(&tree->arena);
+    mem_free(tree);
 }
 
-size_t route_tree_count(const struct route_tree *t)
+size_t route_tree_count(const struct route_tree *tree)
 {
-    return t->n;
+    return tree->n;
 }
 
-size_t route_tree_count_all(const struct route_tree *t)
+size_t route_tree_count_all(const struct route_tree *tree)
 {
-    return t->n + t->derived_count;
+    return tree->n + tree->derived_count;
 }
 
-const struct route *route_tree_at(const struct route_tree *t, size_t index)
+const struct route *route_tree_at(const struct route_tree *tree, size_t index)
 {
-    ASSERT(index < t->n + t->derived_count);
-    return index < t->n ? &t->v[index].route : t->derived[index - t->n];
+    ASSERT(index < tree->n + tree->derived_count);
+    return index < tree->n ? &tree->v[index].route : tree->derived[index - tree->n];
 }
 
-struct labels route_group_labels(struct arena *a, const struct route *r, struct labels ls)
+struct labels route_group_labels(struct arena *arena, const struct route *route,
+                                 struct labels labels)
 {
-    if (r->group_by_all)
-        return ls;
-    struct label *v = arena_alloc_array(a, r->group_by_count, sizeof *v);
+    if (route->group_by_all)
+        return labels;
+    struct label *v = arena_alloc_array(arena, route->group_by_count, sizeof *v);
     size_t n = 0, k = 0;
-    for (size_t i = 0; i < r->group_by_count; i++) { /* Both lists are sorted by name. */
-        while (k < ls.n && str_cmp(ls.v[k].name, r->group_by[i]) < 0)
+    for (size_t i = 0; i < route->group_by_count; i++) { /* Both lists are sorted by name. */
+        while (k < labels.n && str_cmp(labels.v[k].name, route->group_by[i]) < 0)
             k++;
-        if (k < ls.n && str_eq(ls.v[k].name, r->group_by[i]))
-            v[n++] = ls.v[k];
+        if (k < labels.n && str_eq(labels.v[k].name, route->group_by[i]))
+            v[n++] = labels.v[k];
     }
     return (struct labels){ v, n };
 }
 
-void route_group_key_write(struct buf *out, const struct route *r, struct labels group_labels)
+void route_group_key_write(struct buf *out, const struct route *route, struct labels group_labels)
 {
-    buf_str(out, r->key);
+    buf_str(out, route->key);
     buf_byte(out, ':');
     labels_write(out, group_labels);
 }

@@ -79,23 +79,25 @@ struct route_env {
  * validated configuration never has, or with ERR_LIMIT for more than ROUTES_MAX routes. */
 MUST_CHECK struct route_tree *route_tree_new(const struct route_config *root,
                                              const struct route_env *env, struct err *err);
-struct route_tree *route_tree_retain(struct route_tree *t);
-void route_tree_release(struct route_tree *t);
+struct route_tree *route_tree_retain(struct route_tree *tree);
+void route_tree_release(struct route_tree *tree);
 
 /* Return the number of configured routes, and the number including the derived routes. */
-size_t route_tree_count(const struct route_tree *t);
-size_t route_tree_count_all(const struct route_tree *t);
-const struct route *route_tree_at(const struct route_tree *t, size_t index);
+size_t route_tree_count(const struct route_tree *tree);
+size_t route_tree_count_all(const struct route_tree *tree);
+const struct route *route_tree_at(const struct route_tree *tree, size_t index);
 
-/* Stores in out, in order, the indexes of at most max routes that match ls. Returns the total
+/* Stores in out, in order, the indexes of at most max routes that match labels. Returns the total
  * number of matches, which never exceeds route_tree_count(). */
-size_t route_tree_match(const struct route_tree *t, struct labels ls, uint32_t *out, size_t max);
+size_t route_tree_match(const struct route_tree *tree, struct labels labels, uint32_t *out,
+                        size_t max);
 
-/* Returns the labels of ls that r groups by. The result points into ls and the arena. */
-struct labels route_group_labels(struct arena *a, const struct route *r, struct labels ls);
+/* Returns the labels that the route groups by. The result points into labels and the arena. */
+struct labels route_group_labels(struct arena *arena, const struct route *route,
+                                 struct labels labels);
 
 /* Appends the group key, for example <route key>:{a="x", b="y"}. */
-void route_group_key_write(struct buf *out, const struct route *r, struct labels group_labels);
+void route_group_key_write(struct buf *out, const struct route *route, struct labels group_labels);
 
 /* Returns the kind of the route that a group key belongs to. */
 enum route_kind route_kind_of_key(struct str group_key);
@@ -109,16 +111,16 @@ struct route_set {
 };
 struct router;
 
-/* Creates a router with one reference; it retains t. Any thread may retain or release a router, for
+/* Creates a router with one reference; it retains the tree. Any thread may retain or release a router, for
  * example to keep its route sets alive in a view. */
-struct router *router_new(struct route_tree *t);
-struct router *router_retain(struct router *r);
-void router_release(struct router *r);
+struct router *router_new(struct route_tree *tree);
+struct router *router_retain(struct router *router);
+void router_release(struct router *router);
 
-/* Returns the routes that match ls. Only the thread that owns r may call this. */
-const struct route_set *router_match(struct router *r, struct labels ls);
+/* Returns the routes that match labels. Only the thread that owns the router may call this. */
+const struct route_set *router_match(struct router *router, struct labels labels);
 
 /* Returns the total cost of router_match() so far, in the steps of model/matcher_effort.h. */
-uint64_t router_steps(const struct router *r);
+uint64_t router_steps(const struct router *router);
 
 #endif

@@ -75,74 +75,75 @@ static const struct bind route_fields[] = {
 
 /* Validates group_by and derives group_by_labels. As in Alertmanager, a root route that is decoded
  * a second time through a YAML merge adds to its labels, and an empty list clears them. */
-static bool check_group_by(struct binding *b, struct route_config *r, struct err *err)
+static bool check_group_by(struct binding *b, struct route_config *route, struct err *err)
 {
-    if (r->group_by.v && r->group_by.n == 0) {
-        r->group_by_labels_count = 0;
-        r->group_by_all = false;
+    if (route->group_by.v && route->group_by.n == 0) {
+        route->group_by_labels_count = 0;
+        route->group_by_all = false;
     }
 
-    struct str *labels =
-        arena_alloc_array(b->arena, r->group_by_labels_count + r->group_by.n, sizeof *labels);
-    for (size_t i = 0; i < r->group_by_labels_count; i++)
-        labels[i] = r->group_by_labels[i];
+    struct str *labels = arena_alloc_array(
+        b->arena, route->group_by_labels_count + route->group_by.n, sizeof *labels);
+    for (size_t i = 0; i < route->group_by_labels_count; i++)
+        labels[i] = route->group_by_labels[i];
 
     struct map seen = { 0 };
     bool ok = true;
-    for (size_t i = 0; ok && i < r->group_by.n; i++) {
-        struct str name = r->group_by.v[i];
+    for (size_t i = 0; ok && i < route->group_by.n; i++) {
+        struct str name = route->group_by.v[i];
         if (str_eq(name, GROUP_BY_ALL))
-            r->group_by_all = true;
+            route->group_by_all = true;
         else if (config_label_name_ok(b, name))
-            labels[r->group_by_labels_count++] = name;
+            labels[route->group_by_labels_count++] = name;
         else
             ok = err_set(err, ERR_INVALID, "invalid label name %s in group_by list",
                          bind_quote(name).text);
     }
 
-    if (ok && r->group_by_all && r->group_by_labels_count)
+    if (ok && route->group_by_all && route->group_by_labels_count)
         ok = err_set(err, ERR_INVALID,
                      "cannot have wildcard group_by (`...`) and other labels at the same time");
-    for (size_t i = 0; ok && i < r->group_by_labels_count; i++)
+    for (size_t i = 0; ok && i < route->group_by_labels_count; i++)
         if (map_put(&seen, labels[i], labels))
             ok = err_set(err, ERR_INVALID, "duplicated label %s in group_by",
                          bind_quote(labels[i]).text);
 
     map_deinit(&seen);
-    r->group_by_labels = labels;
+    route->group_by_labels = labels;
     return ok;
 }
 
-static bool check_labels(struct binding *b, struct route_config *r, struct err *err)
+static bool check_labels(struct binding *b, struct route_config *route, struct err *err)
 {
-    struct label *v = arena_alloc_array(b->arena, r->labels_map.n, sizeof *v);
-    for (size_t i = 0; i < r->labels_map.n; i++) {
-        if (!config_label_name_ok(b, r->labels_map.v[i].key))
+    struct label *v = arena_alloc_array(b->arena, route->labels_map.n, sizeof *v);
+    for (size_t i = 0; i < route->labels_map.n; i++) {
+        if (!config_label_name_ok(b, route->labels_map.v[i].key))
             return err_set(err, ERR_INVALID, "invalid label name %s in route labels",
-                           bind_quote(r->labels_map.v[i].key).text);
-        v[i] = (struct label){ r->labels_map.v[i].key, r->labels_map.v[i].value };
+                           bind_quote(route->labels_map.v[i].key).text);
+        v[i] = (struct label){ route->labels_map.v[i].key, route->labels_map.v[i].value };
     }
-    r->labels = (struct labels){ v, r->labels_map.n };
+    route->labels = (struct labels){ v, route->labels_map.n };
     return true;
 }
 
 static bool route_check(struct binding *b, void *object, struct err *err)
 {
-    struct route_config *r = object;
-    if (!match_map_check(b, &r->match, err) || !check_group_by(b, r, err) ||
-        !check_labels(b, r, err))
+    struct route_config *route = object;
+    if (!match_map_check(b, &route->match, err) || !check_group_by(b, route, err) ||
+        !check_labels(b, route, err))
         return false;
 
-    if (r->group_interval.set && r->group_interval.v == 0)
+    if (route->group_interval.set && route->group_interval.v == 0)
         return err_set(err, ERR_INVALID, "group_interval cannot be zero");
-    if (r->repeat_interval.set && r->repeat_interval.v == 0)
+    if (route->repeat_interval.set && route->repeat_interval.v == 0)
         return err_set(err, ERR_INVALID, "repeat_interval cannot be zero");
-    for (size_t i = 0; i < r->routes_count; i++)
-        if (r->routes[i].is_null)
+    for (size_t i = 0; i < route->routes_count; i++)
+        if (route->routes[i].is_null)
             return err_set(err, ERR_INVALID, "empty or null route in routes");
 
-    const struct matchers *lists[] = { &r->match.matchers, &r->match_re.matchers, &r->matchers };
-    r->all_matchers = matchers_merge(b->arena, lists, ARRAY_LEN(lists));
+    const struct matchers *lists[] = { &route->match.matchers, &route->match_re.matchers,
+                                       &route->matchers };
+    route->all_matchers = matchers_merge(b->arena, lists, ARRAY_LEN(lists));
     return true;
 }
 
@@ -153,16 +154,16 @@ const struct bind_type route_config_bind =
 
 /* ---- Escalation ---- */
 
-bool route_config_check_escalation(const struct route_config *r, route_name_known *known,
+bool route_config_check_escalation(const struct route_config *route, route_name_known *known,
                                    const void *arg, struct err *err)
 {
-    if (r->escalation_count > ESCALATION_STEPS_MAX)
-        return err_set_at(err, ERR_INVALID, r->line, 0, "escalation has more than %d steps",
+    if (route->escalation_count > ESCALATION_STEPS_MAX)
+        return err_set_at(err, ERR_INVALID, route->line, 0, "escalation has more than %d steps",
                           ESCALATION_STEPS_MAX);
 
-    for (size_t i = 0; i < r->escalation_count; i++) {
-        const struct delayed_receiver *step = &r->escalation[i];
-        const uint32_t line = step->line ? step->line : r->line;
+    for (size_t i = 0; i < route->escalation_count; i++) {
+        const struct delayed_receiver *step = &route->escalation[i];
+        const uint32_t line = step->line ? step->line : route->line;
         if (step->receiver.n == 0)
             return err_set_at(err, ERR_INVALID, line, 0, "missing receiver in escalation step %zu",
                               i + 1);

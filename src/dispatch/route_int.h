@@ -3,6 +3,7 @@
 #ifndef TOCSIN_DISPATCH_ROUTE_INT_H
 #define TOCSIN_DISPATCH_ROUTE_INT_H
 
+#include "base/refcount.h"
 #include "dispatch/route.h"
 
 /* Index entry for a child, keyed by a value or a prefix that one of its matchers requires. */
@@ -34,7 +35,7 @@ struct route_node {
 };
 
 struct route_tree {
-    atomic_uint refs;
+    struct refcount refs;
     struct arena arena;
     struct route_node *v;
     size_t n;

@@ -11,91 +11,93 @@ static const struct str LAST = STR_INIT("\xe2\x94\x94\xe2\x94\x80\xe2\x94\x80 ")
 
 struct printer {
     struct buf *out;
-    const struct route_tree *t;
-    const struct labels *ls; /* Show only the paths to routes that match these; NULL shows all. */
+    const struct route_tree *tree;
+    const struct labels
+        *labels; /* Show only the paths to routes that match these; NULL shows all. */
     struct buf indent;
 };
 
-/* Stores the children of r that are drawn in out, which must have room for all children, and
+/* Stores the children of the route that are drawn in out, which must have room for all children, and
  * returns their number. */
-static size_t shown_children(const struct printer *p, const struct route *r, uint32_t *out)
+static size_t shown_children(const struct printer *printer, const struct route *route,
+                             uint32_t *out)
 {
     size_t n = 0;
-    for (size_t i = 0; i < r->children_count; i++) {
-        const struct route *child = route_tree_at(p->t, r->children[i]);
-        ASSERT(child->parent == r);
-        if (p->ls && !matchers_match(&child->matchers, *p->ls))
+    for (size_t i = 0; i < route->children_count; i++) {
+        const struct route *child = route_tree_at(printer->tree, route->children[i]);
+        ASSERT(child->parent == route);
+        if (printer->labels && !matchers_match(&child->matchers, *printer->labels))
             continue;
-        out[n++] = r->children[i];
-        if (p->ls && !child->continues)
+        out[n++] = route->children[i];
+        if (printer->labels && !child->continues)
             break;
     }
     return n;
 }
 
-static void print_line(const struct printer *p, const struct route *r, bool last,
+static void print_line(const struct printer *printer, const struct route *route, bool last,
                        bool with_receiver)
 {
-    buf_str(p->out, buf_view(&p->indent));
-    buf_str(p->out, last ? LAST : MIDDLE);
+    buf_str(printer->out, buf_view(&printer->indent));
+    buf_str(printer->out, last ? LAST : MIDDLE);
 
-    if (r->matchers.n)
-        matchers_write(p->out, &r->matchers);
+    if (route->matchers.n)
+        matchers_write(printer->out, &route->matchers);
     else
-        buf_c(p->out, "default-route");
-    if (!p->ls && r->continues)
-        buf_c(p->out, "  continue: true");
+        buf_c(printer->out, "default-route");
+    if (!printer->labels && route->continues)
+        buf_c(printer->out, "  continue: true");
     if (with_receiver) {
-        buf_c(p->out, "  receiver: ");
-        buf_str(p->out, r->receiver);
+        buf_c(printer->out, "  receiver: ");
+        buf_str(printer->out, route->receiver);
     }
-    buf_byte(p->out, '\n');
+    buf_byte(printer->out, '\n');
 }
 
-static void print_branch(struct printer *p, const struct route *r, bool last)
+static void print_branch(struct printer *printer, const struct route *route, bool last)
 {
-    uint32_t *children = mem_alloc_array(r->children_count, sizeof *children);
-    size_t n = shown_children(p, r, children);
-    print_line(p, r, last, !p->ls || n == 0);
+    uint32_t *children = mem_alloc_array(route->children_count, sizeof *children);
+    size_t n = shown_children(printer, route, children);
+    print_line(printer, route, last, !printer->labels || n == 0);
 
-    size_t indent = p->indent.n;
-    buf_str(&p->indent, last ? GAP : LINK);
+    size_t indent = printer->indent.n;
+    buf_str(&printer->indent, last ? GAP : LINK);
     for (size_t i = 0; i < n; i++)
-        print_branch(p, route_tree_at(p->t, children[i]), i + 1 == n);
-    buf_truncate(&p->indent, indent);
+        print_branch(printer, route_tree_at(printer->tree, children[i]), i + 1 == n);
+    buf_truncate(&printer->indent, indent);
     mem_free(children);
 }
 
-static void print(struct buf *out, const struct route_tree *t, const char *title,
-                  const struct labels *ls)
+static void print(struct buf *out, const struct route_tree *tree, const char *title,
+                  const struct labels *labels)
 {
-    struct printer p = { .out = out, .t = t, .ls = ls };
+    struct printer printer = { .out = out, .tree = tree, .labels = labels };
     buf_c(out, title);
     buf_c(out, "\n.\n");
-    print_branch(&p, route_tree_at(t, 0), true);
-    buf_deinit(&p.indent);
+    print_branch(&printer, route_tree_at(tree, 0), true);
+    buf_deinit(&printer.indent);
 }
 
-void route_print_tree(struct buf *out, const struct route_tree *t)
+void route_print_tree(struct buf *out, const struct route_tree *tree)
 {
-    print(out, t, "Routing tree:", NULL);
+    print(out, tree, "Routing tree:", NULL);
     buf_byte(out, '\n');
 }
 
-void route_print_match(struct buf *out, const struct route_tree *t, struct labels ls)
+void route_print_match(struct buf *out, const struct route_tree *tree, struct labels labels)
 {
-    print(out, t, "Matching routes:", &ls);
+    print(out, tree, "Matching routes:", &labels);
     buf_c(out, "\n\n");
 }
 
-void route_print_receivers(struct buf *out, const struct route_tree *t, struct labels ls)
+void route_print_receivers(struct buf *out, const struct route_tree *tree, struct labels labels)
 {
-    uint32_t *v = mem_alloc_array(route_tree_count(t), sizeof *v);
-    size_t n = route_tree_match(t, ls, v, route_tree_count(t));
+    uint32_t *v = mem_alloc_array(route_tree_count(tree), sizeof *v);
+    size_t n = route_tree_match(tree, labels, v, route_tree_count(tree));
     for (size_t i = 0; i < n; i++) {
         if (i)
             buf_byte(out, ',');
-        buf_str(out, route_tree_at(t, v[i])->receiver);
+        buf_str(out, route_tree_at(tree, v[i])->receiver);
     }
     mem_free(v);
 }

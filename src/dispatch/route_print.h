@@ -7,14 +7,14 @@
 #include "dispatch/route.h"
 
 /* Writes the output of `config routes show`: a heading, the tree and an empty line. */
-void route_print_tree(struct buf *out, const struct route_tree *t);
+void route_print_tree(struct buf *out, const struct route_tree *tree);
 
 /* Writes the tree of `config routes test --tree`: a heading, the branches that lead to the routes
- * matching ls, and two empty lines. Only matching routes show their receiver. */
-void route_print_match(struct buf *out, const struct route_tree *t, struct labels ls);
+ * matching labels, and two empty lines. Only matching routes show their receiver. */
+void route_print_match(struct buf *out, const struct route_tree *tree, struct labels labels);
 
-/* Writes the receivers of the routes that match ls, in order, separated by commas and without a
+/* Writes the receivers of the routes that match labels, in order, separated by commas and without a
  * newline. */
-void route_print_receivers(struct buf *out, const struct route_tree *t, struct labels ls);
+void route_print_receivers(struct buf *out, const struct route_tree *tree, struct labels labels);
 
 #endif

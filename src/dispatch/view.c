@@ -14,6 +14,7 @@
 #include "dispatch/dispatch_int.h"
 
 #include "base/mem.h"
+#include "base/refcount.h"
 #include "model/matcher_effort.h"
 
 /* The data that slots point to is scattered in memory, so it is prefetched this many slots ahead.
@@ -28,7 +29,7 @@ struct row_block {
 /* Holds one block of rows for reuse by the next view. The dispatcher and its views share the pool
  * by reference count. */
 struct view_pool {
-    atomic_uint refs;
+    struct refcount refs;
     _Atomic(struct row_block *) spare;
 };
 struct view_cache {            /* A view together with its private state. */
@@ -43,125 +44,127 @@ struct view_cache {            /* A view together with its private state. */
 };
 struct view_builder {
     uint64_t steps_end; /* The value of silencer_steps() at which matching stops. */
-    struct dispatch *d;
-    struct view_cache *c;
+    struct dispatch *dispatcher;
+    struct view_cache *cache;
     struct wire_time now, valid_until;
     struct str ids[SILENCER_IDS_MAX];
     uint32_t *row_of; /* Slot index to row index; NULL if groups were not requested. */
 };
 
-static struct view_cache *cache_of(struct dispatch_view *v)
+static struct view_cache *cache_of(struct dispatch_view *view)
 {
-    return (struct view_cache *)(void *)v;
+    return (struct view_cache *)(void *)view;
 }
 
 /* ---- The pool ---- */
 
 struct view_pool *dispatch_view_pool_new(void)
 {
-    struct view_pool *p = MEM_NEW(struct view_pool);
-    atomic_init(&p->refs, 1);
-    return p;
+    struct view_pool *pool = MEM_NEW(struct view_pool);
+    refcount_init(&pool->refs);
+    return pool;
 }
 
-void dispatch_view_pool_release(struct view_pool *p)
+void dispatch_view_pool_release(struct view_pool *pool)
 {
-    unsigned before = atomic_fetch_sub_explicit(&p->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before != 1)
+    if (!refcount_release(&pool->refs))
         return;
-    mem_free(atomic_load(&p->spare));
-    mem_free(p);
+    mem_free(atomic_load(&pool->spare));
+    mem_free(pool);
 }
 
-/* Makes room for count rows. Existing rows of c are preserved. */
-static void reserve_rows(struct view_cache *c, size_t count)
+/* Makes room for count rows. Existing rows of the cache are preserved. */
+static void reserve_rows(struct view_cache *cache, size_t count)
 {
     /* Rows from the pool hold no references (V3). */
-    ASSERT(c->retained <= (c->rows ? c->rows->capacity : 0));
-    if (!c->rows)
-        c->rows = atomic_exchange(&c->pool->spare, NULL);
-    if (!c->rows || c->rows->capacity < count) {
+    ASSERT(cache->retained <= (cache->rows ? cache->rows->capacity : 0));
+    if (!cache->rows)
+        cache->rows = atomic_exchange(&cache->pool->spare, NULL);
+    if (!cache->rows || cache->rows->capacity < count) {
         size_t capacity = count + count / 8 + 64;
-        c->rows = mem_realloc(c->rows, sizeof *c->rows + capacity * sizeof *c->rows->v);
-        c->rows->capacity = capacity;
+        cache->rows =
+            mem_realloc(cache->rows, sizeof *cache->rows + capacity * sizeof *cache->rows->v);
+        cache->rows->capacity = capacity;
     }
-    c->view.alerts = c->rows->v;
+    cache->view.alerts = cache->rows->v;
 }
 
 /* ---- Alerts ---- */
 
-static void set_alert(struct view_cache *c, size_t i, struct dispatch_alert_row *row,
-                      const struct alert_slot *s)
+static void set_alert(struct view_cache *cache, size_t i, struct dispatch_alert_row *row,
+                      const struct alert_slot *slot)
 {
-    const struct alert *before = i < c->retained ? row->alert : NULL;
-    if (before == s->value)
+    const struct alert *before = i < cache->retained ? row->alert : NULL;
+    if (before == slot->value)
         return;
-    row->alert = alert_retain(s->value);
+    row->alert = alert_retain(slot->value);
     alert_release(before);
 }
 
-static void set_silences(struct view_builder *m, struct dispatch_alert_row *row,
-                         struct alert_slot *s)
+static void set_silences(struct view_builder *builder, struct dispatch_alert_row *row,
+                         struct alert_slot *slot)
 {
-    struct arena *a = &m->c->view.arena;
+    struct arena *arena = &builder->cache->view.arena;
     size_t n = SILENCER_UNFINISHED;
-    if (silencer_steps(m->d->silencer) < m->steps_end)
-        n = silencer_query(m->d->silencer, m->now, s, m->ids, ARRAY_LEN(m->ids));
+    if (silencer_steps(builder->dispatcher->silencer) < builder->steps_end)
+        n = silencer_query(builder->dispatcher->silencer, builder->now, slot, builder->ids,
+                           ARRAY_LEN(builder->ids));
     if (n == SILENCER_UNFINISHED) {
-        n = silencer_query_cached(m->now, s, m->ids, ARRAY_LEN(m->ids));
-        m->valid_until = m->now; /* The view may be incomplete, so it is not reused. */
+        n = silencer_query_cached(builder->now, slot, builder->ids, ARRAY_LEN(builder->ids));
+        builder->valid_until = builder->now; /* The view may be incomplete, so it is not reused. */
     }
-    ASSERT(n <= ARRAY_LEN(m->ids));
+    ASSERT(n <= ARRAY_LEN(builder->ids));
     row->silenced_by_count = (uint32_t)n;
     row->silenced_by = NULL;
     if (n == 0)
         return;
 
-    struct str *ids = arena_alloc_array(a, n, sizeof *ids);
+    struct str *ids = arena_alloc_array(arena, n, sizeof *ids);
     for (size_t i = 0; i < n; i++)
-        ids[i] = arena_str(a, m->ids[i]);
+        ids[i] = arena_str(arena, builder->ids[i]);
     row->silenced_by = ids;
 }
 
-static void set_row(struct view_builder *m, size_t i, struct alert_slot *s)
+static void set_row(struct view_builder *builder, size_t i, struct alert_slot *slot)
 {
-    struct dispatch_alert_row *row = &m->c->rows->v[i];
-    set_alert(m->c, i, row, s);
-    row->ends_at = s->ends_at;
-    row->updated_at = s->updated_at;
-    row->began_at = s->incident.began_at;
-    row->uncertain = alert_slot_state(s, m->now) == ALERT_UNCERTAIN;
+    struct dispatch_alert_row *row = &builder->cache->rows->v[i];
+    set_alert(builder->cache, i, row, slot);
+    row->ends_at = slot->ends_at;
+    row->updated_at = slot->updated_at;
+    row->began_at = slot->incident.began_at;
+    row->uncertain = alert_slot_state(slot, builder->now) == ALERT_UNCERTAIN;
 
     /* An alert whose sources disagree stays listed, so that it does not come and go. */
-    if (row->uncertain && s->disputed_until > wire_time_to_ms(m->now))
-        row->ends_at = wire_time_from_ms(s->disputed_until);
+    if (row->uncertain && slot->disputed_until > wire_time_to_ms(builder->now))
+        row->ends_at = wire_time_from_ms(slot->disputed_until);
 
     row->inhibited_by = 0;
-    row->inhibited = inhibitor_query(m->d->inhibitor, m->now, s, &row->inhibited_by);
-    set_silences(m, row, s);
+    row->inhibited =
+        inhibitor_query(builder->dispatcher->inhibitor, builder->now, slot, &row->inhibited_by);
+    set_silences(builder, row, slot);
 
     const struct wire_time changes_at =
-        row->uncertain ? wire_time_from_ms(s->uncertain_until) : s->ends_at;
-    if (wire_time_cmp(changes_at, m->valid_until) < 0 && wire_time_cmp(changes_at, m->now) > 0)
-        m->valid_until = changes_at;
+        row->uncertain ? wire_time_from_ms(slot->uncertain_until) : slot->ends_at;
+    if (wire_time_cmp(changes_at, builder->valid_until) < 0 &&
+        wire_time_cmp(changes_at, builder->now) > 0)
+        builder->valid_until = changes_at;
 
-    const struct route_cache_entry *cached = dispatch_route_cache_get(m->d, s);
+    const struct route_cache_entry *cached = dispatch_route_cache_get(builder->dispatcher, slot);
     row->routes = cached ? cached->set : NULL;
-    if (m->row_of)
-        m->row_of[s->index] = (uint32_t)i;
+    if (builder->row_of)
+        builder->row_of[slot->index] = (uint32_t)i;
 }
 
-static void set_alerts(struct view_builder *m)
+static void set_alerts(struct view_builder *builder)
 {
-    struct alert_store *alerts = m->d->alerts;
-    struct view_cache *c = m->c;
+    struct alert_store *alerts = builder->dispatcher->alerts;
+    struct view_cache *cache = builder->cache;
     size_t count = alert_store_count(alerts), i = 0;
-    bool fresh = c->retained == 0;
-    reserve_rows(c, count);
+    bool fresh = cache->retained == 0;
+    reserve_rows(cache, count);
 
-    struct alert_slot *s;
-    for (uint32_t cursor = 0; (s = alert_store_next(alerts, &cursor)) != NULL; i++) {
+    struct alert_slot *slot;
+    for (uint32_t cursor = 0; (slot = alert_store_next(alerts, &cursor)) != NULL; i++) {
         const struct alert_slot *ahead = alert_store_at(alerts, cursor + PREFETCH_AHEAD);
 
         /* The pointers need no check, because prefetching an invalid address is harmless. */
@@ -171,166 +174,172 @@ static void set_alerts(struct view_builder *m)
             if (fresh)
                 __builtin_prefetch(ahead->value, 1);
         }
-        set_row(m, i, s);
+        set_row(builder, i, slot);
     }
 
     ASSERT(i == count);
-    for (size_t k = count; k < c->retained; k++)
-        alert_release(c->rows->v[k].alert);
-    c->retained = c->view.alerts_count = count;
+    for (size_t k = count; k < cache->retained; k++)
+        alert_release(cache->rows->v[k].alert);
+    cache->retained = cache->view.alerts_count = count;
 }
 
 /* ---- Groups ---- */
 
-static void release_groups(struct view_cache *c)
+static void release_groups(struct view_cache *cache)
 {
-    for (size_t i = 0; i < c->view.groups_count; i++)
-        dispatch_group_identity_release(c->identities[i]);
-    mem_free(c->identities);
-    mem_free(c->view.groups);
-    c->identities = NULL;
-    c->view.groups = NULL;
-    c->view.groups_count = 0;
+    for (size_t i = 0; i < cache->view.groups_count; i++)
+        dispatch_group_identity_release(cache->identities[i]);
+    mem_free(cache->identities);
+    mem_free(cache->view.groups);
+    cache->identities = NULL;
+    cache->view.groups = NULL;
+    cache->view.groups_count = 0;
 }
 
-static void set_group(struct view_builder *m, size_t i, const struct group *g)
+static void set_group(struct view_builder *builder, size_t i, const struct group *group)
 {
-    struct arena *a = &m->c->view.arena;
-    struct dispatch_group_row *row = &m->c->view.groups[i];
-    atomic_fetch_add_explicit(&g->identity->refs, 1, memory_order_relaxed);
-    m->c->identities[i] = g->identity;
+    struct arena *arena = &builder->cache->view.arena;
+    struct dispatch_group_row *row = &builder->cache->view.groups[i];
+    refcount_retain(&group->identity->refs);
+    builder->cache->identities[i] = group->identity;
 
-    ASSERT(route_tree_at(m->c->view.routes, g->route->index) == g->route); /* V2 */
-    row->route = g->route;
-    row->labels = g->identity->labels;
-    row->key = g->identity->key;
+    ASSERT(route_tree_at(builder->cache->view.routes, group->route->index) ==
+           group->route); /* V2 */
+    row->route = group->route;
+    row->labels = group->identity->labels;
+    row->key = group->identity->key;
 
-    uint32_t *alerts = arena_alloc_array(a, g->members.count, sizeof *alerts);
-    struct member_cursor at = { 0 };
-    const struct alert_slot *s;
-    while ((s = group_members_next(&g->members, &at)) != NULL)
-        if (s->listed)
-            alerts[row->alerts_count++] = m->row_of[s->index];
+    uint32_t *alerts = arena_alloc_array(arena, group->members.count, sizeof *alerts);
+    struct member_cursor cursor = { 0 };
+    const struct alert_slot *slot;
+    while ((slot = group_members_next(&group->members, &cursor)) != NULL)
+        if (slot->listed)
+            alerts[row->alerts_count++] = builder->row_of[slot->index];
     row->alerts = alerts;
 
-    struct str *names = arena_alloc_array(a, g->muted_by_count, sizeof *names);
-    for (size_t k = 0; k < g->muted_by_count; k++)
-        names[k] = arena_str(a, g->muted_by[k]);
+    struct str *names = arena_alloc_array(arena, group->muted_by_count, sizeof *names);
+    for (size_t k = 0; k < group->muted_by_count; k++)
+        names[k] = arena_str(arena, group->muted_by[k]);
     row->muted_by = names;
-    row->muted_by_count = g->muted_by_count;
+    row->muted_by_count = group->muted_by_count;
 }
 
-static void set_groups(struct view_builder *m)
+static void set_groups(struct view_builder *builder)
 {
-    struct dispatch *d = m->d;
-    struct view_cache *c = m->c;
-    ASSERT(!c->view.groups && !c->identities);
-    c->view.groups = mem_alloc_array(d->groups_count, sizeof *c->view.groups);
-    c->identities = mem_alloc_array(d->groups_count, sizeof(struct group_identity *));
-    for (size_t i = 0; i < d->groups_count; i++)
-        if (d->groups[i]->route->kind == ROUTE_CONFIGURED)
-            set_group(m, c->view.groups_count++, d->groups[i]);
+    struct dispatch *dispatcher = builder->dispatcher;
+    struct view_cache *cache = builder->cache;
+    ASSERT(!cache->view.groups && !cache->identities);
+    cache->view.groups = mem_alloc_array(dispatcher->groups_count, sizeof *cache->view.groups);
+    cache->identities = mem_alloc_array(dispatcher->groups_count, sizeof(struct group_identity *));
+    for (size_t i = 0; i < dispatcher->groups_count; i++)
+        if (dispatcher->groups[i]->route->kind == ROUTE_CONFIGURED)
+            set_group(builder, cache->view.groups_count++, dispatcher->groups[i]);
 }
 
 /* ---- Views ---- */
 
-static struct view_cache *cache_new(struct dispatch *d)
+static struct view_cache *cache_new(struct dispatch *dispatcher)
 {
-    struct view_cache *c = MEM_NEW(struct view_cache);
-    atomic_init(&c->view.refs, 1);
-    arena_init(&c->view.arena, ARENA_NO_LIMIT);
-    c->pool = d->pool;
-    atomic_fetch_add_explicit(&c->pool->refs, 1, memory_order_relaxed);
-    return c;
+    struct view_cache *cache = MEM_NEW(struct view_cache);
+    refcount_init(&cache->view.refs);
+    arena_init(&cache->view.arena, ARENA_NO_LIMIT);
+    cache->pool = dispatcher->views.pool;
+    refcount_retain(&cache->pool->refs);
+    return cache;
 }
 
-static void release_config(struct view_cache *c)
+static void release_config(struct view_cache *cache)
 {
-    route_tree_release(c->view.routes);
-    notify_receivers_release(c->view.receivers);
-    router_release(c->router);
+    route_tree_release(cache->view.routes);
+    notify_receivers_release(cache->view.receivers);
+    router_release(cache->router);
 }
 
-/* Fills c with the current state. The dispatcher must hold the only reference. */
-static void build_view(struct dispatch *d, struct view_cache *c, struct wire_time now, bool groups)
-{
-    ASSERT(atomic_load_explicit(&c->view.refs, memory_order_relaxed) == 1); /* V3 */
-    release_groups(c);
-    release_config(c);
-    arena_reset(&c->view.arena);
-
-    c->view.now = now;
-    c->view.routes = route_tree_retain(d->config.routes);
-    c->view.receivers = notify_receivers_retain(d->config.receivers);
-    c->router = router_retain(d->router);
-
-    struct view_builder m = { .steps_end = silencer_steps(d->silencer) + MATCHER_SLICE_STEPS,
-                              .d = d,
-                              .c = c,
-                              .now = now,
-                              .valid_until = silence_store_next_transition(d->silences, now) };
-    if (groups)
-        m.row_of = mem_alloc_array(alert_store_slots(d->alerts), sizeof *m.row_of);
-    set_alerts(&m);
-    if (groups)
-        set_groups(&m);
-    mem_free(m.row_of);
-
-    c->valid_until = m.valid_until;
-    c->alerts_version = alert_store_version(d->alerts);
-    c->silences_version = silence_store_version(d->silences);
-    c->groups_version = d->version;
-    c->view.version = ++d->views;
-}
-
-/* Returns true if c is still valid at `now` and includes the groups if they are requested. */
-static bool is_current(const struct dispatch *d, const struct view_cache *c, struct wire_time now,
+/* Fills the cache with the current state. The dispatcher must hold the only reference. */
+static void build_view(struct dispatch *dispatcher, struct view_cache *cache, struct wire_time now,
                        bool groups)
 {
-    return (c->view.groups || !groups) && c->alerts_version == alert_store_version(d->alerts) &&
-           c->silences_version == silence_store_version(d->silences) &&
-           c->groups_version == d->version && wire_time_cmp(now, c->valid_until) < 0 &&
-           wire_time_cmp(now, c->view.now) >= 0;
+    ASSERT(!refcount_is_shared(&cache->view.refs)); /* V3 */
+    release_groups(cache);
+    release_config(cache);
+    arena_reset(&cache->view.arena);
+
+    cache->view.now = now;
+    cache->view.routes = route_tree_retain(dispatcher->config.routes);
+    cache->view.receivers = notify_receivers_retain(dispatcher->config.receivers);
+    cache->router = router_retain(dispatcher->router);
+
+    struct view_builder builder = { .steps_end =
+                                        silencer_steps(dispatcher->silencer) + MATCHER_SLICE_STEPS,
+                                    .dispatcher = dispatcher,
+                                    .cache = cache,
+                                    .now = now,
+                                    .valid_until =
+                                        silence_store_next_transition(dispatcher->silences, now) };
+    if (groups)
+        builder.row_of =
+            mem_alloc_array(alert_store_slots(dispatcher->alerts), sizeof *builder.row_of);
+    set_alerts(&builder);
+    if (groups)
+        set_groups(&builder);
+    mem_free(builder.row_of);
+
+    cache->valid_until = builder.valid_until;
+    cache->alerts_version = alert_store_version(dispatcher->alerts);
+    cache->silences_version = silence_store_version(dispatcher->silences);
+    cache->groups_version = dispatcher->version;
+    cache->view.version = ++dispatcher->views.built_count;
 }
 
-struct dispatch_view *dispatch_view(struct dispatch *d, struct wire_time now, bool groups)
+/* Returns true if the cache is still valid at `now` and includes the groups if they are requested. */
+static bool is_current(const struct dispatch *dispatcher, const struct view_cache *cache,
+                       struct wire_time now, bool groups)
 {
-    if (d->phase == PHASE_IDLE)
+    return (cache->view.groups || !groups) &&
+           cache->alerts_version == alert_store_version(dispatcher->alerts) &&
+           cache->silences_version == silence_store_version(dispatcher->silences) &&
+           cache->groups_version == dispatcher->version &&
+           wire_time_cmp(now, cache->valid_until) < 0 && wire_time_cmp(now, cache->view.now) >= 0;
+}
+
+struct dispatch_view *dispatch_view(struct dispatch *dispatcher, struct wire_time now, bool groups)
+{
+    if (dispatcher->phase == PHASE_IDLE)
         return NULL;
 
-    struct view_cache *c = d->view ? cache_of(d->view) : NULL;
-    if (!c || !is_current(d, c, now, groups)) {
-        bool is_exclusive = c && atomic_load_explicit(&c->view.refs, memory_order_acquire) == 1;
+    struct view_cache *cache = dispatcher->views.latest ? cache_of(dispatcher->views.latest) : NULL;
+    if (!cache || !is_current(dispatcher, cache, now, groups)) {
+        bool is_exclusive = cache && !refcount_is_shared(&cache->view.refs);
         if (!is_exclusive) {
-            dispatch_view_release(d->view);
-            c = cache_new(d);
-            d->view = &c->view;
+            dispatch_view_release(dispatcher->views.latest);
+            cache = cache_new(dispatcher);
+            dispatcher->views.latest = &cache->view;
         }
-        build_view(d, c, now, groups);
+        build_view(dispatcher, cache, now, groups);
     }
 
-    ASSERT(!groups || d->view->groups);
-    atomic_fetch_add_explicit(&d->view->refs, 1, memory_order_relaxed);
-    return d->view;
+    ASSERT(!groups || dispatcher->views.latest->groups);
+    refcount_retain(&dispatcher->views.latest->refs);
+    return dispatcher->views.latest;
 }
 
-void dispatch_view_release(struct dispatch_view *v)
+void dispatch_view_release(struct dispatch_view *view)
 {
-    if (!v || atomic_fetch_sub_explicit(&v->refs, 1, memory_order_acq_rel) != 1)
+    if (!view || !refcount_release(&view->refs))
         return;
 
-    struct view_cache *c = cache_of(v);
-    for (size_t i = 0; i < c->retained; i++) {
-        if (i + PREFETCH_AHEAD < c->retained)
-            __builtin_prefetch(c->rows->v[i + PREFETCH_AHEAD].alert, 1);
-        alert_release(c->rows->v[i].alert);
+    struct view_cache *cache = cache_of(view);
+    for (size_t i = 0; i < cache->retained; i++) {
+        if (i + PREFETCH_AHEAD < cache->retained)
+            __builtin_prefetch(cache->rows->v[i + PREFETCH_AHEAD].alert, 1);
+        alert_release(cache->rows->v[i].alert);
     }
 
-    release_groups(c);
-    release_config(c);
-    arena_deinit(&v->arena);
+    release_groups(cache);
+    release_config(cache);
+    arena_deinit(&view->arena);
 
-    mem_free(atomic_exchange(&c->pool->spare, c->rows));
-    dispatch_view_pool_release(c->pool);
-    mem_free(c);
+    mem_free(atomic_exchange(&cache->pool->spare, cache->rows));
+    dispatch_view_pool_release(cache->pool);
+    mem_free(cache);
 }

@@ -35,42 +35,42 @@ struct api_groups {
     struct api_group **v; /* Sorted by namespace and then by name. */
     size_t n, capacity, bytes;
 };
-void api_groups_deinit(struct api_groups *g);
+void api_groups_deinit(struct api_groups *groups);
 
 /* Returns a group that the table owns, or NULL if it does not exist or was deleted. */
-const struct api_group *api_groups_get(const struct api_groups *g, struct str space,
+const struct api_group *api_groups_get(const struct api_groups *groups, struct str space,
                                        struct str name);
 
 /* Creates or replaces a group, or deletes it if `text` is empty. Copies the strings and appends the
  * record to broadcast to `updates`. Fails with ERR_LIMIT, or with ERR_INVALID for an empty or
  * overlong name or invalid UTF-8. */
-MUST_CHECK bool api_groups_set(struct api_groups *g, struct str space, struct str name,
+MUST_CHECK bool api_groups_set(struct api_groups *groups, struct str space, struct str name,
                                struct str text, wall_ms now, struct buf *updates, struct err *err);
 
 /* Appends all groups and tombstones to `out`, as a file with checksums. */
-void api_groups_write(const struct api_groups *g, struct buf *out);
+void api_groups_write(const struct api_groups *groups, struct buf *out);
 
 /* Merges a file that api_groups_write() wrote. Fails with ERR_CORRUPT if the file is empty, truncated
  * or modified. The groups whose checksums match are merged even then. */
-MUST_CHECK bool api_groups_read(struct api_groups *g, struct str file, wall_ms now,
+MUST_CHECK bool api_groups_read(struct api_groups *groups, struct str file, wall_ms now,
                                 struct err *err);
 
 /* Removes expired tombstones and appends a short summary message for the peers to `out`. */
-void api_groups_summary(struct api_groups *g, wall_ms now, struct buf *out);
+void api_groups_summary(struct api_groups *groups, wall_ms now, struct buf *out);
 
 /* Processes a message from a peer, and appends to `response` what must be
  * broadcast. Fails with ERR_CORRUPT, in which case the records before the error are still applied.
  */
-MUST_CHECK bool api_groups_receive(struct api_groups *g, struct str bytes, wall_ms now,
+MUST_CHECK bool api_groups_receive(struct api_groups *groups, struct str bytes, wall_ms now,
                                    struct buf *response, struct err *err);
 
 /* Sets *space to a namespace with unsaved changes and marks it as saved. Returns false if there is
  * none. */
-bool api_groups_unsaved(struct api_groups *g, struct str *space);
+bool api_groups_unsaved(struct api_groups *groups, struct str *space);
 
 /* Appends a YAML mapping from `key` to the list of the groups in a namespace. Returns false and
  * appends nothing if the namespace has no groups. */
-bool api_groups_write_yaml(const struct api_groups *g, struct str space, struct str key,
+bool api_groups_write_yaml(const struct api_groups *groups, struct str space, struct str key,
                            struct buf *out);
 
 /* Appends the file name for a namespace. All bytes except letters, digits, '-' and '_' are encoded

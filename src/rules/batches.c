@@ -16,17 +16,17 @@
 
 enum batch { FIRST, BETWEEN, LAST };
 struct dependencies {
-    const struct rule_group *g;
+    const struct rule_group *group;
     size_t rule;
-    bool unclear;
-    bool *depends, *needed;
+    bool has_unnamed_selector;
+    bool *has_dependency, *has_dependent; /* Indexed by rule. */
 };
 
-static const struct matcher *matcher_of(const struct matchers *ms, struct str name)
+static const struct matcher *matcher_of(const struct matchers *matchers, struct str name)
 {
-    for (size_t i = 0; i < ms->n; i++)
-        if (str_eq(ms->v[i].name, name))
-            return &ms->v[i];
+    for (size_t i = 0; i < matchers->n; i++)
+        if (str_eq(matchers->v[i].name, name))
+            return &matchers->v[i];
     return NULL;
 }
 
@@ -44,44 +44,56 @@ static bool may_read_output(const struct matcher *name, const struct matcher *al
 }
 
 /* Records the dependencies of the current rule that arise from one node of its expression. */
-static bool on_node(void *arg, const struct promql_node *n)
+static bool on_node(void *arg, const struct promql_node *node)
 {
-    struct dependencies *d = arg;
-    if (n->kind != NODE_SELECTOR)
+    struct dependencies *dependencies = arg;
+    if (node->kind != NODE_SELECTOR)
         return true;
 
-    const struct matchers *ms = &n->u.selector.matchers;
-    const struct matcher *name = matcher_of(ms, STR("__name__")),
-                         *alertname = matcher_of(ms, STR("alertname"));
-    d->unclear = d->unclear || !name;
+    const struct matchers *matchers = &node->u.selector.matchers;
+    const struct matcher *name = matcher_of(matchers, STR("__name__")),
+                         *alertname = matcher_of(matchers, STR("alertname"));
+    dependencies->has_unnamed_selector = dependencies->has_unnamed_selector || !name;
 
-    for (size_t i = 0; name && i < d->rule; i++) {
-        if (may_read_output(name, alertname, &d->g->rules[i]))
-            d->depends[d->rule] = d->needed[i] = true;
+    for (size_t i = 0; name && i < dependencies->rule; i++) {
+        if (may_read_output(name, alertname, &dependencies->group->rules[i]))
+            dependencies->has_dependency[dependencies->rule] = dependencies->has_dependent[i] =
+                true;
     }
     return true;
 }
 
-void batches_plan(struct rule_group *g)
+static enum batch batch_of(const struct dependencies *dependencies, size_t rule)
 {
-    size_t n = g->spec.rules_count, placed = 0;
-    struct dependencies d = { .g = g,
-                              .depends = mem_alloc_array(n, sizeof(bool)),
-                              .needed = mem_alloc_array(n, sizeof(bool)) };
+    if (dependencies->has_unnamed_selector)
+        return BETWEEN;
+    if (!dependencies->has_dependency[rule])
+        return FIRST;
+    return dependencies->has_dependent[rule] ? BETWEEN : LAST;
+}
 
-    for (; d.rule < n; d.rule++)
-        promql_walk(promql_root(g->rules[d.rule].expr), on_node, &d);
+void rule_group_plan_batches(struct rule_group *group)
+{
+    size_t n = group->spec.rules_count, placed = 0;
+    struct dependencies dependencies = { .group = group,
+                                         .has_dependency = mem_alloc_array(n, sizeof(bool)),
+                                         .has_dependent = mem_alloc_array(n, sizeof(bool)) };
 
-    g->order = arena_alloc_array(&g->arena, n, sizeof *g->order);
-    for (enum batch b = FIRST; b <= LAST; b++) {
-        g->first_batch = g->last_batch;
-        g->last_batch = placed;
+    for (; dependencies.rule < n; dependencies.rule++)
+        promql_walk(promql_root(group->rules[dependencies.rule].expr), on_node, &dependencies);
+
+    group->order = arena_alloc_array(&group->arena, n, sizeof *group->order);
+    for (enum batch batch = FIRST; batch <= LAST; batch++) {
+        if (batch == BETWEEN)
+            group->sequential_begin = placed;
+        else if (batch == LAST)
+            group->sequential_end = placed;
         for (size_t i = 0; i < n; i++)
-            if (b == (d.unclear ? BETWEEN : !d.depends[i] ? FIRST : d.needed[i] ? BETWEEN : LAST))
-                g->order[placed++] = i;
+            if (batch == batch_of(&dependencies, i))
+                group->order[placed++] = i;
     }
 
     ASSERT(placed == n);
-    mem_free(d.depends);
-    mem_free(d.needed);
+    mem_free(dependencies.has_dependency);
+    mem_free(dependencies.has_dependent);
 }

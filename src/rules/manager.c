@@ -10,14 +10,15 @@
  * The scheduler maintains these invariants:
  *
  * - M1: A group and its successor are never evaluated at the same time.
- * - M2: `at` is the timestamp of the last scheduled evaluation, or of the slot before the first
- *   one. The next evaluation is at `at` + interval.
+ * - M2: tick_at is the timestamp of the last scheduled evaluation, or of the slot before the first
+ *   one. The next evaluation is at tick_at + interval.
  * - M3: In a cluster, a group whose evaluation has stalled, for example on a hanging disk, is then
  *   treated as if the process had been suspended. */
 #include "rules/manager.h"
 
 #include "base/crypto/hash.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "rules/rules_int.h"
 
 /* The longest wait for the first scrapes. Alerts from before the restart can expire during it. */
@@ -28,7 +29,7 @@
 
 struct schedule {
     struct rule_group *group;
-    rule_time at;
+    rule_time tick_at; /* See M2. */
     bool working;
     rule_time stuck_at; /* When the running evaluation counts as stalled (M3). */
     bool stuck;
@@ -55,150 +56,154 @@ struct rule_manager {
 
 struct rule_manager *rule_manager_new(struct rule_stats *stats, bool has_peers)
 {
-    struct rule_manager *m = MEM_NEW(struct rule_manager);
-    m->stats = stats;
-    m->has_peers = has_peers;
-    return m;
+    struct rule_manager *manager = MEM_NEW(struct rule_manager);
+    manager->stats = stats;
+    manager->has_peers = has_peers;
+    return manager;
 }
 
-static void schedule_free(struct schedule *s)
+static void schedule_free(struct schedule *schedule)
 {
-    ASSERT(!s->working);
-    rule_group_release(s->group);
-    mem_free(s);
+    ASSERT(!schedule->working);
+    rule_group_release(schedule->group);
+    mem_free(schedule);
 }
 
-void rule_manager_free(struct rule_manager *m)
+void rule_manager_free(struct rule_manager *manager)
 {
-    if (!m)
+    if (!manager)
         return;
-    for (size_t i = 0; i < m->n; i++)
-        schedule_free(m->v[i]);
-    for (size_t i = 0; i < m->old_count; i++)
-        schedule_free(m->old[i]);
-    mem_free(m->v);
-    mem_free(m->old);
-    mem_free(m);
+    for (size_t i = 0; i < manager->n; i++)
+        schedule_free(manager->v[i]);
+    for (size_t i = 0; i < manager->old_count; i++)
+        schedule_free(manager->old[i]);
+    mem_free(manager->v);
+    mem_free(manager->old);
+    mem_free(manager);
 }
 
 /* ---- Scheduling ---- */
 
-static int64_t interval_ns(const struct schedule *s)
+static int64_t interval_ns(const struct schedule *schedule)
 {
-    return s->group->spec.interval_ms * RULE_NS_PER_MS;
+    return schedule->group->spec.interval_ms * RULE_NS_PER_MS;
 }
 
 /* Hashes a string with the length prefix that Prometheus uses in its label encoding. */
-static void hash_text(struct xxh64_stream *x, struct str s)
+static void hash_text(struct xxh64_stream *stream, struct str s)
 {
     const unsigned char size[] = { 255, (unsigned char)s.n, (unsigned char)(s.n >> 8),
                                    (unsigned char)(s.n >> 16) };
-    xxh64_add(x, s.n < 255 ? str_of((const char *)size + 1, 1)
-                           : str_of((const char *)size, sizeof size));
-    xxh64_add(x, s);
+    xxh64_add(stream, s.n < 255 ? str_of((const char *)size + 1, 1)
+                                : str_of((const char *)size, sizeof size));
+    xxh64_add(stream, s);
 }
 
 /* Computes the same group hash as Prometheus. Prometheus and tocsin replicas therefore query the
  * same timestamps and evaluate their groups in the same order. */
-static uint64_t hash_of(const struct rule_group_spec *g)
+static uint64_t hash_of(const struct rule_group_spec *spec)
 {
-    struct xxh64_stream x;
-    xxh64_start(&x);
-    hash_text(&x, STR("file"));
-    hash_text(&x, g->file);
-    hash_text(&x, STR("name"));
-    hash_text(&x, g->name);
-    return xxh64_value(&x);
+    struct xxh64_stream stream;
+    xxh64_start(&stream);
+    hash_text(&stream, STR("file"));
+    hash_text(&stream, spec->file);
+    hash_text(&stream, STR("name"));
+    hash_text(&stream, spec->name);
+    return xxh64_value(&stream);
 }
 
-rule_time rule_tick_before(const struct rule_group_spec *g, rule_time now)
+rule_time rule_tick_before(const struct rule_group_spec *spec, rule_time now)
 {
-    int64_t interval = g->interval_ms * RULE_NS_PER_MS,
-            offset = (int64_t)(hash_of(g) % (uint64_t)interval);
+    int64_t interval = spec->interval_ms * RULE_NS_PER_MS,
+            offset = (int64_t)(hash_of(spec) % (uint64_t)interval);
     return now - (now - offset) % interval;
 }
 
 /* Advances the schedule of an active group to `now`. Returns true and fills *out if an evaluation
  * has to start. */
-static bool start_evaluation(struct schedule *s, bool has_peers, rule_time now,
+static bool start_evaluation(struct schedule *schedule, bool has_peers, rule_time now,
                              struct rule_work *out)
 {
-    int64_t interval = interval_ns(s);
-    ASSERT(!s->removed && !s->successor); /* The group must be active. */
+    int64_t interval = interval_ns(schedule);
+    ASSERT(!schedule->removed && !schedule->successor); /* The group must be active. */
 
-    if (now < s->at)
+    if (now < schedule->tick_at)
         /* The clock jumped back. */
-        s->skip_until = s->at = rule_tick_before(&s->group->spec, now);
+        schedule->skip_until = schedule->tick_at = rule_tick_before(&schedule->group->spec, now);
 
-    if (s->working || s->waits || now - s->at < interval)
+    if (schedule->working || schedule->waits || now - schedule->tick_at < interval)
         return false;
 
-    int64_t intervals = (now - s->at) / interval;
-    s->at += intervals * interval;
-    ASSERT(s->at <= now); /* M2 */
+    int64_t intervals = (now - schedule->tick_at) / interval;
+    schedule->tick_at += intervals * interval;
+    ASSERT(schedule->tick_at <= now); /* M2 */
 
     /* After a suspension, skip evaluations until new samples can have arrived. */
-    bool was_suspended = has_peers && intervals > 1 && (!s->behind || s->stuck);
+    bool was_suspended = has_peers && intervals > 1 && (!schedule->behind || schedule->stuck);
     if (was_suspended)
-        s->skip_until = now + RULE_NS_PER_SECOND;
-    if (was_suspended || s->suspended_intervals)
-        s->suspended_intervals += intervals;
+        schedule->skip_until = now + RULE_NS_PER_SECOND;
+    if (was_suspended || schedule->suspended_intervals)
+        schedule->suspended_intervals += intervals;
 
-    s->behind = true;
-    s->stuck = false;
-    s->stuck_at = now + (interval > STALL_NS ? interval : STALL_NS);
-    s->working = s->at >= s->skip_until;
-    if (s->working || intervals > 1)
-        stats_scheduled(s->group, (size_t)intervals, (size_t)intervals - s->working);
+    schedule->behind = true;
+    schedule->stuck = false;
+    schedule->stuck_at = now + (max_i64(interval, STALL_NS));
+    schedule->working = schedule->tick_at >= schedule->skip_until;
+    if (schedule->working || intervals > 1)
+        rule_stats_record_scheduled(schedule->group, (size_t)intervals,
+                                    (size_t)(schedule->working ? intervals - 1 : intervals));
 
-    *out = (struct rule_work){ .group = s->group, .tick = { .at = s->at, .now = now } };
-    if (s->working && s->suspended_intervals) {
-        out->tick.suspended_ns = (s->suspended_intervals - 1) * interval;
-        s->suspended_intervals = 0;
+    *out = (struct rule_work){ .group = schedule->group,
+                               .tick = { .at = schedule->tick_at, .now = now } };
+    if (schedule->working && schedule->suspended_intervals) {
+        out->tick.suspended_ns = (schedule->suspended_intervals - 1) * interval;
+        schedule->suspended_intervals = 0;
     }
-    return s->working;
+    return schedule->working;
 }
 
 /* Returns true and fills *out if the staleness markers of a removed group are due. */
-static bool start_retirement(struct schedule *s, rule_time now, struct rule_work *out)
+static bool start_retirement(struct schedule *schedule, rule_time now, struct rule_work *out)
 {
-    if (s->working || now - s->removed_at < 2 * interval_ns(s))
+    if (schedule->working || now - schedule->removed_at < 2 * interval_ns(schedule))
         return false;
-    ASSERT(s->removed && !s->retired); /* Other old groups are freed when their work ends. */
-    s->working = s->retired = true;
-    *out = (struct rule_work){ .group = s->group,
+    ASSERT(schedule->removed &&
+           !schedule->retired); /* Other old groups are freed when their work ends. */
+    schedule->working = schedule->retired = true;
+    *out = (struct rule_work){ .group = schedule->group,
                                .retires = true,
-                               .tick = { .at = s->removed_at, .now = now } };
+                               .tick = { .at = schedule->removed_at, .now = now } };
     return true;
 }
 
-bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out)
+bool rule_manager_next(struct rule_manager *manager, rule_time now, struct rule_work *out)
 {
-    for (size_t i = 0; i < m->n; i++) {
-        if (start_evaluation(m->v[i], m->has_peers, now, out))
+    for (size_t i = 0; i < manager->n; i++) {
+        if (start_evaluation(manager->v[i], manager->has_peers, now, out))
             return true;
     }
 
-    for (size_t i = 0; i < m->old_count; i++) {
-        if (start_retirement(m->old[i], now, out))
+    for (size_t i = 0; i < manager->old_count; i++) {
+        if (start_retirement(manager->old[i], now, out))
             return true;
     }
     return false;
 }
 
-rule_time rule_manager_deadline(const struct rule_manager *m)
+rule_time rule_manager_deadline(const struct rule_manager *manager)
 {
     rule_time first = INT64_MAX;
-    for (size_t i = 0; i < m->n; i++) {
-        const struct schedule *s = m->v[i];
-        if (!s->working && !s->waits && s->at + interval_ns(s) < first)
-            first = s->at + interval_ns(s);
+    for (size_t i = 0; i < manager->n; i++) {
+        const struct schedule *schedule = manager->v[i];
+        if (!schedule->working && !schedule->waits &&
+            schedule->tick_at + interval_ns(schedule) < first)
+            first = schedule->tick_at + interval_ns(schedule);
     }
 
-    for (size_t i = 0; i < m->old_count; i++) {
-        const struct schedule *s = m->old[i];
-        if (!s->working && s->removed_at + 2 * interval_ns(s) < first)
-            first = s->removed_at + 2 * interval_ns(s);
+    for (size_t i = 0; i < manager->old_count; i++) {
+        const struct schedule *schedule = manager->old[i];
+        if (!schedule->working && schedule->removed_at + 2 * interval_ns(schedule) < first)
+            first = schedule->removed_at + 2 * interval_ns(schedule);
     }
     return first;
 }
@@ -216,170 +221,173 @@ static int schedule_order(const void *a, const void *b)
     return group_order((*x)->group, (*y)->group);
 }
 
-/* Moves the state of `old` to its successor s. */
-static void hand_over(struct schedule *old, struct schedule *s, rule_time now)
+/* Moves the state of `old` to its successor schedule. */
+static void hand_over(struct schedule *old, struct schedule *schedule, rule_time now)
 {
-    ASSERT(!old->working && !s->working); /* M1 */
-    rule_group_inherit(s->group, old->group);
+    ASSERT(!old->working && !schedule->working); /* M1 */
+    rule_group_inherit(schedule->group, old->group);
     if (old->stuck)
-        s->skip_until = now + RULE_NS_PER_SECOND;
-    s->waits = false;
-    s->at = rule_tick_before(&s->group->spec, now);
+        schedule->skip_until = now + RULE_NS_PER_SECOND;
+    schedule->waits = false;
+    schedule->tick_at = rule_tick_before(&schedule->group->spec, now);
 }
 
-static void keep_old(struct rule_manager *m, struct schedule *s)
+static void keep_old(struct rule_manager *manager, struct schedule *schedule)
 {
-    ASSERT(s->removed || (s->successor && s->working));
-    s->group->superseded = true;
-    MEM_RESERVE(m->old, m->old_capacity, m->old_count + 1);
-    m->old[m->old_count++] = s;
+    ASSERT(schedule->removed || (schedule->successor && schedule->working));
+    schedule->group->superseded = true;
+    MEM_RESERVE(manager->old, manager->old_capacity, manager->old_count + 1);
+    manager->old[manager->old_count++] = schedule;
 }
 
 /* Handles a group that is in both configurations. Returns the schedule that is active afterwards.
  */
-static struct schedule *replace(struct rule_manager *m, struct schedule *old, struct schedule *s,
-                                rule_time now)
+static struct schedule *replace(struct rule_manager *manager, struct schedule *old,
+                                struct schedule *schedule, rule_time now)
 {
     ASSERT(!old->waits); /* The manager was settled before the reload. */
-    if (rule_group_eq(old->group, s->group)) {
-        schedule_free(s);
+    if (rule_group_eq(old->group, schedule->group)) {
+        schedule_free(schedule);
         return old;
     }
 
     if (old->working) {
-        old->successor = s;
-        s->waits = true;
-        keep_old(m, old);
+        old->successor = schedule;
+        schedule->waits = true;
+        keep_old(manager, old);
     } else {
-        hand_over(old, s, now);
+        hand_over(old, schedule, now);
         schedule_free(old);
     }
-    return s;
+    return schedule;
 }
 
-static void remove_group(struct rule_manager *m, struct schedule *s, rule_time now)
+static void remove_group(struct rule_manager *manager, struct schedule *schedule, rule_time now)
 {
-    s->removed = true;
-    s->removed_at = now;
-    keep_old(m, s);
+    schedule->removed = true;
+    schedule->removed_at = now;
+    keep_old(manager, schedule);
 }
 
 /* Removes the metrics of a group unless they are still in use. Their label is "file;name", which
  * two groups can have in common. */
-static void forget_metrics(struct rule_manager *m, struct rule_group *g)
+static void forget_metrics(struct rule_manager *manager, struct rule_group *group)
 {
     bool shared = false;
-    for (size_t i = 0; i < m->n; i++)
-        shared |= m->v[i]->group->counters.scheduled == g->counters.scheduled;
-    for (size_t i = 0; i < m->old_count; i++)
-        shared |=
-            m->old[i]->working && m->old[i]->group->counters.scheduled == g->counters.scheduled;
+    for (size_t i = 0; i < manager->n; i++)
+        shared |= manager->v[i]->group->counters.scheduled == group->counters.scheduled;
+    for (size_t i = 0; i < manager->old_count; i++)
+        shared |= manager->old[i]->working &&
+                  manager->old[i]->group->counters.scheduled == group->counters.scheduled;
 
-    if (m->stats && !shared)
-        rule_stats_forget(m->stats, g);
+    if (manager->stats && !shared)
+        rule_stats_forget(manager->stats, group);
 }
 
-void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups,
-                        size_t n)
+void rule_manager_apply(struct rule_manager *manager, rule_time now,
+                        struct rule_group *const *groups, size_t n)
 {
-    struct schedule **v = mem_alloc_array(n, sizeof *v), **before = m->v;
-    size_t before_count = m->n, old_before = m->old_count, at = 0;
-    ASSERT(rule_manager_settled(m));
+    struct schedule **schedules = mem_alloc_array(n, sizeof *schedules), **before = manager->v;
+    size_t before_count = manager->n, old_before = manager->old_count, before_index = 0;
+    ASSERT(rule_manager_settled(manager));
 
     for (size_t i = 0; i < n; i++) {
-        v[i] = MEM_NEW(struct schedule);
-        v[i]->group = groups[i];
-        v[i]->at = rule_tick_before(&groups[i]->spec, now);
-        if (m->has_peers && groups[i]->spec.restores)
-            v[i]->skip_until =
+        schedules[i] = MEM_NEW(struct schedule);
+        schedules[i]->group = groups[i];
+        schedules[i]->tick_at = rule_tick_before(&groups[i]->spec, now);
+        if (manager->has_peers && groups[i]->spec.restores)
+            schedules[i]->skip_until =
                 now + RULE_NS_PER_SECOND +
-                (interval_ns(v[i]) < FIRST_SCRAPE_NS ? interval_ns(v[i]) : FIRST_SCRAPE_NS);
+                (interval_ns(schedules[i]) < FIRST_SCRAPE_NS ? interval_ns(schedules[i])
+                                                             : FIRST_SCRAPE_NS);
     }
 
     /* Walk both sorted lists to find the removed and the replaced groups. */
-    mem_sort(v, n, sizeof *v, schedule_order);
+    mem_sort(schedules, n, sizeof *schedules, schedule_order);
     for (size_t i = 0; i < n; i++) {
-        while (at < before_count && group_order(before[at]->group, v[i]->group) < 0)
-            remove_group(m, before[at++], now);
-        if (at < before_count && group_order(before[at]->group, v[i]->group) == 0)
-            v[i] = replace(m, before[at++], v[i], now);
-        if (m->stats && !v[i]->working)
-            rule_stats_group(m->stats, v[i]->group);
+        while (before_index < before_count &&
+               group_order(before[before_index]->group, schedules[i]->group) < 0)
+            remove_group(manager, before[before_index++], now);
+        if (before_index < before_count &&
+            group_order(before[before_index]->group, schedules[i]->group) == 0)
+            schedules[i] = replace(manager, before[before_index++], schedules[i], now);
+        if (manager->stats && !schedules[i]->working)
+            rule_stats_group(manager->stats, schedules[i]->group);
     }
-    while (at < before_count)
-        remove_group(m, before[at++], now);
+    while (before_index < before_count)
+        remove_group(manager, before[before_index++], now);
 
     mem_free(before);
-    m->v = v;
-    m->n = n;
+    manager->v = schedules;
+    manager->n = n;
 
-    for (size_t i = old_before; i < m->old_count; i++)
-        if (!m->old[i]->working)
-            forget_metrics(m, m->old[i]->group);
+    for (size_t i = old_before; i < manager->old_count; i++)
+        if (!manager->old[i]->working)
+            forget_metrics(manager, manager->old[i]->group);
 }
 
-bool rule_manager_settled(const struct rule_manager *m)
+bool rule_manager_settled(const struct rule_manager *manager)
 {
-    for (size_t i = 0; i < m->old_count; i++)
-        if (m->old[i]->working)
+    for (size_t i = 0; i < manager->old_count; i++)
+        if (manager->old[i]->working)
             return false;
     return true;
 }
 
-struct rule_list *rule_manager_list(const struct rule_manager *m)
+struct rule_list *rule_manager_list(const struct rule_manager *manager)
 {
-    struct rule_list *l = mem_alloc(sizeof *l + m->n * sizeof(struct rule_group *));
-    atomic_init(&l->refs, 1);
-    l->n = m->n;
-    for (size_t i = 0; i < m->n; i++)
-        l->v[i] = rule_group_retain(m->v[i]->group);
-    return l;
+    struct rule_list *list = mem_alloc(sizeof *list + manager->n * sizeof(struct rule_group *));
+    refcount_init(&list->refs);
+    list->n = manager->n;
+    for (size_t i = 0; i < manager->n; i++)
+        list->v[i] = rule_group_retain(manager->v[i]->group);
+    return list;
 }
 
-struct rule_list *rule_list_retain(struct rule_list *l)
+struct rule_list *rule_list_retain(struct rule_list *list)
 {
-    atomic_fetch_add_explicit(&l->refs, 1, memory_order_relaxed);
-    return l;
+    refcount_retain(&list->refs);
+    return list;
 }
 
-void rule_list_release(struct rule_list *l)
+void rule_list_release(struct rule_list *list)
 {
-    if (!l || atomic_fetch_sub_explicit(&l->refs, 1, memory_order_acq_rel) != 1)
+    if (!list || !refcount_release(&list->refs))
         return;
-    for (size_t i = 0; i < l->n; i++)
-        rule_group_release(l->v[i]);
-    mem_free(l);
+    for (size_t i = 0; i < list->n; i++)
+        rule_group_release(list->v[i]);
+    mem_free(list);
 }
 
-void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group *g)
+void rule_manager_done(struct rule_manager *manager, rule_time now, struct rule_group *group)
 {
-    for (size_t i = 0; i < m->n; i++) {
-        if (m->v[i]->group == g) {
-            ASSERT(m->v[i]->working);
-            m->v[i]->working = false;
-            m->v[i]->stuck = m->has_peers && now >= m->v[i]->stuck_at;
-            m->v[i]->behind = now - m->v[i]->at >= interval_ns(m->v[i]);
+    for (size_t i = 0; i < manager->n; i++) {
+        if (manager->v[i]->group == group) {
+            ASSERT(manager->v[i]->working);
+            manager->v[i]->working = false;
+            manager->v[i]->stuck = manager->has_peers && now >= manager->v[i]->stuck_at;
+            manager->v[i]->behind = now - manager->v[i]->tick_at >= interval_ns(manager->v[i]);
             return;
         }
     }
 
-    for (size_t i = 0; i < m->old_count; i++) {
-        struct schedule *s = m->old[i];
-        if (s->group != g)
+    for (size_t i = 0; i < manager->old_count; i++) {
+        struct schedule *schedule = manager->old[i];
+        if (schedule->group != group)
             continue;
 
-        ASSERT(s->working);
-        s->working = false;
-        s->stuck = m->has_peers && now >= s->stuck_at;
-        if (s->successor) {
-            hand_over(s, s->successor, now);
-        } else if (!s->retired) {
-            forget_metrics(m, g);
+        ASSERT(schedule->working);
+        schedule->working = false;
+        schedule->stuck = manager->has_peers && now >= schedule->stuck_at;
+        if (schedule->successor) {
+            hand_over(schedule, schedule->successor, now);
+        } else if (!schedule->retired) {
+            forget_metrics(manager, group);
         }
 
-        if (!s->removed || s->retired) {
-            m->old[i] = m->old[--m->old_count];
-            schedule_free(s);
+        if (!schedule->removed || schedule->retired) {
+            manager->old[i] = manager->old[--manager->old_count];
+            schedule_free(schedule);
         }
         return;
     }

@@ -17,13 +17,14 @@
 #ifndef TOCSIN_RULES_MANAGER_H
 #define TOCSIN_RULES_MANAGER_H
 
+#include "base/refcount.h"
 #include "rules/rules.h"
 
 #include <stdatomic.h>
 
 /* Returns the latest scheduled evaluation time that is not after `now`. It depends only on the
  * file, name and interval of the group. */
-rule_time rule_tick_before(const struct rule_group_spec *g, rule_time now);
+rule_time rule_tick_before(const struct rule_group_spec *spec, rule_time now);
 
 struct rule_manager;
 
@@ -37,32 +38,32 @@ struct rule_manager;
 struct rule_manager *rule_manager_new(struct rule_stats *stats, bool has_peers);
 
 /* Frees the manager. No work may be in progress. Accepts NULL. */
-void rule_manager_free(struct rule_manager *m);
+void rule_manager_free(struct rule_manager *manager);
 
 /* Replaces the set of groups and takes over the caller's references. Unchanged groups keep running.
  * A changed group waits for the running evaluation of its predecessor and inherits its alerts and
  * series. The series of a removed group are marked stale two intervals later.
  * rule_manager_settled() must be true before the call. */
-void rule_manager_apply(struct rule_manager *m, rule_time now, struct rule_group *const *groups,
-                        size_t n);
+void rule_manager_apply(struct rule_manager *manager, rule_time now,
+                        struct rule_group *const *groups, size_t n);
 
 /* Returns true if no replaced or removed group is still being evaluated. */
-bool rule_manager_settled(const struct rule_manager *m);
+bool rule_manager_settled(const struct rule_manager *manager);
 
 /* An immutable, reference-counted list of the active groups, sorted by file and then by name. Any
  * thread may read it. */
 struct rule_list {
-    atomic_uint refs;
+    struct refcount refs;
     size_t n;
     struct rule_group *v[];
 };
 
 /* Returns a new list of the active groups. The caller releases it. */
-struct rule_list *rule_manager_list(const struct rule_manager *m);
-struct rule_list *rule_list_retain(struct rule_list *l);
+struct rule_list *rule_manager_list(const struct rule_manager *manager);
+struct rule_list *rule_list_retain(struct rule_list *list);
 
 /* Drops a reference, on any thread. Accepts NULL. */
-void rule_list_release(struct rule_list *l);
+void rule_list_release(struct rule_list *list);
 
 struct rule_work {
     struct rule_group *group; /* Valid until rule_manager_done(). */
@@ -73,13 +74,13 @@ struct rule_work {
 };
 
 /* Returns true and fills *out if a group has work that is due. */
-bool rule_manager_next(struct rule_manager *m, rule_time now, struct rule_work *out);
+bool rule_manager_next(struct rule_manager *manager, rule_time now, struct rule_work *out);
 
-/* Reports that the work that rule_manager_next() returned for g has finished. */
-void rule_manager_done(struct rule_manager *m, rule_time now, struct rule_group *g);
+/* Reports that the work that rule_manager_next() returned for the group has finished. */
+void rule_manager_done(struct rule_manager *manager, rule_time now, struct rule_group *group);
 
 /* Returns the time at which rule_manager_next() must be called again, or INT64_MAX if nothing is
  * scheduled. */
-rule_time rule_manager_deadline(const struct rule_manager *m);
+rule_time rule_manager_deadline(const struct rule_manager *manager);
 
 #endif

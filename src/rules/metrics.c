@@ -67,118 +67,119 @@ static const struct metric_desc descs[] = {
 
 struct rule_stats *rule_stats_new(struct metric_registry *registry)
 {
-    struct rule_stats *s = MEM_NEW(struct rule_stats);
-    metric_stats_init(descs, ARRAY_LEN(descs), s);
-    histogram_init(&s->rule_histogram, seconds_bounds, ARRAY_LEN(seconds_bounds));
-    histogram_init(&s->group_histogram, seconds_bounds, ARRAY_LEN(seconds_bounds));
-    metric_registry_add(registry, descs, ARRAY_LEN(descs), s, NULL, NULL);
-    return s;
+    struct rule_stats *stats = MEM_NEW(struct rule_stats);
+    metric_stats_init(descs, ARRAY_LEN(descs), stats);
+    histogram_init(&stats->rule_histogram, seconds_bounds, ARRAY_LEN(seconds_bounds));
+    histogram_init(&stats->group_histogram, seconds_bounds, ARRAY_LEN(seconds_bounds));
+    metric_registry_add(registry, descs, ARRAY_LEN(descs), stats, NULL, NULL);
+    return stats;
 }
 
-void rule_stats_free(struct rule_stats *s)
+void rule_stats_free(struct rule_stats *stats)
 {
-    if (!s)
+    if (!stats)
         return;
-    metric_stats_deinit(descs, ARRAY_LEN(descs), s);
-    mem_free(s);
+    metric_stats_deinit(descs, ARRAY_LEN(descs), stats);
+    mem_free(stats);
 }
 
 /* Returns the rule_group label value "file;name". A group name is unique only within its file. */
-static struct str group_key(const struct rule_group *g, struct buf *b)
+static struct str group_key(const struct rule_group *group, struct buf *b)
 {
-    buf_str(b, g->spec.file);
+    buf_str(b, group->spec.file);
     buf_byte(b, ';');
-    buf_str(b, g->spec.name);
+    buf_str(b, group->spec.name);
     return buf_view(b);
 }
 
-void rule_stats_group(struct rule_stats *s, struct rule_group *g)
+void rule_stats_group(struct rule_stats *stats, struct rule_group *group)
 {
-    struct rule_counters *c = &g->counters;
+    struct rule_counters *counters = &group->counters;
     struct buf b = { 0 };
-    struct str key = group_key(g, &b);
+    struct str key = group_key(group, &b);
 
-    *c = (struct rule_counters){
-        .all = s,
-        .scheduled = metric_vec_counter(s->scheduled, &key),
-        .missed = metric_vec_counter(s->missed, &key),
-        .evaluations = metric_vec_counter(s->evaluations, &key),
-        .failures = metric_vec_counter(s->failures, &key),
-        .last_evaluation = metric_vec_gauge(s->last_evaluation, &key),
-        .last_duration = metric_vec_gauge(s->last_duration, &key),
-        .rule_duration_sum = metric_vec_gauge(s->rule_duration_sum, &key),
-        .samples = metric_vec_gauge(s->samples, &key),
+    *counters = (struct rule_counters){
+        .all = stats,
+        .scheduled = metric_vec_counter(stats->scheduled, &key),
+        .missed = metric_vec_counter(stats->missed, &key),
+        .evaluations = metric_vec_counter(stats->evaluations, &key),
+        .failures = metric_vec_counter(stats->failures, &key),
+        .last_evaluation = metric_vec_gauge(stats->last_evaluation, &key),
+        .last_duration = metric_vec_gauge(stats->last_duration, &key),
+        .rule_duration_sum = metric_vec_gauge(stats->rule_duration_sum, &key),
+        .samples = metric_vec_gauge(stats->samples, &key),
     };
 
-    gauge_set(metric_vec_gauge(s->interval, &key), (double)g->spec.interval_ms / 1000);
-    gauge_set(metric_vec_gauge(s->rules, &key), (double)g->spec.rules_count);
+    gauge_set(metric_vec_gauge(stats->interval, &key), (double)group->spec.interval_ms / 1000);
+    gauge_set(metric_vec_gauge(stats->rules, &key), (double)group->spec.rules_count);
     buf_deinit(&b);
 }
 
-void rule_stats_forget(struct rule_stats *s, struct rule_group *g)
+void rule_stats_forget(struct rule_stats *stats, struct rule_group *group)
 {
-    struct metric_vec *const all[] = {
-        s->scheduled,        s->missed,          s->evaluations,   s->failures,
-        s->interval,         s->last_evaluation, s->last_duration, s->rule_duration_sum,
-        s->restore_duration, s->rules,           s->samples
-    };
+    struct metric_vec *const all[] = { stats->scheduled,        stats->missed,
+                                       stats->evaluations,      stats->failures,
+                                       stats->interval,         stats->last_evaluation,
+                                       stats->last_duration,    stats->rule_duration_sum,
+                                       stats->restore_duration, stats->rules,
+                                       stats->samples };
 
     struct buf b = { 0 };
-    struct str key = group_key(g, &b);
+    struct str key = group_key(group, &b);
     for (size_t i = 0; i < ARRAY_LEN(all); i++)
         metric_vec_remove(all[i], &key);
     buf_deinit(&b);
-    g->counters = (struct rule_counters){ 0 };
+    group->counters = (struct rule_counters){ 0 };
 }
 
-void stats_scheduled(struct rule_group *g, size_t iterations, size_t missed)
+void rule_stats_record_scheduled(struct rule_group *group, size_t iterations, size_t missed)
 {
-    if (!g->counters.all)
+    if (!group->counters.all)
         return;
-    counter_add(g->counters.scheduled, iterations);
-    counter_add(g->counters.missed, missed);
+    counter_add(group->counters.scheduled, iterations);
+    counter_add(group->counters.missed, missed);
 }
 
-void stats_rule(struct rule_group *g, double seconds, bool failed)
+void rule_stats_record_rule(struct rule_group *group, double seconds, bool failed)
 {
-    struct rule_counters *c = &g->counters;
-    if (!c->all)
+    struct rule_counters *counters = &group->counters;
+    if (!counters->all)
         return;
-    counter_add_shared(c->evaluations, 1);
-    counter_add_shared(c->failures, failed);
-    histogram_observe(&c->all->rule_duration, seconds);
-    histogram_observe(&c->all->rule_histogram, seconds);
+    counter_add_shared(counters->evaluations, 1);
+    counter_add_shared(counters->failures, failed);
+    histogram_observe(&counters->all->rule_duration, seconds);
+    histogram_observe(&counters->all->rule_histogram, seconds);
 }
 
-void stats_group(struct rule_group *g, const struct rule_tick *tick, double seconds,
-                 double rules_seconds, size_t samples)
+void rule_stats_record_group(struct rule_group *group, const struct rule_tick *tick, double seconds,
+                             double rules_seconds, size_t samples)
 {
-    struct rule_counters *c = &g->counters;
-    if (!c->all)
+    struct rule_counters *counters = &group->counters;
+    if (!counters->all)
         return;
 
-    histogram_observe(&c->all->group_duration, seconds);
-    histogram_observe(&c->all->group_histogram, seconds);
-    gauge_set(c->last_evaluation, (double)tick->now / 1e9);
-    gauge_set(c->last_duration, seconds);
-    gauge_set(c->rule_duration_sum, rules_seconds);
-    gauge_set(c->samples, (double)samples);
+    histogram_observe(&counters->all->group_duration, seconds);
+    histogram_observe(&counters->all->group_histogram, seconds);
+    gauge_set(counters->last_evaluation, (double)tick->now / 1e9);
+    gauge_set(counters->last_duration, seconds);
+    gauge_set(counters->rule_duration_sum, rules_seconds);
+    gauge_set(counters->samples, (double)samples);
 }
 
-void stats_restore(struct rule_group *g, double seconds)
+void rule_stats_record_restore(struct rule_group *group, double seconds)
 {
     struct buf b = { 0 };
-    struct str key = group_key(g, &b);
-    if (g->counters.all)
-        gauge_set(metric_vec_gauge(g->counters.all->restore_duration, &key), seconds);
+    struct str key = group_key(group, &b);
+    if (group->counters.all)
+        gauge_set(metric_vec_gauge(group->counters.all->restore_duration, &key), seconds);
     buf_deinit(&b);
 }
 
-void stats_expansion(struct rule_group *g, bool failed)
+void rule_stats_record_expansion(struct rule_group *group, bool failed)
 {
-    struct rule_stats *s = g->counters.all;
-    if (!s)
+    struct rule_stats *stats = group->counters.all;
+    if (!stats)
         return;
-    counter_add_shared(&s->expansions, 1);
-    counter_add_shared(&s->expansion_failures, failed);
+    counter_add_shared(&stats->expansions, 1);
+    counter_add_shared(&stats->expansion_failures, failed);
 }

@@ -20,7 +20,7 @@
 
 struct rule_replay {
     struct rule_group *group; /* It has only the replayed rule. */
-    struct rule_replay_options o;
+    struct rule_replay_options options;
     size_t steps_next, steps_max;
     size_t recorded_bytes;
 
@@ -33,24 +33,24 @@ struct rule_replay {
     struct rule_element *elements;
 };
 
-struct rule_group_spec rule_group_spec_of(const struct rule_group *g, struct arena *a)
+struct rule_group_spec rule_group_spec_of(const struct rule_group *group, struct arena *arena)
 {
-    struct rule_group_spec spec = g->spec;
-    struct rule_spec *rules = arena_alloc_array(a, spec.rules_count, sizeof *rules);
+    struct rule_group_spec spec = group->spec;
+    struct rule_spec *rules = arena_alloc_array(arena, spec.rules_count, sizeof *rules);
     for (size_t i = 0; i < spec.rules_count; i++)
-        rules[i] = g->rules[i].spec;
+        rules[i] = group->rules[i].spec;
     spec.rules = rules;
     return spec;
 }
 
 /* Runs a query for `steps` evaluations from at_ms on, and groups its samples by step. On success,
- * *starts has steps + 1 offsets into *elements. Both are allocated in `a`. */
-static bool query_steps(const struct rule_replay *r, const struct promql_expr *expr, int64_t at_ms,
-                        size_t steps, struct arena *a, size_t **starts,
+ * *starts has steps + 1 offsets into *elements. Both are allocated in `arena`. */
+static bool query_steps(const struct rule_replay *replay, const struct promql_expr *expr,
+                        int64_t at_ms, size_t steps, struct arena *arena, size_t **starts,
                         struct rule_element **elements, struct err *err)
 {
-    const int64_t interval_ms = r->group->spec.interval_ms;
-    struct promql_run run = r->o.env.query;
+    const int64_t interval_ms = replay->group->spec.interval_ms;
+    struct promql_run run = replay->options.env.query;
     run.is_range = steps > 1;
     run.start_ms = at_ms;
     run.end_ms = at_ms + (int64_t)(steps - 1) * interval_ms;
@@ -72,28 +72,32 @@ static bool query_steps(const struct rule_replay *r, const struct promql_expr *e
 
     /* This is a counting sort. next[i + 1] is the position of the next element of step i, so it is
      * the start of step i + 1 once all elements are placed. */
-    size_t *next = *starts = arena_alloc_array(a, steps + 2, sizeof *next);
+    size_t *next = arena_alloc_array(arena, steps + 2, sizeof *next);
+    *starts = next;
     for (size_t i = 0; i < series_count; i++) {
-        const struct promql_series *s = &first[i];
-        for (size_t k = 0; k < s->n + s->hn; k++) {
-            const int64_t t = k < s->n ? s->t[k] : s->ht[k - s->n];
-            next[(run.is_range ? (t - at_ms) / interval_ms : 0) + 2]++;
+        const struct promql_series *series = &first[i];
+        for (size_t k = 0; k < series->n + series->hn; k++) {
+            const int64_t t = k < series->n ? series->t[k] : series->ht[k - series->n];
+            const int64_t step = run.is_range ? (t - at_ms) / interval_ms : 0;
+            next[step + 2]++;
         }
     }
     for (size_t i = 2; i < steps + 2; i++)
         next[i] += next[i - 1];
 
-    *elements = arena_alloc_array(a, next[steps + 1], sizeof **elements);
+    *elements = arena_alloc_array(arena, next[steps + 1], sizeof **elements);
     for (size_t i = 0; i < series_count; i++) {
-        const struct promql_series *s = &first[i];
-        const struct labels labels = labels_copy(a, s->labels);
-        for (size_t k = 0; k < s->n + s->hn; k++) {
-            const int64_t t = k < s->n ? s->t[k] : s->ht[k - s->n];
-            struct float_histogram *h = k < s->n ? NULL : ARENA_NEW(a, struct float_histogram);
+        const struct promql_series *series = &first[i];
+        const struct labels labels = labels_copy(arena, series->labels);
+        for (size_t k = 0; k < series->n + series->hn; k++) {
+            const int64_t t = k < series->n ? series->t[k] : series->ht[k - series->n];
+            struct float_histogram *h =
+                k < series->n ? NULL : ARENA_NEW(arena, struct float_histogram);
             if (h)
-                float_histogram_copy(a, s->h[k - s->n], h);
-            (*elements)[next[(run.is_range ? (t - at_ms) / interval_ms : 0) + 1]++] =
-                (struct rule_element){ labels, h ? 0 : s->v[k], h };
+                float_histogram_copy(arena, series->h[k - series->n], h);
+            const int64_t step = run.is_range ? (t - at_ms) / interval_ms : 0;
+            const size_t position = next[step + 1]++;
+            (*elements)[position] = (struct rule_element){ labels, h ? 0 : series->v[k], h };
         }
     }
     promql_result_free(result);
@@ -101,67 +105,75 @@ static bool query_steps(const struct rule_replay *r, const struct promql_expr *e
 }
 
 /* Replaces the window with one that starts at at_ms. Fails if the query fails at that timestamp. */
-static bool fetch_window(struct rule_replay *r, int64_t at_ms, struct err *err)
+static bool fetch_window(struct rule_replay *replay, int64_t at_ms, struct err *err)
 {
-    const int64_t later = (r->o.end_ms - at_ms) / r->group->spec.interval_ms;
+    const int64_t later = (replay->options.end_ms - at_ms) / replay->group->spec.interval_ms;
     size_t steps = later <= 0 ? 1 : (size_t)later + 1;
-    if (steps > r->steps_next)
-        steps = r->steps_next;
+    if (steps > replay->steps_next)
+        steps = replay->steps_next;
 
-    r->steps = 0;
-    arena_reset(&r->arena);
-    while (!query_steps(r, r->group->rules[0].expr, at_ms, steps, &r->arena, &r->starts,
-                        &r->elements, err)) {
+    replay->steps = 0;
+    arena_reset(&replay->arena);
+    while (!query_steps(replay, replay->group->rules[0].expr, at_ms, steps, &replay->arena,
+                        &replay->starts, &replay->elements, err)) {
         if (steps == 1 || err->code == ERR_CANCELLED || err->code == ERR_TIMEOUT)
             return false;
-        r->steps_next = steps /= 2;
+        steps /= 2;
+        replay->steps_next = steps;
         if (err->code == ERR_LIMIT)
-            r->steps_max = steps;
+            replay->steps_max = steps;
         *err = (struct err){ 0 };
     }
-    r->first_ms = at_ms;
-    r->steps = steps;
+    replay->first_ms = at_ms;
+    replay->steps = steps;
 
-    if (r->arena.used_bytes > r->o.window_bytes)
-        r->steps_next = (steps + 1) / 2;
-    else if (r->arena.used_bytes < r->o.window_bytes / 2 && 2 * r->steps_next <= r->steps_max)
-        r->steps_next *= 2;
+    if (replay->arena.used_bytes > replay->options.window_bytes)
+        replay->steps_next = (steps + 1) / 2;
+    else if (replay->arena.used_bytes < replay->options.window_bytes / 2 &&
+             2 * replay->steps_next <= replay->steps_max)
+        replay->steps_next *= 2;
 
     /* The storage will hold about as much as the window, and an entry for each series. */
-    if (!r->group->rules[0].spec.is_alert)
-        r->recorded_bytes += r->arena.used_bytes + r->starts[1] * RECORDED_SERIES_BYTES;
+    if (!replay->group->rules[0].spec.is_alert)
+        replay->recorded_bytes +=
+            replay->arena.used_bytes + replay->starts[1] * RECORDED_SERIES_BYTES;
     return true;
 }
 
 /* Executes a query that a label template has issued. */
-static bool query_once(struct rule_replay *r, struct arena *a, const struct rule_remote_query *q,
-                       struct rule_elements *out, struct err *err)
+static bool query_once(struct rule_replay *replay, struct arena *arena,
+                       const struct rule_remote_query *query, struct rule_elements *out,
+                       struct err *err)
 {
     size_t *starts;
     struct rule_element *elements;
-    struct promql_expr *expr = promql_parse(q->query, r->o.env.query.features, err);
-    const bool ok = expr && query_steps(r, expr, q->at_ms, 1, a, &starts, &elements, err);
+    struct promql_expr *expr = promql_parse(query->query, replay->options.env.query.features, err);
+    const bool ok =
+        expr && query_steps(replay, expr, query->at_ms, 1, arena, &starts, &elements, err);
     if (ok)
         *out = (struct rule_elements){ elements, starts[1] };
     promql_expr_free(expr);
     return ok;
 }
 
-static bool serve_query(void *arg, struct arena *a, const struct rule_remote_query *q,
+static bool serve_query(void *arg, struct arena *arena, const struct rule_remote_query *query,
                         struct rule_elements *out, struct err *err)
 {
-    struct rule_replay *r = arg;
-    if (q->query.p != promql_text(r->group->rules[0].expr).p)
-        return query_once(r, a, q, out, err);
+    struct rule_replay *replay = arg;
+    if (query->query.p != promql_text(replay->group->rules[0].expr).p)
+        return query_once(replay, arena, query, out, err);
 
-    size_t step = r->steps ? (size_t)((q->at_ms - r->first_ms) / r->group->spec.interval_ms) : 0;
-    if (step >= r->steps) {
-        if (!fetch_window(r, q->at_ms, err))
+    size_t step =
+        replay->steps
+            ? (size_t)((query->at_ms - replay->first_ms) / replay->group->spec.interval_ms)
+            : 0;
+    if (step >= replay->steps) {
+        if (!fetch_window(replay, query->at_ms, err))
             return false;
         step = 0;
     }
-    const size_t count = r->starts[step + 1] - r->starts[step];
-    *out = (struct rule_elements){ count ? r->elements + r->starts[step] : NULL, count };
+    const size_t count = replay->starts[step + 1] - replay->starts[step];
+    *out = (struct rule_elements){ count ? replay->elements + replay->starts[step] : NULL, count };
     return true;
 }
 
@@ -182,46 +194,51 @@ struct rule_replay *rule_replay_new(const struct rule_group_spec *group, size_t 
     spec.rules = &rule;
     spec.rules_count = 1;
     spec.restores = false;
-    struct rule_group *g = rule_group_new(&spec, err);
-    if (!g)
+    struct rule_group *replayed = rule_group_new(&spec, err);
+    if (!replayed)
         return NULL;
-    g->rules[0].restored = false; /* This prevents the ALERTS series from being written. */
+    replayed->rules[0].restored = false; /* This prevents the ALERTS series from being written. */
 
-    struct rule_replay *r = MEM_NEW(struct rule_replay);
-    r->group = g;
-    r->o = *options;
-    r->o.env.remote_query = serve_query;
-    r->o.env.remote_query_arg = r;
-    r->steps_max = options->stepwise || depends_on_range(g->rules[0].spec.expr) ? 1 : STEPS_MAX;
-    r->steps_next = r->steps_max == 1 ? 1 : STEPS_FIRST;
-    arena_init(&r->arena, ARENA_NO_LIMIT);
-    return r;
+    struct rule_replay *replay = MEM_NEW(struct rule_replay);
+    replay->group = replayed;
+    replay->options = *options;
+    replay->options.env.remote_query = serve_query;
+    replay->options.env.remote_query_arg = replay;
+    replay->steps_max =
+        options->stepwise || depends_on_range(replayed->rules[0].spec.expr) ? 1 : STEPS_MAX;
+    replay->steps_next = replay->steps_max == 1 ? 1 : STEPS_FIRST;
+    arena_init(&replay->arena, ARENA_NO_LIMIT);
+    return replay;
 }
 
-void rule_replay_free(struct rule_replay *r)
+void rule_replay_free(struct rule_replay *replay)
 {
-    if (!r)
+    if (!replay)
         return;
-    rule_group_release(r->group);
-    arena_deinit(&r->arena);
-    mem_free(r);
+    rule_group_release(replay->group);
+    arena_deinit(&replay->arena);
+    mem_free(replay);
 }
 
-struct rule_replay_status rule_replay_evaluate(struct rule_replay *r, wall_ms at_ms)
+struct rule_replay_status rule_replay_evaluate(struct rule_replay *replay, wall_ms at_ms)
 {
-    const struct rule *rule = &r->group->rules[0];
+    const struct rule *rule = &replay->group->rules[0];
     const rule_time at = at_ms * RULE_NS_PER_MS;
-    (void)rule_group_evaluate(r->group, &r->o.env, &(struct rule_tick){ .at = at, .now = at });
+    (void)rule_group_evaluate(replay->group, &replay->options.env,
+                              &(struct rule_tick){ .at = at, .now = at });
 
-    struct rule_replay_status status = { .error = rule->last_error,
-                                         .bytes = r->arena.used_bytes + r->recorded_bytes +
-                                                  rule->active.n * ALERT_BYTES };
+    struct rule_replay_status status = {
+        .error = rule->last_error,
+        .bytes = replay->arena.used_bytes + replay->recorded_bytes + rule->active.n * ALERT_BYTES
+    };
     for (size_t i = 0; i < rule->active.n; i++) {
-        const struct rule_alert *a = rule->active.v[i];
-        status.firing += a->state == RULE_FIRING;
-        status.started += a->state == RULE_FIRING && a->fired_at == at;
-        for (size_t k = 0; k < a->labels.n; k++)
-            status.bytes += a->labels.v[k].name.n + a->labels.v[k].value.n;
+        const struct rule_alert *alert = rule->active.v[i];
+        if (alert->state == RULE_FIRING)
+            status.firing++;
+        if (alert->state == RULE_FIRING && alert->fired_at == at)
+            status.started++;
+        for (size_t k = 0; k < alert->labels.n; k++)
+            status.bytes += alert->labels.v[k].name.n + alert->labels.v[k].value.n;
     }
     return status;
 }

@@ -11,8 +11,8 @@
 #include "rules/rules.h"
 
 /* Returns the specification of a group, with its expressions in canonical form. The array of rules is
- * allocated in `a`, and the strings live as long as the group. It may be called on any thread. */
-struct rule_group_spec rule_group_spec_of(const struct rule_group *g, struct arena *a);
+ * allocated in `arena`, and the strings live as long as the group. It may be called on any thread. */
+struct rule_group_spec rule_group_spec_of(const struct rule_group *group, struct arena *arena);
 
 struct rule_replay_options {
     /* The environment, which is copied. Queries read env.query.storage, and a recording rule writes
@@ -40,9 +40,9 @@ MUST_CHECK struct rule_replay *rule_replay_new(const struct rule_group_spec *gro
                                                struct err *err);
 
 /* Frees a replay. Accepts NULL. */
-void rule_replay_free(struct rule_replay *r);
+void rule_replay_free(struct rule_replay *replay);
 
 /* Evaluates the rule. Each call must be one group interval later than the previous one. */
-struct rule_replay_status rule_replay_evaluate(struct rule_replay *r, wall_ms at_ms);
+struct rule_replay_status rule_replay_evaluate(struct rule_replay *replay, wall_ms at_ms);
 
 #endif

@@ -101,7 +101,7 @@ static const struct bind_type ruler_file_bind = BIND_TYPE(struct rule_file, rule
 /* ---- Checks ---- */
 
 struct check {
-    struct rule_file *f;
+    struct rule_file *file;
     const struct rule_file_options *options;
     struct binding binding; /* Collects the errors. */
     const struct rule_file_group *group;
@@ -114,14 +114,15 @@ struct check {
 
 /* Records an error for a key of the current rule or group. If line is 0, it uses their first line. */
 static void PRINTF_LIKE(4, 5)
-    add_error(struct check *c, uint32_t line, const char *key, const char *fmt, ...)
+    add_error(struct check *check, uint32_t line, const char *key, const char *fmt, ...)
 {
     struct buf path = { 0 }, text = { 0 };
-    if (!c->options->is_group)
-        buf_printf(&path, "groups[%td].", c->group - c->f->groups);
-    if (c->rule) {
-        const struct str name = c->rule->alert.s.n ? c->rule->alert.s : c->rule->record.s;
-        buf_printf(&path, "rules[%td].", c->rule - c->group->rules);
+    if (!check->options->is_group)
+        buf_printf(&path, "groups[%td].", check->group - check->file->groups);
+    if (check->rule) {
+        const struct str name =
+            check->rule->alert.s.n ? check->rule->alert.s : check->rule->record.s;
+        buf_printf(&path, "rules[%td].", check->rule - check->group->rules);
         if (name.n)
             buf_printf(&text, "rule %s: ", bind_quote(name).text);
     }
@@ -133,215 +134,222 @@ static void PRINTF_LIKE(4, 5)
     va_end(ap);
 
     if (line == 0)
-        line = c->rule ? c->rule->line : c->group->line;
-    bind_error_add(&c->binding, line, buf_view(&path), buf_view(&text));
+        line = check->rule ? check->rule->line : check->group->line;
+    bind_error_add(&check->binding, line, buf_view(&path), buf_view(&text));
     buf_deinit(&path);
     buf_deinit(&text);
 }
 
-static bool is_label_name(const struct check *c, struct str name)
+static bool is_label_name(const struct check *check, struct str name)
 {
-    return c->options->names == NAMES_LEGACY ? label_name_is_classic(name)
-                                             : label_name_is_utf8(name);
+    return check->options->names == NAMES_LEGACY ? label_name_is_classic(name)
+                                                 : label_name_is_utf8(name);
 }
 
-static void check_labels(struct check *c, const struct str_map *labels)
+static void check_labels(struct check *check, const struct str_map *labels)
 {
     for (size_t i = 0; i < labels->n; i++) {
         const struct str_pair *label = &labels->v[i];
-        if (!is_label_name(c, label->key) || str_eq(label->key, STR("__name__")))
-            add_error(c, 0, "labels", "invalid label name: %.*s", STR_ARG(label->key));
+        if (!is_label_name(check, label->key) || str_eq(label->key, STR("__name__")))
+            add_error(check, 0, "labels", "invalid label name: %.*s", STR_ARG(label->key));
         if (!utf8_valid(label->value))
-            add_error(c, 0, "labels", "invalid label value: %.*s", STR_ARG(label->value));
+            add_error(check, 0, "labels", "invalid label value: %.*s", STR_ARG(label->value));
     }
 }
 
-static void check_expression(struct check *c)
+static void check_expression(struct check *check)
 {
-    const struct rule_text *expr = &c->rule->expr;
+    const struct rule_text *expr = &check->rule->expr;
     struct err err;
     if (expr->s.n == 0) {
-        if (!bind_failed(&c->binding, c->rule))
-            add_error(c, expr->line, "expr", "field 'expr' must be set in rule");
+        if (!bind_failed(&check->binding, check->rule))
+            add_error(check, expr->line, "expr", "field 'expr' must be set in rule");
         return;
     }
 
-    if (!c->options->is_group)
-        c->effort = 0;
-    if (c->effort > REGEX_EFFORT_MAX) /* An earlier rule has already reported the error. */
+    if (!check->options->is_group)
+        check->effort = 0;
+    if (check->effort > REGEX_EFFORT_MAX) /* An earlier rule has already reported the error. */
         return;
 
-    struct promql_expr *e = promql_parse_within(expr->s, c->options->features, &c->effort, &err);
-    if (!e)
-        add_error(c, expr->line, "expr", "could not parse expression: %s", err.text);
-    promql_expr_free(e);
+    struct promql_expr *parsed =
+        promql_parse_within(expr->s, check->options->features, &check->effort, &err);
+    if (!parsed)
+        add_error(check, expr->line, "expr", "could not parse expression: %s", err.text);
+    promql_expr_free(parsed);
 }
 
-static void check_recording(struct check *c)
+static void check_recording(struct check *check)
 {
-    const struct rule_file_rule *r = c->rule;
-    const struct rule_text *record = &r->record;
-    if (r->annotations.n)
-        add_error(c, 0, "annotations", "invalid field 'annotations' in recording rule");
-    if (r->for_ms)
-        add_error(c, 0, "for", "invalid field 'for' in recording rule");
-    if (r->keep_firing_for_ms)
-        add_error(c, 0, "keep_firing_for", "invalid field 'keep_firing_for' in recording rule");
+    const struct rule_file_rule *rule = check->rule;
+    const struct rule_text *record = &rule->record;
+    if (rule->annotations.n)
+        add_error(check, 0, "annotations", "invalid field 'annotations' in recording rule");
+    if (rule->for_ms)
+        add_error(check, 0, "for", "invalid field 'for' in recording rule");
+    if (rule->keep_firing_for_ms)
+        add_error(check, 0, "keep_firing_for", "invalid field 'keep_firing_for' in recording rule");
 
-    if (!(c->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s)
-                                            : label_name_is_utf8(record->s)))
-        add_error(c, record->line, "record", "invalid recording rule name: %.*s",
+    if (!(check->options->names == NAMES_LEGACY ? metric_name_is_classic(record->s)
+                                                : label_name_is_utf8(record->s)))
+        add_error(check, record->line, "record", "invalid recording rule name: %.*s",
                   STR_ARG(record->s));
     if (str_find_byte(record->s, '{') != STR_NPOS || str_find_byte(record->s, '}') != STR_NPOS)
-        add_error(c, record->line, "record",
+        add_error(check, record->line, "record",
                   "braces present in the recording rule name; should it be in expr?: %.*s",
                   STR_ARG(record->s));
 }
 
-static void check_templates(struct check *c, const struct str_map *texts, const char *key)
+static void check_templates(struct check *check, const struct str_map *texts, const char *key)
 {
-    struct arena *a = &c->f->arena;
+    struct arena *arena = &check->file->arena;
     for (size_t i = 0; i < texts->n; i++) {
         struct err err;
         if (!str_contains(texts->v[i].value, STR("{{")))
             continue;
 
         struct template_set *set = template_set_new(TEMPLATE_PROMETHEUS);
-        struct str text = arena_printf(a, TEMPLATE_VARIABLES "%.*s", STR_ARG(texts->v[i].value));
-        if (!template_set_parse(set, arena_printf(a, "__alert_%.*s", STR_ARG(c->rule->alert.s)),
+        struct str text =
+            arena_printf(arena, TEMPLATE_VARIABLES "%.*s", STR_ARG(texts->v[i].value));
+        if (!template_set_parse(set,
+                                arena_printf(arena, "__alert_%.*s", STR_ARG(check->rule->alert.s)),
                                 text, &err))
-            add_error(c, 0, key, "%s: %s", bind_quote(texts->v[i].key).text, err.text);
+            add_error(check, 0, key, "%s: %s", bind_quote(texts->v[i].key).text, err.text);
         template_set_release(set);
     }
 }
 
-static void check_rule(struct check *c)
+static void check_rule(struct check *check)
 {
-    const struct rule_file_rule *r = c->rule;
-    if (r->record.s.n && r->alert.s.n)
-        add_error(c, r->record.line, "record", "only one of 'record' and 'alert' must be set");
-    if (!r->record.s.n && !r->alert.s.n && !bind_failed(&c->binding, r))
-        add_error(c, 0, "alert", "one of 'record' or 'alert' must be set");
+    const struct rule_file_rule *rule = check->rule;
+    if (rule->record.s.n && rule->alert.s.n)
+        add_error(check, rule->record.line, "record",
+                  "only one of 'record' and 'alert' must be set");
+    if (!rule->record.s.n && !rule->alert.s.n && !bind_failed(&check->binding, rule))
+        add_error(check, 0, "alert", "one of 'record' or 'alert' must be set");
 
-    check_expression(c);
-    if (r->record.s.n)
-        check_recording(c);
+    check_expression(check);
+    if (rule->record.s.n)
+        check_recording(check);
 
-    check_labels(c, &r->labels);
-    for (size_t i = 0; i < r->annotations.n; i++)
-        if (!is_label_name(c, r->annotations.v[i].key))
-            add_error(c, 0, "annotations", "invalid annotation name: %.*s",
-                      STR_ARG(r->annotations.v[i].key));
+    check_labels(check, &rule->labels);
+    for (size_t i = 0; i < rule->annotations.n; i++)
+        if (!is_label_name(check, rule->annotations.v[i].key))
+            add_error(check, 0, "annotations", "invalid annotation name: %.*s",
+                      STR_ARG(rule->annotations.v[i].key));
 
-    if (r->alert.s.n) {
-        check_templates(c, &r->labels, "labels");
-        check_templates(c, &r->annotations, "annotations");
+    if (rule->alert.s.n) {
+        check_templates(check, &rule->labels, "labels");
+        check_templates(check, &rule->annotations, "annotations");
     }
 }
 
-static bool is_partial(const struct rule_file_group *g)
+static bool is_partial(const struct rule_file_group *group)
 {
-    return str_eq_nocase(g->partial_response_strategy, STR("warn"));
+    return str_eq_nocase(group->partial_response_strategy, STR("warn"));
 }
 
 /* Validates the current group and its rules. `names` holds the names of the earlier groups. */
-static void check_group(struct check *c, struct map *names)
+static void check_group(struct check *check, struct map *names)
 {
-    const struct rule_file_group *group = c->group;
-    c->rule = NULL;
-    if (group->name.n == 0 && !bind_failed(&c->binding, group))
-        add_error(c, 0, "name", "Groupname must not be empty");
+    const struct rule_file_group *group = check->group;
+    check->rule = NULL;
+    if (group->name.n == 0 && !bind_failed(&check->binding, group))
+        add_error(check, 0, "name", "Groupname must not be empty");
     if (group->name.n && map_put(names, group->name, names))
-        add_error(c, 0, "name", "%s is repeated in the same file", bind_quote(group->name).text);
-    check_labels(c, &group->labels);
+        add_error(check, 0, "name", "%s is repeated in the same file",
+                  bind_quote(group->name).text);
+    check_labels(check, &group->labels);
 
     const struct str strategy = group->partial_response_strategy;
     if (strategy.n && !is_partial(group) && !str_eq_nocase(strategy, STR("abort")))
-        add_error(c, 0, "partial_response_strategy", "expected warn or abort, got %s",
+        add_error(check, 0, "partial_response_strategy", "expected warn or abort, got %s",
                   bind_quote(strategy).text);
 
     for (size_t i = 0; i < group->rules_count; i++) {
-        c->rule = &group->rules[i];
-        if (!c->rule->is_null)
-            check_rule(c);
+        check->rule = &group->rules[i];
+        if (!check->rule->is_null)
+            check_rule(check);
     }
 }
 
 /* ---- Reading ---- */
 
 /* Removes null groups and rules, which Prometheus ignores. */
-static void drop_nulls(struct rule_file *f)
+static void drop_nulls(struct rule_file *file)
 {
     size_t groups = 0;
-    for (size_t i = 0; i < f->groups_count; i++) {
-        struct rule_file_group *g = &f->groups[i];
+    for (size_t i = 0; i < file->groups_count; i++) {
+        struct rule_file_group *group = &file->groups[i];
         size_t rules = 0;
-        for (size_t k = 0; k < g->rules_count; k++)
-            if (!g->rules[k].is_null)
-                g->rules[rules++] = g->rules[k];
-        g->rules_count = rules;
-        if (!g->is_null)
-            f->groups[groups++] = *g;
+        for (size_t k = 0; k < group->rules_count; k++)
+            if (!group->rules[k].is_null)
+                group->rules[rules++] = group->rules[k];
+        group->rules_count = rules;
+        if (!group->is_null)
+            file->groups[groups++] = *group;
     }
-    f->groups_count = groups;
+    file->groups_count = groups;
 }
 
 /* Parses the text and binds it to the groups of the file. */
-static void read_groups(struct check *c, struct str text)
+static void read_groups(struct check *check, struct str text)
 {
-    struct rule_file *f = c->f;
+    struct rule_file *file = check->file;
     struct err err = { 0 };
-    if (!yaml_parse_v3(&f->doc, text, &err)) {
-        bind_error_add_syntax(&c->binding, &err);
-    } else if (c->options->is_group) {
-        f->groups = ARENA_NEW(&f->arena, struct rule_file_group);
-        f->groups_count = 1;
-        bind_read_document(&c->binding, &group_bind, f->doc.root, f->groups);
+    if (!yaml_parse_v3(&file->doc, text, &err)) {
+        bind_error_add_syntax(&check->binding, &err);
+    } else if (check->options->is_group) {
+        file->groups = ARENA_NEW(&file->arena, struct rule_file_group);
+        file->groups_count = 1;
+        bind_read_document(&check->binding, &group_bind, file->doc.root, file->groups);
     } else {
         /* The binder zeroes its target, so it cannot write to the struct that holds the arena. */
         struct rule_file decoded = { 0 };
-        bind_read_document(&c->binding, c->options->of_ruler ? &ruler_file_bind : &rule_file_bind,
-                           f->doc.root, &decoded);
-        f->groups = decoded.groups;
-        f->groups_count = decoded.groups_count;
+        bind_read_document(&check->binding,
+                           check->options->of_ruler ? &ruler_file_bind : &rule_file_bind,
+                           file->doc.root, &decoded);
+        file->groups = decoded.groups;
+        file->groups_count = decoded.groups_count;
     }
 }
 
-bool rule_file_parse(struct rule_file *f, struct str text, const struct rule_file_options *options)
+bool rule_file_parse(struct rule_file *file, struct str text,
+                     const struct rule_file_options *options)
 {
-    struct check c = { .f = f,
-                       .options = options,
-                       .binding = { .arena = &f->arena,
-                                    .ignores_unknown = options->ignores_unknown } };
+    struct check check = { .file = file,
+                           .options = options,
+                           .binding = { .arena = &file->arena,
+                                        .ignores_unknown = options->ignores_unknown } };
     struct map names = { 0 };
-    *f = (struct rule_file){ 0 };
-    arena_init(&f->arena, ARENA_NO_LIMIT);
+    *file = (struct rule_file){ 0 };
+    arena_init(&file->arena, ARENA_NO_LIMIT);
 
-    read_groups(&c, text);
-    for (size_t i = 0; i < f->groups_count; i++) {
-        c.group = &f->groups[i];
-        if (!c.group->is_null)
-            check_group(&c, &names);
+    read_groups(&check, text);
+    for (size_t i = 0; i < file->groups_count; i++) {
+        check.group = &file->groups[i];
+        if (!check.group->is_null)
+            check_group(&check, &names);
     }
     map_deinit(&names);
-    drop_nulls(f);
+    drop_nulls(file);
 
-    f->errors = c.binding.errors.messages;
-    f->errors_count = c.binding.errors.count;
-    return f->errors_count == 0;
+    file->errors = check.binding.errors.messages;
+    file->errors_count = check.binding.errors.count;
+    return file->errors_count == 0;
 }
 
-void rule_file_deinit(struct rule_file *f)
+void rule_file_deinit(struct rule_file *file)
 {
-    yaml_doc_deinit(&f->doc);
-    arena_deinit(&f->arena);
+    yaml_doc_deinit(&file->doc);
+    arena_deinit(&file->arena);
 }
 
-void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *out)
+void rule_file_write_group(const struct rule_file *file, size_t group, struct buf *out)
 {
-    ASSERT(group < f->groups_count);
+    ASSERT(group < file->groups_count);
     struct yaml_emitter *e = yaml_emitter_new(out);
-    bind_emit(e, &group_bind, &f->groups[group]);
+    bind_emit(e, &group_bind, &file->groups[group]);
     yaml_emit_finish(e);
     yaml_emitter_free(e);
 }
@@ -349,47 +357,57 @@ void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *
 /* ---- Conversion for the rule engine ---- */
 
 /* Merges two sorted label maps. For equal names, `own` takes precedence. */
-static struct labels merge(struct arena *a, const struct str_map *own, const struct str_map *group)
+static struct labels merge(struct arena *arena, const struct str_map *own,
+                           const struct str_map *group)
 {
-    struct label *v = arena_alloc_array(a, own->n + group->n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, own->n + group->n, sizeof *v);
     size_t n = 0, i = 0, k = 0;
     while (i < own->n || k < group->n) {
-        int order = i == own->n ? 1 : k == group->n ? -1 : str_cmp(own->v[i].key, group->v[k].key);
+        int order;
+        if (i == own->n)
+            order = 1;
+        else if (k == group->n)
+            order = -1;
+        else
+            order = str_cmp(own->v[i].key, group->v[k].key);
         const struct str_pair *p = order <= 0 ? &own->v[i] : &group->v[k];
         v[n++] = (struct label){ p->key, p->value };
-        i += order <= 0;
-        k += order >= 0;
+        if (order <= 0)
+            i++;
+        if (order >= 0)
+            k++;
     }
     return (struct labels){ v, n };
 }
 
-struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path,
-                                      int64_t interval_default_ms, struct arena *a)
+struct rule_group_spec rule_file_spec(const struct rule_file *file, size_t index, struct str path,
+                                      int64_t interval_default_ms, struct arena *arena)
 {
     static const struct str_map none;
-    ASSERT(group < f->groups_count);
-    const struct rule_file_group *g = &f->groups[group];
-    struct rule_spec *rules = arena_alloc_array(a, g->rules_count, sizeof *rules);
+    ASSERT(index < file->groups_count);
+    const struct rule_file_group *group = &file->groups[index];
+    struct rule_spec *rules = arena_alloc_array(arena, group->rules_count, sizeof *rules);
 
-    for (size_t i = 0; i < g->rules_count; i++) {
-        const struct rule_file_rule *r = &g->rules[i];
-        rules[i] = (struct rule_spec){ .is_alert = r->alert.s.n > 0,
-                                       .name = r->alert.s.n ? r->alert.s : r->record.s,
-                                       .expr = r->expr.s,
-                                       .labels = merge(a, &r->labels, &g->labels),
-                                       .annotations = merge(a, &r->annotations, &none),
-                                       .for_ms = r->for_ms,
-                                       .keep_firing_ms = r->keep_firing_for_ms };
+    for (size_t i = 0; i < group->rules_count; i++) {
+        const struct rule_file_rule *rule = &group->rules[i];
+        rules[i] = (struct rule_spec){ .is_alert = rule->alert.s.n > 0,
+                                       .name = rule->alert.s.n ? rule->alert.s : rule->record.s,
+                                       .expr = rule->expr.s,
+                                       .labels = merge(arena, &rule->labels, &group->labels),
+                                       .annotations = merge(arena, &rule->annotations, &none),
+                                       .for_ms = rule->for_ms,
+                                       .keep_firing_ms = rule->keep_firing_for_ms };
     }
 
-    return (struct rule_group_spec){
-        .file = path,
-        .name = g->name,
-        .interval_ms = g->interval_ms ? g->interval_ms : interval_default_ms,
-        .query_offset_ms = g->query_offset_ms.set ? g->query_offset_ms.v : RULE_OFFSET_DEFAULT,
-        .limit = g->limit > 0 ? (size_t)g->limit : 0,
-        .partial = is_partial(g),
-        .rules = rules,
-        .rules_count = g->rules_count
-    };
+    return (struct rule_group_spec){ .file = path,
+                                     .name = group->name,
+                                     .interval_ms = group->interval_ms ? group->interval_ms
+                                                                       : interval_default_ms,
+                                     .query_offset_ms = group->query_offset_ms.set
+                                                            ? group->query_offset_ms.v
+                                                            : RULE_OFFSET_DEFAULT,
+                                     .limit = group->limit > 0 ? (size_t)group->limit : 0,
+                                     .partial = is_partial(group),
+                                     .rules = rules,
+                                     .rules_count = group->rules_count };
 }

@@ -63,19 +63,19 @@ extern const struct bind_type rule_file_bind;
 #define RULE_FILE_MULTIPLE_DOCUMENTS                                                               \
     "Multiple document yaml rules files are not supported, only the first document is processed"
 
-/* Parses and validates `text`. Returns false if f->errors is not empty. The caller must call
+/* Parses and validates `text`. Returns false if file->errors is not empty. The caller must call
  * rule_file_deinit() in either case. */
-MUST_CHECK bool rule_file_parse(struct rule_file *f, struct str text,
+MUST_CHECK bool rule_file_parse(struct rule_file *file, struct str text,
                                 const struct rule_file_options *options);
-void rule_file_deinit(struct rule_file *f);
+void rule_file_deinit(struct rule_file *file);
 
 /* Appends one group to `out` as a YAML document, formatted as Prometheus formats it. */
-void rule_file_write_group(const struct rule_file *f, size_t group, struct buf *out);
+void rule_file_write_group(const struct rule_file *file, size_t group, struct buf *out);
 
 /* Converts a group to a specification for rule_group_new(). The caller still sets `features`,
  * `seed` and `restores`. The strings are borrowed from the file, and the arrays are allocated in
- * `a`. */
-struct rule_group_spec rule_file_spec(const struct rule_file *f, size_t group, struct str path,
-                                      int64_t interval_default_ms, struct arena *a);
+ * `arena`. */
+struct rule_group_spec rule_file_spec(const struct rule_file *file, size_t group, struct str path,
+                                      int64_t interval_default_ms, struct arena *arena);
 
 #endif

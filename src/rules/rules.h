@@ -116,11 +116,10 @@ struct rule_env {
     void *remote_query_arg;
     const struct alert_sink *sink; /* Receives the alerts. May be NULL. */
     struct str external_url, path_prefix;
-    struct str graph_before,
-        /* The text between external_url and the expression, and after the expression, in the
+    /* The text between external_url and the expression, and after the expression, in the
          * generator URL of an alert. If both are empty, the URL has the format that Prometheus
          * uses. */
-        graph_after;
+    struct str graph_before, graph_after;
     struct labels external_labels;
     int64_t query_offset_ms;     /* The default for groups without a query offset. */
     int64_t resend_ms;           /* The delay before a firing alert is sent again. */
@@ -167,35 +166,35 @@ MUST_CHECK struct rule_group *rule_group_new(const struct rule_group_spec *spec,
 
 /* Add and drop a reference, on any thread. The last release frees the group. Releasing NULL does
  * nothing. */
-struct rule_group *rule_group_retain(struct rule_group *g);
-void rule_group_release(struct rule_group *g);
+struct rule_group *rule_group_retain(struct rule_group *group);
+void rule_group_release(struct rule_group *group);
 
 /* Evaluates all rules of the group. A rule that fails writes nothing. Its error is passed to the
  * report callback and is available in rule_view. Returns false if the evaluation was cancelled. */
-bool rule_group_evaluate(struct rule_group *g, const struct rule_env *env,
+bool rule_group_evaluate(struct rule_group *group, const struct rule_env *env,
                          const struct rule_tick *tick);
 
 /* Returns true if the groups have the same file, name, settings and rules, so that a reload can
  * keep the running one. */
 bool rule_group_eq(const struct rule_group *a, const struct rule_group *b);
 
-/* Moves the state of `from` to g, which replaces it. Rules are matched by name and labels, in
+/* Moves the state of `from` to the group, which replaces it. Rules are matched by name and labels, in
  * order, and keep their alerts and series. The series of unmatched rules are marked stale at the
- * next evaluation of g. An unfinished restore continues in g. `from` must not be evaluated during
+ * next evaluation of the group. An unfinished restore continues there. `from` must not be evaluated during
  * or after the call. */
-void rule_group_inherit(struct rule_group *g, struct rule_group *from);
+void rule_group_inherit(struct rule_group *group, struct rule_group *from);
 
 /* Writes staleness markers at time `since` for all series of a removed group. */
-void rule_group_retire(struct rule_group *g, const struct rule_env *env, rule_time since);
+void rule_group_retire(struct rule_group *group, const struct rule_env *env, rule_time since);
 
 /* Return properties of the specification. The strings live as long as the group. */
-struct str rule_group_file(const struct rule_group *g);
-struct str rule_group_name(const struct rule_group *g);
-bool rule_group_is_from_api(const struct rule_group *g);
+struct str rule_group_file(const struct rule_group *group);
+struct str rule_group_name(const struct rule_group *group);
+bool rule_group_is_from_api(const struct rule_group *group);
 
 /* Returns true for an API group that was replaced or removed. The caller should cancel its
  * evaluation, which delays further changes. May be called on any thread. */
-bool rule_group_should_cancel(const struct rule_group *g);
+bool rule_group_should_cancel(const struct rule_group *group);
 
 /* ---- Inspection ---- */
 
@@ -249,7 +248,7 @@ struct rule_reader {
 };
 
 /* Calls reader->group once and then reader->rule for each rule in order, on any thread. */
-void rule_group_read(struct rule_group *g, const struct rule_reader *reader);
+void rule_group_read(struct rule_group *group, const struct rule_reader *reader);
 
 /* ---- Metrics ---- */
 
@@ -258,11 +257,11 @@ struct rule_stats;
 struct rule_stats *rule_stats_new(struct metric_registry *registry);
 
 /* Frees the metrics. The registry must not be read afterwards. Accepts NULL. */
-void rule_stats_free(struct rule_stats *s);
+void rule_stats_free(struct rule_stats *stats);
 
 /* Start and stop exporting the metrics of a group. A group is not counted until it is added. The
  * group must not be evaluated during either call. */
-void rule_stats_group(struct rule_stats *s, struct rule_group *g);
-void rule_stats_forget(struct rule_stats *s, struct rule_group *g);
+void rule_stats_group(struct rule_stats *stats, struct rule_group *group);
+void rule_stats_forget(struct rule_stats *stats, struct rule_group *group);
 
 #endif

@@ -9,6 +9,7 @@
 
 #include "base/lock.h"
 #include "base/map.h"
+#include "base/refcount.h"
 #include "model/template/template.h"
 #include "rules/rules.h"
 #include "rules/select_cache.h"
@@ -23,7 +24,7 @@ struct series_key {
 };
 
 /* Hashes a label set. Overwrites `scratch`. */
-struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct labels ls);
+struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct labels labels);
 
 struct written {
     struct series_key key;
@@ -40,8 +41,8 @@ struct written_series {
     struct written_list last, next;
     bool *again; /* For each entry of `last`, whether it is also in `next`. */
 
-    /* `at` is the index in `last` of the series that is expected next. */
-    size_t again_capacity, at;
+    size_t again_capacity;
+    size_t expected; /* The index in `last` of the series that is expected next. */
 
     /* Map a key to its index + 1. They are built only after a misprediction. */
     struct map64 last_by_key, next_by_key;
@@ -49,21 +50,21 @@ struct written_series {
 };
 
 /* Starts an evaluation with an empty `next` list. */
-void series_cache_begin(struct written_series *w);
+void series_cache_begin(struct written_series *cache);
 
 /* Adds a series to the running evaluation. Returns its entry, which has a storage reference if the
  * previous evaluation wrote the series, or NULL for a duplicate. The entry is valid until the next
  * call. */
-struct written *series_cache_add(struct written_series *w, struct series_key key);
+struct written *series_cache_add(struct written_series *cache, struct series_key key);
 
 /* Iterates over the series of the previous evaluation that the running one lacks. *cursor starts at
  * 0. Returns NULL at the end. */
-struct written *series_cache_next_missing(struct written_series *w, size_t *cursor);
+struct written *series_cache_next_missing(struct written_series *cache, size_t *cursor);
 
 /* Makes the running evaluation the previous one, without its rejected series. */
-void series_cache_commit(struct written_series *w);
-void series_cache_deinit(struct written_series *w);
-void written_append(struct written_list *to, const struct written *v, size_t n);
+void series_cache_commit(struct written_series *cache);
+void series_cache_deinit(struct written_series *cache);
+void series_cache_list_append(struct written_list *to, const struct written *v, size_t n);
 
 /* ---- Rules ---- */
 
@@ -80,10 +81,9 @@ struct rule {
 
     /* NULL if no label or annotation contains a template action. */
     struct template_renderer *renderer;
-    struct str *label_texts,
-        /* One entry per label or annotation: TEMPLATE_VARIABLES followed by the template, or an
+    /* One entry per label or annotation: TEMPLATE_VARIABLES followed by the template, or an
          * empty string if the value is plain text. */
-        *annotation_texts;
+    struct str *label_texts, *annotation_texts;
     struct written_series written;
 
     bool restored; /* Alert states were restored, so the ALERTS series may be written. */
@@ -104,15 +104,14 @@ struct rule_counters {
 };
 
 struct rule_group {
-    atomic_uint refs;
+    struct refcount refs;
     struct arena arena;
     struct rule_group_spec spec;
     struct rule *rules;
     size_t *order; /* Rule indexes in the order of concurrent evaluation. */
-    size_t first_batch,
-        /* The rules before order[first_batch] run concurrently, and so do those from
-         * order[last_batch] on. The rules in between run sequentially. */
-        last_batch;
+    /* The rules before order[sequential_begin] run concurrently, and so do those from
+         * order[sequential_end] on. The rules in between run sequentially. */
+    size_t sequential_begin, sequential_end;
     unsigned evaluations_until_restore; /* 0 once all alerts are restored. */
     struct written_list stale;          /* Series of removed rules that need a staleness marker. */
     struct rule_select_cache reads;
@@ -152,23 +151,23 @@ struct rule_eval {
 };
 
 /* Returns true if the evaluation was cancelled. */
-bool rule_is_cancelled(const struct rule_env *w);
+bool rule_is_cancelled(const struct rule_env *env);
 
 /* Passes an error with the log message `what` to the report callback. If `what` is NULL, it reports
  * the end of the running query instead. */
-void rule_report(const struct rule_eval *e, const char *what, const struct err *err,
+void rule_report(const struct rule_eval *eval, const char *what, const struct err *err,
                  const struct promql_stats *stats);
 
 /* Runs an instant query at at_ms, locally or through the remote query callback. The elements are
- * valid as long as both e->arena and *result. The caller initializes *result to NULL and frees it.
+ * valid as long as both eval->arena and *result. The caller initializes *result to NULL and frees it.
  */
-MUST_CHECK bool rule_query(struct rule_eval *e, const struct promql_expr *expr, int64_t at_ms,
+MUST_CHECK bool rule_query(struct rule_eval *eval, const struct promql_expr *expr, int64_t at_ms,
                            struct promql_result **result, struct rule_elements *out,
                            struct err *err);
 
 /* Merges label sets. The last label with a given name wins, and an empty value removes the label.
  * The result is valid until the next call. */
-struct labels rule_labels(struct rule_eval *e, const struct labels *parts, size_t parts_count);
+struct labels rule_labels(struct rule_eval *eval, const struct labels *parts, size_t parts_count);
 
 /* ---- Writing results (write.c) ---- */
 
@@ -179,49 +178,51 @@ struct rule_writer {
     struct err rejection;                /* The most recent rejection. */
 };
 
-/* Opens an appender for the rule. No sample is stored unless writer_end() commits. */
-MUST_CHECK bool writer_begin(struct rule_writer *w, struct rule_eval *e, struct err *err);
+/* Opens an appender for the rule. No sample is stored unless rule_writer_end() commits. */
+MUST_CHECK bool rule_writer_begin(struct rule_writer *writer, struct rule_eval *eval,
+                                  struct err *err);
 
 /* Appends a sample, which is a histogram if h is not NULL. Returns false only if this evaluation
  * already has a sample of the series. */
-bool writer_add(struct rule_writer *w, struct labels ls, double v, const struct float_histogram *h);
+bool rule_writer_add(struct rule_writer *writer, struct labels labels, double v,
+                     const struct float_histogram *h);
 
 /* Adds staleness markers for series that have disappeared, and commits. Returns false if the commit
  * failed or if the storage rejected any sample. */
-MUST_CHECK bool writer_end(struct rule_writer *w, struct err *err);
+MUST_CHECK bool rule_writer_end(struct rule_writer *writer, struct err *err);
 
 /* Writes a staleness marker at t_ms for each series. After a failure, the caller may retry. */
-MUST_CHECK bool write_stale(const struct rule_env *w, const struct written_list *series,
-                            int64_t t_ms, struct err *err);
+MUST_CHECK bool rule_write_stale(const struct rule_env *env, const struct written_list *series,
+                                 int64_t t_ms, struct err *err);
 
 /* ---- Alerts (alerting.c, templates.c, restore.c) ---- */
 
 /* Updates the alerts of a rule from its query result, sends those that are due, and writes ALERTS
  * and ALERTS_FOR_STATE. Fails on duplicate label sets, an exceeded limit, cancellation or a storage
  * error. */
-MUST_CHECK bool alerting_evaluate(struct rule_eval *e, const struct rule_elements *found,
+MUST_CHECK bool alerting_evaluate(struct rule_eval *eval, const struct rule_elements *found,
                                   struct err *err);
 
 /* Moves the alerts and the restore state to a rule that has no alerts yet. */
 void alerting_inherit(struct rule *to, struct rule *from);
 
-void alerting_deinit(struct rule *r);
+void alerting_deinit(struct rule *rule);
 
 /* Returns the most advanced state among the alerts, or RULE_UNKNOWN before the first evaluation. */
-enum rule_state alerting_state(const struct rule *r);
+enum rule_state alerting_state(const struct rule *rule);
 
-/* Returns the labels of the alert for a result element, allocated in e->arena. */
-struct labels alerting_labels(struct rule_eval *e, const struct rule_element *x);
+/* Returns the labels of the alert for a result element, allocated in eval->arena. */
+struct labels alerting_labels(struct rule_eval *eval, const struct rule_element *element);
 
 /* Returns the alert with this label hash, or NULL. */
-struct rule_alert *alerting_find(const struct rule *r, uint64_t key);
+struct rule_alert *alerting_find(const struct rule *rule, uint64_t key);
 
 /* Publishes the active alerts of a rule whose evaluation has failed as pending (A4 of alerting.c). */
-void alerting_publish_unknown(struct rule_eval *e);
+void alerting_publish_unknown(struct rule_eval *eval);
 
 /* Adds a pending alert with a new key and copies the label sets. The caller holds the group's lock.
  */
-struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labels,
+struct rule_alert *alerting_add(struct rule *rule, uint64_t key, struct labels labels,
                                 struct labels annotations);
 
 /* The prefix of every alert template. Column numbers in error messages include it. */
@@ -229,33 +230,36 @@ struct rule_alert *alerting_add(struct rule *r, uint64_t key, struct labels labe
     "{{$labels := .Labels}}{{$externalLabels := .ExternalLabels}}{{$externalURL := "               \
     ".ExternalURL}}{{$value := .Value}}"
 
-/* Prepares the templates of an alerting rule. Their texts are allocated in `a`. */
-void rule_templates_init(struct rule *r, struct arena *a);
+/* Prepares the templates of an alerting rule. Their texts are allocated in `arena`. */
+void rule_templates_init(struct rule *rule, struct arena *arena);
 
-/* Expand the labels or annotations of the rule for one element, into e->arena. The caller still has
+/* Expand the labels or annotations of the rule for one element, into eval->arena. The caller still has
  * to merge the labels with those of the element. */
-struct labels rule_templates_expand_labels(struct rule_eval *e, const struct rule_element *x);
-struct labels rule_templates_expand_annotations(struct rule_eval *e, const struct rule_element *x);
+struct labels rule_templates_expand_labels(struct rule_eval *eval,
+                                           const struct rule_element *element);
+struct labels rule_templates_expand_annotations(struct rule_eval *eval,
+                                                const struct rule_element *element);
 
 /* Restores from local storage the alerts that keep_firing_for keeps firing. It runs before the
  * first evaluation and ignores errors. */
-void restore_kept_alerts(struct rule_group *g, const struct rule_env *w,
-                         const struct rule_tick *tick);
+void rule_restore_kept_alerts(struct rule_group *group, const struct rule_env *env,
+                              const struct rule_tick *tick);
 
 /* Restores the alert states from storage. Returns false if it has to be called again because some
  * rules could not be evaluated. */
-bool restore_alerts(struct rule_group *g, const struct rule_env *w, const struct rule_tick *tick);
+bool rule_restore_alerts(struct rule_group *group, const struct rule_env *env,
+                         const struct rule_tick *tick);
 
-/* Computes g->order and the batch boundaries for concurrent evaluation (batches.c). */
-void batches_plan(struct rule_group *g);
+/* Computes group->order and the batch boundaries for concurrent evaluation (batches.c). */
+void rule_group_plan_batches(struct rule_group *group);
 
 /* ---- Metric updates (metrics.c). They do nothing if the group exports no metrics. ---- */
 
-void stats_scheduled(struct rule_group *g, size_t iterations, size_t missed);
-void stats_rule(struct rule_group *g, double seconds, bool failed);
-void stats_group(struct rule_group *g, const struct rule_tick *tick, double seconds,
-                 double rules_seconds, size_t samples);
-void stats_restore(struct rule_group *g, double seconds);
-void stats_expansion(struct rule_group *g, bool failed);
+void rule_stats_record_scheduled(struct rule_group *group, size_t iterations, size_t missed);
+void rule_stats_record_rule(struct rule_group *group, double seconds, bool failed);
+void rule_stats_record_group(struct rule_group *group, const struct rule_tick *tick, double seconds,
+                             double rules_seconds, size_t samples);
+void rule_stats_record_restore(struct rule_group *group, double seconds);
+void rule_stats_record_expansion(struct rule_group *group, bool failed);
 
 #endif

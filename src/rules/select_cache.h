@@ -37,16 +37,16 @@ struct rule_select_cache {
 };
 
 /* Initializes an empty cache in memory that the caller owns. */
-void rule_select_cache_init(struct rule_select_cache *r);
-void rule_select_cache_deinit(struct rule_select_cache *r);
+void rule_select_cache_init(struct rule_select_cache *cache);
+void rule_select_cache_deinit(struct rule_select_cache *cache);
 
-/* Starts an evaluation at at_ms. Queries to r->storage then read from `inner`. */
-void rule_select_cache_begin(struct rule_select_cache *r, struct storage *inner, int64_t at_ms);
+/* Starts an evaluation at at_ms. Queries to cache->storage then read from `inner`. */
+void rule_select_cache_begin(struct rule_select_cache *cache, struct storage *inner, int64_t at_ms);
 
 /* Invalidates the entries that could select series with this metric name. */
-void rule_select_cache_invalidate(struct rule_select_cache *r, struct str name);
+void rule_select_cache_invalidate(struct rule_select_cache *cache, struct str name);
 
 /* Ends the evaluation and frees all entries. */
-void rule_select_cache_end(struct rule_select_cache *r);
+void rule_select_cache_end(struct rule_select_cache *cache);
 
 #endif

@@ -28,17 +28,17 @@ static char *append_terminated(char *to, struct str s)
     return to + s.n + 1;
 }
 
-struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct labels ls)
+struct series_key series_key_of(struct buf *scratch, uint64_t seed, struct labels labels)
 {
     size_t bytes = 0;
-    for (size_t i = 0; i < ls.n; i++)
-        bytes += ls.v[i].name.n + ls.v[i].value.n + 2;
+    for (size_t i = 0; i < labels.n; i++)
+        bytes += labels.v[i].name.n + labels.v[i].value.n + 2;
     buf_reset(scratch);
     buf_reserve(scratch, bytes);
 
     char *end = scratch->p;
-    for (size_t i = 0; i < ls.n; i++)
-        end = append_terminated(append_terminated(end, ls.v[i].name), ls.v[i].value);
+    for (size_t i = 0; i < labels.n; i++)
+        end = append_terminated(append_terminated(end, labels.v[i].name), labels.v[i].value);
 
     XXH128_hash_t h = XXH3_128bits_withSeed(scratch->p, bytes, seed);
     scratch->p[0] = 0; /* The buffer is still empty. */
@@ -50,7 +50,7 @@ static bool key_eq(struct series_key x, struct series_key y)
     return x.a == y.a && x.b == y.b;
 }
 
-void written_append(struct written_list *to, const struct written *v, size_t n)
+void series_cache_list_append(struct written_list *to, const struct written *v, size_t n)
 {
     MEM_RESERVE(to->v, to->capacity, to->n + n);
     if (n)
@@ -72,89 +72,92 @@ static size_t map_find(const struct map64 *m, const struct written_list *l, stru
     return index < l->n && key_eq(l->v[index].key, key) ? index : SIZE_MAX;
 }
 
-static void make_maps(struct written_series *w)
+static void make_maps(struct written_series *cache)
 {
-    ASSERT(w->next.n == w->at); /* So far, this evaluation equals the previous one (W1). */
-    for (size_t i = 0; i < w->last.n; i++)
-        map_add(&w->last_by_key, w->last.v[i].key, i);
-    for (size_t i = 0; i < w->next.n; i++)
-        map_add(&w->next_by_key, w->next.v[i].key, i);
-    w->mapped = true;
+    ASSERT(cache->next.n ==
+           cache->expected); /* So far, this evaluation equals the previous one (W1). */
+    for (size_t i = 0; i < cache->last.n; i++)
+        map_add(&cache->last_by_key, cache->last.v[i].key, i);
+    for (size_t i = 0; i < cache->next.n; i++)
+        map_add(&cache->next_by_key, cache->next.v[i].key, i);
+    cache->mapped = true;
 }
 
-static void drop_maps(struct written_series *w)
+static void drop_maps(struct written_series *cache)
 {
-    map64_deinit(&w->last_by_key);
-    map64_deinit(&w->next_by_key);
-    w->mapped = false;
+    map64_deinit(&cache->last_by_key);
+    map64_deinit(&cache->next_by_key);
+    cache->mapped = false;
 }
 
 /* ---- Evaluations ---- */
 
-void series_cache_begin(struct written_series *w)
+void series_cache_begin(struct written_series *cache)
 {
-    w->next.n = 0;
-    w->at = 0;
-    drop_maps(w);
-    MEM_RESERVE(w->again, w->again_capacity, w->last.n);
-    if (w->last.n)
-        memset(w->again, 0, w->last.n * sizeof *w->again);
+    cache->next.n = 0;
+    cache->expected = 0;
+    drop_maps(cache);
+    MEM_RESERVE(cache->again, cache->again_capacity, cache->last.n);
+    if (cache->last.n)
+        memset(cache->again, 0, cache->last.n * sizeof *cache->again);
 }
 
-struct written *series_cache_add(struct written_series *w, struct series_key key)
+struct written *series_cache_add(struct written_series *cache, struct series_key key)
 {
     struct written entry = { .key = key };
-    size_t index = w->at < w->last.n && key_eq(w->last.v[w->at].key, key) && !w->again[w->at]
-                       ? w->at
+    size_t index = cache->expected < cache->last.n &&
+                           key_eq(cache->last.v[cache->expected].key, key) &&
+                           !cache->again[cache->expected]
+                       ? cache->expected
                        : SIZE_MAX;
 
     if (index == SIZE_MAX) {
-        if (!w->mapped)
-            make_maps(w);
-        if (map_find(&w->next_by_key, &w->next, key) != SIZE_MAX)
+        if (!cache->mapped)
+            make_maps(cache);
+        if (map_find(&cache->next_by_key, &cache->next, key) != SIZE_MAX)
             return NULL;
-        index = map_find(&w->last_by_key, &w->last, key);
+        index = map_find(&cache->last_by_key, &cache->last, key);
     }
 
     if (index != SIZE_MAX) {
-        entry.ref = w->last.v[index].ref;
-        w->again[index] = true;
-        w->at = index + 1;
+        entry.ref = cache->last.v[index].ref;
+        cache->again[index] = true;
+        cache->expected = index + 1;
     }
 
-    written_append(&w->next, &entry, 1);
-    if (w->mapped)
-        map_add(&w->next_by_key, key, w->next.n - 1);
-    return &w->next.v[w->next.n - 1];
+    series_cache_list_append(&cache->next, &entry, 1);
+    if (cache->mapped)
+        map_add(&cache->next_by_key, key, cache->next.n - 1);
+    return &cache->next.v[cache->next.n - 1];
 }
 
-struct written *series_cache_next_missing(struct written_series *w, size_t *cursor)
+struct written *series_cache_next_missing(struct written_series *cache, size_t *cursor)
 {
-    while (*cursor < w->last.n && w->again[*cursor])
+    while (*cursor < cache->last.n && cache->again[*cursor])
         ++*cursor;
-    return *cursor < w->last.n ? &w->last.v[(*cursor)++] : NULL;
+    return *cursor < cache->last.n ? &cache->last.v[(*cursor)++] : NULL;
 }
 
-void series_cache_commit(struct written_series *w)
+void series_cache_commit(struct written_series *cache)
 {
     size_t kept = 0;
-    ASSERT(w->mapped || w->next.n <= w->last.n); /* W1 */
+    ASSERT(cache->mapped || cache->next.n <= cache->last.n); /* W1 */
 
-    for (size_t i = 0; i < w->next.n; i++)
-        if (!w->next.v[i].rejected)
-            w->next.v[kept++] = w->next.v[i];
-    w->next.n = kept;
+    for (size_t i = 0; i < cache->next.n; i++)
+        if (!cache->next.v[i].rejected)
+            cache->next.v[kept++] = cache->next.v[i];
+    cache->next.n = kept;
 
-    struct written_list last = w->last;
-    w->last = w->next;
-    w->next = last;
-    drop_maps(w);
+    struct written_list last = cache->last;
+    cache->last = cache->next;
+    cache->next = last;
+    drop_maps(cache);
 }
 
-void series_cache_deinit(struct written_series *w)
+void series_cache_deinit(struct written_series *cache)
 {
-    mem_free(w->last.v);
-    mem_free(w->next.v);
-    mem_free(w->again);
-    drop_maps(w);
+    mem_free(cache->last.v);
+    mem_free(cache->next.v);
+    mem_free(cache->again);
+    drop_maps(cache);
 }

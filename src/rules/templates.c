@@ -13,6 +13,8 @@
  * steps count against TEMPLATE_STEPS_MAX for the whole evaluation of the group. */
 #include "rules/rules_int.h"
 
+#include "base/minmax.h"
+
 #define OWN_STEPS   4096
 #define QUERY_STEPS 1024 /* The cost of one query, in steps. */
 
@@ -87,28 +89,29 @@ static const struct tval_class data_class = {
  * the evaluation was cancelled or the group's budget is exhausted. */
 static bool charge_steps(void *arg, uint64_t steps, struct err *err)
 {
-    struct rule_eval *e = arg;
-    if (rule_is_cancelled(e->env))
+    struct rule_eval *eval = arg;
+    if (rule_is_cancelled(eval->env))
         return err_set(err, ERR_CANCELLED, "rendering canceled");
 
-    uint64_t own = steps < e->own_steps ? steps : e->own_steps, shared = steps - own;
-    e->own_steps -= own;
-    if (shared == 0 || !e->group->spec.of_api)
+    uint64_t own = min_u64(steps, eval->own_steps), shared = steps - own;
+    eval->own_steps -= own;
+    if (shared == 0 || !eval->group->spec.of_api)
         return true;
 
     /* A timeout exhausts the budget, because even a few steps can be slow. */
-    if (e->env->query.stop && *e->env->query.stop == PROMQL_TIMED_OUT)
+    if (eval->env->query.stop && *eval->env->query.stop == PROMQL_TIMED_OUT)
         shared = TEMPLATE_STEPS_MAX;
-    return (e->group->template_steps += shared) < TEMPLATE_STEPS_MAX ||
+    const uint64_t used_before = atomic_fetch_add(&eval->group->template_steps, shared);
+    return used_before + shared < TEMPLATE_STEPS_MAX ||
            err_set(err, ERR_LIMIT, "the templates of the group exceed their combined step limit");
 }
 
-static struct tval copy_value(struct arena *a, const struct rule_element *x)
+static struct tval copy_value(struct arena *arena, const struct rule_element *element)
 {
-    if (!x->h)
-        return tval_float(x->v);
-    struct float_histogram *h = ARENA_NEW(a, struct float_histogram);
-    float_histogram_copy(a, x->h, h);
+    if (!element->h)
+        return tval_float(element->v);
+    struct float_histogram *h = ARENA_NEW(arena, struct float_histogram);
+    float_histogram_copy(arena, element->h, h);
     return tval_ref(&histogram_class, h, 0);
 }
 
@@ -117,14 +120,14 @@ static struct tval copy_value(struct arena *a, const struct rule_element *x)
 static bool query(void *arg, struct tval_call *c, struct str text, struct tval *out,
                   struct err *err)
 {
-    struct rule_eval *e = arg;
+    struct rule_eval *eval = arg;
     struct promql_result *result = NULL;
     struct rule_elements found;
-    if (!charge_steps(e, QUERY_STEPS, err))
+    if (!charge_steps(eval, QUERY_STEPS, err))
         return false;
 
-    struct promql_expr *expr = promql_parse(text, e->env->query.features, err);
-    bool ok = expr && rule_query(e, expr, e->tick->at / RULE_NS_PER_MS, &result, &found, err);
+    struct promql_expr *expr = promql_parse(text, eval->env->query.features, err);
+    bool ok = expr && rule_query(eval, expr, eval->tick->at / RULE_NS_PER_MS, &result, &found, err);
     if (ok) {
         struct template_sample *v = arena_alloc_array(c->arena, found.n, sizeof *v);
         for (size_t i = 0; i < found.n; i++)
@@ -142,107 +145,109 @@ static bool query(void *arg, struct tval_call *c, struct str text, struct tval *
 
 /* Returns the prefixed template for each label, or an empty string for plain values. Sets *any if
  * there is a template. */
-static struct str *prepare_templates(struct arena *a, struct labels ls, bool *any)
+static struct str *prepare_templates(struct arena *arena, struct labels labels, bool *any)
 {
-    struct str *texts = arena_alloc_array(a, ls.n, sizeof *texts);
-    for (size_t i = 0; i < ls.n; i++) {
-        const struct str parts[] = { STR(TEMPLATE_VARIABLES), ls.v[i].value };
-        if (!str_contains(ls.v[i].value, STR("{{")))
+    struct str *texts = arena_alloc_array(arena, labels.n, sizeof *texts);
+    for (size_t i = 0; i < labels.n; i++) {
+        const struct str parts[] = { STR(TEMPLATE_VARIABLES), labels.v[i].value };
+        if (!str_contains(labels.v[i].value, STR("{{")))
             continue;
-        texts[i] = arena_concat(a, parts, ARRAY_LEN(parts));
+        texts[i] = arena_concat(arena, parts, ARRAY_LEN(parts));
         *any = true;
     }
     return texts;
 }
 
-void rule_templates_init(struct rule *r, struct arena *a)
+void rule_templates_init(struct rule *rule, struct arena *arena)
 {
     bool any = false;
-    if (!r->spec.is_alert)
+    if (!rule->spec.is_alert)
         return;
 
-    r->label_texts = prepare_templates(a, r->spec.labels, &any);
-    r->annotation_texts = prepare_templates(a, r->spec.annotations, &any);
+    rule->label_texts = prepare_templates(arena, rule->spec.labels, &any);
+    rule->annotation_texts = prepare_templates(arena, rule->spec.annotations, &any);
     if (!any)
         return;
 
     struct template_set *functions = template_set_new(TEMPLATE_PROMETHEUS);
-    r->renderer = template_renderer_new(functions);
+    rule->renderer = template_renderer_new(functions);
     template_set_release(functions);
 }
 
-/* Expands one template into e->arena. On failure, reports the error and returns its text. */
-static struct str render(struct rule_eval *e, const struct alert_data *data, struct str text)
+/* Expands one template into eval->arena. On failure, reports the error and returns its text. */
+static struct str render(struct rule_eval *eval, const struct alert_data *data, struct str text)
 {
-    const struct rule_env *env = e->env;
-    const struct template_hooks hooks = { .arg = e,
+    const struct rule_env *env = eval->env;
+    const struct template_hooks hooks = { .arg = eval,
                                           .spend = charge_steps,
                                           .query = query,
                                           .external_url = env->external_url,
                                           .path_prefix = env->path_prefix };
-    const struct str name_parts[] = { STR("__alert_"), e->rule->spec.name };
+    const struct str name_parts[] = { STR("__alert_"), eval->rule->spec.name };
 
     /* Temporary values would accumulate across alerts in the arena of the rule. */
     struct arena values;
     arena_init(&values, ARENA_NO_LIMIT);
     const struct template_run run = {
         .data = tval_ref(&data_class, data, 0),
-        .now = wire_time_from_ms(e->tick->at / RULE_NS_PER_MS),
-        .name = arena_concat(&e->arena, name_parts, ARRAY_LEN(name_parts)),
+        .now = wire_time_from_ms(eval->tick->at / RULE_NS_PER_MS),
+        .name = arena_concat(&eval->arena, name_parts, ARRAY_LEN(name_parts)),
         .arena = &values,
         .hooks = &hooks,
     };
 
     struct buf out = { 0 };
     struct err err = { 0 };
-    e->own_steps = OWN_STEPS;
-    bool ok = template_render_text(e->rule->renderer, &run, text, &out, &err);
+    eval->own_steps = OWN_STEPS;
+    bool ok = template_render_text(eval->rule->renderer, &run, text, &out, &err);
     arena_deinit(&values);
 
     bool failed = !ok && !rule_is_cancelled(env);
-    stats_expansion(e->group, failed);
+    rule_stats_record_expansion(eval->group, failed);
     if (failed) {
         const char *phase =
             str_contains(err_text(&err), STR(": executing \"")) ? "executing" : "parsing";
         err_wrap(&err, "error %s template %.*s", phase, STR_ARG(run.name));
-        rule_report(e, "Expanding alert template failed", &err, NULL);
+        rule_report(eval, "Expanding alert template failed", &err, NULL);
         buf_reset(&out);
         buf_printf(&out, "<error expanding template: %.*s>", STR_ARG(err_text(&err)));
     }
-    return arena_str_take(&e->arena, &out);
+    return arena_str_take(&eval->arena, &out);
 }
 
-/* Returns `ls` with its templates expanded. It is copied only if it contains a template. */
-static struct labels render_all(struct rule_eval *e, const struct rule_element *x, struct labels ls,
-                                const struct str *texts)
+/* Returns `labels` with its templates expanded. It is copied only if it contains a template. */
+static struct labels render_all(struct rule_eval *eval, const struct rule_element *element,
+                                struct labels labels, const struct str *texts)
 {
-    const struct rule_env *env = e->env;
-    const struct alert_data data = { .labels = x->labels,
+    const struct rule_env *env = eval->env;
+    const struct alert_data data = { .labels = element->labels,
                                      .external_labels = env->external_labels,
                                      .external_url = env->external_url,
-                                     .v = x->v,
-                                     .h = x->h };
+                                     .v = element->v,
+                                     .h = element->h };
     struct label *out = NULL;
-    ASSERT(e->rule->spec.is_alert); /* Recording rules have no templates. */
+    ASSERT(eval->rule->spec.is_alert); /* Recording rules have no templates. */
 
-    for (size_t i = 0; i < ls.n; i++) {
+    for (size_t i = 0; i < labels.n; i++) {
         if (texts[i].n == 0)
             continue;
         if (!out) {
-            out = arena_alloc_array(&e->arena, ls.n, sizeof *out);
-            memcpy(out, ls.v, ls.n * sizeof *out);
+            out = arena_alloc_array(&eval->arena, labels.n, sizeof *out);
+            memcpy(out, labels.v, labels.n * sizeof *out);
         }
-        out[i].value = render(e, &data, texts[i]);
+        out[i].value = render(eval, &data, texts[i]);
     }
-    return out ? (struct labels){ out, ls.n } : ls;
+    return out ? (struct labels){ out, labels.n } : labels;
 }
 
-struct labels rule_templates_expand_labels(struct rule_eval *e, const struct rule_element *x)
+struct labels rule_templates_expand_labels(struct rule_eval *eval,
+                                           const struct rule_element *element)
 {
-    return render_all(e, x, e->rule->spec.labels, e->rule->label_texts);
+    return render_all(eval, element, eval->rule->spec.labels, eval->rule->label_texts);
 }
 
-struct labels rule_templates_expand_annotations(struct rule_eval *e, const struct rule_element *x)
+struct labels rule_templates_expand_annotations(struct rule_eval *eval,
+                                                const struct rule_element *element)
 {
-    return render_all(e, x, e->rule->spec.annotations, e->rule->annotation_texts);
+    return render_all(eval, element, eval->rule->spec.annotations, eval->rule->annotation_texts);
 }

@@ -426,7 +426,7 @@ static void run_phase(struct fixture *f, const json_t *file, const struct receiv
     struct send_attempt at = { .env = &env,
                                .type = row,
                                .config = config,
-                               .n = n,
+                               .notification = n,
                                .now = now,
                                .renderer = f->renderer,
                                .arena = &f->arena,

@@ -152,7 +152,7 @@ static void run(enum receiver_kind kind, struct str in, bool resolved)
     struct send_attempt at = { .env = &env,
                                .type = receiver_types[kind],
                                .config = parsed[kind],
-                               .n = n,
+                               .notification = n,
                                .renderer = renderer,
                                .cache = send_cache_new(),
                                .arena = &arena,

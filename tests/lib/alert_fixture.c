@@ -130,7 +130,7 @@ struct dispatch_config alert_fixture_read(const char *yaml)
         arena_alloc_array(&m->arena, c->inhibit_rules_count, sizeof *rules);
     for (size_t i = 0; i < c->inhibit_rules_count; i++)
         rules[i] = inhibit_rule_of(&c->inhibit_rules[i]);
-    atomic_init(&m->receivers.refs, 1);
+    refcount_init(&m->receivers.refs);
     m->receivers.v = receivers;
     m->receivers.n = c->receivers_count;
     m->receivers.external_url = STR("http://am");
@@ -306,15 +306,15 @@ static void perform_attempt(struct alert_fixture *w, const struct notify_attempt
         .receiver = arena_str(&w->arena, at->receiver->name),
         .integration = arena_printf(&w->arena, "%s[%u]", at->integration->name,
                                     (unsigned)at->integration->idx),
-        .group_key = arena_str(&w->arena, at->n->group_key),
-        .reason = at->n->reason,
-        .alerts_count = at->n->alerts_count,
-        .group_labels = labels_copy(&w->arena, at->n->group_labels),
+        .group_key = arena_str(&w->arena, at->notification->group_key),
+        .reason = at->notification->reason,
+        .alerts_count = at->notification->alerts_count,
+        .group_labels = labels_copy(&w->arena, at->notification->group_labels),
         .outcome = SEND_DONE,
     };
-    s->alerts = describe(&w->arena, at->n, &s->firing);
-    s->firing_hashes = hashes(&w->arena, at->n, false, &s->firing_count);
-    s->resolved_hashes = hashes(&w->arena, at->n, true, &s->resolved_count);
+    s->alerts = describe(&w->arena, at->notification, &s->firing);
+    s->firing_hashes = hashes(&w->arena, at->notification, false, &s->firing_count);
+    s->resolved_hashes = hashes(&w->arena, at->notification, true, &s->resolved_count);
     int64_t delay_ms = 2;
     if (w->respond)
         s->outcome = w->respond(w->respond_arg, s, &delay_ms);
@@ -325,7 +325,7 @@ static void perform_attempt(struct alert_fixture *w, const struct notify_attempt
         s->cancelled = true;
     }
     add_pending(w, when, w->sent_count++);
-    notification_release(at->n);
+    notification_release(at->notification);
     notify_receivers_release(at->receivers);
 }
 

@@ -13,7 +13,7 @@ struct rule_list *given_rules(void)
                          &(struct rule_file_options){ .names = NAMES_UTF8, .of_ruler = true }))
         fail_msg("%.*s", STR_ARG(f.errors[0]));
     struct rule_list *l = mem_alloc(sizeof *l + f.groups_count * sizeof(struct rule_group *));
-    atomic_init(&l->refs, 1);
+    refcount_init(&l->refs);
     for (; l->n < f.groups_count; l->n++) {
         struct rule_group_spec spec =
             rule_file_spec(&f, l->n, scenario_has("file") ? scenario_option("file") : STR("f.yml"),

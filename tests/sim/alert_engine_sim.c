@@ -303,8 +303,8 @@ static void record_attempt(struct sim *s, const struct notify_attempt *at)
     bool news = false,
          /* A power failure may lose the notification log entries of its last second. */
         strict = !s->has_trouble || s->starts == 1;
-    for (size_t i = 0; i < at->n->alerts_count; i++) {
-        const struct notification_alert *n = &at->n->alerts[i];
+    for (size_t i = 0; i < at->notification->alerts_count; i++) {
+        const struct notification_alert *n = &at->notification->alerts[i];
         struct sender *a = alert_of(s, alert_label_value(n->alert, STR("alertname")));
         tell(s, n->resolved ? "heard resolved" : "heard firing", str_c(a->name), (int)at->number);
         if (strict && n->resolved && a->notified_resolved)
@@ -315,10 +315,10 @@ static void record_attempt(struct sim *s, const struct notify_attempt *at)
         a->notified_firing = !n->resolved;
     }
     if (strict && !news)
-        fail(s, "a message says nothing new", at->n->group_key);
+        fail(s, "a message says nothing new", at->notification->group_key);
     ASSERT(s->attempts_count < ARRAY_LEN(s->attempts));
     s->attempts[s->attempts_count++] = (struct attempt){ at->id, s->now_ms + 3 };
-    notification_release(at->n);
+    notification_release(at->notification);
     notify_receivers_release(at->receivers);
 }
 

@@ -16,14 +16,17 @@
 #include "base/crypto/hash.h"
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
+#include "base/refcount.h"
 #include "base/wire/varint.h"
 
 #include <stdatomic.h>
 #include <stdlib.h>
 
-#define BLOCK_BYTES ((size_t)128 << 10)
-#define EVENT_MAX   ((size_t)64 << 10)
-#define LATE_MS     30000
+#define BLOCK_BYTES  ((size_t)128 << 10)
+#define EVENT_MAX    ((size_t)64 << 10)
+#define LENGTH_BYTES 4 /* The length that follows each event in a block. */
+#define LATE_MS      30000
 
 /* The most events that one call scans, which takes a few milliseconds. */
 #define SCAN_EVENTS_MAX    20000
@@ -48,7 +51,7 @@ union alert_status {
 _Static_assert(sizeof(union alert_status) == sizeof(void *), "it is the value of a map");
 
 struct block {
-    atomic_uint refs;
+    struct refcount refs;
     size_t used;
     wall_ms newest; /* Only the owner uses newest and events. */
     size_t events;
@@ -72,33 +75,31 @@ struct history_view {
     size_t at; /* The number of unread bytes in blocks[count - 1]. */
 };
 
-static void block_release(struct block *b)
+static void release_block(struct block *block)
 {
-    unsigned before = atomic_fetch_sub_explicit(&b->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before == 1)
-        mem_free(b);
+    if (refcount_release(&block->refs))
+        mem_free(block);
 }
 
 struct history *history_new(size_t bytes_max)
 {
-    struct history *h = MEM_NEW(struct history);
-    h->blocks_max = (bytes_max ? bytes_max : HISTORY_BYTES_MAX) / BLOCK_BYTES + 1;
-    h->credit = CREDIT_MAX;
-    return h;
+    struct history *history = MEM_NEW(struct history);
+    history->blocks_max = (bytes_max ? bytes_max : HISTORY_BYTES_MAX) / BLOCK_BYTES + 1;
+    history->credit = CREDIT_MAX;
+    return history;
 }
 
-void history_free(struct history *h)
+void history_free(struct history *history)
 {
-    if (!h)
+    if (!history)
         return;
-    for (size_t i = 0; i < h->count; i++)
-        block_release(h->blocks[i]);
-    mem_free(h->blocks);
-    map64_deinit(&h->firing);
-    buf_deinit(&h->unsaved);
-    buf_deinit(&h->scratch);
-    mem_free(h);
+    for (size_t i = 0; i < history->count; i++)
+        release_block(history->blocks[i]);
+    mem_free(history->blocks);
+    map64_deinit(&history->firing);
+    buf_deinit(&history->unsaved);
+    buf_deinit(&history->scratch);
+    mem_free(history);
 }
 
 /* ---- the alerts of a notification ---- */
@@ -109,222 +110,228 @@ void history_list_add(struct buf *list, fingerprint fp, bool resolved)
     buf_byte(list, (char)resolved);
 }
 
-size_t history_list_count(const struct history_event *e)
+size_t history_list_count(const struct history_event *event)
 {
-    return e->list.n / ITEM_BYTES;
+    return event->list.n / ITEM_BYTES;
 }
 
-enum history_part history_list_at(const struct history_event *e, size_t i, fingerprint *fp)
+enum history_part history_list_at(const struct history_event *event, size_t i, fingerprint *fp)
 {
-    ASSERT(i < history_list_count(e));
-    const char *item = e->list.p + i * ITEM_BYTES;
+    ASSERT(i < history_list_count(event));
+    const char *item = event->list.p + i * ITEM_BYTES;
     bool resolved = item[ITEM_BYTES - 1] != 0;
     *fp = get_be64(item);
-    if (i >= e->count - e->truncated)
+    if (i >= event->count - event->truncated)
         return resolved ? HISTORY_PART_NONE : HISTORY_PART_TRUNCATED;
     return resolved ? HISTORY_PART_RESOLVED : HISTORY_PART_FIRING;
 }
 
-bool history_list_is_complete(const struct history_event *e)
+bool history_list_is_complete(const struct history_event *event)
 {
-    return history_list_count(e) >= e->count - e->truncated;
+    return history_list_count(event) >= event->count - event->truncated;
 }
 
-enum history_part history_part_of(const struct history_event *e, fingerprint fp)
+enum history_part history_part_of(const struct history_event *event, fingerprint fp)
 {
-    for (size_t i = 0; i < history_list_count(e); i++) {
+    for (size_t i = 0; i < history_list_count(event); i++) {
         fingerprint listed;
-        enum history_part part = history_list_at(e, i, &listed);
+        enum history_part part = history_list_at(event, i, &listed);
         if (listed == fp)
             return part;
     }
-    return history_list_is_complete(e) ? HISTORY_PART_NONE : HISTORY_PART_UNKNOWN;
+    return history_list_is_complete(event) ? HISTORY_PART_NONE : HISTORY_PART_UNKNOWN;
 }
 
 /* ---- writing ---- */
 
-static void encode_text(struct buf *b, struct str s)
+static void encode_text(struct buf *out, struct str s)
 {
-    s = str_sub(s, 0, b->n < EVENT_MAX ? EVENT_MAX - b->n : 0);
-    uvarint_write(b, s.n);
-    buf_str(b, s);
+    s = str_sub(s, 0, out->n < EVENT_MAX ? EVENT_MAX - out->n : 0);
+    uvarint_write(out, s.n);
+    buf_str(out, s);
 }
 
-static void encode(struct buf *b, const struct history_event *e)
+static void encode(struct buf *out, const struct history_event *event)
 {
-    ASSERT(e->kind < HISTORY_KINDS); /* decode() would reject any other kind. */
-    uvarint_write(b, (uint64_t)e->kind);
-    varint_write(b, e->at);
-    uvarint_write(b, e->count);
-    uvarint_write(b, (uint64_t)(e->seconds > 0 ? e->seconds * 1000 : 0));
-    encode_text(b, e->group);
-    encode_text(b, e->receiver);
-    encode_text(b, e->text);
+    ASSERT(event->kind < HISTORY_KINDS); /* decode() would reject any other kind. */
+    uvarint_write(out, (uint64_t)event->kind);
+    varint_write(out, event->at);
+    uvarint_write(out, event->count);
+    uvarint_write(out, (uint64_t)(event->seconds > 0 ? event->seconds * 1000 : 0));
+    encode_text(out, event->group);
+    encode_text(out, event->receiver);
+    encode_text(out, event->text);
 
-    uvarint_write(b, e->labels.n);
-    for (size_t i = 0; i < e->labels.n; i++) {
-        encode_text(b, e->labels.v[i].name);
-        encode_text(b, e->labels.v[i].value);
+    uvarint_write(out, event->labels.n);
+    for (size_t i = 0; i < event->labels.n; i++) {
+        encode_text(out, event->labels.v[i].name);
+        encode_text(out, event->labels.v[i].value);
     }
 
-    if (e->node.n || e->list.n || e->host.n)
-        encode_text(b, e->node);
-    if (e->list.n || e->host.n) {
-        uvarint_write(b, e->resolved);
-        uvarint_write(b, e->truncated);
-        encode_text(b, e->list);
+    if (event->node.n || event->list.n || event->host.n)
+        encode_text(out, event->node);
+    if (event->list.n || event->host.n) {
+        uvarint_write(out, event->resolved);
+        uvarint_write(out, event->truncated);
+        encode_text(out, event->list);
     }
-    if (e->host.n)
-        encode_text(b, e->host);
+    if (event->host.n)
+        encode_text(out, event->host);
 }
 
-static void drop_oldest(struct history *h)
+static void drop_oldest(struct history *history)
 {
-    ASSERT(h->count > 0);
-    block_release(h->blocks[0]);
-    memmove(h->blocks, h->blocks + 1, --h->count * sizeof *h->blocks);
+    ASSERT(history->count > 0);
+    release_block(history->blocks[0]);
+    history->count--;
+    memmove(history->blocks, history->blocks + 1, history->count * sizeof *history->blocks);
 }
 
-void history_drop_before(struct history *h, wall_ms before)
+void history_drop_before(struct history *history, wall_ms before)
 {
-    while (h->count && h->blocks[0]->newest < before)
-        drop_oldest(h);
+    while (history->count && history->blocks[0]->newest < before)
+        drop_oldest(history);
 }
 
-static struct block *block_with_room(struct history *h, size_t n)
+static struct block *block_with_room(struct history *history, size_t n)
 {
-    struct block *last = h->count ? h->blocks[h->count - 1] : NULL;
+    struct block *last = history->count ? history->blocks[history->count - 1] : NULL;
     if (last && last->used + n <= BLOCK_BYTES)
         return last;
 
-    if (h->count == h->blocks_max)
-        drop_oldest(h);
-    ASSERT(h->count < h->blocks_max); /* B2 */
-    MEM_RESERVE(h->blocks, h->capacity, h->count + 1);
-    last = h->blocks[h->count++] = MEM_NEW(struct block);
-    atomic_init(&last->refs, 1);
+    if (history->count == history->blocks_max)
+        drop_oldest(history);
+    ASSERT(history->count < history->blocks_max); /* B2 */
+    MEM_RESERVE(history->blocks, history->capacity, history->count + 1);
+    last = MEM_NEW(struct block);
+    history->blocks[history->count++] = last;
+    refcount_init(&last->refs);
     return last;
 }
 
-static void append(struct history *h, wall_ms at, struct str event)
+static void append(struct history *history, wall_ms at, struct str encoded)
 {
-    struct block *b = block_with_room(h, event.n + 4);
-    ASSERT(b == h->blocks[h->count - 1] && b->used + event.n + 4 <= BLOCK_BYTES); /* B1 */
-    memcpy(b->bytes + b->used, event.p, event.n);
-    put_be32(b->bytes + b->used + event.n, u32_from_size(event.n));
-    b->used += event.n + 4;
-    b->newest = at > b->newest ? at : b->newest;
-    b->events++;
-    h->newest = at > h->newest ? at : h->newest;
+    struct block *block = block_with_room(history, encoded.n + LENGTH_BYTES);
+    ASSERT(block == history->blocks[history->count - 1] &&
+           block->used + encoded.n + LENGTH_BYTES <= BLOCK_BYTES); /* B1 */
+    memcpy(block->bytes + block->used, encoded.p, encoded.n);
+    put_be32(block->bytes + block->used + encoded.n, u32_from_size(encoded.n));
+    block->used += encoded.n + LENGTH_BYTES;
+    block->newest = max_i64(at, block->newest);
+    block->events++;
+    history->newest = max_i64(at, history->newest);
 }
 
 /* Earns or spends credit for an event, and returns false if it must be dropped (B4). Annotation
  * changes leave half of the credit for HISTORY_DUE. */
-static bool charge_credit(struct history *h, enum history_kind kind, size_t bytes)
+static bool charge_credit(struct history *history, enum history_kind kind, size_t bytes)
 {
-    ASSERT(h->credit <= CREDIT_MAX); /* B4 */
+    ASSERT(history->credit <= CREDIT_MAX); /* B4 */
     if (kind != HISTORY_CHANGED && kind != HISTORY_DUE)
-        h->credit = h->credit + bytes / 3 < CREDIT_MAX ? h->credit + bytes / 3 : CREDIT_MAX;
-    else if (h->credit >= bytes + (kind == HISTORY_CHANGED ? CREDIT_MAX / 2 : 0))
-        h->credit -= bytes;
+        history->credit = min_size(history->credit + bytes / 3, CREDIT_MAX);
+    else if (history->credit >= bytes + (kind == HISTORY_CHANGED ? CREDIT_MAX / 2 : 0))
+        history->credit -= bytes;
     else
         return false;
     return true;
 }
 
-void history_add(struct history *h, const struct history_event *e)
+void history_add(struct history *history, const struct history_event *event)
 {
-    buf_reset(&h->scratch);
-    encode(&h->scratch, e);
+    buf_reset(&history->scratch);
+    encode(&history->scratch, event);
 
     /* An event can exceed a block if it has very many labels. */
-    if (h->scratch.n + 4 > BLOCK_BYTES || !charge_credit(h, e->kind, h->scratch.n + 4))
+    if (history->scratch.n + LENGTH_BYTES > BLOCK_BYTES ||
+        !charge_credit(history, event->kind, history->scratch.n + LENGTH_BYTES))
         return;
 
-    append(h, e->at, buf_view(&h->scratch));
-    uvarint_write(&h->unsaved, h->scratch.n);
-    buf_str(&h->unsaved, buf_view(&h->scratch));
+    append(history, event->at, buf_view(&history->scratch));
+    uvarint_write(&history->unsaved, history->scratch.n);
+    buf_str(&history->unsaved, buf_view(&history->scratch));
 }
 
-enum history_kind history_last_of(const struct history *h, fingerprint fp)
+enum history_kind history_last_of(const struct history *history, fingerprint fp)
 {
-    union alert_status status = { .word = map64_get(&h->firing, fp) };
+    union alert_status status = { .word = map64_get(&history->firing, fp) };
     return status.last ? (enum history_kind)(status.last - 1) : HISTORY_RESOLVED;
 }
 
-static void set_last(struct history *h, fingerprint fp, enum history_kind kind)
+static void set_last(struct history *history, fingerprint fp, enum history_kind kind)
 {
     ASSERT(kind == HISTORY_FIRING || kind == HISTORY_MUTED || kind == HISTORY_RESOLVED);
-    union alert_status status = { .word = map64_get(&h->firing, fp) };
+    union alert_status status = { .word = map64_get(&history->firing, fp) };
     status.last = (uint8_t)(kind + 1);
     if (kind == HISTORY_RESOLVED)
-        map64_remove(&h->firing, fp);
+        map64_remove(&history->firing, fp);
     else
-        map64_put(&h->firing, fp, status.word);
+        map64_put(&history->firing, fp, status.word);
 }
 
-void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e)
+void history_add_alert(struct history *history, fingerprint fp, const struct history_event *event)
 {
-    enum history_kind last = history_last_of(h, fp);
-    if (last == e->kind || (last == HISTORY_MUTED && e->kind == HISTORY_FIRING))
+    enum history_kind last = history_last_of(history, fp);
+    if (last == event->kind || (last == HISTORY_MUTED && event->kind == HISTORY_FIRING))
         return;
-    set_last(h, fp, e->kind);
-    history_add(h, e);
+    set_last(history, fp, event->kind);
+    history_add(history, event);
 }
 
-bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash)
+bool history_note_annotations(struct history *history, fingerprint fp, uint64_t hash)
 {
-    union alert_status status = { .word = map64_get(&h->firing, fp) };
+    union alert_status status = { .word = map64_get(&history->firing, fp) };
     ASSERT(status.versions <= VERSIONS_MAX);
     if (!status.last || status.versions == VERSIONS_MAX ||
         (status.versions && status.annotations == (uint32_t)hash))
         return false;
     status.versions++;
     status.annotations = (uint32_t)hash;
-    map64_put(&h->firing, fp, status.word);
+    map64_put(&history->firing, fp, status.word);
     return status.versions > 1;
 }
 
-bool history_has_unsaved(const struct history *h)
+bool history_has_unsaved(const struct history *history)
 {
-    return h->unsaved.n > 0;
+    return history->unsaved.n > 0;
 }
 
-void history_drain(struct history *h, struct buf *out)
+void history_drain(struct history *history, struct buf *out)
 {
-    buf_str(out, buf_view(&h->unsaved));
-    buf_reset(&h->unsaved);
+    buf_str(out, buf_view(&history->unsaved));
+    buf_reset(&history->unsaved);
 }
 
 /* ---- reading ---- */
 
-static bool decode(struct str s, struct arena *a, struct history_event *e)
+static bool decode(struct str rest, struct arena *arena, struct history_event *event)
 {
-    uint64_t kind, ms, labels;
-    *e = (struct history_event){ 0 };
-    if (!uvarint_take(&s, &kind) || kind >= HISTORY_KINDS || !varint_take(&s, &e->at) ||
-        !uvarint_take(&s, &e->count) || !uvarint_take(&s, &ms) ||
-        !uvarint_take_str(&s, &e->group) || !uvarint_take_str(&s, &e->receiver) ||
-        !uvarint_take_str(&s, &e->text) || !uvarint_take(&s, &labels) || labels > s.n)
+    uint64_t kind, ms, labels_count;
+    *event = (struct history_event){ 0 };
+    if (!uvarint_take(&rest, &kind) || kind >= HISTORY_KINDS || !varint_take(&rest, &event->at) ||
+        !uvarint_take(&rest, &event->count) || !uvarint_take(&rest, &ms) ||
+        !uvarint_take_str(&rest, &event->group) || !uvarint_take_str(&rest, &event->receiver) ||
+        !uvarint_take_str(&rest, &event->text) || !uvarint_take(&rest, &labels_count) ||
+        labels_count > rest.n)
         return false;
 
-    struct label *v = arena_alloc_array(a, (size_t)labels, sizeof *v);
-    for (uint64_t i = 0; i < labels; i++)
-        if (!uvarint_take_str(&s, &v[i].name) || !uvarint_take_str(&s, &v[i].value))
+    struct label *labels = arena_alloc_array(arena, (size_t)labels_count, sizeof *labels);
+    for (uint64_t i = 0; i < labels_count; i++)
+        if (!uvarint_take_str(&rest, &labels[i].name) || !uvarint_take_str(&rest, &labels[i].value))
             return false;
 
-    e->kind = (enum history_kind)kind;
-    e->seconds = (double)ms / 1000;
-    e->labels = (struct labels){ v, (size_t)labels };
+    event->kind = (enum history_kind)kind;
+    event->seconds = (double)ms / 1000;
+    event->labels = (struct labels){ labels, (size_t)labels_count };
 
-    if (s.n && !uvarint_take_str(&s, &e->node))
+    if (rest.n && !uvarint_take_str(&rest, &event->node))
         return false;
-    if (s.n && !(uvarint_take(&s, &e->resolved) && uvarint_take(&s, &e->truncated) &&
-                 uvarint_take_str(&s, &e->list)))
+    if (rest.n &&
+        !(uvarint_take(&rest, &event->resolved) && uvarint_take(&rest, &event->truncated) &&
+          uvarint_take_str(&rest, &event->list)))
         return false;
-    if (s.n && !uvarint_take_str(&s, &e->host))
+    if (rest.n && !uvarint_take_str(&rest, &event->host))
         return false;
-    return s.n == 0 && e->truncated <= e->count;
+    return rest.n == 0 && event->truncated <= event->count;
 }
 
 struct entry {
@@ -336,20 +343,23 @@ struct entry {
 static int by_time(const void *a, const void *b)
 {
     const struct entry *x = a, *y = b;
-    return x->at != y->at ? (x->at < y->at ? -1 : 1) : x->order < y->order ? -1 : 1;
+    if (x->at != y->at)
+        return x->at < y->at ? -1 : 1;
+    return x->order < y->order ? -1 : 1;
 }
 
 /* Lists the events of a block, last first, and returns their number. */
-static size_t list_entries(const struct block *b, struct entry *out, uint32_t order)
+static size_t list_entries(const struct block *block, struct entry *out, uint32_t order)
 {
     size_t n = 0;
-    for (size_t at = b->used; at; n++) {
-        uint32_t size = get_be32(b->bytes + at - 4);
-        ASSERT(n < b->events && size + 4 <= at);
-        at -= size + 4;
-        struct str s = str_of((const char *)b->bytes + at, size);
+    for (size_t at = block->used; at; n++) {
+        uint32_t size = get_be32(block->bytes + at - LENGTH_BYTES);
+        ASSERT(n < block->events && size + LENGTH_BYTES <= at);
+        at -= size + LENGTH_BYTES;
+        struct str s = str_of((const char *)block->bytes + at, size);
         uint64_t kind;
-        out[n] = (struct entry){ .bytes = b->bytes + at, .n = size, .order = order - (uint32_t)n };
+        out[n] =
+            (struct entry){ .bytes = block->bytes + at, .n = size, .order = order - (uint32_t)n };
         bool ok = uvarint_take(&s, &kind) && varint_take(&s, &out[n].at);
         ASSERT(ok);
     }
@@ -358,188 +368,199 @@ static size_t list_entries(const struct block *b, struct entry *out, uint32_t or
 
 /* Sorts the events from the given time onwards (B3). It builds new blocks, because views may hold
  * the old ones (B1). */
-static void sort_from(struct history *h, wall_ms from)
+static void sort_from(struct history *history, wall_ms from)
 {
-    size_t first = h->count, events = 0, n = 0;
-    while (first && h->blocks[first - 1]->newest >= from)
-        events += h->blocks[--first]->events;
+    size_t first = history->count, events = 0, n = 0;
+    while (first && history->blocks[first - 1]->newest >= from)
+        events += history->blocks[--first]->events;
 
-    size_t old_count = h->count - first;
+    size_t old_count = history->count - first;
     struct block **old = mem_alloc_array(old_count, sizeof(struct block *));
-    struct entry *v = mem_alloc_array(events, sizeof *v);
+    struct entry *entries = mem_alloc_array(events, sizeof *entries);
     for (size_t i = old_count; i-- > 0;) {
-        old[i] = h->blocks[first + i];
-        n += list_entries(old[i], v + n, UINT32_MAX - (uint32_t)n);
+        old[i] = history->blocks[first + i];
+        n += list_entries(old[i], entries + n, UINT32_MAX - (uint32_t)n);
     }
     ASSERT(n == events);
 
-    qsort(v, n, sizeof *v, by_time);
-    h->count = first;
+    qsort(entries, n, sizeof *entries, by_time);
+    history->count = first;
     for (size_t i = 0; i < n; i++)
-        append(h, v[i].at, str_of((const char *)v[i].bytes, v[i].n));
+        append(history, entries[i].at, str_of((const char *)entries[i].bytes, entries[i].n));
 
     for (size_t i = 0; i < old_count; i++)
-        block_release(old[i]);
+        release_block(old[i]);
     mem_free(old);
-    mem_free(v);
+    mem_free(entries);
 }
 
-size_t history_restore(struct history *h, struct str bytes)
+size_t history_restore(struct history *history, struct str bytes)
 {
-    size_t all = bytes.n, good = 0;
-    wall_ms late = INT64_MAX;
-    struct arena a;
-    struct history_event e;
-    struct str one;
+    size_t all = bytes.n, valid_bytes = 0;
+    wall_ms unsorted_from = INT64_MAX;
+    struct arena arena;
+    struct history_event event;
+    struct str encoded;
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    while (uvarint_take_str(&bytes, &one) && one.n + 4 <= BLOCK_BYTES && decode(one, &a, &e)) {
-        late = e.at < h->newest - LATE_MS && e.at < late ? e.at : late;
-        append(h, e.at, one);
-        if (e.kind == HISTORY_FIRING || e.kind == HISTORY_MUTED || e.kind == HISTORY_RESOLVED) {
-            fingerprint fp = labels_fingerprint(e.labels);
-            set_last(h, fp, e.kind);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    while (uvarint_take_str(&bytes, &encoded) && encoded.n + LENGTH_BYTES <= BLOCK_BYTES &&
+           decode(encoded, &arena, &event)) {
+        if (event.at < history->newest - LATE_MS)
+            unsorted_from = min_i64(unsorted_from, event.at);
+        append(history, event.at, encoded);
+        if (event.kind == HISTORY_FIRING || event.kind == HISTORY_MUTED ||
+            event.kind == HISTORY_RESOLVED) {
+            fingerprint fp = labels_fingerprint(event.labels);
+            set_last(history, fp, event.kind);
 
             /* The annotations are not persisted, so the next ones count as a change. */
-            history_note_annotations(h, fp, 0);
+            history_note_annotations(history, fp, 0);
         }
-        good = all - bytes.n;
-        arena_reset(&a);
+        valid_bytes = all - bytes.n;
+        arena_reset(&arena);
     }
 
-    if (late != INT64_MAX)
-        sort_from(h, late);
-    arena_deinit(&a);
-    return good;
+    if (unsorted_from != INT64_MAX)
+        sort_from(history, unsorted_from);
+    arena_deinit(&arena);
+    return valid_bytes;
 }
 
-void history_write(struct buf *out, const struct history_event *e)
+void history_write(struct buf *out, const struct history_event *event)
 {
-    struct buf one = { 0 };
-    encode(&one, e);
-    uvarint_write(out, one.n);
-    buf_str(out, buf_view(&one));
-    buf_deinit(&one);
+    struct buf encoded = { 0 };
+    encode(&encoded, event);
+    uvarint_write(out, encoded.n);
+    buf_str(out, buf_view(&encoded));
+    buf_deinit(&encoded);
 }
 
 /* Returns true if a peer's event has not been received recently. An event can arrive both in a
  * broadcast and in responses to requests. */
-static bool is_first_receipt(struct history *h, struct str event)
+static bool is_first_receipt(struct history *history, struct str encoded)
 {
-    uint64_t hash = hash_xxh64(event);
+    uint64_t hash = hash_xxh64(encoded);
     for (size_t i = 0; i < RECEIVED_HASHES_MAX; i++)
-        if (h->received[i] == hash)
+        if (history->received[i] == hash)
             return false;
-    h->received[h->received_next++ % RECEIVED_HASHES_MAX] = hash;
+    history->received[history->received_next++ % RECEIVED_HASHES_MAX] = hash;
     return true;
 }
 
-void history_merge(struct history *h, wall_ms now, struct str bytes)
+void history_merge(struct history *history, wall_ms now, struct str bytes)
 {
-    struct arena a;
-    struct history_event e;
-    struct str one;
-    wall_ms late = INT64_MAX, last = 0;
+    struct arena arena;
+    struct history_event event;
+    struct str encoded;
+    wall_ms unsorted_from = INT64_MAX, last = 0;
 
-    arena_init(&a, ARENA_NO_LIMIT);
-    while (uvarint_take_str(&bytes, &one) && one.n <= EVENT_MAX && decode(one, &a, &e)) {
-        e.at = e.at < now ? e.at : now;
-        if (e.kind >= HISTORY_SENT && e.kind <= HISTORY_SILENCE_EXPIRED && e.node.n && e.at > 0 &&
-            is_first_receipt(h, one)) {
-            bool disorder = e.at < last || e.at < h->newest - LATE_MS;
-            late = disorder && e.at < late ? e.at : late;
-            last = e.at;
-            history_add(h, &e);
+    arena_init(&arena, ARENA_NO_LIMIT);
+    while (uvarint_take_str(&bytes, &encoded) && encoded.n <= EVENT_MAX &&
+           decode(encoded, &arena, &event)) {
+        event.at = min_i64(event.at, now);
+        if (event.kind >= HISTORY_SENT && event.kind <= HISTORY_SILENCE_EXPIRED && event.node.n &&
+            event.at > 0 && is_first_receipt(history, encoded)) {
+            bool disorder = event.at < last || event.at < history->newest - LATE_MS;
+            if (disorder)
+                unsorted_from = min_i64(unsorted_from, event.at);
+            last = event.at;
+            history_add(history, &event);
         }
-        arena_reset(&a);
+        arena_reset(&arena);
     }
 
-    if (late != INT64_MAX)
-        sort_from(h, late);
-    arena_deinit(&a);
+    if (unsorted_from != INT64_MAX)
+        sort_from(history, unsorted_from);
+    arena_deinit(&arena);
 }
 
-void history_latest_by_peer(struct history *h, const struct str *names, size_t n, wall_ms *since)
+void history_latest_by_peer(struct history *history, const struct str *names, size_t n,
+                            wall_ms *since)
 {
-    struct history_view *v = history_view(h);
-    struct history_event e = { 0 };
-    struct arena a;
-    size_t open = n, scanned = 0;
+    struct history_view *view = history_view(history);
+    struct history_event event = { 0 };
+    struct arena arena;
+    size_t missing = n, scanned = 0;
     bool more = true;
 
-    arena_init(&a, ARENA_NO_LIMIT);
+    arena_init(&arena, ARENA_NO_LIMIT);
     memset(since, 0, n * sizeof *since);
-    for (; open && scanned < SCAN_EVENTS_MAX && (more = history_view_next(v, &a, &e));
-         scanned++, arena_reset(&a))
-        for (size_t i = 0; i < n && e.node.n; i++)
-            if (!since[i] && str_eq(names[i], e.node)) {
-                since[i] = e.at;
-                open--;
+    for (; missing && scanned < SCAN_EVENTS_MAX; scanned++) {
+        more = history_view_next(view, &arena, &event);
+        if (!more)
+            break;
+        for (size_t i = 0; i < n && event.node.n; i++)
+            if (!since[i] && str_eq(names[i], event.node)) {
+                since[i] = event.at;
+                missing--;
             }
+        arena_reset(&arena);
+    }
 
     /* If the scan stopped at its limit, events before that point are assumed to be known. */
     for (size_t i = 0; i < n && more; i++)
-        since[i] = since[i] ? since[i] : e.at;
+        since[i] = since[i] ? since[i] : event.at;
 
-    history_view_free(v);
-    arena_deinit(&a);
+    history_view_free(view);
+    arena_deinit(&arena);
 }
 
-void history_encode_since(struct history *h, struct str self, wall_ms since, struct buf *out)
+void history_encode_since(struct history *history, struct str self, wall_ms since, struct buf *out)
 {
-    struct history_view *v = history_view(h);
-    struct history_event e;
-    struct arena a;
-    arena_init(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < SCAN_EVENTS_MAX && out->n < RESPONSE_BYTES_MAX &&
-                       history_view_next(v, &a, &e) && e.at + LATE_MS >= since;
-         i++) {
-        if (e.at > since && str_eq(e.node, self))
-            history_write(out, &e);
-        arena_reset(&a);
+    struct history_view *view = history_view(history);
+    struct history_event event;
+    struct arena arena;
+    arena_init(&arena, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < SCAN_EVENTS_MAX && out->n < RESPONSE_BYTES_MAX; i++) {
+        /* Events are ordered only within LATE_MS (B3). */
+        if (!history_view_next(view, &arena, &event) || event.at + LATE_MS < since)
+            break;
+        if (event.at > since && str_eq(event.node, self))
+            history_write(out, &event);
+        arena_reset(&arena);
     }
-    history_view_free(v);
-    arena_deinit(&a);
+    history_view_free(view);
+    arena_deinit(&arena);
 }
 
-struct history_view *history_view(struct history *h)
+struct history_view *history_view(struct history *history)
 {
-    struct history_view *v = MEM_NEW(struct history_view);
-    v->blocks = mem_alloc_array(h->count, sizeof *v->blocks);
-    v->count = h->count;
-    for (size_t i = 0; i < h->count; i++) {
-        v->blocks[i] = h->blocks[i];
-        atomic_fetch_add_explicit(&v->blocks[i]->refs, 1, memory_order_relaxed);
+    struct history_view *view = MEM_NEW(struct history_view);
+    view->blocks = mem_alloc_array(history->count, sizeof *view->blocks);
+    view->count = history->count;
+    for (size_t i = 0; i < history->count; i++) {
+        view->blocks[i] = history->blocks[i];
+        refcount_retain(&view->blocks[i]->refs);
     }
-    v->at = h->count ? h->blocks[h->count - 1]->used : 0;
-    ASSERT((v->at > 0) == (v->count > 0)); /* Blocks are never empty. */
-    return v;
+    view->at = history->count ? history->blocks[history->count - 1]->used : 0;
+    ASSERT((view->at > 0) == (view->count > 0)); /* Blocks are never empty. */
+    return view;
 }
 
-void history_view_free(struct history_view *v)
+void history_view_free(struct history_view *view)
 {
-    if (!v)
+    if (!view)
         return;
-    for (size_t i = 0; i < v->count; i++)
-        block_release(v->blocks[i]);
-    mem_free(v->blocks);
-    mem_free(v);
+    for (size_t i = 0; i < view->count; i++)
+        release_block(view->blocks[i]);
+    mem_free(view->blocks);
+    mem_free(view);
 }
 
-bool history_view_next(struct history_view *v, struct arena *a, struct history_event *e)
+bool history_view_next(struct history_view *view, struct arena *arena, struct history_event *event)
 {
-    while (v->count && v->at == 0) {
-        block_release(v->blocks[--v->count]);
-        v->at = v->count ? v->blocks[v->count - 1]->used : 0;
+    while (view->count && view->at == 0) {
+        release_block(view->blocks[--view->count]);
+        view->at = view->count ? view->blocks[view->count - 1]->used : 0;
     }
-    if (v->count == 0)
+    if (view->count == 0)
         return false;
 
-    const uint8_t *bytes = v->blocks[v->count - 1]->bytes;
-    size_t n = get_be32(bytes + v->at - 4);
-    ASSERT(n + 4 <= v->at);
-    v->at -= n + 4;
-    bool ok = decode(str_of((const char *)bytes + v->at, n), a, e);
+    const uint8_t *bytes = view->blocks[view->count - 1]->bytes;
+    size_t n = get_be32(bytes + view->at - LENGTH_BYTES);
+    ASSERT(n + LENGTH_BYTES <= view->at);
+    view->at -= n + LENGTH_BYTES;
+    bool ok = decode(str_of((const char *)bytes + view->at, n), arena, event);
     ASSERT(ok); /* A block contains only events that were encoded or validated here. */
     return true;
 }

@@ -71,17 +71,18 @@ enum history_part {
     HISTORY_PART_UNKNOWN,   /* The alert is not in the list, but the list is incomplete. */
 };
 void history_list_add(struct buf *list, fingerprint fp, bool resolved);
-size_t history_list_count(const struct history_event *e);
-enum history_part history_list_at(const struct history_event *e, size_t i, fingerprint *fp);
+size_t history_list_count(const struct history_event *event);
+enum history_part history_list_at(const struct history_event *event, size_t i, fingerprint *fp);
 
 /* Returns true if the list contains every alert that was sent. */
-bool history_list_is_complete(const struct history_event *e);
-enum history_part history_part_of(const struct history_event *e, fingerprint fp);
+bool history_list_is_complete(const struct history_event *event);
+enum history_part history_part_of(const struct history_event *event, fingerprint fp);
 
 /* Returns the time at which the event's alert started, ended, or may first have been muted. */
-static inline wall_ms history_happened_at(const struct history_event *e)
+static inline wall_ms history_happened_at(const struct history_event *event)
 {
-    return e->seconds * 1000 < (double)e->at ? e->at - (wall_ms)(e->seconds * 1000) : e->at;
+    return event->seconds * 1000 < (double)event->at ? event->at - (wall_ms)(event->seconds * 1000)
+                                                     : event->at;
 }
 
 struct history;
@@ -90,58 +91,59 @@ struct history;
 struct history *history_new(size_t bytes_max);
 
 /* Frees the history. Existing views remain valid. */
-void history_free(struct history *h);
+void history_free(struct history *history);
 
 /* Adds a copy of the event. Its strings are truncated to 64 KiB in total. HISTORY_CHANGED and
  * HISTORY_DUE events are dropped if they would take more than a quarter of the history. */
-void history_add(struct history *h, const struct history_event *e);
+void history_add(struct history *history, const struct history_event *event);
 
 /* Returns the last recorded state of an alert: HISTORY_FIRING, HISTORY_MUTED or HISTORY_RESOLVED.
  * An unknown alert counts as resolved. */
-enum history_kind history_last_of(const struct history *h, fingerprint fp);
+enum history_kind history_last_of(const struct history *history, fingerprint fp);
 
 /* Adds an event of one of those three kinds if it changes the alert's recorded state. */
-void history_add_alert(struct history *h, fingerprint fp, const struct history_event *e);
+void history_add_alert(struct history *history, fingerprint fp, const struct history_event *event);
 
 /* Records the hash of a firing alert's annotations, and returns true if they changed. Only the
  * first few changes of a firing are reported, because an annotation with a measured value changes
  * on every evaluation. */
-bool history_note_annotations(struct history *h, fingerprint fp, uint64_t hash);
+bool history_note_annotations(struct history *history, fingerprint fp, uint64_t hash);
 
 /* Appends an encoded event for the other replicas. */
-void history_write(struct buf *out, const struct history_event *e);
+void history_write(struct buf *out, const struct history_event *event);
 
 /* Adds the notification and silence events in a peer's message, up to the first malformed one. Each
  * replica observes the other kinds itself. Times are capped at now, and duplicates are ignored. */
-void history_merge(struct history *h, wall_ms now, struct str bytes);
+void history_merge(struct history *history, wall_ms now, struct str bytes);
 
 /* Sets since[i] to the time of the latest known event from the replica names[i], or to 0 if there
  * is none. It scans a limited number of events. */
-void history_latest_by_peer(struct history *h, const struct str *names, size_t n, wall_ms *since);
+void history_latest_by_peer(struct history *history, const struct str *names, size_t n,
+                            wall_ms *since);
 
 /* Appends the events of the replica `self` after `since`. If they exceed the limits, it appends the
  * newest. */
-void history_encode_since(struct history *h, struct str self, wall_ms since, struct buf *out);
+void history_encode_since(struct history *history, struct str self, wall_ms since, struct buf *out);
 
 /* Appends the encoded events that were added since the last call, for writing to the file. */
-void history_drain(struct history *h, struct buf *out);
-bool history_has_unsaved(const struct history *h);
+void history_drain(struct history *history, struct buf *out);
+bool history_has_unsaved(const struct history *history);
 
 /* Drops the blocks that contain only events older than `before`. */
-void history_drop_before(struct history *h, wall_ms before);
+void history_drop_before(struct history *history, wall_ms before);
 
 /* Loads the output of history_drain() up to the first truncated or corrupt event. Returns the
  * number of valid bytes. */
-size_t history_restore(struct history *h, struct str bytes);
+size_t history_restore(struct history *history, struct str bytes);
 
 struct history_view;
-struct history_view *history_view(struct history *h);
+struct history_view *history_view(struct history *history);
 
 /* Frees a view, which may be NULL, on any thread. */
-void history_view_free(struct history_view *v);
+void history_view_free(struct history_view *view);
 
 /* Decodes the next older event, or returns false at the end. Its strings point into the view, and
  * its label array is allocated in the arena. */
-bool history_view_next(struct history_view *v, struct arena *a, struct history_event *e);
+bool history_view_next(struct history_view *view, struct arena *arena, struct history_event *event);
 
 #endif

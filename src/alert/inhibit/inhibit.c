@@ -23,6 +23,8 @@
 #include "base/mem.h"
 #include "model/matcher_effort.h"
 
+#include <sys/queue.h>
+
 /* The cost of hashing one label and of one table lookup, in the steps of model/matcher_effort.h. */
 static const uint64_t LOOKUP_STEPS = 32;
 
@@ -34,7 +36,7 @@ struct source_link {
     bool linked;
 };
 struct source {
-    struct source *next, *prev;
+    LIST_ENTRY(source) entry; /* In owner->sources. */
     struct inhibitor *owner;
     struct alert_slot *slot;
     size_t links_count;
@@ -50,7 +52,7 @@ struct inhibitor {
     size_t rules_count;
     struct alert_store *alerts;
     uint64_t stamp, steps;
-    struct source *sources;
+    LIST_HEAD(, source) sources;
     size_t links_count;
     struct source_link *scratch; /* Has room for rules_count links. */
     struct arena labels;         /* Holds the labels of the alert that is being examined. */
@@ -64,23 +66,25 @@ const size_t inhibit_metrics_count = ARRAY_LEN(inhibit_metrics);
 
 /* ---- Matching ---- */
 
-static struct labels labels_of(struct inhibitor *in, const struct alert_slot *s)
+static struct labels labels_of(struct inhibitor *inhibitor, const struct alert_slot *slot)
 {
-    arena_reset(&in->labels);
-    return alert_labels(s->value, &in->labels);
+    arena_reset(&inhibitor->labels);
+    return alert_labels(slot->value, &inhibitor->labels);
 }
 
-static bool matches(struct inhibitor *in, const struct matchers *ms, struct labels ls)
+static bool matches(struct inhibitor *inhibitor, const struct matchers *matchers,
+                    struct labels labels)
 {
-    return matchers_match_counted(ms, ls, 0, &in->steps);
+    return matchers_match_counted(matchers, labels, 0, &inhibitor->steps);
 }
 
-static uint64_t equal_key(struct inhibitor *in, const struct inhibit_rule *rule, struct labels ls)
+static uint64_t equal_key(struct inhibitor *inhibitor, const struct inhibit_rule *rule,
+                          struct labels labels)
 {
     uint64_t key = rule->equal_count;
     for (size_t i = 0; i < rule->equal_count; i++)
-        key = str_hash(labels_get(ls, rule->equal[i]), key);
-    in->steps += LOOKUP_STEPS * (1 + rule->equal_count);
+        key = str_hash(labels_get(labels, rule->equal[i]), key);
+    inhibitor->steps += LOOKUP_STEPS * (1 + rule->equal_count);
     return key;
 }
 
@@ -126,75 +130,71 @@ static void link_offer(struct source_link *link)
 
 /* ---- Sources and markers ---- */
 
-static void *marker(const struct inhibitor *in, bool is_target)
+static void *marker(const struct inhibitor *inhibitor, bool is_target)
 {
-    return (void *)(uintptr_t)(in->stamp << 2 | (uint64_t)is_target << 1 | 1);
+    return (void *)(uintptr_t)(inhibitor->stamp << 2 | (uint64_t)is_target << 1 | 1);
 }
 
 /* Returns the source that a slot points to, which may belong to an older inhibitor, or NULL. */
-static struct source *source_of(const struct alert_slot *s)
+static struct source *source_of(const struct alert_slot *slot)
 {
-    void *word = s->cache[ALERT_CACHE_INHIBIT];
+    void *word = slot->cache[ALERT_CACHE_INHIBIT];
     return (uintptr_t)word & 1 ? NULL : word;
 }
 
 /* Creates a source from the first n links in the scratch array. */
-static struct source *source_new(struct inhibitor *in, struct alert_slot *s, size_t n)
+static struct source *source_new(struct inhibitor *inhibitor, struct alert_slot *slot, size_t n)
 {
     struct source *source = mem_alloc(sizeof *source + n * sizeof *source->links);
-    source->owner = in;
-    source->slot = s;
+    source->owner = inhibitor;
+    source->slot = slot;
     source->links_count = n;
-    memcpy(source->links, in->scratch, n * sizeof *source->links);
-    in->links_count += n;
-    alert_slot_retain(s);
+    memcpy(source->links, inhibitor->scratch, n * sizeof *source->links);
+    inhibitor->links_count += n;
+    alert_slot_retain(slot);
 
-    source->next = in->sources;
-    if (in->sources)
-        in->sources->prev = source;
-    in->sources = source;
+    LIST_INSERT_HEAD(&inhibitor->sources, source, entry);
     return source;
 }
 
 /* Removes a source from its inhibitor. This may free the slot. */
 static void source_free(struct source *source)
 {
-    struct inhibitor *in = source->owner;
+    struct inhibitor *inhibitor = source->owner;
     ASSERT(source_of(source->slot) == source); /* I3 */
     for (size_t i = 0; i < source->links_count; i++)
         link_remove(&source->links[i]);
-    in->links_count -= source->links_count;
+    inhibitor->links_count -= source->links_count;
 
-    *(source->prev ? &source->prev->next : &in->sources) = source->next;
-    if (source->next)
-        source->next->prev = source->prev;
-
+    LIST_REMOVE(source, entry);
     source->slot->cache[ALERT_CACHE_INHIBIT] = NULL;
-    alert_slot_release(in->alerts, source->slot);
+    alert_slot_release(inhibitor->alerts, source->slot);
     mem_free(source);
 }
 
 /* Matches the alert against all rules and returns the value for its cache pointer (I3). */
-static void *examine(struct inhibitor *in, struct alert_slot *s)
+static void *examine(struct inhibitor *inhibitor, struct alert_slot *slot)
 {
-    struct labels ls = labels_of(in, s);
+    struct labels labels = labels_of(inhibitor, slot);
     size_t n = 0;
-    for (struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
-        if (!matches(in, &c->rule->source, ls))
+    for (struct compiled_rule *compiled = inhibitor->rules;
+         compiled < inhibitor->rules + inhibitor->rules_count; compiled++) {
+        if (!matches(inhibitor, &compiled->rule->source, labels))
             continue;
-        in->scratch[n++] = (struct source_link){
-            .slot = s,
-            .lists = matches(in, &c->rule->target, ls) ? &c->two_sided : &c->one_sided,
-            .key = equal_key(in, c->rule, ls),
+        inhibitor->scratch[n++] = (struct source_link){
+            .slot = slot,
+            .lists = matches(inhibitor, &compiled->rule->target, labels) ? &compiled->two_sided
+                                                                         : &compiled->one_sided,
+            .key = equal_key(inhibitor, compiled->rule, labels),
         };
     }
     if (n)
-        return source_new(in, s, n);
+        return source_new(inhibitor, slot, n);
 
     bool is_target = false;
-    for (size_t i = 0; !is_target && i < in->rules_count; i++)
-        is_target = matches(in, &in->rules[i].rule->target, ls);
-    return marker(in, is_target);
+    for (size_t i = 0; !is_target && i < inhibitor->rules_count; i++)
+        is_target = matches(inhibitor, &inhibitor->rules[i].rule->target, labels);
+    return marker(inhibitor, is_target);
 }
 
 /* ---- Life cycle ---- */
@@ -215,152 +215,160 @@ static bool have_same_equal_labels(const struct inhibit_rule *a, const struct in
 struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count,
                                 struct alert_store *alerts)
 {
-    struct inhibitor *in = MEM_NEW(struct inhibitor);
-    in->alerts = alerts;
-    in->stamp = alert_store_stamp(alerts);
-    in->rules_count = rules_count;
-    in->rules = mem_alloc_array(rules_count, sizeof *in->rules);
-    in->scratch = mem_alloc_array(rules_count, sizeof *in->scratch);
-    arena_init(&in->labels, ARENA_NO_LIMIT);
+    struct inhibitor *inhibitor = MEM_NEW(struct inhibitor);
+    inhibitor->alerts = alerts;
+    inhibitor->stamp = alert_store_stamp(alerts);
+    inhibitor->rules_count = rules_count;
+    inhibitor->rules = mem_alloc_array(rules_count, sizeof *inhibitor->rules);
+    inhibitor->scratch = mem_alloc_array(rules_count, sizeof *inhibitor->scratch);
+    arena_init(&inhibitor->labels, ARENA_NO_LIMIT);
     for (size_t i = 0; i < rules_count; i++) {
-        in->rules[i].rule = &rules[i];
-        in->rules[i].shares_key = i > 0 && have_same_equal_labels(&rules[i - 1], &rules[i]);
+        inhibitor->rules[i].rule = &rules[i];
+        inhibitor->rules[i].shares_key = i > 0 && have_same_equal_labels(&rules[i - 1], &rules[i]);
     }
-    return in;
+    return inhibitor;
 }
 
-bool inhibitor_retire(struct inhibitor *in, size_t alerts_max)
+bool inhibitor_retire(struct inhibitor *inhibitor, size_t alerts_max)
 {
-    for (size_t i = 0; in->sources && i < alerts_max; i++)
-        source_free(in->sources);
-    if (in->sources)
+    for (size_t i = 0; !LIST_EMPTY(&inhibitor->sources) && i < alerts_max; i++)
+        source_free(LIST_FIRST(&inhibitor->sources));
+    if (!LIST_EMPTY(&inhibitor->sources))
         return true;
 
-    for (size_t i = 0; i < in->rules_count; i++) {
-        ASSERT(in->rules[i].one_sided.count == 0 && in->rules[i].two_sided.count == 0);
-        map64_deinit(&in->rules[i].one_sided);
-        map64_deinit(&in->rules[i].two_sided);
+    for (size_t i = 0; i < inhibitor->rules_count; i++) {
+        ASSERT(inhibitor->rules[i].one_sided.count == 0 &&
+               inhibitor->rules[i].two_sided.count == 0);
+        map64_deinit(&inhibitor->rules[i].one_sided);
+        map64_deinit(&inhibitor->rules[i].two_sided);
     }
-    mem_free(in->rules);
-    mem_free(in->scratch);
-    arena_deinit(&in->labels);
-    mem_free(in);
+    mem_free(inhibitor->rules);
+    mem_free(inhibitor->scratch);
+    arena_deinit(&inhibitor->labels);
+    mem_free(inhibitor);
     return false;
 }
 
-void inhibitor_free(struct inhibitor *in)
+void inhibitor_free(struct inhibitor *inhibitor)
 {
-    if (in)
-        inhibitor_retire(in, SIZE_MAX);
+    if (inhibitor)
+        inhibitor_retire(inhibitor, SIZE_MAX);
 }
 
-uint64_t inhibitor_steps(const struct inhibitor *in)
+uint64_t inhibitor_steps(const struct inhibitor *inhibitor)
 {
-    return in->steps;
+    return inhibitor->steps;
 }
 
-size_t inhibitor_bytes(const struct inhibitor *in)
+size_t inhibitor_bytes(const struct inhibitor *inhibitor)
 {
     /* A link may have a list of its own, in a table that is about half full. */
-    return in->links_count * (sizeof(struct source_link) + 2 * sizeof(struct map64_slot));
+    return inhibitor->links_count * (sizeof(struct source_link) + 2 * sizeof(struct map64_slot));
 }
 
 /* ---- Sources and targets ---- */
 
-void inhibitor_put(struct inhibitor *in, struct alert_slot *s)
+void inhibitor_put(struct inhibitor *inhibitor, struct alert_slot *slot)
 {
-    void **word = &s->cache[ALERT_CACHE_INHIBIT];
-    if (*word == marker(in, false) || *word == marker(in, true))
+    void **word = &slot->cache[ALERT_CACHE_INHIBIT];
+    if (*word == marker(inhibitor, false) || *word == marker(inhibitor, true))
         return;
 
-    struct source *source = source_of(s);
-    if (!source || source->owner != in) {
-        ASSERT(s->listed); /* The slot survives the release of an older source. */
+    struct source *source = source_of(slot);
+    if (!source || source->owner != inhibitor) {
+        ASSERT(slot->listed); /* The slot survives the release of an older source. */
         if (source)
             source_free(source);
-        *word = examine(in, s);
-        source = source_of(s);
+        *word = examine(inhibitor, slot);
+        source = source_of(slot);
     }
     for (size_t i = 0; source && i < source->links_count; i++)
         link_offer(&source->links[i]);
 }
 
 /* Returns the first source in a list that can inhibit the target at now, or NULL. */
-static const struct alert_slot *first_source(struct inhibitor *in, const struct map64 *lists,
+static const struct alert_slot *first_source(struct inhibitor *inhibitor, const struct map64 *lists,
                                              uint64_t key, struct wire_time now,
                                              const struct alert_slot *target)
 {
     for (struct source_link *link = map64_get(lists, key), *next; link; link = next) {
         next = link->next;
-        in->steps += LOOKUP_STEPS;
+        inhibitor->steps += LOOKUP_STEPS;
         if (alert_slot_state(link->slot, now) == ALERT_RESOLVED)
             link_remove(link); /* I2 */
-        else if (alert_store_may_inhibit(in->alerts, link->slot, target, now))
+        else if (alert_store_may_inhibit(inhibitor->alerts, link->slot, target, now))
             return link->slot;
     }
     return NULL;
 }
 
-/* Returns the source that inhibits the alert with labels ls through one rule, or NULL. */
-static const struct alert_slot *source_by_rule(struct inhibitor *in, struct compiled_rule *c,
-                                               struct wire_time now, const struct alert_slot *s,
-                                               struct labels ls, uint64_t key)
+/* Returns the source that inhibits the alert with these labels through one rule, or NULL. */
+static const struct alert_slot *source_by_rule(struct inhibitor *inhibitor,
+                                               struct compiled_rule *compiled, struct wire_time now,
+                                               const struct alert_slot *slot, struct labels labels,
+                                               uint64_t key)
 {
-    in->steps += LOOKUP_STEPS;
-    const struct alert_slot *one = first_source(in, &c->one_sided, key, now, s),
-                            *two = first_source(in, &c->two_sided, key, now, s);
-    if ((!one && !two) || !matches(in, &c->rule->target, ls))
+    inhibitor->steps += LOOKUP_STEPS;
+    const struct alert_slot *one_sided =
+                                first_source(inhibitor, &compiled->one_sided, key, now, slot),
+                            *two_sided =
+                                first_source(inhibitor, &compiled->two_sided, key, now, slot);
+    if ((!one_sided && !two_sided) || !matches(inhibitor, &compiled->rule->target, labels))
         return NULL;
 
-    if (!two || (one && wire_time_cmp(one->ends_at, two->ends_at) >= 0) ||
-        matches(in, &c->rule->source, ls))
-        return one;
-    return two;
+    /* Prefer the source that lasts longer. A two-sided source cannot inhibit a two-sided target. */
+    if (!two_sided || (one_sided && wire_time_cmp(one_sided->ends_at, two_sided->ends_at) >= 0) ||
+        matches(inhibitor, &compiled->rule->source, labels))
+        return one_sided;
+    return two_sided;
 }
 
 /* Returns the first rule that inhibits the alert and sets *by to the source, or returns NULL. */
-static const struct inhibit_rule *find_rule(struct inhibitor *in, struct wire_time now,
-                                            const struct alert_slot *s, fingerprint *by)
+static const struct inhibit_rule *find_rule(struct inhibitor *inhibitor, struct wire_time now,
+                                            const struct alert_slot *slot, fingerprint *by)
 {
-    if (!in->sources || s->cache[ALERT_CACHE_INHIBIT] == marker(in, false))
+    if (LIST_EMPTY(&inhibitor->sources) ||
+        slot->cache[ALERT_CACHE_INHIBIT] == marker(inhibitor, false))
         return NULL;
 
-    struct labels ls = labels_of(in, s);
+    struct labels labels = labels_of(inhibitor, slot);
     uint64_t key = 0;
     bool has_key = false;
-    for (struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
-        has_key = has_key && c->shares_key;
-        if (c->one_sided.count == 0 && c->two_sided.count == 0)
+    for (struct compiled_rule *compiled = inhibitor->rules;
+         compiled < inhibitor->rules + inhibitor->rules_count; compiled++) {
+        has_key = has_key && compiled->shares_key;
+        if (compiled->one_sided.count == 0 && compiled->two_sided.count == 0)
             continue;
         if (!has_key)
-            key = equal_key(in, c->rule, ls);
+            key = equal_key(inhibitor, compiled->rule, labels);
         has_key = true;
 
-        const struct alert_slot *source = source_by_rule(in, c, now, s, ls, key);
+        const struct alert_slot *source =
+            source_by_rule(inhibitor, compiled, now, slot, labels, key);
         if (source) {
             *by = source->fp;
-            return c->rule;
+            return compiled->rule;
         }
     }
     return NULL;
 }
 
-bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
+bool inhibitor_query(struct inhibitor *inhibitor, struct wire_time now, struct alert_slot *slot,
                      fingerprint *by)
 {
-    return find_rule(in, now, s, by) != NULL;
+    return find_rule(inhibitor, now, slot, by) != NULL;
 }
 
-const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
-                                          struct alert_slot *s)
+const struct inhibit_rule *inhibitor_rule(struct inhibitor *inhibitor, struct wire_time now,
+                                          struct alert_slot *slot)
 {
-    return find_rule(in, now, s, &(fingerprint){ 0 });
+    return find_rule(inhibitor, now, slot, &(fingerprint){ 0 });
 }
 
-void inhibitor_gc(struct inhibitor *in, struct wire_time now)
+void inhibitor_gc(struct inhibitor *inhibitor, struct wire_time now)
 {
-    for (struct source *source = in->sources, *next; source; source = next) {
-        next = source->next;
+    for (struct source *source = LIST_FIRST(&inhibitor->sources), *next; source; source = next) {
+        next = LIST_NEXT(source, entry);
         if (alert_slot_state(source->slot, now) == ALERT_RESOLVED)
             source_free(source);
     }
@@ -372,17 +380,19 @@ static bool starts_with_firing_source(const struct map64 *lists, uint64_t key, s
     return first && alert_slot_state(first->slot, now) == ALERT_FIRING;
 }
 
-enum inhibit_role inhibitor_predict(struct inhibitor *in, struct wire_time now, struct labels ls)
+enum inhibit_role inhibitor_predict(struct inhibitor *inhibitor, struct wire_time now,
+                                    struct labels labels)
 {
     enum inhibit_role role = INHIBIT_UNAFFECTED;
-    for (const struct compiled_rule *c = in->rules; c < in->rules + in->rules_count; c++) {
-        if (matches(in, &c->rule->source, ls))
+    for (const struct compiled_rule *compiled = inhibitor->rules;
+         compiled < inhibitor->rules + inhibitor->rules_count; compiled++) {
+        if (matches(inhibitor, &compiled->rule->source, labels))
             return INHIBIT_SOURCE;
 
-        const uint64_t key = equal_key(in, c->rule, ls);
-        const bool has_source = starts_with_firing_source(&c->one_sided, key, now) ||
-                                starts_with_firing_source(&c->two_sided, key, now);
-        if (has_source && matches(in, &c->rule->target, ls))
+        const uint64_t key = equal_key(inhibitor, compiled->rule, labels);
+        const bool has_source = starts_with_firing_source(&compiled->one_sided, key, now) ||
+                                starts_with_firing_source(&compiled->two_sided, key, now);
+        if (has_source && matches(inhibitor, &compiled->rule->target, labels))
             role = INHIBIT_MUTED;
     }
     return role;

@@ -45,37 +45,38 @@ extern const size_t inhibit_metrics_count;
 struct inhibitor;
 struct inhibitor *inhibitor_new(const struct inhibit_rule *rules, size_t rules_count,
                                 struct alert_store *alerts);
-void inhibitor_free(struct inhibitor *in);
+void inhibitor_free(struct inhibitor *inhibitor);
 
 /* Frees an inhibitor in slices while a new one runs on the same store. Each call releases at most
  * alerts_max alerts and returns true if more remain. The last call frees the inhibitor. Its rules
  * need not exist any more. */
-bool inhibitor_retire(struct inhibitor *in, size_t alerts_max);
+bool inhibitor_retire(struct inhibitor *inhibitor, size_t alerts_max);
 
 /* Reports that an alert was received, whether it is new, changed or re-sent. */
-void inhibitor_put(struct inhibitor *in, struct alert_slot *s);
+void inhibitor_put(struct inhibitor *inhibitor, struct alert_slot *slot);
 
 /* Returns true if the alert is inhibited at now, and then sets *by to the fingerprint of the source
  * alert. */
-bool inhibitor_query(struct inhibitor *in, struct wire_time now, struct alert_slot *s,
+bool inhibitor_query(struct inhibitor *inhibitor, struct wire_time now, struct alert_slot *slot,
                      fingerprint *by);
 
 /* Returns the rule that inhibits the alert, or NULL. The rule belongs to the configuration. */
-const struct inhibit_rule *inhibitor_rule(struct inhibitor *in, struct wire_time now,
-                                          struct alert_slot *s);
+const struct inhibit_rule *inhibitor_rule(struct inhibitor *inhibitor, struct wire_time now,
+                                          struct alert_slot *slot);
 
 /* Predicts the role of an alert that is not stored. An alert that has both roles is a source. */
 enum inhibit_role { INHIBIT_UNAFFECTED, INHIBIT_SOURCE, INHIBIT_MUTED };
-enum inhibit_role inhibitor_predict(struct inhibitor *in, struct wire_time now, struct labels ls);
+enum inhibit_role inhibitor_predict(struct inhibitor *inhibitor, struct wire_time now,
+                                    struct labels labels);
 
 /* Returns the total cost of all matching so far, in the steps of model/matcher_effort.h. */
-uint64_t inhibitor_steps(const struct inhibitor *in);
+uint64_t inhibitor_steps(const struct inhibitor *inhibitor);
 
 /* Returns the estimated size of the index of source alerts, in bytes. */
-size_t inhibitor_bytes(const struct inhibitor *in);
+size_t inhibitor_bytes(const struct inhibitor *inhibitor);
 
 /* Drops resolved source alerts, which takes a few microseconds each. Call it every
  * INHIBIT_GC_INTERVAL_MS. */
-void inhibitor_gc(struct inhibitor *in, struct wire_time now);
+void inhibitor_gc(struct inhibitor *inhibitor, struct wire_time now);
 
 #endif

@@ -24,11 +24,11 @@ static const struct bind rule_fields[] = {
               "Labels that must have the same value in the source and the target alert."),
 };
 
-static struct matchers merge_forms(struct arena *a, const struct match_map *m,
-                                   const struct match_map *re, const struct matchers *ms)
+static struct matchers merge_forms(struct arena *arena, const struct match_map *m,
+                                   const struct match_map *re, const struct matchers *matchers)
 {
-    const struct matchers *lists[] = { &m->matchers, &re->matchers, ms };
-    return matchers_merge(a, lists, ARRAY_LEN(lists));
+    const struct matchers *lists[] = { &m->matchers, &re->matchers, matchers };
+    return matchers_merge(arena, lists, ARRAY_LEN(lists));
 }
 
 static bool rule_check(struct binding *b, void *object, struct err *err)

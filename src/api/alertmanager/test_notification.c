@@ -180,7 +180,7 @@ static void submit_attempts(struct api_call *call, struct notification *notifica
                                                   .preview = !state->request.send,
                                                   .done = on_report,
                                                   .arg = call };
-        const struct notify_attempt attempt = { .n = notification_retain(notification),
+        const struct notify_attempt attempt = { .notification = notification_retain(notification),
                                                 .receivers =
                                                     notify_receivers_retain(state->receivers),
                                                 .receiver = state->receiver,

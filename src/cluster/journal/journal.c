@@ -32,7 +32,8 @@
 #include "base/wire/crc.h"
 #include "cluster/journal/reserve_int.h"
 
-enum { FRAME_HEADER_BYTES = 9, SEGMENTS_MAX = 100000, RESERVE_BYTES_MAX = 64 << 20 };
+enum { FRAME_CRC_OFFSET = 4, FRAME_TYPE_OFFSET = 8, FRAME_HEADER_BYTES = 9 };
+enum { SEGMENTS_MAX = 100000, RESERVE_BYTES_MAX = 64 << 20 };
 
 static const struct str name_prefix = STR_INIT("journal.");
 
@@ -50,8 +51,6 @@ struct journal {
     struct buf dir;
     struct journal_options options;
 
-    /* owner */
-
     /* Used by the owner thread. The pending entries are ordered oldest first. */
     struct pending *pending;
     size_t pending_count, pending_capacity;
@@ -62,8 +61,6 @@ struct journal {
     bool segment_used;                /* Part of that segment has been written. */
     size_t buffered_bytes;
     bool batch_outstanding;
-
-    /* disk */
 
     /* Used by the disk thread. file is the open file of file_segment, or NULL. */
     struct fs_file *file;
@@ -81,9 +78,9 @@ struct journal {
 
 /* Segment names */
 
-static void segment_path(const struct journal *j, uint64_t segment, struct buf *path)
+static void segment_path(const struct journal *journal, uint64_t segment, struct buf *path)
 {
-    buf_printf(path, "%.*s/%.*s%llu", STR_ARG(buf_view(&j->dir)), STR_ARG(name_prefix),
+    buf_printf(path, "%.*s/%.*s%llu", STR_ARG(buf_view(&journal->dir)), STR_ARG(name_prefix),
                (unsigned long long)segment);
 }
 
@@ -106,10 +103,10 @@ struct segments {
     size_t count;
 };
 
-static bool list_segments(struct journal *j, struct segments *found, struct err *err)
+static bool list_segments(struct journal *journal, struct segments *found, struct err *err)
 {
     struct buf names = { 0 };
-    bool ok = j->fs->list(j->fs, buf_view(&j->dir), &names, err);
+    bool ok = journal->fs->list(journal->fs, buf_view(&journal->dir), &names, err);
     struct str rest = buf_view(&names), name;
     size_t capacity = 0;
     *found = (struct segments){ 0 };
@@ -136,12 +133,12 @@ static bool read_frame(struct str rest, uint8_t *type, struct str *payload)
 {
     if (rest.n < FRAME_HEADER_BYTES)
         return false;
-    uint32_t length = get_le32(rest.p), crc = get_le32(rest.p + 4);
+    uint32_t length = get_le32(rest.p), crc = get_le32(rest.p + FRAME_CRC_OFFSET);
     if (length > JOURNAL_RECORD_BYTES_MAX || length > rest.n - FRAME_HEADER_BYTES)
         return false;
-    if (crc32c(0, rest.p + 8, 1 + (size_t)length) != crc)
+    if (crc32c(0, rest.p + FRAME_TYPE_OFFSET, 1 + (size_t)length) != crc)
         return false;
-    *type = (uint8_t)rest.p[8];
+    *type = (uint8_t)rest.p[FRAME_TYPE_OFFSET];
     *payload = str_of(rest.p + FRAME_HEADER_BYTES, length);
     return true;
 }
@@ -159,9 +156,9 @@ static bool skip_frame(struct str *rest, uint8_t *type, struct str *payload)
     return true;
 }
 
-/* Passes the valid frames to replay and sets *good to the offset at which the last one ends. */
+/* Passes the valid frames to replay and sets *good_bytes to the offset at which the last one ends. */
 static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
-                         struct journal_stats *stats, uint64_t *good, struct err *err)
+                         struct journal_stats *stats, uint64_t *good_bytes, struct err *err)
 {
     struct str rest = bytes, payload;
     uint8_t type;
@@ -169,12 +166,13 @@ static bool replay_bytes(struct str bytes, journal_replay *replay, void *arg,
     while (ok && (read_frame(rest, &type, &payload) || skip_frame(&rest, &type, &payload))) {
         if (type != JOURNAL_VERSION_TYPE) {
             ok = replay(arg, type, payload, err);
-            stats->records += ok;
+            if (ok)
+                stats->records++;
         }
         stats->bytes += FRAME_HEADER_BYTES + payload.n;
         rest = str_from(rest, FRAME_HEADER_BYTES + payload.n);
     }
-    *good = bytes.n - rest.n;
+    *good_bytes = bytes.n - rest.n;
     return ok;
 }
 
@@ -186,75 +184,80 @@ static unsigned segment_version(struct str bytes)
     return has_version && payload.n ? (uint8_t)payload.p[0] : 1;
 }
 
-static bool replay_segment(struct journal *j, uint64_t segment, journal_replay *replay, void *arg,
-                           struct journal_stats *stats, struct err *err)
+/* Replays one segment, truncates it after its last valid frame and syncs it. */
+static bool replay_segment(struct journal *journal, uint64_t segment, journal_replay *replay,
+                           void *arg, struct journal_stats *stats, struct err *err)
 {
-    struct fs *fs = j->fs;
+    struct fs *fs = journal->fs;
     struct buf path = { 0 };
-    segment_path(j, segment, &path);
-    struct fs_file *f = NULL;
+    segment_path(journal, segment, &path);
+    struct fs_file *file = NULL;
     struct fs_map map = { 0 };
-    uint64_t good = 0, bytes_before = stats->bytes;
+    uint64_t good_bytes = 0, bytes_before = stats->bytes;
 
     /* A segment that belongs to another user is opened read-only. That suffices because old
      * segments are never appended to. */
-    bool own = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE, &f, &(struct err){ 0 });
-    bool ok = own || fs->open(fs, buf_view(&path), FS_READ, &f, err);
-    bool mapped = ok && fs->map(fs, f, &map, err);
+    bool is_writable = fs->open(fs, buf_view(&path), FS_READ | FS_WRITE, &file, &(struct err){ 0 });
+    bool ok = is_writable || fs->open(fs, buf_view(&path), FS_READ, &file, err);
+    bool mapped = ok && fs->map(fs, file, &map, err);
     const struct str bytes = str_of((const char *)map.p, map.n);
-    if (mapped && j->options.begin_segment)
-        j->options.begin_segment(arg, buf_view(&path), bytes, segment_version(bytes));
-    ok = mapped && replay_bytes(bytes, replay, arg, stats, &good, err);
+    if (mapped && journal->options.begin_segment)
+        journal->options.begin_segment(arg, buf_view(&path), bytes, segment_version(bytes));
+    ok = mapped && replay_bytes(bytes, replay, arg, stats, &good_bytes, err);
 
-    ASSERT(stats->bytes - bytes_before <= good && good <= map.n);
+    ASSERT(stats->bytes - bytes_before <= good_bytes && good_bytes <= map.n);
     stats->lost_bytes += map.n - (stats->bytes - bytes_before);
-    if (ok && own && good < map.n)
-        ok = fs->truncate(fs, f, good, err);
+    if (ok && is_writable && good_bytes < map.n)
+        ok = fs->truncate(fs, file, good_bytes, err);
 
     /* The previous process may not have synced the records that were just replayed. They now take
      * effect, so they must be durable. */
     struct err unsynced;
-    if (ok && !fs->sync(fs, f, &unsynced))
+    if (ok && !fs->sync(fs, file, &unsynced))
         log_warn("Failed to sync journal segment", LOG_STR("file", buf_view(&path)),
                  LOG_ERR(&unsynced));
 
     if (mapped)
         fs->unmap(fs, &map);
-    if (f)
-        fs->close(fs, f);
+    if (file)
+        fs->close(fs, file);
     if (!ok)
         err_wrap(err, "journal segment %.*s", STR_ARG(buf_view(&path)));
     buf_deinit(&path);
-    stats->segments += ok;
+    if (ok)
+        stats->segments++;
     return ok;
 }
 
 /* Replays the reserve, and then allocates it if it is missing or too small. */
-static bool open_reserve(struct journal *j, journal_replay *replay, void *arg,
+static bool open_reserve(struct journal *journal, journal_replay *replay, void *arg,
                          struct journal_stats *stats, struct err *err)
 {
-    struct reserve *r = &j->reserve;
+    struct reserve *reserve = &journal->reserve;
     struct buf bytes = { 0 };
-    uint64_t good = 0;
-    r->fs = j->fs;
-    buf_printf(&r->path, "%.*s/reserve", STR_ARG(buf_view(&j->dir)));
+    uint64_t good_bytes = 0;
+    reserve->fs = journal->fs;
+    buf_printf(&reserve->path, "%.*s/reserve", STR_ARG(buf_view(&journal->dir)));
 
-    bool ok = !fs_exists(j->fs, buf_view(&r->path)) ||
-              (fs_read_file(j->fs, buf_view(&r->path), RESERVE_BYTES_MAX, &bytes, err) &&
-               replay_bytes(buf_view(&bytes), replay, arg, stats, &good, err));
-    r->used_bytes = good;
-    for (r->dirty_bytes = bytes.n; r->dirty_bytes > good && bytes.p[r->dirty_bytes - 1] == 0;)
-        r->dirty_bytes--;
-    stats->lost_bytes += r->dirty_bytes - good;
+    bool ok =
+        !fs_exists(journal->fs, buf_view(&reserve->path)) ||
+        (fs_read_file(journal->fs, buf_view(&reserve->path), RESERVE_BYTES_MAX, &bytes, err) &&
+         replay_bytes(buf_view(&bytes), replay, arg, stats, &good_bytes, err));
+    reserve->used_bytes = good_bytes;
+    /* Anything but zeros after the last valid frame is the rest of an interrupted write. */
+    reserve->dirty_bytes = bytes.n;
+    while (reserve->dirty_bytes > good_bytes && bytes.p[reserve->dirty_bytes - 1] == 0)
+        reserve->dirty_bytes--;
+    stats->lost_bytes += reserve->dirty_bytes - good_bytes;
     buf_deinit(&bytes);
     if (!ok)
         return err_wrap(err, "journal reserve");
 
     /* As with a segment, the records that were just replayed may not be durable yet. */
-    if (good && !reserve_append(r, STR_EMPTY))
-        log_warn("Failed to sync journal reserve", LOG_STR("file", buf_view(&r->path)));
-    reserve_truncate(r, good);
-    reserve_allocate(r, j->options.reserve_bytes);
+    if (good_bytes && !reserve_append(reserve, STR_EMPTY))
+        log_warn("Failed to sync journal reserve", LOG_STR("file", buf_view(&reserve->path)));
+    reserve_truncate(reserve, good_bytes);
+    reserve_allocate(reserve, journal->options.reserve_bytes);
     return true;
 }
 
@@ -262,72 +265,73 @@ bool journal_open(struct journal **out, struct fs *fs, struct str dir,
                   const struct journal_options *options, journal_replay *replay, void *arg,
                   struct journal_stats *stats, struct err *err)
 {
-    struct journal *j = MEM_NEW(struct journal);
-    j->fs = fs;
-    buf_str(&j->dir, dir);
+    struct journal *journal = MEM_NEW(struct journal);
+    journal->fs = fs;
+    buf_str(&journal->dir, dir);
     if (options)
-        j->options = *options;
-    if (j->options.buffer_bytes_max == 0)
-        j->options.buffer_bytes_max = 256u << 20;
-    if (j->options.segment_bytes_max == 0)
-        j->options.segment_bytes_max = 64u << 20;
+        journal->options = *options;
+    if (journal->options.buffer_bytes_max == 0)
+        journal->options.buffer_bytes_max = 256u << 20;
+    if (journal->options.segment_bytes_max == 0)
+        journal->options.segment_bytes_max = 64u << 20;
 
     *stats = (struct journal_stats){ 0 };
     struct segments found;
-    bool ok = list_segments(j, &found, err);
+    bool ok = list_segments(journal, &found, err);
     for (size_t i = 0; ok && i < found.count; i++)
-        ok = replay_segment(j, found.numbers[i], replay, arg, stats, err);
-    ok = ok && open_reserve(j, replay, arg, stats, err);
+        ok = replay_segment(journal, found.numbers[i], replay, arg, stats, err);
+    ok = ok && open_reserve(journal, replay, arg, stats, err);
 
-    j->segment = found.count ? found.numbers[found.count - 1] + 1 : 0;
+    journal->segment = found.count ? found.numbers[found.count - 1] + 1 : 0;
     mem_free(found.numbers);
-    j->dir_unsynced = true; /* The first synced batch also syncs the directory entries. */
+    journal->dir_unsynced = true; /* The first synced batch also syncs the directory entries. */
     if (!ok) {
-        journal_close(j);
-        j = NULL;
+        journal_close(journal);
+        journal = NULL;
     }
-    *out = j;
+    *out = journal;
     return ok;
 }
 
-static void pending_deinit(struct pending *p)
+static void pending_deinit(struct pending *pending)
 {
-    buf_deinit(&p->appended);
-    buf_deinit(&p->proposed);
+    buf_deinit(&pending->appended);
+    buf_deinit(&pending->proposed);
 }
 
-void journal_close(struct journal *j)
+void journal_close(struct journal *journal)
 {
-    if (!j)
+    if (!journal)
         return;
-    ASSERT(!j->batch_outstanding);
-    if (j->file)
-        j->fs->close(j->fs, j->file);
-    for (size_t i = 0; i < j->pending_count; i++)
-        pending_deinit(&j->pending[i]);
-    mem_free(j->pending);
-    buf_deinit(&j->spare);
-    buf_deinit(&j->spare_proposed);
-    buf_deinit(&j->file_path);
-    buf_deinit(&j->reserve.path);
-    buf_deinit(&j->dir);
-    mem_free(j);
+    ASSERT(!journal->batch_outstanding);
+    if (journal->file)
+        journal->fs->close(journal->fs, journal->file);
+    for (size_t i = 0; i < journal->pending_count; i++)
+        pending_deinit(&journal->pending[i]);
+    mem_free(journal->pending);
+    buf_deinit(&journal->spare);
+    buf_deinit(&journal->spare_proposed);
+    buf_deinit(&journal->file_path);
+    buf_deinit(&journal->reserve.path);
+    buf_deinit(&journal->dir);
+    mem_free(journal);
 }
 
 /* Owner */
 
 /* Returns the pending entry of the current segment, and creates it if necessary. */
-static struct pending *pending_tail(struct journal *j)
+static struct pending *pending_tail(struct journal *journal)
 {
-    if (j->pending_count && j->pending[j->pending_count - 1].segment == j->segment)
-        return &j->pending[j->pending_count - 1];
-    MEM_RESERVE(j->pending, j->pending_capacity, j->pending_count + 1);
-    struct pending *p = &j->pending[j->pending_count++];
-    *p = (struct pending){ .appended = j->spare,
-                           .proposed = j->spare_proposed,
-                           .segment = j->segment };
-    j->spare = j->spare_proposed = (struct buf){ 0 };
-    return p;
+    if (journal->pending_count &&
+        journal->pending[journal->pending_count - 1].segment == journal->segment)
+        return &journal->pending[journal->pending_count - 1];
+    MEM_RESERVE(journal->pending, journal->pending_capacity, journal->pending_count + 1);
+    struct pending *pending = &journal->pending[journal->pending_count++];
+    *pending = (struct pending){ .appended = journal->spare,
+                                 .proposed = journal->spare_proposed,
+                                 .segment = journal->segment };
+    journal->spare = journal->spare_proposed = (struct buf){ 0 };
+    return pending;
 }
 
 static void write_frame(struct buf *out, uint8_t type, struct str payload)
@@ -338,116 +342,121 @@ static void write_frame(struct buf *out, uint8_t type, struct str payload)
     buf_str(out, payload);
 }
 
-static bool buffer_record(struct journal *j, bool proposed, uint8_t type, struct str payload,
+static bool buffer_record(struct journal *journal, bool proposed, uint8_t type, struct str payload,
                           uint64_t *ticket, struct err *err)
 {
     if (payload.n > JOURNAL_RECORD_BYTES_MAX)
         return err_set(err, ERR_LIMIT, "journal: record of %zu bytes is larger than %u", payload.n,
                        JOURNAL_RECORD_BYTES_MAX);
     size_t frame_bytes = FRAME_HEADER_BYTES + payload.n;
-    if (j->buffered_bytes + frame_bytes > j->options.buffer_bytes_max)
+    if (journal->buffered_bytes + frame_bytes > journal->options.buffer_bytes_max)
         return err_set(err, ERR_LIMIT,
                        "journal: buffer is full, %zu bytes are waiting to be written",
-                       j->buffered_bytes);
+                       journal->buffered_bytes);
 
-    if (j->segment_bytes + frame_bytes > j->options.segment_bytes_max)
-        journal_rotate(j);
+    if (journal->segment_bytes + frame_bytes > journal->options.segment_bytes_max)
+        journal_rotate(journal);
 
-    struct pending *p = pending_tail(j);
-    write_frame(proposed ? &p->proposed : &p->appended, type, payload);
+    struct pending *pending = pending_tail(journal);
+    write_frame(proposed ? &pending->proposed : &pending->appended, type, payload);
 
-    p->last = ++j->ticket;
-    j->segment_bytes += frame_bytes;
-    j->buffered_bytes += frame_bytes;
-    ASSERT(j->buffered_bytes >= p->appended.n + p->proposed.n);
+    pending->last = ++journal->ticket;
+    journal->segment_bytes += frame_bytes;
+    journal->buffered_bytes += frame_bytes;
+    ASSERT(journal->buffered_bytes >= pending->appended.n + pending->proposed.n);
     if (ticket)
-        *ticket = j->ticket;
+        *ticket = journal->ticket;
     return true;
 }
 
-bool journal_append(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket,
+bool journal_append(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
                     struct err *err)
 {
-    return buffer_record(j, false, type, payload, ticket, err);
+    return buffer_record(journal, false, type, payload, ticket, err);
 }
 
-bool journal_propose(struct journal *j, uint8_t type, struct str payload, uint64_t *ticket,
+bool journal_propose(struct journal *journal, uint8_t type, struct str payload, uint64_t *ticket,
                      struct err *err)
 {
-    return buffer_record(j, true, type, payload, ticket, err);
+    return buffer_record(journal, true, type, payload, ticket, err);
 }
 
-void journal_withdraw(struct journal *j)
+void journal_withdraw(struct journal *journal)
 {
-    for (size_t i = 0; i < j->pending_count; i++) {
-        ASSERT(j->buffered_bytes >= j->pending[i].proposed.n);
-        j->buffered_bytes -= j->pending[i].proposed.n;
-        buf_reset(&j->pending[i].proposed);
+    for (size_t i = 0; i < journal->pending_count; i++) {
+        ASSERT(journal->buffered_bytes >= journal->pending[i].proposed.n);
+        journal->buffered_bytes -= journal->pending[i].proposed.n;
+        buf_reset(&journal->pending[i].proposed);
     }
 }
 
-uint64_t journal_rotate(struct journal *j)
+uint64_t journal_rotate(struct journal *journal)
 {
-    if (j->segment_bytes > 0) {
-        j->segment++;
-        j->segment_bytes = 0;
-        j->segment_used = false;
+    if (journal->segment_bytes > 0) {
+        journal->segment++;
+        journal->segment_bytes = 0;
+        journal->segment_used = false;
     }
-    return j->segment;
+    return journal->segment;
 }
 
-size_t journal_buffered_bytes(const struct journal *j)
+size_t journal_buffered_bytes(const struct journal *journal)
 {
-    return j->buffered_bytes;
+    return journal->buffered_bytes;
 }
 
-uint64_t journal_last_ticket(const struct journal *j)
+uint64_t journal_last_ticket(const struct journal *journal)
 {
-    return j->ticket;
+    return journal->ticket;
 }
 
-bool journal_next_batch(struct journal *j, struct journal_batch *batch)
+bool journal_next_batch(struct journal *journal, struct journal_batch *batch)
 {
-    if (j->batch_outstanding || j->pending_count == 0)
+    if (journal->batch_outstanding || journal->pending_count == 0)
         return false;
-    struct pending p = j->pending[0];
-    ASSERT(j->pending_count == 1 || p.segment < j->pending[1].segment); /* J2 */
-    memmove(j->pending, j->pending + 1, --j->pending_count * sizeof *j->pending);
+    struct pending pending = journal->pending[0];
+    ASSERT(journal->pending_count == 1 || pending.segment < journal->pending[1].segment); /* J2 */
+    journal->pending_count--;
+    memmove(journal->pending, journal->pending + 1,
+            journal->pending_count * sizeof *journal->pending);
 
-    *batch = (struct journal_batch){
-        .j = j, .segment = p.segment, .last = p.last, .appended_bytes = p.appended.n
-    };
+    *batch = (struct journal_batch){ .journal = journal,
+                                     .segment = pending.segment,
+                                     .last = pending.last,
+                                     .appended_bytes = pending.appended.n };
     atomic_init(&batch->outcome, BATCH_PENDING);
-    buf_str(&p.appended, buf_view(&p.proposed));
-    batch->bytes = p.appended;
-    buf_deinit(&j->spare_proposed);
-    j->spare_proposed = p.proposed;
-    buf_reset(&j->spare_proposed);
+    buf_str(&pending.appended, buf_view(&pending.proposed));
+    batch->bytes = pending.appended;
+    buf_deinit(&journal->spare_proposed);
+    journal->spare_proposed = pending.proposed;
+    buf_reset(&journal->spare_proposed);
 
     if (batch->bytes.n == 0) { /* All of its records were withdrawn or rejected. */
         buf_deinit(&batch->bytes);
-        return journal_next_batch(j, batch);
+        return journal_next_batch(journal, batch);
     }
-    ASSERT(batch->bytes.n <= j->buffered_bytes);
-    j->batch_outstanding = true;
+    ASSERT(batch->bytes.n <= journal->buffered_bytes);
+    journal->batch_outstanding = true;
     return true;
 }
 
 bool journal_cancel(struct journal_batch *batch)
 {
-    int open = BATCH_PENDING;
-    return atomic_compare_exchange_strong(&batch->outcome, &open, BATCH_CANCELLED) ||
-           open == BATCH_CANCELLED;
+    int expected = BATCH_PENDING;
+    return atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_CANCELLED) ||
+           expected == BATCH_CANCELLED;
 }
 
 /* Appends the frames that may use the reserve to `reserved`, and the others to `others`. Either may
  * be NULL. */
-static void split_frames(const struct journal *j, struct str frames, struct buf *reserved,
+static void split_frames(const struct journal *journal, struct str frames, struct buf *reserved,
                          struct buf *others)
 {
     while (frames.n) {
         size_t n = FRAME_HEADER_BYTES + (size_t)get_le32(frames.p);
-        struct buf *out = (uint8_t)frames.p[8] == j->options.reserve_type ? reserved : others;
+        struct buf *out = (uint8_t)frames.p[FRAME_TYPE_OFFSET] == journal->options.reserve_type
+                              ? reserved
+                              : others;
         if (out)
             buf_str(out, str_sub(frames, 0, n));
         frames = str_from(frames, n);
@@ -456,54 +465,54 @@ static void split_frames(const struct journal *j, struct str frames, struct buf 
 
 /* Merges the appended records of a failed batch and all newer records into one pending entry (J2,
  * J6). */
-static void requeue_batch(struct journal *j, struct journal_batch *batch)
+static void requeue_batch(struct journal *journal, struct journal_batch *batch)
 {
     struct pending all = { .appended = batch->bytes, .last = batch->last };
-    ASSERT(j->buffered_bytes >= batch->bytes.n - batch->appended_bytes);
-    j->buffered_bytes -= batch->bytes.n - batch->appended_bytes;
+    ASSERT(journal->buffered_bytes >= batch->bytes.n - batch->appended_bytes);
+    journal->buffered_bytes -= batch->bytes.n - batch->appended_bytes;
     buf_truncate(&all.appended, batch->appended_bytes);
 
     if (batch->reserved) {
         struct buf others = { 0 };
-        split_frames(j, buf_view(&all.appended), NULL, &others);
-        j->buffered_bytes -= all.appended.n - others.n;
+        split_frames(journal, buf_view(&all.appended), NULL, &others);
+        journal->buffered_bytes -= all.appended.n - others.n;
         buf_deinit(&all.appended);
         all.appended = others;
     }
 
-    for (size_t i = 0; i < j->pending_count; i++) {
-        buf_str(&all.appended, buf_view(&j->pending[i].appended));
-        buf_str(&all.proposed, buf_view(&j->pending[i].proposed));
-        all.last = j->pending[i].last;
-        pending_deinit(&j->pending[i]);
+    for (size_t i = 0; i < journal->pending_count; i++) {
+        buf_str(&all.appended, buf_view(&journal->pending[i].appended));
+        buf_str(&all.proposed, buf_view(&journal->pending[i].proposed));
+        all.last = journal->pending[i].last;
+        pending_deinit(&journal->pending[i]);
     }
 
-    j->pending_count = 0;
-    if (j->segment_used)
-        j->segment++;
-    j->segment_used = false;
-    j->segment_bytes = all.appended.n + all.proposed.n;
-    struct pending *p = pending_tail(j);
-    pending_deinit(p);
-    all.segment = j->segment;
-    *p = all;
+    journal->pending_count = 0;
+    if (journal->segment_used)
+        journal->segment++;
+    journal->segment_used = false;
+    journal->segment_bytes = all.appended.n + all.proposed.n;
+    struct pending *pending = pending_tail(journal);
+    pending_deinit(pending);
+    all.segment = journal->segment;
+    *pending = all;
 }
 
-void journal_done(struct journal *j, struct journal_batch *batch)
+void journal_done(struct journal *journal, struct journal_batch *batch)
 {
-    ASSERT(j->batch_outstanding);
-    ASSERT(batch->j == j);
+    ASSERT(journal->batch_outstanding);
+    ASSERT(batch->journal == journal);
     ASSERT(batch->written == (atomic_load(&batch->outcome) == BATCH_WRITTEN));
-    j->batch_outstanding = false;
+    journal->batch_outstanding = false;
     if (batch->written) {
-        ASSERT(j->buffered_bytes >= batch->bytes.n);
-        j->buffered_bytes -= batch->bytes.n;
-        j->segment_used = j->segment_used || batch->segment == j->segment;
-        buf_deinit(&j->spare);
-        j->spare = batch->bytes;
-        buf_reset(&j->spare);
+        ASSERT(journal->buffered_bytes >= batch->bytes.n);
+        journal->buffered_bytes -= batch->bytes.n;
+        journal->segment_used = journal->segment_used || batch->segment == journal->segment;
+        buf_deinit(&journal->spare);
+        journal->spare = batch->bytes;
+        buf_reset(&journal->spare);
     } else {
-        requeue_batch(j, batch);
+        requeue_batch(journal, batch);
     }
     batch->bytes = (struct buf){ 0 };
 }
@@ -511,155 +520,163 @@ void journal_done(struct journal *j, struct journal_batch *batch)
 /* Disk */
 
 /* Syncs the open file and the directory, if they need it. */
-static bool sync_all(struct journal *j, struct err *err)
+static bool sync_all(struct journal *journal, struct err *err)
 {
-    struct fs *fs = j->fs;
-    ASSERT(j->file || !j->unsynced); /* J4 */
-    if (j->unsynced) {
-        if (!fs->sync(fs, j->file, err)) {
-            j->sync_failed = j->good_bytes > 0;
+    struct fs *fs = journal->fs;
+    ASSERT(journal->file || !journal->unsynced); /* J4 */
+    if (journal->unsynced) {
+        if (!fs->sync(fs, journal->file, err)) {
+            journal->sync_failed = journal->good_bytes > 0;
             return false;
         }
-        j->unsynced = false;
+        journal->unsynced = false;
     }
-    if (j->dir_unsynced) {
-        if (!fs->sync_dir(fs, buf_view(&j->dir), err))
+    if (journal->dir_unsynced) {
+        if (!fs->sync_dir(fs, buf_view(&journal->dir), err))
             return false;
-        j->dir_unsynced = false;
+        journal->dir_unsynced = false;
     }
     return true;
 }
 
-static void close_file(struct journal *j)
+static void close_file(struct journal *journal)
 {
-    if (j->file)
-        j->fs->close(j->fs, j->file);
-    j->file = NULL;
-    j->unsynced = j->torn = j->sync_failed = false;
+    if (journal->file)
+        journal->fs->close(journal->fs, journal->file);
+    journal->file = NULL;
+    journal->unsynced = journal->torn = journal->sync_failed = false;
 }
 
 /* Checks that the open segment has not been removed or truncated by another program. Records in an
  * unlinked file, or after a gap, would be lost on restart. */
-static bool check_segment_file(struct journal *j, struct err *err)
+static bool check_segment_file(struct journal *journal, struct err *err)
 {
-    struct fs_stat st;
+    struct fs_stat info;
     struct err gone = { 0 };
-    bool there = j->fs->stat(j->fs, buf_view(&j->file_path), &st, &gone);
-    if (there && st.size_bytes >= j->good_bytes)
+    bool exists = journal->fs->stat(journal->fs, buf_view(&journal->file_path), &info, &gone);
+    if (exists && info.size_bytes >= journal->good_bytes)
         return true;
-    close_file(j);
-    return err_set(err, ERR_IO, "%.*s was %s", STR_ARG(buf_view(&j->file_path)),
-                   there ? "cut short" : "removed");
+    close_file(journal);
+    return err_set(err, ERR_IO, "%.*s was %s", STR_ARG(buf_view(&journal->file_path)),
+                   exists ? "cut short" : "removed");
 }
 
-static bool create_segment(struct journal *j, struct fs_file **f, struct err *err)
+static bool create_segment(struct journal *journal, struct fs_file **file, struct err *err)
 {
     const unsigned flags = FS_READ | FS_WRITE | FS_CREATE | FS_TRUNCATE;
     struct err first = { 0 };
-    if (j->fs->open(j->fs, buf_view(&j->file_path), flags, f, &first))
+    if (journal->fs->open(journal->fs, buf_view(&journal->file_path), flags, file, &first))
         return true;
     if (first.code == ERR_NOT_FOUND) /* The directory has been removed, so create it again. */
-        return fs_mkdir_all(j->fs, buf_view(&j->dir), err) &&
-               j->fs->open(j->fs, buf_view(&j->file_path), flags, f, err);
+        return fs_mkdir_all(journal->fs, buf_view(&journal->dir), err) &&
+               journal->fs->open(journal->fs, buf_view(&journal->file_path), flags, file, err);
     return err_copy(err, &first);
 }
 
-static bool truncate_torn_tail(struct journal *j, struct err *err)
+static bool truncate_torn_tail(struct journal *journal, struct err *err)
 {
-    ASSERT(j->file || !j->torn); /* J3 */
-    j->torn = j->torn && !j->fs->truncate(j->fs, j->file, j->good_bytes, err);
-    return !j->torn;
+    ASSERT(journal->file || !journal->torn); /* J3 */
+    if (journal->torn &&
+        journal->fs->truncate(journal->fs, journal->file, journal->good_bytes, err))
+        journal->torn = false;
+    return !journal->torn;
 }
 
 /* Opens the segment for writing. The previous segment is first truncated to its valid length (J3)
  * and synced (J4). */
-static bool open_segment(struct journal *j, uint64_t segment, struct err *err)
+static bool open_segment(struct journal *journal, uint64_t segment, struct err *err)
 {
-    if (j->file && j->file_segment == segment)
-        return check_segment_file(j, err);
-    if (!truncate_torn_tail(j, err) || (!sync_all(j, err) && !j->sync_failed))
+    if (journal->file && journal->file_segment == segment)
+        return check_segment_file(journal, err);
+    if (!truncate_torn_tail(journal, err) || (!sync_all(journal, err) && !journal->sync_failed))
         return false;
-    close_file(j);
+    close_file(journal);
 
-    buf_reset(&j->file_path);
-    segment_path(j, segment, &j->file_path);
-    struct fs_file *f;
-    if (!create_segment(j, &f, err))
+    buf_reset(&journal->file_path);
+    segment_path(journal, segment, &journal->file_path);
+    struct fs_file *file;
+    if (!create_segment(journal, &file, err))
         return false;
-    j->file = f;
-    j->file_segment = segment;
-    j->good_bytes = 0;
-    j->dir_unsynced = true;
+    journal->file = file;
+    journal->file_segment = segment;
+    journal->good_bytes = 0;
+    journal->dir_unsynced = true;
     return true;
 }
 
 /* Marks the batch as written. Fails with ERR_CANCELLED if the owner has cancelled it. */
 static bool mark_written(struct journal_batch *batch, struct err *err)
 {
-    int open = BATCH_PENDING;
-    return atomic_compare_exchange_strong(&batch->outcome, &open, BATCH_WRITTEN) ||
+    int expected = BATCH_PENDING;
+    return atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_WRITTEN) ||
            err_set(err, ERR_CANCELLED, "the write timed out and was cancelled");
 }
 
-static bool write_bytes(struct journal *j, struct journal_batch *batch, bool sync, struct err *err)
+/* Appends a batch to its segment. After a failure or a cancellation, the bytes are removed again,
+ * so that a rejected change is not replayed. */
+static bool write_bytes(struct journal *journal, struct journal_batch *batch, bool sync,
+                        struct err *err)
 {
-    struct fs *fs = j->fs;
-    if (!open_segment(j, batch->segment, err) || !truncate_torn_tail(j, err))
+    struct fs *fs = journal->fs;
+    if (!open_segment(journal, batch->segment, err) || !truncate_torn_tail(journal, err))
         return false;
-    if (j->sync_failed)
+    if (journal->sync_failed)
         return err_set(err, ERR_IO, "an earlier sync of this segment failed");
 
-    ASSERT(j->file_segment == batch->segment && !j->torn); /* J3 */
-    j->torn = j->unsynced = true; /* The tail counts as torn until the write has succeeded. */
+    ASSERT(journal->file_segment == batch->segment && !journal->torn); /* J3 */
+    journal->torn = journal->unsynced =
+        true; /* The tail counts as torn until the write has succeeded. */
 
     /* The first batch of a segment is written together with the version. */
     struct buf first = { 0 };
-    if (j->good_bytes == 0 && j->options.version) {
-        write_frame(&first, JOURNAL_VERSION_TYPE, str_of((const char *)&j->options.version, 1));
+    if (journal->good_bytes == 0 && journal->options.version) {
+        write_frame(&first, JOURNAL_VERSION_TYPE,
+                    str_of((const char *)&journal->options.version, 1));
         buf_str(&first, buf_view(&batch->bytes));
     }
     const struct str bytes = buf_view(first.n ? &first : &batch->bytes);
-    bool ok = fs->write(fs, j->file, j->good_bytes, bytes.p, bytes.n, err) &&
-              (!sync || sync_all(j, err)) && mark_written(batch, err);
+    bool ok = fs->write(fs, journal->file, journal->good_bytes, bytes.p, bytes.n, err) &&
+              (!sync || sync_all(journal, err)) && mark_written(batch, err);
     buf_deinit(&first);
     if (!ok) {
         struct err ignored; /* Truncate now if possible, and otherwise before the next write. */
-        j->unsynced = true; /* The truncation must be durable too. */
-        if (!truncate_torn_tail(j, &ignored) || !sync_all(j, &ignored))
-            ASSERT(j->torn || j->unsynced || j->dir_unsynced);
+        journal->unsynced = true; /* The truncation must be durable too. */
+        if (!truncate_torn_tail(journal, &ignored) || !sync_all(journal, &ignored))
+            ASSERT(journal->torn || journal->unsynced || journal->dir_unsynced);
         return false;
     }
 
-    ASSERT(!sync || (!j->unsynced && !j->dir_unsynced)); /* J4 */
-    j->torn = false;
-    j->good_bytes += bytes.n;
+    ASSERT(!sync || (!journal->unsynced && !journal->dir_unsynced)); /* J4 */
+    journal->torn = false;
+    journal->good_bytes += bytes.n;
     return true;
 }
 
 /* Saves the records of a batch that may use the reserve, after the batch has met a full disk. */
-static void write_reserve(struct journal *j, struct journal_batch *batch)
+static void write_reserve(struct journal *journal, struct journal_batch *batch)
 {
     struct buf frames = { 0 };
-    size_t used_before = j->reserve.used_bytes;
-    split_frames(j, buf_view(&batch->bytes), &frames, NULL);
+    size_t used_before = journal->reserve.used_bytes;
+    split_frames(journal, buf_view(&batch->bytes), &frames, NULL);
 
-    if (frames.n && reserve_append(&j->reserve, buf_view(&frames))) {
-        int open = BATCH_PENDING;
-        batch->reserved = atomic_compare_exchange_strong(&batch->outcome, &open, BATCH_RESERVED);
-        j->reserve_until = batch->segment + 1;
+    if (frames.n && reserve_append(&journal->reserve, buf_view(&frames))) {
+        int expected = BATCH_PENDING;
+        batch->reserved =
+            atomic_compare_exchange_strong(&batch->outcome, &expected, BATCH_RESERVED);
+        journal->reserve_until = batch->segment + 1;
         if (!batch->reserved)
-            reserve_truncate(&j->reserve, used_before);
+            reserve_truncate(&journal->reserve, used_before);
     }
     buf_deinit(&frames);
 }
 
-bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, struct err *err)
+bool journal_write(struct journal *journal, struct journal_batch *batch, bool sync, struct err *err)
 {
-    ASSERT(batch->j == j);
+    ASSERT(batch->journal == journal);
     ASSERT(!batch->written);
     ASSERT(batch->bytes.n >= FRAME_HEADER_BYTES && batch->appended_bytes <= batch->bytes.n);
 
-    if (batch->segment < j->dropped && batch->appended_bytes == batch->bytes.n &&
+    if (batch->segment < journal->dropped && batch->appended_bytes == batch->bytes.n &&
         mark_written(batch, err)) {
         batch->written = true; /* A durable snapshot already covers these records. */
         return true;
@@ -667,39 +684,39 @@ bool journal_write(struct journal *j, struct journal_batch *batch, bool sync, st
 
     if (atomic_load(&batch->outcome) == BATCH_CANCELLED)
         return mark_written(batch, err);
-    if (!write_bytes(j, batch, sync, err)) {
-        if (err->code == ERR_LIMIT && j->options.reserve_bytes)
-            write_reserve(j, batch);
+    if (!write_bytes(journal, batch, sync, err)) {
+        if (err->code == ERR_LIMIT && journal->options.reserve_bytes)
+            write_reserve(journal, batch);
         return err_wrap(err, "journal");
     }
     batch->written = true;
     return true;
 }
 
-bool journal_sync(struct journal *j, struct err *err)
+bool journal_sync(struct journal *journal, struct err *err)
 {
-    return sync_all(j, err) || err_wrap(err, "journal");
+    return sync_all(journal, err) || err_wrap(err, "journal");
 }
 
-bool journal_drop(struct journal *j, uint64_t segment, struct err *err)
+bool journal_drop(struct journal *journal, uint64_t segment, struct err *err)
 {
-    if (segment > j->dropped)
-        j->dropped = segment;
-    if (j->file && j->file_segment < segment)
-        close_file(j);
+    if (segment > journal->dropped)
+        journal->dropped = segment;
+    if (journal->file && journal->file_segment < segment)
+        close_file(journal);
 
     struct segments found;
-    bool ok = list_segments(j, &found, err);
+    bool ok = list_segments(journal, &found, err);
     for (size_t i = 0; ok && i < found.count && found.numbers[i] < segment; i++) {
         struct buf path = { 0 };
-        segment_path(j, found.numbers[i], &path);
-        ok = j->fs->remove(j->fs, buf_view(&path), err);
+        segment_path(journal, found.numbers[i], &path);
+        ok = journal->fs->remove(journal->fs, buf_view(&path), err);
         buf_deinit(&path);
     }
     mem_free(found.numbers);
 
-    if (segment >= j->reserve_until)
-        reserve_truncate(&j->reserve, 0);
-    reserve_allocate(&j->reserve, j->options.reserve_bytes);
+    if (segment >= journal->reserve_until)
+        reserve_truncate(&journal->reserve, 0);
+    reserve_allocate(&journal->reserve, journal->options.reserve_bytes);
     return ok || err_wrap(err, "journal");
 }

@@ -75,38 +75,38 @@ typedef bool journal_replay(void *arg, uint8_t type, struct str payload, struct 
 /* Opens or creates the journal in dir, which must exist, and replays it. dir is copied, fs is
  * borrowed, and options may be NULL. Call it before the threads start. It fails with a file system
  * error or the error from replay. *stats is filled in either case. */
-MUST_CHECK bool journal_open(struct journal **j, struct fs *fs, struct str dir,
+MUST_CHECK bool journal_open(struct journal **journal, struct fs *fs, struct str dir,
                              const struct journal_options *options, journal_replay *replay,
                              void *arg, struct journal_stats *stats, struct err *err);
 
 /* Closes and frees the journal, which may be NULL. Buffered records are discarded. No batch may be
  * outstanding. */
-void journal_close(struct journal *j);
+void journal_close(struct journal *journal);
 
 /* Owner thread */
 
 /* Buffers a record. If ticket is not NULL, it receives the record's sequence number. Fails with
  * ERR_LIMIT if the buffer is full or the record is too large. */
-MUST_CHECK bool journal_append(struct journal *j, uint8_t type, struct str payload,
+MUST_CHECK bool journal_append(struct journal *journal, uint8_t type, struct str payload,
                                uint64_t *ticket, struct err *err);
 
 /* Like journal_append(), but the record is discarded if its batch is not written. */
-MUST_CHECK bool journal_propose(struct journal *j, uint8_t type, struct str payload,
+MUST_CHECK bool journal_propose(struct journal *journal, uint8_t type, struct str payload,
                                 uint64_t *ticket, struct err *err);
 
 /* Discards the proposed records that are not yet part of a batch. */
-void journal_withdraw(struct journal *j);
+void journal_withdraw(struct journal *journal);
 
 /* Directs later records to a new segment and returns its number. Records that are already buffered
  * still go to the old one. An empty current segment is reused. */
-uint64_t journal_rotate(struct journal *j);
+uint64_t journal_rotate(struct journal *journal);
 
 /* Returns the number of unwritten bytes, including those of the outstanding batch. */
-size_t journal_buffered_bytes(const struct journal *j);
-uint64_t journal_last_ticket(const struct journal *j);
+size_t journal_buffered_bytes(const struct journal *journal);
+uint64_t journal_last_ticket(const struct journal *journal);
 
 struct journal_batch {
-    struct journal *j;
+    struct journal *journal;
 
     /* The frames of the appended records, followed by those of the proposed records. */
     struct buf bytes;
@@ -120,7 +120,7 @@ struct journal_batch {
 
 /* Moves the buffered records of the oldest segment into *batch. Returns false if there are none or
  * a batch is outstanding. */
-bool journal_next_batch(struct journal *j, struct journal_batch *batch);
+bool journal_next_batch(struct journal *journal, struct journal_batch *batch);
 
 /* Cancels the outstanding batch. Returns true if journal_write() will fail and none of the batch
  * will be replayed, or false if it has already been written. */
@@ -129,23 +129,23 @@ MUST_CHECK bool journal_cancel(struct journal_batch *batch);
 /* Returns the batch to the journal. If it was written, all tickets up to batch->last are in the
  * file. Otherwise its appended records go first into the next batch, and its proposed records are
  * discarded. Records that are in the reserve are not written again. */
-void journal_done(struct journal *j, struct journal_batch *batch);
+void journal_done(struct journal *journal, struct journal_batch *batch);
 
 /* Disk thread */
 
 /* Appends the batch to its segment, opening the file if necessary, and syncs it if sync is set. On
  * failure, none of the batch will be replayed, except as batch->reserved reports: the segment is truncated at once or before the next
  * write. */
-MUST_CHECK bool journal_write(struct journal *j, struct journal_batch *batch, bool sync,
+MUST_CHECK bool journal_write(struct journal *journal, struct journal_batch *batch, bool sync,
                               struct err *err);
 
 /* Syncs the batches that were written without sync. As with fsync(2), a failure does not reveal
  * which data was lost. */
-MUST_CHECK bool journal_sync(struct journal *j, struct err *err);
+MUST_CHECK bool journal_sync(struct journal *journal, struct err *err);
 
 /* Removes the segments with numbers below `segment`. A later batch of appended records for one of
  * them counts as written. Files that remain after a failure are removed by the next call. The
  * reserve is emptied once all of its records belong to removed segments. */
-MUST_CHECK bool journal_drop(struct journal *j, uint64_t segment, struct err *err);
+MUST_CHECK bool journal_drop(struct journal *journal, uint64_t segment, struct err *err);
 
 #endif

@@ -3,80 +3,85 @@
  * reports that error. */
 #include "cluster/journal/reserve_int.h"
 
+#include "base/minmax.h"
+
 enum { ZEROS_BYTES = 64 * 1024 };
 
-static bool write_zeros(struct fs *fs, struct fs_file *f, uint64_t from, uint64_t to)
+static bool write_zeros(struct fs *fs, struct fs_file *file, uint64_t from, uint64_t to)
 {
     struct buf zeros = { 0 };
     struct err ignored;
     bool ok = true;
     buf_fill(&zeros, 0, ZEROS_BYTES);
     for (uint64_t at = from; ok && at < to; at += ZEROS_BYTES)
-        ok = fs->write(fs, f, at, zeros.p, to - at < ZEROS_BYTES ? to - at : ZEROS_BYTES, &ignored);
+        ok = fs->write(fs, file, at, zeros.p, min_u64(to - at, ZEROS_BYTES), &ignored);
     buf_deinit(&zeros);
     return ok;
 }
 
-void reserve_allocate(struct reserve *r, size_t size_bytes)
+void reserve_allocate(struct reserve *reserve, size_t size_bytes)
 {
-    struct fs *fs = r->fs;
-    struct fs_file *f;
+    struct fs *fs = reserve->fs;
+    struct fs_file *file;
     struct err ignored;
     uint64_t size;
-    if (size_bytes == 0 || !fs->open(fs, buf_view(&r->path), FS_WRITE | FS_CREATE, &f, &ignored))
+    if (size_bytes == 0 ||
+        !fs->open(fs, buf_view(&reserve->path), FS_WRITE | FS_CREATE, &file, &ignored))
         return;
 
     /* A full disk stops the zeros early, and the part that was written is usable. */
-    if (fs->size(fs, f, &size, &ignored) && size < size_bytes)
-        write_zeros(fs, f, size, size_bytes);
-    fs->close(fs, f);
+    if (fs->size(fs, file, &size, &ignored) && size < size_bytes)
+        write_zeros(fs, file, size, size_bytes);
+    fs->close(fs, file);
 }
 
 /* Overwrites the bytes between the data and the zeros. */
-static bool erase_tail(struct reserve *r, struct fs_file *f)
+static bool erase_tail(struct reserve *reserve, struct fs_file *file)
 {
     struct err ignored;
-    if (r->dirty_bytes > r->used_bytes &&
-        !(write_zeros(r->fs, f, r->used_bytes, r->dirty_bytes) && r->fs->sync(r->fs, f, &ignored)))
+    if (reserve->dirty_bytes > reserve->used_bytes &&
+        !(write_zeros(reserve->fs, file, reserve->used_bytes, reserve->dirty_bytes) &&
+          reserve->fs->sync(reserve->fs, file, &ignored)))
         return false;
-    r->dirty_bytes = r->used_bytes;
+    reserve->dirty_bytes = reserve->used_bytes;
     return true;
 }
 
-bool reserve_append(struct reserve *r, struct str bytes)
+bool reserve_append(struct reserve *reserve, struct str bytes)
 {
-    struct fs *fs = r->fs;
-    struct fs_file *f;
+    struct fs *fs = reserve->fs;
+    struct fs_file *file;
     struct err ignored;
     uint64_t size;
-    if (!fs->open(fs, buf_view(&r->path), FS_WRITE, &f, &ignored))
+    if (!fs->open(fs, buf_view(&reserve->path), FS_WRITE, &file, &ignored))
         return false;
 
     /* reserve_allocate() has synced neither the file nor its name, which keeps startup fast. */
-    bool ok = fs->size(fs, f, &size, &ignored) && r->used_bytes + bytes.n <= size &&
-              fs->sync_dir(fs, fs_dir_of(buf_view(&r->path)), &ignored) && erase_tail(r, f);
+    bool ok = fs->size(fs, file, &size, &ignored) && reserve->used_bytes + bytes.n <= size &&
+              fs->sync_dir(fs, fs_dir_of(buf_view(&reserve->path)), &ignored) &&
+              erase_tail(reserve, file);
     if (ok) {
-        r->dirty_bytes += bytes.n;
-        ok = fs->write(fs, f, r->used_bytes, bytes.p, bytes.n, &ignored) &&
-             fs->sync(fs, f, &ignored);
+        reserve->dirty_bytes += bytes.n;
+        ok = fs->write(fs, file, reserve->used_bytes, bytes.p, bytes.n, &ignored) &&
+             fs->sync(fs, file, &ignored);
         if (ok)
-            r->used_bytes += bytes.n;
+            reserve->used_bytes += bytes.n;
         else
-            erase_tail(r, f);
+            erase_tail(reserve, file);
     }
-    fs->close(fs, f);
+    fs->close(fs, file);
     return ok;
 }
 
-void reserve_truncate(struct reserve *r, size_t used_bytes)
+void reserve_truncate(struct reserve *reserve, size_t used_bytes)
 {
-    struct fs_file *f;
+    struct fs_file *file;
     struct err ignored;
-    ASSERT(used_bytes <= r->used_bytes);
-    r->used_bytes = used_bytes;
-    if (r->dirty_bytes == used_bytes ||
-        !r->fs->open(r->fs, buf_view(&r->path), FS_WRITE, &f, &ignored))
+    ASSERT(used_bytes <= reserve->used_bytes);
+    reserve->used_bytes = used_bytes;
+    if (reserve->dirty_bytes == used_bytes ||
+        !reserve->fs->open(reserve->fs, buf_view(&reserve->path), FS_WRITE, &file, &ignored))
         return;
-    erase_tail(r, f);
-    r->fs->close(r->fs, f);
+    erase_tail(reserve, file);
+    reserve->fs->close(reserve->fs, file);
 }

@@ -19,13 +19,13 @@ struct reserve {
 };
 
 /* Creates the file or extends it to size_bytes, as far as the disk has room. */
-void reserve_allocate(struct reserve *r, size_t size_bytes);
+void reserve_allocate(struct reserve *reserve, size_t size_bytes);
 
 /* Appends bytes to the data and syncs them. Returns false if they do not fit or the write fails. */
-MUST_CHECK bool reserve_append(struct reserve *r, struct str bytes);
+MUST_CHECK bool reserve_append(struct reserve *reserve, struct str bytes);
 
 /* Shortens the data to used_bytes and erases the rest. If that fails, the next call of this function
  * or of reserve_append() tries again. */
-void reserve_truncate(struct reserve *r, size_t used_bytes);
+void reserve_truncate(struct reserve *reserve, size_t used_bytes);
 
 #endif

@@ -15,6 +15,7 @@
 
 #include "base/map.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 #include "base/utf8.h"
 #include "base/wire/pb.h"
@@ -28,7 +29,7 @@ enum entry_origin {
 };
 
 struct stored_entry {
-    size_t at; /* Index in nflog.slots. */
+    size_t index; /* Index in nflog.slots. */
     struct str key, record;
     struct wire_time timestamp, expires_at;
     wall_ms received_at;
@@ -84,6 +85,20 @@ static const int64_t CLOCK_TOLERANCE_MS = 1000;
 
 const uint64_t nflog_no_alert = 0;
 
+/* The protobuf field numbers of a record and its nested messages (docs/formats/snapshots.md). */
+enum { RECORD_ENTRY = 1, RECORD_EXPIRES_AT = 2 };
+enum {
+    ENTRY_GROUP_KEY = 1,
+    ENTRY_RECEIVER = 2,
+    ENTRY_TIMESTAMP = 5,
+    ENTRY_FIRING = 6,
+    ENTRY_RESOLVED = 7,
+    ENTRY_DATA = 8
+};
+enum { RECEIVER_NAME = 1, RECEIVER_INTEGRATION = 2, RECEIVER_INDEX = 3 };
+enum { DATA_KEY = 1, DATA_VALUE = 2 };
+enum { VALUE_STRING = 1, VALUE_INT = 2, VALUE_DOUBLE = 3 };
+
 /* ---- Records: reading ---- */
 
 struct parsed {
@@ -92,117 +107,119 @@ struct parsed {
     bool has_entry, has_receiver;
 };
 
-static bool parse_receiver(struct str message, struct nflog_receiver *r)
+static bool parse_receiver(struct str message, struct nflog_receiver *receiver)
 {
     struct pb_reader reader = { .rest = message };
-    struct pb_field f;
-    *r = (struct nflog_receiver){ .name = STR_EMPTY, .integration = STR_EMPTY };
-    while (pb_next(&reader, &f)) {
-        if (f.number == 1 && f.type == PB_LEN)
-            r->name = f.bytes;
-        else if (f.number == 2 && f.type == PB_LEN)
-            r->integration = f.bytes;
-        else if (f.number == 3 && f.type == PB_VARINT)
-            r->idx = (uint32_t)pb_u64(&f);
+    struct pb_field field;
+    *receiver = (struct nflog_receiver){ .name = STR_EMPTY, .integration = STR_EMPTY };
+    while (pb_next(&reader, &field)) {
+        if (field.number == RECEIVER_NAME && field.type == PB_LEN)
+            receiver->name = field.bytes;
+        else if (field.number == RECEIVER_INTEGRATION && field.type == PB_LEN)
+            receiver->integration = field.bytes;
+        else if (field.number == RECEIVER_INDEX && field.type == PB_VARINT)
+            receiver->idx = (uint32_t)pb_u64(&field);
     }
-    return !reader.failed && utf8_valid(r->name) && utf8_valid(r->integration);
+    return !reader.failed && utf8_valid(receiver->name) && utf8_valid(receiver->integration);
 }
 
-static bool parse_value(struct str message, struct nflog_value *v)
+static bool parse_value(struct str message, struct nflog_value *value)
 {
-    struct pb_reader r = { .rest = message };
-    struct pb_field f;
-    while (pb_next(&r, &f)) {
-        if (f.number == 1 && f.type == PB_LEN) {
-            v->kind = NFLOG_STR;
-            v->s = f.bytes;
-        } else if (f.number == 2 && f.type == PB_VARINT) {
-            v->kind = NFLOG_INT;
-            v->i = pb_i64(&f);
-        } else if (f.number == 3 && f.type == PB_I64) {
-            v->kind = NFLOG_DOUBLE;
-            v->d = pb_f64(&f);
+    struct pb_reader reader = { .rest = message };
+    struct pb_field field;
+    while (pb_next(&reader, &field)) {
+        if (field.number == VALUE_STRING && field.type == PB_LEN) {
+            value->kind = NFLOG_STR;
+            value->s = field.bytes;
+        } else if (field.number == VALUE_INT && field.type == PB_VARINT) {
+            value->kind = NFLOG_INT;
+            value->i = pb_i64(&field);
+        } else if (field.number == VALUE_DOUBLE && field.type == PB_I64) {
+            value->kind = NFLOG_DOUBLE;
+            value->d = pb_f64(&field);
         }
     }
-    return !r.failed && (v->kind != NFLOG_STR || utf8_valid(v->s));
+    return !reader.failed && (value->kind != NFLOG_STR || utf8_valid(value->s));
 }
 
-static bool parse_data(struct str message, struct nflog_value *v)
+static bool parse_data(struct str message, struct nflog_value *value)
 {
-    struct pb_reader r = { .rest = message };
-    struct pb_field f;
-    *v = (struct nflog_value){ .key = STR_EMPTY, .s = STR_EMPTY };
+    struct pb_reader reader = { .rest = message };
+    struct pb_field field;
+    *value = (struct nflog_value){ .key = STR_EMPTY, .s = STR_EMPTY };
     bool ok = true;
-    while (ok && pb_next(&r, &f)) {
-        if (f.number == 1 && f.type == PB_LEN)
-            v->key = f.bytes;
-        else if (f.number == 2 && f.type == PB_LEN)
-            ok = parse_value(f.bytes, v);
+    while (ok && pb_next(&reader, &field)) {
+        if (field.number == DATA_KEY && field.type == PB_LEN)
+            value->key = field.bytes;
+        else if (field.number == DATA_VALUE && field.type == PB_LEN)
+            ok = parse_value(field.bytes, value);
     }
-    return ok && !r.failed && utf8_valid(v->key);
+    return ok && !reader.failed && utf8_valid(value->key);
 }
 
-/* Returns true if f is a single varint or a well-formed packed list of varints. */
-static bool list_valid(const struct pb_field *f)
+/* Returns true if field is a single varint or a well-formed packed list of varints. */
+static bool list_valid(const struct pb_field *field)
 {
     uint64_t v;
-    struct str packed = f->bytes;
-    while (f->type == PB_LEN && uvarint_take(&packed, &v))
+    struct str packed = field->bytes;
+    while (field->type == PB_LEN && uvarint_take(&packed, &v))
         continue;
-    return f->type == PB_VARINT || (f->type == PB_LEN && packed.n == 0);
+    return field->type == PB_VARINT || (field->type == PB_LEN && packed.n == 0);
 }
 
 /* Parses the Entry message and validates every field that nflog_query() will read. */
-static bool parse_body(struct parsed *p)
+static bool parse_body(struct parsed *parsed)
 {
-    struct nflog_entry *e = &p->entry;
-    struct pb_reader r = { .rest = p->body };
-    struct pb_field f;
+    struct nflog_entry *entry = &parsed->entry;
+    struct pb_reader reader = { .rest = parsed->body };
+    struct pb_field field;
     size_t data_count = 0;
     bool ok = true;
 
-    while (ok && pb_next(&r, &f)) {
-        struct nflog_value v;
-        if (f.number == 1 && f.type == PB_LEN) {
-            e->group_key = f.bytes;
-        } else if (f.number == 2 && f.type == PB_LEN) {
-            p->has_receiver = true;
-            ok = parse_receiver(f.bytes, &e->receiver);
-        } else if (f.number == 5 && f.type == PB_LEN) {
-            ok = pb_read_time(f.bytes, &e->timestamp);
-        } else if (f.number == 6 || f.number == 7) {
-            ok = list_valid(&f);
-        } else if (f.number == 8 && f.type == PB_LEN) {
-            ok = ++data_count <= NFLOG_DATA_MAX && parse_data(f.bytes, &v);
+    while (ok && pb_next(&reader, &field)) {
+        struct nflog_value value;
+        if (field.number == ENTRY_GROUP_KEY && field.type == PB_LEN) {
+            entry->group_key = field.bytes;
+        } else if (field.number == ENTRY_RECEIVER && field.type == PB_LEN) {
+            parsed->has_receiver = true;
+            ok = parse_receiver(field.bytes, &entry->receiver);
+        } else if (field.number == ENTRY_TIMESTAMP && field.type == PB_LEN) {
+            ok = pb_read_time(field.bytes, &entry->timestamp);
+        } else if (field.number == ENTRY_FIRING || field.number == ENTRY_RESOLVED) {
+            ok = list_valid(&field);
+        } else if (field.number == ENTRY_DATA && field.type == PB_LEN) {
+            data_count++;
+            ok = data_count <= NFLOG_DATA_MAX && parse_data(field.bytes, &value);
         }
     }
 
-    return ok && !r.failed;
+    return ok && !reader.failed;
 }
 
-static bool parse_record(struct str record, struct parsed *p, struct err *err)
+static bool parse_record(struct str record, struct parsed *parsed, struct err *err)
 {
-    struct pb_reader r = { .rest = record };
-    struct pb_field f;
-    *p = (struct parsed){ 0 };
+    struct pb_reader reader = { .rest = record };
+    struct pb_field field;
+    *parsed = (struct parsed){ 0 };
     bool ok = true;
 
-    while (ok && pb_next(&r, &f)) {
-        if (f.number == 1 && f.type == PB_LEN) {
-            *p = (struct parsed){ { .group_key = STR_EMPTY, .expires_at = p->entry.expires_at },
-                                  f.bytes,
-                                  .has_entry = true };
-            ok = parse_body(p);
-        } else if (f.number == 2 && f.type == PB_LEN) {
-            ok = pb_read_time(f.bytes, &p->entry.expires_at);
+    while (ok && pb_next(&reader, &field)) {
+        if (field.number == RECORD_ENTRY && field.type == PB_LEN) {
+            *parsed =
+                (struct parsed){ { .group_key = STR_EMPTY, .expires_at = parsed->entry.expires_at },
+                                 field.bytes,
+                                 .has_entry = true };
+            ok = parse_body(parsed);
+        } else if (field.number == RECORD_EXPIRES_AT && field.type == PB_LEN) {
+            ok = pb_read_time(field.bytes, &parsed->entry.expires_at);
         }
     }
 
-    if (!ok || r.failed)
+    if (!ok || reader.failed)
         return err_set(err, ERR_CORRUPT, "notification log entry: corrupt message");
-    if (!p->has_receiver)
+    if (!parsed->has_receiver)
         return err_set(err, ERR_CORRUPT, "notification log entry without %s",
-                       p->has_entry ? "receiver" : "entry");
+                       parsed->has_entry ? "receiver" : "entry");
     return true;
 }
 
@@ -210,222 +227,229 @@ static bool parse_record(struct str record, struct parsed *p, struct err *err)
  * unless it is NULL. */
 static size_t walk_list(struct str body, uint32_t number, uint64_t *into)
 {
-    struct pb_reader r = { .rest = body };
-    struct pb_field f;
+    struct pb_reader reader = { .rest = body };
+    struct pb_field field;
     size_t n = 0;
-    while (pb_next(&r, &f)) {
-        if (f.number != number)
+    while (pb_next(&reader, &field)) {
+        if (field.number != number)
             continue;
-        if (f.type == PB_VARINT && into)
-            into[n] = f.value;
-        n += f.type == PB_VARINT;
-        while (f.type == PB_LEN && uvarint_take(&f.bytes, into ? &into[n] : &f.value))
+        if (field.type == PB_VARINT && into)
+            into[n] = field.value;
+        if (field.type == PB_VARINT)
+            n++;
+        while (field.type == PB_LEN && uvarint_take(&field.bytes, into ? &into[n] : &field.value))
             n++;
     }
 
-    ASSERT(!r.failed); /* parse_body() has validated the message. */
+    ASSERT(!reader.failed); /* parse_body() has validated the message. */
     return n;
 }
 
-static const uint64_t *read_list(struct arena *a, struct str body, uint32_t number, size_t *count)
+static const uint64_t *read_list(struct arena *arena, struct str body, uint32_t number,
+                                 size_t *count)
 {
-    uint64_t *list = arena_alloc_array(a, walk_list(body, number, NULL), sizeof *list);
+    uint64_t *list = arena_alloc_array(arena, walk_list(body, number, NULL), sizeof *list);
     *count = walk_list(body, number, list);
     return list;
 }
 
-static const struct nflog_value *read_data(struct arena *a, struct str body, size_t *count)
+static const struct nflog_value *read_data(struct arena *arena, struct str body, size_t *count)
 {
-    struct pb_reader r = { .rest = body };
-    struct nflog_value *v = arena_alloc_array(a, pb_count(body, 8), sizeof *v), value;
+    struct pb_reader reader = { .rest = body };
+    struct nflog_value *values =
+                           arena_alloc_array(arena, pb_count(body, ENTRY_DATA), sizeof *values),
+                       value;
     *count = 0;
-    for (struct str message; pb_next_bytes(&r, 8, &message) && parse_data(message, &value);) {
+    for (struct str message;
+         pb_next_bytes(&reader, ENTRY_DATA, &message) && parse_data(message, &value);) {
         size_t at = 0; /* The field is a map, so the last duplicate key wins. */
-        while (at < *count && !str_eq(v[at].key, value.key))
+        while (at < *count && !str_eq(values[at].key, value.key))
             at++;
-        v[at] = value;
-        *count += at == *count;
+        values[at] = value;
+        if (at == *count)
+            (*count)++;
     }
-    return v;
+    return values;
 }
 
 /* ---- Records: writing ---- */
 
-static void write_list(struct buf *out, uint32_t number, const uint64_t *v, size_t n)
+static void write_list(struct buf *out, uint32_t number, const uint64_t *values, size_t n)
 {
     if (n == 0)
         return;
     size_t mark = pb_begin(out, number);
     for (size_t i = 0; i < n; i++)
-        uvarint_write(out, v[i]);
+        uvarint_write(out, values[i]);
     pb_end(out, mark);
 }
 
-static void write_data(struct buf *out, const struct nflog_value *v)
+static void write_data(struct buf *out, const struct nflog_value *item)
 {
-    size_t entry = pb_begin(out, 8);
-    pb_write_str(out, 1, v->key);
-    size_t value = pb_begin(out, 2);
-    switch (v->kind) {
+    size_t entry = pb_begin(out, ENTRY_DATA);
+    pb_write_str(out, DATA_KEY, item->key);
+    size_t value = pb_begin(out, DATA_VALUE);
+    switch (item->kind) {
     case NFLOG_STR:
-        pb_write_str(out, 1, v->s);
+        pb_write_str(out, VALUE_STRING, item->s);
         break;
     case NFLOG_INT:
-        pb_write_i64(out, 2, v->i);
+        pb_write_i64(out, VALUE_INT, item->i);
         break;
     case NFLOG_DOUBLE:
-        pb_write_f64(out, 3, v->d);
+        pb_write_f64(out, VALUE_DOUBLE, item->d);
         break;
     }
     pb_end(out, value);
     pb_end(out, entry);
 }
 
-static void write_record(struct buf *out, const struct nflog_entry *e)
+static void write_record(struct buf *out, const struct nflog_entry *entry)
 {
-    size_t entry = pb_begin(out, 1);
-    if (e->group_key.n)
-        pb_write_str(out, 1, e->group_key);
+    size_t entry_mark = pb_begin(out, RECORD_ENTRY);
+    if (entry->group_key.n)
+        pb_write_str(out, ENTRY_GROUP_KEY, entry->group_key);
 
-    size_t receiver = pb_begin(out, 2);
+    size_t receiver_mark = pb_begin(out, ENTRY_RECEIVER);
 
     /* YAML's !!binary allows any bytes in a receiver name, but protobuf readers reject invalid
      * UTF-8. */
-    if (e->receiver.name.n) {
-        size_t name = pb_begin(out, 1);
-        utf8_append_valid(out, e->receiver.name);
-        pb_end(out, name);
+    if (entry->receiver.name.n) {
+        size_t name_mark = pb_begin(out, RECEIVER_NAME);
+        utf8_append_valid(out, entry->receiver.name);
+        pb_end(out, name_mark);
     }
-    if (e->receiver.integration.n)
-        pb_write_str(out, 2, e->receiver.integration);
-    if (e->receiver.idx)
-        pb_write_u64(out, 3, e->receiver.idx);
-    pb_end(out, receiver);
+    if (entry->receiver.integration.n)
+        pb_write_str(out, RECEIVER_INTEGRATION, entry->receiver.integration);
+    if (entry->receiver.idx)
+        pb_write_u64(out, RECEIVER_INDEX, entry->receiver.idx);
+    pb_end(out, receiver_mark);
 
-    pb_write_time(out, 5, e->timestamp);
-    write_list(out, 6, e->firing, e->firing_count);
-    write_list(out, 7, e->resolved, e->resolved_count);
-    for (size_t i = 0; i < e->data_count; i++)
-        write_data(out, &e->data[i]);
-    pb_end(out, entry);
+    pb_write_time(out, ENTRY_TIMESTAMP, entry->timestamp);
+    write_list(out, ENTRY_FIRING, entry->firing, entry->firing_count);
+    write_list(out, ENTRY_RESOLVED, entry->resolved, entry->resolved_count);
+    for (size_t i = 0; i < entry->data_count; i++)
+        write_data(out, &entry->data[i]);
+    pb_end(out, entry_mark);
 
-    pb_write_time(out, 2, e->expires_at);
+    pb_write_time(out, RECORD_EXPIRES_AT, entry->expires_at);
 }
 
-void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *r)
+void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *receiver)
 {
     buf_str(out, group_key);
     buf_byte(out, ':');
-    utf8_append_valid(out, r->name); /* Sanitize the name as write_record() does. */
+    utf8_append_valid(out, receiver->name); /* Sanitize the name as write_record() does. */
     buf_byte(out, '/');
-    buf_str(out, r->integration);
+    buf_str(out, receiver->integration);
     buf_byte(out, '/');
-    buf_u64(out, r->idx);
+    buf_u64(out, receiver->idx);
 }
 
 /* ---- The log ---- */
 
 struct nflog *nflog_new(int64_t retention_ms)
 {
-    struct nflog *l = MEM_NEW(struct nflog);
-    l->retention_ms = retention_ms;
-    histogram_init(&l->stats.query_duration, query_bounds, ARRAY_LEN(query_bounds));
-    return l;
+    struct nflog *log = MEM_NEW(struct nflog);
+    log->retention_ms = retention_ms;
+    histogram_init(&log->stats.query_duration, query_bounds, ARRAY_LEN(query_bounds));
+    return log;
 }
 
-void nflog_free(struct nflog *l)
+void nflog_free(struct nflog *log)
 {
-    if (!l)
+    if (!log)
         return;
-    for (size_t i = 0; i < l->slots_count; i++)
-        mem_free(l->slots[i]);
-    mem_free(l->slots);
-    mem_free(l->free);
-    map_deinit(&l->by_key);
-    buf_deinit(&l->scratch);
-    mem_free(l);
+    for (size_t i = 0; i < log->slots_count; i++)
+        mem_free(log->slots[i]);
+    mem_free(log->slots);
+    mem_free(log->free);
+    map_deinit(&log->by_key);
+    buf_deinit(&log->scratch);
+    mem_free(log);
 }
 
-struct nflog_stats *nflog_stats(struct nflog *l)
+struct nflog_stats *nflog_stats(struct nflog *log)
 {
-    return &l->stats;
+    return &log->stats;
 }
 
-size_t nflog_count(const struct nflog *l)
+size_t nflog_count(const struct nflog *log)
 {
-    return l->by_key.count;
+    return log->by_key.count;
 }
 
-void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), void *arg)
+void nflog_on_merge(struct nflog *log, void (*merged)(void *arg, struct str key), void *arg)
 {
-    l->merged = merged;
-    l->merged_arg = arg;
+    log->merged = merged;
+    log->merged_arg = arg;
 }
 
-static size_t allocate_slot(struct nflog *l)
+static size_t allocate_slot(struct nflog *log)
 {
-    ASSERT(l->free_count == 0 || !l->slots[l->free[l->free_count - 1]]); /* N1 */
-    if (l->free_count)
-        return l->free[--l->free_count];
-    MEM_RESERVE(l->slots, l->slots_capacity, l->slots_count + 1);
-    return l->slots_count++;
+    ASSERT(log->free_count == 0 || !log->slots[log->free[log->free_count - 1]]); /* N1 */
+    if (log->free_count)
+        return log->free[--log->free_count];
+    MEM_RESERVE(log->slots, log->slots_capacity, log->slots_count + 1);
+    return log->slots_count++;
 }
 
-static void remove_entry(struct nflog *l, struct stored_entry *p)
+static void remove_entry(struct nflog *log, struct stored_entry *stored)
 {
-    const struct stored_entry *keyed = map_remove(&l->by_key, p->key);
-    ASSERT(keyed == p && l->slots[p->at] == p); /* N1, N2 */
-    l->slots[p->at] = NULL;
-    MEM_RESERVE(l->free, l->free_capacity, l->free_count + 1);
-    l->free[l->free_count++] = p->at;
-    l->text_bytes -= p->key.n + p->record.n;
-    mem_free(p);
+    const struct stored_entry *keyed = map_remove(&log->by_key, stored->key);
+    ASSERT(keyed == stored && log->slots[stored->index] == stored); /* N1, N2 */
+    log->slots[stored->index] = NULL;
+    MEM_RESERVE(log->free, log->free_capacity, log->free_count + 1);
+    log->free[log->free_count++] = stored->index;
+    log->text_bytes -= stored->key.n + stored->record.n;
+    mem_free(stored);
 }
 
-size_t nflog_peak_bytes(const struct nflog *l)
+size_t nflog_peak_bytes(const struct nflog *log)
 {
     /* An entry has a header and three table slots. A snapshot or a state exchange copies its text,
      * and the exchange also holds the peer's copy. */
     const size_t entry_bytes = 192, text_copies = 3;
-    return l->by_key.count * entry_bytes + l->text_bytes * text_copies;
+    return log->by_key.count * entry_bytes + log->text_bytes * text_copies;
 }
 
 /* Stores a copy of record under key, replacing any existing entry. */
-static void store_record(struct nflog *l, struct str key, struct str record,
+static void store_record(struct nflog *log, struct str key, struct str record,
                          const struct nflog_entry *times, enum entry_origin origin)
 {
-    struct stored_entry *p = mem_alloc(sizeof *p + key.n + record.n);
-    char *text = (char *)(p + 1);
+    struct stored_entry *stored = mem_alloc(sizeof *stored + key.n + record.n);
+    char *text = (char *)(stored + 1);
     memcpy(text, key.p, key.n);
     memcpy(text + key.n, record.p, record.n);
-    p->key = str_of(text, key.n);
-    p->record = str_of(text + key.n, record.n);
-    p->timestamp = times->timestamp;
-    p->expires_at = times->expires_at;
-    p->received_at = times->received_at;
-    p->unverified = false;
-    p->origin = origin;
+    stored->key = str_of(text, key.n);
+    stored->record = str_of(text + key.n, record.n);
+    stored->timestamp = times->timestamp;
+    stored->expires_at = times->expires_at;
+    stored->received_at = times->received_at;
+    stored->unverified = false;
+    stored->origin = origin;
 
-    struct stored_entry *before = map_put(&l->by_key, p->key, p);
-    ASSERT(!before || l->slots[before->at] == before); /* N1 */
+    struct stored_entry *before = map_put(&log->by_key, stored->key, stored);
+    ASSERT(!before || log->slots[before->index] == before); /* N1 */
 
     /* Otherwise peers would keep the previous record. */
-    ASSERT(!before || before->unverified || wire_time_cmp(before->timestamp, p->timestamp) < 0);
+    ASSERT(!before || before->unverified ||
+           wire_time_cmp(before->timestamp, stored->timestamp) < 0);
 
-    p->at = before ? before->at : allocate_slot(l);
-    l->slots[p->at] = p;
-    ASSERT(l->by_key.count + l->free_count == l->slots_count); /* N2 */
-    l->text_bytes += key.n + record.n;
-    l->text_bytes -= before ? before->key.n + before->record.n : 0;
+    stored->index = before ? before->index : allocate_slot(log);
+    log->slots[stored->index] = stored;
+    ASSERT(log->by_key.count + log->free_count == log->slots_count); /* N2 */
+    log->text_bytes += key.n + record.n;
+    log->text_bytes -= before ? before->key.n + before->record.n : 0;
     mem_free(before);
 }
 
-bool nflog_timestamp(const struct nflog *l, struct str key, struct wire_time *timestamp)
+bool nflog_timestamp(const struct nflog *log, struct str key, struct wire_time *timestamp)
 {
-    const struct stored_entry *p = map_get(&l->by_key, key);
-    if (!p)
+    const struct stored_entry *stored = map_get(&log->by_key, key);
+    if (!stored)
         return false;
-    *timestamp = p->timestamp;
+    *timestamp = stored->timestamp;
     return true;
 }
 
@@ -438,111 +462,111 @@ static bool append_record(struct str record, struct buf *out)
     return true;
 }
 
-bool nflog_record(const struct nflog *l, struct str key, struct buf *record)
+bool nflog_record(const struct nflog *log, struct str key, struct buf *record)
 {
-    const struct stored_entry *p = map_get(&l->by_key, key);
-    return p && append_record(p->record, record);
+    const struct stored_entry *stored = map_get(&log->by_key, key);
+    return stored && append_record(stored->record, record);
 }
 
-wall_ms nflog_entry_local_time(const struct nflog_entry *e, int64_t clock_lag_ms)
+wall_ms nflog_entry_local_time(const struct nflog_entry *entry, int64_t clock_lag_ms)
 {
-    const wall_ms written_at = wire_time_to_ms(e->timestamp);
-    if (e->received_at == INT64_MAX)
+    const wall_ms written_at = wire_time_to_ms(entry->timestamp);
+    if (entry->received_at == INT64_MAX)
         return written_at;
-    return written_at + clock_lag_ms < e->received_at ? written_at + clock_lag_ms : e->received_at;
+    return min_i64(written_at + clock_lag_ms, entry->received_at);
 }
 
-void nflog_entry_set_unordered(struct nflog_entry *e)
+void nflog_entry_set_unordered(struct nflog_entry *entry)
 {
-    e->firing = &nflog_no_alert;
-    e->firing_count = 1;
-    e->resolved_count = 0;
+    entry->firing = &nflog_no_alert;
+    entry->firing_count = 1;
+    entry->resolved_count = 0;
 }
 
-bool nflog_query(struct nflog *l, struct arena *a, struct str key, struct nflog_entry *e)
+bool nflog_query(struct nflog *log, struct arena *arena, struct str key, struct nflog_entry *entry)
 {
     struct stopwatch watch = stopwatch_start();
-    counter_add(&l->stats.queries, 1);
+    counter_add(&log->stats.queries, 1);
 
-    const struct stored_entry *p = map_get(&l->by_key, key);
-    if (p) {
+    const struct stored_entry *stored = map_get(&log->by_key, key);
+    if (stored) {
         struct parsed parsed;
         struct err err;
-        bool ok = parse_record(p->record, &parsed, &err);
+        bool ok = parse_record(stored->record, &parsed, &err);
         ASSERT(ok); /* The record was validated before it was stored. */
-        *e = parsed.entry;
-        e->received_at = p->received_at;
-        e->firing = read_list(a, parsed.body, 6, &e->firing_count);
-        e->resolved = read_list(a, parsed.body, 7, &e->resolved_count);
-        e->data = read_data(a, parsed.body, &e->data_count);
-        if (p->origin == ORIGIN_UNORDERED)
-            nflog_entry_set_unordered(e);
+        *entry = parsed.entry;
+        entry->received_at = stored->received_at;
+        entry->firing = read_list(arena, parsed.body, ENTRY_FIRING, &entry->firing_count);
+        entry->resolved = read_list(arena, parsed.body, ENTRY_RESOLVED, &entry->resolved_count);
+        entry->data = read_data(arena, parsed.body, &entry->data_count);
+        if (stored->origin == ORIGIN_UNORDERED)
+            nflog_entry_set_unordered(entry);
     } else {
-        counter_add(&l->stats.query_errors, 1);
+        counter_add(&log->stats.query_errors, 1);
     }
 
-    histogram_observe(&l->stats.query_duration, stopwatch_seconds(watch));
-    return p != NULL;
+    histogram_observe(&log->stats.query_duration, stopwatch_seconds(watch));
+    return stored != NULL;
 }
 
-void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+void nflog_log(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                int64_t repeat_interval_ms, struct buf *record)
 {
     struct buf key = { 0 };
     nflog_key_write(&key, entry->group_key, &entry->receiver);
 
-    struct nflog_entry e = *entry;
-    e.timestamp = now;
-    e.received_at = wire_time_to_ms(now);
+    struct nflog_entry updated = *entry;
+    updated.timestamp = now;
+    updated.received_at = wire_time_to_ms(now);
     struct wire_time stored;
-    if (nflog_timestamp(l, buf_view(&key), &stored) && wire_time_cmp(stored, now) >= 0)
-        e.timestamp = wire_time_add_ns(stored, 1);
+    if (nflog_timestamp(log, buf_view(&key), &stored) && wire_time_cmp(stored, now) >= 0)
+        updated.timestamp = wire_time_add_ns(stored, 1);
 
-    int64_t life_ms = l->retention_ms, twice_ms;
+    int64_t life_ms = log->retention_ms, twice_ms;
     if (!__builtin_mul_overflow(repeat_interval_ms, INT64_C(2), &twice_ms) && twice_ms > 0 &&
         twice_ms < life_ms)
         life_ms = twice_ms;
-    e.expires_at = wire_time_add_ms(e.timestamp, life_ms);
-    if (wire_time_cmp(e.expires_at, entry->expires_at) < 0)
-        e.expires_at = entry->expires_at;
+    updated.expires_at = wire_time_add_ms(updated.timestamp, life_ms);
+    if (wire_time_cmp(updated.expires_at, entry->expires_at) < 0)
+        updated.expires_at = entry->expires_at;
 
-    buf_reset(&l->scratch);
-    write_record(&l->scratch, &e);
-    append_record(buf_view(&l->scratch), record);
-    store_record(l, buf_view(&key), buf_view(&l->scratch), &e, ORIGIN_LOCAL);
+    buf_reset(&log->scratch);
+    write_record(&log->scratch, &updated);
+    append_record(buf_view(&log->scratch), record);
+    store_record(log, buf_view(&key), buf_view(&log->scratch), &updated, ORIGIN_LOCAL);
     buf_deinit(&key);
 }
 
-void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+void nflog_extend(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                   int64_t min_life_ms, struct buf *record)
 {
-    const int64_t life_ms = l->retention_ms > min_life_ms ? l->retention_ms : min_life_ms;
+    const int64_t life_ms = max_i64(log->retention_ms, min_life_ms);
     if (wire_time_cmp(entry->expires_at, wire_time_add_ms(now, life_ms / 2)) > 0)
         return;
 
-    struct nflog_entry e = *entry;
-    e.timestamp = wire_time_add_ns(entry->timestamp, 1);
-    e.expires_at = wire_time_add_ms(now, life_ms);
+    struct nflog_entry updated = *entry;
+    updated.timestamp = wire_time_add_ns(entry->timestamp, 1);
+    updated.expires_at = wire_time_add_ms(now, life_ms);
 
     struct buf key = { 0 };
-    nflog_key_write(&key, e.group_key, &e.receiver);
-    buf_reset(&l->scratch);
-    write_record(&l->scratch, &e);
-    append_record(buf_view(&l->scratch), record);
-    const struct stored_entry *stored = map_get(&l->by_key, buf_view(&key));
-    store_record(l, buf_view(&key), buf_view(&l->scratch), &e,
+    nflog_key_write(&key, updated.group_key, &updated.receiver);
+    buf_reset(&log->scratch);
+    write_record(&log->scratch, &updated);
+    append_record(buf_view(&log->scratch), record);
+    const struct stored_entry *stored = map_get(&log->by_key, buf_view(&key));
+    store_record(log, buf_view(&key), buf_view(&log->scratch), &updated,
                  stored ? stored->origin : ORIGIN_OTHER);
     buf_deinit(&key);
 }
 
-bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max)
+bool nflog_gc(struct nflog *log, struct wire_time now, size_t *cursor, size_t count_max)
 {
-    for (size_t seen = 0; *cursor < l->slots_count && seen < count_max; seen++) {
-        struct stored_entry *p = l->slots[(*cursor)++];
-        if (p && wire_time_cmp(p->expires_at, now) <= 0)
-            remove_entry(l, p);
+    for (size_t seen = 0; *cursor < log->slots_count && seen < count_max; seen++) {
+        struct stored_entry *stored = log->slots[(*cursor)++];
+        if (stored && wire_time_cmp(stored->expires_at, now) <= 0)
+            remove_entry(log, stored);
     }
-    return *cursor < l->slots_count;
+    return *cursor < log->slots_count;
 }
 
 /* ---- Replication and files ---- */
@@ -551,31 +575,32 @@ bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t coun
 static bool check_records(struct str bytes, struct err *err)
 {
     struct str record;
-    struct parsed p;
+    struct parsed parsed;
     while (uvarint_take_str(&bytes, &record)) {
         if (record.n > NFLOG_RECORD_BYTES_MAX)
             return err_set(err, ERR_CORRUPT, "notification log entry too large: %zu bytes",
                            record.n);
-        if (!parse_record(record, &p, err))
+        if (!parse_record(record, &parsed, err))
             return false;
     }
     return bytes.n == 0 || err_set(err, ERR_CORRUPT, "notification log: truncated message");
 }
 
-/* Returns true if record replaces the stored entry p, which may be NULL. As in Alertmanager, the
+/* Returns true if record replaces the stored entry, which may be NULL. As in Alertmanager, the
  * newer timestamp wins. On a tie, a different record replaces an unverified one. */
-static bool supersedes(const struct stored_entry *p, struct wire_time timestamp, struct str record)
+static bool supersedes(const struct stored_entry *stored, struct wire_time timestamp,
+                       struct str record)
 {
-    int order = p ? wire_time_cmp(p->timestamp, timestamp) : -1;
-    return order < 0 || (order == 0 && p->unverified && !str_eq(p->record, record));
+    int order = stored ? wire_time_cmp(stored->timestamp, timestamp) : -1;
+    return order < 0 || (order == 0 && stored->unverified && !str_eq(stored->record, record));
 }
 
 /* Returns a hash of the firing alerts in an Entry message that does not depend on their order. */
 static uint64_t firing_digest(struct str body)
 {
-    const size_t n = walk_list(body, 6, NULL);
+    const size_t n = walk_list(body, ENTRY_FIRING, NULL);
     uint64_t *hashes = mem_alloc_array(n, sizeof *hashes), digest = n;
-    walk_list(body, 6, hashes);
+    walk_list(body, ENTRY_FIRING, hashes);
     for (size_t i = 0; i < n; i++)
         digest += hashes[i];
     mem_free(hashes);
@@ -600,47 +625,47 @@ static enum entry_origin origin_after_merge(const struct stored_entry *stored,
 
 /* Merges one record and returns true if the log changed. Unless a snapshot is being loaded, records
  * that have expired or have an out-of-range timestamp are ignored. */
-static bool merge_record(struct nflog *l, struct str record, bool loading, struct wire_time now)
+static bool merge_record(struct nflog *log, struct str record, bool loading, struct wire_time now)
 {
-    struct parsed p;
+    struct parsed parsed;
     struct err err;
-    if (!parse_record(record, &p, &err))
+    if (!parse_record(record, &parsed, &err))
         return false;
 
-    const struct nflog_entry *e = &p.entry;
+    const struct nflog_entry *entry = &parsed.entry;
     if (!loading &&
-        (wire_time_cmp(e->expires_at, now) < 0 || e->timestamp.s >= PB_TIME_UPDATED_MAX))
+        (wire_time_cmp(entry->expires_at, now) < 0 || entry->timestamp.s >= PB_TIME_UPDATED_MAX))
         return false;
 
-    buf_reset(&l->scratch);
-    nflog_key_write(&l->scratch, e->group_key, &e->receiver);
-    const struct stored_entry *stored = map_get(&l->by_key, buf_view(&l->scratch));
-    if (!supersedes(stored, e->timestamp, record))
+    buf_reset(&log->scratch);
+    nflog_key_write(&log->scratch, entry->group_key, &entry->receiver);
+    const struct stored_entry *stored = map_get(&log->by_key, buf_view(&log->scratch));
+    if (!supersedes(stored, entry->timestamp, record))
         return false;
 
-    p.entry.received_at = loading ? INT64_MAX : wire_time_to_ms(now);
-    store_record(l, buf_view(&l->scratch), record, e,
-                 loading ? ORIGIN_OTHER : origin_after_merge(stored, &p, now));
-    if (l->merged && !loading)
-        l->merged(l->merged_arg, buf_view(&l->scratch));
+    parsed.entry.received_at = loading ? INT64_MAX : wire_time_to_ms(now);
+    store_record(log, buf_view(&log->scratch), record, entry,
+                 loading ? ORIGIN_OTHER : origin_after_merge(stored, &parsed, now));
+    if (log->merged && !loading)
+        log->merged(log->merged_arg, buf_view(&log->scratch));
     return true;
 }
 
 static size_t merge_records(void *state, struct wire_time now, struct str bytes, size_t records_max,
                             replica_changed *changed, void *arg)
 {
-    struct nflog *l = state;
+    struct nflog *log = state;
     struct str rest = bytes, record;
     for (size_t n = 0; n < records_max; n++) {
         const char *begin = rest.p;
         if (!uvarint_take_str(&rest, &record))
             return bytes.n;
-        if (!merge_record(l, record, false, now))
+        if (!merge_record(log, record, false, now))
             continue;
 
         struct str whole = str_of(begin, (size_t)(rest.p - begin));
         if (whole.n <= GOSSIP_BYTES_MAX)
-            counter_add(&l->stats.propagated, 1);
+            counter_add(&log->stats.propagated, 1);
         if (changed)
             changed(arg, whole);
     }
@@ -650,39 +675,39 @@ static size_t merge_records(void *state, struct wire_time now, struct str bytes,
 
 static bool encode_records(const void *state, uint64_t *cursor, size_t bytes_max, struct buf *out)
 {
-    const struct nflog *l = state;
+    const struct nflog *log = state;
     size_t begin = out->n;
-    while (*cursor < l->slots_count && out->n - begin < bytes_max) {
-        const struct stored_entry *p = l->slots[(*cursor)++];
-        if (p)
-            append_record(p->record, out);
+    while (*cursor < log->slots_count && out->n - begin < bytes_max) {
+        const struct stored_entry *stored = log->slots[(*cursor)++];
+        if (stored)
+            append_record(stored->record, out);
     }
-    return *cursor < l->slots_count;
+    return *cursor < log->slots_count;
 }
 
-struct replicated_state nflog_replica(struct nflog *l)
+struct replicated_state nflog_replica(struct nflog *log)
 {
     return (struct replicated_state){ .key = STR("nfl"),
-                                      .state = l,
+                                      .state = log,
                                       .check = check_records,
                                       .merge = merge_records,
                                       .encode = encode_records };
 }
 
-void nflog_mark_unverified(struct nflog *l)
+void nflog_mark_unverified(struct nflog *log)
 {
-    for (size_t i = 0; i < l->slots_count; i++)
-        if (l->slots[i])
-            l->slots[i]->unverified = true;
+    for (size_t i = 0; i < log->slots_count; i++)
+        if (log->slots[i])
+            log->slots[i]->unverified = true;
 }
 
-bool nflog_load(struct nflog *l, struct str bytes, struct err *err)
+bool nflog_load(struct nflog *log, struct str bytes, struct err *err)
 {
     if (!check_records(bytes, err))
         return false;
     struct str record;
     while (uvarint_take_str(&bytes, &record))
-        merge_record(l, record, true, WIRE_TIME_ZERO);
+        merge_record(log, record, true, WIRE_TIME_ZERO);
     ASSERT(bytes.n == 0); /* check_records() has validated the framing. */
     return true;
 }

@@ -53,15 +53,15 @@ struct nflog_entry {
 
 /* Returns the time of an entry by the local clock, given that the clock of its writer may be behind by
  * up to clock_lag_ms. A timestamp from a clock that is ahead counts as the time of receipt. */
-wall_ms nflog_entry_local_time(const struct nflog_entry *e, int64_t clock_lag_ms);
+wall_ms nflog_entry_local_time(const struct nflog_entry *entry, int64_t clock_lag_ms);
 
 /* A hash that matches no alert. */
 extern const uint64_t nflog_no_alert;
 
-/* Changes e to say that it is unknown which notification the receiver got last. Its only firing
+/* Changes entry to say that it is unknown which notification the receiver got last. Its only firing
  * alert is then nflog_no_alert, which makes the next flush notify on any tocsin or Alertmanager
  * replica. */
-void nflog_entry_set_unordered(struct nflog_entry *e);
+void nflog_entry_set_unordered(struct nflog_entry *entry);
 
 struct nflog_stats {
     struct gauge snapshot_size;
@@ -76,59 +76,60 @@ struct nflog;
 /* Returns an empty log whose entries live for at most retention_ms unless they are extended. The caller frees it with
  * nflog_free(). */
 struct nflog *nflog_new(int64_t retention_ms);
-void nflog_free(struct nflog *l);
-struct nflog_stats *nflog_stats(struct nflog *l);
-size_t nflog_count(const struct nflog *l);
+void nflog_free(struct nflog *log);
+struct nflog_stats *nflog_stats(struct nflog *log);
+size_t nflog_count(const struct nflog *log);
 
 /* Sets a callback that receives the key of each entry that a peer's record added or replaced. The
  * pipeline uses it to check waiting deliveries again. NULL removes the callback. */
-void nflog_on_merge(struct nflog *l, void (*merged)(void *arg, struct str key), void *arg);
+void nflog_on_merge(struct nflog *log, void (*merged)(void *arg, struct str key), void *arg);
 
 /* Appends the key of an entry, "<group key>:<receiver>/<integration>/<idx>", to out. */
-void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *r);
+void nflog_key_write(struct buf *out, struct str group_key, const struct nflog_receiver *receiver);
 
-/* Decodes the entry for key into *e. Returns false if there is none. An expired entry is returned
+/* Decodes the entry for key into *entry. Returns false if there is none. An expired entry is returned
  * until it is garbage collected. If a record from the future has replaced a different notification
- * of this replica, *e is as after nflog_entry_set_unordered(). */
-MUST_CHECK bool nflog_query(struct nflog *l, struct arena *a, struct str key,
-                            struct nflog_entry *e);
+ * of this replica, *entry is as after nflog_entry_set_unordered(). */
+MUST_CHECK bool nflog_query(struct nflog *log, struct arena *arena, struct str key,
+                            struct nflog_entry *entry);
 
 /* Sets *timestamp to that of the entry for key, without allocating. Returns false if there is none.
  */
-MUST_CHECK bool nflog_timestamp(const struct nflog *l, struct str key, struct wire_time *timestamp);
+MUST_CHECK bool nflog_timestamp(const struct nflog *log, struct str key,
+                                struct wire_time *timestamp);
 
 /* Appends the length-prefixed record of the entry for key. Returns false if there is none, or if it is
  * too large to send. */
-MUST_CHECK bool nflog_record(const struct nflog *l, struct str key, struct buf *record);
+MUST_CHECK bool nflog_record(const struct nflog *log, struct str key, struct buf *record);
 
 /* Records a notification. The timestamp is max(now, stored timestamp + 1 ns), and the entry expires
  * min(retention, 2 * repeat interval) later, or at entry->expires_at if that is later still.
  * entry->timestamp is ignored. Appends the
  * length-prefixed record to `record` unless it exceeds NFLOG_RECORD_BYTES_MAX. */
-void nflog_log(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+void nflog_log(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                int64_t repeat_interval_ms, struct buf *record);
 /* Makes an entry that nflog_query() returned expire one retention period after now, or min_life_ms if that is longer. Does nothing while more than half of that period
  * is left. The timestamp advances by one nanosecond so that peers accept the new record; the next repeat is due as before. The record
  * is appended to `record` as by nflog_log(). */
-void nflog_extend(struct nflog *l, struct wire_time now, const struct nflog_entry *entry,
+void nflog_extend(struct nflog *log, struct wire_time now, const struct nflog_entry *entry,
                   int64_t min_life_ms, struct buf *record);
 
 /* Returns an estimate of the memory that the log needs while it is written or exchanged, in bytes. */
-size_t nflog_peak_bytes(const struct nflog *l);
+size_t nflog_peak_bytes(const struct nflog *log);
 
 /* Removes expired entries, examining at most count_max slots from *cursor, which starts at 0.
  * Returns true if slots remain. */
-bool nflog_gc(struct nflog *l, struct wire_time now, size_t *cursor, size_t count_max);
+bool nflog_gc(struct nflog *log, struct wire_time now, size_t *cursor, size_t count_max);
 
 /* Returns the callbacks that replicate and persist the log, under the gossip key "nfl". */
-struct replicated_state nflog_replica(struct nflog *l);
+struct replicated_state nflog_replica(struct nflog *log);
 
 /* Merges the records of a snapshot, including expired ones. If any record is invalid, nothing
  * changes and err is ERR_CORRUPT. */
-MUST_CHECK bool nflog_load(struct nflog *l, struct str bytes, struct err *err);
+MUST_CHECK bool nflog_load(struct nflog *log, struct str bytes, struct err *err);
 
 /* Marks all current entries as possibly corrupt. Each is replaced by the first different record
  * with the same timestamp that is loaded or merged. */
-void nflog_mark_unverified(struct nflog *l);
+void nflog_mark_unverified(struct nflog *log);
 
 #endif

@@ -5,15 +5,17 @@
  * notifier's stall_timers heap. */
 #include "dispatch/notify/notifier_int.h"
 
+#include "base/minmax.h"
+
 /* Replaces a peer timeout of zero in stall detection. It is Alertmanager's default. */
 enum { STALL_DEFAULT_MS = 15000 };
 
-static int64_t stall_timeout_ms(const struct notifier *nt)
+static int64_t stall_timeout_ms(const struct notifier *notifier)
 {
-    const int64_t timeout_ms = nt->options.peer_timeout_ms;
+    const int64_t timeout_ms = notifier->options.peer_timeout_ms;
     if (timeout_ms == 0)
         return STALL_DEFAULT_MS;
-    return timeout_ms > TURN_DELAY_MS_MAX ? timeout_ms : TURN_DELAY_MS_MAX;
+    return max_i64(timeout_ms, TURN_DELAY_MS_MAX);
 }
 
 bool notify_attempt_was_early(const struct delivery *delivery)
@@ -23,72 +25,73 @@ bool notify_attempt_was_early(const struct delivery *delivery)
 
 struct delivery *notify_concurrent_attempt(const struct delivery *delivery)
 {
-    struct delivery *other = map64_get(&delivery->flush->nt->by_key, delivery->key_hash);
+    struct delivery *other = map64_get(&delivery->flush->notifier->by_key, delivery->key_hash);
     while (other && (!attempt_is_open(&other->attempt) || other->attempt.stalled))
-        other = other->same;
+        other = other->next_with_key;
     return other;
 }
 
 /* Cancels the attempts for the same log entry that predate a reload, which may have fixed what makes
  * them hang. */
-static void cancel_replaced_attempts(struct stage_call *c, const struct delivery *delivery)
+static void cancel_replaced_attempts(struct stage_call *call, const struct delivery *delivery)
 {
-    struct delivery *other = map64_get(&c->nt->by_key, delivery->key_hash);
-    for (; other; other = other->same) {
+    struct delivery *other = map64_get(&call->notifier->by_key, delivery->key_hash);
+    for (; other; other = other->next_with_key) {
         if (!attempt_is_open(&other->attempt) || !other->flush->abandoned)
             continue;
         other->attempt.superseded = true;
-        notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = other->attempt.id;
+        notify_out_add(call->out, NOTIFY_CANCEL)->attempt.id = other->attempt.id;
     }
 }
 
-void notify_attempt_start(struct stage_call *c, struct delivery *delivery)
+void notify_attempt_start(struct stage_call *call, struct delivery *delivery)
 {
-    struct notifier *nt = c->nt;
+    struct notifier *notifier = call->notifier;
     ASSERT(!timer_is_armed(&delivery->timer)); /* The timer moves to another heap. */
-    cancel_replaced_attempts(c, delivery);
+    cancel_replaced_attempts(call, delivery);
     notify_turn_forget(delivery);
 
-    delivery->attempt = (struct delivery_attempt){ .id = ++nt->last_attempt,
+    delivery->attempt = (struct delivery_attempt){ .id = ++notifier->last_attempt,
                                                    .number = delivery->attempt.number + 1,
-                                                   .started_at = c->now,
-                                                   .started_wall = c->wall };
-    timer_arm(&nt->stall_timers, &delivery->timer, mono_add(c->now, stall_timeout_ms(nt)));
-    map64_put(&nt->by_attempt, delivery->attempt.id, delivery);
-    gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
+                                                   .started_at = call->now,
+                                                   .started_wall = call->wall };
+    timer_arm(&notifier->stall_timers, &delivery->timer,
+              mono_add(call->now, stall_timeout_ms(notifier)));
+    map64_put(&notifier->by_attempt, delivery->attempt.id, delivery);
+    gauge_set(&notifier->stats.in_flight, (double)notifier->by_attempt.count);
     notify_load_attempt_started(delivery);
 
     /* Peers expect the first attempt of the first replica, so that can wait for the next status. */
-    if (delivery->attempt.number > 1 || nt->order.position > 0 || delivery->load->window)
-        notify_turn_announce(nt);
+    if (delivery->attempt.number > 1 || notifier->order.position > 0 || delivery->load->window)
+        notify_turn_announce(notifier);
     if (delivery->attempt.number == 1 && notify_attempt_was_early(delivery))
-        counter_add(&nt->stats.takeovers, 1);
+        counter_add(&notifier->stats.takeovers, 1);
 }
 
 /* Logs the first stall of an integration, and the first success after it. */
-static void log_stall_change(struct stage_call *c, const struct delivery *delivery,
+static void log_stall_change(struct stage_call *call, const struct delivery *delivery,
                              enum notify_notice_kind kind)
 {
     const bool stalled = kind == NOTIFY_NOTICE_STALLED;
     if (delivery->load->stall_logged != stalled)
-        notify_notice(c->out, kind, delivery->flush, delivery, STR_EMPTY);
+        notify_notice(call->out, kind, delivery->flush, delivery, STR_EMPTY);
     delivery->load->stall_logged = stalled;
 }
 
-static void on_stall_timer(struct stage_call *c, struct delivery *delivery)
+static void on_stall_timer(struct stage_call *call, struct delivery *delivery)
 {
-    struct timer_heap *timers = &c->nt->stall_timers;
+    struct timer_heap *timers = &call->notifier->stall_timers;
     if (!delivery->attempt.stalled) {
         /* After a suspension the response may be waiting to be read. In a queue, the request may not
          * have been sent yet. */
-        if (c->nt->held || notify_load_queue_advances(delivery->load, c->now)) {
-            timer_arm(timers, &delivery->timer, mono_add(c->now, TURN_DELAY_MS_MAX));
+        if (call->notifier->held || notify_load_queue_advances(delivery->load, call->now)) {
+            timer_arm(timers, &delivery->timer, mono_add(call->now, TURN_DELAY_MS_MAX));
             return;
         }
         delivery->attempt.stalled = true;
-        log_stall_change(c, delivery, NOTIFY_NOTICE_STALLED);
-        notify_turn_failed(c, delivery);
-        notify_wake_deliveries(c->nt, delivery->key_hash);
+        log_stall_change(call, delivery, NOTIFY_NOTICE_STALLED);
+        notify_turn_failed(call, delivery);
+        notify_wake_deliveries(call->notifier, delivery->key_hash);
     }
 
     /* An early attempt gives way to the scheduled one. Otherwise a brief hang of the receiver could
@@ -97,36 +100,37 @@ static void on_stall_timer(struct stage_call *c, struct delivery *delivery)
         delivery->flush->abandoned)
         return;
     const mono_ms cancel_at = mono_add(notify_scheduled_time(delivery), TURN_DELAY_MS_MAX);
-    if (mono_before(c->now, cancel_at))
+    if (mono_before(call->now, cancel_at))
         timer_arm(timers, &delivery->timer, cancel_at);
     else
-        notify_out_add(c->out, NOTIFY_CANCEL)->attempt.id = delivery->attempt.id;
+        notify_out_add(call->out, NOTIFY_CANCEL)->attempt.id = delivery->attempt.id;
 }
 
-void notify_attempt_step(struct stage_call *c, struct delivery *delivery)
+void notify_attempt_step(struct stage_call *call, struct delivery *delivery)
 {
-    ASSERT(delivery->stage == AT_SEND && delivery->n);
+    ASSERT(delivery->stage == AT_SEND && delivery->notification);
     if (!timer_is_armed(&delivery->timer))
-        on_stall_timer(c, delivery);
+        on_stall_timer(call, delivery);
 
     /* A withdrawal helps while the attempt waits for DNS or a connection. A request that has been
      * sent cannot be recalled and may arrive after a newer notification, so its result is awaited
      * and logged as usual. */
-    if (!delivery->attempt.superseded && delivery->undecided && notify_is_superseded(c, delivery)) {
+    if (!delivery->attempt.superseded && delivery->needs_dedup &&
+        notify_is_superseded(call, delivery)) {
         delivery->attempt.superseded = true;
-        notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
+        notify_out_add(call->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
     }
 }
 
-void notify_attempt_end(struct stage_call *c, struct delivery *delivery,
+void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
                         const struct notify_result *result)
 {
-    ASSERT(delivery->stage == AT_SEND && delivery->n);
-    timer_disarm(&c->nt->stall_timers, &delivery->timer);
+    ASSERT(delivery->stage == AT_SEND && delivery->notification);
+    timer_disarm(&call->notifier->stall_timers, &delivery->timer);
     delivery->attempt.id = 0;
-    notify_load_attempt_ended(c, delivery, result);
+    notify_load_attempt_ended(call, delivery, result);
     if (result->outcome == SEND_DONE) {
         notify_turn_forget(delivery);
-        log_stall_change(c, delivery, NOTIFY_NOTICE_RESPONSIVE);
+        log_stall_change(call, delivery, NOTIFY_NOTICE_RESPONSIVE);
     }
 }

@@ -20,27 +20,29 @@ static bool is_subset(const uint64_t *a, size_t a_count, const uint64_t *b, size
     return true;
 }
 
-enum notify_reason notify_decide(const struct notify_dedup_input *q)
+enum notify_reason notify_decide(const struct notify_dedup_input *input)
 {
-    bool any_firing = q->firing_count || q->uncertain_count;
-    if (!q->has_entry)
-        return q->firing_count ? NOTIFY_REASON_FIRST : NOTIFY_REASON_NONE;
+    bool any_firing = input->firing_count || input->uncertain_count;
+    if (!input->has_entry)
+        return input->firing_count ? NOTIFY_REASON_FIRST : NOTIFY_REASON_NONE;
 
-    if (!is_subset(q->firing, q->firing_count, q->entry_firing, q->entry_firing_count))
-        return q->entry_firing_count ? NOTIFY_REASON_NEW_ALERTS : NOTIFY_REASON_FIRST;
+    if (!is_subset(input->firing, input->firing_count, input->entry_firing,
+                   input->entry_firing_count))
+        return input->entry_firing_count ? NOTIFY_REASON_NEW_ALERTS : NOTIFY_REASON_FIRST;
 
-    bool resolved_logged =
-        is_subset(q->resolved, q->resolved_count, q->entry_resolved, q->entry_resolved_count);
+    bool resolved_logged = is_subset(input->resolved, input->resolved_count, input->entry_resolved,
+                                     input->entry_resolved_count);
     if (!any_firing)
-        return q->entry_firing_count && !(q->entry_is_later && resolved_logged)
+        return input->entry_firing_count && !(input->entry_is_later && resolved_logged)
                    ? NOTIFY_REASON_ALL_RESOLVED
                    : NOTIFY_REASON_NONE;
 
-    if (q->send_resolved && !resolved_logged)
+    if (input->send_resolved && !resolved_logged)
         return NOTIFY_REASON_SOME_RESOLVED;
 
-    if (q->firing_count &&
-        wire_time_cmp(q->entry_timestamp, wire_time_add_ms(q->now, -q->repeat_interval_ms)) < 0)
+    if (input->firing_count &&
+        wire_time_cmp(input->entry_timestamp,
+                      wire_time_add_ms(input->now, -input->repeat_interval_ms)) < 0)
         return NOTIFY_REASON_REPEAT;
     return NOTIFY_REASON_NONE;
 }

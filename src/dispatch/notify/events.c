@@ -46,256 +46,260 @@ bool events_next(struct str *lines, enum event_type *type, struct str *json)
 
 /* ---- Fields ---- */
 
-static void write_string(struct json_writer *w, const char *key, struct str value)
+static void write_string(struct json_writer *writer, const char *key, struct str value)
 {
     if (value.n)
-        jw_kv(w, str_c(key), value);
+        jw_kv(writer, str_c(key), value);
 }
 
-static void write_quoted_u64(struct json_writer *w, uint64_t v)
+static void write_quoted_u64(struct json_writer *writer, uint64_t v)
 {
-    buf_printf(w->out, "\"%llu\"", (unsigned long long)v);
-    w->need_comma = true;
+    buf_printf(writer->out, "\"%llu\"", (unsigned long long)v);
+    writer->need_comma = true;
 }
 
-static void write_number(struct json_writer *w, const char *key, uint64_t v)
+static void write_number(struct json_writer *writer, const char *key, uint64_t v)
 {
     if (v == 0)
         return;
-    jw_key(w, str_c(key));
-    write_quoted_u64(w, v);
+    jw_key(writer, str_c(key));
+    write_quoted_u64(writer, v);
 }
 
-static void write_label(struct json_writer *w, struct label l)
+static void write_label(struct json_writer *writer, struct label l)
 {
-    jw_object(w);
-    write_string(w, "key", l.name);
-    write_string(w, "value", l.value);
-    jw_object_end(w);
+    jw_object(writer);
+    write_string(writer, "key", l.name);
+    write_string(writer, "value", l.value);
+    jw_object_end(writer);
 }
 
-static void write_alert_labels(struct json_writer *w, const char *key, struct alert_walk at)
+static void write_alert_labels(struct json_writer *writer, const char *key, struct alert_walk walk)
 {
     struct label l;
     bool any = false;
 
-    jw_key_object(w, str_c(key));
-    while (alert_walk_next(&at, &l)) {
+    jw_key_object(writer, str_c(key));
+    while (alert_walk_next(&walk, &l)) {
         if (!any)
-            jw_key_array(w, STR("labels"));
+            jw_key_array(writer, STR("labels"));
         any = true;
-        write_label(w, l);
+        write_label(writer, l);
     }
 
     if (any)
-        jw_array_end(w);
-    jw_object_end(w);
+        jw_array_end(writer);
+    jw_object_end(writer);
 }
 
-static void write_labels(struct json_writer *w, const char *key, struct labels ls)
+static void write_labels(struct json_writer *writer, const char *key, struct labels labels)
 {
-    jw_key_object(w, str_c(key));
-    if (ls.n)
-        jw_key_array(w, STR("labels"));
-    for (size_t i = 0; i < ls.n; i++)
-        write_label(w, ls.v[i]);
-    if (ls.n)
-        jw_array_end(w);
-    jw_object_end(w);
+    jw_key_object(writer, str_c(key));
+    if (labels.n)
+        jw_key_array(writer, STR("labels"));
+    for (size_t i = 0; i < labels.n; i++)
+        write_label(writer, labels.v[i]);
+    if (labels.n)
+        jw_array_end(writer);
+    jw_object_end(writer);
 }
 
-static void write_matchers(struct json_writer *w, const char *key, const struct matchers *ms)
+static void write_matchers(struct json_writer *writer, const char *key,
+                           const struct matchers *matchers)
 {
     static const char *const names[] = { [MATCH_EQ] = "TYPE_EQUAL",
                                          [MATCH_NE] = "TYPE_NOT_EQUAL",
                                          [MATCH_RE] = "TYPE_REGEXP",
                                          [MATCH_NRE] = "TYPE_NOT_REGEXP" };
     struct buf rendered = { 0 };
-    if (!ms || ms->n == 0)
+    if (!matchers || matchers->n == 0)
         return;
 
-    jw_key_array(w, str_c(key));
-    for (size_t i = 0; i < ms->n; i++) {
+    jw_key_array(writer, str_c(key));
+    for (size_t i = 0; i < matchers->n; i++) {
         buf_reset(&rendered);
-        matcher_write(&rendered, &ms->v[i]);
-        jw_object(w);
-        write_string(w, "type", str_c(names[ms->v[i].op]));
-        write_string(w, "name", ms->v[i].name);
-        write_string(w, "pattern", ms->v[i].value);
-        write_string(w, "rendered", buf_view(&rendered));
-        jw_object_end(w);
+        matcher_write(&rendered, &matchers->v[i]);
+        jw_object(writer);
+        write_string(writer, "type", str_c(names[matchers->v[i].op]));
+        write_string(writer, "name", matchers->v[i].name);
+        write_string(writer, "pattern", matchers->v[i].value);
+        write_string(writer, "rendered", buf_view(&rendered));
+        jw_object_end(writer);
     }
 
-    jw_array_end(w);
+    jw_array_end(writer);
     buf_deinit(&rendered);
 }
 
-static void write_alert(struct json_writer *w, const char *key, const struct alert *a,
+static void write_alert(struct json_writer *writer, const char *key, const struct alert *alert,
                         struct wire_time ends_at, bool resolved)
 {
-    jw_key_object(w, str_c(key));
-    write_number(w, "fingerprint", a->fp);
-    write_string(w, "name", alert_label_value(a, STR("alertname")));
-    write_alert_labels(w, "labels", alert_walk_labels(a));
-    write_alert_labels(w, "annotations", alert_walk_annotations(a));
-    jw_time(w, STR("startsAt"), a->starts_at);
-    jw_time(w, STR("endsAt"), ends_at);
+    jw_key_object(writer, str_c(key));
+    write_number(writer, "fingerprint", alert->fp);
+    write_string(writer, "name", alert_label_value(alert, STR("alertname")));
+    write_alert_labels(writer, "labels", alert_walk_labels(alert));
+    write_alert_labels(writer, "annotations", alert_walk_annotations(alert));
+    jw_time(writer, STR("startsAt"), alert->starts_at);
+    jw_time(writer, STR("endsAt"), ends_at);
     if (resolved)
-        jw_kv_bool(w, STR("resolved"), true);
-    jw_object_end(w);
+        jw_kv_bool(writer, STR("resolved"), true);
+    jw_object_end(writer);
 }
 
-static void write_hashes(struct json_writer *w, const char *key, const uint64_t *v, size_t n)
+static void write_hashes(struct json_writer *writer, const char *key, const uint64_t *v, size_t n)
 {
     if (n == 0)
         return;
-    jw_key_array(w, str_c(key));
+    jw_key_array(writer, str_c(key));
     for (size_t i = 0; i < n; i++) {
-        jw_object(w);
-        write_number(w, "hash", v[i]);
-        jw_object_end(w);
+        jw_object(writer);
+        write_number(writer, "hash", v[i]);
+        jw_object_end(writer);
     }
-    jw_array_end(w);
+    jw_array_end(writer);
 }
 
-static void write_group(struct json_writer *w, const struct event_group *g)
+static void write_group(struct json_writer *writer, const struct event_group *group)
 {
     struct buf id = { 0 };
-    hash_sha256_hex(g->key, &id);
-    jw_key_object(w, STR("groupInfo"));
-    write_string(w, "groupKey", g->key);
-    write_labels(w, "groupLabels", g->labels);
-    write_string(w, "groupId", buf_view(&id));
-    write_string(w, "receiverName", g->receiver);
-    write_matchers(w, "matchers", g->matchers);
-    jw_object_end(w);
+    hash_sha256_hex(group->key, &id);
+    jw_key_object(writer, STR("groupInfo"));
+    write_string(writer, "groupKey", group->key);
+    write_labels(writer, "groupLabels", group->labels);
+    write_string(writer, "groupId", buf_view(&id));
+    write_string(writer, "receiverName", group->receiver);
+    write_matchers(writer, "matchers", group->matchers);
+    jw_object_end(writer);
     buf_deinit(&id);
 }
 
-static void write_silence(struct json_writer *w, const struct silence *s)
+static void write_silence(struct json_writer *writer, const struct silence *silence)
 {
-    jw_key_object(w, STR("silence"));
-    write_string(w, "id", s->id);
-    if (s->sets_count)
-        write_matchers(w, "matchers", &s->sets[0]);
-    if (s->annotations.n)
-        write_labels(w, "annotations", s->annotations);
+    jw_key_object(writer, STR("silence"));
+    write_string(writer, "id", silence->id);
+    if (silence->sets_count)
+        write_matchers(writer, "matchers", &silence->sets[0]);
+    if (silence->annotations.n)
+        write_labels(writer, "annotations", silence->annotations);
 
-    jw_time(w, STR("startsAt"), s->starts_at);
-    jw_time(w, STR("endsAt"), s->ends_at);
-    jw_time(w, STR("updatedAt"), s->updated_at);
-    write_string(w, "createdBy", s->created_by);
-    write_string(w, "comment", s->comment);
+    jw_time(writer, STR("startsAt"), silence->starts_at);
+    jw_time(writer, STR("endsAt"), silence->ends_at);
+    jw_time(writer, STR("updatedAt"), silence->updated_at);
+    write_string(writer, "createdBy", silence->created_by);
+    write_string(writer, "comment", silence->comment);
 
-    jw_key_array(w, STR("matcherSets"));
-    for (size_t i = 0; i < s->sets_count; i++) {
-        jw_object(w);
-        write_matchers(w, "matchers", &s->sets[i]);
-        jw_object_end(w);
+    jw_key_array(writer, STR("matcherSets"));
+    for (size_t i = 0; i < silence->sets_count; i++) {
+        jw_object(writer);
+        write_matchers(writer, "matchers", &silence->sets[i]);
+        jw_object_end(writer);
     }
-    jw_array_end(w);
-    jw_object_end(w);
+    jw_array_end(writer);
+    jw_object_end(writer);
 }
 
-static void write_muted_alert(struct json_writer *w, const struct alert *a)
+static void write_muted_alert(struct json_writer *writer, const struct alert *alert)
 {
-    jw_key_object(w, STR("mutedAlert"));
-    write_alert_labels(w, "labels", alert_walk_labels(a));
-    write_number(w, "fingerprint", a->fp);
-    jw_object_end(w);
+    jw_key_object(writer, STR("mutedAlert"));
+    write_alert_labels(writer, "labels", alert_walk_labels(alert));
+    write_number(writer, "fingerprint", alert->fp);
+    jw_object_end(writer);
 }
 
 /* ---- Events ---- */
 
 struct line {
-    struct json_writer w;
-    size_t at;
+    struct json_writer writer;
+    size_t start; /* The offset of the event in the buffer. */
 };
 
 /* Starts an event with a placeholder for its length, which end_event() fills in. */
-static struct line begin_event(struct event_lines *ev, struct wire_time now, enum event_type type)
+static struct line begin_event(struct event_lines *events, struct wire_time now,
+                               enum event_type type)
 {
-    struct line l = { .at = ev->lines.n };
-    buf_byte(&ev->lines, (char)type);
-    buf_str(&ev->lines, str_of("\0\0\0\0", 4));
+    struct line line = { .start = events->lines.n };
+    buf_byte(&events->lines, (char)type);
+    buf_str(&events->lines, str_of("\0\0\0\0", 4));
 
-    json_writer_init(&l.w, &ev->lines);
-    l.w.html = false;
-    jw_object(&l.w);
-    jw_time(&l.w, STR("@timestamp"), now);
-    write_string(&l.w, "instance", ev->instance);
-    jw_key_object(&l.w, STR("data"));
-    jw_key_object(&l.w, str_c(types[type].field));
-    return l;
+    json_writer_init(&line.writer, &events->lines);
+    line.writer.html = false;
+    jw_object(&line.writer);
+    jw_time(&line.writer, STR("@timestamp"), now);
+    write_string(&line.writer, "instance", events->instance);
+    jw_key_object(&line.writer, STR("data"));
+    jw_key_object(&line.writer, str_c(types[type].field));
+    return line;
 }
 
-static void end_event(struct event_lines *ev, struct line *l)
+static void end_event(struct event_lines *events, struct line *line)
 {
-    jw_object_end(&l->w);
-    jw_object_end(&l->w);
-    if (ev->position)
-        jw_kv_u64(&l->w, STR("clusterPosition"), ev->position);
-    jw_object_end(&l->w);
-    buf_byte(&ev->lines, '\n');
-    put_be32((uint8_t *)ev->lines.p + l->at + 1, u32_from_size(ev->lines.n - l->at - HEADER_BYTES));
+    jw_object_end(&line->writer);
+    jw_object_end(&line->writer);
+    if (events->position)
+        jw_kv_u64(&line->writer, STR("clusterPosition"), events->position);
+    jw_object_end(&line->writer);
+    buf_byte(&events->lines, '\n');
+    put_be32((uint8_t *)events->lines.p + line->start + 1,
+             u32_from_size(events->lines.n - line->start - HEADER_BYTES));
 }
 
-void events_startup(struct event_lines *ev, struct wire_time now, struct str version,
+void events_startup(struct event_lines *events, struct wire_time now, struct str version,
                     struct str build)
 {
-    if (!ev)
+    if (!events)
         return;
-    struct line l = begin_event(ev, now, EVENT_STARTUP);
-    write_string(&l.w, "version", version);
-    write_string(&l.w, "buildContext", build);
-    end_event(ev, &l);
+    struct line line = begin_event(events, now, EVENT_STARTUP);
+    write_string(&line.writer, "version", version);
+    write_string(&line.writer, "buildContext", build);
+    end_event(events, &line);
 }
 
-void events_shutdown(struct event_lines *ev, struct wire_time now)
+void events_shutdown(struct event_lines *events, struct wire_time now)
 {
-    if (!ev)
+    if (!events)
         return;
-    struct line l = begin_event(ev, now, EVENT_SHUTDOWN);
-    end_event(ev, &l);
+    struct line line = begin_event(events, now, EVENT_SHUTDOWN);
+    end_event(events, &line);
 }
 
-void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a,
+void events_alert_created(struct event_lines *events, struct wire_time now,
+                          const struct alert *alert, struct wire_time ends_at)
+{
+    if (!events)
+        return;
+    struct line line = begin_event(events, now, EVENT_ALERT_CREATED);
+    write_alert(&line.writer, "alert", alert, ends_at, wire_time_cmp(ends_at, now) <= 0);
+    end_event(events, &line);
+}
+
+static void write_group_event(struct event_lines *events, struct wire_time now,
+                              enum event_type type, const struct event_group *group,
+                              const struct alert *alert, struct wire_time ends_at)
+{
+    struct line line = begin_event(events, now, type);
+    jw_key_object(&line.writer, STR("alert"));
+    write_number(&line.writer, "hash", alert->nflog_hash);
+    write_alert(&line.writer, "details", alert, ends_at,
+                type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
+    jw_object_end(&line.writer);
+    write_group(&line.writer, group);
+    end_event(events, &line);
+}
+
+void events_alert_grouped(struct event_lines *events, struct wire_time now,
+                          const struct event_group *group, const struct alert *alert,
                           struct wire_time ends_at)
 {
-    if (!ev)
-        return;
-    struct line l = begin_event(ev, now, EVENT_ALERT_CREATED);
-    write_alert(&l.w, "alert", a, ends_at, wire_time_cmp(ends_at, now) <= 0);
-    end_event(ev, &l);
+    if (events)
+        write_group_event(events, now, EVENT_ALERT_GROUPED, group, alert, ends_at);
 }
 
-static void write_group_event(struct event_lines *ev, struct wire_time now, enum event_type type,
-                              const struct event_group *g, const struct alert *a,
-                              struct wire_time ends_at)
-{
-    struct line l = begin_event(ev, now, type);
-    jw_key_object(&l.w, STR("alert"));
-    write_number(&l.w, "hash", a->nflog_hash);
-    write_alert(&l.w, "details", a, ends_at,
-                type == EVENT_ALERT_RESOLVED || wire_time_cmp(ends_at, now) <= 0);
-    jw_object_end(&l.w);
-    write_group(&l.w, g);
-    end_event(ev, &l);
-}
-
-void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g,
-                          const struct alert *a, struct wire_time ends_at)
-{
-    if (ev)
-        write_group_event(ev, now, EVENT_ALERT_GROUPED, g, a, ends_at);
-}
-
-void events_alert_resolved(struct event_lines *ev, struct wire_time now,
-                           const struct event_group *g, const struct alert *a,
+void events_alert_resolved(struct event_lines *events, struct wire_time now,
+                           const struct event_group *group, const struct alert *alert,
                            struct wire_time ends_at)
 {
-    if (ev)
-        write_group_event(ev, now, EVENT_ALERT_RESOLVED, g, a, ends_at);
+    if (events)
+        write_group_event(events, now, EVENT_ALERT_RESOLVED, group, alert, ends_at);
 }
 
 /* Reasons that map to an empty string are omitted, like protobuf's unspecified value. */
@@ -309,92 +313,94 @@ static const char *const reasons[] = {
     [NOTIFY_REASON_UNKNOWN] = "",
 };
 
-void events_notification(struct event_lines *ev, struct wire_time now,
+void events_notification(struct event_lines *events, struct wire_time now,
                          const struct event_notification *sent)
 {
-    if (!ev)
+    if (!events)
         return;
-    struct line l = begin_event(ev, now, EVENT_NOTIFICATION);
+    struct line line = begin_event(events, now, EVENT_NOTIFICATION);
     struct buf interval = { 0 };
 
-    jw_key_array(&l.w, STR("alerts"));
-    for (size_t i = 0; i < sent->n->alerts_count; i++) {
-        const struct notification_alert *a = &sent->n->alerts[i];
-        jw_object(&l.w);
-        write_number(&l.w, "hash", a->alert->nflog_hash);
-        write_alert(&l.w, "details", a->alert, a->resolved ? a->ends_at : WIRE_TIME_ZERO,
+    jw_key_array(&line.writer, STR("alerts"));
+    for (size_t i = 0; i < sent->notification->alerts_count; i++) {
+        const struct notification_alert *a = &sent->notification->alerts[i];
+        jw_object(&line.writer);
+        write_number(&line.writer, "hash", a->alert->nflog_hash);
+        write_alert(&line.writer, "details", a->alert, a->resolved ? a->ends_at : WIRE_TIME_ZERO,
                     a->resolved);
-        jw_object_end(&l.w);
+        jw_object_end(&line.writer);
     }
-    jw_array_end(&l.w);
+    jw_array_end(&line.writer);
 
-    write_hashes(&l.w, "firingAlerts", sent->firing, sent->firing_count);
-    write_hashes(&l.w, "resolvedAlerts", sent->resolved, sent->resolved_count);
-    write_hashes(&l.w, "mutedAlerts", sent->muted, sent->muted_count);
-    write_group(&l.w, &sent->group);
+    write_hashes(&line.writer, "firingAlerts", sent->firing, sent->firing_count);
+    write_hashes(&line.writer, "resolvedAlerts", sent->resolved, sent->resolved_count);
+    write_hashes(&line.writer, "mutedAlerts", sent->muted, sent->muted_count);
+    write_group(&line.writer, &sent->group);
 
     buf_printf(&interval, "%lld", (long long)(sent->repeat_interval_ms / 1000));
     if (sent->repeat_interval_ms % 1000)
         buf_printf(&interval, ".%03lld", (long long)(sent->repeat_interval_ms % 1000));
     buf_byte(&interval, 's');
-    write_string(&l.w, "repeatInterval", buf_view(&interval));
+    write_string(&line.writer, "repeatInterval", buf_view(&interval));
 
-    write_string(&l.w, "reason", str_c(reasons[sent->n->reason]));
-    write_number(&l.w, "flushId", sent->flush);
-    jw_key_object(&l.w, STR("integration"));
-    write_string(&l.w, "name", str_c(sent->integration));
-    write_number(&l.w, "index", sent->index);
-    jw_object_end(&l.w);
+    write_string(&line.writer, "reason", str_c(reasons[sent->notification->reason]));
+    write_number(&line.writer, "flushId", sent->flush);
+    jw_key_object(&line.writer, STR("integration"));
+    write_string(&line.writer, "name", str_c(sent->integration));
+    write_number(&line.writer, "index", sent->index);
+    jw_object_end(&line.writer);
 
-    end_event(ev, &l);
+    end_event(events, &line);
     buf_deinit(&interval);
 }
 
-void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s,
+void events_silence(struct event_lines *events, struct wire_time now, const struct silence *silence,
                     bool updated)
 {
-    if (!ev)
+    if (!events)
         return;
-    struct line l = begin_event(ev, now, updated ? EVENT_SILENCE_UPDATED : EVENT_SILENCE_CREATED);
-    write_silence(&l.w, s);
-    end_event(ev, &l);
+    struct line line =
+        begin_event(events, now, updated ? EVENT_SILENCE_UPDATED : EVENT_SILENCE_CREATED);
+    write_silence(&line.writer, silence);
+    end_event(events, &line);
 }
 
-void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s,
-                          const struct alert *a)
+void events_silence_muted(struct event_lines *events, struct wire_time now,
+                          const struct silence *silence, const struct alert *alert)
 {
-    if (!ev)
+    if (!events)
         return;
-    struct line l = begin_event(ev, now, EVENT_SILENCE_MUTED);
-    write_silence(&l.w, s);
-    write_muted_alert(&l.w, a);
-    end_event(ev, &l);
+    struct line line = begin_event(events, now, EVENT_SILENCE_MUTED);
+    write_silence(&line.writer, silence);
+    write_muted_alert(&line.writer, alert);
+    end_event(events, &line);
 }
 
-void events_inhibition_muted(struct event_lines *ev, struct wire_time now,
-                             const struct inhibit_rule *rule, const struct alert *a, fingerprint by)
+void events_inhibition_muted(struct event_lines *events, struct wire_time now,
+                             const struct inhibit_rule *rule, const struct alert *alert,
+                             fingerprint by)
 {
-    if (!ev)
+    if (!events)
         return;
-    struct line l = begin_event(ev, now, EVENT_INHIBITION_MUTED);
+    struct line line = begin_event(events, now, EVENT_INHIBITION_MUTED);
 
-    jw_key_array(&l.w, STR("inhibitRules"));
-    jw_object(&l.w);
-    write_matchers(&l.w, "sourceMatchers", &rule->source);
-    write_matchers(&l.w, "targetMatchers", &rule->target);
+    jw_key_array(&line.writer, STR("inhibitRules"));
+    jw_object(&line.writer);
+    write_matchers(&line.writer, "sourceMatchers", &rule->source);
+    write_matchers(&line.writer, "targetMatchers", &rule->target);
     if (rule->equal_count)
-        jw_key_array(&l.w, STR("equalLabels"));
+        jw_key_array(&line.writer, STR("equalLabels"));
     for (size_t i = 0; i < rule->equal_count; i++)
-        jw_str(&l.w, rule->equal[i]);
+        jw_str(&line.writer, rule->equal[i]);
     if (rule->equal_count)
-        jw_array_end(&l.w);
-    write_string(&l.w, "name", rule->name);
-    jw_object_end(&l.w);
-    jw_array_end(&l.w);
+        jw_array_end(&line.writer);
+    write_string(&line.writer, "name", rule->name);
+    jw_object_end(&line.writer);
+    jw_array_end(&line.writer);
 
-    write_muted_alert(&l.w, a);
-    jw_key_array(&l.w, STR("inhibitingFingerprints"));
-    write_quoted_u64(&l.w, by);
-    jw_array_end(&l.w);
-    end_event(ev, &l);
+    write_muted_alert(&line.writer, alert);
+    jw_key_array(&line.writer, STR("inhibitingFingerprints"));
+    write_quoted_u64(&line.writer, by);
+    jw_array_end(&line.writer);
+    end_event(events, &line);
 }

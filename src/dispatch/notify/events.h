@@ -52,7 +52,7 @@ struct event_group {
 /* Describes a notification that was sent successfully. */
 struct event_notification {
     struct event_group group;
-    const struct notification *n;
+    const struct notification *notification;
     const uint64_t *firing, *resolved, *muted; /* Alert hashes, as in the notification log. */
     size_t firing_count, resolved_count, muted_count;
     int64_t repeat_interval_ms;
@@ -61,24 +61,25 @@ struct event_notification {
     uint32_t index;
 };
 
-void events_startup(struct event_lines *ev, struct wire_time now, struct str version,
+void events_startup(struct event_lines *events, struct wire_time now, struct str version,
                     struct str build);
-void events_shutdown(struct event_lines *ev, struct wire_time now);
-void events_alert_created(struct event_lines *ev, struct wire_time now, const struct alert *a,
+void events_shutdown(struct event_lines *events, struct wire_time now);
+void events_alert_created(struct event_lines *events, struct wire_time now,
+                          const struct alert *alert, struct wire_time ends_at);
+void events_alert_grouped(struct event_lines *events, struct wire_time now,
+                          const struct event_group *group, const struct alert *alert,
                           struct wire_time ends_at);
-void events_alert_grouped(struct event_lines *ev, struct wire_time now, const struct event_group *g,
-                          const struct alert *a, struct wire_time ends_at);
-void events_alert_resolved(struct event_lines *ev, struct wire_time now,
-                           const struct event_group *g, const struct alert *a,
+void events_alert_resolved(struct event_lines *events, struct wire_time now,
+                           const struct event_group *group, const struct alert *alert,
                            struct wire_time ends_at);
-void events_notification(struct event_lines *ev, struct wire_time now,
+void events_notification(struct event_lines *events, struct wire_time now,
                          const struct event_notification *sent);
-void events_silence(struct event_lines *ev, struct wire_time now, const struct silence *s,
+void events_silence(struct event_lines *events, struct wire_time now, const struct silence *silence,
                     bool updated);
-void events_silence_muted(struct event_lines *ev, struct wire_time now, const struct silence *s,
-                          const struct alert *a);
-void events_inhibition_muted(struct event_lines *ev, struct wire_time now,
-                             const struct inhibit_rule *rule, const struct alert *a,
+void events_silence_muted(struct event_lines *events, struct wire_time now,
+                          const struct silence *silence, const struct alert *alert);
+void events_inhibition_muted(struct event_lines *events, struct wire_time now,
+                             const struct inhibit_rule *rule, const struct alert *alert,
                              fingerprint by);
 
 #endif

@@ -8,6 +8,7 @@
  *
  * No other failure of one group affects another. */
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "dispatch/notify/notifier_int.h"
 
 /* The send thread starts this many attempts of an integration at once, and queues the others. */
@@ -15,7 +16,7 @@ enum { QUEUE_ATTEMPTS_MIN = 32 };
 
 void notify_load_attach(struct delivery *delivery)
 {
-    struct map64 *loads = &delivery->flush->nt->loads;
+    struct map64 *loads = &delivery->flush->notifier->loads;
     const uint64_t key = sender_key(str_from(delivery->key, delivery->flush->group_key.n));
     delivery->load = map64_get(loads, key);
     if (!delivery->load) {
@@ -34,11 +35,11 @@ void notify_load_detach(struct delivery *delivery)
     delivery->load->deliveries--;
 }
 
-void notify_load_reset_all(struct notifier *nt)
+void notify_load_reset_all(struct notifier *notifier)
 {
     struct map64 kept = { 0 };
     struct integration_load *load;
-    for (size_t cursor = 0; (load = map64_next(&nt->loads, &cursor)) != NULL;) {
+    for (size_t cursor = 0; (load = map64_next(&notifier->loads, &cursor)) != NULL;) {
         load->window = 0;
         load->paused_until = (mono_ms){ 0 };
         if (load->deliveries)
@@ -46,8 +47,8 @@ void notify_load_reset_all(struct notifier *nt)
         else
             mem_free(load);
     }
-    map64_deinit(&nt->loads);
-    nt->loads = kept;
+    map64_deinit(&notifier->loads);
+    notifier->loads = kept;
 }
 
 bool notify_load_queue_advances(const struct integration_load *load, mono_ms now)
@@ -67,7 +68,7 @@ static void wake_first(const struct integration_load *load)
 {
     struct delivery *first = first_waiting(load);
     if (first)
-        notify_work_push(&first->flush->nt->deliveries, &first->work);
+        notify_work_push(&first->flush->notifier->deliveries, &first->work);
 }
 
 void notify_load_leave(struct delivery *delivery)
@@ -98,38 +99,39 @@ mono_ms notify_load_wait(struct delivery *delivery, mono_ms now)
         return load->paused_until;
 
     /* A request that hangs must not block the other groups. */
-    return notify_later(load->paused_until, mono_add(load->started_at, TURN_DELAY_MS_MAX));
+    return mono_max(load->paused_until, mono_add(load->started_at, TURN_DELAY_MS_MAX));
 }
 
 /* Takes back the attempts to an integration whose requests have not been sent yet. */
-static void withdraw_attempts(struct stage_call *c, const struct integration_load *load)
+static void withdraw_attempts(struct stage_call *call, const struct integration_load *load)
 {
     struct delivery *delivery;
-    for (size_t cursor = 0; (delivery = map64_next(&c->nt->by_attempt, &cursor)) != NULL;) {
+    for (size_t cursor = 0;
+         (delivery = map64_next(&call->notifier->by_attempt, &cursor)) != NULL;) {
         if (delivery->load != load || delivery->flush->abandoned)
             continue;
         delivery->attempt.paused = true;
-        notify_out_add(c->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
+        notify_out_add(call->out, NOTIFY_WITHDRAW)->attempt.id = delivery->attempt.id;
     }
 }
 
-static void pause_integration(struct stage_call *c, const struct delivery *delivery,
+static void pause_integration(struct stage_call *call, const struct delivery *delivery,
                               int64_t retry_after_ms)
 {
     struct integration_load *load = delivery->load;
-    const bool was_paused = mono_before(c->now, load->paused_until);
+    const bool was_paused = mono_before(call->now, load->paused_until);
     if (!was_paused) {
-        counter_add(&c->nt->stats.pauses, 1);
-        withdraw_attempts(c, load);
+        counter_add(&call->notifier->stats.pauses, 1);
+        withdraw_attempts(call, load);
     }
 
     /* The responses to one burst of requests count as one step of the backoff. */
     int64_t pause_ms = retry_after_ms;
     if (pause_ms == 0 && !was_paused)
-        pause_ms = wall_min(notify_backoff_ms(c->nt, load->pauses++), TURN_DELAY_MS_MAX);
-    const int64_t left_ms = delivery->flush->deadline.ms - c->now.ms;
-    const mono_ms until = mono_add(c->now, pause_ms < left_ms ? pause_ms : left_ms);
-    load->paused_until = notify_later(load->paused_until, until);
+        pause_ms = min_i64(notify_backoff_ms(call->notifier, load->pauses++), TURN_DELAY_MS_MAX);
+    const int64_t left_ms = delivery->flush->deadline.ms - call->now.ms;
+    const mono_ms until = mono_add(call->now, min_i64(pause_ms, left_ms));
+    load->paused_until = mono_max(load->paused_until, until);
     load->window = 1;
 }
 
@@ -144,20 +146,21 @@ void notify_load_attempt_started(struct delivery *delivery)
     load->has_queue |= load->open > QUEUE_ATTEMPTS_MIN;
 }
 
-void notify_load_attempt_ended(struct stage_call *c, const struct delivery *delivery,
+void notify_load_attempt_ended(struct stage_call *call, const struct delivery *delivery,
                                const struct notify_result *result)
 {
     struct integration_load *load = delivery->load;
-    if (--load->open == 0)
+    load->open--;
+    if (load->open == 0)
         load->has_queue = false;
 
     if (result->outcome == SEND_DONE) {
-        load->advances_until = mono_add(c->now, TURN_DELAY_MS_MAX);
+        load->advances_until = mono_add(call->now, TURN_DELAY_MS_MAX);
         load->pauses = 0;
-        if (load->window && !mono_before(c->now, load->paused_until))
+        if (load->window && !mono_before(call->now, load->paused_until))
             load->window = first_waiting(load) ? load->window + 1 : 0;
     } else if (result->reason == SEND_REASON_RATE_LIMITED && !delivery->flush->abandoned) {
-        pause_integration(c, delivery, result->retry_after_ms);
+        pause_integration(call, delivery, result->retry_after_ms);
     }
     wake_first(load);
 }

@@ -81,75 +81,82 @@ static const struct str reasons[SEND_REASONS] = {
 
 /* Returns the failure counter for an integration and reason. The reason is the second or third
  * label, depending on whether receiver names are enabled. */
-static struct counter *failure_counter(struct notifier *nt, struct str name, struct str receiver,
-                                       size_t reason)
+static struct counter *failure_counter(struct notifier *notifier, struct str name,
+                                       struct str receiver, size_t reason)
 {
     ASSERT(reason < SEND_REASONS);
-    const struct str v[] = { name,
-                             nt->options.receiver_names_in_metrics ? receiver : reasons[reason],
-                             reasons[reason] };
-    return metric_vec_counter(nt->stats.failed, v);
+    const struct str label_values[] = {
+        name, notifier->options.receiver_names_in_metrics ? receiver : reasons[reason],
+        reasons[reason]
+    };
+    return metric_vec_counter(notifier->stats.failed, label_values);
 }
 
 /* Creates the series of one integration with the value zero. */
-static void create_series(struct notifier *nt, struct str name, struct str receiver)
+static void create_series(struct notifier *notifier, struct str name, struct str receiver)
 {
-    const struct str v[] = { name, receiver };
-    metric_vec_counter(nt->stats.notifications, v);
-    metric_vec_counter(nt->stats.requests, v);
-    metric_vec_counter(nt->stats.requests_failed, v);
-    metric_vec_histogram(nt->stats.latency, v);
+    const struct str label_values[] = { name, receiver };
+    metric_vec_counter(notifier->stats.notifications, label_values);
+    metric_vec_counter(notifier->stats.requests, label_values);
+    metric_vec_counter(notifier->stats.requests_failed, label_values);
+    metric_vec_histogram(notifier->stats.latency, label_values);
     for (size_t i = 0; i < SEND_REASONS; i++)
-        failure_counter(nt, name, receiver, i);
+        failure_counter(notifier, name, receiver, i);
 }
 
-void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers)
+void notifier_configure(struct notifier *notifier, const struct notify_receivers *receivers)
 {
-    bool named = nt->options.receiver_names_in_metrics;
-    notify_load_reset_all(nt);
+    bool named = notifier->options.receiver_names_in_metrics;
+    notify_load_reset_all(notifier);
 
     if (named) {
-        metric_vec_clear(nt->stats.notifications);
-        metric_vec_clear(nt->stats.failed);
-        metric_vec_clear(nt->stats.requests);
-        metric_vec_clear(nt->stats.requests_failed);
-        metric_vec_clear(nt->stats.latency);
+        metric_vec_clear(notifier->stats.notifications);
+        metric_vec_clear(notifier->stats.failed);
+        metric_vec_clear(notifier->stats.requests);
+        metric_vec_clear(notifier->stats.requests_failed);
+        metric_vec_clear(notifier->stats.latency);
     }
     for (size_t k = 0; !named && k < RECEIVER_KINDS; k++)
-        create_series(nt, str_c(receiver_types[k]->name), STR_EMPTY);
+        create_series(notifier, str_c(receiver_types[k]->name), STR_EMPTY);
 
     size_t integrations = 0;
     for (size_t i = 0; i < receivers->n; i++) {
-        const struct notify_receiver *r = &receivers->v[i];
-        integrations += r->n;
-        for (size_t k = 0; named && k < r->n; k++)
-            create_series(nt, str_c(r->v[k].name), r->name);
+        const struct notify_receiver *receiver = &receivers->v[i];
+        integrations += receiver->n;
+        for (size_t k = 0; named && k < receiver->n; k++)
+            create_series(notifier, str_c(receiver->v[k].name), receiver->name);
     }
 
-    gauge_set(&nt->stats.receivers, (double)receivers->n);
-    gauge_set(&nt->stats.integrations, (double)integrations);
+    gauge_set(&notifier->stats.receivers, (double)receivers->n);
+    gauge_set(&notifier->stats.integrations, (double)integrations);
 }
 
-void notify_count_notification(struct notifier *nt, const struct delivery *r)
+void notify_count_notification(struct notifier *notifier, const struct delivery *delivery)
 {
-    ASSERT(!r->counted); /* A delivery counts once, regardless of retries. */
-    const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
-    counter_add(metric_vec_counter(nt->stats.notifications, v), 1);
+    ASSERT(!delivery->counted); /* A delivery counts once, regardless of retries. */
+    const struct str label_values[] = { str_c(delivery->integration->name),
+                                        delivery->flush->receiver->name };
+    counter_add(metric_vec_counter(notifier->stats.notifications, label_values), 1);
 }
 
-void notify_count_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason)
+void notify_count_failed(struct notifier *notifier, const struct delivery *delivery,
+                         enum send_reason reason)
 {
-    ASSERT(r->counted); /* Failures must not exceed the total. */
-    counter_add(failure_counter(nt, str_c(r->integration->name), r->flush->receiver->name, reason),
+    ASSERT(delivery->counted); /* Failures must not exceed the total. */
+    counter_add(failure_counter(notifier, str_c(delivery->integration->name),
+                                delivery->flush->receiver->name, reason),
                 1);
 }
 
-void notify_count_attempt(struct notifier *nt, const struct delivery *r,
-                          const struct notify_result *res)
+void notify_count_attempt(struct notifier *notifier, const struct delivery *delivery,
+                          const struct notify_result *result)
 {
-    const struct str v[] = { str_c(r->integration->name), r->flush->receiver->name };
-    counter_add(metric_vec_counter(nt->stats.requests, v), res->requests ? res->requests : 1);
-    if (res->outcome != SEND_DONE && (r->attempt.stalled || !r->attempt.superseded))
-        counter_add(metric_vec_counter(nt->stats.requests_failed, v), 1);
-    histogram_observe(metric_vec_histogram(nt->stats.latency, v), res->seconds);
+    const struct str label_values[] = { str_c(delivery->integration->name),
+                                        delivery->flush->receiver->name };
+    counter_add(metric_vec_counter(notifier->stats.requests, label_values),
+                result->requests ? result->requests : 1);
+    if (result->outcome != SEND_DONE &&
+        (delivery->attempt.stalled || !delivery->attempt.superseded))
+        counter_add(metric_vec_counter(notifier->stats.requests_failed, label_values), 1);
+    histogram_observe(metric_vec_histogram(notifier->stats.latency, label_values), result->seconds);
 }

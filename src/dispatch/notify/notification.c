@@ -23,32 +23,29 @@ struct str notify_reason_text(enum notify_reason r)
 
 struct notification *notification_new(void)
 {
-    struct notification *n = MEM_NEW(struct notification);
-    atomic_init(&n->refs, 1);
-    arena_init(&n->arena, ARENA_NO_LIMIT);
-    n->arena.block_bytes = FIRST_BLOCK_BYTES;
-    return n;
+    struct notification *notification = MEM_NEW(struct notification);
+    refcount_init(&notification->refs);
+    arena_init(&notification->arena, ARENA_NO_LIMIT);
+    notification->arena.block_bytes = FIRST_BLOCK_BYTES;
+    return notification;
 }
 
-struct notification *notification_retain(struct notification *n)
+struct notification *notification_retain(struct notification *notification)
 {
-    unsigned before = atomic_fetch_add_explicit(&n->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0);
-    return n;
+    refcount_retain(&notification->refs);
+    return notification;
 }
 
-void notification_release(struct notification *n)
+void notification_release(struct notification *notification)
 {
-    if (!n)
+    if (!notification)
         return;
 
-    unsigned before = atomic_fetch_sub_explicit(&n->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before != 1)
+    if (!refcount_release(&notification->refs))
         return;
 
-    for (size_t i = 0; i < n->alerts_count; i++)
-        alert_release(n->alerts[i].alert);
-    arena_deinit(&n->arena);
-    mem_free(n);
+    for (size_t i = 0; i < notification->alerts_count; i++)
+        alert_release(notification->alerts[i].alert);
+    arena_deinit(&notification->arena);
+    mem_free(notification);
 }

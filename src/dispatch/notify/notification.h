@@ -7,6 +7,7 @@
 #include "alert/alert.h"
 #include "base/arena.h"
 #include "base/clock.h"
+#include "base/refcount.h"
 #include "base/str.h"
 #include "dispatch/nflog/nflog.h"
 #include "model/labels.h"
@@ -36,7 +37,7 @@ struct notification_alert {
 };
 
 struct notification {
-    atomic_uint refs;
+    struct refcount refs;
     struct arena arena;  /* Owns all strings and arrays below. */
     struct str receiver; /* Receiver name, without regex escaping. */
     struct str group_key;
@@ -53,10 +54,10 @@ struct notification {
 
 /* Returns an empty notification with one reference. The caller fills it in before sharing it. */
 struct notification *notification_new(void);
-struct notification *notification_retain(struct notification *n);
+struct notification *notification_retain(struct notification *notification);
 
-/* Drops a reference, on any thread. The last one releases the alerts and frees the arena. n may be
+/* Drops a reference, on any thread. The last one releases the alerts and frees the arena. notification may be
  * NULL. */
-void notification_release(struct notification *n);
+void notification_release(struct notification *notification);
 
 #endif

@@ -2,27 +2,30 @@
  * deliveries.
  *
  *   flush:     queued <-> waiting   (then ends early, times out or creates deliveries)
- *   delivery:  queued <-> waiting -> in flight -> queued ... -> over
+ *   delivery:  queued <-> waiting -> in flight -> queued ... -> finished
  *
  * Invariants:
  * - E1: A flush or delivery is either queued or waiting for its timer, a result or a wake-up event.
  *   Spurious wake-ups are harmless, because every stage checks its condition again.
- * - E2: A flush is over when a stage ends it or all its deliveries are over. It then enters the
+ * - E2: A flush is finished when a stage ends it or all its deliveries have finished. It then enters the
  *   done list once, or is freed if it was abandoned.
  * - E3: A delivery is in by_attempt exactly while its attempt is open. Every attempt produces
  *   a result.
  * - E4: An abandoned flush keeps only the deliveries that are in flight and starts no new attempt.
  * - E5: At the deadline, waiting deliveries fail. One in flight waits for its result, because the
  *   attempt has the same deadline. */
+#include "base/backoff.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "dispatch/notify/notifier_int.h"
 
 /* The first arena block is small because most flushes have one or two alerts and 20,000 may be
  * active at once. */
 static const size_t FLUSH_BLOCK_BYTES = 304;
 
-static const double BACKOFF_FIRST_MS = 500, BACKOFF_FACTOR = 1.5, BACKOFF_MAX_MS = 60000,
-                    BACKOFF_JITTER = 0.5;
+static const struct backoff RETRY_BACKOFF = {
+    .first_ms = 500, .max_ms = 60000, .factor = 1.5, .jitter = 0.5
+};
 
 /* ---- Effects ---- */
 
@@ -48,94 +51,106 @@ void notify_out_deinit(struct notify_out *out)
 struct notify_effect *notify_out_add(struct notify_out *out, enum notify_effect_kind kind)
 {
     MEM_RESERVE(out->v, out->capacity, out->n + 1);
-    struct notify_effect *e = &out->v[out->n++];
-    *e = (struct notify_effect){ .kind = kind };
-    return e;
+    struct notify_effect *effect = &out->v[out->n++];
+    *effect = (struct notify_effect){ .kind = kind };
+    return effect;
 }
 
 /* Fills in the alert counts of a notice and lists the first NOTIFY_LISTED_MAX alerts. */
-static void list_alerts(struct notify_notice *notice, struct arena *a, const struct notification *n,
-                        uint64_t alerts_max)
+static void list_alerts(struct notify_notice *notice, struct arena *arena,
+                        const struct notification *notification, uint64_t alerts_max)
 {
-    size_t sent = alerts_max && alerts_max < n->alerts_count ? (size_t)alerts_max : n->alerts_count;
-    notice->cut = n->alerts_count - sent;
+    size_t sent = alerts_max && alerts_max < notification->alerts_count
+                      ? (size_t)alerts_max
+                      : notification->alerts_count;
+    notice->cut = notification->alerts_count - sent;
     for (size_t i = 0; i < sent; i++)
-        notice->resolved += n->alerts[i].resolved;
+        if (notification->alerts[i].resolved)
+            notice->resolved++;
 
-    notice->listed_count =
-        n->alerts_count < NOTIFY_LISTED_MAX ? n->alerts_count : NOTIFY_LISTED_MAX;
-    struct notify_listed *v = arena_alloc_array(a, notice->listed_count, sizeof *v);
+    notice->listed_count = min_size(notification->alerts_count, NOTIFY_LISTED_MAX);
+    struct notify_listed *v = arena_alloc_array(arena, notice->listed_count, sizeof *v);
     for (size_t i = 0; i < notice->listed_count; i++)
-        v[i] = (struct notify_listed){ n->alerts[i].alert->fp, n->alerts[i].resolved };
+        v[i] = (struct notify_listed){ notification->alerts[i].alert->fp,
+                                       notification->alerts[i].resolved };
     notice->listed = v;
 }
 
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
-                   const struct notify_flush *f, const struct delivery *r, struct str err)
+                   const struct notify_flush *flush, const struct delivery *delivery,
+                   struct str err)
 {
-    struct notify_effect *e = notify_out_add(out, NOTIFY_NOTICE);
-    e->notice = (struct notify_notice){
+    struct notify_effect *effect = notify_out_add(out, NOTIFY_NOTICE);
+    effect->notice = (struct notify_notice){
         .kind = kind,
-        .group_key = arena_str(&out->arena, f->group_key),
-        .receiver = arena_str(&out->arena, f->receiver->name),
+        .group_key = arena_str(&out->arena, flush->group_key),
+        .receiver = arena_str(&out->arena, flush->receiver->name),
         .integration = STR_EMPTY,
-        .alerts = f->alerts_count,
+        .alerts = flush->alerts_count,
         .err = arena_str(&out->arena, err),
     };
 
-    if (!r)
+    if (!delivery)
         return;
-    e->notice.integration =
-        arena_printf(&out->arena, "%s[%u]", r->integration->name, (unsigned)r->integration->idx);
-    e->notice.attempts = r->attempt.number;
-    e->notice.alerts = r->n ? r->n->alerts_count : f->left; /* Excludes muted alerts. */
-    if (r->n)
-        list_alerts(&e->notice, &out->arena, r->n, r->integration->alerts_max);
+    effect->notice.integration = arena_printf(&out->arena, "%s[%u]", delivery->integration->name,
+                                              (unsigned)delivery->integration->idx);
+    effect->notice.attempts = delivery->attempt.number;
+    effect->notice.alerts = delivery->notification
+                                ? delivery->notification->alerts_count
+                                : flush->unmuted_count; /* Excludes muted alerts. */
+    if (delivery->notification)
+        list_alerts(&effect->notice, &out->arena, delivery->notification,
+                    delivery->integration->alerts_max);
 }
 
-struct notify_receivers *notify_receivers_retain(struct notify_receivers *r)
+struct notify_receivers *notify_receivers_retain(struct notify_receivers *receivers)
 {
-    unsigned before = atomic_fetch_add_explicit(&r->refs, 1, memory_order_relaxed);
-    ASSERT(before > 0);
-    return r;
+    refcount_retain(&receivers->refs);
+    return receivers;
 }
 
-void notify_receivers_release(struct notify_receivers *r)
+void notify_receivers_release(struct notify_receivers *receivers)
 {
-    if (!r)
+    if (!receivers)
         return;
-    unsigned before = atomic_fetch_sub_explicit(&r->refs, 1, memory_order_acq_rel);
-    ASSERT(before > 0);
-    if (before == 1 && r->free)
-        r->free(r->context);
+    if (refcount_release(&receivers->refs) && receivers->free)
+        receivers->free(receivers->context);
 }
 
 /* ---- Queues ---- */
 
-void notify_work_push(struct work_queue *q, struct work *w)
+void notify_work_push(struct work_queue *queue, struct work *work)
 {
-    if (w->queued)
+    if (work->queued)
         return;
-    ASSERT(!q->first == !q->last);
-    w->queued = true;
-    w->next = NULL;
-    *(q->last ? &q->last->next : &q->first) = w;
-    q->last = w;
-    q->count++;
+    ASSERT(!queue->first == !queue->last);
+    work->queued = true;
+    work->next = NULL;
+    if (queue->last)
+        queue->last->next = work;
+    else
+        queue->first = work;
+    queue->last = work;
+    queue->count++;
 }
 
-static void work_remove(struct work_queue *q, struct work *w)
+static void work_remove(struct work_queue *queue, struct work *work)
 {
-    if (!w->queued)
+    if (!work->queued)
         return;
     struct work *before = NULL;
-    for (struct work *at = q->first; at != w; before = at, at = at->next)
+    for (struct work *at = queue->first; at != work; at = at->next) {
         ASSERT(at); /* E1 */
-    *(before ? &before->next : &q->first) = w->next;
-    if (q->last == w)
-        q->last = before;
-    w->queued = false;
-    q->count--;
+        before = at;
+    }
+    if (before)
+        before->next = work->next;
+    else
+        queue->first = work->next;
+    if (queue->last == work)
+        queue->last = before;
+    work->queued = false;
+    queue->count--;
 }
 
 /* ---- Life cycle ---- */
@@ -144,758 +159,781 @@ static void work_remove(struct work_queue *q, struct work *w)
  * deduplication again. */
 static void on_log_merge(void *arg, struct str key)
 {
-    struct notifier *nt = arg;
+    struct notifier *notifier = arg;
     uint64_t key_hash = sender_key(key);
-    map64_remove(&nt->order.failed, key_hash);
+    map64_remove(&notifier->order.failed, key_hash);
 
-    for (struct delivery *t = map64_get(&nt->by_key, key_hash); t; t = t->same) {
-        ASSERT(t->key_hash == key_hash);
-        t->undecided = true;
-        t->turn.failed_peers = 0;
-        if (attempt_is_open(&t->attempt))
-            notify_work_push(&nt->deliveries, &t->work);
+    for (struct delivery *delivery = map64_get(&notifier->by_key, key_hash); delivery;
+         delivery = delivery->next_with_key) {
+        ASSERT(delivery->key_hash == key_hash);
+        delivery->needs_dedup = true;
+        delivery->turn.failed_peers = 0;
+        if (attempt_is_open(&delivery->attempt))
+            notify_work_push(&notifier->deliveries, &delivery->work);
     }
-    notify_wake_deliveries(nt, key_hash);
+    notify_wake_deliveries(notifier, key_hash);
 }
 
 struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts,
                               struct silencer *silencer, struct nflog *log, struct rng *rng)
 {
-    struct notifier *nt = MEM_NEW(struct notifier);
-    nt->options = *options;
-    nt->alerts = alerts;
-    nt->silencer = silencer;
-    nt->log = log;
-    nt->rng = rng;
-    nflog_on_merge(log, on_log_merge, nt);
-    if (nt->options.failover_timeout_ms == 0)
-        nt->options.failover_timeout_ms = SENDER_FAILOVER_TIMEOUT_MS;
-    nt->order.regular_at = nt->order.extra_at = MONO_NEVER;
-    nt->done_last = &nt->done;
-    notify_costly_init(&nt->costly);
-    arena_init(&nt->scratch, ARENA_NO_LIMIT);
-    metric_stats_init(nt->options.receiver_names_in_metrics ? notify_metrics_named : notify_metrics,
-                      notify_metrics_count, &nt->stats);
-    return nt;
+    struct notifier *notifier = MEM_NEW(struct notifier);
+    notifier->options = *options;
+    notifier->alerts = alerts;
+    notifier->silencer = silencer;
+    notifier->log = log;
+    notifier->rng = rng;
+    nflog_on_merge(log, on_log_merge, notifier);
+    if (notifier->options.failover_timeout_ms == 0)
+        notifier->options.failover_timeout_ms = SENDER_FAILOVER_TIMEOUT_MS;
+    notifier->order.regular_at = notifier->order.extra_at = MONO_NEVER;
+    notifier->done_last = &notifier->done;
+    notify_costly_init(&notifier->costly);
+    arena_init(&notifier->scratch, ARENA_NO_LIMIT);
+    metric_stats_init(notifier->options.receiver_names_in_metrics ? notify_metrics_named
+                                                                  : notify_metrics,
+                      notify_metrics_count, &notifier->stats);
+    return notifier;
 }
 
-/* Unlinks r from all queues, timers and indexes and frees what it owns. The flush owns r itself. */
-static void delivery_free(struct delivery *r)
+/* Unlinks the delivery from all queues, timers and indexes and frees what it owns. The flush owns the delivery itself. */
+static void delivery_free(struct delivery *delivery)
 {
-    struct notifier *nt = r->flush->nt;
-    work_remove(&nt->deliveries, &r->work);
-    timer_disarm(attempt_is_open(&r->attempt) ? &nt->stall_timers : &nt->delivery_timers,
-                 &r->timer);
+    struct notifier *notifier = delivery->flush->notifier;
+    work_remove(&notifier->deliveries, &delivery->work);
+    timer_disarm(attempt_is_open(&delivery->attempt) ? &notifier->stall_timers
+                                                     : &notifier->delivery_timers,
+                 &delivery->timer);
 
-    if (attempt_is_open(&r->attempt)) {
-        const struct delivery *listed = map64_remove(&nt->by_attempt, r->attempt.id);
-        ASSERT(listed == r); /* E3 */
-        gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
+    if (attempt_is_open(&delivery->attempt)) {
+        const struct delivery *listed = map64_remove(&notifier->by_attempt, delivery->attempt.id);
+        ASSERT(listed == delivery); /* E3 */
+        gauge_set(&notifier->stats.in_flight, (double)notifier->by_attempt.count);
     }
 
-    ASSERT((r->same_prev ? *r->same_prev : map64_get(&nt->by_key, r->key_hash)) == r);
-    if (r->same_prev) {
-        *r->same_prev = r->same;
-        if (r->same)
-            r->same->same_prev = r->same_prev;
-    } else if (r->same) {
-        map64_put(&nt->by_key, r->key_hash, r->same);
-        r->same->same_prev = NULL;
+    ASSERT((delivery->prev_with_key
+                ? *delivery->prev_with_key
+                : map64_get(&notifier->by_key, delivery->key_hash)) == delivery);
+    if (delivery->prev_with_key) {
+        *delivery->prev_with_key = delivery->next_with_key;
+        if (delivery->next_with_key)
+            delivery->next_with_key->prev_with_key = delivery->prev_with_key;
+    } else if (delivery->next_with_key) {
+        map64_put(&notifier->by_key, delivery->key_hash, delivery->next_with_key);
+        delivery->next_with_key->prev_with_key = NULL;
     } else {
-        map64_remove(&nt->by_key, r->key_hash);
+        map64_remove(&notifier->by_key, delivery->key_hash);
     }
 
-    notify_load_detach(r);
-    buf_deinit(&r->last_error);
-    notification_release(r->n);
+    notify_load_detach(delivery);
+    buf_deinit(&delivery->last_error);
+    notification_release(delivery->notification);
 }
 
-void notify_flush_free(struct notifier *nt, struct notify_flush *f)
+void notify_flush_free(struct notifier *notifier, struct notify_flush *flush)
 {
-    ASSERT((f->prev ? f->prev->next : nt->all) == f);
+    ASSERT(flush->notifier == notifier);
 
-    for (size_t i = 0; i < f->deliveries_count; i++)
-        delivery_free(&f->deliveries[i]);
-    mem_free(f->deliveries);
+    for (size_t i = 0; i < flush->deliveries_count; i++)
+        delivery_free(&flush->deliveries[i]);
+    mem_free(flush->deliveries);
 
-    work_remove(&nt->flushes, &f->work);
-    notify_costly_remove(&nt->costly, f);
-    timer_disarm(&nt->flush_timers, &f->timer);
-    *(f->prev ? &f->prev->next : &nt->all) = f->next;
-    if (f->next)
-        f->next->prev = f->prev;
+    work_remove(&notifier->flushes, &flush->work);
+    notify_costly_remove(&notifier->costly, flush);
+    timer_disarm(&notifier->flush_timers, &flush->timer);
+    LIST_REMOVE(flush, link);
 
-    for (size_t i = 0; i < f->alerts_count; i++)
-        alert_slot_release(nt->alerts, f->alerts[i].slot);
-    mem_free(f->alerts);
-    buf_deinit(&f->errors);
-    notify_receivers_release(f->receivers);
-    arena_deinit(&f->arena);
-    mem_free(f);
+    for (size_t i = 0; i < flush->alerts_count; i++)
+        alert_slot_release(notifier->alerts, flush->alerts[i].slot);
+    mem_free(flush->alerts);
+    buf_deinit(&flush->errors);
+    notify_receivers_release(flush->receivers);
+    arena_deinit(&flush->arena);
+    mem_free(flush);
 }
 
-void notifier_free(struct notifier *nt)
+void notifier_free(struct notifier *notifier)
 {
-    if (!nt)
+    if (!notifier)
         return;
 
-    while (nt->all)
-        notify_flush_free(nt, nt->all);
-    ASSERT(nt->by_attempt.count == 0);
-    ASSERT(nt->by_key.count == 0);
-    ASSERT(!nt->flushes.first && !nt->deliveries.first);
+    while (!LIST_EMPTY(&notifier->all_flushes))
+        notify_flush_free(notifier, LIST_FIRST(&notifier->all_flushes));
+    ASSERT(notifier->by_attempt.count == 0);
+    ASSERT(notifier->by_key.count == 0);
+    ASSERT(!notifier->flushes.first && !notifier->deliveries.first);
 
-    nflog_on_merge(nt->log, NULL, NULL);
-    notify_turn_free_peers(&nt->order);
-    map64_deinit(&nt->order.failed);
+    nflog_on_merge(notifier->log, NULL, NULL);
+    notify_turn_free_peers(&notifier->order);
+    map64_deinit(&notifier->order.failed);
 
-    map64_deinit(&nt->by_attempt);
-    map64_deinit(&nt->by_key);
-    notify_load_reset_all(nt);
-    timer_heap_deinit(&nt->stall_timers);
-    timer_heap_deinit(&nt->delivery_timers);
-    timer_heap_deinit(&nt->flush_timers);
-    arena_deinit(&nt->scratch);
-    buf_deinit(&nt->text);
+    map64_deinit(&notifier->by_attempt);
+    map64_deinit(&notifier->by_key);
+    notify_load_reset_all(notifier);
+    timer_heap_deinit(&notifier->stall_timers);
+    timer_heap_deinit(&notifier->delivery_timers);
+    timer_heap_deinit(&notifier->flush_timers);
+    arena_deinit(&notifier->scratch);
+    buf_deinit(&notifier->text);
     metric_stats_deinit(notify_metrics, notify_metrics_count,
-                        &nt->stats); /* Both metric tables have the same fields. */
-    mem_free(nt);
+                        &notifier->stats); /* Both metric tables have the same fields. */
+    mem_free(notifier);
 }
 
-struct notify_stats *notifier_stats(struct notifier *nt)
+struct notify_stats *notifier_stats(struct notifier *notifier)
 {
-    return &nt->stats;
+    return &notifier->stats;
 }
 
 /* ---- Completion ---- */
 
 /* Appends a line to the flush's errors. */
-static PRINTF_LIKE(2, 3) void flush_error(struct notify_flush *f, const char *fmt, ...)
+static PRINTF_LIKE(2, 3) void flush_error(struct notify_flush *flush, const char *fmt, ...)
 {
     va_list ap;
-    if (f->errors.n)
-        buf_byte(&f->errors, '\n');
+    if (flush->errors.n)
+        buf_byte(&flush->errors, '\n');
     va_start(ap, fmt);
-    buf_vprintf(&f->errors, fmt, ap);
+    buf_vprintf(&flush->errors, fmt, ap);
     va_end(ap);
 }
 
-/* Moves f to the done list, or frees it if it was abandoned. */
-static void flush_finish(struct notify_flush *f, bool ok)
+/* Moves the flush to the done list, or frees it if it was abandoned. */
+static void flush_finish(struct notify_flush *flush, bool ok)
 {
-    struct notifier *nt = f->nt;
-    ASSERT(!f->over && f->deliveries_open == 0); /* E2 */
-    ASSERT(!f->work.queued);
+    struct notifier *notifier = flush->notifier;
+    ASSERT(!flush->finished && flush->deliveries_open == 0); /* E2 */
+    ASSERT(!flush->work.queued);
 
-    f->over = true;
-    f->ok = ok;
-    notify_costly_remove(&nt->costly, f);
-    timer_disarm(&nt->flush_timers, &f->timer);
+    flush->finished = true;
+    flush->ok = ok;
+    notify_costly_remove(&notifier->costly, flush);
+    timer_disarm(&notifier->flush_timers, &flush->timer);
 
-    if (f->abandoned) {
-        notify_flush_free(nt, f);
+    if (flush->abandoned) {
+        notify_flush_free(notifier, flush);
         return;
     }
-    *nt->done_last = f;
-    nt->done_last = &f->next_done;
+    *notifier->done_last = flush;
+    notifier->done_last = &flush->next_done;
 }
 
-void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash)
+void notify_wake_deliveries(struct notifier *notifier, uint64_t key_hash)
 {
-    for (struct delivery *t = map64_get(&nt->by_key, key_hash); t; t = t->same)
-        if (!t->over && !attempt_is_open(&t->attempt))
-            notify_work_push(&nt->deliveries, &t->work);
+    for (struct delivery *delivery = map64_get(&notifier->by_key, key_hash); delivery;
+         delivery = delivery->next_with_key)
+        if (!delivery->finished && !attempt_is_open(&delivery->attempt))
+            notify_work_push(&notifier->deliveries, &delivery->work);
 }
 
 /* Decrements the count of open deliveries, and finishes the flush when it reaches zero. */
-static void delivery_closed(struct stage_call *c, struct notify_flush *f)
+static void delivery_closed(struct stage_call *call, struct notify_flush *flush)
 {
-    ASSERT(f->deliveries_open > 0);
-    if (--f->deliveries_open)
+    ASSERT(flush->deliveries_open > 0);
+    flush->deliveries_open--;
+    if (flush->deliveries_open > 0)
         return;
 
     bool all_ok = true;
-    for (size_t i = 0; i < f->deliveries_count; i++)
-        all_ok = all_ok && f->deliveries[i].ok;
+    for (size_t i = 0; i < flush->deliveries_count; i++)
+        all_ok = all_ok && flush->deliveries[i].ok;
     if (!all_ok)
-        notify_notice(c->out,
-                      f->abandoned ? NOTIFY_NOTICE_FLUSH_CANCELLED : NOTIFY_NOTICE_FLUSH_FAILED, f,
-                      NULL, buf_view(&f->errors));
-    flush_finish(f, all_ok);
+        notify_notice(call->out,
+                      flush->abandoned ? NOTIFY_NOTICE_FLUSH_CANCELLED : NOTIFY_NOTICE_FLUSH_FAILED,
+                      flush, NULL, buf_view(&flush->errors));
+    flush_finish(flush, all_ok);
 }
 
-/* Finishes a delivery. This may free its flush, and r with it. */
-static void delivery_finish(struct stage_call *c, struct delivery *r, bool ok)
+/* Finishes a delivery. This may free its flush, and the delivery with it. */
+static void delivery_finish(struct stage_call *call, struct delivery *delivery, bool ok)
 {
-    struct notify_flush *f = r->flush;
-    ASSERT(!r->over && !attempt_is_open(&r->attempt));
+    struct notify_flush *flush = delivery->flush;
+    ASSERT(!delivery->finished && !attempt_is_open(&delivery->attempt));
 
-    r->over = true;
-    r->ok = ok;
-    timer_disarm(&c->nt->delivery_timers, &r->timer);
-    notify_load_leave(r);
-    work_remove(&c->nt->deliveries, &r->work);
-    delivery_closed(c, f);
+    delivery->finished = true;
+    delivery->ok = ok;
+    timer_disarm(&call->notifier->delivery_timers, &delivery->timer);
+    notify_load_leave(delivery);
+    work_remove(&call->notifier->deliveries, &delivery->work);
+    delivery_closed(call, flush);
 }
 
 /* Fails a delivery because its flush has timed out or was abandoned. */
-static void delivery_cancel(struct stage_call *c, struct delivery *r)
+static void delivery_cancel(struct stage_call *call, struct delivery *delivery)
 {
     const enum send_reason reason =
-        r->flush->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE;
+        delivery->flush->abandoned ? SEND_REASON_CANCELED : SEND_REASON_DEADLINE;
     const char *context =
         reason == SEND_REASON_DEADLINE ? "context deadline exceeded" : "context canceled";
-    struct str last = r->last_error.n ? buf_view(&r->last_error) : str_c(context);
+    struct str last = delivery->last_error.n ? buf_view(&delivery->last_error) : str_c(context);
 
-    if (r->counted) {
-        flush_error(r->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
-                    STR_ARG(r->flush->receiver->name), r->integration->name,
-                    (unsigned)r->integration->idx, (unsigned)r->attempt.number + 1, STR_ARG(last));
+    if (delivery->counted) {
+        flush_error(delivery->flush, "%.*s/%s[%u]: notify retry canceled after %u attempts: %.*s",
+                    STR_ARG(delivery->flush->receiver->name), delivery->integration->name,
+                    (unsigned)delivery->integration->idx, (unsigned)delivery->attempt.number + 1,
+                    STR_ARG(last));
 
         /* If the receiver never responded, no retry notice has reported the problem yet. */
-        if (reason == SEND_REASON_DEADLINE && !r->last_error.n)
-            notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r,
+        if (reason == SEND_REASON_DEADLINE && !delivery->last_error.n)
+            notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
                           STR("timed out waiting for a response"));
-        notify_count_failed(c->nt, r, r->last_error.n ? r->reason : reason);
+        notify_count_failed(call->notifier, delivery,
+                            delivery->last_error.n ? delivery->error_reason : reason);
     } else {
-        flush_error(r->flush, "%s", context);
+        flush_error(delivery->flush, "%s", context);
     }
 
-    delivery_finish(c, r, false);
+    delivery_finish(call, delivery, false);
 }
 
 /* ---- Running the stages ---- */
 
 /* Runs the stages of a delivery until one waits or ends it. */
-static void delivery_step(struct stage_call *c, struct delivery *r)
+static void delivery_step(struct stage_call *call, struct delivery *delivery)
 {
-    struct notify_flush *f = r->flush;
-    ASSERT(!r->over); /* A finished delivery is never queued. */
+    struct notify_flush *flush = delivery->flush;
+    ASSERT(!delivery->finished); /* A finished delivery is never queued. */
 
-    if (attempt_is_open(&r->attempt)) {
-        notify_attempt_step(c, r);
+    if (attempt_is_open(&delivery->attempt)) {
+        notify_attempt_step(call, delivery);
         return;
     }
 
-    ASSERT(!f->abandoned || r->stage == AT_RECORD); /* E4 */
-    timer_disarm(&c->nt->delivery_timers, &r->timer);
-    if (!mono_before(c->now, f->deadline) && r->stage < AT_RECORD) {
-        delivery_cancel(c, r);
+    ASSERT(!flush->abandoned || delivery->stage == AT_RECORD); /* E4 */
+    timer_disarm(&call->notifier->delivery_timers, &delivery->timer);
+    if (!mono_before(call->now, flush->deadline) && delivery->stage < AT_RECORD) {
+        delivery_cancel(call, delivery);
         return;
     }
 
-    if (c->nt->held && r->stage < AT_RECORD) {
-        r->stage = AT_WAIT; /* notifier_hold() wakes the delivery. */
-        timer_arm(&c->nt->delivery_timers, &r->timer, f->deadline);
+    if (call->notifier->held && delivery->stage < AT_RECORD) {
+        delivery->stage = AT_WAIT; /* notifier_hold() wakes the delivery. */
+        timer_arm(&call->notifier->delivery_timers, &delivery->timer, flush->deadline);
         return;
     }
 
-    enum stage_result res;
-    while ((res = notify_stages[r->stage].run(c, r)) == STAGE_PASS)
-        r->stage++;                                         /* The last stage never passes. */
-    ASSERT(res != STAGE_WAIT || timer_is_armed(&r->timer)); /* E1 */
-    if (res == STAGE_MORE)
-        notify_work_push(&c->nt->deliveries, &r->work);
-    else if (res == STAGE_END)
-        delivery_finish(c, r, true);
+    enum stage_result result = notify_stages[delivery->stage].run(call, delivery);
+    while (result == STAGE_PASS) { /* The last stage never passes. */
+        delivery->stage++;
+        result = notify_stages[delivery->stage].run(call, delivery);
+    }
+    ASSERT(result != STAGE_WAIT || timer_is_armed(&delivery->timer)); /* E1 */
+    if (result == STAGE_MORE)
+        notify_work_push(&call->notifier->deliveries, &delivery->work);
+    else if (result == STAGE_END)
+        delivery_finish(call, delivery, true);
 }
 
 /* Creates and queues one delivery per integration of the receiver. */
-static void create_deliveries(struct notify_flush *f, mono_ms now)
+static void create_deliveries(struct notify_flush *flush, mono_ms now)
 {
-    struct notifier *nt = f->nt;
-    ASSERT(f->stage == AT_WAIT && !f->deliveries);
-    ASSERT(f->left > 0); /* Otherwise a stage would have ended the flush. */
+    struct notifier *notifier = flush->notifier;
+    ASSERT(flush->stage == AT_WAIT && !flush->deliveries);
+    ASSERT(flush->unmuted_count > 0); /* Otherwise a stage would have ended the flush. */
 
-    f->deliveries_count = f->deliveries_open = f->receiver->n;
-    f->deliveries = mem_alloc_array(f->deliveries_count, sizeof *f->deliveries);
-    for (size_t i = 0; i < f->deliveries_count; i++) {
-        struct delivery *r = &f->deliveries[i];
-        r->flush = f;
-        r->integration = &f->receiver->v[i];
-        r->stage = f->stage;
-        r->hashes = &f->hashes;
-        r->undecided = true;
-        r->muted_at = now;
-        r->left = f->left;
-        r->turn.position = nt->order.position;
+    flush->deliveries_count = flush->deliveries_open = flush->receiver->n;
+    flush->deliveries = mem_alloc_array(flush->deliveries_count, sizeof *flush->deliveries);
+    for (size_t i = 0; i < flush->deliveries_count; i++) {
+        struct delivery *delivery = &flush->deliveries[i];
+        delivery->flush = flush;
+        delivery->integration = &flush->receiver->v[i];
+        delivery->stage = flush->stage;
+        delivery->hashes = &flush->hashes;
+        delivery->needs_dedup = true;
+        delivery->silences_checked_at = now;
+        delivery->unmuted_count = flush->unmuted_count;
+        delivery->turn.position = notifier->order.position;
 
-        struct nflog_receiver receiver = { f->receiver->name, str_c(r->integration->name),
-                                           r->integration->idx };
-        buf_reset(&nt->text);
-        nflog_key_write(&nt->text, f->group_key, &receiver);
-        r->key = arena_str(&f->arena, buf_view(&nt->text));
-        r->key_hash = sender_key(r->key);
-        notify_load_attach(r);
-        notify_turn_forget(r);
+        struct nflog_receiver receiver = { flush->receiver->name,
+                                           str_c(delivery->integration->name),
+                                           delivery->integration->idx };
+        buf_reset(&notifier->text);
+        nflog_key_write(&notifier->text, flush->group_key, &receiver);
+        delivery->key = arena_str(&flush->arena, buf_view(&notifier->text));
+        delivery->key_hash = sender_key(delivery->key);
+        notify_load_attach(delivery);
+        notify_turn_forget(delivery);
 
-        r->same = map64_put(&nt->by_key, r->key_hash, r);
-        if (r->same)
-            r->same->same_prev = &r->same;
-        notify_work_push(&nt->deliveries, &r->work);
+        delivery->next_with_key = map64_put(&notifier->by_key, delivery->key_hash, delivery);
+        if (delivery->next_with_key)
+            delivery->next_with_key->prev_with_key = &delivery->next_with_key;
+        notify_work_push(&notifier->deliveries, &delivery->work);
     }
 }
 
 /* Runs the per-flush stages until one waits or ends the flush. Creates the deliveries once all have
  * passed. */
-static void flush_step(struct stage_call *c, struct notify_flush *f)
+static void flush_step(struct stage_call *call, struct notify_flush *flush)
 {
-    ASSERT(!f->over && !f->abandoned);
-    if (!mono_before(c->now, f->deadline)) {
-        flush_error(f, "context deadline exceeded");
-        notify_notice(c->out, NOTIFY_NOTICE_FLUSH_FAILED, f, NULL, buf_view(&f->errors));
-        flush_finish(f, false);
+    ASSERT(!flush->finished && !flush->abandoned);
+    if (!mono_before(call->now, flush->deadline)) {
+        flush_error(flush, "context deadline exceeded");
+        notify_notice(call->out, NOTIFY_NOTICE_FLUSH_FAILED, flush, NULL, buf_view(&flush->errors));
+        flush_finish(flush, false);
         return;
     }
 
-    if (!f->begun)
-        notify_notice(c->out, NOTIFY_NOTICE_FLUSHING, f, NULL, STR_EMPTY);
-    f->begun = true;
+    if (!flush->begun)
+        notify_notice(call->out, NOTIFY_NOTICE_FLUSHING, flush, NULL, STR_EMPTY);
+    flush->begun = true;
 
-    for (; f->stage < AT_WAIT; f->stage++, f->cursor = 0) {
-        enum stage_result res = notify_stages[f->stage].flush(c, f);
-        if (res == STAGE_MORE)
-            notify_work_push(&c->nt->flushes, &f->work);
-        else if (res == STAGE_END)
-            flush_finish(f, true);
-        if (res != STAGE_PASS)
+    while (flush->stage < AT_WAIT) {
+        enum stage_result result = notify_stages[flush->stage].flush(call, flush);
+        if (result == STAGE_MORE)
+            notify_work_push(&call->notifier->flushes, &flush->work);
+        else if (result == STAGE_END)
+            flush_finish(flush, true);
+        if (result != STAGE_PASS)
             return;
+        flush->stage++;
+        flush->cursor = 0;
     }
 
-    notify_report_progress(f, NOTIFY_PROGRESS_FILTERED);
+    notify_report_progress(flush, NOTIFY_PROGRESS_FILTERED);
 
     /* From here on, each delivery checks the deadline itself. */
-    timer_disarm(&c->nt->flush_timers, &f->timer);
-    if (f->receiver->n == 0)
-        flush_finish(f, true);
+    timer_disarm(&call->notifier->flush_timers, &flush->timer);
+    if (flush->receiver->n == 0)
+        flush_finish(flush, true);
     else
-        create_deliveries(f, c->now);
+        create_deliveries(flush, call->now);
 }
 
 /* ---- Flushes ---- */
 
-struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
+struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count)
 {
     ASSERT(spec->receiver < spec->receivers->n);
-    struct notify_flush *f = MEM_NEW(struct notify_flush);
-    arena_init(&f->arena, ARENA_NO_LIMIT);
-    f->arena.block_bytes = FLUSH_BLOCK_BYTES;
+    struct notify_flush *flush = MEM_NEW(struct notify_flush);
+    arena_init(&flush->arena, ARENA_NO_LIMIT);
+    flush->arena.block_bytes = FLUSH_BLOCK_BYTES;
 
-    f->nt = nt;
-    f->owner = spec->owner;
-    f->select = spec->select;
-    f->progress = spec->progress;
-    f->arg = spec->arg;
-    f->receivers = notify_receivers_retain(spec->receivers);
-    f->receiver = &spec->receivers->v[spec->receiver];
-    f->group_key = arena_str(&f->arena, spec->group_key);
-    f->group_labels = labels_copy(&f->arena, spec->group_labels);
-    f->route_labels = labels_copy(&f->arena, spec->route_labels);
-    f->matchers = spec->matchers;
-    f->active = spec->active;
-    f->active_count = spec->active_count;
-    f->mute = spec->mute;
-    f->mute_count = spec->mute_count;
-    f->repeat_interval_ms = spec->repeat_interval_ms;
-    f->timeout_ms = spec->timeout_ms;
-    f->tick = spec->tick;
-    f->taken = spec->taken;
-    f->deadline = mono_add(now, spec->timeout_ms + notify_peer_wait_ms(nt, nt->order.position));
+    flush->notifier = notifier;
+    flush->owner = spec->owner;
+    flush->select = spec->select;
+    flush->progress = spec->progress;
+    flush->arg = spec->arg;
+    flush->receivers = notify_receivers_retain(spec->receivers);
+    flush->receiver = &spec->receivers->v[spec->receiver];
+    flush->group_key = arena_str(&flush->arena, spec->group_key);
+    flush->group_labels = labels_copy(&flush->arena, spec->group_labels);
+    flush->route_labels = labels_copy(&flush->arena, spec->route_labels);
+    flush->matchers = spec->matchers;
+    flush->active = spec->active;
+    flush->active_count = spec->active_count;
+    flush->mute = spec->mute;
+    flush->mute_count = spec->mute_count;
+    flush->repeat_interval_ms = spec->repeat_interval_ms;
+    flush->timeout_ms = spec->timeout_ms;
+    flush->tick = spec->tick;
+    flush->taken = spec->taken;
+    flush->deadline =
+        mono_add(now, spec->timeout_ms + notify_peer_wait_ms(notifier, notifier->order.position));
 
     /* Alertmanager has no hold, so the time in one counts towards the peer wait. */
     const mono_ms due = mono_add(now, wire_time_to_ms(spec->tick) - wire_time_to_ms(spec->taken));
-    f->wait_from = mono_before(due, nt->held_until) ? notify_later(due, nt->held_from) : now;
+    flush->wait_from =
+        mono_before(due, notifier->held_until) ? mono_max(due, notifier->held_from) : now;
 
-    f->inhibitor = spec->inhibitor;
-    f->alerts = alerts;
-    f->alerts_count = f->left = alerts_count;
+    flush->inhibitor = spec->inhibitor;
+    flush->alerts = alerts;
+    flush->alerts_count = flush->unmuted_count = alerts_count;
 
-    f->next = nt->all;
-    if (nt->all)
-        nt->all->prev = f;
-    nt->all = f;
+    LIST_INSERT_HEAD(&notifier->all_flushes, flush, link);
 
-    timer_arm(&nt->flush_timers, &f->timer, f->deadline);
-    notify_work_push(&nt->flushes, &f->work);
-    return f;
+    timer_arm(&notifier->flush_timers, &flush->timer, flush->deadline);
+    notify_work_push(&notifier->flushes, &flush->work);
+    return flush;
 }
 
-static void done_remove(struct notifier *nt, struct notify_flush *f)
+static void done_remove(struct notifier *notifier, struct notify_flush *flush)
 {
-    struct notify_flush **at = &nt->done;
-    for (; *at != f; at = &(*at)->next_done)
+    struct notify_flush **at = &notifier->done;
+    for (; *at != flush; at = &(*at)->next_done)
         ASSERT(*at); /* E2 */
-    *at = f->next_done;
-    if (nt->done_last == &f->next_done)
-        nt->done_last = at;
+    *at = flush->next_done;
+    if (notifier->done_last == &flush->next_done)
+        notifier->done_last = at;
 }
 
-void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify_out *out)
+void notifier_abandon(struct notifier *notifier, struct notify_flush *flush, struct notify_out *out)
 {
-    ASSERT(!f->abandoned);
-    struct stage_call c = { .nt = nt, .out = out };
-    f->owner = NULL;
-    f->abandoned = true;
+    ASSERT(!flush->abandoned);
+    struct stage_call call = { .notifier = notifier, .out = out };
+    flush->owner = NULL;
+    flush->abandoned = true;
 
-    if (f->over) {
-        done_remove(nt, f);
-        notify_flush_free(nt, f);
+    if (flush->finished) {
+        done_remove(notifier, flush);
+        notify_flush_free(notifier, flush);
         return;
     }
 
-    if (!f->deliveries) {
-        notify_notice(out, NOTIFY_NOTICE_FLUSH_CANCELLED, f, NULL, STR("context canceled"));
-        notify_flush_free(nt, f);
+    if (!flush->deliveries) {
+        notify_notice(out, NOTIFY_NOTICE_FLUSH_CANCELLED, flush, NULL, STR("context canceled"));
+        notify_flush_free(notifier, flush);
         return;
     }
-    f->deliveries_open++; /* The extra count keeps the flush alive during the loop. */
-    for (size_t i = 0; i < f->deliveries_count; i++)
-        if (!f->deliveries[i].over && !attempt_is_open(&f->deliveries[i].attempt))
-            delivery_cancel(&c, &f->deliveries[i]);
-    delivery_closed(&c, f);
+    flush->deliveries_open++; /* The extra count keeps the flush alive during the loop. */
+    for (size_t i = 0; i < flush->deliveries_count; i++)
+        if (!flush->deliveries[i].finished && !attempt_is_open(&flush->deliveries[i].attempt))
+            delivery_cancel(&call, &flush->deliveries[i]);
+    delivery_closed(&call, flush);
 }
 
-void notifier_cancel_all(struct notifier *nt, struct notify_out *out)
+void notifier_cancel_all(struct notifier *notifier, struct notify_out *out)
 {
-    const struct delivery *r;
-    for (size_t i = 0; (r = map64_next(&nt->by_attempt, &i)) != NULL;)
-        notify_out_add(out, NOTIFY_CANCEL)->attempt.id = r->attempt.id;
+    const struct delivery *delivery;
+    for (size_t i = 0; (delivery = map64_next(&notifier->by_attempt, &i)) != NULL;)
+        notify_out_add(out, NOTIFY_CANCEL)->attempt.id = delivery->attempt.id;
 }
 
-struct notify_flush *notifier_done(struct notifier *nt)
+struct notify_flush *notifier_done(struct notifier *notifier)
 {
-    struct notify_flush *f = nt->done;
-    ASSERT(!f || (f->over && !f->abandoned)); /* E2 */
-    if (f)
-        done_remove(nt, f);
-    return f;
+    struct notify_flush *flush = notifier->done;
+    ASSERT(!flush || (flush->finished && !flush->abandoned)); /* E2 */
+    if (flush)
+        done_remove(notifier, flush);
+    return flush;
 }
 
-void *notify_flush_owner(const struct notify_flush *f)
+void *notify_flush_owner(const struct notify_flush *flush)
 {
-    return f->owner;
+    return flush->owner;
 }
 
-bool notify_flush_ok(const struct notify_flush *f)
+bool notify_flush_ok(const struct notify_flush *flush)
 {
-    ASSERT(f->over);
-    return f->ok;
+    ASSERT(flush->finished);
+    return flush->ok;
 }
 
-const struct str *notify_flush_muted_by(const struct notify_flush *f, size_t *count, bool *ran)
+const struct str *notify_flush_muted_by(const struct notify_flush *flush, size_t *count, bool *ran)
 {
-    *count = f->muted_by_count;
-    *ran = f->time_ran;
-    return f->muted_by;
+    *count = flush->muted_by_count;
+    *ran = flush->time_stage_ran;
+    return flush->muted_by;
 }
 
-const struct notify_alert *notify_flush_alerts(const struct notify_flush *f, size_t *count)
+const struct notify_alert *notify_flush_alerts(const struct notify_flush *flush, size_t *count)
 {
-    *count = f->alerts_count;
-    return f->alerts;
+    *count = flush->alerts_count;
+    return flush->alerts;
 }
 
 /* ---- Events ---- */
 
-void notify_wake_all(struct notifier *nt)
+void notify_wake_all(struct notifier *notifier)
 {
-    for (struct notify_flush *f = nt->all; f; f = f->next) {
-        if (!f->over && !f->deliveries)
-            notify_work_push(&nt->flushes, &f->work);
-        for (size_t i = 0; i < f->deliveries_count; i++)
-            if (!f->deliveries[i].over && !attempt_is_open(&f->deliveries[i].attempt))
-                notify_work_push(&nt->deliveries, &f->deliveries[i].work);
+    for (struct notify_flush *flush = LIST_FIRST(&notifier->all_flushes); flush;
+         flush = LIST_NEXT(flush, link)) {
+        if (!flush->finished && !flush->deliveries)
+            notify_work_push(&notifier->flushes, &flush->work);
+        for (size_t i = 0; i < flush->deliveries_count; i++)
+            if (!flush->deliveries[i].finished && !attempt_is_open(&flush->deliveries[i].attempt))
+                notify_work_push(&notifier->deliveries, &flush->deliveries[i].work);
     }
 }
 
 /* Restarts a flush at its first stage, because the results so far are stale. */
-static void restart_flush(struct notify_flush *f)
+static void restart_flush(struct notify_flush *flush)
 {
-    f->stage = f->cursor = 0;
-    f->left = f->alerts_count;
-    f->hashes = (struct hash_lists){ 0 };
-    for (size_t i = 0; i < f->alerts_count; i++)
-        f->alerts[i].muted = false;
+    flush->stage = flush->cursor = 0;
+    flush->unmuted_count = flush->alerts_count;
+    flush->hashes = (struct hash_lists){ 0 };
+    for (size_t i = 0; i < flush->alerts_count; i++)
+        flush->alerts[i].muted = false;
 }
 
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct sender_members *members,
-                        bool settled)
+void notifier_set_peers(struct notifier *notifier, mono_ms now,
+                        const struct sender_members *members, bool settled)
 {
-    notify_turn_set_members(nt, now, members);
-    nt->settled = settled;
-    notify_wake_all(nt);
+    notify_turn_set_members(notifier, now, members);
+    notifier->settled = settled;
+    notify_wake_all(notifier);
 }
 
-int64_t notifier_clock_lag_ms(const struct notifier *nt)
+int64_t notifier_clock_lag_ms(const struct notifier *notifier)
 {
-    return nt->order.clock_lag_ms;
+    return notifier->order.clock_lag_ms;
 }
 
-void notifier_hold(struct notifier *nt, mono_ms now, bool hold)
+void notifier_hold(struct notifier *notifier, mono_ms now, bool hold)
 {
-    if (!nt->held && !hold)
+    if (!notifier->held && !hold)
         return;
-    if (!nt->held)
-        nt->held_from = now;
-    nt->held_until = now;
-    nt->held = hold; /* Continue even if already held, because this may be a second pause. */
+    if (!notifier->held)
+        notifier->held_from = now;
+    notifier->held_until = now;
+    notifier->held = hold; /* Continue even if already held, because this may be a second pause. */
 
-    for (struct notify_flush *f = nt->all; hold && f; f = f->next) {
-        for (size_t i = 0; i < f->deliveries_count; i++)
-            f->deliveries[i].needs_refresh = f->deliveries[i].undecided = true;
-        if (!f->deliveries && !f->over)
-            restart_flush(f);
+    for (struct notify_flush *flush = LIST_FIRST(&notifier->all_flushes); hold && flush;
+         flush = LIST_NEXT(flush, link)) {
+        for (size_t i = 0; i < flush->deliveries_count; i++)
+            flush->deliveries[i].needs_refresh = flush->deliveries[i].needs_dedup = true;
+        if (!flush->deliveries && !flush->finished)
+            restart_flush(flush);
     }
     if (!hold)
-        notify_wake_all(nt);
+        notify_wake_all(notifier);
 }
 
-int64_t notify_backoff_ms(struct notifier *nt, uint32_t earlier)
+int64_t notify_backoff_ms(struct notifier *notifier, uint32_t earlier)
 {
-    double backoff_ms = BACKOFF_FIRST_MS;
-    for (uint32_t i = 0; i < earlier && backoff_ms < BACKOFF_MAX_MS; i++)
-        backoff_ms *= BACKOFF_FACTOR;
-    if (backoff_ms > BACKOFF_MAX_MS)
-        backoff_ms = BACKOFF_MAX_MS;
-    const double jitter = 1 - BACKOFF_JITTER + 2 * BACKOFF_JITTER * rng_unit(nt->rng);
-    return (int64_t)(backoff_ms * jitter);
+    return backoff_delay_ms(&RETRY_BACKOFF, earlier, notifier->rng);
 }
 
 /* Returns by how much taking turns has delayed the last attempt. */
-static int64_t turn_delay_ms(const struct delivery *r)
+static int64_t turn_delay_ms(const struct delivery *delivery)
 {
-    const mono_ms due = notify_later(r->retry_at, notify_scheduled_time(r));
-    return wall_min(wall_max(r->attempt.started_at.ms - due.ms, 0), TURN_DELAY_MS_MAX);
+    const mono_ms due = mono_max(delivery->retry_at, notify_scheduled_time(delivery));
+    return min_i64(max_i64(delivery->attempt.started_at.ms - due.ms, 0), TURN_DELAY_MS_MAX);
 }
 
 /* Returns true if the receiver took so long to report an error that the attempt of a peer would
  * probably still be open at the deadline of this replica's retry. */
-static bool is_too_slow_for_handover(const struct stage_call *c, const struct delivery *r,
-                                     const struct notify_result *res)
+static bool is_too_slow_for_handover(const struct stage_call *call, const struct delivery *delivery,
+                                     const struct notify_result *result)
 {
-    const int64_t duration_ms = c->now.ms - r->attempt.started_at.ms;
-    return res->outcome == SEND_RETRY && res->reason == SEND_REASON_SERVER &&
-           turn_delay_ms(r) + duration_ms > TURN_DELAY_MS_MAX;
+    const int64_t duration_ms = call->now.ms - delivery->attempt.started_at.ms;
+    return result->outcome == SEND_RETRY && result->reason == SEND_REASON_SERVER &&
+           turn_delay_ms(delivery) + duration_ms > TURN_DELAY_MS_MAX;
 }
 
 /* Sets the time of the attempt after a failed one. Attempts before the scheduled time are additional:
  * they neither postpone the scheduled attempt nor lengthen the backoff after it. */
-static void schedule_retry(struct stage_call *c, struct delivery *r, enum send_outcome outcome)
+static void schedule_retry(struct stage_call *call, struct delivery *delivery,
+                           enum send_outcome outcome)
 {
-    const mono_ms scheduled = notify_scheduled_time(r);
-    const int64_t backoff_ms = notify_backoff_ms(c->nt, r->backoffs++);
-    const mono_ms backoff_end = notify_later(c->now, mono_add(r->attempt.started_at, backoff_ms));
+    const mono_ms scheduled = notify_scheduled_time(delivery);
+    const int64_t backoff_ms = notify_backoff_ms(call->notifier, delivery->backoffs++);
+    const mono_ms backoff_end =
+        mono_max(call->now, mono_add(delivery->attempt.started_at, backoff_ms));
 
     /* Retries keep Alertmanager's schedule, so that the delays of several do not add up. */
-    r->retry_at = mono_add(backoff_end, -turn_delay_ms(r));
-    if (notify_attempt_was_early(r) &&
-        (outcome == SEND_FAIL || mono_before(scheduled, r->retry_at))) {
-        r->retry_at = scheduled;
-        r->backoffs = 0;
+    delivery->retry_at = mono_add(backoff_end, -turn_delay_ms(delivery));
+    if (notify_attempt_was_early(delivery) &&
+        (outcome == SEND_FAIL || mono_before(scheduled, delivery->retry_at))) {
+        delivery->retry_at = scheduled;
+        delivery->backoffs = 0;
     }
 }
 
-void notify_set_error(struct stage_call *c, struct delivery *r, enum send_reason reason,
+void notify_set_error(struct stage_call *call, struct delivery *delivery, enum send_reason reason,
                       struct str error)
 {
-    if (!r->last_error.n || !str_eq(buf_view(&r->last_error), error)) {
+    if (!delivery->last_error.n || !str_eq(buf_view(&delivery->last_error), error)) {
         struct str text = error;
-        const long long pause_s = (r->load->paused_until.ms - c->now.ms + 999) / 1000;
+        const long long pause_s = (delivery->load->paused_until.ms - call->now.ms + 999) / 1000;
         if (reason == SEND_REASON_RATE_LIMITED && pause_s > 0)
-            text = arena_printf(&c->out->arena, "%.*s; this integration is paused for %llds",
+            text = arena_printf(&call->out->arena, "%.*s; this integration is paused for %llds",
                                 STR_ARG(str_trim(error)), pause_s);
-        notify_notice(c->out, NOTIFY_NOTICE_RETRY, r->flush, r, text);
+        notify_notice(call->out, NOTIFY_NOTICE_RETRY, delivery->flush, delivery, text);
     }
 
-    buf_reset(&r->last_error);
-    buf_str(&r->last_error, error);
-    r->reason = reason;
+    buf_reset(&delivery->last_error);
+    buf_str(&delivery->last_error, error);
+    delivery->error_reason = reason;
 }
 
-static void fail_permanently(struct stage_call *c, struct delivery *r,
-                             const struct notify_result *res)
+static void fail_permanently(struct stage_call *call, struct delivery *delivery,
+                             const struct notify_result *result)
 {
     flush_error(
-        r->flush,
+        delivery->flush,
         "%.*s/%s[%u]: notify retry canceled due to unrecoverable error after %u attempts: %.*s",
-        STR_ARG(r->flush->receiver->name), r->integration->name, (unsigned)r->integration->idx,
-        (unsigned)r->attempt.number, STR_ARG(res->error));
-    notify_notice(c->out, NOTIFY_NOTICE_DELIVERY_FAILED, r->flush, r, res->error);
-    notify_count_failed(c->nt, r, res->reason);
-    delivery_finish(c, r, false);
+        STR_ARG(delivery->flush->receiver->name), delivery->integration->name,
+        (unsigned)delivery->integration->idx, (unsigned)delivery->attempt.number,
+        STR_ARG(result->error));
+    notify_notice(call->out, NOTIFY_NOTICE_DELIVERY_FAILED, delivery->flush, delivery,
+                  result->error);
+    notify_count_failed(call->notifier, delivery, result->reason);
+    delivery_finish(call, delivery, false);
 }
 
 /* Retries or ends a delivery whose attempt has not succeeded. */
-static void handle_failure(struct stage_call *c, struct delivery *r,
-                           const struct notify_result *res)
+static void handle_failure(struct stage_call *call, struct delivery *delivery,
+                           const struct notify_result *result)
 {
-    const struct notify_flush *f = r->flush;
-    const bool was_withdrawn = r->attempt.paused && res->reason == SEND_REASON_CANCELED;
-    const bool is_paused = was_withdrawn || res->reason == SEND_REASON_RATE_LIMITED;
-    const bool is_permanent = res->outcome == SEND_FAIL && !is_paused;
+    const struct notify_flush *flush = delivery->flush;
+    const bool was_withdrawn = delivery->attempt.paused && result->reason == SEND_REASON_CANCELED;
+    const bool is_paused = was_withdrawn || result->reason == SEND_REASON_RATE_LIMITED;
+    const bool is_permanent = result->outcome == SEND_FAIL && !is_paused;
     if (is_permanent)
-        notify_report_progress(f, NOTIFY_PROGRESS_REJECTED);
-    if (is_too_slow_for_handover(c, r, res))
-        r->turn.has_failed = true;
-    else if (!is_paused && !r->attempt.stalled)
-        notify_turn_failed(c, r);
+        notify_report_progress(flush, NOTIFY_PROGRESS_REJECTED);
+    if (is_too_slow_for_handover(call, delivery, result))
+        delivery->turn.has_failed = true;
+    else if (!is_paused && !delivery->attempt.stalled)
+        notify_turn_failed(call, delivery);
 
-    if (is_permanent && (f->abandoned || !notify_attempt_was_early(r))) {
-        fail_permanently(c, r, res);
+    if (is_permanent && (flush->abandoned || !notify_attempt_was_early(delivery))) {
+        fail_permanently(call, delivery, result);
         return;
     }
-    if (f->abandoned || !mono_before(c->now, f->deadline)) {
-        delivery_cancel(c, r);
+    if (flush->abandoned || !mono_before(call->now, flush->deadline)) {
+        delivery_cancel(call, delivery);
         return;
     }
 
     if (!is_paused)
-        schedule_retry(c, r, res->outcome);
+        schedule_retry(call, delivery, result->outcome);
     if (!was_withdrawn)
-        notify_set_error(c, r, res->reason, res->error);
-    r->stage = AT_WAIT;
-    notify_work_push(&c->nt->deliveries, &r->work);
+        notify_set_error(call, delivery, result->reason, result->error);
+    delivery->stage = AT_WAIT;
+    notify_work_push(&call->notifier->deliveries, &delivery->work);
 }
 
 /* Writes the event for a successful notification. */
-static void record_notification_event(struct notifier *nt, struct wire_time wall,
-                                      const struct delivery *r)
+static void record_notification_event(struct notifier *notifier, struct wire_time wall,
+                                      const struct delivery *delivery)
 {
-    const struct notify_flush *f = r->flush;
-    uint64_t *muted = mem_alloc_array(f->alerts_count, sizeof *muted);
+    const struct notify_flush *flush = delivery->flush;
+    uint64_t *muted = mem_alloc_array(flush->alerts_count, sizeof *muted);
     size_t n = 0;
-    for (size_t i = 0; i < f->alerts_count; i++)
-        if (f->alerts[i].muted)
-            muted[n++] = f->alerts[i].slot->value->nflog_hash;
-    ASSERT(n + f->left == f->alerts_count);
+    for (size_t i = 0; i < flush->alerts_count; i++)
+        if (flush->alerts[i].muted)
+            muted[n++] = flush->alerts[i].slot->value->nflog_hash;
+    ASSERT(n + flush->unmuted_count == flush->alerts_count);
 
     const struct event_notification event = {
-        .group = { f->group_key, f->receiver->name, f->group_labels, f->matchers },
-        .n = r->n,
-        .firing = r->hashes->log_firing,
-        .firing_count = r->hashes->log_firing_count,
-        .resolved = r->hashes->log_resolved,
-        .resolved_count = r->hashes->resolved_count,
+        .group = { flush->group_key, flush->receiver->name, flush->group_labels, flush->matchers },
+        .notification = delivery->notification,
+        .firing = delivery->hashes->log_firing,
+        .firing_count = delivery->hashes->log_firing_count,
+        .resolved = delivery->hashes->log_resolved,
+        .resolved_count = delivery->hashes->resolved_count,
         .muted = muted,
         .muted_count = n,
-        .repeat_interval_ms = f->repeat_interval_ms,
-        .flush = (uint64_t)wire_time_to_ms(f->tick),
-        .integration = r->integration->name,
-        .index = r->integration->idx,
+        .repeat_interval_ms = flush->repeat_interval_ms,
+        .flush = (uint64_t)wire_time_to_ms(flush->tick),
+        .integration = delivery->integration->name,
+        .index = delivery->integration->idx,
     };
-    events_notification(nt->options.events, wall, &event);
+    events_notification(notifier->options.events, wall, &event);
     mem_free(muted);
 }
 
-void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
-                     const struct notify_result *res, struct notify_out *out)
+void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wall,
+                     const struct notify_result *result, struct notify_out *out)
 {
-    struct delivery *r = map64_remove(&nt->by_attempt, res->attempt);
-    if (!r)
+    struct delivery *delivery = map64_remove(&notifier->by_attempt, result->attempt);
+    if (!delivery)
         return;
 
-    ASSERT(r->attempt.id == res->attempt); /* E3 */
+    ASSERT(delivery->attempt.id == result->attempt); /* E3 */
     size_t budget = SIZE_MAX;
-    struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
-    uint64_t key_hash = r->key_hash;
+    struct stage_call call = {
+        .notifier = notifier, .now = now, .wall = wall, .budget = &budget, .out = out
+    };
+    uint64_t key_hash = delivery->key_hash;
 
-    notify_attempt_end(&c, r, res);
-    gauge_set(&nt->stats.in_flight, (double)nt->by_attempt.count);
-    if (!r->attempt.paused || res->reason != SEND_REASON_CANCELED)
-        notify_count_attempt(nt, r, res);
+    notify_attempt_end(&call, delivery, result);
+    gauge_set(&notifier->stats.in_flight, (double)notifier->by_attempt.count);
+    if (!delivery->attempt.paused || result->reason != SEND_REASON_CANCELED)
+        notify_count_attempt(notifier, delivery, result);
 
-    if (res->outcome == SEND_DONE) {
-        r->data = notify_data_copy(&r->flush->arena, res->data, res->data_count);
-        r->data_count = res->data_count;
-        notify_notice(out, r->attempt.number > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT,
-                      r->flush, r, res->error);
-        out->v[out->n - 1].notice.seconds = res->seconds;
-        if (nt->options.events)
-            record_notification_event(nt, wall, r);
+    if (result->outcome == SEND_DONE) {
+        delivery->data =
+            notify_data_copy(&delivery->flush->arena, result->data, result->data_count);
+        delivery->data_count = result->data_count;
+        notify_notice(out,
+                      delivery->attempt.number > 1 ? NOTIFY_NOTICE_RECOVERED : NOTIFY_NOTICE_SENT,
+                      delivery->flush, delivery, result->error);
+        out->v[out->n - 1].notice.seconds = result->seconds;
+        if (notifier->options.events)
+            record_notification_event(notifier, wall, delivery);
 
-        notify_report_progress(r->flush, NOTIFY_PROGRESS_SENT);
-        r->stage = AT_RECORD;
-        delivery_step(&c, r);
-    } else if (r->attempt.superseded) {
-        delivery_finish(&c, r, true);
+        notify_report_progress(delivery->flush, NOTIFY_PROGRESS_SENT);
+        delivery->stage = AT_RECORD;
+        delivery_step(&call, delivery);
+    } else if (delivery->attempt.superseded) {
+        delivery_finish(&call, delivery, true);
     } else {
-        handle_failure(&c, r, res);
+        handle_failure(&call, delivery, result);
     }
 
-    notify_wake_deliveries(nt, key_hash);
+    notify_wake_deliveries(notifier, key_hash);
 }
 
 /* ---- Steps ---- */
 
-/* Runs the items of q until it is empty or the budget is exhausted. */
-static void run_queue(struct stage_call *c, struct work_queue *q)
+/* Runs the items of the queue until it is empty or the budget is exhausted. */
+static void run_queue(struct stage_call *call, struct work_queue *queue)
 {
-    while (*c->budget && q->first) {
-        struct work *w = q->first;
-        work_remove(q, w);
-        arena_reset(&c->nt->scratch);
-        if (q == &c->nt->deliveries)
-            delivery_step(c, container_of(w, struct delivery, work));
+    while (*call->budget && queue->first) {
+        struct work *item = queue->first;
+        work_remove(queue, item);
+        arena_reset(&call->notifier->scratch);
+        if (queue == &call->notifier->deliveries)
+            delivery_step(call, container_of(item, struct delivery, work));
         else
-            flush_step(c, container_of(w, struct notify_flush, work));
-        *c->budget -= *c->budget > 0;
+            flush_step(call, container_of(item, struct notify_flush, work));
+        if (*call->budget > 0)
+            (*call->budget)--;
     }
 }
 
 /* Runs the flushes that wait for costly matching, with a budget of their own. */
 static void run_costly_flushes(struct stage_call call, size_t budget)
 {
-    struct notifier *nt = call.nt;
+    struct notifier *notifier = call.notifier;
     call.budget = &budget;
-    nt->costly.has_turn = true;
-    while (budget > 0 && nt->costly.count > 0) {
-        struct notify_flush *flush = notify_costly_pop(&nt->costly);
-        work_remove(&nt->flushes, &flush->work); /* Its timer or an event may have woken it. */
-        arena_reset(&nt->scratch);
+    notifier->costly.has_turn = true;
+    while (budget > 0 && notifier->costly.count > 0) {
+        struct notify_flush *flush = notify_costly_pop(&notifier->costly);
+        work_remove(&notifier->flushes,
+                    &flush->work); /* Its timer or an event may have woken it. */
+        arena_reset(&notifier->scratch);
         flush_step(&call, flush);
     }
-    nt->costly.has_turn = false;
+    notifier->costly.has_turn = false;
 }
 
-void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
+void notifier_step(struct notifier *notifier, mono_ms now, struct wire_time wall, size_t budget,
                    struct notify_out *out)
 {
-    struct stage_call c = { .nt = nt, .now = now, .wall = wall, .budget = &budget, .out = out };
+    struct stage_call call = {
+        .notifier = notifier, .now = now, .wall = wall, .budget = &budget, .out = out
+    };
 
-    struct timer_entry *t;
-    while ((t = timer_pop(&nt->stall_timers, now)) != NULL)
-        notify_work_push(&nt->deliveries, &container_of(t, struct delivery, timer)->work);
-    while ((t = timer_pop(&nt->delivery_timers, now)) != NULL)
-        notify_work_push(&nt->deliveries, &container_of(t, struct delivery, timer)->work);
-    while ((t = timer_pop(&nt->flush_timers, now)) != NULL)
-        notify_work_push(&nt->flushes, &container_of(t, struct notify_flush, timer)->work);
+    struct timer_entry *expired;
+    while ((expired = timer_pop(&notifier->stall_timers, now)) != NULL)
+        notify_work_push(&notifier->deliveries,
+                         &container_of(expired, struct delivery, timer)->work);
+    while ((expired = timer_pop(&notifier->delivery_timers, now)) != NULL)
+        notify_work_push(&notifier->deliveries,
+                         &container_of(expired, struct delivery, timer)->work);
+    while ((expired = timer_pop(&notifier->flush_timers, now)) != NULL)
+        notify_work_push(&notifier->flushes,
+                         &container_of(expired, struct notify_flush, timer)->work);
 
-    run_costly_flushes(c, budget);
+    run_costly_flushes(call, budget);
 
     /* Deliveries run before flushes: they are closer to completion, and finishing them frees memory. */
-    run_queue(&c, &nt->deliveries);
-    run_queue(&c, &nt->flushes);
-    run_queue(&c, &nt->deliveries);
-    notify_turn_step(&c);
+    run_queue(&call, &notifier->deliveries);
+    run_queue(&call, &notifier->flushes);
+    run_queue(&call, &notifier->deliveries);
+    notify_turn_step(&call);
 }
 
-size_t notifier_backlog(const struct notifier *nt)
+size_t notifier_backlog(const struct notifier *notifier)
 {
-    return nt->flushes.count + nt->deliveries.count;
+    return notifier->flushes.count + notifier->deliveries.count;
 }
 
-mono_ms notifier_next_dedup_time(const struct notifier *nt)
+mono_ms notifier_next_dedup_time(const struct notifier *notifier)
 {
-    return timer_next(&nt->delivery_timers);
+    return timer_next(&notifier->delivery_timers);
 }
 
-mono_ms notifier_deadline(const struct notifier *nt)
+mono_ms notifier_deadline(const struct notifier *notifier)
 {
-    if (nt->deliveries.first || nt->flushes.first || nt->costly.count > 0)
+    if (notifier->deliveries.first || notifier->flushes.first || notifier->costly.count > 0)
         return (mono_ms){ 0 };
-    const mono_ms status_at = mono_min(nt->order.regular_at, nt->order.extra_at);
-    return mono_min(mono_min(status_at, timer_next(&nt->stall_timers)),
-                    mono_min(timer_next(&nt->delivery_timers), timer_next(&nt->flush_timers)));
+    const mono_ms status_at = mono_min(notifier->order.regular_at, notifier->order.extra_at);
+    return mono_min(
+        mono_min(status_at, timer_next(&notifier->stall_timers)),
+        mono_min(timer_next(&notifier->delivery_timers), timer_next(&notifier->flush_timers)));
 }

@@ -122,11 +122,12 @@ struct delivery {
     struct timer_entry timer;
     struct notify_flush *flush;
     const struct notify_integration *integration;
-    struct str key;                     /* Key of the log entry. */
-    uint64_t key_hash;                  /* sender_key(key). */
-    struct delivery *same, **same_prev; /* List of deliveries with the same key_hash. */
-    size_t stage;                       /* Index in notify_stages. */
-    bool over, ok;
+    struct str key;    /* Key of the log entry. */
+    uint64_t key_hash; /* sender_key(key). */
+    struct delivery *next_with_key,
+        **prev_with_key; /* List of deliveries with the same key_hash. */
+    size_t stage;        /* Index in notify_stages. */
+    bool finished, ok;
 
     struct delivery_turn turn;
     struct delivery_attempt attempt;
@@ -138,14 +139,14 @@ struct delivery {
     TAILQ_ENTRY(delivery) waiting;
 
     /* Deduplication has not run yet, or a peer's entry has arrived since it ran. */
-    bool undecided;
-    bool needs_refresh;      /* The alert states are stale and must be read again. */
-    size_t left;             /* flush->left when the hashes were computed. */
-    mono_ms muted_at;        /* When silences were last checked. */
-    bool counted;            /* Counted in alertmanager_notifications_total. */
-    enum send_reason reason; /* Category of last_error. */
-    struct buf last_error;   /* Last error before the deadline; empty if none. */
-    enum notify_reason why;
+    bool needs_dedup;
+    bool needs_refresh;   /* The alert states are stale and must be read again. */
+    size_t unmuted_count; /* flush->unmuted_count when the hashes were computed. */
+    mono_ms silences_checked_at;
+    bool counted;                  /* Counted in alertmanager_notifications_total. */
+    enum send_reason error_reason; /* Category of last_error. */
+    struct buf last_error;         /* Last error before the deadline; empty if none. */
+    enum notify_reason notify_reason;
     const struct hash_lists *hashes;
 
     /* Timestamp of the log entry that last caused the alert states to be read again. */
@@ -154,18 +155,18 @@ struct delivery {
     /* For each alert of the flush, its enum alert_state or STATE_OMITTED of stages.c. NULL if the
      * states of the flush apply. */
     const uint8_t *states;
-    struct notification *n;
-    struct wire_time n_entry;       /* Timestamp of the entry that n was built for. */
-    size_t built;                   /* Number of the flush's alerts processed for n. */
-    const struct nflog_value *data; /* Receiver data for the log entry, in the flush's arena. */
+    struct notification *notification; /* NULL until deduplication has found something to send. */
+    struct wire_time entry_timestamp;  /* Of the log entry for which the notification was built. */
+    size_t build_cursor;               /* The next alert of the flush to add to the notification. */
+    const struct nflog_value *data;    /* Receiver data for the log entry, in the flush's arena. */
     size_t data_count;
 };
 
 struct notify_flush {
     struct work work;
     struct timer_entry timer; /* Fires at the deadline. */
-    struct notifier *nt;
-    struct notify_flush *next, *prev; /* List of all flushes. */
+    struct notifier *notifier;
+    LIST_ENTRY(notify_flush) link; /* In notifier.all_flushes. */
     struct notify_flush *next_done;
     void *owner;
     notify_select_fn *select; /* As in the flush's specification. */
@@ -176,7 +177,7 @@ struct notify_flush {
      * of the flush, in ascending order. */
     const uint64_t *notified;
     size_t notified_count;
-    bool begun, abandoned, over, ok;
+    bool begun, abandoned, finished, ok;
     struct notify_receivers *receivers;
     const struct notify_receiver *receiver;
     struct arena arena;
@@ -191,11 +192,12 @@ struct notify_flush {
     mono_ms deadline;
     struct inhibitor *inhibitor;
     struct notify_alert *alerts;
-    size_t alerts_count, left; /* left counts the alerts that are not muted. */
-    size_t stage, cursor;
+    size_t alerts_count, unmuted_count;
+    size_t stage;  /* Index in notify_stages. */
+    size_t cursor; /* The next alert that the stage processes. */
     struct str *muted_by;
     size_t muted_by_count, muted_by_capacity;
-    bool time_ran;
+    bool time_stage_ran;
     struct hash_lists hashes; /* Hashes of the alerts that are not muted. */
     struct wire_time taken;   /* When the alert states were read. */
     struct delivery *deliveries;
@@ -238,10 +240,11 @@ struct notifier {
 
     /* stall_timers holds the deliveries that have an attempt in flight. */
     struct timer_heap delivery_timers, flush_timers, stall_timers;
-    struct notify_flush *all, *done, **done_last;
-    struct map64 by_attempt; /* Attempt ID to struct delivery. */
-    struct map64 by_key;     /* key_hash to the first delivery with that key. */
-    struct map64 loads;      /* Its key to struct integration_load. */
+    LIST_HEAD(, notify_flush) all_flushes;
+    struct notify_flush *done, **done_last; /* The finished flushes, oldest first. */
+    struct map64 by_attempt;                /* Attempt ID to struct delivery. */
+    struct map64 by_key;                    /* key_hash to the first delivery with that key. */
+    struct map64 loads;                     /* Its key to struct integration_load. */
     uint64_t last_attempt;
     struct arena scratch; /* Reset before each step of a flush or delivery. */
     struct buf text;
@@ -250,7 +253,7 @@ struct notifier {
 
 /* Arguments common to all stages. A stage subtracts its work from *budget. The unit is the cost of one alert without expensive matchers. */
 struct stage_call {
-    struct notifier *nt;
+    struct notifier *notifier;
     mono_ms now;
     struct wire_time wall;
     size_t *budget;
@@ -275,97 +278,93 @@ enum {
 };
 extern const struct stage notify_stages[STAGES];
 
-/* Returns a deep copy of n receiver data values, allocated in a. */
-const struct nflog_value *notify_data_copy(struct arena *a, const struct nflog_value *data,
+/* Returns a deep copy of n receiver data values, allocated in the arena. */
+const struct nflog_value *notify_data_copy(struct arena *arena, const struct nflog_value *data,
                                            size_t n);
 
 /* Returns true if the log entry already covers everything that the attempt in flight sends. */
-bool notify_is_superseded(struct stage_call *c, struct delivery *r);
+bool notify_is_superseded(struct stage_call *call, struct delivery *delivery);
 
-/* Appends a notice about f to out. r may be NULL. The strings are copied. */
+/* Appends a notice about the flush to out. delivery may be NULL. The strings are copied. */
 void notify_notice(struct notify_out *out, enum notify_notice_kind kind,
-                   const struct notify_flush *f, const struct delivery *r, struct str err);
+                   const struct notify_flush *flush, const struct delivery *delivery,
+                   struct str err);
 
 /* Sorts v in ascending order in linear time, keeping duplicates. Allocates up to n words in
  * scratch. */
 void notify_sort_hashes(struct arena *scratch, uint64_t *v, size_t n);
 
 /* Returns the timestamp of the log entry for key, or WIRE_TIME_ZERO if there is none. */
-static inline struct wire_time notify_entry_time(const struct notifier *nt, struct str key)
+static inline struct wire_time notify_entry_time(const struct notifier *notifier, struct str key)
 {
     struct wire_time t;
-    return nflog_timestamp(nt->log, key, &t) ? t : WIRE_TIME_ZERO;
+    return nflog_timestamp(notifier->log, key, &t) ? t : WIRE_TIME_ZERO;
 }
 
 /* Reports the progress of a delivery to the owner of its flush. */
-static inline void notify_report_progress(const struct notify_flush *f,
+static inline void notify_report_progress(const struct notify_flush *flush,
                                           enum notify_progress progress)
 {
-    if (f->progress && !f->abandoned)
-        f->progress(f->arg, f->owner, progress);
+    if (flush->progress && !flush->abandoned)
+        flush->progress(flush->arg, flush->owner, progress);
 }
 
-/* Appends w to q unless it is already queued. */
-void notify_work_push(struct work_queue *q, struct work *w);
+/* Appends work to the queue unless it is already queued. */
+void notify_work_push(struct work_queue *queue, struct work *work);
 
 /* Queues every unfinished delivery with this key that has no attempt in flight. */
-void notify_wake_deliveries(struct notifier *nt, uint64_t key_hash);
+void notify_wake_deliveries(struct notifier *notifier, uint64_t key_hash);
 
 /* Queues every unfinished flush and delivery that has no attempt in flight. */
-void notify_wake_all(struct notifier *nt);
+void notify_wake_all(struct notifier *notifier);
 
 /* Records why a delivery has to try again, and reports that unless the error is unchanged. */
-void notify_set_error(struct stage_call *c, struct delivery *r, enum send_reason reason,
+void notify_set_error(struct stage_call *call, struct delivery *delivery, enum send_reason reason,
                       struct str error);
 
 /* Returns the length of a backoff that follows `earlier` others, with jitter. */
-int64_t notify_backoff_ms(struct notifier *nt, uint32_t earlier);
-
-static inline mono_ms notify_later(mono_ms a, mono_ms b)
-{
-    return mono_before(a, b) ? b : a;
-}
+int64_t notify_backoff_ms(struct notifier *notifier, uint32_t earlier);
 
 /* ---- Taking turns (turn.c) ---- */
 
 /* Replaces the table of peers, and keeps the status of those that remain. */
-void notify_turn_set_members(struct notifier *nt, mono_ms now,
+void notify_turn_set_members(struct notifier *notifier, mono_ms now,
                              const struct sender_members *members);
 void notify_turn_free_peers(struct sender_order *order);
 
 /* Broadcasts this replica's status if it is due, and finds the peers that have stopped doing so. */
-void notify_turn_step(struct stage_call *c);
+void notify_turn_step(struct stage_call *call);
 
 /* Schedules an additional status. */
-void notify_turn_announce(struct notifier *nt);
+void notify_turn_announce(struct notifier *notifier);
 
 /* Report to the peers that an attempt has failed or stalled, and stop reporting that. */
-void notify_turn_failed(struct stage_call *c, struct delivery *delivery);
+void notify_turn_failed(struct stage_call *call, struct delivery *delivery);
 void notify_turn_forget(const struct delivery *delivery);
 
 /* Returns the peer wait for a position in the cluster. */
-int64_t notify_peer_wait_ms(const struct notifier *nt, size_t position);
+int64_t notify_peer_wait_ms(const struct notifier *notifier, size_t position);
 
 /* Returns when Alertmanager would make the first attempt. */
 mono_ms notify_scheduled_time(const struct delivery *delivery);
 
 /* Returns when the delivery may make its next attempt. It is woken when that time changes. */
-mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery);
+mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery);
 
 /* Returns the first time from now on that is in this replica's share of the time of a rate-limited
  * integration. That is now for any other integration. */
-mono_ms notify_turn_share(const struct stage_call *c, const struct delivery *delivery);
+mono_ms notify_turn_share(const struct stage_call *call, const struct delivery *delivery);
 
 /* ---- Attempts (attempt.c) ---- */
 
 /* Opens a new attempt and starts its stall timer. The caller emits the NOTIFY_ATTEMPT effect. */
-void notify_attempt_start(struct stage_call *c, struct delivery *delivery);
+void notify_attempt_start(struct stage_call *call, struct delivery *delivery);
 
 /* Checks whether the open attempt has stalled, and withdraws it if a peer has sent the same alerts. */
-void notify_attempt_step(struct stage_call *c, struct delivery *delivery);
+void notify_attempt_step(struct stage_call *call, struct delivery *delivery);
 
 /* Closes the open attempt. */
-void notify_attempt_end(struct stage_call *c, struct delivery *delivery,
+void notify_attempt_end(struct stage_call *call, struct delivery *delivery,
                         const struct notify_result *result);
 
 /* Returns true if the last attempt started before the scheduled time. */
@@ -382,7 +381,7 @@ void notify_load_attach(struct delivery *delivery);
 void notify_load_detach(struct delivery *delivery);
 
 /* Ends all pauses, and frees the records that no delivery uses. */
-void notify_load_reset_all(struct notifier *nt);
+void notify_load_reset_all(struct notifier *notifier);
 
 /* Returns true if the integration has a queue of attempts, of which one has succeeded recently. */
 bool notify_load_queue_advances(const struct integration_load *load, mono_ms now);
@@ -394,14 +393,15 @@ void notify_load_leave(struct delivery *delivery);
 
 /* Count an attempt. A result with SEND_REASON_RATE_LIMITED pauses the integration. */
 void notify_load_attempt_started(struct delivery *delivery);
-void notify_load_attempt_ended(struct stage_call *c, const struct delivery *delivery,
+void notify_load_attempt_ended(struct stage_call *call, const struct delivery *delivery,
                                const struct notify_result *result);
 
 /* ---- Metrics (metrics.c) ---- */
 
-void notify_count_notification(struct notifier *nt, const struct delivery *r);
-void notify_count_failed(struct notifier *nt, const struct delivery *r, enum send_reason reason);
-void notify_count_attempt(struct notifier *nt, const struct delivery *r,
-                          const struct notify_result *res);
+void notify_count_notification(struct notifier *notifier, const struct delivery *delivery);
+void notify_count_failed(struct notifier *notifier, const struct delivery *delivery,
+                         enum send_reason reason);
+void notify_count_attempt(struct notifier *notifier, const struct delivery *delivery,
+                          const struct notify_result *result);
 
 #endif

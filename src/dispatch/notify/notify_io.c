@@ -21,6 +21,7 @@
 #include "base/map.h"
 #include "base/mem.h"
 #include "base/metric_global.h"
+#include "base/minmax.h"
 #include "base/stopwatch.h"
 #include "base/url/url.h"
 #include "dispatch/notify/render_data.h"
@@ -34,6 +35,8 @@
 #include "io/os/fd_limit.h"
 #include "io/os/file_set.h"
 #include "io/smtp_client/smtp_client.h"
+
+#include <sys/queue.h>
 
 #define READY_MAX     32 /* Per integration; as many as the client starts per loop iteration. */
 #define STEPS_MAX     64
@@ -52,7 +55,7 @@ METRIC_GLOBAL(COUNTER, template_errors, "tocsin_notification_template_errors_tot
 
 /* State of an attempt that has begun, allocated in its arena. */
 struct attempt_state {
-    struct send_attempt at;
+    struct send_attempt send;
     struct file_set *files; /* Set while the attempt waits for its files. */
     struct send_request request;
     struct http_call http;
@@ -67,21 +70,22 @@ struct attempt_state {
 /* An attempt, from the time it is queued until its result is reported. */
 struct active_attempt {
     struct notify_io *io;
-    struct notify_attempt a;
+    struct notify_attempt spec;
     struct arena arena;
     struct stopwatch watch;
-    struct attempt_state *work; /* NULL while the attempt is queued. */
-    struct test_report *report; /* Set only for a test notification. */
+    struct attempt_state *state; /* NULL while the attempt is queued. */
+    struct test_report *report;  /* Set only for a test notification. */
 
     /* The queue that counts this attempt; NULL once its first request has a slot. */
     struct attempt_queue *queue;
-    struct active_attempt *prev, *next; /* Links in the queue. */
+    TAILQ_ENTRY(active_attempt) link; /* In queue->waiting, until the attempt begins. */
+    struct active_attempt *next_spare;
 };
 
 /* The attempts of one integration in FIFO order. The queue is freed when it becomes empty. */
 struct attempt_queue {
     uint64_t key;
-    struct active_attempt *head, *last;
+    TAILQ_HEAD(, active_attempt) waiting;
     uint32_t ready; /* Attempts that have begun and wait for their first connection slot. */
 
     /* advance_queue() is running. */
@@ -98,7 +102,7 @@ struct cached_renderer {
 
 struct notify_io {
     struct loop *loop;
-    struct notify_io_options o;
+    struct notify_io_options options;
     struct http_client *http;
     struct dns *dns;
     struct smtp_client *smtp;
@@ -116,8 +120,8 @@ struct notify_io {
     uint64_t tests_count;
 };
 
-static void step_attempt(struct active_attempt *r, const struct send_response *res);
-static void leave_queue(struct active_attempt *r);
+static void step_attempt(struct active_attempt *attempt, const struct send_response *response);
+static void leave_queue(struct active_attempt *attempt);
 
 /* Returns the cached renderer for env's templates, replacing the least recently used one on a miss.
  */
@@ -125,13 +129,13 @@ static struct template_renderer *renderer_for(struct notify_io *io, const struct
 {
     struct cached_renderer *oldest = &io->renderers[0];
     for (size_t i = 0; i < RENDERERS_MAX; i++) {
-        struct cached_renderer *c = &io->renderers[i];
-        if (c->renderer && c->set == env->templates) {
-            c->used = ++io->clock;
-            return c->renderer;
+        struct cached_renderer *cached = &io->renderers[i];
+        if (cached->renderer && cached->set == env->templates) {
+            cached->used = ++io->clock;
+            return cached->renderer;
         }
-        if (c->used < oldest->used)
-            oldest = c;
+        if (cached->used < oldest->used)
+            oldest = cached;
     }
 
     if (oldest->renderer)
@@ -141,45 +145,46 @@ static struct template_renderer *renderer_for(struct notify_io *io, const struct
     return oldest->renderer;
 }
 
-static struct active_attempt *attempt_new(struct notify_io *io, const struct notify_attempt *a)
+static struct active_attempt *attempt_new(struct notify_io *io, const struct notify_attempt *spec)
 {
-    struct active_attempt *r = io->spares;
-    if (r) {
-        io->spares = r->next;
+    struct active_attempt *attempt = io->spares;
+    if (attempt) {
+        io->spares = attempt->next_spare;
         io->spares_count--;
-        r->next = NULL;
+        attempt->next_spare = NULL;
     } else {
-        r = MEM_NEW(struct active_attempt);
-        arena_init(&r->arena, ARENA_NO_LIMIT);
+        attempt = MEM_NEW(struct active_attempt);
+        arena_init(&attempt->arena, ARENA_NO_LIMIT);
     }
 
-    r->io = io;
-    r->a = *a;
-    r->watch = stopwatch_start();
-    return r;
+    attempt->io = io;
+    attempt->spec = *spec;
+    attempt->watch = stopwatch_start();
+    return attempt;
 }
 
-static void attempt_free(struct active_attempt *r)
+static void attempt_free(struct active_attempt *attempt)
 {
-    struct notify_io *io = r->io;
+    struct notify_io *io = attempt->io;
     if (io->spares_count == SPARES_MAX) {
-        arena_deinit(&r->arena);
-        mem_free(r);
+        arena_deinit(&attempt->arena);
+        mem_free(attempt);
         return;
     }
 
-    arena_reset(&r->arena);
-    struct arena arena = r->arena;
-    *r = (struct active_attempt){ .arena = arena, .next = io->spares };
-    io->spares = r;
+    arena_reset(&attempt->arena);
+    struct arena arena = attempt->arena;
+    *attempt = (struct active_attempt){ .arena = arena, .next_spare = io->spares };
+    io->spares = attempt;
     io->spares_count++;
 }
 
 static void route_label_failed(void *arg, struct str name, const struct err *err)
 {
-    struct active_attempt *r = arg;
-    send_record_template_error(&r->work->at,
-                               arena_printf(&r->arena, "route label %.*s", STR_ARG(name)), err);
+    struct active_attempt *attempt = arg;
+    send_record_template_error(&attempt->state->send,
+                               arena_printf(&attempt->arena, "route label %.*s", STR_ARG(name)),
+                               err);
 }
 
 static struct counter *template_errors_of(const char *integration)
@@ -192,119 +197,129 @@ static struct counter *template_errors_of(const char *integration)
  * added; the history and `alert why` show that text.
  *
  * Most integrations fail the attempt on a template error, but some send what they could render, as Alertmanager does. */
-static struct str report_template_error(struct active_attempt *r, struct str error)
+static struct str report_template_error(struct active_attempt *attempt, struct str error)
 {
-    if (!r->work || r->work->at.template_error.n == 0)
+    if (!attempt->state || attempt->state->send.template_error.n == 0)
         return error;
 
-    struct str cause = r->work->at.template_error, field = r->work->at.template_error_field;
-    struct str text =
-        arena_printf(&r->arena, "%.*s%s%.*s", STR_ARG(field), field.n ? ": " : "", STR_ARG(cause));
-    const struct notify_integration *integration = r->a.integration;
+    struct str cause = attempt->state->send.template_error,
+               field = attempt->state->send.template_error_field;
+    struct str text = arena_printf(&attempt->arena, "%.*s%s%.*s", STR_ARG(field),
+                                   field.n ? ": " : "", STR_ARG(cause));
+    const struct notify_integration *integration = attempt->spec.integration;
     counter_add_shared(template_errors_of(integration->name), 1);
-    log_error("Failed to render notification template", LOG_STR("receiver", r->a.n->receiver),
+    log_error("Failed to render notification template",
+              LOG_STR("receiver", attempt->spec.notification->receiver),
               LOG_STR("integration",
-                      arena_printf(&r->arena, "%s[%u]", integration->name, integration->idx)),
-              LOG_STR("aggrGroup", r->a.n->group_key), LOG_STR("err", text));
+                      arena_printf(&attempt->arena, "%s[%u]", integration->name, integration->idx)),
+              LOG_STR("aggrGroup", attempt->spec.notification->group_key), LOG_STR("err", text));
 
     if (error.n == 0)
-        return arena_printf(&r->arena, "with a template error: %.*s", STR_ARG(text));
+        return arena_printf(&attempt->arena, "with a template error: %.*s", STR_ARG(text));
     if (str_contains(error, cause))
         return error;
-    return arena_printf(&r->arena, "%.*s; the notification had a template error: %.*s",
+    return arena_printf(&attempt->arena, "%.*s; the notification had a template error: %.*s",
                         STR_ARG(error), STR_ARG(text));
 }
 
-static void report_result(struct active_attempt *r, enum send_outcome outcome,
+static void report_result(struct active_attempt *attempt, enum send_outcome outcome,
                           const struct send_error *why, double seconds)
 {
     struct notify_result result = {
-        .attempt = r->a.id,
+        .attempt = attempt->spec.id,
         .outcome = outcome,
         .reason = why->reason,
         .retry_after_ms = why->retry_after_ms,
-        .error = report_template_error(r, outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
-        .data = r->work ? r->work->at.data : NULL,
-        .data_count = r->work ? r->work->at.data_count : 0,
+        .error =
+            report_template_error(attempt, outcome == SEND_DONE ? STR_EMPTY : err_text(&why->err)),
+        .data = attempt->state ? attempt->state->send.data : NULL,
+        .data_count = attempt->state ? attempt->state->send.data_count : 0,
         .seconds = seconds,
-        .requests = r->work ? r->work->requests : 0,
+        .requests = attempt->state ? attempt->state->requests : 0,
     };
-    r->io->o.result(r->io->o.arg, &result);
+    attempt->io->options.result(attempt->io->options.arg, &result);
 }
 
-/* Reports the result of an attempt, releases its references and frees r. */
-static void finish_attempt(struct active_attempt *r, enum send_outcome outcome,
+/* Reports the result of an attempt, releases its references and frees the attempt. */
+static void finish_attempt(struct active_attempt *attempt, enum send_outcome outcome,
                            const struct send_error *why)
 {
-    struct notify_io *io = r->io;
-    const double seconds = stopwatch_seconds(r->watch);
-    if (r->work && r->work->has_smtp_slot)
+    struct notify_io *io = attempt->io;
+    const double seconds = stopwatch_seconds(attempt->watch);
+    if (attempt->state && attempt->state->has_smtp_slot)
         io->smtp_slots_free++;
-    (void)map64_remove(&io->running, r->a.id);
-    leave_queue(r);
-    if (r->report)
-        test_report_end(r->report, r->work ? &r->work->at : NULL, outcome, &why->err);
+    (void)map64_remove(&io->running, attempt->spec.id);
+    leave_queue(attempt);
+    if (attempt->report)
+        test_report_end(attempt->report, attempt->state ? &attempt->state->send : NULL, outcome,
+                        &why->err);
     else
-        report_result(r, outcome, why, seconds);
-    notification_release(r->a.n);
-    notify_receivers_release(r->a.receivers);
-    attempt_free(r);
+        report_result(attempt, outcome, why, seconds);
+    notification_release(attempt->spec.notification);
+    notify_receivers_release(attempt->spec.receivers);
+    attempt_free(attempt);
 }
 
-static void finish_cancelled(struct active_attempt *r)
+static void finish_cancelled(struct active_attempt *attempt)
 {
     struct send_error why = { .reason = SEND_REASON_CANCELED };
     err_set(&why.err, ERR_CANCELLED, "context canceled");
-    finish_attempt(r, SEND_RETRY, &why);
+    finish_attempt(attempt, SEND_RETRY, &why);
 }
 
 /* ---- one request ---- */
 
-static void http_done(void *arg, const struct http_result *res)
+static void http_done(void *arg, const struct http_result *result)
 {
-    struct active_attempt *r = arg;
-    struct send_response *out = ARENA_NEW(&r->arena, struct send_response);
-    r->work->in_call = false;
-    *out = (struct send_response){ .arrived = res->arrived && res->err.code == ERR_NONE,
-                                   .status = res->status,
-                                   .err = res->err,
-                                   .timed_out = res->timed_out && r->work->own_timeout };
-    if (res->head_status / 100 == 2 && !r->work->at.type->reads_success)
-        *out = (struct send_response){ .arrived = true, .status = res->head_status };
-    if (res->body_truncated && res->status / 100 == 2 && r->work->at.type->reads_success)
-        out->arrived = err_set(&out->err, ERR_LIMIT, "the response exceeds the limit of %d bytes",
-                               SEND_PARSED_RESPONSE_BYTES_MAX);
+    struct active_attempt *attempt = arg;
+    struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
+    attempt->state->in_call = false;
+    *response =
+        (struct send_response){ .arrived = result->arrived && result->err.code == ERR_NONE,
+                                .status = result->status,
+                                .err = result->err,
+                                .timed_out = result->timed_out && attempt->state->own_timeout };
+    /* A success status suffices even if the body is incomplete, unless the integration parses it. */
+    if (result->head_status / 100 == 2 && !attempt->state->send.type->reads_success)
+        *response = (struct send_response){ .arrived = true, .status = result->head_status };
+    if (result->body_truncated && result->status / 100 == 2 &&
+        attempt->state->send.type->reads_success)
+        response->arrived =
+            err_set(&response->err, ERR_LIMIT, "the response exceeds the limit of %d bytes",
+                    SEND_PARSED_RESPONSE_BYTES_MAX);
 
-    for (size_t i = 0; i < res->credentials_count; i++)
-        test_report_secret(r->report, res->credentials[i]);
+    for (size_t i = 0; i < result->credentials_count; i++)
+        test_report_secret(attempt->report, result->credentials[i]);
 
-    out->body = arena_str(&r->arena, res->body);
-    struct http_header *headers = arena_alloc_array(&r->arena, res->headers_count, sizeof *headers);
-    for (size_t i = 0; i < res->headers_count; i++)
-        headers[i] = (struct http_header){ arena_str(&r->arena, res->headers[i].name),
-                                           arena_str(&r->arena, res->headers[i].value) };
-    out->headers = headers;
-    out->headers_count = res->headers_count;
+    response->body = arena_str(&attempt->arena, result->body);
+    struct http_header *headers =
+        arena_alloc_array(&attempt->arena, result->headers_count, sizeof *headers);
+    for (size_t i = 0; i < result->headers_count; i++)
+        headers[i] = (struct http_header){ arena_str(&attempt->arena, result->headers[i].name),
+                                           arena_str(&attempt->arena, result->headers[i].value) };
+    response->headers = headers;
+    response->headers_count = result->headers_count;
 
-    step_attempt(r, out);
+    step_attempt(attempt, response);
 }
 
-static void smtp_done(void *arg, const struct smtp_result *res)
+static void smtp_done(void *arg, const struct smtp_result *result)
 {
-    struct active_attempt *r = arg;
-    struct send_response *out = ARENA_NEW(&r->arena, struct send_response);
-    r->work->in_call = false;
-    *out = (struct send_response){ .arrived = res->delivered,
-                                   .smtp_retry = res->retry,
-                                   .err = res->err };
-    step_attempt(r, out);
+    struct active_attempt *attempt = arg;
+    struct send_response *response = ARENA_NEW(&attempt->arena, struct send_response);
+    attempt->state->in_call = false;
+    *response = (struct send_response){ .arrived = result->delivered,
+                                        .smtp_retry = result->retry,
+                                        .err = result->err };
+    step_attempt(attempt, response);
 }
 
 /* Returns the milliseconds until the deadline, at least 1, or 0 if there is no deadline. */
-static int64_t time_left_ms(struct active_attempt *r)
+static int64_t time_left_ms(struct active_attempt *attempt)
 {
-    int64_t left = r->a.deadline.ms == INT64_MAX ? 0 : r->a.deadline.ms - clock_mono().ms;
-    return r->a.deadline.ms == INT64_MAX ? 0 : left > 0 ? left : 1;
+    if (attempt->spec.deadline.ms == INT64_MAX)
+        return 0;
+    return max_i64(attempt->spec.deadline.ms - clock_mono().ms, 1);
 }
 
 /* Called when a request gets a connection slot, which lets the next queued attempt begin. */
@@ -314,53 +329,57 @@ static void on_request_started(void *arg)
 }
 
 /* Returns a number other than 0 that identifies the attempt's integration, also across reloads. */
-static uint64_t owner_of(const struct active_attempt *r)
+static uint64_t owner_of(const struct active_attempt *attempt)
 {
-    const struct notify_integration *integration = r->a.integration;
-    return str_hash(r->a.n->receiver, str_hash(str_c(integration->name), integration->idx)) | 1;
+    const struct notify_integration *integration = attempt->spec.integration;
+    return str_hash(attempt->spec.notification->receiver,
+                    str_hash(str_c(integration->name), integration->idx)) |
+           1;
 }
 
 /* Starts the HTTP or SMTP request that step() has produced. */
-static void start_request(struct active_attempt *r)
+static void start_request(struct active_attempt *attempt)
 {
-    struct attempt_state *w = r->work;
-    const struct send_request *q = &w->request;
-    int64_t left = time_left_ms(r);
-    w->requests++;
-    w->in_call = true;
+    struct attempt_state *state = attempt->state;
+    const struct send_request *request = &state->request;
+    int64_t left_ms = time_left_ms(attempt);
+    state->requests++;
+    state->in_call = true;
 
-    if (q->smtp) {
-        w->smtp =
-            (struct smtp_call){ .job = q->smtp, .timeout_ms = left, .done = smtp_done, .arg = r };
-        smtp_client_send(r->io->smtp, &w->smtp);
-        if (!w->has_smtp_slot && r->io->smtp_slots_free > 0) {
-            r->io->smtp_slots_free--;
-            w->has_smtp_slot = true;
-            leave_queue(r);
+    if (request->smtp) {
+        state->smtp = (struct smtp_call){
+            .job = request->smtp, .timeout_ms = left_ms, .done = smtp_done, .arg = attempt
+        };
+        smtp_client_send(attempt->io->smtp, &state->smtp);
+        if (!state->has_smtp_slot && attempt->io->smtp_slots_free > 0) {
+            attempt->io->smtp_slots_free--;
+            state->has_smtp_slot = true;
+            leave_queue(attempt);
         }
         return;
     }
 
-    w->own_timeout = q->timeout_ms > 0 && (left == 0 || q->timeout_ms < left);
-    w->http = (struct http_call){ .method = q->method,
-                                  .url = q->url,
-                                  .headers = q->headers,
-                                  .headers_count = q->headers_count,
-                                  .body = q->body,
-                                  .config = q->http,
-                                  .owner = owner_of(r),
-                                  .timeout_ms = w->own_timeout ? q->timeout_ms : left,
-                                  .response_grace_ms = w->own_timeout ? 0 : RESPONSE_GRACE_MS,
-                                  .response_bytes_max = w->at.type->reads_success
-                                                            ? SEND_PARSED_RESPONSE_BYTES_MAX
-                                                            : SEND_RESPONSE_BYTES_MAX,
-                                  .secret_url = q->secret_url,
-                                  .lists_credentials = r->report != NULL,
-                                  .secrets = { q->secrets[0], q->secrets[1] },
-                                  .started = on_request_started,
-                                  .done = http_done,
-                                  .arg = r };
-    http_client_send(r->io->http, &w->http);
+    state->own_timeout = request->timeout_ms > 0 && (left_ms == 0 || request->timeout_ms < left_ms);
+    state->http =
+        (struct http_call){ .method = request->method,
+                            .url = request->url,
+                            .headers = request->headers,
+                            .headers_count = request->headers_count,
+                            .body = request->body,
+                            .config = request->http,
+                            .owner = owner_of(attempt),
+                            .timeout_ms = state->own_timeout ? request->timeout_ms : left_ms,
+                            .response_grace_ms = state->own_timeout ? 0 : RESPONSE_GRACE_MS,
+                            .response_bytes_max = state->send.type->reads_success
+                                                      ? SEND_PARSED_RESPONSE_BYTES_MAX
+                                                      : SEND_RESPONSE_BYTES_MAX,
+                            .secret_url = request->secret_url,
+                            .lists_credentials = attempt->report != NULL,
+                            .secrets = { request->secrets[0], request->secrets[1] },
+                            .started = on_request_started,
+                            .done = http_done,
+                            .arg = attempt };
+    http_client_send(attempt->io->http, &state->http);
 }
 
 /* Masks the parts of a request's secrets in an error that quotes the response. The HTTP client cannot
@@ -382,33 +401,34 @@ static void mask_request_secrets(struct arena *arena, const struct send_request 
 
 /* Calls step() with the last response, if any, then starts the next request or finishes the
  * attempt. */
-static void step_attempt(struct active_attempt *r, const struct send_response *res)
+static void step_attempt(struct active_attempt *attempt, const struct send_response *response)
 {
     struct send_error why = { .reason = SEND_REASON_OTHER };
-    struct attempt_state *w = r->work;
-    w->at.now = clock_wall();
-    const struct send_request answered = w->request;
-    w->request = (struct send_request){ 0 };
-    if (r->report && res)
-        test_report_response(r->report, res);
-    enum send_outcome outcome = w->at.type->step(&w->at, res, &w->request, &why);
-    if (res && res->status && why.err.code != ERR_NONE && !r->report)
-        mask_request_secrets(&r->arena, &answered, &why.err);
+    struct attempt_state *state = attempt->state;
+    state->send.now = clock_wall();
+    const struct send_request answered = state->request;
+    state->request = (struct send_request){ 0 };
+    if (attempt->report && response)
+        test_report_response(attempt->report, response);
+    enum send_outcome outcome =
+        state->send.type->step(&state->send, response, &state->request, &why);
+    if (response && response->status && why.err.code != ERR_NONE && !attempt->report)
+        mask_request_secrets(&attempt->arena, &answered, &why.err);
 
-    if (r->report && outcome == SEND_REQUEST) {
-        if (!test_report_request(r->report, &w->request, &why.err))
+    if (attempt->report && outcome == SEND_REQUEST) {
+        if (!test_report_request(attempt->report, &state->request, &why.err))
             outcome = SEND_FAIL;
-        else if (r->report->preview)
+        else if (attempt->report->preview)
             outcome = SEND_DONE;
     }
 
-    if (outcome == SEND_REQUEST && w->withdrawn) {
-        finish_cancelled(r);
+    if (outcome == SEND_REQUEST && state->withdrawn) {
+        finish_cancelled(attempt);
         return;
     }
 
-    if (outcome == SEND_REQUEST && w->requests < STEPS_MAX) {
-        start_request(r);
+    if (outcome == SEND_REQUEST && state->requests < STEPS_MAX) {
+        start_request(attempt);
         return;
     }
 
@@ -418,196 +438,202 @@ static void step_attempt(struct active_attempt *r, const struct send_response *r
     }
 
     /* A rate limit is temporary for every integration. */
-    if (outcome != SEND_DONE && res && res->status == 429) {
+    if (outcome != SEND_DONE && response && response->status == 429) {
         outcome = SEND_RETRY;
         why.reason = SEND_REASON_RATE_LIMITED;
         if (why.retry_after_ms == 0)
             why.retry_after_ms = http_retry_after_ms(
-                http_header_get(res->headers, res->headers_count, STR("Retry-After")),
-                wire_time_to_ms(w->at.now));
+                http_header_get(response->headers, response->headers_count, STR("Retry-After")),
+                wire_time_to_ms(state->send.now));
     }
-    finish_attempt(r, outcome, &why);
+    finish_attempt(attempt, outcome, &why);
 }
 
 /* ---- attempts ---- */
 
-static void run_first_step(struct active_attempt *r)
+static void run_first_step(struct active_attempt *attempt)
 {
-    struct send_attempt *at = &r->work->at;
-    at->renderer = renderer_for(r->io, at->env);
-    at->route_labels = at->n->route_labels.n
-                           ? render_route_labels(at->renderer, &r->arena, at->n, at->env->zone,
-                                                 route_label_failed, r)
-                           : (struct labels){ 0 };
-    if (r->report)
-        test_report_begin(r->report, at);
-    step_attempt(r, NULL);
+    struct send_attempt *send = &attempt->state->send;
+    send->renderer = renderer_for(attempt->io, send->env);
+    send->route_labels =
+        send->notification->route_labels.n
+            ? render_route_labels(send->renderer, &attempt->arena, send->notification,
+                                  send->env->zone, route_label_failed, attempt)
+            : (struct labels){ 0 };
+    if (attempt->report)
+        test_report_begin(attempt->report, send);
+    step_attempt(attempt, NULL);
 }
 
 /* Passes the files to the integration, which reports their errors. A file that hangs may recover,
  * so it makes the attempt fail with a retry instead. */
 static void on_files_read(void *arg)
 {
-    struct active_attempt *r = arg;
-    struct attempt_state *w = r->work;
+    struct active_attempt *attempt = arg;
+    struct attempt_state *state = attempt->state;
     struct send_error timeout = { .reason = SEND_REASON_OTHER };
 
-    for (struct send_file *f = w->at.files; f < w->at.files + w->at.files_count; f++) {
+    for (struct send_file *file = state->send.files;
+         file < state->send.files + state->send.files_count; file++) {
         struct err err = { 0 };
-        if (file_set_get(w->files, f->path, &f->text, &err))
-            f->text = arena_str(&r->arena, f->text);
+        if (file_set_get(state->files, file->path, &file->text, &err))
+            file->text = arena_str(&attempt->arena, file->text);
         else if (err.code == ERR_TIMEOUT)
             timeout.err = err;
         else
-            f->err = memcpy(ARENA_NEW(&r->arena, struct err), &err, sizeof err);
+            file->err = memcpy(ARENA_NEW(&attempt->arena, struct err), &err, sizeof err);
     }
-    file_set_free(w->files);
-    w->files = NULL;
+    file_set_free(state->files);
+    state->files = NULL;
 
     if (timeout.err.code == ERR_NONE)
-        run_first_step(r);
+        run_first_step(attempt);
     else
-        finish_attempt(r, SEND_RETRY, &timeout);
+        finish_attempt(attempt, SEND_RETRY, &timeout);
 }
 
-static void begin_attempt(struct active_attempt *r)
+/* Creates the state of an attempt that has left its queue, and reads the files that it needs. */
+static void begin_attempt(struct active_attempt *attempt)
 {
-    struct notify_io *io = r->io;
-    const struct notify_attempt *a = &r->a;
-    struct attempt_state *w = ARENA_NEW(&r->arena, struct attempt_state);
-    r->work = w;
-    r->watch = stopwatch_start();
+    struct notify_io *io = attempt->io;
+    const struct notify_attempt *spec = &attempt->spec;
+    struct attempt_state *state = ARENA_NEW(&attempt->arena, struct attempt_state);
+    attempt->state = state;
+    attempt->watch = stopwatch_start();
 
-    w->at = (struct send_attempt){ .env = io->o.env(a->receivers),
-                                   .type = a->integration->type,
-                                   .config = a->integration->config,
-                                   .n = a->n,
-                                   .cache = io->cache,
-                                   .arena = &r->arena };
+    state->send = (struct send_attempt){ .env = io->options.env(spec->receivers),
+                                         .type = spec->integration->type,
+                                         .config = spec->integration->config,
+                                         .notification = spec->notification,
+                                         .cache = io->cache,
+                                         .arena = &attempt->arena };
 
-    w->at.data_count = a->n->data_count;
-    w->at.data = arena_alloc_array(&r->arena, a->n->data_count, sizeof *w->at.data);
-    if (a->n->data_count)
-        memcpy(w->at.data, a->n->data, a->n->data_count * sizeof *w->at.data);
+    state->send.data_count = spec->notification->data_count;
+    state->send.data = arena_alloc_array(&attempt->arena, spec->notification->data_count,
+                                         sizeof *state->send.data);
+    if (spec->notification->data_count)
+        memcpy(state->send.data, spec->notification->data,
+               spec->notification->data_count * sizeof *state->send.data);
 
     struct file_source sources[SEND_FILES_MAX];
-    send_list_files(&w->at);
-    for (size_t i = 0; i < w->at.files_count; i++)
-        sources[i] = (struct file_source){ .path = w->at.files[i].path };
-    w->files = file_set_read(io->loop, sources, w->at.files_count, on_files_read, r);
-    if (!w->files)
-        run_first_step(r);
+    send_list_files(&state->send);
+    for (size_t i = 0; i < state->send.files_count; i++)
+        sources[i] = (struct file_source){ .path = state->send.files[i].path };
+    state->files =
+        file_set_read(io->loop, sources, state->send.files_count, on_files_read, attempt);
+    if (!state->files)
+        run_first_step(attempt);
 }
 
 /* ---- queues ---- */
 
-static void unlink_waiting(struct attempt_queue *l, struct active_attempt *r)
+static void unlink_waiting(struct attempt_queue *queue, struct active_attempt *attempt)
 {
-    struct notify_io *io = r->io;
-    http_client_held_back(io->http, --io->queued_count);
-    *(r->prev ? &r->prev->next : &l->head) = r->next;
-    *(r->next ? &r->next->prev : &l->last) = r->prev;
-    r->prev = r->next = NULL;
+    struct notify_io *io = attempt->io;
+    io->queued_count--;
+    http_client_held_back(io->http, io->queued_count);
+    TAILQ_REMOVE(&queue->waiting, attempt, link);
 }
 
 /* Begins queued attempts while there is room, and frees the queue if it is empty. An attempt may
  * finish inside begin_attempt() and re-enter this function; `advancing` prevents the recursion. */
-static void advance_queue(struct notify_io *io, struct attempt_queue *l)
+static void advance_queue(struct notify_io *io, struct attempt_queue *queue)
 {
-    if (l->advancing)
+    if (queue->advancing)
         return;
-    l->advancing = true;
+    queue->advancing = true;
 
-    while (l->head && l->ready < READY_MAX) {
-        struct active_attempt *r = l->head;
-        unlink_waiting(l, r);
-        l->ready++;
-        begin_attempt(r);
+    while (!TAILQ_EMPTY(&queue->waiting) && queue->ready < READY_MAX) {
+        struct active_attempt *attempt = TAILQ_FIRST(&queue->waiting);
+        unlink_waiting(queue, attempt);
+        queue->ready++;
+        begin_attempt(attempt);
     }
 
-    l->advancing = false;
-    if (l->ready == 0) {
-        (void)map64_remove(&io->queues, l->key);
-        mem_free(l);
+    queue->advancing = false;
+    if (queue->ready == 0) {
+        (void)map64_remove(&io->queues, queue->key);
+        mem_free(queue);
     }
 }
 
-static void leave_queue(struct active_attempt *r)
+static void leave_queue(struct active_attempt *attempt)
 {
-    struct attempt_queue *l = r->queue;
-    if (!l)
+    struct attempt_queue *queue = attempt->queue;
+    if (!queue)
         return;
 
-    r->queue = NULL;
-    if (!r->work) {
-        unlink_waiting(l, r);
+    attempt->queue = NULL;
+    if (!attempt->state) {
+        unlink_waiting(queue, attempt);
     } else {
-        ASSERT(l->ready > 0);
-        l->ready--;
+        ASSERT(queue->ready > 0);
+        queue->ready--;
     }
-    advance_queue(r->io, l);
+    advance_queue(attempt->io, queue);
 }
 
-static void join_queue(struct active_attempt *r)
+static void join_queue(struct active_attempt *attempt)
 {
-    struct notify_io *io = r->io;
-    uint64_t key = (uint64_t)(uintptr_t)r->a.integration->config;
-    struct attempt_queue *l = map64_get(&io->queues, key);
-    if (!l) {
-        l = MEM_NEW(struct attempt_queue);
-        l->key = key;
-        (void)map64_put(&io->queues, key, l);
+    struct notify_io *io = attempt->io;
+    uint64_t key = (uint64_t)(uintptr_t)attempt->spec.integration->config;
+    struct attempt_queue *queue = map64_get(&io->queues, key);
+    if (!queue) {
+        queue = MEM_NEW(struct attempt_queue);
+        queue->key = key;
+        TAILQ_INIT(&queue->waiting);
+        (void)map64_put(&io->queues, key, queue);
     }
 
-    r->queue = l;
-    r->prev = l->last;
-    *(l->last ? &l->last->next : &l->head) = r;
-    l->last = r;
-    http_client_held_back(io->http, ++io->queued_count);
-    advance_queue(io, l);
+    attempt->queue = queue;
+    TAILQ_INSERT_TAIL(&queue->waiting, attempt, link);
+    io->queued_count++;
+    http_client_held_back(io->http, io->queued_count);
+    advance_queue(io, queue);
 }
 
-void notify_io_attempt(struct notify_io *io, const struct notify_attempt *a)
+void notify_io_attempt(struct notify_io *io, const struct notify_attempt *spec)
 {
-    struct active_attempt *r = attempt_new(io, a);
-    void *old = map64_put(&io->running, a->id, r);
+    struct active_attempt *attempt = attempt_new(io, spec);
+    void *old = map64_put(&io->running, spec->id, attempt);
     ASSERT(!old); /* Attempt IDs are unique. */
-    join_queue(r);
+    join_queue(attempt);
 }
 
-void notify_io_test(struct notify_io *io, const struct notify_attempt *a,
+void notify_io_test(struct notify_io *io, const struct notify_attempt *spec,
                     struct test_report *report)
 {
-    struct active_attempt *r = attempt_new(io, a);
-    r->report = report;
-    r->a.id = UINT64_MAX - ++io->tests_count; /* The pipeline counts its IDs upward. */
-    r->a.deadline = mono_add(clock_mono(), TEST_TIMEOUT_MS);
-    (void)map64_put(&io->running, r->a.id, r);
-    join_queue(r);
+    struct active_attempt *attempt = attempt_new(io, spec);
+    attempt->report = report;
+    io->tests_count++;
+    attempt->spec.id = UINT64_MAX - io->tests_count; /* The pipeline counts its IDs upward. */
+    attempt->spec.deadline = mono_add(clock_mono(), TEST_TIMEOUT_MS);
+    (void)map64_put(&io->running, attempt->spec.id, attempt);
+    join_queue(attempt);
 }
 
-void notify_io_cancel(struct notify_io *io, uint64_t attempt)
+void notify_io_cancel(struct notify_io *io, uint64_t id)
 {
-    struct active_attempt *r = map64_get(&io->running, attempt);
-    if (!r || (r->work && !r->work->in_call && !r->work->files))
+    struct active_attempt *attempt = map64_get(&io->running, id);
+    if (!attempt || (attempt->state && !attempt->state->in_call && !attempt->state->files))
         return;
 
-    if (r->work && r->work->files)
-        file_set_free(r->work->files);
-    else if (r->work && r->work->request.smtp)
-        smtp_client_cancel(io->smtp, &r->work->smtp);
-    else if (r->work)
-        http_client_cancel(io->http, &r->work->http);
-    finish_cancelled(r);
+    if (attempt->state && attempt->state->files)
+        file_set_free(attempt->state->files);
+    else if (attempt->state && attempt->state->request.smtp)
+        smtp_client_cancel(io->smtp, &attempt->state->smtp);
+    else if (attempt->state)
+        http_client_cancel(io->http, &attempt->state->http);
+    finish_cancelled(attempt);
 }
 
-void notify_io_withdraw(struct notify_io *io, uint64_t attempt)
+void notify_io_withdraw(struct notify_io *io, uint64_t id)
 {
-    struct active_attempt *r = map64_get(&io->running, attempt);
-    if (r && r->work && http_call_was_sent(&r->work->http))
-        r->work->withdrawn = true;
+    struct active_attempt *attempt = map64_get(&io->running, id);
+    if (attempt && attempt->state && http_call_was_sent(&attempt->state->http))
+        attempt->state->withdrawn = true;
     else
-        notify_io_cancel(io, attempt);
+        notify_io_cancel(io, id);
 }
 
 struct http_client *notify_io_client(struct notify_io *io)
@@ -619,7 +645,7 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
 {
     struct notify_io *io = MEM_NEW(struct notify_io);
     io->loop = l;
-    io->o = *options;
+    io->options = *options;
     io->http = http_client_new(l, &(struct http_client_options){ .user_agent = options->user_agent,
                                                                  .dns_pool = DNS_POOL_ALERTING });
     io->dns = dns_new(l, DNS_POOL_ALERTING);
@@ -635,16 +661,16 @@ struct notify_io *notify_io_new(struct loop *l, const struct notify_io_options *
 void notify_io_free(struct notify_io *io)
 {
     size_t cursor = 0;
-    struct active_attempt *r;
-    while ((r = map64_next(&io->running, &cursor)) != NULL) {
-        notify_io_cancel(io, r->a.id);
+    struct active_attempt *attempt;
+    while ((attempt = map64_next(&io->running, &cursor)) != NULL) {
+        notify_io_cancel(io, attempt->spec.id);
         cursor = 0;
     }
 
-    while ((r = io->spares) != NULL) {
-        io->spares = r->next;
-        arena_deinit(&r->arena);
-        mem_free(r);
+    while ((attempt = io->spares) != NULL) {
+        io->spares = attempt->next_spare;
+        arena_deinit(&attempt->arena);
+        mem_free(attempt);
     }
 
     smtp_client_free(io->smtp);

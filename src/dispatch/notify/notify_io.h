@@ -44,9 +44,9 @@ void notify_io_test(struct notify_io *io, const struct notify_attempt *a,
                     struct test_report *report);
 
 /* Cancels an attempt. Does nothing if it has already finished. */
-void notify_io_cancel(struct notify_io *io, uint64_t attempt);
+void notify_io_cancel(struct notify_io *io, uint64_t id);
 
 /* Like notify_io_cancel(), but waits for the response if an HTTP request has already been sent. */
-void notify_io_withdraw(struct notify_io *io, uint64_t attempt);
+void notify_io_withdraw(struct notify_io *io, uint64_t id);
 
 #endif

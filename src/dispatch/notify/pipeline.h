@@ -22,6 +22,7 @@
 #include "base/clock.h"
 #include "base/err.h"
 #include "base/metric.h"
+#include "base/refcount.h"
 #include "base/rng.h"
 #include "dispatch/nflog/nflog.h"
 #include "dispatch/notify/events.h"
@@ -57,15 +58,15 @@ struct notify_receiver {
 /* The receivers that the routes of one configuration use. They are immutable and reference counted,
  * so that an attempt in flight can outlive a reload. */
 struct notify_receivers {
-    atomic_uint refs;
+    struct refcount refs;
     const struct notify_receiver *v;
     size_t n;
     struct str external_url;
     void *context;               /* Owns the memory of this struct. */
     void (*free)(void *context); /* Called at the last release, on any thread. */
 };
-struct notify_receivers *notify_receivers_retain(struct notify_receivers *r);
-void notify_receivers_release(struct notify_receivers *r);
+struct notify_receivers *notify_receivers_retain(struct notify_receivers *receivers);
+void notify_receivers_release(struct notify_receivers *receivers);
 
 /* A named time interval of a route. */
 struct notify_window {
@@ -76,12 +77,12 @@ struct notify_window {
 
 /* ---- Effects ---- */
 
-/* An instruction to render n and send it to the integration before the deadline. The sender owns
- * one reference to n and one to receivers. It must report exactly one result, even after
+/* An instruction to render a notification and send it to the integration before the deadline. The sender owns
+ * one reference to it and one to receivers. It must report exactly one result, even after
  * cancellation. */
 struct notify_attempt {
     uint64_t id;
-    struct notification *n;
+    struct notification *notification;
     struct notify_receivers *receivers;
     const struct notify_receiver *receiver;
     const struct notify_integration *integration;
@@ -188,7 +189,7 @@ struct notify_dedup_input {
 };
 
 /* Returns why a notification is needed, or NOTIFY_REASON_NONE. This is a pure function. */
-enum notify_reason notify_decide(const struct notify_dedup_input *q);
+enum notify_reason notify_decide(const struct notify_dedup_input *input);
 
 /* ---- Notifier ---- */
 
@@ -221,9 +222,9 @@ struct notifier;
 struct notifier *notifier_new(const struct notify_options *options, struct alert_store *alerts,
                               struct silencer *silencer, struct nflog *log, struct rng *rng);
 
-/* Frees nt and all its flushes, without waiting for attempts in flight. */
-void notifier_free(struct notifier *nt);
-struct notify_stats *notifier_stats(struct notifier *nt);
+/* Frees the notifier and all its flushes, without waiting for attempts in flight. */
+void notifier_free(struct notifier *notifier);
+struct notify_stats *notifier_stats(struct notifier *notifier);
 
 /* One alert of a flush, in its state at the start of the flush. */
 struct notify_alert {
@@ -248,7 +249,7 @@ enum notify_progress {
 };
 
 /* Returns true if the alert is a reason to notify now. It is called before every attempt. */
-typedef bool notify_select_fn(void *arg, void *owner, const struct alert_slot *s);
+typedef bool notify_select_fn(void *arg, void *owner, const struct alert_slot *slot);
 typedef void notify_progress_fn(void *arg, void *owner, enum notify_progress progress);
 
 /* Parameters of a flush. */
@@ -279,68 +280,69 @@ struct notify_flush_spec {
 
 /* Starts a flush and copies the strings in spec. Takes ownership of `alerts`, which comes from
  * mem_alloc(), and of its slot references. */
-struct notify_flush *notifier_flush(struct notifier *nt, mono_ms now,
+struct notify_flush *notifier_flush(struct notifier *notifier, mono_ms now,
                                     const struct notify_flush_spec *spec,
                                     struct notify_alert *alerts, size_t alerts_count);
 
-/* Gives up a flush on reload or shutdown; the caller must not use f again. Attempts in flight
+/* Gives up a flush on reload or shutdown; the caller must not use the flush again. Attempts in flight
  * continue. Their success is still recorded, and a new attempt for the same key waits a few
  * seconds for them. */
-void notifier_abandon(struct notifier *nt, struct notify_flush *f, struct notify_out *out);
+void notifier_abandon(struct notifier *notifier, struct notify_flush *flush,
+                      struct notify_out *out);
 
 /* Applies a new configuration: updates the metric series and ends the pauses for status 429. */
-void notifier_configure(struct notifier *nt, const struct notify_receivers *receivers);
+void notifier_configure(struct notifier *notifier, const struct notify_receivers *receivers);
 
 /* Emits NOTIFY_CANCEL for every attempt in flight, at shutdown. Their results are still expected.
  */
-void notifier_cancel_all(struct notifier *nt, struct notify_out *out);
+void notifier_cancel_all(struct notifier *notifier, struct notify_out *out);
 
 /* Pauses or resumes the pipeline. No decision is made and no attempt starts while it is paused.
  * Alerts and silences are read again afterwards. */
-void notifier_hold(struct notifier *nt, mono_ms now, bool hold);
+void notifier_hold(struct notifier *notifier, mono_ms now, bool hold);
 
 /* Copies the cluster membership. Flushes wait until `settled` is true. */
-void notifier_set_peers(struct notifier *nt, mono_ms now, const struct sender_members *members,
-                        bool settled);
+void notifier_set_peers(struct notifier *notifier, mono_ms now,
+                        const struct sender_members *members, bool settled);
 
 /* Processes the result of an attempt. An unknown attempt ID is ignored. */
-void notifier_result(struct notifier *nt, mono_ms now, struct wire_time wall,
-                     const struct notify_result *r, struct notify_out *out);
+void notifier_result(struct notifier *notifier, mono_ms now, struct wire_time wall,
+                     const struct notify_result *result, struct notify_out *out);
 
 /* Processes a peer's sender status. One that is malformed or not from a member is ignored. */
-void notifier_receive_status(struct notifier *nt, struct wire_time wall, struct str bytes);
+void notifier_receive_status(struct notifier *notifier, struct wire_time wall, struct str bytes);
 
 /* Sets whether peers should wait for this replica to send. */
-void notifier_set_ready(struct notifier *nt, bool ready);
+void notifier_set_ready(struct notifier *notifier, bool ready);
 
 /* Returns how far the slowest clock of a peer is behind the local one, in milliseconds, or 0 if none
  * is behind by more than ALERT_CLOCK_TOLERANCE_MS. */
-int64_t notifier_clock_lag_ms(const struct notifier *nt);
+int64_t notifier_clock_lag_ms(const struct notifier *notifier);
 
 /* Runs expired timers and queued work for about `budget` alerts, appending effects to out. */
-void notifier_step(struct notifier *nt, mono_ms now, struct wire_time wall, size_t budget,
+void notifier_step(struct notifier *notifier, mono_ms now, struct wire_time wall, size_t budget,
                    struct notify_out *out);
 
 /* Returns the number of flushes and deliveries that are ready to run and wait only for a step. */
-size_t notifier_backlog(const struct notifier *nt);
+size_t notifier_backlog(const struct notifier *notifier);
 
 /* Returns when notifier_step() must be called next. The time is in the past while work is queued.
  */
-mono_ms notifier_deadline(const struct notifier *nt);
+mono_ms notifier_deadline(const struct notifier *notifier);
 
 /* Returns when a delivery that is in its peer wait or backoff next checks the log, or MONO_NEVER.
  */
-mono_ms notifier_next_dedup_time(const struct notifier *nt);
+mono_ms notifier_next_dedup_time(const struct notifier *notifier);
 
 /* Returns the next finished flush, or NULL. The caller frees it with notify_flush_free(). */
-struct notify_flush *notifier_done(struct notifier *nt);
-void *notify_flush_owner(const struct notify_flush *f);
-bool notify_flush_ok(const struct notify_flush *f);
+struct notify_flush *notifier_done(struct notifier *notifier);
+void *notify_flush_owner(const struct notify_flush *flush);
+bool notify_flush_ok(const struct notify_flush *flush);
 
 /* Returns the names of the time intervals that muted the group. *ran is false if the time stage did
  * not run. */
-const struct str *notify_flush_muted_by(const struct notify_flush *f, size_t *count, bool *ran);
-const struct notify_alert *notify_flush_alerts(const struct notify_flush *f, size_t *count);
-void notify_flush_free(struct notifier *nt, struct notify_flush *f);
+const struct str *notify_flush_muted_by(const struct notify_flush *flush, size_t *count, bool *ran);
+const struct notify_alert *notify_flush_alerts(const struct notify_flush *flush, size_t *count);
+void notify_flush_free(struct notifier *notifier, struct notify_flush *flush);
 
 #endif

@@ -104,7 +104,7 @@ struct send_attempt {
     const struct receiver_env *env;
     const struct receiver_type *type;
     const void *config; /* The integration's configuration struct. */
-    const struct notification *n;
+    const struct notification *notification;
 
     /* Caches the compiled form of env->templates on the send thread. */
     struct template_renderer *renderer;
@@ -147,14 +147,14 @@ struct receiver_type {
     /* Called after finish() if a route uses the receiver. May be NULL. */
     void (*use)(void *config, struct arena *a);
 
-    /* Advances an attempt. res is NULL on the first call. Sets *next for SEND_REQUEST and *why on
+    /* Advances an attempt. response is NULL on the first call. Sets *next for SEND_REQUEST and *why on
      * failure. */
-    enum send_outcome (*step)(struct send_attempt *at, const struct send_response *res,
+    enum send_outcome (*step)(struct send_attempt *attempt, const struct send_response *response,
                               struct send_request *next, struct send_error *why);
 
     /* Names the files that step() may read, by calling send_add_file(). If NULL, these are all
      * files that top-level *_file fields name. */
-    void (*list_files)(struct send_attempt *at);
+    void (*list_files)(struct send_attempt *attempt);
 
     /* Reads the files that are needed once per configuration, before config is shared. May be NULL.
      */
@@ -165,9 +165,9 @@ struct receiver_type {
     uint64_t (*alerts_max)(const void *config);
 };
 
-/* Reads a file for load() and sets *out to its trimmed contents, allocated in a. An empty path
+/* Reads a file for load() and sets *out to its trimmed contents, allocated in the arena. An empty path
  * gives an empty string. An error starts with prefix. */
-MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *a,
+MUST_CHECK bool receiver_load_secret(const struct receiver_env *env, struct arena *arena,
                                      struct str path, const char *prefix, struct str *out,
                                      struct err *err);
 

@@ -166,10 +166,10 @@ void receiver_inherit_http(struct receiver_common *c, const struct receiver_defa
         c->http_config = global->http_config;
 }
 
-bool receiver_finish_http(void *config, const struct receiver_defaults *global, struct arena *a,
+bool receiver_finish_http(void *config, const struct receiver_defaults *global, struct arena *arena,
                           struct err *err)
 {
-    (void)a;
+    (void)arena;
     (void)err;
     receiver_inherit_http(config, global);
     return true;
@@ -200,17 +200,17 @@ void receiver_inherit_members(struct str *inline_, struct str *file, struct str 
         *file = global_file;
 }
 
-struct str receiver_url_with_slash(struct arena *a, struct str url)
+struct str receiver_url_with_slash(struct arena *arena, struct str url)
 {
     struct http_url u;
     struct err err = { 0 };
-    if (!http_url_parse(a, url, &u, &err) || str_ends(u.path, STR("/")))
+    if (!http_url_parse(arena, url, &u, &err) || str_ends(u.path, STR("/")))
         return url;
 
-    u.path = arena_printf(a, "%.*s/", STR_ARG(u.path));
+    u.path = arena_printf(arena, "%.*s/", STR_ARG(u.path));
     if (u.raw_path.n)
-        u.raw_path = arena_printf(a, "%.*s/", STR_ARG(u.raw_path));
+        u.raw_path = arena_printf(arena, "%.*s/", STR_ARG(u.raw_path));
     struct buf b = { 0 };
     http_url_write(&b, &u);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }

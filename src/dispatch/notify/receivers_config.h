@@ -84,13 +84,13 @@ MUST_CHECK bool receiver_pair(struct str a, const char *a_name, struct str b, co
 MUST_CHECK bool receiver_one_of(struct str a, const char *a_name, struct str b, const char *b_name,
                                 struct err *err);
 
-/* Returns url with a trailing slash on its path. The result is url itself or is allocated in a. */
-struct str receiver_url_with_slash(struct arena *a, struct str url);
+/* Returns url with a trailing slash on its path. The result is url itself or is allocated in the arena. */
+struct str receiver_url_with_slash(struct arena *arena, struct str url);
 void receiver_inherit_http(struct receiver_common *c, const struct receiver_defaults *global);
 
 /* Implements finish() for an integration that inherits only http_config. */
 MUST_CHECK bool receiver_finish_http(void *config, const struct receiver_defaults *global,
-                                     struct arena *a, struct err *err);
+                                     struct arena *arena, struct err *err);
 
 /* Sets an empty *url to the global one. If both are empty, fails with ERR_INVALID and the text
  * `missing`. */

@@ -19,9 +19,9 @@
 static const struct tval_class pairs_class;
 static const struct tval_class kv_class;
 
-static struct tval kv_value(struct labels ls)
+static struct tval kv_value(struct labels labels)
 {
-    return tval_ref(&kv_class, ls.v, ls.n);
+    return tval_ref(&kv_class, labels.v, labels.n);
 }
 
 static void pair_name(const void *self, struct tval *out)
@@ -58,36 +58,36 @@ static void kv_at(const struct tval *self, size_t i, struct str *key, struct tva
 
 static bool kv_get(const struct tval *self, struct str key, struct tval *value)
 {
-    const struct label *l = self->v.ref.p;
+    const struct label *labels = self->v.ref.p;
     for (size_t i = 0; i < self->v.ref.n; i++)
-        if (str_eq(l[i].name, key)) {
-            *value = tval_str(l[i].value);
+        if (str_eq(labels[i].name, key)) {
+            *value = tval_str(labels[i].value);
             return true;
         }
     return false;
 }
 
 /* Returns the index of alertname among n labels, or n if it is absent. */
-static size_t alertname_at(const struct label *l, size_t n)
+static size_t alertname_at(const struct label *labels, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        if (str_eq(l[i].name, STR("alertname")))
+        if (str_eq(labels[i].name, STR("alertname")))
             return i;
     return n;
 }
 
 /* Returns the labels with alertname first. Copies them only if the order changes. */
-static const struct label *sorted_pairs(struct arena *a, const struct tval *kv)
+static const struct label *sorted_pairs(struct arena *arena, const struct tval *kv)
 {
-    const struct label *l = kv->v.ref.p;
-    size_t n = kv->v.ref.n, first = alertname_at(l, n);
+    const struct label *labels = kv->v.ref.p;
+    size_t n = kv->v.ref.n, first = alertname_at(labels, n);
     if (first == 0 || first == n)
-        return l;
+        return labels;
 
-    struct label *v = arena_alloc_array(a, n, sizeof *v);
-    v[0] = l[first];
-    memcpy(v + 1, l, first * sizeof *v);
-    memcpy(v + 1 + first, l + first + 1, (n - first - 1) * sizeof *v);
+    struct label *v = arena_alloc_array(arena, n, sizeof *v);
+    v[0] = labels[first];
+    memcpy(v + 1, labels, first * sizeof *v);
+    memcpy(v + 1 + first, labels + first + 1, (n - first - 1) * sizeof *v);
     return v;
 }
 
@@ -95,13 +95,13 @@ static const struct label *sorted_pairs(struct arena *a, const struct tval *kv)
  * already in the order of sorted_pairs(). */
 static void kv_string(const struct tval *self, struct buf *out)
 {
-    const struct label *l = self->v.ref.p;
-    size_t n = self->v.ref.n, first = alertname_at(l, n);
+    const struct label *labels = self->v.ref.p;
+    size_t n = self->v.ref.n, first = alertname_at(labels, n);
     for (size_t i = 0; i < n; i++) {
         /* Visit the labels in the order of sorted_pairs(), without allocating. */
-        const struct label *p = first == n ? &l[i]
-                                : i == 0   ? &l[first]
-                                           : &l[i <= first ? i - 1 : i];
+        const struct label *p = &labels[i];
+        if (first < n && i <= first)
+            p = i == 0 ? &labels[first] : &labels[i - 1];
         if (i > 0)
             buf_c(out, ", ");
         buf_str(out, p->name);
@@ -116,24 +116,28 @@ static void kv_string(const struct tval *self, struct buf *out)
 
 static void strings_of(struct tval_call *c, const struct tval *self, bool values, struct tval *out)
 {
-    const struct label *l = sorted_pairs(c->arena, self);
+    const struct label *labels = sorted_pairs(c->arena, self);
     size_t n = self->v.ref.n;
     struct str *v = arena_alloc_array(c->arena, n, sizeof *v);
     for (size_t i = 0; i < n; i++)
-        v[i] = values ? l[i].value : l[i].name;
+        v[i] = values ? labels[i].value : labels[i].name;
     *out = tval_ref(&tval_strs_class, v, n);
 }
 
 METHOD(kv_names)
 {
-    (void)args, (void)args_count, (void)err;
+    (void)args;
+    (void)args_count;
+    (void)err;
     strings_of(c, self, false, out);
     return true;
 }
 
 METHOD(kv_values)
 {
-    (void)args, (void)args_count, (void)err;
+    (void)args;
+    (void)args_count;
+    (void)err;
     strings_of(c, self, true, out);
     return true;
 }
@@ -141,7 +145,9 @@ METHOD(kv_values)
 METHOD(text_method)
 {
     struct buf b = { 0 };
-    (void)args, (void)args_count, (void)err;
+    (void)args;
+    (void)args_count;
+    (void)err;
     self->class->string(self, &b);
     *out = tval_str(arena_str_take(c->arena, &b));
     return true;
@@ -162,7 +168,9 @@ static const struct tval_class pairs_class = { .name = STR_INIT("template.Pairs"
 
 METHOD(kv_sorted_pairs)
 {
-    (void)args, (void)args_count, (void)err;
+    (void)args;
+    (void)args_count;
+    (void)err;
     size_t n = self->v.ref.n;
     const void *p = n > 0 ? (const void *)sorted_pairs(c->arena, self) : "";
     *out = tval_ref(&pairs_class, p, n);
@@ -171,7 +179,8 @@ METHOD(kv_sorted_pairs)
 
 METHOD(kv_remove)
 {
-    (void)args_count, (void)err;
+    (void)args_count;
+    (void)err;
     const struct label *l = self->v.ref.p;
     const struct str *names = args[0].v.ref.p;
     struct label *v = arena_alloc_array(c->arena, self->v.ref.n, sizeof *v);
@@ -282,13 +291,15 @@ static bool alerts_with(struct tval_call *c, const struct tval *self, struct str
 
 METHOD(alerts_firing)
 {
-    (void)args, (void)args_count;
+    (void)args;
+    (void)args_count;
     return alerts_with(c, self, STR("firing"), out, err);
 }
 
 METHOD(alerts_resolved)
 {
-    (void)args, (void)args_count;
+    (void)args;
+    (void)args_count;
     return alerts_with(c, self, STR("resolved"), out, err);
 }
 
@@ -356,14 +367,15 @@ static void data_external_url(const void *self, struct tval *out)
 }
 
 /* Appends the labels as the value of the web UI's `filter` parameter. */
-static void write_filter(struct buf *out, struct labels ls)
+static void write_filter(struct buf *out, struct labels labels)
 {
     struct buf filter = { 0 };
     buf_byte(&filter, '{');
-    for (size_t i = 0; i < ls.n; i++) {
+    for (size_t i = 0; i < labels.n; i++) {
         buf_c(&filter, i ? "," : "");
-        matcher_write(&filter, &(struct matcher){
-                                   .op = MATCH_EQ, .name = ls.v[i].name, .value = ls.v[i].value });
+        matcher_write(&filter, &(struct matcher){ .op = MATCH_EQ,
+                                                  .name = labels.v[i].name,
+                                                  .value = labels.v[i].value });
     }
     buf_byte(&filter, '}');
     http_uri_encode(out, buf_view(&filter), false);
@@ -375,15 +387,21 @@ static void write_filter(struct buf *out, struct labels ls)
  * too many alerts for a link, it selects them by their common labels. */
 METHOD(data_ack_url)
 {
-    (void)args, (void)args_count, (void)err;
+    (void)args;
+    (void)args_count;
+    (void)err;
     const struct render_data *d = data_of(self->v.ref.p);
     struct buf list = { 0 }, url = { 0 };
     size_t firing = 0;
-    for (size_t i = 0; i < d->alerts_count; i++)
-        if (str_eq(d->alerts[i]->status, STR("firing")) && ++firing <= ACK_URL_ALERTS_MAX) {
+    for (size_t i = 0; i < d->alerts_count; i++) {
+        if (!str_eq(d->alerts[i]->status, STR("firing")))
+            continue;
+        firing++;
+        if (firing <= ACK_URL_ALERTS_MAX) {
             buf_c(&list, firing == 1 ? "&alerts=" : ",");
             buf_str(&list, d->alerts[i]->fingerprint);
         }
+    }
 
     if (firing > 0) {
         buf_printf(&url, "%.*s/#/ack?filter=", STR_ARG(d->external_url));
@@ -419,14 +437,14 @@ static const struct tval_class data_class = { .name = STR_INIT("*template.Data")
                                               .methods = data_methods,
                                               .methods_count = ARRAY_LEN(data_methods) };
 
-struct tval render_data_value(const struct render_data *d)
+struct tval render_data_value(const struct render_data *data)
 {
-    return tval_ref(&data_class, d, 0);
+    return tval_ref(&data_class, data, 0);
 }
 
 /* ---- from a notification ---- */
 
-static struct str quote_regex(struct arena *a, struct str s)
+static struct str quote_regex(struct arena *arena, struct str s)
 {
     struct buf b = { 0 };
     for (size_t i = 0; i < s.n; i++) {
@@ -434,25 +452,25 @@ static struct str quote_regex(struct arena *a, struct str s)
             buf_byte(&b, '\\');
         buf_byte(&b, s.p[i]);
     }
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
 /* Returns the labels or annotations that have the same value in all alerts. A missing label counts
  * as empty. */
-static struct labels common_labels(struct arena *a, const struct render_alert *const *alerts,
+static struct labels common_labels(struct arena *arena, const struct render_alert *const *alerts,
                                    size_t n, bool annotations)
 {
-    const struct labels first = n == 0        ? (struct labels){ NULL, 0 }
-                                : annotations ? alerts[0]->annotations
-                                              : alerts[0]->labels;
-    struct label *v = arena_alloc_array(a, first.n, sizeof *v);
+    struct labels first = { 0 };
+    if (n > 0)
+        first = annotations ? alerts[0]->annotations : alerts[0]->labels;
+    struct label *v = arena_alloc_array(arena, first.n, sizeof *v);
     size_t count = 0;
 
     for (size_t i = 0; i < first.n; i++) {
         bool same = true;
         for (size_t k = 1; same && k < n; k++) {
-            struct labels ls = annotations ? alerts[k]->annotations : alerts[k]->labels;
-            same = str_eq(labels_get(ls, first.v[i].name), first.v[i].value);
+            struct labels labels = annotations ? alerts[k]->annotations : alerts[k]->labels;
+            same = str_eq(labels_get(labels, first.v[i].name), first.v[i].value);
         }
         if (same)
             v[count++] = first.v[i];
@@ -461,86 +479,88 @@ static struct labels common_labels(struct arena *a, const struct render_alert *c
     return (struct labels){ v, count };
 }
 
-/* Returns ls, replacing a nil set with an empty one. */
-static struct labels non_nil(struct labels ls)
+/* Returns labels, replacing a nil set with an empty one. */
+static struct labels non_nil(struct labels labels)
 {
     static const struct label none;
-    return ls.v ? ls : (struct labels){ &none, 0 };
+    return labels.v ? labels : (struct labels){ &none, 0 };
 }
 
-static void alert_from(struct arena *a, const struct notification_alert *na,
+static void alert_from(struct arena *arena, const struct notification_alert *notified,
                        struct render_alert *out)
 {
-    const struct alert *al = na->alert;
+    const struct alert *alert = notified->alert;
     struct buf fp = { 0 };
-    fingerprint_write(&fp, al->fp);
+    fingerprint_write(&fp, alert->fp);
     *out = (struct render_alert){
-        .status = na->resolved ? STR("resolved") : STR("firing"),
-        .labels = non_nil(alert_labels(al, a)),
-        .annotations = non_nil(alert_annotations(al, a)),
-        .starts_at = al->starts_at,
-        .starts_offset_s = al->starts_offset_s,
-        .ends_at = na->resolved ? na->ends_at : WIRE_TIME_ZERO,
-        .ends_offset_s = na->resolved ? al->ends_offset_s : 0,
-        .generator_url = al->schema->generator_url,
-        .fingerprint = arena_str_take(a, &fp),
+        .status = notified->resolved ? STR("resolved") : STR("firing"),
+        .labels = non_nil(alert_labels(alert, arena)),
+        .annotations = non_nil(alert_annotations(alert, arena)),
+        .starts_at = alert->starts_at,
+        .starts_offset_s = alert->starts_offset_s,
+        .ends_at = notified->resolved ? notified->ends_at : WIRE_TIME_ZERO,
+        .ends_offset_s = notified->resolved ? alert->ends_offset_s : 0,
+        .generator_url = alert->schema->generator_url,
+        .fingerprint = arena_str_take(arena, &fp),
     };
 }
 
-void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max,
-                      struct render_data *out)
+void render_data_from(struct arena *arena, const struct notification *notification,
+                      size_t alerts_max, struct render_data *out)
 {
-    size_t count = alerts_max > 0 && alerts_max < n->alerts_count ? alerts_max : n->alerts_count;
-    struct render_alert *v = arena_alloc_array(a, count, sizeof *v);
+    size_t count = alerts_max > 0 && alerts_max < notification->alerts_count
+                       ? alerts_max
+                       : notification->alerts_count;
+    struct render_alert *v = arena_alloc_array(arena, count, sizeof *v);
     const struct render_alert **pointers =
-        arena_alloc_array(a, count, sizeof(struct render_alert *));
+        arena_alloc_array(arena, count, sizeof(struct render_alert *));
     bool firing = false;
 
     for (size_t i = 0; i < count; i++) {
-        alert_from(a, &n->alerts[i], &v[i]);
+        alert_from(arena, &notification->alerts[i], &v[i]);
         pointers[i] = &v[i];
-        firing |= !n->alerts[i].resolved;
+        firing |= !notification->alerts[i].resolved;
     }
 
     *out = (struct render_data){
-        .receiver = quote_regex(a, n->receiver),
+        .receiver = quote_regex(arena, notification->receiver),
         .status = firing ? STR("firing") : STR("resolved"),
         .alerts = pointers,
         .alerts_count = count,
-        .notification_reason = notify_reason_text(n->reason),
-        .group_labels = non_nil(n->group_labels),
-        .common_labels = common_labels(a, pointers, count, false),
-        .common_annotations = common_labels(a, pointers, count, true),
-        .route_labels = non_nil(n->route_labels),
-        .external_url = n->external_url,
+        .notification_reason = notify_reason_text(notification->reason),
+        .group_labels = non_nil(notification->group_labels),
+        .common_labels = common_labels(arena, pointers, count, false),
+        .common_annotations = common_labels(arena, pointers, count, true),
+        .route_labels = non_nil(notification->route_labels),
+        .external_url = notification->external_url,
     };
 }
 
-struct labels render_route_labels(struct template_renderer *r, struct arena *a,
-                                  const struct notification *n,
+struct labels render_route_labels(struct template_renderer *r, struct arena *arena,
+                                  const struct notification *notification,
                                   struct zone *(*zone)(void *arg, struct str name),
                                   void (*failed)(void *arg, struct str name, const struct err *err),
                                   void *arg)
 {
-    struct labels raw = n->route_labels;
+    struct labels raw = notification->route_labels;
     if (raw.n == 0)
         return non_nil(raw);
 
     struct render_data data;
-    render_data_from(a, n, 0, &data);
+    render_data_from(arena, notification, 0, &data);
     data.notification_reason = notify_reason_text(NOTIFY_REASON_UNKNOWN);
     struct template_hooks hooks = { .zone = zone, .route_labels = raw };
     struct template_run run = {
-        .data = render_data_value(&data), .now = n->now, .arena = a, .hooks = &hooks
+        .data = render_data_value(&data), .now = notification->now, .arena = arena, .hooks = &hooks
     };
 
-    struct label *v = arena_alloc_array(a, raw.n, sizeof *v);
+    struct label *v = arena_alloc_array(arena, raw.n, sizeof *v);
     size_t count = 0;
     for (size_t i = 0; i < raw.n; i++) {
         struct buf b = { 0 };
         struct err err = { 0 };
         if (template_render_text(r, &run, raw.v[i].value, &b, &err))
-            v[count++] = (struct label){ raw.v[i].name, arena_str(a, buf_view(&b)) };
+            v[count++] = (struct label){ raw.v[i].name, arena_str(arena, buf_view(&b)) };
         else if (failed)
             failed(arg, raw.v[i].name, &err);
         buf_deinit(&b);
@@ -551,20 +571,20 @@ struct labels render_route_labels(struct template_renderer *r, struct arena *a,
 
 /* ---- JSON out ---- */
 
-void render_labels_json(struct json_writer *w, struct labels ls)
+void render_labels_json(struct json_writer *writer, struct labels labels)
 {
-    struct tval v = kv_value(ls);
+    struct tval v = kv_value(labels);
     struct err err = { 0 };
-    bool ok = tval_write_json(&v, w, &err);
+    bool ok = tval_write_json(&v, writer, &err);
     ASSERT(ok); /* Encoding strings cannot fail. */
 }
 
-void render_alerts_json(struct json_writer *w, const struct render_data *d)
+void render_alerts_json(struct json_writer *writer, const struct render_data *data)
 {
     struct tval v;
     struct err err = { 0 };
-    data_alerts(d, &v);
-    bool ok = tval_write_json(&v, w, &err);
+    data_alerts(data, &v);
+    bool ok = tval_write_json(&v, writer, &err);
     ASSERT(ok);
 }
 
@@ -577,8 +597,8 @@ static int compare_label_names(const void *x, const void *y)
 }
 
 /* Reads a label set, sorted by name. Empty values are kept. */
-static bool read_labels(struct arena *a, const json_t *object, const char *key, struct labels *out,
-                        struct err *err)
+static bool read_labels(struct arena *arena, const json_t *object, const char *key,
+                        struct labels *out, struct err *err)
 {
     const json_t *map;
     if (!js_member(object, key, JSON_OBJECT, &map, err))
@@ -588,11 +608,11 @@ static bool read_labels(struct arena *a, const json_t *object, const char *key, 
     if (json_object_size(map) > LABELS_MAX)
         return err_set(err, ERR_INVALID, "%s: more than %d labels", key, LABELS_MAX);
 
-    struct label *v = arena_alloc_array(a, json_object_size(map), sizeof *v);
+    struct label *v = arena_alloc_array(arena, json_object_size(map), sizeof *v);
     size_t n = 0;
     for (struct js_cursor c = { .object = map }; js_next(&c);) {
-        v[n].name = arena_str(a, c.name);
-        if (!js_read_str(a, map, c.name.p, &v[n++].value, err))
+        v[n].name = arena_str(arena, c.name);
+        if (!js_read_str(arena, map, c.name.p, &v[n++].value, err))
             return err_wrap(err, "%s", key);
     }
 
@@ -612,20 +632,20 @@ static bool read_time(const json_t *object, const char *key, struct wire_time *t
             err_set(err, ERR_INVALID, "%s: parsing time \"%.*s\"", key, STR_ARG(js_text(value))));
 }
 
-static bool read_alert(struct arena *a, const json_t *object, struct render_alert *out,
+static bool read_alert(struct arena *arena, const json_t *object, struct render_alert *out,
                        struct err *err)
 {
     return js_expect(object, JSON_OBJECT, err) &&
-           js_read_str(a, object, "status", &out->status, err) &&
-           read_labels(a, object, "labels", &out->labels, err) &&
-           read_labels(a, object, "annotations", &out->annotations, err) &&
+           js_read_str(arena, object, "status", &out->status, err) &&
+           read_labels(arena, object, "labels", &out->labels, err) &&
+           read_labels(arena, object, "annotations", &out->annotations, err) &&
            read_time(object, "startsAt", &out->starts_at, &out->starts_offset_s, err) &&
            read_time(object, "endsAt", &out->ends_at, &out->ends_offset_s, err) &&
-           js_read_str(a, object, "generatorURL", &out->generator_url, err) &&
-           js_read_str(a, object, "fingerprint", &out->fingerprint, err);
+           js_read_str(arena, object, "generatorURL", &out->generator_url, err) &&
+           js_read_str(arena, object, "fingerprint", &out->fingerprint, err);
 }
 
-static bool read_alerts(struct arena *a, const json_t *root, struct render_data *out,
+static bool read_alerts(struct arena *arena, const json_t *root, struct render_data *out,
                         struct err *err)
 {
     const json_t *list;
@@ -637,10 +657,10 @@ static bool read_alerts(struct arena *a, const json_t *root, struct render_data 
     if (n > ALERTS_MAX)
         return err_set(err, ERR_INVALID, "alerts: more than %d alerts", ALERTS_MAX);
 
-    const struct render_alert **v = arena_alloc_array(a, n, sizeof(struct render_alert *));
+    const struct render_alert **v = arena_alloc_array(arena, n, sizeof(struct render_alert *));
     for (size_t i = 0; i < n; i++) {
-        struct render_alert *alert = ARENA_NEW(a, struct render_alert);
-        if (!read_alert(a, json_array_get(list, i), alert, err))
+        struct render_alert *alert = ARENA_NEW(arena, struct render_alert);
+        if (!read_alert(arena, json_array_get(list, i), alert, err))
             return err_wrap(err, "alerts[%zu]", i);
         v[i] = alert;
     }
@@ -650,19 +670,20 @@ static bool read_alerts(struct arena *a, const json_t *root, struct render_data 
     return true;
 }
 
-bool render_data_from_json(struct arena *a, struct str json, struct render_data *out,
+bool render_data_from_json(struct arena *arena, struct str json, struct render_data *out,
                            struct err *err)
 {
     *out = (struct render_data){ 0 };
     json_t *root = js_parse_object(json, err);
-    bool ok = root && js_read_str(a, root, "receiver", &out->receiver, err) &&
-              js_read_str(a, root, "status", &out->status, err) && read_alerts(a, root, out, err) &&
-              js_read_str(a, root, "notification_reason", &out->notification_reason, err) &&
-              read_labels(a, root, "groupLabels", &out->group_labels, err) &&
-              read_labels(a, root, "commonLabels", &out->common_labels, err) &&
-              read_labels(a, root, "commonAnnotations", &out->common_annotations, err) &&
-              read_labels(a, root, "routeLabels", &out->route_labels, err) &&
-              js_read_str(a, root, "externalURL", &out->external_url, err);
+    bool ok = root && js_read_str(arena, root, "receiver", &out->receiver, err) &&
+              js_read_str(arena, root, "status", &out->status, err) &&
+              read_alerts(arena, root, out, err) &&
+              js_read_str(arena, root, "notification_reason", &out->notification_reason, err) &&
+              read_labels(arena, root, "groupLabels", &out->group_labels, err) &&
+              read_labels(arena, root, "commonLabels", &out->common_labels, err) &&
+              read_labels(arena, root, "commonAnnotations", &out->common_annotations, err) &&
+              read_labels(arena, root, "routeLabels", &out->route_labels, err) &&
+              js_read_str(arena, root, "externalURL", &out->external_url, err);
     json_decref(root);
     return ok;
 }
@@ -675,7 +696,7 @@ bool render_data_from_json(struct arena *a, struct str json, struct render_data 
     "\"commonannotationkey1\":\"commonannotationvalue1\",\"commonannotationkey2\":"                \
     "\"commonannotationvalue2\""
 
-void render_data_sample(struct arena *a, struct wire_time now, struct render_data *out)
+void render_data_sample(struct arena *arena, struct wire_time now, struct render_data *out)
 {
     static const char sample[] =
         "{\"receiver\":\"receiver\",\"status\":\"alertstatus\",\"externalURL\":\"https://"
@@ -695,7 +716,7 @@ void render_data_sample(struct arena *a, struct wire_time now, struct render_dat
         "\"labels\":{\"foo\":\"bar\",\"baz\":\"qux\"," COMMON_LABELS "},"
         "\"annotations\":{\"aaa\":\"bbb\",\"ccc\":\"ddd\"," COMMON_ANNOTATIONS "}}]}";
 
-    bool ok = render_data_from_json(a, str_c(sample), out, &(struct err){ 0 });
+    bool ok = render_data_from_json(arena, str_c(sample), out, &(struct err){ 0 });
     ASSERT(ok);
     for (size_t i = 0; i < out->alerts_count; i++) {
         struct render_alert *alert = (struct render_alert *)(uintptr_t)out->alerts[i];

@@ -35,32 +35,32 @@ struct render_data {
     struct str external_url;
 };
 
-/* Builds the data for the first alerts_max alerts of n, or all if it is 0. Common labels are
+/* Builds the data for the first alerts_max alerts of the notification, or all if it is 0. Common labels are
  * computed over those alerts. Route labels are not rendered; see render_route_labels(). */
-void render_data_from(struct arena *a, const struct notification *n, size_t alerts_max,
-                      struct render_data *out);
+void render_data_from(struct arena *arena, const struct notification *notification,
+                      size_t alerts_max, struct render_data *out);
 
-/* Returns the route labels of n, rendered with n's data and allocated in a. A label that fails is
+/* Returns the route labels of the notification, rendered with its data and allocated in the arena. A label that fails is
  * omitted and reported to `failed`, which may be NULL. `zone` is as in template_hooks. */
-struct labels render_route_labels(struct template_renderer *r, struct arena *a,
-                                  const struct notification *n,
+struct labels render_route_labels(struct template_renderer *r, struct arena *arena,
+                                  const struct notification *notification,
                                   struct zone *(*zone)(void *arg, struct str name),
                                   void (*failed)(void *arg, struct str name, const struct err *err),
                                   void *arg);
 
 /* Parses a JSON object with the members of the webhook payload. All are optional and unknown ones
  * are ignored. Fails with ERR_INVALID. */
-MUST_CHECK bool render_data_from_json(struct arena *a, struct str json, struct render_data *out,
+MUST_CHECK bool render_data_from_json(struct arena *arena, struct str json, struct render_data *out,
                                       struct err *err);
 
 /* Builds the sample data that `amtool template render` uses when no data file is given. */
-void render_data_sample(struct arena *a, struct wire_time now, struct render_data *out);
+void render_data_sample(struct arena *arena, struct wire_time now, struct render_data *out);
 
-/* Returns a template value that refers to d and behaves like Go's *template.Data. */
-struct tval render_data_value(const struct render_data *d);
+/* Returns a template value that refers to data and behaves like Go's *template.Data. */
+struct tval render_data_value(const struct render_data *data);
 
 /* Writes the alerts as the JSON array of the webhook payload. */
-void render_alerts_json(struct json_writer *w, const struct render_data *d);
-void render_labels_json(struct json_writer *w, struct labels ls);
+void render_alerts_json(struct json_writer *writer, const struct render_data *data);
+void render_labels_json(struct json_writer *writer, struct labels labels);
 
 #endif

@@ -13,112 +13,117 @@
 
 /* ---- rendering ---- */
 
-void send_render_init(struct send_render *r, struct send_attempt *at, size_t alerts_max)
+void send_render_init(struct send_render *render, struct send_attempt *attempt, size_t alerts_max)
 {
-    *r = (struct send_render){ .at = at, .bytes_left = SEND_TEXT_BYTES_MAX };
-    render_data_from(at->arena, at->n, alerts_max, &r->data);
-    r->data.route_labels = at->route_labels;
-    if (!r->data.route_labels.v)
-        r->data.route_labels = (struct labels){ ARENA_NEW(at->arena, struct label), 0 };
-    r->hooks = (struct template_hooks){ .zone = at->env->zone,
-                                        .route_labels = at->route_labels,
-                                        .route_labels_rendered = true };
+    *render = (struct send_render){ .attempt = attempt, .bytes_left = SEND_TEXT_BYTES_MAX };
+    render_data_from(attempt->arena, attempt->notification, alerts_max, &render->data);
+    render->data.route_labels = attempt->route_labels;
+    if (!render->data.route_labels.v)
+        render->data.route_labels = (struct labels){ ARENA_NEW(attempt->arena, struct label), 0 };
+    render->hooks = (struct template_hooks){ .zone = attempt->env->zone,
+                                             .route_labels = attempt->route_labels,
+                                             .route_labels_rendered = true };
 }
 
 /* Keeps the first firing alerts, up to a quarter of the total, and likewise the first resolved
  * ones. Many alerts of one state thus cannot displace a few of the other. Returns false if none was
  * removed. */
-static bool quarter_alerts(struct arena *a, struct render_data *d)
+static bool quarter_alerts(struct arena *arena, struct render_data *data)
 {
     const struct render_alert **v =
-        arena_alloc_array(a, d->alerts_count, sizeof(struct render_alert *));
-    size_t all = d->alerts_count, n = 0, taken[2] = { 0 };
-
-    for (size_t i = 0; i < all; i++)
-        if (taken[str_eq(d->alerts[i]->status, STR("firing"))]++ <= (all - 1) / 4)
-            v[n++] = d->alerts[i];
-
-    d->alerts = v;
-    d->alerts_count = n;
+        arena_alloc_array(arena, data->alerts_count, sizeof(struct render_alert *));
+    size_t all = data->alerts_count, n = 0, firing = 0, resolved = 0;
+    for (size_t i = 0; i < all; i++) {
+        size_t *seen = str_eq(data->alerts[i]->status, STR("firing")) ? &firing : &resolved;
+        if (*seen <= (all - 1) / 4)
+            v[n++] = data->alerts[i];
+        (*seen)++;
+    }
+    data->alerts = v;
+    data->alerts_count = n;
     return n < all;
 }
 
-void send_record_template_error(struct send_attempt *at, struct str field, const struct err *err)
+void send_record_template_error(struct send_attempt *attempt, struct str field,
+                                const struct err *err)
 {
-    if (at->template_error.n)
+    if (attempt->template_error.n)
         return;
-    at->template_error = arena_str(at->arena, err_text(err));
-    at->template_error_field = arena_str(at->arena, field);
+    attempt->template_error = arena_str(attempt->arena, err_text(err));
+    attempt->template_error_field = arena_str(attempt->arena, field);
 }
 
-static struct str string_field(const struct send_attempt *at, const struct bind *f)
+static struct str string_field(const struct send_attempt *attempt, const struct bind *field)
 {
-    return *(const struct str *)(const void *)((const char *)at->config + f->offset);
+    return *(const struct str *)(const void *)((const char *)attempt->config + field->offset);
 }
 
 /* Returns the key of the integration's string field that holds `text`, which is compared by address. Returns an empty string if the
  * text is nested in a list, map or object. */
-static struct str field_of(const struct send_attempt *at, struct str text)
+static struct str field_of(const struct send_attempt *attempt, struct str text)
 {
-    const struct bind_type *type = &at->type->bind;
-    for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
-        if (f->kind == BIND_KIND_STR && string_field(at, f).p == text.p)
-            return str_c(f->key);
+    const struct bind_type *type = &attempt->type->bind;
+    for (const struct bind *field = type->fields; field < type->fields + type->fields_count;
+         field++)
+        if (field->kind == BIND_KIND_STR && string_field(attempt, field).p == text.p)
+            return str_c(field->key);
     return STR_EMPTY;
 }
 
 /* Renders a template. If it exceeds a limit, retries with fewer alerts, because a large alert storm
  * must still be notified. The result is still longer than most services accept. */
-static struct str render(struct send_render *r, struct str text, bool html)
+static struct str render_template(struct send_render *render, struct str text, bool html)
 {
-    if (r->failed || text.n == 0)
+    if (render->failed || text.n == 0)
         return STR_EMPTY;
 
     struct buf b = { 0 };
-    struct render_data data = r->data;
+    struct render_data data = render->data;
     struct template_run run = { .data = render_data_value(&data),
-                                .now = r->at->now,
-                                .hooks = &r->hooks,
-                                .output_bytes_max = r->bytes_left };
+                                .now = render->attempt->now,
+                                .hooks = &render->hooks,
+                                .output_bytes_max = render->bytes_left };
 
     for (;;) {
-        r->failed = !(html ? template_render_html : template_render_text)(r->at->renderer, &run,
-                                                                          text, &b, &r->err);
-        if (!r->failed || r->err.code != ERR_LIMIT || !quarter_alerts(r->at->arena, &data))
+        render->failed = !(html ? template_render_html : template_render_text)(
+            render->attempt->renderer, &run, text, &b, &render->err);
+        if (!render->failed || render->err.code != ERR_LIMIT ||
+            !quarter_alerts(render->attempt->arena, &data))
             break;
         buf_reset(&b);
     }
 
-    if (r->failed)
-        send_record_template_error(r->at, field_of(r->at, text), &r->err);
-    if (!r->failed && data.alerts_count < r->data.alerts_count)
+    if (render->failed)
+        send_record_template_error(render->attempt, field_of(render->attempt, text), &render->err);
+    if (!render->failed && data.alerts_count < render->data.alerts_count)
         log_warn("Rendered notification template with fewer alerts because it exceeded a limit",
-                 LOG_STR("receiver", r->at->n->receiver), LOG_INT("given", data.alerts_count),
-                 LOG_INT("num_alerts", r->data.alerts_count), LOG_ERR(&r->err));
+                 LOG_STR("receiver", render->attempt->notification->receiver),
+                 LOG_INT("given", data.alerts_count),
+                 LOG_INT("num_alerts", render->data.alerts_count), LOG_ERR(&render->err));
 
-    r->bytes_left =
-        b.n + SEND_FIELD_BYTES_MIN < r->bytes_left ? r->bytes_left - b.n : SEND_FIELD_BYTES_MIN;
-    return arena_str_take(r->at->arena, &b);
+    render->bytes_left = b.n + SEND_FIELD_BYTES_MIN < render->bytes_left ? render->bytes_left - b.n
+                                                                         : SEND_FIELD_BYTES_MIN;
+    return arena_str_take(render->attempt->arena, &b);
 }
 
-struct str send_text(struct send_render *r, struct str text)
+struct str send_text(struct send_render *render, struct str text)
 {
-    return render(r, text, false);
+    return render_template(render, text, false);
 }
 
-struct str send_html(struct send_render *r, struct str text)
+struct str send_html(struct send_render *render, struct str text)
 {
-    return render(r, text, true);
+    return render_template(render, text, true);
 }
 
-struct str send_field(struct send_render *r, struct str text, const char *name_fmt, ...)
+struct str send_field(struct send_render *render, struct str text, const char *name_fmt, ...)
 {
-    bool had_failed = r->failed;
-    struct str s = send_text(r, text);
-    if (r->failed && !had_failed) {
+    bool had_failed = render->failed;
+    struct str s = send_text(render, text);
+    if (render->failed && !had_failed) {
         va_list ap;
         va_start(ap, name_fmt);
-        err_wrap(&r->err, "%s", arena_vprintf(r->at->arena, name_fmt, ap).p);
+        err_wrap(&render->err, "%s", arena_vprintf(render->attempt->arena, name_fmt, ap).p);
         va_end(ap);
     }
     return s;
@@ -126,114 +131,116 @@ struct str send_field(struct send_render *r, struct str text, const char *name_f
 
 /* ---- texts ---- */
 
-struct str send_group_id(struct send_attempt *at)
+struct str send_group_id(struct send_attempt *attempt)
 {
     struct buf b = { 0 };
-    hash_sha256_hex(at->n->group_key, &b);
-    return arena_str_take(at->arena, &b);
+    hash_sha256_hex(attempt->notification->group_key, &b);
+    return arena_str_take(attempt->arena, &b);
 }
 
 /* Returns head followed by mark. Invalid UTF-8 is replaced, as Alertmanager does when it truncates.
  */
-static struct str append_mark(struct arena *a, struct str head, const char *mark)
+static struct str append_mark(struct arena *arena, struct str head, const char *mark)
 {
     struct buf b = { 0 };
     utf8_append_valid(&b, head);
     buf_c(&b, mark);
-    return arena_str_take(a, &b);
+    return arena_str_take(arena, &b);
 }
 
-struct str send_cut_runes(struct send_attempt *at, struct str s, size_t n, const char *what)
+struct str send_cut_runes(struct send_attempt *attempt, struct str s, size_t n, const char *what)
 {
     if (s.n <= n || utf8_count(s) <= n) /* The byte length test avoids counting in most cases. */
         return s;
-    log_warn(
-        arena_printf(at->arena, "Truncated the %s of a notification to the receiver's limit", what)
-            .p,
-        LOG_CSTR("integration", at->type->name), LOG_STR("group_key", at->n->group_key),
-        LOG_INT("max_runes", n));
-    return append_mark(at->arena, utf8_prefix(s, n - 1), "…");
+    log_warn(arena_printf(attempt->arena,
+                          "Truncated the %s of a notification to the receiver's limit", what)
+                 .p,
+             LOG_CSTR("integration", attempt->type->name),
+             LOG_STR("group_key", attempt->notification->group_key), LOG_INT("max_runes", n));
+    return append_mark(attempt->arena, utf8_prefix(s, n - 1), "…");
 }
 
-struct str send_cut_bytes(struct arena *a, struct str s, size_t n)
+struct str send_cut_bytes(struct arena *arena, struct str s, size_t n)
 {
     if (s.n <= n)
         return s;
-    s = append_mark(a, utf8_prefix(s, n), "");
+    s = append_mark(arena, utf8_prefix(s, n), "");
     size_t end = n - 3;
     while ((s.p[end] & 0xC0) == 0x80) /* Back up to a character boundary. */
         end--;
-    return append_mark(a, str_sub(s, 0, end), "…");
+    return append_mark(arena, str_sub(s, 0, end), "…");
 }
 
-bool send_is_firing(const struct send_attempt *at)
+bool send_is_firing(const struct send_attempt *attempt)
 {
-    for (size_t i = 0; i < at->n->alerts_count; i++)
-        if (!at->n->alerts[i].resolved)
+    for (size_t i = 0; i < attempt->notification->alerts_count; i++)
+        if (!attempt->notification->alerts[i].resolved)
             return true;
     return false;
 }
 
-void send_add_file(struct send_attempt *at, struct str path)
+void send_add_file(struct send_attempt *attempt, struct str path)
 {
     if (path.n == 0)
         return;
-    ASSERT(at->files_count < SEND_FILES_MAX);
-    at->files[at->files_count++] = (struct send_file){ .path = path };
+    ASSERT(attempt->files_count < SEND_FILES_MAX);
+    attempt->files[attempt->files_count++] = (struct send_file){ .path = path };
 }
 
-void send_list_files(struct send_attempt *at)
+void send_list_files(struct send_attempt *attempt)
 {
-    at->files_count = 0;
-    if (at->type->list_files) {
-        at->type->list_files(at);
+    attempt->files_count = 0;
+    if (attempt->type->list_files) {
+        attempt->type->list_files(attempt);
         return;
     }
 
-    const struct bind_type *type = &at->type->bind;
-    for (const struct bind *f = type->fields; f < type->fields + type->fields_count; f++)
-        if (f->kind == BIND_KIND_STR && str_ends(str_c(f->key), STR("_file")))
-            send_add_file(at, string_field(at, f));
+    const struct bind_type *type = &attempt->type->bind;
+    for (const struct bind *field = type->fields; field < type->fields + type->fields_count;
+         field++)
+        if (field->kind == BIND_KIND_STR && str_ends(str_c(field->key), STR("_file")))
+            send_add_file(attempt, string_field(attempt, field));
 }
 
-bool send_read_file(struct send_attempt *at, struct str path, bool trim, struct str *out,
+bool send_read_file(struct send_attempt *attempt, struct str path, bool trim, struct str *out,
                     struct err *err)
 {
-    for (const struct send_file *f = at->files; f < at->files + at->files_count; f++) {
-        if (!str_eq(f->path, path))
+    for (const struct send_file *file = attempt->files;
+         file < attempt->files + attempt->files_count; file++) {
+        if (!str_eq(file->path, path))
             continue;
-        if (f->err)
-            return err_copy(err, f->err);
-        *out = arena_str(at->arena, trim ? str_trim(f->text) : f->text);
+        if (file->err)
+            return err_copy(err, file->err);
+        *out = arena_str(attempt->arena, trim ? str_trim(file->text) : file->text);
         return true;
     }
     return err_set(err, ERR_NOT_FOUND, "open %.*s: no such file or directory", STR_ARG(path));
 }
 
-bool send_secret(struct send_attempt *at, struct str *text, struct str file, bool trim,
+bool send_secret(struct send_attempt *attempt, struct str *text, struct str file, bool trim,
                  const char *prefix, struct send_error *why)
 {
     struct err err = { 0 };
-    if (text->n > 0 || send_read_file(at, file, trim, text, &err))
+    if (text->n > 0 || send_read_file(attempt, file, trim, text, &err))
         return true;
     send_fail(why, SEND_REASON_OTHER, "%s: %s", prefix, err.text);
     return false;
 }
 
-bool receiver_load_secret(const struct receiver_env *env, struct arena *a, struct str path,
+bool receiver_load_secret(const struct receiver_env *env, struct arena *arena, struct str path,
                           const char *prefix, struct str *out, struct err *err)
 {
     struct buf b = { 0 };
     bool ok = path.n == 0 || env->read_file(path, &b, err);
     if (ok)
-        *out = arena_str(a, str_trim(buf_view(&b)));
+        *out = arena_str(arena, str_trim(buf_view(&b)));
     else
         err_wrap(err, "%s", prefix);
     buf_deinit(&b);
     return ok;
 }
 
-struct str send_url_join(struct arena *a, struct str base, struct str path)
+struct str send_url_join(struct arena *arena, struct str base, struct str path)
 {
     struct str query = str_sub(base, 0, str_find_byte(base, '#'));
     base = str_sub(query, 0, str_find_byte(query, '?'));
@@ -244,120 +251,123 @@ struct str send_url_join(struct arena *a, struct str base, struct str path)
     while (path.n > 0 && path.p[0] == '/')
         path = str_from(path, 1);
 
-    const char *before_query = query.n == 0 ? "" : str_find_byte(path, '?') == STR_NPOS ? "?" : "&";
-    return arena_printf(a, "%.*s/%.*s%s%.*s", STR_ARG(base), STR_ARG(path), before_query,
+    const char *before_query = "";
+    if (query.n > 0)
+        before_query = str_find_byte(path, '?') == STR_NPOS ? "?" : "&";
+    return arena_printf(arena, "%.*s/%.*s%s%.*s", STR_ARG(base), STR_ARG(path), before_query,
                         STR_ARG(query));
 }
 
-struct str send_data_get(const struct send_attempt *at, struct str key)
+struct str send_data_get(const struct send_attempt *attempt, struct str key)
 {
-    for (size_t i = 0; i < at->data_count; i++)
-        if (at->data[i].kind == NFLOG_STR && str_eq(at->data[i].key, key))
-            return at->data[i].s;
+    for (size_t i = 0; i < attempt->data_count; i++)
+        if (attempt->data[i].kind == NFLOG_STR && str_eq(attempt->data[i].key, key))
+            return attempt->data[i].s;
     return STR_EMPTY;
 }
 
-void send_data_set(struct send_attempt *at, struct str key, struct str value)
+void send_data_set(struct send_attempt *attempt, struct str key, struct str value)
 {
     struct nflog_value v = { .key = key, .kind = NFLOG_STR, .s = value };
-    for (size_t i = 0; i < at->data_count; i++)
-        if (str_eq(at->data[i].key, key)) {
-            at->data[i] = v;
+    for (size_t i = 0; i < attempt->data_count; i++)
+        if (str_eq(attempt->data[i].key, key)) {
+            attempt->data[i] = v;
             return;
         }
 
-    struct nflog_value *grown = arena_alloc_array(at->arena, at->data_count + 1, sizeof v);
-    if (at->data_count)
-        memcpy(grown, at->data, at->data_count * sizeof v);
-    grown[at->data_count++] = v;
-    at->data = grown;
+    struct nflog_value *grown =
+        arena_alloc_array(attempt->arena, attempt->data_count + 1, sizeof v);
+    if (attempt->data_count)
+        memcpy(grown, attempt->data, attempt->data_count * sizeof v);
+    grown[attempt->data_count++] = v;
+    attempt->data = grown;
 }
 
 /* ---- bodies ---- */
 
 #define BODY_BYTES_USUAL 1024 /* Initial capacity, enough for a group of one alert. */
 
-struct json_writer *send_json(struct send_attempt *at)
+struct json_writer *send_json(struct send_attempt *attempt)
 {
-    struct json_writer *w = ARENA_NEW(at->arena, struct json_writer);
-    json_writer_init(w, ARENA_NEW(at->arena, struct buf));
-    return w;
+    struct json_writer *writer = ARENA_NEW(attempt->arena, struct json_writer);
+    json_writer_init(writer, ARENA_NEW(attempt->arena, struct buf));
+    return writer;
 }
 
-struct str send_json_take(struct send_attempt *at, struct json_writer *w)
+struct str send_json_take(struct send_attempt *attempt, struct json_writer *writer)
 {
-    return arena_str_take(at->arena, w->out);
+    return arena_str_take(attempt->arena, writer->out);
 }
 
-struct json_writer *send_object(struct send_attempt *at)
+struct json_writer *send_object(struct send_attempt *attempt)
 {
-    struct json_writer *w = send_json(at);
-    buf_reserve(w->out, BODY_BYTES_USUAL);
-    jw_object(w);
-    return w;
+    struct json_writer *writer = send_json(attempt);
+    buf_reserve(writer->out, BODY_BYTES_USUAL);
+    jw_object(writer);
+    return writer;
 }
 
-struct str send_object_end(struct send_attempt *at, struct json_writer *w)
+struct str send_object_end(struct send_attempt *attempt, struct json_writer *writer)
 {
-    buf_c(w->out, "}\n");
-    return send_json_take(at, w);
+    buf_c(writer->out, "}\n");
+    return send_json_take(attempt, writer);
 }
 
-const char *send_quote(struct send_attempt *at, struct str text)
+const char *send_quote(struct send_attempt *attempt, struct str text)
 {
-    struct json_writer *w = send_json(at);
-    jw_str(w, text);
-    return send_json_take(at, w).p;
+    struct json_writer *writer = send_json(attempt);
+    jw_str(writer, text);
+    return send_json_take(attempt, writer).p;
 }
 
-void jw_items(struct json_writer *w, struct str key, struct json_writer *items)
+void send_json_items(struct json_writer *writer, struct str key, struct json_writer *items)
 {
     if (items->out->n > 0) {
-        jw_key_array(w, key);
-        jw_raw(w, buf_view(items->out));
-        jw_array_end(w);
+        jw_key_array(writer, key);
+        jw_raw(writer, buf_view(items->out));
+        jw_array_end(writer);
     }
     buf_deinit(items->out);
 }
 
-void jw_optional(struct json_writer *w, struct str key, struct str value)
+void send_json_optional(struct json_writer *writer, struct str key, struct str value)
 {
     if (value.n > 0)
-        jw_kv(w, key, value);
+        jw_kv(writer, key, value);
 }
 
-void jw_flag(struct json_writer *w, struct str key, bool value)
+void send_json_flag(struct json_writer *writer, struct str key, bool value)
 {
     if (value)
-        jw_kv_bool(w, key, true);
+        jw_kv_bool(writer, key, true);
 }
 
-static void labels_member(struct json_writer *w, struct str key, struct labels ls)
+static void labels_member(struct json_writer *writer, struct str key, struct labels labels)
 {
-    jw_key(w, key);
-    render_labels_json(w, ls);
+    jw_key(writer, key);
+    render_labels_json(writer, labels);
 }
 
-struct str send_data_body(struct send_render *r, const char *version, size_t truncated)
+struct str send_data_body(struct send_render *render, const char *version, size_t truncated)
 {
-    const struct notification *n = r->at->n;
-    const struct render_data *d = &r->data;
-    struct json_writer *w = send_object(r->at);
+    const struct notification *notification = render->attempt->notification;
+    const struct render_data *data = &render->data;
+    struct json_writer *writer = send_object(render->attempt);
 
-    jw_kv(w, STR("receiver"), d->receiver);
-    jw_kv(w, STR("status"), d->status);
-    jw_key(w, STR("alerts"));
-    render_alerts_json(w, d);
-    jw_kv(w, STR("notification_reason"), notify_reason_text(n->reason));
-    labels_member(w, STR("groupLabels"), d->group_labels);
-    labels_member(w, STR("commonLabels"), d->common_labels);
-    labels_member(w, STR("commonAnnotations"), d->common_annotations);
-    labels_member(w, STR("routeLabels"), d->route_labels);
-    jw_kv(w, STR("externalURL"), d->external_url);
-    jw_kv(w, STR("version"), str_c(version));
-    jw_kv(w, STR("groupKey"), n->group_key);
-    jw_kv_u64(w, STR("truncatedAlerts"), truncated);
-    return send_object_end(r->at, w);
+    jw_kv(writer, STR("receiver"), data->receiver);
+    jw_kv(writer, STR("status"), data->status);
+    jw_key(writer, STR("alerts"));
+    render_alerts_json(writer, data);
+    jw_kv(writer, STR("notification_reason"), notify_reason_text(notification->reason));
+    labels_member(writer, STR("groupLabels"), data->group_labels);
+    labels_member(writer, STR("commonLabels"), data->common_labels);
+    labels_member(writer, STR("commonAnnotations"), data->common_annotations);
+    labels_member(writer, STR("routeLabels"), data->route_labels);
+    jw_kv(writer, STR("externalURL"), data->external_url);
+    jw_kv(writer, STR("version"), str_c(version));
+    jw_kv(writer, STR("groupKey"), notification->group_key);
+    jw_kv_u64(writer, STR("truncatedAlerts"), truncated);
+    return send_object_end(render->attempt, writer);
 }
 
 /* ---- requests ---- */
@@ -368,34 +378,34 @@ void send_header(struct send_request *next, struct str name, struct str value)
     next->headers[next->headers_count++] = (struct http_header){ name, value };
 }
 
-void send_post_json(struct send_attempt *at, struct send_request *next, struct str url,
+void send_post_json(struct send_attempt *attempt, struct send_request *next, struct str url,
                     struct str body)
 {
-    const struct receiver_common *common = at->config;
+    const struct receiver_common *common = attempt->config;
     *next = (struct send_request){
         .method = STR("POST"), .url = url, .body = body, .http = common->http_config
     };
     send_header(next, STR("Content-Type"), STR("application/json"));
 }
 
-enum send_outcome send_hook_step(struct send_attempt *at, const struct send_response *res,
+enum send_outcome send_hook_step(struct send_attempt *attempt, const struct send_response *response,
                                  struct send_request *next, struct send_error *why,
                                  const struct send_hook *hook)
 {
-    if (res)
-        return send_check_status(res, 0, res->body, why);
+    if (response)
+        return send_check_status(response, 0, response->body, why);
 
-    struct send_render r;
+    struct send_render render;
     struct str url = hook->url;
-    send_render_init(&r, at, 0);
-    struct str body = hook->build_body(at, &r);
-    if (r.failed)
-        return send_template_failed(why, &r, "");
+    send_render_init(&render, attempt, 0);
+    struct str body = hook->build_body(attempt, &render);
+    if (render.failed)
+        return send_template_failed(why, &render, "");
 
-    if (!send_secret(at, &url, hook->url_file, true, "read webhook_url_file", why))
+    if (!send_secret(attempt, &url, hook->url_file, true, "read webhook_url_file", why))
         return SEND_FAIL;
 
-    send_post_json(at, next, url, body);
+    send_post_json(attempt, next, url, body);
     next->secret_url = true;
     return SEND_REQUEST;
 }
@@ -422,11 +432,11 @@ enum send_outcome send_retry(struct send_error *why, enum send_reason reason, co
     return SEND_RETRY;
 }
 
-enum send_outcome send_template_failed(struct send_error *why, const struct send_render *r,
+enum send_outcome send_template_failed(struct send_error *why, const struct send_render *render,
                                        const char *prefix)
 {
-    ASSERT(r->failed);
-    return send_fail(why, SEND_REASON_OTHER, "%s%s", prefix, r->err.text);
+    ASSERT(render->failed);
+    return send_fail(why, SEND_REASON_OTHER, "%s%s", prefix, render->err.text);
 }
 
 enum send_reason send_status_reason(int status)
@@ -440,35 +450,36 @@ enum send_reason send_status_reason(int status)
     return status / 100 == 5 ? SEND_REASON_SERVER : SEND_REASON_OTHER;
 }
 
-enum send_outcome send_transport_failed(const struct send_response *res, struct send_error *why,
-                                        const char *what, int64_t timeout_ns)
+enum send_outcome send_transport_failed(const struct send_response *response,
+                                        struct send_error *why, const char *what,
+                                        int64_t timeout_ns)
 {
-    ASSERT(!res->arrived);
+    ASSERT(!response->arrived);
     why->reason = SEND_REASON_OTHER;
-    why->err = res->err;
-    if (res->timed_out && what) {
+    why->err = response->err;
+    if (response->timed_out && what) {
         struct buf b = { 0 };
         go_duration_write(&b, timeout_ns);
-        err_set(&why->err, ERR_TIMEOUT, "%s: configured %s timeout reached (%.*s)", res->err.text,
-                what, STR_ARG(buf_view(&b)));
+        err_set(&why->err, ERR_TIMEOUT, "%s: configured %s timeout reached (%.*s)",
+                response->err.text, what, STR_ARG(buf_view(&b)));
         buf_deinit(&b);
     }
     return SEND_RETRY;
 }
 
-enum send_outcome send_check_status(const struct send_response *res, int retry_code,
+enum send_outcome send_check_status(const struct send_response *response, int retry_code,
                                     struct str detail, struct send_error *why)
 {
-    if (!res->arrived)
-        return send_transport_failed(res, why, NULL, 0);
-    if (res->status / 100 == 2)
+    if (!response->arrived)
+        return send_transport_failed(response, why, NULL, 0);
+    if (response->status / 100 == 2)
         return SEND_DONE;
 
-    bool retry = res->status / 100 == 5 || (retry_code != 0 && res->status == retry_code);
-    why->reason = send_status_reason(res->status);
+    bool retry = response->status / 100 == 5 || (retry_code != 0 && response->status == retry_code);
+    why->reason = send_status_reason(response->status);
     err_set(&why->err, ERR_INVALID,
             detail.n ? "unexpected status code %d: %.*s" : "unexpected status code %d%.*s",
-            res->status, STR_ARG(detail));
+            response->status, STR_ARG(detail));
     return retry ? SEND_RETRY : SEND_FAIL;
 }
 
@@ -483,20 +494,22 @@ enum send_outcome send_unreadable_json(struct send_error *why, struct str body,
     return SEND_RETRY;
 }
 
-struct str send_keep_channel(struct send_attempt *at, struct str channel)
+struct str send_keep_channel(struct send_attempt *attempt, struct str channel)
 {
-    struct str *kept = at->memory = ARENA_NEW(at->arena, struct str);
-    return *kept = channel;
+    struct str *kept = ARENA_NEW(attempt->arena, struct str);
+    *kept = channel;
+    attempt->memory = kept;
+    return channel;
 }
 
-enum send_outcome send_name_channel(struct send_attempt *at, struct send_error *why,
+enum send_outcome send_name_channel(struct send_attempt *attempt, struct send_error *why,
                                     enum send_outcome outcome)
 {
     struct buf b = { .limit_bytes = 256 };
     if (outcome == SEND_DONE)
         return outcome;
-    go_quote(&b, *(const struct str *)at->memory);
-    err_wrap(&why->err, "channel %s", arena_str_take(at->arena, &b).p);
+    go_quote(&b, *(const struct str *)attempt->memory);
+    err_wrap(&why->err, "channel %s", arena_str_take(attempt->arena, &b).p);
     return outcome;
 }
 
@@ -517,55 +530,56 @@ struct send_cache *send_cache_new(void)
     return MEM_NEW(struct send_cache);
 }
 
-void send_cache_free(struct send_cache *c)
+void send_cache_free(struct send_cache *cache)
 {
-    for (size_t i = 0; c && i < SEND_CACHE_MAX; i++) {
-        buf_deinit(&c->v[i].key);
-        buf_deinit(&c->v[i].value);
+    for (size_t i = 0; cache && i < SEND_CACHE_MAX; i++) {
+        buf_deinit(&cache->v[i].key);
+        buf_deinit(&cache->v[i].value);
     }
-    mem_free(c);
+    mem_free(cache);
 }
 
-static struct cached *find_cached(struct send_cache *c, struct str key)
+static struct cached *find_cached(struct send_cache *cache, struct str key)
 {
     for (size_t i = 0; i < SEND_CACHE_MAX; i++)
-        if (c->v[i].order != 0 && str_eq(buf_view(&c->v[i].key), key))
-            return &c->v[i];
+        if (cache->v[i].order != 0 && str_eq(buf_view(&cache->v[i].key), key))
+            return &cache->v[i];
     return NULL;
 }
 
-struct str send_cache_get(struct send_cache *c, struct str key, struct wire_time now,
+struct str send_cache_get(struct send_cache *cache, struct str key, struct wire_time now,
                           int64_t max_age_ms)
 {
-    const struct cached *e = c ? find_cached(c, key) : NULL;
-    if (!e || wire_time_to_ms(now) - wire_time_to_ms(e->at) > max_age_ms)
+    const struct cached *entry = cache ? find_cached(cache, key) : NULL;
+    if (!entry || wire_time_to_ms(now) - wire_time_to_ms(entry->at) > max_age_ms)
         return STR_EMPTY;
-    return buf_view(&e->value);
+    return buf_view(&entry->value);
 }
 
-void send_cache_put(struct send_cache *c, struct str key, struct str value, struct wire_time now)
+void send_cache_put(struct send_cache *cache, struct str key, struct str value,
+                    struct wire_time now)
 {
-    if (!c)
+    if (!cache)
         return;
-    struct cached *e = find_cached(c, key);
-    if (!e) { /* Use a free entry, or else evict the oldest. */
-        e = &c->v[0];
+    struct cached *entry = find_cached(cache, key);
+    if (!entry) { /* Use a free entry, or else evict the oldest. */
+        entry = &cache->v[0];
         for (size_t i = 1; i < SEND_CACHE_MAX; i++)
-            if (c->v[i].order < e->order)
-                e = &c->v[i];
+            if (cache->v[i].order < entry->order)
+                entry = &cache->v[i];
     }
 
-    buf_reset(&e->key);
-    buf_str(&e->key, key);
-    buf_reset(&e->value);
-    buf_str(&e->value, value);
-    e->at = now;
-    e->order = ++c->order;
+    buf_reset(&entry->key);
+    buf_str(&entry->key, key);
+    buf_reset(&entry->value);
+    buf_str(&entry->value, value);
+    entry->at = now;
+    entry->order = ++cache->order;
 }
 
-void send_cache_drop(struct send_cache *c, struct str key)
+void send_cache_drop(struct send_cache *cache, struct str key)
 {
-    struct cached *e = c ? find_cached(c, key) : NULL;
-    if (e)
-        e->order = 0;
+    struct cached *entry = cache ? find_cached(cache, key) : NULL;
+    if (entry)
+        entry->order = 0;
 }

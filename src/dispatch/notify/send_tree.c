@@ -16,72 +16,74 @@ struct entry {
     size_t order;
 };
 
-/* Writes n as JSON. If `rendered` is true, its strings are treated as templates. */
-static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered,
-                        struct json_writer *w, struct err *err);
+/* Writes node as JSON. If `rendered` is true, its strings are treated as templates. */
+static bool write_value(struct send_render *render, const struct yaml_node *node, bool rendered,
+                        struct json_writer *writer, struct err *err);
 
-static bool is_text(const struct yaml_node *n)
+static bool is_text(const struct yaml_node *node)
 {
-    return n->kind == YAML_STRING || n->kind == YAML_TIMESTAMP;
+    return node->kind == YAML_STRING || node->kind == YAML_TIMESTAMP;
 }
 
 static int entry_order(const void *a, const void *b)
 {
     const struct entry *x = a, *y = b;
     int order = str_cmp(x->key, y->key);
-    return order != 0 ? order : x->order < y->order ? -1 : x->order > y->order;
+    if (order != 0)
+        return order;
+    return x->order < y->order ? -1 : x->order > y->order;
 }
 
 /* Writes a mapping, omitting entries whose key is not a string. */
-static bool write_map(struct send_render *r, const struct yaml_node *n, bool rendered,
-                      struct json_writer *w, struct err *err)
+static bool write_map(struct send_render *render, const struct yaml_node *node, bool rendered,
+                      struct json_writer *writer, struct err *err)
 {
-    struct entry *v = arena_alloc_array(r->at->arena, n->n, sizeof *v);
+    struct entry *entries = arena_alloc_array(render->attempt->arena, node->n, sizeof *entries);
     size_t count = 0;
-    for (size_t i = 0; i < n->n; i++) {
-        const struct yaml_node *key = n->pairs[i].key;
+    for (size_t i = 0; i < node->n; i++) {
+        const struct yaml_node *key = node->pairs[i].key;
         if (is_text(key))
-            v[count++] = (struct entry){ rendered ? send_text(r, key->text) : key->text,
-                                         n->pairs[i].value, i };
-        if (r->failed)
+            entries[count++] = (struct entry){ rendered ? send_text(render, key->text) : key->text,
+                                               node->pairs[i].value, i };
+        if (render->failed)
             return false;
     }
 
-    qsort(v, count, sizeof *v, entry_order);
-    jw_object(w);
+    qsort(entries, count, sizeof *entries, entry_order);
+    jw_object(writer);
     for (size_t i = 0; i < count; i++) {
-        if (i + 1 < count && str_eq(v[i].key, v[i + 1].key))
+        if (i + 1 < count && str_eq(entries[i].key, entries[i + 1].key))
             continue;
-        jw_key(w, v[i].key);
-        if (!write_value(r, v[i].value, rendered, w, err))
+        jw_key(writer, entries[i].key);
+        if (!write_value(render, entries[i].value, rendered, writer, err))
             return false;
     }
-    jw_object_end(w);
+    jw_object_end(writer);
     return true;
 }
 
-/* Returns false if n uses a list or map as a key, which Go cannot decode. Text such as "[prod]:
+/* Returns false if node uses a list or map as a key, which Go cannot decode. Text such as "[prod]:
  * disk full" therefore stays a string. */
-static bool is_decodable(const struct yaml_node *n)
+static bool is_decodable(const struct yaml_node *node)
 {
-    for (size_t i = 0; n->kind == YAML_SEQUENCE && i < n->n; i++)
-        if (!is_decodable(n->items[i]))
+    for (size_t i = 0; node->kind == YAML_SEQUENCE && i < node->n; i++)
+        if (!is_decodable(node->items[i]))
             return false;
-    for (size_t i = 0; n->kind == YAML_MAPPING && i < n->n; i++) {
-        const struct yaml_node *key = n->pairs[i].key;
+    for (size_t i = 0; node->kind == YAML_MAPPING && i < node->n; i++) {
+        const struct yaml_node *key = node->pairs[i].key;
         if (key->kind == YAML_SEQUENCE || key->kind == YAML_MAPPING ||
-            !is_decodable(n->pairs[i].value))
+            !is_decodable(node->pairs[i].value))
             return false;
     }
     return true;
 }
 
 /* Renders text and writes it as a string or as the YAML value that it represents. */
-static bool write_rendered(struct send_render *r, struct str text, struct json_writer *w,
+static bool write_rendered(struct send_render *render, struct str text, struct json_writer *writer,
                            struct err *err)
 {
-    struct str s = send_text(r, text);
-    if (r->failed)
+    struct str s = send_text(render, text);
+    if (render->failed)
         return false;
 
     struct yaml_doc doc = { 0 };
@@ -89,56 +91,56 @@ static bool write_rendered(struct send_render *r, struct str text, struct json_w
     bool ok = true;
     if (!yaml_parse(&doc, s, &ignored) ||
         (doc.root && (is_text(doc.root) || !is_decodable(doc.root))))
-        jw_str(w, s);
+        jw_str(writer, s);
     else
-        ok = write_value(r, doc.root, false, w, err);
+        ok = write_value(render, doc.root, false, writer, err);
 
     yaml_doc_deinit(&doc);
     return ok;
 }
 
-static bool write_value(struct send_render *r, const struct yaml_node *n, bool rendered,
-                        struct json_writer *w, struct err *err)
+static bool write_value(struct send_render *render, const struct yaml_node *node, bool rendered,
+                        struct json_writer *writer, struct err *err)
 {
-    switch (n ? n->kind : YAML_NULL) {
+    switch (node ? node->kind : YAML_NULL) {
     case YAML_NULL:
-        jw_null(w);
+        jw_null(writer);
         break;
     case YAML_BOOL:
-        jw_bool(w, n->b);
+        jw_bool(writer, node->b);
         break;
     case YAML_INT:
-        if (n->is_u64)
-            jw_u64(w, n->u);
+        if (node->is_u64)
+            jw_u64(writer, node->u);
         else
-            jw_i64(w, n->i);
+            jw_i64(writer, node->i);
         break;
     case YAML_FLOAT:
-        return jw_f64_checked(w, n->f, err);
+        return jw_f64_checked(writer, node->f, err);
     case YAML_TIMESTAMP:
     case YAML_STRING:
         if (rendered)
-            return write_rendered(r, n->text, w, err);
-        jw_str(w, n->text);
+            return write_rendered(render, node->text, writer, err);
+        jw_str(writer, node->text);
         break;
     case YAML_SEQUENCE:
-        jw_array(w);
-        for (size_t i = 0; i < n->n; i++)
-            if (!write_value(r, n->items[i], rendered, w, err))
+        jw_array(writer);
+        for (size_t i = 0; i < node->n; i++)
+            if (!write_value(render, node->items[i], rendered, writer, err))
                 return false;
-        jw_array_end(w);
+        jw_array_end(writer);
         break;
     case YAML_MAPPING:
-        return write_map(r, n, rendered, w, err);
+        return write_map(render, node, rendered, writer, err);
     }
     return true;
 }
 
-bool send_tree_json(struct send_render *r, const struct yaml_node *tree, struct json_writer *w,
-                    struct err *err)
+bool send_tree_json(struct send_render *render, const struct yaml_node *tree,
+                    struct json_writer *writer, struct err *err)
 {
-    bool ok = write_value(r, tree, true, w, err);
-    if (!ok && r->failed)
-        *err = r->err;
+    bool ok = write_value(render, tree, true, writer, err);
+    if (!ok && render->failed)
+        *err = render->err;
     return ok;
 }

@@ -45,42 +45,44 @@ static void add_secrets(struct test_report *report, const struct str_list *list)
 }
 
 /* Renders a template on a copy of the attempt, so that an error does not affect the attempt itself. */
-static struct str render_field(struct test_report *report, const struct send_attempt *at,
+static struct str render_field(struct test_report *report, const struct send_attempt *attempt,
                                struct str text)
 {
-    struct send_attempt copy = *at;
+    struct send_attempt copy = *attempt;
     struct send_render render;
     send_render_init(&render, &copy, 0);
     return arena_str(report->arena, send_text(&render, text));
 }
 
-static void add_field(struct test_report *report, const struct send_attempt *at, struct str name,
-                      struct str text)
+static void add_field(struct test_report *report, const struct send_attempt *attempt,
+                      struct str name, struct str text)
 {
-    struct str value = render_field(report, at, text);
+    struct str value = render_field(report, attempt, text);
     if (str_trim(value).n == 0)
         return;
     ARENA_RESERVE(report->arena, report->fields, report->fields_capacity, report->fields_count + 1);
     report->fields[report->fields_count++] = (struct str_pair){ name, value };
 }
 
-static void visit_object(struct test_report *report, const struct send_attempt *at,
+static void visit_object(struct test_report *report, const struct send_attempt *attempt,
                          struct str prefix, const struct bind_type *type, const char *object);
 
-static void visit_field(struct test_report *report, const struct send_attempt *at,
+/* Collects the secrets and the rendered templates of one configuration field and of those nested
+ * in it. prefix is the path of the enclosing object. */
+static void visit_field(struct test_report *report, const struct send_attempt *attempt,
                         struct str prefix, const struct bind *field, const char *object)
 {
-    struct arena *a = report->arena;
+    struct arena *arena = report->arena;
     const void *value = object + field->offset;
     const bool is_secret = field->secret || field->scalar == &http_secret_url_scalar;
-    struct str name = arena_printf(a, "%.*s%s", STR_ARG(prefix), field->key ? field->key : "");
+    struct str name = arena_printf(arena, "%.*s%s", STR_ARG(prefix), field->key ? field->key : "");
 
     if ((field->kind == BIND_KIND_STR || field->kind == BIND_KIND_SCALAR) && is_secret) {
         test_report_secret(report, *(const struct str *)value);
         if (field->templated)
-            test_report_secret(report, render_field(report, at, *(const struct str *)value));
+            test_report_secret(report, render_field(report, attempt, *(const struct str *)value));
     } else if (field->kind == BIND_KIND_STR && field->templated) {
-        add_field(report, at, name, *(const struct str *)value);
+        add_field(report, attempt, name, *(const struct str *)value);
     } else if (field->kind == BIND_KIND_STRS && is_secret) {
         add_secrets(report, value);
     } else if (field->kind == BIND_KIND_STR_LISTS && is_secret) {
@@ -88,66 +90,68 @@ static void visit_field(struct test_report *report, const struct send_attempt *a
         for (size_t i = 0; i < lists->n; i++)
             add_secrets(report, &lists->v[i].values);
     } else if (field->kind == BIND_KIND_INLINE) {
-        visit_object(report, at, prefix, field->type, value);
+        visit_object(report, attempt, prefix, field->type, value);
     } else if (field->kind == BIND_KIND_OBJECT || field->kind == BIND_KIND_POINTER) {
         const char *inner = field->kind == BIND_KIND_OBJECT ? value : *(const char *const *)value;
         if (inner)
-            visit_object(report, at, arena_printf(a, "%.*s.", STR_ARG(name)), field->type, inner);
+            visit_object(report, attempt, arena_printf(arena, "%.*s.", STR_ARG(name)), field->type,
+                         inner);
     } else if (field->kind == BIND_KIND_LIST || field->kind == BIND_KIND_MAP) {
         const size_t count = *(const size_t *)(const void *)(object + field->count_offset);
         for (size_t i = 0; i < count; i++)
-            visit_object(report, at, arena_printf(a, "%.*s[%zu].", STR_ARG(name), i), field->type,
-                         *(const char *const *)value + i * field->type->size);
+            visit_object(report, attempt, arena_printf(arena, "%.*s[%zu].", STR_ARG(name), i),
+                         field->type, *(const char *const *)value + i * field->type->size);
     }
 }
 
-static void visit_object(struct test_report *report, const struct send_attempt *at,
+static void visit_object(struct test_report *report, const struct send_attempt *attempt,
                          struct str prefix, const struct bind_type *type, const char *object)
 {
     for (size_t i = 0; i < type->fields_count; i++)
-        visit_field(report, at, prefix, &type->fields[i], object);
+        visit_field(report, attempt, prefix, &type->fields[i], object);
 }
 
-void test_report_begin(struct test_report *report, const struct send_attempt *at)
+void test_report_begin(struct test_report *report, const struct send_attempt *attempt)
 {
-    for (size_t i = 0; i < at->files_count; i++)
-        test_report_secret(report, at->files[i].text);
-    visit_object(report, at, STR(""), &at->type->bind, at->config);
+    for (size_t i = 0; i < attempt->files_count; i++)
+        test_report_secret(report, attempt->files[i].text);
+    visit_object(report, attempt, STR(""), &attempt->type->bind, attempt->config);
 }
 
 /* Returns the URL without its credentials and query. */
-static struct str shown_url(struct arena *a, const struct send_request *request)
+static struct str shown_url(struct arena *arena, const struct send_request *request)
 {
     struct http_url url;
-    if (request->secret_url || !http_url_parse(a, request->url, &url, &(struct err){ 0 }))
+    if (request->secret_url || !http_url_parse(arena, request->url, &url, &(struct err){ 0 }))
         return STR(BIND_SECRET_TEXT);
-    return arena_printf(a, "%.*s://%.*s%.*s", STR_ARG(url.scheme), STR_ARG(url.host),
+    return arena_printf(arena, "%.*s://%.*s%.*s", STR_ARG(url.scheme), STR_ARG(url.host),
                         STR_ARG(url.path));
 }
 
 bool test_report_request(struct test_report *report, const struct send_request *request,
                          struct err *err)
 {
-    struct arena *a = report->arena;
+    struct arena *arena = report->arena;
     struct test_exchange exchange = { 0 };
     if (request->smtp) {
         struct smtp_job job = *request->smtp;
         if (job.render && !job.render(job.render_arg, &job, err))
             return false;
         exchange.method = STR("SMTP");
-        exchange.url = arena_printf(a, "%.*s:%.*s", STR_ARG(job.host), STR_ARG(job.port));
-        exchange.body = arena_str(a, job.message);
+        exchange.url = arena_printf(arena, "%.*s:%.*s", STR_ARG(job.host), STR_ARG(job.port));
+        exchange.body = arena_str(arena, job.message);
     } else {
-        exchange.method = arena_str(a, request->method);
-        exchange.url = shown_url(a, request);
-        exchange.body = arena_str(a, request->body);
+        exchange.method = arena_str(arena, request->method);
+        exchange.url = shown_url(arena, request);
+        exchange.body = arena_str(arena, request->body);
     }
 
     for (size_t i = 0; i < ARRAY_LEN(request->secrets); i++)
         test_report_secret(report, request->secrets[i]);
     if (report->exchanges_count)
         report->exchanges[report->exchanges_count - 1].response = STR_EMPTY;
-    ARENA_RESERVE(a, report->exchanges, report->exchanges_capacity, report->exchanges_count + 1);
+    ARENA_RESERVE(arena, report->exchanges, report->exchanges_capacity,
+                  report->exchanges_count + 1);
     report->exchanges[report->exchanges_count++] = exchange;
     return true;
 }
@@ -220,15 +224,15 @@ static void redact(const struct test_report *report, struct str *text, enum text
     *text = arena_str_take(report->arena, &out);
 }
 
-void test_report_end(struct test_report *report, const struct send_attempt *at,
+void test_report_end(struct test_report *report, const struct send_attempt *attempt,
                      enum send_outcome outcome, const struct err *err)
 {
     report->ok = outcome == SEND_DONE;
     report->error = report->ok ? STR_EMPTY : err_text(err);
-    if (at && at->template_error.n)
-        report->template_error =
-            arena_printf(report->arena, "%.*s%s%.*s", STR_ARG(at->template_error_field),
-                         at->template_error_field.n ? ": " : "", STR_ARG(at->template_error));
+    if (attempt && attempt->template_error.n)
+        report->template_error = arena_printf(
+            report->arena, "%.*s%s%.*s", STR_ARG(attempt->template_error_field),
+            attempt->template_error_field.n ? ": " : "", STR_ARG(attempt->template_error));
 
     redact(report, &report->error, REMOTE_TEXT);
     redact(report, &report->template_error, LOCAL_TEXT);
@@ -246,31 +250,29 @@ void test_report_end(struct test_report *report, const struct send_attempt *at,
     report->done(report);
 }
 
-void test_report_write(const struct test_report *report, struct json_writer *w)
+void test_report_write(const struct test_report *report, struct json_writer *writer)
 {
-    jw_kv(w, STR("result"),
-          !report->ok       ? STR("failed")
-          : report->preview ? STR("rendered")
-                            : STR("sent"));
-    jw_optional(w, STR("error"), report->error);
-    jw_optional(w, STR("templateError"), report->template_error);
+    const struct str success = report->preview ? STR("rendered") : STR("sent");
+    jw_kv(writer, STR("result"), report->ok ? success : STR("failed"));
+    send_json_optional(writer, STR("error"), report->error);
+    send_json_optional(writer, STR("templateError"), report->template_error);
 
-    jw_key_object(w, STR("fields"));
+    jw_key_object(writer, STR("fields"));
     for (size_t i = 0; i < report->fields_count; i++)
-        jw_kv(w, report->fields[i].key, report->fields[i].value);
-    jw_object_end(w);
+        jw_kv(writer, report->fields[i].key, report->fields[i].value);
+    jw_object_end(writer);
 
-    jw_key_array(w, STR("requests"));
+    jw_key_array(writer, STR("requests"));
     for (size_t i = 0; i < report->exchanges_count; i++) {
         const struct test_exchange *exchange = &report->exchanges[i];
-        jw_object(w);
-        jw_kv(w, STR("method"), exchange->method);
-        jw_kv(w, STR("url"), exchange->url);
-        jw_kv(w, STR("body"), exchange->body);
+        jw_object(writer);
+        jw_kv(writer, STR("method"), exchange->method);
+        jw_kv(writer, STR("url"), exchange->url);
+        jw_kv(writer, STR("body"), exchange->body);
         if (exchange->status)
-            jw_kv_i64(w, STR("status"), exchange->status);
-        jw_optional(w, STR("response"), exchange->response);
-        jw_object_end(w);
+            jw_kv_i64(writer, STR("status"), exchange->status);
+        send_json_optional(writer, STR("response"), exchange->response);
+        jw_object_end(writer);
     }
-    jw_array_end(w);
+    jw_array_end(writer);
 }

@@ -42,7 +42,7 @@ struct test_report {
 
 /* Renders the integration's template fields and collects its secrets. Call it before the first step,
  * after the attempt's files were read. */
-void test_report_begin(struct test_report *report, const struct send_attempt *at);
+void test_report_begin(struct test_report *report, const struct send_attempt *attempt);
 
 /* Records a request that step() produced. Returns false and sets err if it is an email that cannot be
  * rendered. */
@@ -55,13 +55,13 @@ void test_report_secret(struct test_report *report, struct str secret);
 /* Records the response to the last request. */
 void test_report_response(struct test_report *report, const struct send_response *response);
 
-/* Records the outcome, redacts all texts and calls report->done. `at` is NULL if the attempt never
+/* Records the outcome, redacts all texts and calls report->done. `attempt` is NULL if the attempt never
  * began. */
-void test_report_end(struct test_report *report, const struct send_attempt *at,
+void test_report_end(struct test_report *report, const struct send_attempt *attempt,
                      enum send_outcome outcome, const struct err *err);
 
 /* Writes the results as members of an open JSON object. It may be called on any thread after `done`.
  */
-void test_report_write(const struct test_report *report, struct json_writer *w);
+void test_report_write(const struct test_report *report, struct json_writer *writer);
 
 #endif

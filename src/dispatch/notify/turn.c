@@ -5,6 +5,7 @@
  * Whatever peers report, notify_turn_time() is bounded by the time at which Alertmanager would send.
  * A wrong or missing status can therefore cause a duplicate or a short delay, but no loss. */
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "dispatch/notify/notifier_int.h"
 
 enum {
@@ -34,20 +35,21 @@ static struct sender_peer *find_peer(const struct sender_order *order, struct st
 }
 
 /* Updates what is derived from the whole table of peers. */
-static void summarize_peers(struct notifier *nt)
+static void summarize_peers(struct notifier *notifier)
 {
-    struct sender_order *order = &nt->order;
+    struct sender_order *order = &notifier->order;
     size_t unresponsive = 0;
     order->clock_lag_ms = 0;
     for (size_t i = 0; i < order->peers_count; i++) {
         const struct sender_peer *peer = &order->peers[i];
-        unresponsive += peer->sends_status && !is_responsive(peer);
+        if (peer->sends_status && !is_responsive(peer))
+            unresponsive++;
         if (peer->clock_lag_ms > ALERT_CLOCK_TOLERANCE_MS &&
             peer->clock_lag_ms > order->clock_lag_ms)
             order->clock_lag_ms = peer->clock_lag_ms;
     }
-    alert_store_set_clock_lag(nt->alerts, order->clock_lag_ms);
-    gauge_set(&nt->stats.unresponsive_peers, (double)unresponsive);
+    alert_store_set_clock_lag(notifier->alerts, order->clock_lag_ms);
+    gauge_set(&notifier->stats.unresponsive_peers, (double)unresponsive);
 }
 
 void notify_turn_free_peers(struct sender_order *order)
@@ -57,9 +59,10 @@ void notify_turn_free_peers(struct sender_order *order)
     mem_free(order->peers);
 }
 
-void notify_turn_set_members(struct notifier *nt, mono_ms now, const struct sender_members *members)
+void notify_turn_set_members(struct notifier *notifier, mono_ms now,
+                             const struct sender_members *members)
 {
-    struct sender_order *order = &nt->order;
+    struct sender_order *order = &notifier->order;
     const size_t count = members->n <= POSITION_MAX ? members->n : POSITION_MAX + 1;
     struct sender_peer *peers = mem_alloc_array(count, sizeof *peers);
     for (size_t i = 0; i < count; i++) {
@@ -72,14 +75,15 @@ void notify_turn_set_members(struct notifier *nt, mono_ms now, const struct send
         buf_str(&peers[i].name, member->name);
         peers[i].sends_status = member->sends_status && i != members->self;
         peers[i].differs = member->differs;
-        order->generation += !known || known != &order->peers[i];
+        if (!known || known != &order->peers[i])
+            order->generation++;
     }
 
     notify_turn_free_peers(order);
     order->peers = peers;
     order->peers_count = count;
     order->position = members->self;
-    summarize_peers(nt);
+    summarize_peers(notifier);
 
     bool has_readers = false;
     for (size_t i = 0; i < members->n; i++)
@@ -91,7 +95,7 @@ void notify_turn_set_members(struct notifier *nt, mono_ms now, const struct send
 }
 
 /* Wakes the deliveries for which `status` has an item that `other` lacks or has differently. */
-static void wake_changed(struct notifier *nt, const struct sender_status *status,
+static void wake_changed(struct notifier *notifier, const struct sender_status *status,
                          const struct sender_status *other)
 {
     bool queue_changed = false;
@@ -101,63 +105,63 @@ static void wake_changed(struct notifier *nt, const struct sender_status *status
         if (same && same->state == item->state)
             continue;
         queue_changed |= item->state == SENDER_QUEUE || item->state == SENDER_UNLISTED;
-        notify_wake_deliveries(nt, item->key);
+        notify_wake_deliveries(notifier, item->key);
     }
     if (queue_changed)
-        notify_wake_all(nt);
+        notify_wake_all(notifier);
 }
 
-void notifier_receive_status(struct notifier *nt, struct wire_time wall, struct str bytes)
+void notifier_receive_status(struct notifier *notifier, struct wire_time wall, struct str bytes)
 {
     struct sender_status status;
     if (!sender_status_decode(bytes, &status))
         return;
-    struct sender_peer *peer = find_peer(&nt->order, status.name);
+    struct sender_peer *peer = find_peer(&notifier->order, status.name);
     if (!peer || !peer->sends_status)
         return;
 
     if (!is_responsive(peer) || peer->status.ready != status.ready)
-        notify_wake_all(nt);
-    wake_changed(nt, &status, &peer->status);
-    wake_changed(nt, &peer->status, &status);
+        notify_wake_all(notifier);
+    wake_changed(notifier, &status, &peer->status);
+    wake_changed(notifier, &peer->status, &status);
 
     peer->status = status;
     peer->status.name = STR_EMPTY; /* It points into the message. */
     peer->missed = 0;
     peer->clock_lag_ms = wire_time_to_ms(wall) - status.clock;
-    summarize_peers(nt);
+    summarize_peers(notifier);
 }
 
 /* ---- This replica's status ---- */
 
-void notify_turn_announce(struct notifier *nt)
+void notify_turn_announce(struct notifier *notifier)
 {
-    struct sender_order *order = &nt->order;
+    struct sender_order *order = &notifier->order;
     if (mono_before(order->regular_at, MONO_NEVER))
         order->extra_at = mono_add(order->sent_at, STATUS_GAP_MS_MIN);
 }
 
-void notifier_set_ready(struct notifier *nt, bool ready)
+void notifier_set_ready(struct notifier *notifier, bool ready)
 {
-    if (nt->order.ready != ready)
-        notify_turn_announce(nt);
-    nt->order.ready = ready;
+    if (notifier->order.ready != ready)
+        notify_turn_announce(notifier);
+    notifier->order.ready = ready;
 }
 
-void notify_turn_failed(struct stage_call *c, struct delivery *delivery)
+void notify_turn_failed(struct stage_call *call, struct delivery *delivery)
 {
-    struct sender_order *order = &c->nt->order;
-    const mono_ms until = mono_add(c->now, c->nt->options.failover_timeout_ms);
+    struct sender_order *order = &call->notifier->order;
+    const mono_ms until = mono_add(call->now, call->notifier->options.failover_timeout_ms);
     delivery->turn.has_failed = true;
     delivery->turn.handover_until = until;
     if (mono_before(order->regular_at, MONO_NEVER) && order->position < order->peers_count)
         map64_put(&order->failed, delivery->key_hash, (void *)(intptr_t)until.ms);
-    notify_turn_announce(c->nt);
+    notify_turn_announce(call->notifier);
 }
 
 void notify_turn_forget(const struct delivery *delivery)
 {
-    map64_remove(&delivery->flush->nt->order.failed, delivery->key_hash);
+    map64_remove(&delivery->flush->notifier->order.failed, delivery->key_hash);
 }
 
 /* Adds an item unless the status has `limit` items already. Returns true if it was added. */
@@ -171,9 +175,9 @@ static bool add_item(struct sender_status *status, size_t limit, struct sender_i
 
 /* Fills the rest of the status with recent failures, and forgets those that are no longer recent. If
  * they do not all fit, another status follows at once. */
-static void list_failures(struct stage_call *c, struct sender_status *status)
+static void list_failures(struct stage_call *call, struct sender_status *status)
 {
-    struct sender_order *order = &c->nt->order;
+    struct sender_order *order = &call->notifier->order;
     uint64_t expired[SENDER_ITEMS_MAX];
     size_t expired_count = 0, unvisited = order->failed.count;
 
@@ -184,7 +188,7 @@ static void list_failures(struct stage_call *c, struct sender_status *status)
             continue;
         }
         const uint64_t key = map64_key_at(&order->failed, order->failed_cursor);
-        if (c->now.ms < until_ms)
+        if (call->now.ms < until_ms)
             status->items[status->items_count++] = (struct sender_item){ key, SENDER_FAILED };
         else
             expired[expired_count++] = key;
@@ -194,83 +198,92 @@ static void list_failures(struct stage_call *c, struct sender_status *status)
     while (expired_count > 0)
         map64_remove(&order->failed, expired[--expired_count]);
     if (unvisited > 0)
-        notify_turn_announce(c->nt);
+        notify_turn_announce(call->notifier);
 }
 
 /* Returns the enum sender_state of an integration, or 0 if there is nothing to report. */
-static uint8_t load_state(const struct stage_call *c, const struct integration_load *load)
+static uint8_t load_state(const struct stage_call *call, const struct integration_load *load)
 {
     if (load->window && load->deliveries)
         return SENDER_LIMITED;
-    if (notify_load_queue_advances(load, c->now))
+    if (notify_load_queue_advances(load, call->now))
         return SENDER_QUEUE;
-    return load->open > 0 && c->nt->by_attempt.count > ATTEMPT_ITEMS_MAX ? SENDER_UNLISTED : 0;
+    return load->open > 0 && call->notifier->by_attempt.count > ATTEMPT_ITEMS_MAX ? SENDER_UNLISTED
+                                                                                  : 0;
 }
 
-static void broadcast_status(struct stage_call *c)
+static void broadcast_status(struct stage_call *call)
 {
-    struct notifier *nt = c->nt;
-    struct sender_status status = { .name = buf_view(&nt->order.peers[nt->order.position].name),
-                                    .ready = nt->order.ready,
-                                    .clock = wire_time_to_ms(c->wall) };
+    struct notifier *notifier = call->notifier;
+    struct sender_status status = { .name = buf_view(
+                                        &notifier->order.peers[notifier->order.position].name),
+                                    .ready = notifier->order.ready,
+                                    .clock = wire_time_to_ms(call->wall) };
 
     const struct integration_load *load;
-    for (size_t at = 0; nt->by_key.count && (load = map64_next(&nt->loads, &at));) {
-        const struct sender_item item = { load->key, load_state(c, load) };
+    for (size_t at = 0; notifier->by_key.count && (load = map64_next(&notifier->loads, &at));) {
+        const struct sender_item item = { load->key, load_state(call, load) };
         if (item.state)
             (void)add_item(&status, LOAD_ITEMS_MAX, item);
     }
 
     const struct delivery *delivery;
-    for (size_t at = 0; nt->by_attempt.count && (delivery = map64_next(&nt->by_attempt, &at));) {
+    for (size_t at = 0;
+         notifier->by_attempt.count && (delivery = map64_next(&notifier->by_attempt, &at));) {
         const struct sender_item item = { .key = delivery->key_hash, .state = SENDER_SENDING };
         if (!delivery->attempt.stalled &&
             !add_item(&status, LOAD_ITEMS_MAX + ATTEMPT_ITEMS_MAX, item))
             break;
     }
-    list_failures(c, &status);
+    list_failures(call, &status);
 
-    buf_reset(&nt->text);
-    sender_status_encode(&nt->text, &status);
-    notify_out_add(c->out, NOTIFY_STATUS)->bytes = arena_str(&c->out->arena, buf_view(&nt->text));
+    buf_reset(&notifier->text);
+    sender_status_encode(&notifier->text, &status);
+    notify_out_add(call->out, NOTIFY_STATUS)->bytes =
+        arena_str(&call->out->arena, buf_view(&notifier->text));
 }
 
-void notify_turn_step(struct stage_call *c)
+void notify_turn_step(struct stage_call *call)
 {
-    struct sender_order *order = &c->nt->order;
-    if (mono_before(c->now, mono_min(order->regular_at, order->extra_at)))
+    struct sender_order *order = &call->notifier->order;
+    if (mono_before(call->now, mono_min(order->regular_at, order->extra_at)))
         return;
 
     /* Silence is counted in this replica's own messages and not in time. If this thread was stalled,
      * the messages of the peers are still in its mailbox. */
-    if (!mono_before(c->now, order->regular_at)) {
-        const int64_t interval_ms = c->nt->options.failover_timeout_ms / STATUSES_PER_TIMEOUT;
-        order->regular_at =
-            mono_add(c->now, interval_ms > STATUS_GAP_MS_MIN ? interval_ms : STATUS_GAP_MS_MIN);
-        for (size_t i = 0; i < order->peers_count; i++)
-            if (is_responsive(&order->peers[i]) && ++order->peers[i].missed == STATUSES_PER_TIMEOUT)
-                notify_wake_all(c->nt);
-        summarize_peers(c->nt);
+    if (!mono_before(call->now, order->regular_at)) {
+        const int64_t interval_ms =
+            call->notifier->options.failover_timeout_ms / STATUSES_PER_TIMEOUT;
+        order->regular_at = mono_add(call->now, max_i64(interval_ms, STATUS_GAP_MS_MIN));
+        for (size_t i = 0; i < order->peers_count; i++) {
+            struct sender_peer *peer = &order->peers[i];
+            if (!is_responsive(peer))
+                continue;
+            peer->missed++;
+            if (!is_responsive(peer))
+                notify_wake_all(call->notifier);
+        }
+        summarize_peers(call->notifier);
     }
 
-    order->sent_at = c->now;
+    order->sent_at = call->now;
     order->extra_at = MONO_NEVER;
     if (order->position < order->peers_count)
-        broadcast_status(c);
+        broadcast_status(call);
 }
 
 /* ---- The rules ---- */
 
-int64_t notify_peer_wait_ms(const struct notifier *nt, size_t position)
+int64_t notify_peer_wait_ms(const struct notifier *notifier, size_t position)
 {
-    return nt->options.peer_timeout_ms *
-           (int64_t)(position < POSITION_MAX ? position : POSITION_MAX);
+    return notifier->options.peer_timeout_ms * (int64_t)(min_size(position, POSITION_MAX));
 }
 
 mono_ms notify_scheduled_time(const struct delivery *delivery)
 {
     const struct notify_flush *flush = delivery->flush;
-    return mono_add(flush->wait_from, notify_peer_wait_ms(flush->nt, delivery->turn.position));
+    return mono_add(flush->wait_from,
+                    notify_peer_wait_ms(flush->notifier, delivery->turn.position));
 }
 
 /* Returns true if a peer reports this state for the integration of a delivery. */
@@ -288,16 +301,16 @@ struct peer_reports {
 };
 
 /* Reads the statuses of the peers, and notes in the delivery which of them are busy or have failed. */
-static struct peer_reports observe_peers(const struct stage_call *c, struct delivery *delivery)
+static struct peer_reports observe_peers(const struct stage_call *call, struct delivery *delivery)
 {
-    const struct sender_order *order = &c->nt->order;
+    const struct sender_order *order = &call->notifier->order;
     struct delivery_turn *turn = &delivery->turn;
     struct peer_reports reports = { 0 };
     if (turn->generation != order->generation)
         turn->failed_peers = turn->busy_peers = 0;
     turn->generation = order->generation;
 
-    const mono_ms soon = mono_add(c->now, c->nt->options.failover_timeout_ms / 2);
+    const mono_ms soon = mono_add(call->now, call->notifier->options.failover_timeout_ms / 2);
     const unsigned were_busy = turn->busy_peers;
     turn->busy_peers = 0;
     for (size_t i = 0; i < order->peers_count; i++) {
@@ -327,10 +340,11 @@ static struct peer_reports observe_peers(const struct stage_call *c, struct deli
     }
 
     if (were_busy & ~turn->busy_peers)
-        turn->handover_until = notify_later(turn->handover_until, soon);
+        turn->handover_until = mono_max(turn->handover_until, soon);
     return reports;
 }
 
+/* Returns true if the delivery need not wait for member i, because that member cannot send it. */
 static bool is_skipped(const struct sender_order *order, const struct delivery *delivery, size_t i)
 {
     if (i >= order->peers_count || !order->peers[i].sends_status)
@@ -356,63 +370,64 @@ static size_t turns_to_wait(const struct sender_order *order, const struct deliv
 
 /* Returns the start of this replica's first time slot from `at` on. The slots follow the wall clock,
  * which replicas share, and are shifted by the key, which spreads the attempts of many groups. */
-static mono_ms next_slot(const struct stage_call *c, const struct delivery *delivery, mono_ms at)
+static mono_ms next_slot(const struct stage_call *call, const struct delivery *delivery, mono_ms at)
 {
-    const struct sender_order *order = &c->nt->order;
-    const uint64_t period_ms = (uint64_t)c->nt->options.failover_timeout_ms;
+    const struct sender_order *order = &call->notifier->order;
+    const uint64_t period_ms = (uint64_t)call->notifier->options.failover_timeout_ms;
     const uint64_t slot_ms =
         delivery->key_hash % period_ms + order->position * period_ms / order->peers_count;
-    const uint64_t wall_at_ms = (uint64_t)(wire_time_to_ms(c->wall) + at.ms - c->now.ms);
+    const uint64_t wall_at_ms = (uint64_t)(wire_time_to_ms(call->wall) + at.ms - call->now.ms);
     return mono_add(at, (int64_t)((slot_ms + period_ms - wall_at_ms % period_ms) % period_ms));
 }
 
-mono_ms notify_turn_time(struct stage_call *c, struct delivery *delivery)
+mono_ms notify_turn_time(struct stage_call *call, struct delivery *delivery)
 {
-    const struct notify_options *options = &c->nt->options;
+    const struct notify_options *options = &call->notifier->options;
     const struct delivery_turn *turn = &delivery->turn;
-    const struct peer_reports reports = observe_peers(c, delivery);
+    const struct peer_reports reports = observe_peers(call, delivery);
 
-    /* Rule 1. */
-    const size_t turns = turns_to_wait(&c->nt->order, delivery);
-    const mono_ms turn_at = mono_add(delivery->flush->wait_from, notify_peer_wait_ms(c->nt, turns));
+    /* Rule 1: a first attempt waits for the earlier replicas that can send. */
+    const size_t turns = turns_to_wait(&call->notifier->order, delivery);
+    const mono_ms turn_at =
+        mono_add(delivery->flush->wait_from, notify_peer_wait_ms(call->notifier, turns));
     const mono_ms due = turn->has_failed ? delivery->retry_at : turn_at;
 
-    /* Rule 4. */
-    mono_ms deadline = notify_later(due, notify_scheduled_time(delivery));
-    deadline = mono_add(notify_later(deadline, delivery->load->paused_until), TURN_DELAY_MS_MAX);
+    /* Rule 4: the delay beyond Alertmanager's schedule is bounded. */
+    mono_ms deadline = mono_max(due, notify_scheduled_time(delivery));
+    deadline = mono_add(mono_max(deadline, delivery->load->paused_until), TURN_DELAY_MS_MAX);
     if (reports.has_queue)
         deadline = mono_add(deadline, options->peer_timeout_ms);
 
-    /* Rule 2, which also covers an attempt of this replica from before a reload. */
+    /* Rule 2: wait for an open attempt, including one of this replica from before a reload. */
     if (turn->busy_peers || notify_concurrent_attempt(delivery))
         return deadline;
-    mono_ms at = notify_later(due, turn->entry_due_by);
+    mono_ms at = mono_max(due, turn->entry_due_by);
 
     /* Rule 3. Timers are round numbers, so the end of a peer wait often meets a flush of an earlier
      * replica. The status that lists its attempt has to arrive first. */
     if (reports.any_ready && turns > 0 && !turn->has_failed)
-        at = notify_later(at, mono_add(due, options->failover_timeout_ms / 3));
+        at = mono_max(at, mono_add(due, options->failover_timeout_ms / 3));
     if (reports.any_ready && (turn->has_failed || (turns > 0 && turn->handover_until.ms != 0)))
-        at = next_slot(c, delivery, notify_later(at, turn->handover_until));
+        at = next_slot(call, delivery, mono_max(at, turn->handover_until));
     return mono_min(at, deadline);
 }
 
-mono_ms notify_turn_share(const struct stage_call *c, const struct delivery *delivery)
+mono_ms notify_turn_share(const struct stage_call *call, const struct delivery *delivery)
 {
-    const struct sender_order *order = &c->nt->order;
+    const struct sender_order *order = &call->notifier->order;
     bool is_limited = false;
     for (size_t i = 0; i < order->peers_count; i++)
         is_limited |=
             is_responsive(&order->peers[i]) &&
             (delivery->load->window || reports_load(&order->peers[i], delivery, SENDER_LIMITED));
     if (!is_limited)
-        return c->now;
+        return call->now;
 
     /* The last third of a share is left for the status to arrive. */
     const uint64_t share_ms = SHARE_PERIOD_MS / order->peers_count;
     const uint64_t elapsed_ms =
-        ((uint64_t)wire_time_to_ms(c->wall) - order->position * share_ms) % SHARE_PERIOD_MS;
+        ((uint64_t)wire_time_to_ms(call->wall) - order->position * share_ms) % SHARE_PERIOD_MS;
     if (elapsed_ms < share_ms * 2 / 3)
-        return c->now;
-    return mono_add(c->now, SHARE_PERIOD_MS - (int64_t)elapsed_ms);
+        return call->now;
+    return mono_add(call->now, SHARE_PERIOD_MS - (int64_t)elapsed_ms);
 }

@@ -47,19 +47,21 @@ static const struct bind alertmanager_fields[] = {
 
 static bool alertmanager_check(struct binding *b, void *object, struct err *err)
 {
-    struct alertmanager_config *c = object;
-    if (!discovery_configs_check(&c->discovery, err) || !http_client_config_check(b, &c->http, err))
+    struct alertmanager_config *config = object;
+    if (!discovery_configs_check(&config->discovery, err) ||
+        !http_client_config_check(b, &config->http, err))
         return false;
 
-    if (c->sigv4 && (c->http.basic_auth || c->http.authorization || c->http.oauth2))
+    if (config->sigv4 &&
+        (config->http.basic_auth || config->http.authorization || config->http.oauth2))
         return err_set(
             err, ERR_INVALID,
             "at most one of basic_auth, authorization, oauth2, & sigv4 must be configured");
 
-    return (c->relabel_count || static_targets_check(&c->discovery, err)) &&
-           relabel_rules_check_null(c->relabel, c->relabel_count,
+    return (config->relabel_count || static_targets_check(&config->discovery, err)) &&
+           relabel_rules_check_null(config->relabel, config->relabel_count,
                                     "empty or null Alertmanager target relabeling rule", err) &&
-           relabel_rules_check_null(c->alert_relabel, c->alert_relabel_count,
+           relabel_rules_check_null(config->alert_relabel, config->alert_relabel_count,
                                     "empty or null Alertmanager alert relabeling rule", err);
 }
 
@@ -77,23 +79,23 @@ static const struct bind alerting_fields[] = {
 
 static bool alerting_check(struct binding *b, void *object, struct err *err)
 {
-    const struct alerting_config *c = object;
+    const struct alerting_config *config = object;
     (void)b;
-    return relabel_rules_check_null(c->alert_relabel, c->alert_relabel_count,
+    return relabel_rules_check_null(config->alert_relabel, config->alert_relabel_count,
                                     "empty or null alert relabeling rule", err);
 }
 
 const struct bind_type alerting_config_bind = BIND_TYPE(
     struct alerting_config, alerting_fields, .title = "alerting", .check = alerting_check);
 
-bool alerting_config_finish(struct alerting_config *c, enum name_validation names, struct str base,
-                            struct arena *a, struct err *err)
+bool alerting_config_finish(struct alerting_config *config, enum name_validation names,
+                            struct str base, struct arena *arena, struct err *err)
 {
-    if (!relabel_rules_finish(c->alert_relabel, c->alert_relabel_count, names, err))
+    if (!relabel_rules_finish(config->alert_relabel, config->alert_relabel_count, names, err))
         return false;
 
-    for (size_t i = 0; i < c->alertmanagers_count; i++) {
-        struct alertmanager_config *am = &c->alertmanagers[i];
+    for (size_t i = 0; i < config->alertmanagers_count; i++) {
+        struct alertmanager_config *am = &config->alertmanagers[i];
         if (am->is_null)
             return err_set_at(err, ERR_INVALID, am->line, 0,
                               "empty or null section in alertmanagers");
@@ -102,8 +104,8 @@ bool alerting_config_finish(struct alerting_config *c, enum name_validation name
             !relabel_rules_finish(am->relabel, am->relabel_count, names, err))
             return false;
 
-        http_client_config_resolve(&am->http, base, a);
-        discovery_configs_resolve(&am->discovery, base, a);
+        http_client_config_resolve(&am->http, base, arena);
+        discovery_configs_resolve(&am->discovery, base, arena);
     }
     return true;
 }

@@ -37,7 +37,7 @@ extern const struct bind_type alerting_config_bind;
 
 /* Compiles the relabeling rules with the given name validation scheme, and resolves relative paths
  * against the directory `base`. Fails on an invalid rule or a null list entry. */
-MUST_CHECK bool alerting_config_finish(struct alerting_config *c, enum name_validation names,
-                                       struct str base, struct arena *a, struct err *err);
+MUST_CHECK bool alerting_config_finish(struct alerting_config *config, enum name_validation names,
+                                       struct str base, struct arena *arena, struct err *err);
 
 #endif

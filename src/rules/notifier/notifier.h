@@ -24,8 +24,8 @@
  * alerts that are not dropped to `out`, which has room for n, and returns their number. New labels
  * are allocated in the arena. */
 size_t notifier_relabel(const struct relabel_rule *rules, size_t rules_count,
-                        struct labels external, struct arena *a, const struct alert_spec *alerts,
-                        size_t n, struct alert_spec *out);
+                        struct labels external, struct arena *arena,
+                        const struct alert_spec *alerts, size_t n, struct alert_spec *out);
 
 /* The distinct URLs to which alerts are posted, and the URLs that relabeling dropped. */
 struct notifier_targets {
@@ -35,8 +35,8 @@ struct notifier_targets {
 
 /* Converts discovered target groups to URLs, allocated in the arena. A group with an invalid
  * address is skipped and sets `err`. Otherwise `err` is left unchanged. */
-void notifier_targets_build(const struct alertmanager_config *c, const struct target_set *set,
-                            struct arena *a, struct notifier_targets *out, struct err *err);
+void notifier_targets_build(const struct alertmanager_config *config, const struct target_set *set,
+                            struct arena *arena, struct notifier_targets *out, struct err *err);
 
 /* An alert encoded as JSON for the Alertmanager API. Queues share it by reference count. */
 struct notifier_alert {
@@ -47,7 +47,7 @@ struct notifier_alert {
 
 /* Encodes an alert. The caller owns the single reference. */
 struct notifier_alert *notifier_alert_new(const struct alert_spec *alert);
-void notifier_alert_release(struct notifier_alert *t);
+void notifier_alert_release(struct notifier_alert *encoded);
 
 /* The unsent alerts for one Alertmanager, oldest first. Initialize it by setting `capacity` in a
  * zeroed struct. */
@@ -58,10 +58,11 @@ struct notifier_queue {
 
 /* Appends and retains n alerts. If that exceeds the capacity, the oldest alerts are dropped.
  * Returns the number dropped. */
-size_t notifier_queue_add(struct notifier_queue *q, struct notifier_alert *const *texts, size_t n);
+size_t notifier_queue_add(struct notifier_queue *queue, struct notifier_alert *const *texts,
+                          size_t n);
 
 /* Removes up to `most` alerts, appends them to `body` as a JSON array, and returns their number. */
-size_t notifier_queue_pop_batch(struct notifier_queue *q, size_t most, struct buf *body);
-void notifier_queue_deinit(struct notifier_queue *q);
+size_t notifier_queue_pop_batch(struct notifier_queue *queue, size_t most, struct buf *body);
+void notifier_queue_deinit(struct notifier_queue *queue);
 
 #endif

@@ -27,10 +27,10 @@ struct notifier_stats {
 
 struct section {
     struct str name; /* The discovery consumer name, such as "config-0". */
-    const struct alertmanager_config *config,
-        /* `config` is NULL until the first discovery update, and each update sets it to `next`
+    const struct alertmanager_config *config;
+    /* `config` is NULL until the first discovery update, and each update sets it to `next`
          * (F3). */
-        *next;
+    const struct alertmanager_config *next;
     void *owner;        /* Keeps `config` alive. The notifier's owner keeps `next` alive. */
     struct arena arena; /* Holds the URLs. */
     struct notifier_targets targets;
@@ -58,7 +58,7 @@ struct endpoint {
 };
 
 struct notifier_io {
-    struct notifier_io_options o;
+    struct notifier_io_options options;
     struct http_client *client;
     struct discovery *discovery;
     struct section *sections;
@@ -123,328 +123,335 @@ static const struct metric_desc ruler_metrics[] = {
 };
 
 /* Replaces the reference in *held with a new reference to `owner`. Either may be NULL. */
-static void replace_owner(struct notifier_io *f, void **held, void *owner)
+static void replace_owner(struct notifier_io *notifier, void **held, void *owner)
 {
     if (owner)
-        f->o.retain(owner);
+        notifier->options.retain(owner);
     if (*held)
-        f->o.release(*held);
+        notifier->options.release(*held);
     *held = owner;
 }
 
 /* ---- Endpoints ---- */
 
-static void endpoint_configure(struct endpoint *p)
+static void endpoint_configure(struct endpoint *endpoint)
 {
-    struct notifier_io *f = p->io;
-    ASSERT(!p->leaving && !p->sending);                                       /* F1, F2 */
-    ASSERT(p->section < f->sections_count && f->sections[p->section].config); /* F3 */
-    replace_owner(f, &p->owner, f->sections[p->section].owner);
-    p->config = f->sections[p->section].config;
+    struct notifier_io *notifier = endpoint->io;
+    ASSERT(!endpoint->leaving && !endpoint->sending); /* F1, F2 */
+    ASSERT(endpoint->section < notifier->sections_count &&
+           notifier->sections[endpoint->section].config); /* F3 */
+    replace_owner(notifier, &endpoint->owner, notifier->sections[endpoint->section].owner);
+    endpoint->config = notifier->sections[endpoint->section].config;
 }
 
-static void endpoint_new(struct notifier_io *f, size_t section, struct str url)
+static void endpoint_new(struct notifier_io *notifier, size_t section, struct str url)
 {
-    struct endpoint *p = MEM_NEW(struct endpoint);
-    p->io = f;
-    p->section = section;
-    p->url = str_of(mem_dup(url.p, url.n), url.n);
-    p->queue.capacity = f->o.queue_capacity;
+    struct endpoint *endpoint = MEM_NEW(struct endpoint);
+    endpoint->io = notifier;
+    endpoint->section = section;
+    endpoint->url = str_of(mem_dup(url.p, url.n), url.n);
+    endpoint->queue.capacity = notifier->options.queue_capacity;
 
-    p->errors = metric_vec_counter(f->stats.errors, &url);
-    p->sent = metric_vec_counter(f->stats.sent, &url);
-    p->dropped = metric_vec_counter(f->stats.dropped, &url);
-    p->queue_length = metric_vec_gauge(f->stats.queue_length, &url);
-    p->latency = metric_vec_histogram(f->stats.latency, &url);
-    p->latency_histogram = metric_vec_histogram(f->stats.latency_histogram, &url);
+    endpoint->errors = metric_vec_counter(notifier->stats.errors, &url);
+    endpoint->sent = metric_vec_counter(notifier->stats.sent, &url);
+    endpoint->dropped = metric_vec_counter(notifier->stats.dropped, &url);
+    endpoint->queue_length = metric_vec_gauge(notifier->stats.queue_length, &url);
+    endpoint->latency = metric_vec_histogram(notifier->stats.latency, &url);
+    endpoint->latency_histogram = metric_vec_histogram(notifier->stats.latency_histogram, &url);
 
-    p->next = f->endpoints;
-    f->endpoints = p;
-    endpoint_configure(p);
+    endpoint->next = notifier->endpoints;
+    notifier->endpoints = endpoint;
+    endpoint_configure(endpoint);
 }
 
-static void endpoint_free(struct endpoint *p)
+static void endpoint_free(struct endpoint *endpoint)
 {
-    struct notifier_io *f = p->io;
-    struct endpoint **link = &f->endpoints;
+    struct notifier_io *notifier = endpoint->io;
+    struct endpoint **link = &notifier->endpoints;
     bool shared = false; /* Another section may use the same URL and its metrics. */
-    while (*link != p)
+    while (*link != endpoint)
         link = &(*link)->next;
-    *link = p->next;
+    *link = endpoint->next;
 
-    for (const struct endpoint *o = f->endpoints; o; o = o->next)
-        shared = shared || str_eq(o->url, p->url);
-    struct metric_vec *const all[] = { f->stats.latency, f->stats.latency_histogram,
-                                       f->stats.errors,  f->stats.sent,
-                                       f->stats.dropped, f->stats.queue_length };
+    for (const struct endpoint *other = notifier->endpoints; other; other = other->next)
+        shared = shared || str_eq(other->url, endpoint->url);
+    struct metric_vec *const all[] = { notifier->stats.latency, notifier->stats.latency_histogram,
+                                       notifier->stats.errors,  notifier->stats.sent,
+                                       notifier->stats.dropped, notifier->stats.queue_length };
     for (size_t i = 0; !shared && i < ARRAY_LEN(all); i++)
-        metric_vec_remove(all[i], &p->url);
+        metric_vec_remove(all[i], &endpoint->url);
 
-    notifier_queue_deinit(&p->queue);
-    f->o.release(p->owner);
-    buf_deinit(&p->body);
-    mem_free((void *)(uintptr_t)p->url.p);
-    mem_free(p);
+    notifier_queue_deinit(&endpoint->queue);
+    notifier->options.release(endpoint->owner);
+    buf_deinit(&endpoint->body);
+    mem_free((void *)(uintptr_t)endpoint->url.p);
+    mem_free(endpoint);
 }
 
-static void endpoint_send(struct endpoint *p);
+static void endpoint_send(struct endpoint *endpoint);
 
-/* Returns true if all endpoints are failing and p is the first. Only that endpoint counts
+/* Returns true if all endpoints are failing and endpoint is the first. Only that endpoint counts
  * undelivered alerts, so that each is counted once. */
-static bool counts_undelivered(const struct endpoint *p)
+static bool counts_undelivered(const struct endpoint *endpoint)
 {
-    for (const struct endpoint *o = p->io->endpoints; o; o = o->next)
-        if (!o->fails)
+    for (const struct endpoint *other = endpoint->io->endpoints; other; other = other->next)
+        if (!other->fails)
             return false;
-    return p == p->io->endpoints;
+    return endpoint == endpoint->io->endpoints;
 }
 
 /* Records the outcome of a request and starts the next one. */
-static void sent(void *arg, const struct http_result *r)
+static void on_response(void *arg, const struct http_result *result)
 {
-    struct endpoint *p = arg;
-    size_t n = p->sending;
-    bool ok = r->arrived && r->status / 100 == 2;
-    ASSERT(n > 0 && n <= p->io->o.batch);
+    struct endpoint *endpoint = arg;
+    size_t n = endpoint->sending;
+    bool ok = result->arrived && result->status / 100 == 2;
+    ASSERT(n > 0 && n <= endpoint->io->options.batch);
 
-    p->sending = 0;
-    p->fails = !ok;
+    endpoint->sending = 0;
+    endpoint->fails = !ok;
 
     if (ok) {
-        counter_add_shared(p->sent, n);
-        histogram_observe(p->latency, stopwatch_seconds(p->watch));
-        histogram_observe(p->latency_histogram, stopwatch_seconds(p->watch));
+        counter_add_shared(endpoint->sent, n);
+        histogram_observe(endpoint->latency, stopwatch_seconds(endpoint->watch));
+        histogram_observe(endpoint->latency_histogram, stopwatch_seconds(endpoint->watch));
     } else {
-        struct err err = r->err;
-        if (r->arrived)
-            err_set(&err, ERR_UNAVAILABLE, "bad response status %d %.*s", r->status,
-                    STR_ARG(http_status_text(r->status)));
+        struct err err = result->err;
+        if (result->arrived)
+            err_set(&err, ERR_UNAVAILABLE, "bad response status %d %.*s", result->status,
+                    STR_ARG(http_status_text(result->status)));
         log_error("Failed to send alerts to Alertmanager", LOG_STR("component", STR("notifier")),
-                  LOG_STR("alertmanager", p->url), LOG_INT("count", n), LOG_ERR(&err));
-        counter_add_shared(p->errors, n);
-        counter_add_shared(p->dropped, n);
-        if (counts_undelivered(p))
-            counter_add(&p->io->stats.undelivered, n);
+                  LOG_STR("alertmanager", endpoint->url), LOG_INT("count", n), LOG_ERR(&err));
+        counter_add_shared(endpoint->errors, n);
+        counter_add_shared(endpoint->dropped, n);
+        if (counts_undelivered(endpoint))
+            counter_add(&endpoint->io->stats.undelivered, n);
     }
 
-    endpoint_send(p);
+    endpoint_send(endpoint);
 }
 
 /* Sends the next batch unless a request is in flight. Frees the endpoint if it is leaving and its
  * queue is empty. */
-static void endpoint_send(struct endpoint *p)
+static void endpoint_send(struct endpoint *endpoint)
 {
     static const struct http_header json = { STR_INIT("Content-Type"),
                                              STR_INIT("application/json") };
-    struct notifier_io *f = p->io;
+    struct notifier_io *notifier = endpoint->io;
 
-    if (p->sending)
+    if (endpoint->sending)
         return;
-    if (p->queue.n == 0) {
-        if (p->leaving)
-            endpoint_free(p);
+    if (endpoint->queue.n == 0) {
+        if (endpoint->leaving)
+            endpoint_free(endpoint);
         return;
     }
 
-    if (!p->leaving)
-        endpoint_configure(p);
-    buf_reset(&p->body);
-    p->sending = notifier_queue_pop_batch(&p->queue, f->o.batch, &p->body);
-    counter_add(&f->stats.popped, p->sending);
-    gauge_set(p->queue_length, (double)p->queue.n);
+    if (!endpoint->leaving)
+        endpoint_configure(endpoint);
+    buf_reset(&endpoint->body);
+    endpoint->sending =
+        notifier_queue_pop_batch(&endpoint->queue, notifier->options.batch, &endpoint->body);
+    counter_add(&notifier->stats.popped, endpoint->sending);
+    gauge_set(endpoint->queue_length, (double)endpoint->queue.n);
 
-    p->watch = stopwatch_start();
-    p->call = (struct http_call){ .method = STR("POST"),
-                                  .url = p->url,
-                                  .headers = &json,
-                                  .headers_count = 1,
-                                  .body = buf_view(&p->body),
-                                  .config = &p->config->http,
-                                  .timeout_ms = p->config->timeout_ms,
-                                  .done = sent,
-                                  .arg = p };
-    http_client_send(f->client, &p->call);
+    endpoint->watch = stopwatch_start();
+    endpoint->call = (struct http_call){ .method = STR("POST"),
+                                         .url = endpoint->url,
+                                         .headers = &json,
+                                         .headers_count = 1,
+                                         .body = buf_view(&endpoint->body),
+                                         .config = &endpoint->config->http,
+                                         .timeout_ms = endpoint->config->timeout_ms,
+                                         .done = on_response,
+                                         .arg = endpoint };
+    http_client_send(notifier->client, &endpoint->call);
 }
 
-static void endpoint_drain(struct endpoint *p)
+static void endpoint_drain(struct endpoint *endpoint)
 {
-    p->leaving = true;
-    endpoint_send(p);
+    endpoint->leaving = true;
+    endpoint_send(endpoint);
 }
 
 /* ---- Discovery updates ---- */
 
-static struct endpoint *find_endpoint(const struct notifier_io *f, size_t section, struct str url)
+static struct endpoint *find_endpoint(const struct notifier_io *notifier, size_t section,
+                                      struct str url)
 {
-    for (struct endpoint *p = f->endpoints; p; p = p->next)
-        if (p->section == section && !p->leaving && str_eq(p->url, url))
-            return p;
+    for (struct endpoint *endpoint = notifier->endpoints; endpoint; endpoint = endpoint->next)
+        if (endpoint->section == section && !endpoint->leaving && str_eq(endpoint->url, url))
+            return endpoint;
     return NULL;
 }
 
 /* Updates the gauge of discovered Alertmanagers and calls the change callback. */
-static void count_discovered(struct notifier_io *f)
+static void count_discovered(struct notifier_io *notifier)
 {
     size_t n = 0;
-    for (size_t i = 0; i < f->sections_count; i++)
-        n += f->sections[i].targets.urls_count;
-    gauge_set(&f->stats.discovered, (double)n);
-    f->o.moved(f->o.arg);
+    for (size_t i = 0; i < notifier->sections_count; i++)
+        n += notifier->sections[i].targets.urls_count;
+    gauge_set(&notifier->stats.discovered, (double)n);
+    notifier->options.moved(notifier->options.arg);
 }
 
 /* Handles new targets for a section: adopts its pending configuration, creates endpoints for new
  * URLs and drains the others. Releases `set`. */
-static void updated(void *arg, struct str consumer, const struct target_set *set)
+static void on_targets(void *arg, struct str consumer, const struct target_set *set)
 {
-    struct notifier_io *f = arg;
+    struct notifier_io *notifier = arg;
     struct err err = { 0 };
-    size_t at = 0;
-    while (at < f->sections_count && !str_eq(f->sections[at].name, consumer))
-        at++;
-    if (at == f->sections_count) {
+    size_t index = 0;
+    while (index < notifier->sections_count && !str_eq(notifier->sections[index].name, consumer))
+        index++;
+    if (index == notifier->sections_count) {
         target_set_release(set);
         return;
     }
 
-    struct section *s = &f->sections[at];
-    replace_owner(f, &s->owner, f->owner);
-    s->config = s->next;
-    arena_reset(&s->arena);
-    notifier_targets_build(s->config, set, &s->arena, &s->targets, &err);
+    struct section *section = &notifier->sections[index];
+    replace_owner(notifier, &section->owner, notifier->owner);
+    section->config = section->next;
+    arena_reset(&section->arena);
+    notifier_targets_build(section->config, set, &section->arena, &section->targets, &err);
     target_set_release(set);
 
     if (err.code != ERR_NONE)
         log_error("Failed to build Alertmanager URLs from discovered targets",
                   LOG_STR("component", STR("notifier")), LOG_ERR(&err));
 
-    for (size_t i = 0; i < s->targets.urls_count; i++)
-        if (!find_endpoint(f, at, s->targets.urls[i]))
-            endpoint_new(f, at, s->targets.urls[i]);
-    for (struct endpoint *p = f->endpoints, *next; p; p = next) {
-        next = p->next;
-        if (p->section == at && !p->leaving &&
-            !str_among(s->targets.urls, s->targets.urls_count, p->url))
-            endpoint_drain(p);
+    for (size_t i = 0; i < section->targets.urls_count; i++)
+        if (!find_endpoint(notifier, index, section->targets.urls[i]))
+            endpoint_new(notifier, index, section->targets.urls[i]);
+    for (struct endpoint *endpoint = notifier->endpoints, *next; endpoint; endpoint = next) {
+        next = endpoint->next;
+        if (endpoint->section == index && !endpoint->leaving &&
+            !str_among(section->targets.urls, section->targets.urls_count, endpoint->url))
+            endpoint_drain(endpoint);
     }
 
-    count_discovered(f);
+    count_discovered(notifier);
 }
 
 /* ---- Configuration ---- */
 
-static void section_deinit(struct notifier_io *f, struct section *s)
+static void section_deinit(struct notifier_io *notifier, struct section *section)
 {
-    replace_owner(f, &s->owner, NULL);
-    arena_deinit(&s->arena);
+    replace_owner(notifier, &section->owner, NULL);
+    arena_deinit(&section->arena);
 }
 
-void notifier_io_apply(struct notifier_io *f, const struct alerting_config *c, void *owner)
+void notifier_io_apply(struct notifier_io *notifier, const struct alerting_config *config,
+                       void *owner)
 {
-    size_t n = c->alertmanagers_count, before_count = f->sections_count;
+    size_t n = config->alertmanagers_count, before_count = notifier->sections_count;
     struct discovery_consumer *consumers = mem_alloc_array(n, sizeof *consumers);
-    struct section *before = f->sections;
-    f->sections = mem_alloc_array(n, sizeof *f->sections);
-    f->sections_count = n;
-    replace_owner(f, &f->owner, owner);
+    struct section *before = notifier->sections;
+    notifier->sections = mem_alloc_array(n, sizeof *notifier->sections);
+    notifier->sections_count = n;
+    replace_owner(notifier, &notifier->owner, owner);
 
     for (size_t i = 0; i < n; i++) {
-        struct section *s = &f->sections[i];
+        struct section *section = &notifier->sections[i];
         if (i < before_count) {
-            *s = before[i]; /* The old targets stay in use until the next discovery update (F3). */
+            *section =
+                before[i]; /* The old targets stay in use until the next discovery update (F3). */
         } else {
-            arena_init(&s->arena, ARENA_NO_LIMIT);
-            s->name = arena_printf(&f->names, "config-%zu", i);
+            arena_init(&section->arena, ARENA_NO_LIMIT);
+            section->name = arena_printf(&notifier->names, "config-%zu", i);
         }
-        s->next = &c->alertmanagers[i];
-        consumers[i] = (struct discovery_consumer){ .name = s->name,
-                                                    .configs = &c->alertmanagers[i].discovery,
-                                                    .retain = f->o.retain,
-                                                    .release = f->o.release,
+        section->next = &config->alertmanagers[i];
+        consumers[i] = (struct discovery_consumer){ .name = section->name,
+                                                    .configs = &config->alertmanagers[i].discovery,
+                                                    .retain = notifier->options.retain,
+                                                    .release = notifier->options.release,
                                                     .owner = owner };
     }
 
     for (size_t i = n; i < before_count; i++)
-        section_deinit(f, &before[i]);
-    for (struct endpoint *p = f->endpoints, *next; p; p = next) {
-        next = p->next;
-        if (p->section >= n && !p->leaving)
-            endpoint_drain(p);
+        section_deinit(notifier, &before[i]);
+    for (struct endpoint *endpoint = notifier->endpoints, *next; endpoint; endpoint = next) {
+        next = endpoint->next;
+        if (endpoint->section >= n && !endpoint->leaving)
+            endpoint_drain(endpoint);
     }
 
-    discovery_apply(f->discovery, consumers, n);
+    discovery_apply(notifier->discovery, consumers, n);
     mem_free(consumers);
     mem_free(before);
-    count_discovered(f);
+    count_discovered(notifier);
 }
 
 /* ---- Alerts ---- */
 
-void notifier_io_send(struct notifier_io *f, const struct alert_spec *alerts, size_t n)
+void notifier_io_send(struct notifier_io *notifier, const struct alert_spec *alerts, size_t n)
 {
-    struct arena a;
-    arena_init_recycled(&a, ARENA_NO_LIMIT);
-    for (size_t i = 0; i < f->sections_count; i++) {
-        const struct alertmanager_config *c = f->sections[i].config;
-        if (!c)
+    struct arena arena;
+    arena_init_recycled(&arena, ARENA_NO_LIMIT);
+    for (size_t i = 0; i < notifier->sections_count; i++) {
+        const struct alertmanager_config *config = notifier->sections[i].config;
+        if (!config)
             continue;
 
-        struct alert_spec *relabeled = arena_alloc_array(&a, n, sizeof *relabeled);
-        size_t kept = notifier_relabel(c->alert_relabel, c->alert_relabel_count,
-                                       (struct labels){ 0 }, &a, alerts, n, relabeled);
+        struct alert_spec *relabeled = arena_alloc_array(&arena, n, sizeof *relabeled);
+        size_t kept = notifier_relabel(config->alert_relabel, config->alert_relabel_count,
+                                       (struct labels){ 0 }, &arena, alerts, n, relabeled);
         struct notifier_alert **texts =
-            arena_alloc_array(&a, kept, sizeof(struct notifier_alert *));
+            arena_alloc_array(&arena, kept, sizeof(struct notifier_alert *));
         for (size_t k = 0; k < kept; k++)
             texts[k] = notifier_alert_new(&relabeled[k]);
 
-        for (struct endpoint *p = f->endpoints, *next; kept && p; p = next) {
-            next = p->next;
-            if (p->section != i || p->leaving)
+        for (struct endpoint *endpoint = notifier->endpoints, *next; kept && endpoint;
+             endpoint = next) {
+            next = endpoint->next;
+            if (endpoint->section != i || endpoint->leaving)
                 continue;
-            size_t dropped = notifier_queue_add(&p->queue, texts, kept);
+            size_t dropped = notifier_queue_add(&endpoint->queue, texts, kept);
             if (dropped)
                 log_warn("Alert notification queue full, dropping alerts",
-                         LOG_STR("component", STR("notifier")), LOG_STR("alertmanager", p->url),
-                         LOG_INT("count", dropped));
+                         LOG_STR("component", STR("notifier")),
+                         LOG_STR("alertmanager", endpoint->url), LOG_INT("count", dropped));
 
-            counter_add_shared(p->dropped, dropped);
-            counter_add(&f->stats.pushed, kept);
-            counter_add(&f->stats.overflowed, dropped);
-            gauge_set(p->queue_length, (double)p->queue.n);
-            endpoint_send(p);
+            counter_add_shared(endpoint->dropped, dropped);
+            counter_add(&notifier->stats.pushed, kept);
+            counter_add(&notifier->stats.overflowed, dropped);
+            gauge_set(endpoint->queue_length, (double)endpoint->queue.n);
+            endpoint_send(endpoint);
         }
 
         for (size_t k = 0; k < kept; k++)
             notifier_alert_release(texts[k]);
     }
-    arena_deinit(&a);
+    arena_deinit(&arena);
 }
 
-bool notifier_io_idle(const struct notifier_io *f)
+bool notifier_io_idle(const struct notifier_io *notifier)
 {
-    for (const struct endpoint *p = f->endpoints; p; p = p->next)
-        if (p->sending || p->queue.n)
+    for (const struct endpoint *endpoint = notifier->endpoints; endpoint; endpoint = endpoint->next)
+        if (endpoint->sending || endpoint->queue.n)
             return false;
     return true;
 }
 
-void notifier_io_targets(const struct notifier_io *f, struct arena *a, struct notifier_targets *out)
+void notifier_io_targets(const struct notifier_io *notifier, struct arena *arena,
+                         struct notifier_targets *out)
 {
     size_t urls = 0, dropped = 0;
-    for (size_t i = 0; i < f->sections_count; i++) {
-        urls += f->sections[i].targets.urls_count;
-        dropped += f->sections[i].targets.dropped_count;
+    for (size_t i = 0; i < notifier->sections_count; i++) {
+        urls += notifier->sections[i].targets.urls_count;
+        dropped += notifier->sections[i].targets.dropped_count;
     }
 
-    *out =
-        (struct notifier_targets){ .urls = arena_alloc_array(a, urls, sizeof *out->urls),
-                                   .dropped = arena_alloc_array(a, dropped, sizeof *out->dropped) };
+    *out = (struct notifier_targets){ .urls = arena_alloc_array(arena, urls, sizeof *out->urls),
+                                      .dropped =
+                                          arena_alloc_array(arena, dropped, sizeof *out->dropped) };
 
-    for (size_t i = 0; i < f->sections_count; i++) {
-        const struct notifier_targets *p = &f->sections[i].targets;
-        for (size_t k = 0; k < p->urls_count; k++)
-            out->urls[out->urls_count++] = arena_str(a, p->urls[k]);
-        for (size_t k = 0; k < p->dropped_count; k++)
-            out->dropped[out->dropped_count++] = arena_str(a, p->dropped[k]);
+    for (size_t i = 0; i < notifier->sections_count; i++) {
+        const struct notifier_targets *targets = &notifier->sections[i].targets;
+        for (size_t k = 0; k < targets->urls_count; k++)
+            out->urls[out->urls_count++] = arena_str(arena, targets->urls[k]);
+        for (size_t k = 0; k < targets->dropped_count; k++)
+            out->dropped[out->dropped_count++] = arena_str(arena, targets->dropped[k]);
     }
 }
 
@@ -452,50 +459,52 @@ void notifier_io_targets(const struct notifier_io *f, struct arena *a, struct no
 
 struct notifier_io *notifier_io_new(const struct notifier_io_options *options)
 {
-    struct notifier_io *f = MEM_NEW(struct notifier_io);
+    struct notifier_io *notifier = MEM_NEW(struct notifier_io);
     ASSERT(options->batch > 0); /* A request with no alerts would look like no request. */
-    f->o = *options;
-    arena_init(&f->names, ARENA_NO_LIMIT);
+    notifier->options = *options;
+    arena_init(&notifier->names, ARENA_NO_LIMIT);
 
-    f->client = http_client_new(options->loop,
-                                &(struct http_client_options){ .user_agent = options->user_agent,
-                                                               .dns_pool = DNS_POOL_ALERTING });
-    f->discovery = discovery_new(&(struct discovery_options){ .loop = options->loop,
-                                                              .fs = options->fs,
-                                                              .user_agent = options->user_agent,
-                                                              .purpose = "notify",
-                                                              .stats = options->discovery_stats,
-                                                              .updated = updated,
-                                                              .arg = f });
+    notifier->client = http_client_new(
+        options->loop, &(struct http_client_options){ .user_agent = options->user_agent,
+                                                      .dns_pool = DNS_POOL_ALERTING });
+    notifier->discovery =
+        discovery_new(&(struct discovery_options){ .loop = options->loop,
+                                                   .fs = options->fs,
+                                                   .user_agent = options->user_agent,
+                                                   .purpose = "notify",
+                                                   .stats = options->discovery_stats,
+                                                   .updated = on_targets,
+                                                   .arg = notifier });
 
-    metric_stats_init(metrics, ARRAY_LEN(metrics), &f->stats);
-    metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &f->stats, NULL, NULL);
+    metric_stats_init(metrics, ARRAY_LEN(metrics), &notifier->stats);
+    metric_registry_add(options->registry, metrics, ARRAY_LEN(metrics), &notifier->stats, NULL,
+                        NULL);
     if (options->is_ruler)
-        metric_registry_add(options->registry, ruler_metrics, ARRAY_LEN(ruler_metrics), &f->stats,
-                            NULL, NULL);
-    gauge_set(&f->stats.queue_capacity, (double)options->queue_capacity);
-    return f;
+        metric_registry_add(options->registry, ruler_metrics, ARRAY_LEN(ruler_metrics),
+                            &notifier->stats, NULL, NULL);
+    gauge_set(&notifier->stats.queue_capacity, (double)options->queue_capacity);
+    return notifier;
 }
 
-void notifier_io_free(struct notifier_io *f)
+void notifier_io_free(struct notifier_io *notifier)
 {
-    if (!f)
+    if (!notifier)
         return;
 
-    discovery_free(f->discovery);
-    for (struct endpoint *p = f->endpoints; p; p = p->next) {
-        http_client_cancel(f->client, &p->call);
-        counter_add_shared(p->dropped, p->queue.n + p->sending);
+    discovery_free(notifier->discovery);
+    for (struct endpoint *endpoint = notifier->endpoints; endpoint; endpoint = endpoint->next) {
+        http_client_cancel(notifier->client, &endpoint->call);
+        counter_add_shared(endpoint->dropped, endpoint->queue.n + endpoint->sending);
     }
-    while (f->endpoints)
-        endpoint_free(f->endpoints);
+    while (notifier->endpoints)
+        endpoint_free(notifier->endpoints);
 
-    http_client_free(f->client);
-    for (size_t i = 0; i < f->sections_count; i++)
-        section_deinit(f, &f->sections[i]);
-    replace_owner(f, &f->owner, NULL);
-    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &f->stats);
-    arena_deinit(&f->names);
-    mem_free(f->sections);
-    mem_free(f);
+    http_client_free(notifier->client);
+    for (size_t i = 0; i < notifier->sections_count; i++)
+        section_deinit(notifier, &notifier->sections[i]);
+    replace_owner(notifier, &notifier->owner, NULL);
+    metric_stats_deinit(metrics, ARRAY_LEN(metrics), &notifier->stats);
+    arena_deinit(&notifier->names);
+    mem_free(notifier->sections);
+    mem_free(notifier);
 }

@@ -41,20 +41,21 @@ struct notifier_io_options {
 struct notifier_io *notifier_io_new(const struct notifier_io_options *options);
 
 /* Cancels all requests, drops the queued alerts and frees the notifier. Accepts NULL. */
-void notifier_io_free(struct notifier_io *f);
+void notifier_io_free(struct notifier_io *notifier);
 
-/* Applies a configuration. `owner` keeps `c` alive and is retained while `c` is in use. */
-void notifier_io_apply(struct notifier_io *f, const struct alerting_config *c, void *owner);
+/* Applies a configuration. `owner` keeps `config` alive and is retained while `config` is in use. */
+void notifier_io_apply(struct notifier_io *notifier, const struct alerting_config *config,
+                       void *owner);
 
 /* Queues copies of the alerts for every Alertmanager. The caller has already applied the external
  * labels and the global rules with notifier_relabel(). */
-void notifier_io_send(struct notifier_io *f, const struct alert_spec *alerts, size_t n);
+void notifier_io_send(struct notifier_io *notifier, const struct alert_spec *alerts, size_t n);
 
 /* Returns true if no alert is queued and no request is in flight. */
-bool notifier_io_idle(const struct notifier_io *f);
+bool notifier_io_idle(const struct notifier_io *notifier);
 
 /* Copies the URLs of the active and the dropped Alertmanagers to the arena. */
-void notifier_io_targets(const struct notifier_io *f, struct arena *a,
+void notifier_io_targets(const struct notifier_io *notifier, struct arena *arena,
                          struct notifier_targets *out);
 
 #endif

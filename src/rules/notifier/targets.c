@@ -5,51 +5,52 @@
 #include "base/url/url.h"
 #include "discovery/target_address.h"
 
-static struct str post_path(struct arena *a, const struct alertmanager_config *c)
+static struct str post_path(struct arena *arena, const struct alertmanager_config *config)
 {
-    const struct str parts[] = { STR("/"), c->path_prefix, STR("/api/"), c->api_version,
+    const struct str parts[] = { STR("/"), config->path_prefix, STR("/api/"), config->api_version,
                                  STR("/alerts") };
-    return http_path_clean(a, arena_concat(a, parts, ARRAY_LEN(parts)));
+    return http_path_clean(arena, arena_concat(arena, parts, ARRAY_LEN(parts)));
 }
 
 /* Returns the labels of a target before relabeling. As in Prometheus, the configured scheme and
  * path override the target's labels. A group label overrides both, unless the target has a label
  * with that name. */
-static struct labels labels_of(struct arena *a, const struct alertmanager_config *c,
-                               struct str path, const struct target_group *g, struct labels target)
+static struct labels labels_of(struct arena *arena, const struct alertmanager_config *config,
+                               struct str path, const struct target_group *group,
+                               struct labels target)
 {
     size_t n = 0;
-    struct label *v = arena_alloc_array(a, g->labels.n + target.n + 2, sizeof *v);
+    struct label *v = arena_alloc_array(arena, group->labels.n + target.n + 2, sizeof *v);
     for (size_t i = 0; i < target.n; i++)
         v[n++] = target.v[i];
 
-    v[n++] = (struct label){ STR("__scheme__"), c->scheme };
+    v[n++] = (struct label){ STR("__scheme__"), config->scheme };
     v[n++] = (struct label){ STR("__alerts_path__"), path };
 
-    for (size_t i = 0; i < g->labels.n; i++)
-        if (!labels_has(target, g->labels.v[i].name))
-            v[n++] = g->labels.v[i];
+    for (size_t i = 0; i < group->labels.n; i++)
+        if (!labels_has(target, group->labels.v[i].name))
+            v[n++] = group->labels.v[i];
     return labels_normalize(v, n);
 }
 
-static struct str url_of(struct arena *a, struct labels ls)
+static struct str url_of(struct arena *arena, struct labels labels)
 {
-    const struct http_url u = { .scheme = labels_get(ls, STR("__scheme__")),
-                                .host = labels_get(ls, STR("__address__")),
-                                .path = labels_get(ls, STR("__alerts_path__")) };
-    return http_url_text(a, &u);
+    const struct http_url u = { .scheme = labels_get(labels, STR("__scheme__")),
+                                .host = labels_get(labels, STR("__address__")),
+                                .path = labels_get(labels, STR("__alerts_path__")) };
+    return http_url_text(arena, &u);
 }
 
 /* Adds the URLs of one target group to `out`, or none of them if an address is invalid. */
-static void add_group(const struct alertmanager_config *c, struct str path,
-                      const struct target_group *g, struct arena *a, struct notifier_targets *out,
-                      struct err *err)
+static void add_group(const struct alertmanager_config *config, struct str path,
+                      const struct target_group *group, struct arena *arena,
+                      struct notifier_targets *out, struct err *err)
 {
     struct notifier_targets before = *out;
-    for (size_t i = 0; i < g->targets_count; i++) {
-        struct labels ls = labels_of(a, c, path, g, g->targets[i]), relabelled;
-        if (!relabel_apply(c->relabel, c->relabel_count, ls, a, &relabelled)) {
-            out->dropped[out->dropped_count++] = url_of(a, ls);
+    for (size_t i = 0; i < group->targets_count; i++) {
+        struct labels labels = labels_of(arena, config, path, group, group->targets[i]), relabelled;
+        if (!relabel_apply(config->relabel, config->relabel_count, labels, arena, &relabelled)) {
+            out->dropped[out->dropped_count++] = url_of(arena, labels);
             continue;
         }
 
@@ -58,23 +59,24 @@ static void add_group(const struct alertmanager_config *c, struct str path,
             return;
         }
 
-        struct str url = url_of(a, relabelled);
+        struct str url = url_of(arena, relabelled);
         if (!str_among(out->urls, out->urls_count, url))
             out->urls[out->urls_count++] = url;
     }
 }
 
-void notifier_targets_build(const struct alertmanager_config *c, const struct target_set *set,
-                            struct arena *a, struct notifier_targets *out, struct err *err)
+void notifier_targets_build(const struct alertmanager_config *config, const struct target_set *set,
+                            struct arena *arena, struct notifier_targets *out, struct err *err)
 {
     size_t n = 0;
-    struct str path = post_path(a, c);
+    struct str path = post_path(arena, config);
     for (size_t i = 0; i < set->groups_count; i++)
         n += set->groups[i]->targets_count;
-    *out = (struct notifier_targets){ .urls = arena_alloc_array(a, n, sizeof *out->urls),
-                                      .dropped = arena_alloc_array(a, n, sizeof *out->dropped) };
+    *out =
+        (struct notifier_targets){ .urls = arena_alloc_array(arena, n, sizeof *out->urls),
+                                   .dropped = arena_alloc_array(arena, n, sizeof *out->dropped) };
 
     for (size_t i = 0; i < set->groups_count; i++)
-        add_group(c, path, set->groups[i], a, out, err);
+        add_group(config, path, set->groups[i], arena, out, err);
     ASSERT(out->urls_count + out->dropped_count <= n);
 }

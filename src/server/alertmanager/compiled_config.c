@@ -160,7 +160,7 @@ struct compiled_config *compiled_config_new(struct config *config,
     struct compiled_config *compiled = MEM_NEW(struct compiled_config);
     arena_init(&compiled->arena, ARENA_NO_LIMIT);
     compiled->config = config;
-    atomic_init(&compiled->receivers.refs, 1);
+    refcount_init(&compiled->receivers.refs);
     compiled->receivers.context = compiled;
     compiled->receivers.free = destroy;
 

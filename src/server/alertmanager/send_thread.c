@@ -109,7 +109,7 @@ void send_thread_attempt(struct send_thread *sender, const struct notify_attempt
     if (mailbox_post_response(sender->inbox, &message->envelope))
         return;
 
-    notification_release(message->attempt.n);
+    notification_release(message->attempt.notification);
     notify_receivers_release(message->attempt.receivers);
     mem_free(message);
     atomic_fetch_sub(&sender->in_flight, 1);
@@ -124,7 +124,7 @@ void send_thread_test(struct send_thread *sender, const struct notify_attempt *a
     if (mailbox_post_response(sender->inbox, &message->envelope))
         return;
 
-    notification_release(attempt->n);
+    notification_release(attempt->notification);
     notify_receivers_release(attempt->receivers);
     mem_free(message);
     report->error = STR("the server is shutting down");

@@ -57,7 +57,7 @@ void report_firing(const struct report *report, struct report_figures *figures, 
 void report_notification(struct report *report, enum backtest_side side, wall_ms at_ms,
                          const struct notify_attempt *attempt)
 {
-    const struct notification *notification = attempt->n;
+    const struct notification *notification = attempt->notification;
     struct report_figures *figures =
         report_figures(report, &report->receivers, notification->receiver, side);
     figures->count++;

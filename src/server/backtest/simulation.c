@@ -40,7 +40,7 @@ static void step(struct simulation *sim, const struct dispatch_event *event)
         dispatch_step(sim->dispatch, now, wall,
                       &(struct dispatch_event){ .kind = DISPATCH_RESULT, .result = &result },
                       &sim->out);
-        notification_release(attempt.n);
+        notification_release(attempt.notification);
         notify_receivers_release(attempt.receivers);
     }
 

@@ -246,12 +246,12 @@ static struct message message_of(const struct sim *s, const struct notify_attemp
 {
     struct message m = { .inbox = attempt->integration->idx ? INBOX_CHAT : INBOX_PAGER };
     for (enum inbox inbox = INBOX_STEP1; inbox < INBOXES; inbox++)
-        if (str_eq(attempt->n->receiver, str_c(inbox_name(inbox))))
+        if (str_eq(attempt->notification->receiver, str_c(inbox_name(inbox))))
             m.inbox = inbox;
 
-    ASSERT(attempt->n->alerts_count > 0);
-    for (size_t i = 0; i < attempt->n->alerts_count; i++) {
-        const struct notification_alert *listed = &attempt->n->alerts[i];
+    ASSERT(attempt->notification->alerts_count > 0);
+    for (size_t i = 0; i < attempt->notification->alerts_count; i++) {
+        const struct notification_alert *listed = &attempt->notification->alerts[i];
         const struct str heartbeat = alert_label_value(listed->alert, STR("heartbeat"));
         const size_t alert = workload_find_alert(
             heartbeat.n ? heartbeat : alert_label_value(listed->alert, STR("instance")));
@@ -280,7 +280,7 @@ void driver_perform_notify(struct node *n, const struct notify_effect *e)
     if (n->state != NODE_DOWN)
         receiver_start_attempt(n, e->attempt.id, message_of(n->sim, &e->attempt),
                                node_time_until(n, e->attempt.deadline));
-    notification_release(e->attempt.n);
+    notification_release(e->attempt.notification);
     notify_receivers_release(e->attempt.receivers);
 }
 

@@ -7,6 +7,7 @@
 
 #include "alert/store.h"
 #include "base/mem.h"
+#include "base/minmax.h"
 #include "base/rng.h"
 #include "lib/alert_records.h"
 #include "lib/alloc_count.h"
@@ -522,7 +523,7 @@ static void downtime_marks_expired_and_expiring_alerts_uncertain(void **state)
         merge(st, 0, make_spec(rows[i].ends_ms, rows[i].updated_ms));
         uint64_t version = alert_store_version(st);
         alert_store_restored(st, at_ms(1000), at_ms(rows[i].back_ms));
-        const struct wire_time expired = at_ms(wall_max(rows[i].ends_ms, rows[i].back_ms));
+        const struct wire_time expired = at_ms(max_i64(rows[i].ends_ms, rows[i].back_ms));
         assert_int_equal(alert_slot_state(only(st), expired),
                          rows[i].uncertain ? ALERT_UNCERTAIN : ALERT_RESOLVED);
         assert_true(!rows[i].uncertain || alert_store_version(st) > version);

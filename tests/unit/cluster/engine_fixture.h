@@ -336,7 +336,7 @@ static inline void configure(struct fixture *w, size_t members)
     static const struct notify_integration webhook = { .name = "webhook", .send_resolved = true };
     static const struct notify_receiver receiver = { STR_INIT("r"), &webhook, 1, NULL };
     static const struct str by = STR_INIT("instance");
-    static struct notify_receivers receivers = { .refs = 1, .v = &receiver, .n = 1 };
+    static struct notify_receivers receivers = { .refs = { 1 }, .v = &receiver, .n = 1 };
     const struct route_config root = { .receiver = STR("r"),
                                        .group_by_labels = &by,
                                        .group_by_labels_count = 1 };

@@ -192,7 +192,7 @@ static void memory_pressure_collects_old_notified_alerts(void **state)
     run(&w, 220000, true); /* the second flush of their groups is past */
     struct dispatch_view *view = dispatch_view(alert_engine_dispatch(w.k), now(&w).wall, true);
     assert_int_equal(left_after_making_room(&w), 2);
-    assert_int_equal(atomic_load(&view->refs), 1);
+    assert_int_equal(atomic_load(&view->refs.count), 1);
     dispatch_view_release(view);
     run(&w, 20000, true);
     assert_int_equal(left_after_making_room(&w), 1);

@@ -54,8 +54,8 @@ static bool check_avatar_url(struct send_attempt *attempt, struct str text)
     if (http_url_parse_request(attempt->arena, text, &url, &err))
         return true;
     log_warn("Omitting invalid avatar URL from Discord notification",
-             LOG_CSTR("integration", "discord"), LOG_STR("receiver", attempt->n->receiver),
-             LOG_ERR(&err));
+             LOG_CSTR("integration", "discord"),
+             LOG_STR("receiver", attempt->notification->receiver), LOG_ERR(&err));
     return false;
 }
 
@@ -79,7 +79,7 @@ static struct str build_body(struct send_attempt *attempt, struct send_render *r
     jw_object_end(w);
     jw_array_end(w);
 
-    jw_optional(w, STR("username"), config->username);
+    send_json_optional(w, STR("username"), config->username);
     if (config->avatar_url.n > 0 && check_avatar_url(attempt, config->avatar_url))
         jw_kv(w, STR("avatar_url"), config->avatar_url);
     return send_object_end(attempt, w);

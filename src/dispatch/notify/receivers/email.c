@@ -227,8 +227,8 @@ static void derive_unique_bytes(const struct send_attempt *attempt, const char *
 {
     struct buf seed = { 0 };
     buf_printf(&seed, "%s\n%lld.%d\n%.*s\n%.*s\n%p", purpose, (long long)attempt->now.s,
-               (int)attempt->now.ns, STR_ARG(attempt->n->receiver), STR_ARG(attempt->n->group_key),
-               attempt->config);
+               (int)attempt->now.ns, STR_ARG(attempt->notification->receiver),
+               STR_ARG(attempt->notification->group_key), attempt->config);
     hash_sha256(buf_view(&seed), out);
     buf_deinit(&seed);
 }

@@ -109,12 +109,13 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 
     struct send_render render;
     send_render_init(&render, attempt, (size_t)min_u64(config->max_alerts, SIZE_MAX));
-    size_t truncated = attempt->n->alerts_count - render.data.alerts_count;
+    size_t truncated = attempt->notification->alerts_count - render.data.alerts_count;
     struct str body = send_data_body(&render, PAYLOAD_VERSION, truncated);
     if (body.n > BODY_BYTES_MAX) {
         log_warn("Notification exceeds the size limit of incident.io, sending only the first alert",
                  LOG_CSTR("integration", attempt->type->name),
-                 LOG_STR("group_key", attempt->n->group_key), LOG_INT("original_size", body.n));
+                 LOG_STR("group_key", attempt->notification->group_key),
+                 LOG_INT("original_size", body.n));
         render.data.alerts_count = min_size(render.data.alerts_count, 1);
         body = send_data_body(&render, PAYLOAD_VERSION, truncated);
     }

@@ -156,37 +156,37 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 static void write_fields(struct json_writer *into, const struct mattermost_attachment *attachment,
                          struct send_render *render)
 {
-    struct json_writer *items = send_json(render->at);
+    struct json_writer *items = send_json(render->attempt);
     for (size_t i = 0; i < attachment->fields_count; i++) {
         const struct mattermost_field *field = &attachment->fields[i];
         jw_object(items);
-        jw_optional(items, STR("title"), send_text(render, field->title));
-        jw_optional(items, STR("value"), send_text(render, field->value));
+        send_json_optional(items, STR("title"), send_text(render, field->title));
+        send_json_optional(items, STR("value"), send_text(render, field->value));
         if (field->is_short != TRISTATE_ABSENT)
             jw_kv_bool(items, STR("short"), field->is_short == TRISTATE_TRUE);
         jw_object_end(items);
     }
-    jw_items(into, STR("fields"), items);
+    send_json_items(into, STR("fields"), items);
 }
 
 static void write_attachment(struct json_writer *w, const struct mattermost_attachment *attachment,
                              struct str text, struct send_render *render)
 {
     jw_object(w);
-    jw_optional(w, STR("fallback"), send_text(render, attachment->fallback));
-    jw_optional(w, STR("color"), send_text(render, attachment->color));
-    jw_optional(w, STR("pretext"), send_text(render, attachment->pretext));
-    jw_optional(w, STR("text"), send_text(render, text));
-    jw_optional(w, STR("author_name"), send_text(render, attachment->author_name));
-    jw_optional(w, STR("author_link"), send_text(render, attachment->author_link));
-    jw_optional(w, STR("author_icon"), send_text(render, attachment->author_icon));
-    jw_optional(w, STR("title"), send_text(render, attachment->title));
-    jw_optional(w, STR("title_link"), send_text(render, attachment->title_link));
+    send_json_optional(w, STR("fallback"), send_text(render, attachment->fallback));
+    send_json_optional(w, STR("color"), send_text(render, attachment->color));
+    send_json_optional(w, STR("pretext"), send_text(render, attachment->pretext));
+    send_json_optional(w, STR("text"), send_text(render, text));
+    send_json_optional(w, STR("author_name"), send_text(render, attachment->author_name));
+    send_json_optional(w, STR("author_link"), send_text(render, attachment->author_link));
+    send_json_optional(w, STR("author_icon"), send_text(render, attachment->author_icon));
+    send_json_optional(w, STR("title"), send_text(render, attachment->title));
+    send_json_optional(w, STR("title_link"), send_text(render, attachment->title_link));
     write_fields(w, attachment, render);
-    jw_optional(w, STR("thumb_url"), send_text(render, attachment->thumb_url));
-    jw_optional(w, STR("footer"), send_text(render, attachment->footer));
-    jw_optional(w, STR("footer_icon"), send_text(render, attachment->footer_icon));
-    jw_optional(w, STR("image_url"), send_text(render, attachment->image_url));
+    send_json_optional(w, STR("thumb_url"), send_text(render, attachment->thumb_url));
+    send_json_optional(w, STR("footer"), send_text(render, attachment->footer));
+    send_json_optional(w, STR("footer_icon"), send_text(render, attachment->footer_icon));
+    send_json_optional(w, STR("image_url"), send_text(render, attachment->image_url));
     jw_object_end(w);
 }
 
@@ -206,15 +206,16 @@ static void write_attachments(struct json_writer *w, const struct mattermost_con
 static void write_priority(struct json_writer *w, const struct mattermost_priority *priority,
                            struct send_render *render)
 {
-    struct str text = arena_lower(render->at->arena, send_text(render, priority->priority));
+    struct str text = arena_lower(render->attempt->arena, send_text(render, priority->priority));
     bool urgent = str_eq(text, STR("urgent")), important = str_eq(text, STR("important"));
     if (!urgent && !important)
         text = STR("standard");
 
     jw_key_object(w, STR("priority"));
     jw_kv(w, STR("priority"), text);
-    jw_flag(w, STR("requested_ack"), priority->requested_ack && (urgent || important));
-    jw_flag(w, STR("persistent_notifications"), priority->persistent_notifications && urgent);
+    send_json_flag(w, STR("requested_ack"), priority->requested_ack && (urgent || important));
+    send_json_flag(w, STR("persistent_notifications"),
+                   priority->persistent_notifications && urgent);
     jw_object_end(w);
 }
 
@@ -224,20 +225,20 @@ static struct str build_body(struct send_attempt *attempt, struct send_render *r
     struct json_writer *w = send_object(attempt);
     struct str channel = send_keep_channel(attempt, send_text(render, config->channel));
     if (config->attachments_count > 0)
-        jw_optional(
+        send_json_optional(
             w, STR("text"),
             send_cut_runes(attempt, send_text(render, config->text), TEXT_RUNES_MAX, "text"));
-    jw_optional(w, STR("channel"), channel);
-    jw_optional(w, STR("username"), send_text(render, config->username));
-    jw_optional(w, STR("icon_url"), send_text(render, config->icon_url));
-    jw_optional(w, STR("icon_emoji"), send_text(render, config->icon_emoji));
+    send_json_optional(w, STR("channel"), channel);
+    send_json_optional(w, STR("username"), send_text(render, config->username));
+    send_json_optional(w, STR("icon_url"), send_text(render, config->icon_url));
+    send_json_optional(w, STR("icon_emoji"), send_text(render, config->icon_emoji));
 
     write_attachments(w, config, render);
-    jw_optional(w, STR("type"), send_text(render, config->type));
+    send_json_optional(w, STR("type"), send_text(render, config->type));
 
     if (config->props && config->props->card.n > 0) {
         jw_key_object(w, STR("props"));
-        jw_optional(w, STR("card"), send_text(render, config->props->card));
+        send_json_optional(w, STR("card"), send_text(render, config->props->card));
         jw_object_end(w);
     }
     if (config->priority && config->priority->priority.n > 0)

@@ -191,9 +191,9 @@ static void write_details(struct json_writer *w, const struct opsgenie_config *c
 static void write_responder(struct json_writer *w, const struct opsgenie_responder *responder)
 {
     jw_object(w);
-    jw_optional(w, STR("id"), responder->id);
-    jw_optional(w, STR("name"), responder->name);
-    jw_optional(w, STR("username"), responder->username);
+    send_json_optional(w, STR("id"), responder->id);
+    send_json_optional(w, STR("name"), responder->name);
+    send_json_optional(w, STR("username"), responder->username);
     jw_kv(w, STR("type"), responder->type);
     jw_object_end(w);
 }
@@ -212,7 +212,7 @@ static bool next_part(struct str *rest, struct str *part)
 static void write_responders(struct json_writer *w, const struct opsgenie_config *config,
                              struct send_render *render)
 {
-    struct json_writer *items = send_json(render->at);
+    struct json_writer *items = send_json(render->attempt);
     for (size_t i = 0; i < config->responders_count; i++) {
         const struct opsgenie_responder *responder = &config->responders[i];
         struct opsgenie_responder rendered = { send_text(render, responder->id),
@@ -233,17 +233,17 @@ static void write_responders(struct json_writer *w, const struct opsgenie_config
                             &(struct opsgenie_responder){ .name = name, .type = STR("team") });
     }
 
-    jw_items(w, STR("responders"), items);
+    send_json_items(w, STR("responders"), items);
 }
 
 static void write_comma_separated(struct json_writer *w, const char *key,
                                   struct send_render *render, struct str text)
 {
-    struct json_writer *items = send_json(render->at);
+    struct json_writer *items = send_json(render->attempt);
     struct str rest = str_trim(send_text(render, text)), part;
     while (next_part(&rest, &part))
         jw_str(items, part);
-    jw_items(w, str_c(key), items);
+    send_json_items(w, str_c(key), items);
 }
 
 static struct str create_body(struct send_attempt *attempt, const struct opsgenie_config *config,
@@ -253,14 +253,14 @@ static struct str create_body(struct send_attempt *attempt, const struct opsgeni
     struct json_writer *w = send_object(attempt);
     jw_kv(w, STR("alias"), alias);
     jw_kv(w, STR("message"), message);
-    jw_optional(w, STR("description"), description);
+    send_json_optional(w, STR("description"), description);
     write_details(w, config, render);
     jw_kv(w, STR("source"), send_text(render, config->source));
     write_responders(w, config, render);
     write_comma_separated(w, "tags", render, config->tags);
-    jw_optional(w, STR("note"), send_text(render, config->note));
-    jw_optional(w, STR("priority"), send_text(render, config->priority));
-    jw_optional(w, STR("entity"), send_text(render, config->entity));
+    send_json_optional(w, STR("note"), send_text(render, config->note));
+    send_json_optional(w, STR("priority"), send_text(render, config->priority));
+    send_json_optional(w, STR("entity"), send_text(render, config->entity));
     write_comma_separated(w, "actions", render, config->actions);
     return send_object_end(attempt, w);
 }

@@ -203,7 +203,8 @@ static struct str without_details(struct send_attempt *attempt, const struct eve
                                  str_from(body, event->details_at + event->details.n) };
     log_warn("Dropped the details of a PagerDuty event that exceeds the size limit",
              LOG_CSTR("integration", attempt->type->name),
-             LOG_STR("group_key", attempt->n->group_key), LOG_INT("original_size", body.n));
+             LOG_STR("group_key", attempt->notification->group_key),
+             LOG_INT("original_size", body.n));
     return arena_concat(attempt->arena, parts, ARRAY_LEN(parts));
 }
 
@@ -219,14 +220,14 @@ static void write_v1(struct send_attempt *attempt, const struct pagerduty_config
     jw_kv(w, STR("service_key"), event->key);
     jw_kv(w, STR("incident_key"), send_group_id(attempt));
     jw_kv(w, STR("event_type"), send_is_firing(attempt) ? STR("trigger") : STR("resolve"));
-    jw_optional(w, STR("description"), description);
+    send_json_optional(w, STR("description"), description);
     jw_kv(w, STR("event_action"), STR_EMPTY);
     jw_key(w, STR("payload"));
     jw_null(w);
 
     if (send_is_firing(attempt)) {
-        jw_optional(w, STR("client"), send_text(render, config->client));
-        jw_optional(w, STR("client_url"), send_text(render, config->client_url));
+        send_json_optional(w, STR("client"), send_text(render, config->client));
+        send_json_optional(w, STR("client_url"), send_text(render, config->client_url));
     }
     write_details(event, STR("details"));
 }
@@ -235,7 +236,7 @@ static void write_v1(struct send_attempt *attempt, const struct pagerduty_config
 static void write_images_and_links(struct json_writer *w, const struct pagerduty_config *config,
                                    struct send_render *render)
 {
-    struct json_writer *images = send_json(render->at), *links = send_json(render->at);
+    struct json_writer *images = send_json(render->attempt), *links = send_json(render->attempt);
     for (size_t i = 0; i < config->images_count; i++) {
         struct str src = send_text(render, config->images[i].src),
                    alt = send_text(render, config->images[i].alt);
@@ -260,8 +261,8 @@ static void write_images_and_links(struct json_writer *w, const struct pagerduty
         jw_object_end(links);
     }
 
-    jw_items(w, STR("images"), images);
-    jw_items(w, STR("links"), links);
+    send_json_items(w, STR("images"), images);
+    send_json_items(w, STR("links"), links);
 }
 
 static void write_v2(struct send_attempt *attempt, const struct pagerduty_config *config,
@@ -281,14 +282,14 @@ static void write_v2(struct send_attempt *attempt, const struct pagerduty_config
     jw_kv(w, STR("source"), send_text(render, config->source));
     jw_kv(w, STR("severity"),
           send_text(render, config->severity.n > 0 ? config->severity : STR("error")));
-    jw_optional(w, STR("class"), send_text(render, config->class_));
-    jw_optional(w, STR("component"), send_text(render, config->component));
-    jw_optional(w, STR("group"), send_text(render, config->group));
+    send_json_optional(w, STR("class"), send_text(render, config->class_));
+    send_json_optional(w, STR("component"), send_text(render, config->component));
+    send_json_optional(w, STR("group"), send_text(render, config->group));
     write_details(event, STR("custom_details"));
     jw_object_end(w);
 
-    jw_optional(w, STR("client"), send_text(render, config->client));
-    jw_optional(w, STR("client_url"), send_text(render, config->client_url));
+    send_json_optional(w, STR("client"), send_text(render, config->client));
+    send_json_optional(w, STR("client_url"), send_text(render, config->client_url));
     write_images_and_links(w, config, render);
 }
 

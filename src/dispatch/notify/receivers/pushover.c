@@ -78,12 +78,12 @@ static struct str build_url(struct send_render *render, const struct pushover_co
                             struct str user, struct str token)
 {
     struct str title =
-        send_cut_runes(render->at, send_text(render, config->title), TITLE_RUNES_MAX, "title");
+        send_cut_runes(render->attempt, send_text(render, config->title), TITLE_RUNES_MAX, "title");
     struct str message =
         config->html ? send_html(render, config->message) : send_text(render, config->message);
-    message = str_trim(send_cut_runes(render->at, message, MESSAGE_RUNES_MAX, "message"));
+    message = str_trim(send_cut_runes(render->attempt, message, MESSAGE_RUNES_MAX, "message"));
     struct str link =
-        send_cut_runes(render->at, send_text(render, config->url), URL_RUNES_MAX, "URL");
+        send_cut_runes(render->attempt, send_text(render, config->url), URL_RUNES_MAX, "URL");
     struct str url_title = send_text(render, config->url_title),
                priority = send_text(render, config->priority);
 
@@ -109,7 +109,7 @@ static struct str build_url(struct send_render *render, const struct pushover_co
     http_form_add(&request_url, "url", link);
     http_form_add(&request_url, "url_title", url_title);
     http_form_add(&request_url, "user", user);
-    return arena_str_take(render->at->arena, &request_url);
+    return arena_str_take(render->attempt->arena, &request_url);
 }
 
 static enum send_outcome step(struct send_attempt *attempt, const struct send_response *res,

@@ -141,36 +141,36 @@ static bool finish(void *config, const struct receiver_defaults *global, struct 
 static void write_fields(struct json_writer *into, const struct rocketchat_config *config,
                          struct send_render *render)
 {
-    struct json_writer *items = send_json(render->at);
+    struct json_writer *items = send_json(render->attempt);
     for (size_t i = 0; i < config->fields_count; i++) {
         const struct rocketchat_field *field = &config->fields[i];
         jw_object(items);
         jw_kv_bool(items, STR("short"),
                    field->is_short == TRISTATE_ABSENT ? config->short_fields
                                                       : field->is_short == TRISTATE_TRUE);
-        jw_optional(items, STR("title"), send_text(render, field->title));
-        jw_optional(items, STR("value"), send_text(render, field->value));
+        send_json_optional(items, STR("title"), send_text(render, field->title));
+        send_json_optional(items, STR("value"), send_text(render, field->value));
         jw_object_end(items);
     }
-    jw_items(into, STR("fields"), items);
+    send_json_items(into, STR("fields"), items);
 }
 
 /* Writes the buttons, with only the fields that Alertmanager sends. */
 static void write_actions(struct json_writer *into, const struct rocketchat_config *config,
                           struct send_render *render)
 {
-    struct json_writer *items = send_json(render->at);
+    struct json_writer *items = send_json(render->attempt);
     for (size_t i = 0; i < config->actions_count; i++) {
         jw_object(items);
         jw_kv(items, STR("type"), STR("button"));
-        jw_optional(items, STR("text"), send_text(render, config->actions[i].text));
-        jw_optional(items, STR("url"), send_text(render, config->actions[i].url));
+        send_json_optional(items, STR("text"), send_text(render, config->actions[i].text));
+        send_json_optional(items, STR("url"), send_text(render, config->actions[i].url));
         jw_kv_bool(items, STR("is_webview"), false);
-        jw_optional(items, STR("msg"), send_text(render, config->actions[i].msg));
+        send_json_optional(items, STR("msg"), send_text(render, config->actions[i].msg));
         jw_kv_bool(items, STR("msg_in_chat_window"), false);
         jw_object_end(items);
     }
-    jw_items(into, STR("actions"), items);
+    send_json_items(into, STR("actions"), items);
 }
 
 static struct str build_body(struct send_attempt *attempt, const struct rocketchat_config *config,
@@ -179,18 +179,19 @@ static struct str build_body(struct send_attempt *attempt, const struct rocketch
     struct str title =
         send_cut_runes(attempt, send_text(render, config->title), TITLE_RUNES_MAX, "title");
     struct json_writer *w = send_object(attempt);
-    jw_optional(w, STR("channel"), send_keep_channel(attempt, send_text(render, config->channel)));
-    jw_optional(w, STR("emoji"), send_text(render, config->emoji));
-    jw_optional(w, STR("avatar"), send_text(render, config->icon_url));
+    send_json_optional(w, STR("channel"),
+                       send_keep_channel(attempt, send_text(render, config->channel)));
+    send_json_optional(w, STR("emoji"), send_text(render, config->emoji));
+    send_json_optional(w, STR("avatar"), send_text(render, config->icon_url));
 
     jw_key_array(w, STR("attachments"));
     jw_object(w);
-    jw_optional(w, STR("title"), title);
-    jw_optional(w, STR("title_link"), send_text(render, config->title_link));
-    jw_optional(w, STR("text"), send_text(render, config->text));
-    jw_optional(w, STR("image_url"), send_text(render, config->image_url));
-    jw_optional(w, STR("thumb_url"), send_text(render, config->thumb_url));
-    jw_optional(w, STR("color"), send_text(render, config->color));
+    send_json_optional(w, STR("title"), title);
+    send_json_optional(w, STR("title_link"), send_text(render, config->title_link));
+    send_json_optional(w, STR("text"), send_text(render, config->text));
+    send_json_optional(w, STR("image_url"), send_text(render, config->image_url));
+    send_json_optional(w, STR("thumb_url"), send_text(render, config->thumb_url));
+    send_json_optional(w, STR("color"), send_text(render, config->color));
     write_fields(w, config, render);
     write_actions(w, config, render);
     jw_object_end(w);

@@ -231,12 +231,12 @@ struct rendered_message {
 static struct json_writer *render_fields(struct send_render *render,
                                          const struct slack_config *config)
 {
-    struct json_writer *w = send_json(render->at);
+    struct json_writer *w = send_json(render->attempt);
     for (size_t i = 0; i < config->fields_count; i++) {
         const struct slack_field *field = &config->fields[i];
         jw_object(w);
-        jw_optional(w, STR("title"), send_text(render, field->title));
-        jw_optional(w, STR("value"), send_text(render, field->value));
+        send_json_optional(w, STR("title"), send_text(render, field->title));
+        send_json_optional(w, STR("value"), send_text(render, field->value));
         jw_kv_bool(w, STR("short"),
                    field->is_short == TRISTATE_ABSENT ? config->short_fields
                                                       : field->is_short == TRISTATE_TRUE);
@@ -248,23 +248,24 @@ static struct json_writer *render_fields(struct send_render *render,
 static struct json_writer *render_actions(struct send_render *render,
                                           const struct slack_config *config)
 {
-    struct json_writer *w = send_json(render->at);
+    struct json_writer *w = send_json(render->attempt);
     for (size_t i = 0; i < config->actions_count; i++) {
         const struct slack_action *action = &config->actions[i];
         jw_object(w);
-        jw_optional(w, STR("type"), send_text(render, action->type));
-        jw_optional(w, STR("text"), send_text(render, action->text));
-        jw_optional(w, STR("url"), send_text(render, action->url));
-        jw_optional(w, STR("style"), send_text(render, action->style));
-        jw_optional(w, STR("name"), send_text(render, action->name));
-        jw_optional(w, STR("value"), send_text(render, action->value));
+        send_json_optional(w, STR("type"), send_text(render, action->type));
+        send_json_optional(w, STR("text"), send_text(render, action->text));
+        send_json_optional(w, STR("url"), send_text(render, action->url));
+        send_json_optional(w, STR("style"), send_text(render, action->style));
+        send_json_optional(w, STR("name"), send_text(render, action->name));
+        send_json_optional(w, STR("value"), send_text(render, action->value));
         if (action->confirm) {
             struct str title = send_text(render, action->confirm->title);
             jw_key_object(w, STR("confirm"));
-            jw_optional(w, STR("text"), send_text(render, action->confirm->text));
-            jw_optional(w, STR("title"), title);
-            jw_optional(w, STR("ok_text"), send_text(render, action->confirm->ok_text));
-            jw_optional(w, STR("dismiss_text"), send_text(render, action->confirm->dismiss_text));
+            send_json_optional(w, STR("text"), send_text(render, action->confirm->text));
+            send_json_optional(w, STR("title"), title);
+            send_json_optional(w, STR("ok_text"), send_text(render, action->confirm->ok_text));
+            send_json_optional(w, STR("dismiss_text"),
+                               send_text(render, action->confirm->dismiss_text));
             jw_object_end(w);
         }
         jw_object_end(w);
@@ -276,7 +277,7 @@ static void render_all(struct send_render *render, const struct slack_config *co
                        struct rendered_message *message)
 {
     message->title =
-        send_cut_runes(render->at, send_text(render, config->title), TITLE_RUNES_MAX, "title");
+        send_cut_runes(render->attempt, send_text(render, config->title), TITLE_RUNES_MAX, "title");
     message->title_link = send_text(render, config->title_link);
     message->pretext = send_text(render, config->pretext);
     message->text = send_text(render, config->text);
@@ -313,18 +314,18 @@ static void write_attachment(struct json_writer *w, const struct slack_config *c
                              const struct rendered_message *message)
 {
     jw_object(w);
-    jw_optional(w, STR("title"), message->title);
-    jw_optional(w, STR("title_link"), message->title_link);
-    jw_optional(w, STR("pretext"), message->pretext);
+    send_json_optional(w, STR("title"), message->title);
+    send_json_optional(w, STR("title_link"), message->title_link);
+    send_json_optional(w, STR("pretext"), message->pretext);
     jw_kv(w, STR("text"), message->text);
     jw_kv(w, STR("fallback"), message->fallback);
     jw_kv(w, STR("callback_id"), message->callback_id);
-    jw_items(w, STR("fields"), message->fields);
-    jw_items(w, STR("actions"), message->actions);
-    jw_optional(w, STR("image_url"), message->image_url);
-    jw_optional(w, STR("thumb_url"), message->thumb_url);
+    send_json_items(w, STR("fields"), message->fields);
+    send_json_items(w, STR("actions"), message->actions);
+    send_json_optional(w, STR("image_url"), message->image_url);
+    send_json_optional(w, STR("thumb_url"), message->thumb_url);
     jw_kv(w, STR("footer"), message->footer);
-    jw_optional(w, STR("color"), message->color);
+    send_json_optional(w, STR("color"), message->color);
     write_markdown_in(w, config);
     jw_object_end(w);
 }
@@ -335,13 +336,13 @@ static struct str build_body(struct send_attempt *attempt, const struct slack_co
                              const struct rendered_message *message, struct str timestamp)
 {
     struct json_writer *w = send_object(attempt);
-    jw_optional(w, STR("channel"), message->channel);
-    jw_optional(w, STR("ts"), timestamp);
-    jw_optional(w, STR("username"), message->username);
-    jw_optional(w, STR("icon_emoji"), message->icon_emoji);
-    jw_optional(w, STR("icon_url"), message->icon_url);
-    jw_flag(w, STR("link_names"), config->link_names);
-    jw_optional(w, STR("text"), message->message_text);
+    send_json_optional(w, STR("channel"), message->channel);
+    send_json_optional(w, STR("ts"), timestamp);
+    send_json_optional(w, STR("username"), message->username);
+    send_json_optional(w, STR("icon_emoji"), message->icon_emoji);
+    send_json_optional(w, STR("icon_url"), message->icon_url);
+    send_json_flag(w, STR("link_names"), config->link_names);
+    send_json_optional(w, STR("text"), message->message_text);
     jw_key_array(w, STR("attachments"));
     write_attachment(w, config, message);
     jw_array_end(w);
@@ -413,7 +414,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 
     /* A first notification starts a new message. Later ones update the message whose ID is in the
      * log entry. */
-    if (config->update_message && attempt->n->reason == NOTIFY_REASON_FIRST)
+    if (config->update_message && attempt->notification->reason == NOTIFY_REASON_FIRST)
         attempt->data_count = 0;
     if (config->update_message && send_data_get(attempt, STR("threadTs")).n > 0 &&
         send_data_get(attempt, STR("channelId")).n > 0) {

@@ -147,7 +147,7 @@ static struct str build_body(struct send_attempt *attempt, const struct telegram
     if (config->message_thread_id != 0)
         jw_kv(w, STR("message_thread_id"),
               arena_printf(attempt->arena, "%lld", (long long)config->message_thread_id));
-    jw_optional(w, STR("parse_mode"), config->parse_mode);
+    send_json_optional(w, STR("parse_mode"), config->parse_mode);
     jw_kv(w, STR("text"), text);
     return send_object_end(attempt, w);
 }

@@ -61,7 +61,7 @@ static enum send_outcome step(struct send_attempt *attempt, const struct send_re
 
     /* As in Alertmanager, a template error in room_id does not fail the attempt; the partial output
      * is used. */
-    jw_optional(w, STR("roomId"), send_text(&render, config->room_id));
+    send_json_optional(w, STR("roomId"), send_text(&render, config->room_id));
     send_post_json(attempt, next, config->api_url, send_object_end(attempt, w));
     return SEND_REQUEST;
 }

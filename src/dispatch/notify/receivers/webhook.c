@@ -63,15 +63,16 @@ static bool build_body(struct send_render *render, const struct webhook_config *
                        struct str *body, struct err *err)
 {
     if (!config->payload) {
-        *body = send_data_body(render, PAYLOAD_VERSION,
-                               render->at->n->alerts_count - render->data.alerts_count);
+        *body =
+            send_data_body(render, PAYLOAD_VERSION,
+                           render->attempt->notification->alerts_count - render->data.alerts_count);
         return true;
     }
 
-    struct json_writer *w = send_json(render->at);
+    struct json_writer *w = send_json(render->attempt);
     bool ok = send_tree_json(render, config->payload, w, err);
     buf_byte(w->out, '\n');
-    *body = send_json_take(render->at, w);
+    *body = send_json_take(render->attempt, w);
     return ok;
 }
 

@@ -137,10 +137,10 @@ static struct str build_body(struct send_attempt *attempt, const struct wechat_c
     struct str content = send_text(render, config->message);
     struct json_writer *w = send_object(attempt);
     write_content(w, "text", markdown ? STR_EMPTY : content);
-    jw_optional(w, STR("touser"), send_text(render, config->to_user));
-    jw_optional(w, STR("toparty"), send_text(render, config->to_party));
-    jw_optional(w, STR("totag"), send_text(render, config->to_tag));
-    jw_optional(w, STR("agentid"), send_text(render, config->agent_id));
+    send_json_optional(w, STR("touser"), send_text(render, config->to_user));
+    send_json_optional(w, STR("toparty"), send_text(render, config->to_party));
+    send_json_optional(w, STR("totag"), send_text(render, config->to_tag));
+    send_json_optional(w, STR("agentid"), send_text(render, config->agent_id));
     jw_kv(w, STR("safe"), STR("0"));
     jw_kv(w, STR("msgtype"), config->message_type);
     write_content(w, "markdown", markdown ? content : STR_EMPTY);

@@ -286,7 +286,7 @@ static void many_rules(void)
     const struct rule_spec rule = { .name = STR("r"), .expr = STR("1") };
     struct err err = { 0 };
     w.rules = mem_alloc(sizeof *w.rules + n * sizeof(struct rule_group *));
-    for (atomic_init(&w.rules->refs, 1); w.rules->n < n; w.rules->n++)
+    for (refcount_init(&w.rules->refs); w.rules->n < n; w.rules->n++)
         w.rules->v[w.rules->n] = rule_group_new(
             &(struct rule_group_spec){
                 .file = STR("f"), .name = STR("g"), .rules = &rule, .rules_count = 1 },

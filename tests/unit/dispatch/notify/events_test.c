@@ -197,9 +197,10 @@ static void notification_event_has_alerts_hashes_and_reason(void **state)
         "{'hash':'"
         "18446744073709551615'}]," BARE_GROUP
         ",'repeatInterval':'61.005s','flushId':'44','integration':{'name':'slack','index':'1'}}");
-    reported = (struct event_notification){
-        .group = reported.group, .n = &n, .repeat_interval_ms = 3600000, .integration = "slack"
-    };
+    reported = (struct event_notification){ .group = reported.group,
+                                            .notification = &n,
+                                            .repeat_interval_ms = 3600000,
+                                            .integration = "slack" };
     for (n.alerts_count = 1, n.reason = NOTIFY_REASON_FIRST; n.reason <= NOTIFY_REASON_REPEAT;
          n.reason++, buf_reset(&want)) {
         events_notification(&ev, now, &reported);

@@ -2,6 +2,8 @@
  * section 10.2.3, and from the flush timeout of one minute. */
 #include "unit/dispatch/notify/pipeline_fixture.h"
 
+#include "base/minmax.h"
+
 static int set_up(void **state)
 {
     static struct fixture w;
@@ -41,7 +43,7 @@ static void first_attempts_resume_before_retries_and_speed_up(void **state)
     static const size_t started[] = { 2, 4, 6, 6, 6 };
     for (size_t i = 0; i < ARRAY_LEN(started); i++) {
         assert_int_equal(w->attempts_count, started[i]);
-        assert_int_equal(w->attempts[1 + i].n->group_key.p[3], "12340"[i]);
+        assert_int_equal(w->attempts[1 + i].notification->group_key.p[3], "12340"[i]);
         report_result(w, 1 + i, SEND_DONE, "");
         assert_int_equal(outcome(w), 1);
     }
@@ -57,8 +59,7 @@ static void pause_without_retry_after_backs_off(void **state)
     for (int64_t backoff_ms = 500; backoff_ms < 10000; backoff_ms += backoff_ms / 2) {
         rate_limit(w, 0);
         const int64_t pause_ms = notifier_deadline(w->nt).ms - w->now.ms;
-        assert_in_range(pause_ms, wall_min(backoff_ms / 2, 4000),
-                        wall_min(backoff_ms * 3 / 2, 4000));
+        assert_in_range(pause_ms, min_i64(backoff_ms / 2, 4000), min_i64(backoff_ms * 3 / 2, 4000));
         advance(w, pause_ms);
     }
 }

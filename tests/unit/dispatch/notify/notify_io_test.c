@@ -69,7 +69,7 @@ static void begin(struct fixture *w, enum receiver_kind kind, const char *before
     log_set_fd(-1);
     drive_begin(&w->d, kind, yaml, false);
     w->receivers.free = nothing_to_free;
-    atomic_init(&w->receivers.refs, 1);
+    refcount_init(&w->receivers.refs);
     w->integration = (struct notify_integration){ .type = receiver_types[kind],
                                                   .config = w->d.at.config,
                                                   .name = receiver_types[kind]->name };
@@ -83,7 +83,7 @@ static void begin(struct fixture *w, enum receiver_kind kind, const char *before
 static void end(struct fixture *w)
 {
     notify_io_free(w->io);
-    assert_int_equal(atomic_load(&w->receivers.refs), 1);
+    assert_int_equal(atomic_load(&w->receivers.refs.count), 1);
     loop_free(w->loop);
     drive_end(&w->d);
 }
@@ -92,7 +92,7 @@ static void attempt(struct fixture *w, uint64_t id, mono_ms deadline)
 {
     notify_io_attempt(w->io,
                       &(struct notify_attempt){ .id = id,
-                                                .n = notification_retain(w->d.n),
+                                                .notification = notification_retain(w->d.n),
                                                 .receivers = notify_receivers_retain(&w->receivers),
                                                 .integration = &w->integration,
                                                 .deadline = deadline });

@@ -96,7 +96,7 @@ static inline void begin_retaining(struct fixture *w, size_t integrations, struc
     w->receiver = (struct notify_receiver){ STR("r"), w->integrations, integrations, NULL };
     w->receivers =
         (struct notify_receivers){ .v = &w->receiver, .n = 1, .external_url = STR("http://am") };
-    atomic_init(&w->receivers.refs, 1);
+    refcount_init(&w->receivers.refs);
     peers(w, 1, 0, true);
 }
 
@@ -113,7 +113,7 @@ static inline void begin(struct fixture *w, size_t integrations)
 static inline void drop_attempts(struct fixture *w)
 {
     for (size_t i = 0; i < w->attempts_count; i++) {
-        notification_release(w->attempts[i].n);
+        notification_release(w->attempts[i].notification);
         notify_receivers_release(w->attempts[i].receivers);
     }
     w->attempts_count = 0;
@@ -130,7 +130,7 @@ static inline void end(struct fixture *w)
     alert_store_free(w->alerts);
     notify_out_deinit(&w->out);
     buf_deinit(&w->trace);
-    assert_int_equal(atomic_load(&w->receivers.refs), 1);
+    assert_int_equal(atomic_load(&w->receivers.refs.count), 1);
 }
 
 static inline void mark(struct fixture *w)

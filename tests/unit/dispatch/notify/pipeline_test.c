@@ -37,9 +37,9 @@ static void success_is_logged_and_not_repeated(void **state)
     struct alert_slot *s = put(&w, "A", 3600 * 1000);
     flush(&w, s);
     assert_int_equal(w.attempts_count, 1);
-    assert_int_equal(w.attempts[0].n->reason, NOTIFY_REASON_FIRST);
-    assert_int_equal(w.attempts[0].n->alerts_count, 1);
-    assert_false(w.attempts[0].n->alerts[0].resolved);
+    assert_int_equal(w.attempts[0].notification->reason, NOTIFY_REASON_FIRST);
+    assert_int_equal(w.attempts[0].notification->alerts_count, 1);
+    assert_false(w.attempts[0].notification->alerts[0].resolved);
     assert_int_equal(outcome(&w), -1);
     report_result(&w, 0, SEND_DONE, "");
     assert_int_equal(w.records, 1);
@@ -166,7 +166,7 @@ static void without_send_resolved_the_log_is_written_and_nothing_sent(void **sta
     assert_int_equal(total(&w), 2); /* It still counts as a notification. */
     put(&w, "A", 3600 * 1000);
     flush(&w, s);
-    assert_int_equal(w.attempts[1].n->reason, NOTIFY_REASON_FIRST);
+    assert_int_equal(w.attempts[1].notification->reason, NOTIFY_REASON_FIRST);
     end(&w);
 }
 
@@ -181,15 +181,15 @@ static void receiver_data_carries_over_until_first_notification(void **state)
     struct notify_result r = {
         .attempt = w.attempts[0].id, .outcome = SEND_DONE, .data = &data, .data_count = 1
     };
-    assert_int_equal(w.attempts[0].n->data_count, 0);
+    assert_int_equal(w.attempts[0].notification->data_count, 0);
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
     take_effects(&w);
     assert_int_equal(outcome(&w), 1);
     v[1] = put(&w, "B", 3600 * 1000);
     flush_with(&w, v, 2, NULL, NULL);
-    assert_int_equal(w.attempts[1].n->reason, NOTIFY_REASON_NEW_ALERTS);
-    assert_int_equal(w.attempts[1].n->data_count, 1);
-    assert_true(str_eq(w.attempts[1].n->data[0].s, STR("42")));
+    assert_int_equal(w.attempts[1].notification->reason, NOTIFY_REASON_NEW_ALERTS);
+    assert_int_equal(w.attempts[1].notification->data_count, 1);
+    assert_true(str_eq(w.attempts[1].notification->data[0].s, STR("42")));
     r.attempt = w.attempts[1].id;
     notifier_result(w.nt, w.now, wall(&w), &r, &w.out);
     take_effects(&w);
@@ -203,8 +203,8 @@ static void receiver_data_carries_over_until_first_notification(void **state)
     outcome(&w);
     put(&w, "A", 3600 * 1000);
     flush(&w, v[0]);
-    assert_int_equal(w.attempts[3].n->reason, NOTIFY_REASON_FIRST);
-    assert_int_equal(w.attempts[3].n->data_count, 0);
+    assert_int_equal(w.attempts[3].notification->reason, NOTIFY_REASON_FIRST);
+    assert_int_equal(w.attempts[3].notification->data_count, 0);
     end(&w);
 }
 
@@ -216,7 +216,7 @@ static void silenced_alerts_are_omitted_and_flush_succeeds(void **state)
     struct alert_slot *v[] = { put(&w, "A", 3600 * 1000), put(&w, "B", 3600 * 1000) };
     silence_all(&w, "A");
     flush_with(&w, v, 2, NULL, NULL);
-    assert_int_equal(w.attempts[0].n->alerts_count, 1);
+    assert_int_equal(w.attempts[0].notification->alerts_count, 1);
     assert_int_equal(v[0]->mark, ALERT_SUPPRESSED);
     assert_int_equal(v[1]->mark, ALERT_ACTIVE);
     report_result(&w, 0, SEND_DONE, "");
@@ -253,7 +253,8 @@ static enum notify_reason flush_after(struct fixture *w, int64_t ms, struct aler
     nflog_gc(w->log, wall(w), &(size_t){ 0 }, SIZE_MAX);
     flush_with(w, v, n, NULL, NULL);
 
-    enum notify_reason reason = w->attempts_count ? w->attempts[0].n->reason : NOTIFY_REASON_NONE;
+    enum notify_reason reason =
+        w->attempts_count ? w->attempts[0].notification->reason : NOTIFY_REASON_NONE;
     if (w->attempts_count)
         report_result(w, 0, SEND_DONE, "");
     assert_int_equal(outcome(w), 1);
@@ -638,8 +639,9 @@ static void dedup_runs_before_every_retry(void **state)
     begin(&w, 1);
     flush(&w, put(&w, "A", 3600 * 1000));
     report_result(&w, 0, SEND_RETRY, "down");
-    const uint64_t hash =
-        w.attempts[0].n->alerts[0].alert->nflog_hash; /* A peer has succeeded in the meantime. */
+    const uint64_t hash = w.attempts[0]
+                              .notification->alerts[0]
+                              .alert->nflog_hash; /* A peer has succeeded in the meantime. */
     struct nflog_entry e = { .group_key = STR("{}:{}"),
                              .receiver = { STR("r"), STR("webhook"), 0 },
                              .firing = &hash,
@@ -708,7 +710,7 @@ static void resolved_alert_in_notification_has_latest_end(void **state)
     assert_int_equal(alert_store_put(w.alerts, wall(&w), &spec, &s), ALERT_RESENT);
     w.now = mono_add(w.now, 101 * 1000); /* The alert expires. */
     flush(&w, s);
-    const struct notification_alert *a = &w.attempts[1].n->alerts[0];
+    const struct notification_alert *a = &w.attempts[1].notification->alerts[0];
     assert_true(a->resolved);
     assert_int_equal(wire_time_cmp(a->ends_at, spec.ends_at), 0);
     end(&w);
@@ -730,7 +732,7 @@ static void uncertain_alert_resolves_if_peer_notified_end(void **state)
                                            .resolved_count = 1 };
     nflog_log(w.log, wire_time_add_ms(alive, 50000), &delivered, 3600 * 1000, &record);
     flush_with(&w, v, 2, NULL, NULL);
-    assert_true(w.attempts[0].n->alerts[0].resolved);
+    assert_true(w.attempts[0].notification->alerts[0].resolved);
     assert_int_equal(alert_slot_state(v[0], wall(&w)), ALERT_RESOLVED);
     buf_deinit(&record);
     end(&w);
@@ -793,7 +795,7 @@ static void restored_alert_is_not_sent_after_its_logged_resolution(void **state)
             flush(&w, put_by(&w, cases[i].url, starts));
             assert_int_equal(w.attempts_count, 1);
         }
-        assert_false(w.attempts[0].n->alerts[0].resolved);
+        assert_false(w.attempts[0].notification->alerts[0].resolved);
         buf_deinit(&record);
         end(&w);
     }
@@ -837,7 +839,7 @@ static void alert_refiring_during_wait_is_not_sent_as_resolved(void **state)
             put(&w, "A", HOUR_MS);
         advance(&w, 15000);
         assert_int_equal(w.attempts_count, 2);
-        assert_int_equal(w.attempts[1].n->alerts[0].resolved, !again);
+        assert_int_equal(w.attempts[1].notification->alerts[0].resolved, !again);
         end(&w);
     }
 }
@@ -955,7 +957,7 @@ static void backoff_grows_by_half_up_to_a_minute(void **state)
         assert_int_equal(notifier_next_dedup_time(w.nt).ms, notifier_deadline(w.nt).ms);
         advance(&w, wait_ms - 100);
         assert_int_equal(w.attempts[i + 1].number, i + 2);
-        assert_ptr_equal(w.attempts[i + 1].n, w.attempts[0].n);
+        assert_ptr_equal(w.attempts[i + 1].notification, w.attempts[0].notification);
         interval_ms = interval_ms * 1.5 < 60000 ? interval_ms * 1.5 : 60000;
     }
     assert_int_equal(w.notices_count, 2); /* One notice per distinct error. */
@@ -976,7 +978,7 @@ static void notification_has_group_and_notice_lists_alerts(void **state)
             put(&w, (char[]){ (char)('a' + i / 26), (char)('a' + i % 26), 0 }, i % 2 ? HOUR_MS : 0);
     silence_all(&w, "ez");
     flush_with(&w, v, ARRAY_LEN(v), NULL, NULL);
-    const struct notification *n = w.attempts[0].n;
+    const struct notification *n = w.attempts[0].notification;
     assert_true(str_eq(n->receiver, STR("r")) && str_eq(n->group_key, w.group_key) &&
                 str_eq(n->external_url, STR("http://am")));
     assert_int_equal(wire_time_cmp(n->now, wall(&w)), 0);
@@ -1011,9 +1013,9 @@ static void receiver_data_of_every_kind_round_trips(void **state)
     flush(&w, put(&w, "A", HOUR_MS));
     result(&w, (struct notify_result){ .outcome = SEND_DONE, .data = data, .data_count = 3 });
     flush(&w, put(&w, "B", HOUR_MS));
-    assert_int_equal(w.attempts[1].n->data_count, 3);
+    assert_int_equal(w.attempts[1].notification->data_count, 3);
     for (size_t i = 0; i < 3; i++) {
-        const struct nflog_value *v = &w.attempts[1].n->data[i];
+        const struct nflog_value *v = &w.attempts[1].notification->data[i];
         assert_true(str_eq(v->key, data[i].key) && v->kind == data[i].kind &&
                     str_eq(v->s, data[i].s) && v->i == data[i].i && v->d == data[i].d);
     }
@@ -1042,7 +1044,7 @@ static void large_group_is_sliced_and_deduplicated_in_any_order(void **state)
             assert_in_range(steps, 3 * n / 1000 + 1,
                             3 * n / 1000 + 3); /* inhibition, silences, hashes */
             assert_int_equal(w.attempts_count, 1);
-            assert_int_equal(w.attempts[0].n->alerts_count, n);
+            assert_int_equal(w.attempts[0].notification->alerts_count, n);
             report_result(&w, 0, SEND_DONE, "");
             assert_int_equal(outcome(&w), 1);
         }
@@ -1062,9 +1064,9 @@ static void retry_omits_newly_silenced_alerts(void **state)
         silence_all(&w, "A");
         advance(&w, ms);
         report_result(&w, 0, SEND_RETRY, "down");
-        assert_int_equal(w.attempts[1].n->alerts_count, ms < 1000 ? 2 : 1);
+        assert_int_equal(w.attempts[1].notification->alerts_count, ms < 1000 ? 2 : 1);
         assert_false(w.attempts[1]
-                         .n->alerts[w.attempts[1].n->alerts_count - 1]
+                         .notification->alerts[w.attempts[1].notification->alerts_count - 1]
                          .resolved); /* The state is that of the flush. */
         assert_int_equal(counter_get(&notifier_stats(w.nt)->suppressed_silence), ms == 1000);
         end(&w);
@@ -1084,9 +1086,9 @@ static void newer_peer_entry_refreshes_alert_states(void **state)
         put(&w, "B", 0);
         log_for_a_peer(&w); /* The entry covers A. */
         advance(&w, 750);
-        assert_int_equal(w.attempts[1].n->reason,
+        assert_int_equal(w.attempts[1].notification->reason,
                          ms ? NOTIFY_REASON_SOME_RESOLVED : NOTIFY_REASON_NEW_ALERTS);
-        assert_int_equal(w.attempts[1].n->alerts[1].resolved, ms);
+        assert_int_equal(w.attempts[1].notification->alerts[1].resolved, ms);
         end(&w);
     }
 }
@@ -1165,7 +1167,7 @@ static void hold_refreshes_alerts(void **state)
     notifier_hold(w.nt, w.now, false);
     advance(&w, 6500);
     EXPECT(&w, "@15000 attempt 1");
-    assert_true(w.attempts[0].n->alerts[1].resolved);
+    assert_true(w.attempts[0].notification->alerts[1].resolved);
     end(&w);
 }
 
@@ -1188,8 +1190,8 @@ static void flush_held_midway_restarts(void **state)
     notifier_step(w.nt, w.now, wall(&w), 1000, &w.out);
     assert_int_equal(w.out.n, 1);
     take_effects(&w);
-    assert_true(w.attempts[0].n->alerts_count == 1 &&
-                w.attempts[0].n->alerts[0].alert == v[2]->value);
+    assert_true(w.attempts[0].notification->alerts_count == 1 &&
+                w.attempts[0].notification->alerts[0].alert == v[2]->value);
     report_result(&w, 0, SEND_DONE, "");
     flush(&w, v[1]);
     flush(&w, v[2]);
@@ -1437,7 +1439,7 @@ static void receivers_are_freed_with_last_reference(void **state)
 {
     (void)state;
     int freed = 0;
-    struct notify_receivers r = { .refs = 1, .context = &freed, .free = count_call };
+    struct notify_receivers r = { .refs = { 1 }, .context = &freed, .free = count_call };
     notify_receivers_release(notify_receivers_retain(&r));
     notify_receivers_release(NULL);
     assert_int_equal(freed, 0);
@@ -1528,7 +1530,7 @@ static void alert_stays_uncertain_on_early_or_unrelated_entry(void **state)
         flush_with(&w, v, 2, NULL, NULL);
         assert_int_equal(alert_slot_state(v[0], wall(&w)),
                          cases[i].released ? ALERT_RESOLVED : ALERT_UNCERTAIN);
-        assert_int_equal(w.attempts[0].n->alerts[0].resolved, cases[i].released);
+        assert_int_equal(w.attempts[0].notification->alerts[0].resolved, cases[i].released);
         buf_deinit(&record);
         end(&w);
     }
@@ -1611,7 +1613,8 @@ static void abandoned_flush_leaves_no_state_at_any_stage(void **state)
             report_result(&w, 0, SEND_DONE, "");
         }
         drop_attempts(&w);
-        assert_true(s->refs == 0 && atomic_load(&w.receivers.refs) == 1 && !notifier_done(w.nt));
+        assert_true(s->refs == 0 && atomic_load(&w.receivers.refs.count) == 1 &&
+                    !notifier_done(w.nt));
         assert_int_equal(notifier_deadline(w.nt).ms, MONO_NEVER.ms);
         assert_int_equal(failed(&w, "serverError"), place == BACKING_OFF);
         end(&w);
@@ -1685,10 +1688,11 @@ static void entry_from_fast_clock_refreshes_alerts_once(void **state)
     flush_with(&w, v, 2, NULL, NULL);
 
     /* This integration does not send resolved alerts. */
-    assert_true(w.attempts[0].n->alerts_count == 2 && w.attempts[1].n->alerts_count == 1);
+    assert_true(w.attempts[0].notification->alerts_count == 2 &&
+                w.attempts[1].notification->alerts_count == 1);
     report_result(&w, 0, SEND_RETRY, "down");
     advance(&w, 750);
-    assert_ptr_equal(w.attempts[2].n, w.attempts[0].n);
+    assert_ptr_equal(w.attempts[2].notification, w.attempts[0].notification);
     buf_deinit(&record);
     end(&w);
 }
@@ -1780,8 +1784,8 @@ static void uncertain_alert_is_left_out_until_it_fires(void **state)
     assert_true(outcome(&w) == 1 && w.attempts_count == 0);
     flush_with(&w, v, 2, NULL, NULL);
     for (size_t i = 0; i < 2; i++) {
-        assert_true(w.attempts[i].n->alerts_count == 1 &&
-                    w.attempts[i].n->alerts[0].alert == v[1]->value);
+        assert_true(w.attempts[i].notification->alerts_count == 1 &&
+                    w.attempts[i].notification->alerts[0].alert == v[1]->value);
         report_result(&w, i, SEND_DONE, "");
     }
     flush(&w, v[0]); /* the group still fires */
@@ -1811,8 +1815,8 @@ static void notification_copies_labels_and_event_has_matchers(void **state)
     notifier_flush(w.nt, w.now, &spec, alert, 1);
     group.value = route.value = STR("changed");
     step(&w);
-    assert_true(str_eq(labels_get(w.attempts[0].n->group_labels, STR("g")), STR("1")));
-    assert_true(str_eq(labels_get(w.attempts[0].n->route_labels, STR("r")), STR("2")));
+    assert_true(str_eq(labels_get(w.attempts[0].notification->group_labels, STR("g")), STR("1")));
+    assert_true(str_eq(labels_get(w.attempts[0].notification->route_labels, STR("r")), STR("2")));
     report_result(&w, 0, SEND_DONE, "");
     assert_string_equal(event_types(&ev, &last), "n");
     assert_true(str_contains(last, STR("\"pattern\":\"db\"")));

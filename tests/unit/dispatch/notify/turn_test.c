@@ -272,7 +272,7 @@ static void attempt_of_a_peer_during_the_build_is_awaited(void **state)
     join(w, "*tt");
     const struct notify_flush *f = start_flush(w, v, ALERTS, NULL, NULL);
     mem_free(v);
-    while (!f->deliveries || !f->deliveries[0].n)
+    while (!f->deliveries || !f->deliveries[0].notification)
         step(w);
     peer_reports(w, B, SENDER_SENDING);
     assert_int_equal(attempt_time(w, 1), 4000);

@@ -93,7 +93,7 @@ static inline void drive_begin(struct drive *d, enum receiver_kind kind, const c
     d->at = (struct send_attempt){ .env = &d->env,
                                    .type = row,
                                    .config = config,
-                                   .n = d->n,
+                                   .notification = d->n,
                                    .renderer = d->renderer,
                                    .cache = d->cache,
                                    .arena = &d->arena,
