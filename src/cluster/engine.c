@@ -301,12 +301,3 @@ struct dispatch *alert_engine_dispatch(struct alert_engine *engine)
 {
     return engine->dispatch;
 }
-
-const struct replicated_state *alert_engine_replicated_state(const struct alert_engine *engine,
-                                                             struct str key)
-{
-    for (size_t i = 0; i < ARRAY_LEN(engine->replicated); i++)
-        if (str_eq(engine->replicated[i].key, key))
-            return &engine->replicated[i];
-    return NULL;
-}

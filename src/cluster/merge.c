@@ -117,6 +117,15 @@ static void receive_records(struct alert_engine *engine, struct engine_time now,
         engine_emit_record(engine, ENGINE_EFFECT_RELAY, replicated->key, buf_view(bytes));
 }
 
+const struct replicated_state *alert_engine_replicated_state(const struct alert_engine *engine,
+                                                             struct str key)
+{
+    for (size_t i = 0; i < ARRAY_LEN(engine->replicated); i++)
+        if (str_eq(engine->replicated[i].key, key))
+            return &engine->replicated[i];
+    return NULL;
+}
+
 void alert_engine_receive(struct alert_engine *engine, struct engine_time now, struct str key,
                           struct buf *bytes)
 {

@@ -170,9 +170,9 @@ static inline void perform(struct fixture *w)
          out->notify.n && e < out->notify.v + out->notify.n; e++) {
         if (e->kind != NOTIFY_ATTEMPT)
             continue;
-        trace(w, "attempt of %zu", e->attempt.n->alerts_count);
+        trace(w, "attempt of %zu", e->attempt.notification->alerts_count);
         w->attempt = e->attempt.id;
-        notification_release(e->attempt.n);
+        notification_release(e->attempt.notification);
         notify_receivers_release(e->attempt.receivers);
     }
     for (size_t i = 0; i < out->n; i++)
