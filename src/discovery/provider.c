@@ -2,40 +2,41 @@
  * validation with Prometheus's error texts. */
 #include "discovery/provider.h"
 
-void provider_config_init(void *config)
+void provider_config_init(void *object)
 {
-    struct provider_config *c = config;
-    http_client_config_init(&c->http);
+    struct provider_config *config = object;
+    http_client_config_init(&config->http);
 }
 
-enum bind_result provider_record_node(struct binding *b, const struct yaml_node *node, void *config,
-                                      bool *taken)
+enum bind_result provider_record_node(struct binding *binding, const struct yaml_node *node,
+                                      void *object, bool *taken)
 {
-    struct provider_config *c = config;
-    (void)b;
-    c->written = node;
+    struct provider_config *config = object;
+    (void)binding;
+    config->written = node;
     *taken = false;
     return BIND_OK;
 }
 
-bool provider_check_http(struct binding *b, void *config, struct err *err)
+bool provider_check_http(struct binding *binding, void *object, struct err *err)
 {
-    struct provider_config *c = config;
-    return http_client_config_check(b, &c->http, err);
+    struct provider_config *config = object;
+    return http_client_config_check(binding, &config->http, err);
 }
 
-bool provider_parse_url(struct binding *b, struct str url, struct http_url *u, struct err *err)
+bool provider_parse_url(struct binding *binding, struct str url, struct http_url *u,
+                        struct err *err)
 {
     *u = (struct http_url){ 0 };
-    return http_url_parse(b->arena, url, u, err);
+    return http_url_parse(binding->arena, url, u, err);
 }
 
-bool provider_check_url(struct binding *b, struct str url, struct err *err)
+bool provider_check_url(struct binding *binding, struct str url, struct err *err)
 {
     struct http_url u;
     if (url.n == 0)
         return err_set(err, ERR_INVALID, "URL is missing");
-    if (!provider_parse_url(b, url, &u, err))
+    if (!provider_parse_url(binding, url, &u, err))
         return false;
     if (!str_eq(u.scheme, STR("http")) && !str_eq(u.scheme, STR("https")))
         return err_set(err, ERR_INVALID, "URL scheme must be 'http' or 'https'");

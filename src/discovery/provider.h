@@ -75,18 +75,18 @@ struct discovery_kind {
 void provider_config_init(void *config);
 
 /* A bind_type.parse_short hook that records the YAML node and lets normal parsing continue. */
-enum bind_result provider_record_node(struct binding *b, const struct yaml_node *node, void *config,
-                                      bool *taken);
+enum bind_result provider_record_node(struct binding *binding, const struct yaml_node *node,
+                                      void *config, bool *taken);
 
 /* Validates the HTTP client configuration. Providers use it as bind_type.check, or call it last in
  * their own check. */
-MUST_CHECK bool provider_check_http(struct binding *b, void *config, struct err *err);
+MUST_CHECK bool provider_check_http(struct binding *binding, void *config, struct err *err);
 
 /* Checks that url has the scheme http or https and a host. The error texts match Prometheus. */
-MUST_CHECK bool provider_check_url(struct binding *b, struct str url, struct err *err);
+MUST_CHECK bool provider_check_url(struct binding *binding, struct str url, struct err *err);
 
 /* Parses a URL with any scheme, allocating from the binding's arena. */
-MUST_CHECK bool provider_parse_url(struct binding *b, struct str url, struct http_url *u,
+MUST_CHECK bool provider_parse_url(struct binding *binding, struct str url, struct http_url *u,
                                    struct err *err);
 
 /* Sets *out to text if it is in the NULL-terminated list of names. Otherwise fails with

@@ -9,7 +9,7 @@ bool target_address_check(struct str address, struct err *err)
     return true;
 }
 
-bool static_targets_check(const struct discovery_configs *configs, struct err *err)
+bool target_address_check_static(const struct discovery_configs *configs, struct err *err)
 {
     for (size_t i = 0; i < configs->statics_count; i++)
         for (size_t k = 0; k < configs->statics[i].targets.n; k++)

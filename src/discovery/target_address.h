@@ -14,6 +14,7 @@ MUST_CHECK bool target_address_check(struct str address, struct err *err);
 
 /* Checks all addresses in static_configs and reports the line of an invalid one. Call it only for
  * targets that are not relabeled. */
-MUST_CHECK bool static_targets_check(const struct discovery_configs *configs, struct err *err);
+MUST_CHECK bool target_address_check_static(const struct discovery_configs *configs,
+                                            struct err *err);
 
 #endif

@@ -6,12 +6,12 @@
 
 /* ---- JSON ---- */
 
-static struct str copy_text(struct arena *a, const json_t *value)
+static struct str copy_text(struct arena *arena, const json_t *value)
 {
-    return arena_str(a, js_text(value));
+    return arena_str(arena, js_text(value));
 }
 
-static bool read_targets(struct arena *a, const json_t *value, struct static_config *out,
+static bool read_targets(struct arena *arena, const json_t *value, struct static_config *out,
                          struct err *err)
 {
     if (json_is_null(value))
@@ -19,18 +19,19 @@ static bool read_targets(struct arena *a, const json_t *value, struct static_con
     if (!json_is_array(value))
         return err_set(err, ERR_INVALID, "targets: expected a list of strings");
 
-    struct str *v = arena_alloc_array(a, json_array_size(value), sizeof *v);
+    struct str *v = arena_alloc_array(arena, json_array_size(value), sizeof *v);
     for (size_t i = 0; i < json_array_size(value); i++) {
         const json_t *target = json_array_get(value, i);
         if (!json_is_string(target) && !json_is_null(target))
             return err_set(err, ERR_INVALID, "targets: expected a list of strings");
-        v[i] = copy_text(a, target);
+        v[i] = copy_text(arena, target);
     }
     out->targets = (struct str_list){ v, json_array_size(value) };
     return true;
 }
 
-static bool read_labels(struct arena *a, json_t *value, struct static_config *out, struct err *err)
+static bool read_labels(struct arena *arena, json_t *value, struct static_config *out,
+                        struct err *err)
 {
     const char *key;
     size_t key_bytes, n = 0;
@@ -40,21 +41,21 @@ static bool read_labels(struct arena *a, json_t *value, struct static_config *ou
     if (!json_is_object(value))
         return err_set(err, ERR_INVALID, "labels: expected an object");
 
-    struct label *v = arena_alloc_array(a, json_object_size(value), sizeof *v);
+    struct label *v = arena_alloc_array(arena, json_object_size(value), sizeof *v);
     json_object_keylen_foreach (value, key, key_bytes, text) {
         struct str name = str_of(key, key_bytes);
         if (!label_name_is_utf8(name))
             return err_set(err, ERR_INVALID, "%s is not a valid label name", bind_quote(name).text);
         if (!json_is_string(text) && !json_is_null(text))
             return err_set(err, ERR_INVALID, "labels: expected strings as values");
-        v[n++] = (struct label){ arena_str(a, name), copy_text(a, text) };
+        v[n++] = (struct label){ arena_str(arena, name), copy_text(arena, text) };
     }
 
     out->labels = labels_normalize(v, n);
     return true;
 }
 
-static bool read_item(struct arena *a, json_t *item, struct static_config *out, struct err *err)
+static bool read_item(struct arena *arena, json_t *item, struct static_config *out, struct err *err)
 {
     const char *key;
     size_t key_bytes;
@@ -68,10 +69,10 @@ static bool read_item(struct arena *a, json_t *item, struct static_config *out, 
         /* Go's decoder matches field names case-insensitively. */
         struct str name = str_of(key, key_bytes);
         if (str_eq_nocase(name, STR("targets"))) {
-            if (!read_targets(a, value, out, err))
+            if (!read_targets(arena, value, out, err))
                 return false;
         } else if (str_eq_nocase(name, STR("labels"))) {
-            if (!read_labels(a, value, out, err))
+            if (!read_labels(arena, value, out, err))
                 return false;
         } else {
             return err_set(err, ERR_INVALID, "json: unknown field %s", bind_quote(name).text);
@@ -80,7 +81,7 @@ static bool read_item(struct arena *a, json_t *item, struct static_config *out, 
     return true;
 }
 
-bool target_list_read_json(struct arena *a, struct str text, struct target_list *out,
+bool target_list_read_json(struct arena *arena, struct str text, struct target_list *out,
                            struct err *err)
 {
     json_t *document = js_parse(text, err);
@@ -90,9 +91,9 @@ bool target_list_read_json(struct arena *a, struct str text, struct target_list 
     bool ok = json_is_array(document) || json_is_null(document) ||
               err_set(err, ERR_INVALID, "expected a list of target groups");
     *out = (struct target_list){ 0 };
-    out->v = arena_alloc_array(a, json_array_size(document), sizeof *out->v);
+    out->v = arena_alloc_array(arena, json_array_size(document), sizeof *out->v);
     for (; ok && out->n < json_array_size(document); out->n++)
-        ok = read_item(a, json_array_get(document, out->n), &out->v[out->n], err);
+        ok = read_item(arena, json_array_get(document, out->n), &out->v[out->n], err);
 
     json_decref(document);
     return ok;
@@ -101,17 +102,18 @@ bool target_list_read_json(struct arena *a, struct str text, struct target_list 
 /* ---- YAML ---- */
 
 /* Parses the top-level sequence. It needs this hook because the binder expects a mapping. */
-static enum bind_result read_list(struct binding *b, const struct yaml_node *node, void *object,
-                                  bool *taken)
+static enum bind_result read_list(struct binding *binding, const struct yaml_node *node,
+                                  void *object, bool *taken)
 {
-    struct target_list *l = object;
+    struct target_list *list = object;
     *taken = true;
     if (node->kind != YAML_SEQUENCE)
-        return bind_type_error(b, node, "a list of target groups");
-    l->v = arena_alloc_array(b->arena, node->n, sizeof *l->v);
+        return bind_type_error(binding, node, "a list of target groups");
+    list->v = arena_alloc_array(binding->arena, node->n, sizeof *list->v);
     enum bind_result result = BIND_OK;
-    for (; l->n < node->n; l->n++)
-        if (bind_read_object(b, &static_config_bind, node->items[l->n], &l->v[l->n]) != BIND_OK)
+    for (; list->n < node->n; list->n++)
+        if (bind_read_object(binding, &static_config_bind, node->items[list->n],
+                             &list->v[list->n]) != BIND_OK)
             result = BIND_FAIL;
     return result;
 }
@@ -121,25 +123,26 @@ static const struct bind_type list_bind = {
     .parse_short = read_list,
 };
 
-bool target_list_read_yaml(struct arena *a, struct str text, struct target_list *out,
+bool target_list_read_yaml(struct arena *arena, struct str text, struct target_list *out,
                            struct err *err)
 {
     struct yaml_doc doc = { 0 };
-    struct binding b = { .arena = a };
+    struct binding binding = { .arena = arena };
     *out = (struct target_list){ 0 };
-    bool ok = yaml_parse(&doc, text, err) && bind_document(&b, &list_bind, doc.root, out, err);
+    bool ok =
+        yaml_parse(&doc, text, err) && bind_document(&binding, &list_bind, doc.root, out, err);
 
     for (size_t i = 0; ok && i < out->n; i++) {
-        struct static_config *c = &out->v[i];
-        if (c->null)
+        struct static_config *config = &out->v[i];
+        if (config->null)
             ok = err_set(err, ERR_INVALID, "nil target group item found");
 
         /* Copy the strings, because the document is freed below. */
-        struct str *targets = arena_alloc_array(a, c->targets.n, sizeof *targets);
-        for (size_t k = 0; k < c->targets.n; k++)
-            targets[k] = arena_str(a, c->targets.v[k]);
-        c->targets.v = targets;
-        c->labels = labels_copy(a, c->labels);
+        struct str *targets = arena_alloc_array(arena, config->targets.n, sizeof *targets);
+        for (size_t k = 0; k < config->targets.n; k++)
+            targets[k] = arena_str(arena, config->targets.v[k]);
+        config->targets.v = targets;
+        config->labels = labels_copy(arena, config->labels);
     }
 
     yaml_doc_deinit(&doc);
@@ -148,20 +151,21 @@ bool target_list_read_yaml(struct arena *a, struct str text, struct target_list 
 
 /* ---- Groups ---- */
 
-struct str target_list_source(struct arena *a, struct str origin, size_t i)
+struct str target_list_source(struct arena *arena, struct str origin, size_t i)
 {
-    return arena_printf(a, "%.*s:%zu", STR_ARG(origin), i);
+    return arena_printf(arena, "%.*s:%zu", STR_ARG(origin), i);
 }
 
-const struct target_group *target_list_group(struct arena *a, const struct target_list *l, size_t i,
-                                             const char *label, struct str origin, struct err *err)
+const struct target_group *target_list_group(struct arena *arena, const struct target_list *list,
+                                             size_t i, const char *label, struct str origin,
+                                             struct err *err)
 {
-    const struct static_config *c = &l->v[i];
+    const struct static_config *config = &list->v[i];
     struct group_builder g;
-    group_builder_init(&g, a, target_list_source(a, origin, i));
-    sd_label_put_list(&g.labels, &c->labels);
+    group_builder_init(&g, arena, target_list_source(arena, origin, i));
+    sd_label_put_list(&g.labels, &config->labels);
     sd_label_put(&g.labels, label, origin);
-    for (size_t k = 0; k < c->targets.n; k++)
-        sd_label_put(group_builder_add_target(&g), "__address__", c->targets.v[k]);
+    for (size_t k = 0; k < config->targets.n; k++)
+        sd_label_put(group_builder_add_target(&g), "__address__", config->targets.v[k]);
     return group_builder_finish(&g, err);
 }

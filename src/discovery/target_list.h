@@ -14,17 +14,18 @@ struct target_list {
 
 /* These functions parse a JSON or YAML list. The result points into the arena or into text. They
  * return false and set err if the list is invalid. */
-MUST_CHECK bool target_list_read_json(struct arena *a, struct str text, struct target_list *out,
+MUST_CHECK bool target_list_read_json(struct arena *arena, struct str text, struct target_list *out,
                                       struct err *err);
-MUST_CHECK bool target_list_read_yaml(struct arena *a, struct str text, struct target_list *out,
+MUST_CHECK bool target_list_read_yaml(struct arena *arena, struct str text, struct target_list *out,
                                       struct err *err);
 
 /* Builds the group for item i, with the source "<origin>:<i>" and with `label` set to origin. The
  * caller owns the returned reference. Returns NULL with ERR_LIMIT if the group is too large. */
-const struct target_group *target_list_group(struct arena *a, const struct target_list *l, size_t i,
-                                             const char *label, struct str origin, struct err *err);
+const struct target_group *target_list_group(struct arena *arena, const struct target_list *list,
+                                             size_t i, const char *label, struct str origin,
+                                             struct err *err);
 
 /* Returns "<origin>:<i>", allocated in the arena. */
-struct str target_list_source(struct arena *a, struct str origin, size_t i);
+struct str target_list_source(struct arena *arena, struct str origin, size_t i);
 
 #endif

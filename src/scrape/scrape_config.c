@@ -107,7 +107,7 @@ static bool scrape_check(struct binding *binding, void *object, struct err *err)
     struct scrape_config *config = object;
     return discovery_configs_check(&config->discovery, err) &&
            http_client_config_check(binding, &config->http, err) &&
-           (config->relabel_count || static_targets_check(&config->discovery, err)) &&
+           (config->relabel_count || target_address_check_static(&config->discovery, err)) &&
            relabel_rules_check_null(config->relabel, config->relabel_count,
                                     "empty or null target relabeling rule in scrape config", err) &&
            relabel_rules_check_null(config->metric_relabel, config->metric_relabel_count,

@@ -21,7 +21,7 @@
 /* The queriers of one configuration entry, with their resolved addresses. */
 struct peer {
     const struct ruler_peers *config;
-    struct names names, grpc_names;
+    struct resolver names, grpc_names;
 };
 struct queriers_stats {
     struct metric_vec *evaluations_with_warnings;
@@ -190,17 +190,17 @@ static struct str_list addresses_of(const struct peer *peer, struct arena *a)
 static void resolve_names(struct queriers *queriers, struct peer *peer)
 {
     struct arena a;
-    names_refresh(&peer->grpc_names, &peer->config->grpc.addresses, queriers->options.dns_ms);
+    resolver_refresh(&peer->grpc_names, &peer->config->grpc.addresses, queriers->options.dns_ms);
     if (peer->names.looked_up.ms &&
         clock_mono().ms - peer->names.looked_up.ms < queriers->options.dns_ms)
         return;
     arena_init(&a, ARENA_NO_LIMIT);
     struct str_list all = addresses_of(peer, &a);
-    names_refresh(&peer->names, &all, 0);
+    resolver_refresh(&peer->names, &all, 0);
     arena_deinit(&a);
 }
 
-static void add_targets(struct arena *a, const struct names *names, const struct peer *peer,
+static void add_targets(struct arena *a, const struct resolver *names, const struct peer *peer,
                         struct query_target *targets, size_t *n)
 {
     for (size_t i = 0; i < names->found.n; i++)
@@ -295,8 +295,8 @@ void queriers_free(struct queriers *queriers)
     if (!queriers)
         return;
     for (size_t i = 0; i < queriers->options.peers.n; i++) {
-        names_deinit(&queriers->peers[i].names);
-        names_deinit(&queriers->peers[i].grpc_names);
+        resolver_deinit(&queriers->peers[i].names);
+        resolver_deinit(&queriers->peers[i].grpc_names);
     }
     metric_stats_deinit(metrics, ARRAY_LEN(metrics), &queriers->stats);
     grpc_client_free(queriers->grpc);

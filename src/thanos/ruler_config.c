@@ -390,7 +390,7 @@ static bool bind_discovery(struct binding *binding, const struct ruler_peers *pe
     out->statics = ARENA_NEW(binding->arena, struct static_config);
     *out->statics = (struct static_config){ .targets = { targets, targets_count }, .line = line };
     out->statics_count = 1;
-    return discovery_configs_check(out, err) && static_targets_check(out, err);
+    return discovery_configs_check(out, err) && target_address_check_static(out, err);
 }
 
 static bool set_alertmanagers(struct config *config, struct binding *binding,

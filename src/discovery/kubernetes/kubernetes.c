@@ -17,9 +17,9 @@
 static const char *const roles[] = { "node",          "pod",     "service", "endpoints",
                                      "endpointslice", "ingress", NULL };
 
-static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool role_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return provider_parse_enum(text, roles, "unknown Kubernetes SD role", out, err);
 }
 
@@ -116,15 +116,15 @@ static bool check_selector_role(const struct role *role, struct str selector, st
                    role->selectors);
 }
 
-static bool check_selectors(const struct kubernetes_config *c, struct err *err)
+static bool check_selectors(const struct kubernetes_config *config, struct err *err)
 {
-    for (size_t i = 0; i < c->selectors_count; i++) {
-        const struct kubernetes_selector *s = &c->selectors[i];
+    for (size_t i = 0; i < config->selectors_count; i++) {
+        const struct kubernetes_selector *s = &config->selectors[i];
         for (size_t k = 0; k < i; k++)
-            if (str_eq(c->selectors[k].role, s->role))
+            if (str_eq(config->selectors[k].role, s->role))
                 return err_set(err, ERR_INVALID, "duplicated selector role: %.*s",
                                STR_ARG(s->role));
-        if (!check_selector_role(role_of(c->role), s->role, err) ||
+        if (!check_selector_role(role_of(config->role), s->role, err) ||
             !k8s_field_selector_check(s->field, err) || !k8s_label_selector_check(s->label, err))
             return false;
     }
@@ -144,56 +144,56 @@ static bool http_is_default(const struct http_client_config *http)
            http->proxy.proxy_connect_header.n == 0 && http->http_headers_count == 0;
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct kubernetes_config *c = config;
-    if (c->role.n == 0)
+    const struct kubernetes_config *config = object;
+    if (config->role.n == 0)
         return err_set(
             err, ERR_INVALID,
             "role missing (one of: pod, service, endpoints, endpointslice, node, ingress)");
-    if (!provider_check_http(b, config, err))
+    if (!provider_check_http(binding, object, err))
         return false;
 
-    bool custom = !http_is_default(&c->common.http);
-    if (c->api_server.n && c->kubeconfig_file.n)
+    bool custom = !http_is_default(&config->common.http);
+    if (config->api_server.n && config->kubeconfig_file.n)
         return err_set(err, ERR_INVALID,
                        "cannot use 'kubeconfig_file' and 'api_server' simultaneously");
-    if (c->kubeconfig_file.n && custom)
+    if (config->kubeconfig_file.n && custom)
         return err_set(
             err, ERR_INVALID,
             "cannot use a custom HTTP client configuration together with 'kubeconfig_file'");
-    if (c->api_server.n == 0 && custom)
+    if (config->api_server.n == 0 && custom)
         return err_set(err, ERR_INVALID,
                        "to use custom HTTP client configuration please provide the 'api_server' "
                        "URL explicitly");
-    if (c->api_server.n && c->namespaces.own_namespace)
+    if (config->api_server.n && config->namespaces.own_namespace)
         return err_set(err, ERR_INVALID,
                        "cannot use 'api_server' and 'namespaces.own_namespace' simultaneously");
-    if (c->kubeconfig_file.n && c->namespaces.own_namespace)
+    if (config->kubeconfig_file.n && config->namespaces.own_namespace)
         return err_set(
             err, ERR_INVALID,
             "cannot use 'kubeconfig_file' and 'namespaces.own_namespace' simultaneously");
 
-    return check_selectors(c, err);
+    return check_selectors(config, err);
 }
 
-static void resolve(void *config, struct str base_dir, struct arena *a)
+static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
-    struct kubernetes_config *c = config;
-    c->kubeconfig_file = http_join_dir(a, base_dir, c->kubeconfig_file);
+    struct kubernetes_config *config = object;
+    config->kubeconfig_file = http_join_dir(arena, base_dir, config->kubeconfig_file);
 }
 
 /* Rejects a kubeconfig that needs a credential plugin. The provider reports any other fault in the
  * file when it starts. */
-static bool check_sandbox(const void *config, struct fs *fs, struct err *err)
+static bool check_sandbox(const void *object, struct fs *fs, struct err *err)
 {
-    const struct kubernetes_config *c = config;
+    const struct kubernetes_config *config = object;
     struct k8s_client client = { 0 };
     struct arena arena;
     arena_init(&arena, ARENA_NO_LIMIT);
 
-    const bool needs_plugin = c->kubeconfig_file.n &&
-                              k8s_client_find(&arena, c, &(struct mechanism_env){ .fs = fs },
+    const bool needs_plugin = config->kubeconfig_file.n &&
+                              k8s_client_find(&arena, config, &(struct mechanism_env){ .fs = fs },
                                               &client, &(struct err){ 0 }) &&
                               client.plugin;
     if (needs_plugin)
@@ -201,7 +201,7 @@ static bool check_sandbox(const void *config, struct fs *fs, struct err *err)
                 "kubeconfig_file %.*s uses the credential plugin %.*s, but the sandbox forbids "
                 "starting programs: give the kubeconfig user a token, tokenFile or client "
                 "certificate instead of exec, or start the server with --no-sandbox",
-                STR_ARG(c->kubeconfig_file), STR_ARG(client.plugin->arguments.v[0]));
+                STR_ARG(config->kubeconfig_file), STR_ARG(client.plugin->arguments.v[0]));
 
     arena_deinit(&arena);
     return !needs_plugin;

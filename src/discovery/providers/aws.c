@@ -11,9 +11,9 @@ const struct bind_type aws_filter_bind = BIND_TYPE(struct aws_filter, filter_fie
 
 static const char *const roles[] = { "ec2", "ecs", "elasticache", "lightsail", "msk", "rds", NULL };
 
-static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool role_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return provider_parse_enum(text, roles, "unknown AWS SD role", out, err);
 }
 
@@ -39,13 +39,13 @@ static const struct bind aws_fields[] = {
 
 /* Applies the defaults. Like Prometheus, it does not validate the HTTP configuration or the
  * filters. */
-static bool aws_check(struct binding *b, void *config, struct err *err)
+static bool aws_check(struct binding *binding, void *object, struct err *err)
 {
-    struct aws_config *c = config;
-    (void)b;
-    c->common.refresh_ms = c->written_refresh_ms ? c->written_refresh_ms : 60000;
-    c->common.port = c->written_port ? c->written_port : 80;
-    return c->role.n || err_set(err, ERR_INVALID, "unknown AWS SD role \"\"");
+    struct aws_config *config = object;
+    (void)binding;
+    config->common.refresh_ms = config->written_refresh_ms ? config->written_refresh_ms : 60000;
+    config->common.port = config->written_port ? config->written_port : 80;
+    return config->role.n || err_set(err, ERR_INVALID, "unknown AWS SD role \"\"");
 }
 
 static enum refresh_next refresh_round(struct refresh *refresh, struct err *err)

@@ -35,26 +35,26 @@ static bool require(struct str value, const char *name, struct err *err)
     return value.n || err_set(err, ERR_INVALID, "azure SD configuration requires a %s", name);
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct azure_config *c = config;
-    bool oauth = str_eq(c->authentication_method, STR("OAuth"));
-    if (!require(c->subscription_id, "subscription_id", err))
+    const struct azure_config *config = object;
+    bool oauth = str_eq(config->authentication_method, STR("OAuth"));
+    if (!require(config->subscription_id, "subscription_id", err))
         return false;
-    if (oauth &&
-        (!require(c->tenant_id, "tenant_id", err) || !require(c->client_id, "client_id", err) ||
-         !require(c->client_secret, "client_secret", err)))
+    if (oauth && (!require(config->tenant_id, "tenant_id", err) ||
+                  !require(config->client_id, "client_id", err) ||
+                  !require(config->client_secret, "client_secret", err)))
         return false;
 
-    if (!oauth && !str_eq(c->authentication_method, STR("ManagedIdentity")) &&
-        !str_eq(c->authentication_method, STR("SDK")) &&
-        !str_eq(c->authentication_method, STR("WorkloadIdentity")))
+    if (!oauth && !str_eq(config->authentication_method, STR("ManagedIdentity")) &&
+        !str_eq(config->authentication_method, STR("SDK")) &&
+        !str_eq(config->authentication_method, STR("WorkloadIdentity")))
         return err_set(err, ERR_INVALID,
                        "unknown authentication_type %s. Supported types are \"OAuth\", "
                        "\"ManagedIdentity\", \"SDK\" or "
                        "\"WorkloadIdentity\"",
-                       bind_quote(c->authentication_method).text);
-    return provider_check_http(b, config, err);
+                       bind_quote(config->authentication_method).text);
+    return provider_check_http(binding, object, err);
 }
 
 /* ---- Clouds ---- */

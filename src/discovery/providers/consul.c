@@ -55,33 +55,33 @@ static const struct bind fields[] = {
     PROVIDER_HTTP(struct consul_config),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    struct consul_config *c = config;
-    struct http_client_config *http = &c->common.http;
-    if (str_trim(c->server).n == 0)
+    struct consul_config *config = object;
+    struct http_client_config *http = &config->common.http;
+    if (str_trim(config->server).n == 0)
         return err_set(err, ERR_INVALID, "consul SD configuration requires a server address");
 
-    if (c->username.n || c->password.n) {
+    if (config->username.n || config->password.n) {
         if (!http->basic_auth) {
-            http->basic_auth = ARENA_NEW(b->arena, struct http_basic_auth);
-            *http->basic_auth =
-                (struct http_basic_auth){ .username = c->username, .password = c->password };
+            http->basic_auth = ARENA_NEW(binding->arena, struct http_basic_auth);
+            *http->basic_auth = (struct http_basic_auth){ .username = config->username,
+                                                          .password = config->password };
         }
 
         /* The printed configuration contains both forms, so equal values are accepted. */
-        if (!str_eq(http->basic_auth->username, c->username) ||
-            !str_eq(http->basic_auth->password, c->password))
+        if (!str_eq(http->basic_auth->username, config->username) ||
+            !str_eq(http->basic_auth->password, config->password))
             return err_set(err, ERR_INVALID,
                            "at most one of consul SD configuration username and password and basic "
                            "auth can be configured");
     }
 
-    if (c->token.n && (http->authorization || http->oauth2))
+    if (config->token.n && (http->authorization || http->oauth2))
         return err_set(
             err, ERR_INVALID,
             "at most one of consul SD token, authorization, or oauth2 can be configured");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 /* ---- Running ---- */

@@ -10,9 +10,9 @@ struct digitalocean_config {
 
 static const char *const roles[] = { "droplets", "databases", NULL };
 
-static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool role_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return provider_parse_enum(text, roles, "unknown DigitalOcean SD role", out, err);
 }
 
@@ -32,12 +32,12 @@ static const struct bind fields[] = {
               .always = true),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct digitalocean_config *c = config;
-    if (c->role.n == 0)
+    const struct digitalocean_config *config = object;
+    if (config->role.n == 0)
         return err_set(err, ERR_INVALID, "role missing (one of: droplets, databases)");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 #define META "__meta_digitalocean_"

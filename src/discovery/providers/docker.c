@@ -33,17 +33,17 @@ static const struct bind fields[] = {
               .always = true),
 };
 
-bool docker_check_host(struct binding *b, const struct docker_config *c, struct err *err)
+bool docker_check_host(struct binding *binding, const struct docker_config *config, struct err *err)
 {
     struct http_url u;
-    if (c->host.n == 0)
+    if (config->host.n == 0)
         return err_set(err, ERR_INVALID, "host missing");
-    return provider_parse_url(b, c->host, &u, err);
+    return provider_parse_url(binding, config->host, &u, err);
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *config, struct err *err)
 {
-    return docker_check_host(b, config, err) && provider_check_http(b, config, err);
+    return docker_check_host(binding, config, err) && provider_check_http(binding, config, err);
 }
 
 /* ---- The API ---- */

@@ -20,7 +20,7 @@ struct docker_config {
 extern const struct bind_type docker_filter_bind;
 
 /* Checks that the host is set and is a valid URL. */
-MUST_CHECK bool docker_check_host(struct binding *b, const struct docker_config *c,
+MUST_CHECK bool docker_check_host(struct binding *binding, const struct docker_config *config,
                                   struct err *err);
 
 /* Queues the request that determines the API version. This must be the first round of a refresh. */

@@ -15,18 +15,18 @@ static const struct bind fields[] = {
     PROVIDER_REFRESH(struct docker_config, "1m", .always = true),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct docker_config *c = config;
-    if (!docker_check_host(b, c, err))
+    const struct docker_config *config = object;
+    if (!docker_check_host(binding, config, err))
         return false;
-    if (c->role.n == 0)
+    if (config->role.n == 0)
         return err_set(err, ERR_INVALID, "role missing (one of: tasks, services, nodes)");
-    if (!str_eq(c->role, STR("services")) && !str_eq(c->role, STR("nodes")) &&
-        !str_eq(c->role, STR("tasks")))
+    if (!str_eq(config->role, STR("services")) && !str_eq(config->role, STR("nodes")) &&
+        !str_eq(config->role, STR("tasks")))
         return err_set(err, ERR_INVALID, "invalid role %.*s, expected tasks, services, or nodes",
-                       STR_ARG(c->role));
-    return provider_check_http(b, config, err);
+                       STR_ARG(config->role));
+    return provider_check_http(binding, object, err);
 }
 
 #define SWARM "__meta_dockerswarm_"

@@ -12,13 +12,13 @@
 static const struct bind fields[] = { AWS_OF_MACHINES, AWS_FILTERS(.always = true),
                                       PROVIDER_HTTP(struct aws_config) };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct aws_config *c = config;
-    for (size_t i = 0; i < c->filters_count; i++)
-        if (c->filters[i].values.n == 0)
+    const struct aws_config *config = object;
+    for (size_t i = 0; i < config->filters_count; i++)
+        if (config->filters[i].values.n == 0)
             return err_set(err, ERR_INVALID, "EC2 SD configuration filter values cannot be empty");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 /* ---- Requests ---- */

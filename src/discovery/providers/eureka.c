@@ -14,17 +14,17 @@ static const struct bind fields[] = {
     PROVIDER_REFRESH(struct eureka_config, "30s"),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct eureka_config *c = config;
+    const struct eureka_config *config = object;
     struct http_url u;
-    if (c->server.n == 0)
+    if (config->server.n == 0)
         return err_set(err, ERR_INVALID, "eureka_sd: empty or null eureka server");
-    if (!provider_parse_url(b, c->server, &u, err))
+    if (!provider_parse_url(binding, config->server, &u, err))
         return false;
     if (u.scheme.n == 0 || u.host.n == 0)
         return err_set(err, ERR_INVALID, "eureka_sd: invalid eureka server URL");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 #define INSTANCE "__meta_eureka_app_instance_"

@@ -45,27 +45,27 @@ static bool name_is_valid(struct str name)
     return false;
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct file_config *c = config;
-    (void)b;
-    if (c->files.n == 0)
+    const struct file_config *config = object;
+    (void)binding;
+    if (config->files.n == 0)
         return err_set(err, ERR_INVALID,
                        "file service discovery config must contain at least one path name");
-    for (size_t i = 0; i < c->files.n; i++)
-        if (!name_is_valid(c->files.v[i]))
+    for (size_t i = 0; i < config->files.n; i++)
+        if (!name_is_valid(config->files.v[i]))
             return err_set(err, ERR_INVALID, "path name %s is not valid for file discovery",
-                           bind_quote(c->files.v[i]).text);
+                           bind_quote(config->files.v[i]).text);
     return true;
 }
 
-static void resolve(void *config, struct str dir, struct arena *a)
+static void resolve(void *object, struct str dir, struct arena *arena)
 {
-    struct file_config *c = config;
-    struct str *v = arena_alloc_array(a, c->files.n, sizeof *v);
-    for (size_t i = 0; i < c->files.n; i++)
-        v[i] = http_join_dir(a, dir, c->files.v[i]);
-    c->files.v = v;
+    struct file_config *config = object;
+    struct str *v = arena_alloc_array(arena, config->files.n, sizeof *v);
+    for (size_t i = 0; i < config->files.n; i++)
+        v[i] = http_join_dir(arena, dir, config->files.v[i]);
+    config->files.v = v;
 }
 
 static struct str_list target_files(const void *config)

@@ -19,12 +19,12 @@ static const struct bind fields[] = {
              "Separator for the tags in __meta_gce_tags.", .fallback = ","),
 };
 
-static void resolve(void *config, struct str base_dir, struct arena *a)
+static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
-    struct gce_config *c = config;
+    struct gce_config *config = object;
     (void)base_dir;
-    (void)a;
-    c->common.http = bearer_http;
+    (void)arena;
+    config->common.http = bearer_http;
 }
 
 /* Uses the credentials file from the environment or from gcloud, or else the instance's own

@@ -9,9 +9,9 @@ struct hetzner_config {
 
 static const char *const roles[] = { "robot", "hcloud", NULL };
 
-static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool role_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return provider_parse_enum(text, roles, "unknown role", out, err);
 }
 

@@ -15,10 +15,11 @@ static const struct bind fields[] = {
     BIND_STR(struct http_config, url, "url", "URL of the target list.", .always = true),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct http_config *c = config;
-    return provider_check_url(b, c->url, err) && provider_check_http(b, config, err);
+    const struct http_config *config = object;
+    return provider_check_url(binding, config->url, err) &&
+           provider_check_http(binding, object, err);
 }
 
 static bool handle_response(struct refresh *refresh, const struct http_config *config,

@@ -23,18 +23,18 @@ static const struct bind fields[] = {
              "Client ID sent to the control plane. If empty, the host name is used."),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct kuma_config *c = config;
+    const struct kuma_config *config = object;
     struct http_url u;
-    if (c->server.n == 0)
+    if (config->server.n == 0)
         return err_set(err, ERR_INVALID, "kuma SD server must not be empty: ");
-    if (!provider_parse_url(b, c->server, &u, err))
+    if (!provider_parse_url(binding, config->server, &u, err))
         return false;
     if (u.scheme.n == 0 || u.host.n == 0)
         return err_set(err, ERR_INVALID, "kuma SD server must not be empty and have a scheme: %.*s",
-                       STR_ARG(c->server));
-    return provider_check_http(b, config, err);
+                       STR_ARG(config->server));
+    return provider_check_http(binding, object, err);
 }
 
 /* How much longer than fetch_timeout a response may take. */

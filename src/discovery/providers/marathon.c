@@ -21,18 +21,18 @@ static const struct bind fields[] = {
     PROVIDER_HTTP(struct marathon_config),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct marathon_config *c = config;
-    const struct http_client_config *http = &c->common.http;
-    if (c->servers.n == 0)
+    const struct marathon_config *config = object;
+    const struct http_client_config *http = &config->common.http;
+    if (config->servers.n == 0)
         return err_set(err, ERR_INVALID, "marathon_sd: must contain at least one Marathon server");
-    if (c->auth_token.n && c->auth_token_file.n)
+    if (config->auth_token.n && config->auth_token_file.n)
         return err_set(
             err, ERR_INVALID,
             "marathon_sd: at most one of auth_token & auth_token_file must be configured");
 
-    if (c->auth_token.n || c->auth_token_file.n) {
+    if (config->auth_token.n || config->auth_token_file.n) {
         if (http->basic_auth)
             return err_set(err, ERR_INVALID,
                            "marathon_sd: at most one of basic_auth, auth_token & auth_token_file "
@@ -48,13 +48,13 @@ static bool check(struct binding *b, void *config, struct err *err)
                            "authorization must be configured");
     }
 
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
-static void resolve(void *config, struct str base_dir, struct arena *a)
+static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
-    struct marathon_config *c = config;
-    c->auth_token_file = http_join_dir(a, base_dir, c->auth_token_file);
+    struct marathon_config *config = object;
+    config->auth_token_file = http_join_dir(arena, base_dir, config->auth_token_file);
 }
 
 struct ports { /* The ports of an application. */

@@ -25,12 +25,12 @@ static const struct bind fields[] = {
              "Separator for the tags in __meta_nomad_tags.", .fallback = ","),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct nomad_config *c = config;
-    if (str_trim(c->server).n == 0)
+    const struct nomad_config *config = object;
+    if (str_trim(config->server).n == 0)
         return err_set(err, ERR_INVALID, "nomad SD configuration requires a server address");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 static void send_request(struct refresh *refresh, const char *path, struct str service)

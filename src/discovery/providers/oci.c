@@ -38,51 +38,52 @@ static bool require(struct str value, const char *name, struct err *err)
     return value.n || err_set(err, ERR_INVALID, "oci_sd: api_key auth requires %s", name);
 }
 
-static bool check_auth(const struct oci_config *c, struct err *err)
+static bool check_auth(const struct oci_config *config, struct err *err)
 {
-    bool any = c->tenancy.n || c->user.n || c->fingerprint.n || c->key_file.n ||
-               c->key_passphrase.n || c->key_passphrase_file.n;
-    if (str_eq(c->auth, STR("instance_principal")))
+    bool any = config->tenancy.n || config->user.n || config->fingerprint.n || config->key_file.n ||
+               config->key_passphrase.n || config->key_passphrase_file.n;
+    if (str_eq(config->auth, STR("instance_principal")))
         return !any || err_set(err, ERR_INVALID,
                                "oci_sd: instance_principal auth must not have tenancy, user, "
                                "fingerprint, key_file, "
                                "key_passphrase, or key_passphrase_file set");
 
-    if (!str_eq(c->auth, STR("api_key")))
+    if (!str_eq(config->auth, STR("api_key")))
         return err_set(
             err, ERR_INVALID,
             "oci_sd: unknown auth method %s, expected \"api_key\" or \"instance_principal\"",
-            bind_quote(c->auth).text);
+            bind_quote(config->auth).text);
 
-    if (!require(c->tenancy, "tenancy", err) || !require(c->user, "user", err) ||
-        !require(c->fingerprint, "fingerprint", err) || !require(c->key_file, "key_file", err))
+    if (!require(config->tenancy, "tenancy", err) || !require(config->user, "user", err) ||
+        !require(config->fingerprint, "fingerprint", err) ||
+        !require(config->key_file, "key_file", err))
         return false;
-    return !c->key_passphrase.n || !c->key_passphrase_file.n ||
+    return !config->key_passphrase.n || !config->key_passphrase_file.n ||
            err_set(
                err, ERR_INVALID,
                "oci_sd: at most one of key_passphrase and key_passphrase_file must be configured");
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct oci_config *c = config;
-    if (c->region.n == 0)
+    const struct oci_config *config = object;
+    if (config->region.n == 0)
         return err_set(err, ERR_INVALID, "oci_sd: region is required");
-    if (!check_auth(c, err))
+    if (!check_auth(config, err))
         return false;
-    for (size_t i = 0; i < c->compartments.n; i++)
-        if (c->compartments.v[i].n == 0)
+    for (size_t i = 0; i < config->compartments.n; i++)
+        if (config->compartments.v[i].n == 0)
             return err_set(err, ERR_INVALID, "oci_sd: compartments[%zu] must not be empty", i);
-    if (c->common.refresh_ms <= 0)
+    if (config->common.refresh_ms <= 0)
         return err_set(err, ERR_INVALID, "oci_sd: refresh_interval must be positive, got 0s");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
-static void resolve(void *config, struct str base_dir, struct arena *a)
+static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
-    struct oci_config *c = config;
-    c->key_file = http_join_dir(a, base_dir, c->key_file);
-    c->key_passphrase_file = http_join_dir(a, base_dir, c->key_passphrase_file);
+    struct oci_config *config = object;
+    config->key_file = http_join_dir(arena, base_dir, config->key_file);
+    config->key_passphrase_file = http_join_dir(arena, base_dir, config->key_passphrase_file);
 }
 
 /* ---- Request signing (draft-cavage-http-signatures) over date, path and host ---- */

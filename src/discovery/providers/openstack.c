@@ -16,9 +16,9 @@ struct openstack_config {
 
 static const char *const roles[] = { "hypervisor", "instance", "loadbalancer", NULL };
 
-static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool role_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return provider_parse_enum(text, roles, "unknown OpenStack SD role", out, err);
 }
 
@@ -61,19 +61,21 @@ static const struct bind fields[] = {
              "Endpoint type to use: public, internal or admin.", .fallback = "public"),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct openstack_config *c = config;
-    (void)b;
-    if (!str_eq(c->availability, STR("public")) && !str_eq(c->availability, STR("internal")) &&
-        !str_eq(c->availability, STR("admin")))
+    const struct openstack_config *config = object;
+    (void)binding;
+    if (!str_eq(config->availability, STR("public")) &&
+        !str_eq(config->availability, STR("internal")) &&
+        !str_eq(config->availability, STR("admin")))
         return err_set(err, ERR_INVALID,
                        "unknown availability %.*s, must be one of admin, internal or public",
-                       STR_ARG(c->availability));
-    if (c->role.n == 0)
+                       STR_ARG(config->availability));
+    if (config->role.n == 0)
         return err_set(err, ERR_INVALID,
                        "role missing (one of: instance, hypervisor, loadbalancer)");
-    return c->region.n || err_set(err, ERR_INVALID, "openstack SD configuration requires a region");
+    return config->region.n ||
+           err_set(err, ERR_INVALID, "openstack SD configuration requires a region");
 }
 
 /* ---- Authentication with Keystone v3 ---- */

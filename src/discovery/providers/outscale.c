@@ -21,29 +21,29 @@ static const struct bind fields[] = {
     PROVIDER_HTTP(struct outscale_config),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    struct outscale_config *c = config;
-    if (c->region.n == 0)
+    struct outscale_config *config = object;
+    if (config->region.n == 0)
         return err_set(err, ERR_INVALID, "outscale SD configuration requires a region");
-    if (c->access_key.n == 0)
+    if (config->access_key.n == 0)
         return err_set(err, ERR_INVALID, "outscale SD configuration requires access_key");
-    if (c->secret_key.n == 0 && c->secret_key_file.n == 0)
+    if (config->secret_key.n == 0 && config->secret_key_file.n == 0)
         return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
-    if (c->secret_key.n && c->secret_key_file.n)
+    if (config->secret_key.n && config->secret_key_file.n)
         return err_set(err, ERR_INVALID,
                        "at most one of secret_key & secret_key_file must be configured");
 
-    if (c->endpoint.n == 0)
-        c->endpoint =
-            arena_printf(b->arena, "https://api.%.*s.outscale.com/api/v1", STR_ARG(c->region));
-    return provider_check_http(b, config, err);
+    if (config->endpoint.n == 0)
+        config->endpoint = arena_printf(binding->arena, "https://api.%.*s.outscale.com/api/v1",
+                                        STR_ARG(config->region));
+    return provider_check_http(binding, object, err);
 }
 
-static void resolve(void *config, struct str base_dir, struct arena *a)
+static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
-    struct outscale_config *c = config;
-    c->secret_key_file = http_join_dir(a, base_dir, c->secret_key_file);
+    struct outscale_config *config = object;
+    config->secret_key_file = http_join_dir(arena, base_dir, config->secret_key_file);
 }
 
 #define META           "__meta_outscale_vm_"

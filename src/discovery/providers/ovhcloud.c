@@ -29,17 +29,18 @@ static bool require(struct str value, const char *name, struct err *err)
     return value.n || err_set(err, ERR_INVALID, "%s can not be empty", name);
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct ovhcloud_config *c = config;
-    (void)b;
-    if (!require(c->endpoint, "endpoint", err) ||
-        !require(c->application_key, "application key", err) ||
-        !require(c->application_secret, "application secret", err) ||
-        !require(c->consumer_key, "consumer key", err))
+    const struct ovhcloud_config *config = object;
+    (void)binding;
+    if (!require(config->endpoint, "endpoint", err) ||
+        !require(config->application_key, "application key", err) ||
+        !require(config->application_secret, "application secret", err) ||
+        !require(config->consumer_key, "consumer key", err))
         return false;
-    return str_eq(c->service, STR("dedicated_server")) || str_eq(c->service, STR("vps")) ||
-           err_set(err, ERR_INVALID, "unknown service: %.*s", STR_ARG(c->service));
+    return str_eq(config->service, STR("dedicated_server")) ||
+           str_eq(config->service, STR("vps")) ||
+           err_set(err, ERR_INVALID, "unknown service: %.*s", STR_ARG(config->service));
 }
 
 /* ---- Signed requests ---- */

@@ -19,14 +19,14 @@ static const struct bind fields[] = {
     PROVIDER_PORT(struct puppetdb_config, "80"),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct puppetdb_config *c = config;
-    if (!provider_check_url(b, c->url, err))
+    const struct puppetdb_config *config = object;
+    if (!provider_check_url(binding, config->url, err))
         return false;
-    if (c->query.n == 0)
+    if (config->query.n == 0)
         return err_set(err, ERR_INVALID, "query missing");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 #define PARAMETERS_DEPTH_MAX 16

@@ -12,9 +12,9 @@ struct scaleway_config {
 
 static const char *const roles[] = { "instance", "baremetal", NULL };
 
-static bool role_parse(struct binding *b, struct str text, void *out, struct err *err)
+static bool role_parse(struct binding *binding, struct str text, void *out, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return provider_parse_enum(text, roles, "unknown role", out, err);
 }
 
@@ -41,27 +41,27 @@ static const struct bind fields[] = {
                 .always = true),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct scaleway_config *c = config;
-    if (c->role.n == 0)
+    const struct scaleway_config *config = object;
+    if (config->role.n == 0)
         return err_set(err, ERR_INVALID, "role missing (one of: instance, baremetal)");
-    if (c->project_id.n == 0)
+    if (config->project_id.n == 0)
         return err_set(err, ERR_INVALID, "project_id is mandatory");
-    if (c->secret_key.n == 0 && c->secret_key_file.n == 0)
+    if (config->secret_key.n == 0 && config->secret_key_file.n == 0)
         return err_set(err, ERR_INVALID, "one of secret_key & secret_key_file must be configured");
-    if (c->secret_key.n && c->secret_key_file.n)
+    if (config->secret_key.n && config->secret_key_file.n)
         return err_set(err, ERR_INVALID,
                        "at most one of secret_key & secret_key_file must be configured");
-    if (c->access_key.n == 0)
+    if (config->access_key.n == 0)
         return err_set(err, ERR_INVALID, "access_key is mandatory");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
-static void resolve(void *config, struct str base_dir, struct arena *a)
+static void resolve(void *object, struct str base_dir, struct arena *arena)
 {
-    struct scaleway_config *c = config;
-    c->secret_key_file = http_join_dir(a, base_dir, c->secret_key_file);
+    struct scaleway_config *config = object;
+    config->secret_key_file = http_join_dir(arena, base_dir, config->secret_key_file);
 }
 
 #define INSTANCE       "__meta_scaleway_instance_"

@@ -30,19 +30,20 @@ static const struct bind fields[] = {
              "key is configured."),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct stackit_config *c = config;
+    const struct stackit_config *config = object;
     struct http_url u;
-    if (c->endpoint.n == 0 && c->region.n == 0)
+    if (config->endpoint.n == 0 && config->region.n == 0)
         return err_set(err, ERR_INVALID, "stackit_sd: endpoint and region missing");
-    if (!provider_parse_url(b, c->endpoint, &u, err))
-        return err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(c->endpoint).text);
-    if (c->credentials_file_path.n && !c->service_account_key.n && !c->service_account_key_path.n)
-        notice_add(b->notices, NOTICE_INACTIVE, c->common.line, NULL, 0,
+    if (!provider_parse_url(binding, config->endpoint, &u, err))
+        return err_wrap(err, "stackit_sd: invalid endpoint %s", bind_quote(config->endpoint).text);
+    if (config->credentials_file_path.n && !config->service_account_key.n &&
+        !config->service_account_key_path.n)
+        notice_add(binding->notices, NOTICE_INACTIVE, config->common.line, NULL, 0,
                    "credentials_file_path: it has no effect without service_account_key or "
                    "service_account_key_path, as in Prometheus");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 /* ---- Authentication with a service account key ---- */

@@ -9,14 +9,14 @@ static const struct bind static_fields[] = {
                  "Labels to add to all targets of the group."),
 };
 
-static bool check(struct binding *b, void *object, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    struct static_config *c = object;
-    const struct str_map *m = &c->written_labels;
-    struct label *v = arena_alloc_array(b->arena, m->n, sizeof *v);
+    struct static_config *config = object;
+    const struct str_map *m = &config->written_labels;
+    struct label *v = arena_alloc_array(binding->arena, m->n, sizeof *v);
     for (size_t i = 0; i < m->n; i++)
         v[i] = (struct label){ m->v[i].key, m->v[i].value };
-    c->labels = labels_normalize(v, m->n);
+    config->labels = labels_normalize(v, m->n);
     return config_label_set_check(m, err);
 }
 

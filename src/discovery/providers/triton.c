@@ -31,17 +31,18 @@ static bool require(struct str value, const char *name, struct err *err)
     return value.n || err_set(err, ERR_INVALID, "triton SD configuration requires %s", name);
 }
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct triton_config *c = config;
-    (void)b;
-    if (!str_eq(c->role, STR("container")) && !str_eq(c->role, STR("cn")))
+    const struct triton_config *config = object;
+    (void)binding;
+    if (!str_eq(config->role, STR("container")) && !str_eq(config->role, STR("cn")))
         return err_set(err, ERR_INVALID,
                        "triton SD configuration requires role to be 'container' or 'cn'");
-    if (!require(c->account, "an account", err) || !require(c->dns_suffix, "a dns_suffix", err) ||
-        !require(c->endpoint, "an endpoint", err))
+    if (!require(config->account, "an account", err) ||
+        !require(config->dns_suffix, "a dns_suffix", err) ||
+        !require(config->endpoint, "an endpoint", err))
         return false;
-    return c->common.refresh_ms > 0 ||
+    return config->common.refresh_ms > 0 ||
            err_set(err, ERR_INVALID,
                    "triton SD configuration requires RefreshInterval to be a positive integer");
 }

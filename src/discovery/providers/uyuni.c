@@ -23,19 +23,19 @@ static const struct bind fields[] = {
     PROVIDER_REFRESH(struct uyuni_config, "1m"),
 };
 
-static bool check(struct binding *b, void *config, struct err *err)
+static bool check(struct binding *binding, void *object, struct err *err)
 {
-    const struct uyuni_config *c = config;
+    const struct uyuni_config *config = object;
     struct http_url u;
-    if (c->server.n == 0)
+    if (config->server.n == 0)
         return err_set(err, ERR_INVALID, "Uyuni SD configuration requires server host");
-    if (!provider_parse_url(b, c->server, &u, err))
+    if (!provider_parse_url(binding, config->server, &u, err))
         return err_wrap(err, "Uyuni Server URL is not valid");
-    if (c->username.n == 0)
+    if (config->username.n == 0)
         return err_set(err, ERR_INVALID, "Uyuni SD configuration requires a username");
-    if (c->password.n == 0)
+    if (config->password.n == 0)
         return err_set(err, ERR_INVALID, "Uyuni SD configuration requires a password");
-    return provider_check_http(b, config, err);
+    return provider_check_http(binding, object, err);
 }
 
 /* ---- XML-RPC ---- */

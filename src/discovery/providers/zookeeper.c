@@ -31,29 +31,29 @@ static const struct bind fields[] = {
                 &duration_scalar, .fallback = "10s"),
 };
 
-static bool check_as(const char *kind, const struct zookeeper_config *c, struct err *err)
+static bool check_as(const char *kind, const struct zookeeper_config *config, struct err *err)
 {
-    if (c->servers.n == 0)
+    if (config->servers.n == 0)
         return err_set(err, ERR_INVALID, "%s SD config must contain at least one Zookeeper server",
                        kind);
-    if (c->paths.n == 0)
+    if (config->paths.n == 0)
         return err_set(err, ERR_INVALID, "%s SD config must contain at least one path", kind);
-    for (size_t i = 0; i < c->paths.n; i++)
-        if (!str_starts(c->paths.v[i], STR("/")))
+    for (size_t i = 0; i < config->paths.n; i++)
+        if (!str_starts(config->paths.v[i], STR("/")))
             return err_set(err, ERR_INVALID, "%s SD config paths must begin with '/': %.*s", kind,
-                           STR_ARG(c->paths.v[i]));
+                           STR_ARG(config->paths.v[i]));
     return true;
 }
 
-static bool serverset_check(struct binding *b, void *config, struct err *err)
+static bool serverset_check(struct binding *binding, void *config, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return check_as("serverset", config, err);
 }
 
-static bool nerve_check(struct binding *b, void *config, struct err *err)
+static bool nerve_check(struct binding *binding, void *config, struct err *err)
 {
-    (void)b;
+    (void)binding;
     return check_as("nerve", config, err);
 }
 

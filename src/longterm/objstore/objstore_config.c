@@ -121,15 +121,15 @@ static const struct bucket_type {
 };
 
 /* Reads the settings of a bucket type, and logs a warning for each one that has no effect. */
-static bool read_settings(struct objstore *o, const struct bucket_type *type,
+static bool read_settings(struct objstore *store, const struct bucket_type *type,
                           const struct yaml_node *node, struct err *err)
 {
     struct notices notices;
-    struct binding b = { .arena = &o->arena,
-                         .notices = &notices,
-                         .ignores_unknown = type->ignores_unknown };
+    struct binding binding = { .arena = &store->arena,
+                               .notices = &notices,
+                               .ignores_unknown = type->ignores_unknown };
     notices_init(&notices);
-    const bool ok = bind_document(&b, type->bind, node, &o->config, err);
+    const bool ok = bind_document(&binding, type->bind, node, &store->config, err);
 
     for (size_t i = 0; ok && i < notices.n; i++) {
         struct buf line = { 0 };
@@ -155,23 +155,23 @@ static bool open_type(struct objstore *store, const struct top *top, const struc
     return err_set(err, ERR_INVALID, "bucket with type %.*s is not supported", STR_ARG(top->type));
 }
 
-static bool open_bucket(struct objstore *o, struct str text, const struct open_env *s,
+static bool open_bucket(struct objstore *store, struct str text, const struct open_env *env,
                         struct err *err)
 {
-    struct binding b = { .arena = &o->arena };
+    struct binding binding = { .arena = &store->arena };
     struct top top = { .type = STR_EMPTY, .prefix = STR_EMPTY };
     if (str_trim(text).n == 0)
         return err_set(err, ERR_INVALID, "the configuration of the bucket is empty");
-    if (!objstore_expand(text, s->environment, &o->text, err))
+    if (!objstore_expand(text, env->environment, &store->text, err))
         return false;
-    if (!yaml_parse(&o->doc, buf_view(&o->text), err) ||
-        !bind_document(&b, &top_bind, o->doc.root, &top, err))
+    if (!yaml_parse(&store->doc, buf_view(&store->text), err) ||
+        !bind_document(&binding, &top_bind, store->doc.root, &top, err))
         return err_wrap(err, "parsing config YAML file");
 
-    bool ok = open_type(o, &top, s, err);
+    bool ok = open_type(store, &top, env, err);
     struct str prefix = str_trim_set(top.prefix, STR("/"));
     if (ok && prefix.n)
-        buf_printf(&o->bucket->prefix, "%.*s/", STR_ARG(prefix));
+        buf_printf(&store->bucket->prefix, "%.*s/", STR_ARG(prefix));
     return ok;
 }
 

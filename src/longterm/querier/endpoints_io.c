@@ -31,7 +31,7 @@ struct endpoints {
     atomic_size_t rotation;
 
     /* Only the background thread uses the remaining fields. */
-    struct names names;
+    struct resolver resolver;
     struct configured configured;
     bool files_are_broken;
     uint64_t refreshes;
@@ -156,11 +156,11 @@ static struct endpoints_view *list_endpoints(const struct endpoints *set)
         const struct endpoint_spec *spec = &set->configured.specs.v[i];
         struct str *addresses = NULL;
         size_t count = 0, addresses_capacity = 0;
-        for (size_t k = 0; k < set->names.results_count; k++) {
-            if (!str_eq(set->names.results[k].origin, spec->address))
+        for (size_t k = 0; k < set->resolver.results_count; k++) {
+            if (!str_eq(set->resolver.results[k].origin, spec->address))
                 continue;
             ARENA_RESERVE(&view->arena, addresses, addresses_capacity, count + 1);
-            addresses[count++] = arena_str(&view->arena, set->names.results[k].address);
+            addresses[count++] = arena_str(&view->arena, set->resolver.results[k].address);
         }
 
         if (spec->group.n)
@@ -366,8 +366,8 @@ static void refresh_addresses(struct endpoints *set)
     struct str *addresses = mem_alloc_array(specs->n, sizeof *addresses);
     for (size_t i = 0; i < specs->n; i++)
         addresses[i] = specs->v[i].address;
-    names_refresh(&set->names, &(struct str_list){ addresses, specs->n },
-                  changed ? 0 : set->options.dns_ms);
+    resolver_refresh(&set->resolver, &(struct str_list){ addresses, specs->n },
+                     changed ? 0 : set->options.dns_ms);
     mem_free(addresses);
 }
 
@@ -391,8 +391,8 @@ struct endpoints *endpoints_start(const struct endpoints_options *options, struc
 {
     struct endpoints *set = MEM_NEW(struct endpoints);
     set->options = *options;
-    set->names =
-        (struct names){ .lookups = options->dns_lookups, .failures = options->dns_failures };
+    set->resolver =
+        (struct resolver){ .lookups = options->dns_lookups, .failures = options->dns_failures };
     set->view = MEM_NEW(struct endpoints_view);
     refcount_init(&set->view->refs);
     arena_init(&set->view->arena, ARENA_NO_LIMIT);
@@ -414,7 +414,7 @@ void endpoints_stop(struct endpoints *set)
     atomic_store(&set->stop, true);
     periodic_task_stop(&set->task);
     endpoints_release(set->view);
-    names_deinit(&set->names);
+    resolver_deinit(&set->resolver);
     configured_deinit(&set->configured);
     cond_deinit(&set->on_publish);
     mutex_deinit(&set->lock);

@@ -210,30 +210,30 @@ static bool apply_client(struct arena *arena, struct endpoint_tls *tls, const st
     return true;
 }
 
-bool sd_files_read_endpoints(const struct sd_files *f, const struct endpoint_tls *flags,
-                             struct arena *a, struct endpoint_specs *list, struct notices *notices,
-                             struct err *err)
+bool sd_files_read_endpoints(const struct sd_files *files, const struct endpoint_tls *flags,
+                             struct arena *arena, struct endpoint_specs *list,
+                             struct notices *notices, struct err *err)
 {
-    struct binding b = { .arena = a, .notices = notices };
+    struct binding binding = { .arena = arena, .notices = notices };
     struct yaml_doc doc = { 0 };
     struct entries all = { 0 };
     struct endpoint_tls defaults = *flags;
-    if (f->config.n && f->config_file.n)
+    if (files->config.n && files->config_file.n)
         return err_set(err, ERR_INVALID,
                        "give --endpoint.sd-config or --endpoint.sd-config-file, not both");
 
-    bool ok = (!f->config.n && !f->config_file.n) ||
-              (read_yaml(f->fs, f->config_file, f->config, &doc, err) &&
-               bind_document(&b, &entries_bind, doc.root, &all, err) &&
-               apply_client(a, &defaults, &all.client, err));
+    bool ok = (!files->config.n && !files->config_file.n) ||
+              (read_yaml(files->fs, files->config_file, files->config, &doc, err) &&
+               bind_document(&binding, &entries_bind, doc.root, &all, err) &&
+               apply_client(arena, &defaults, &all.client, err));
     for (size_t i = 0; i < list->n; i++)
         list->v[i].tls = defaults;
 
     for (size_t i = 0; ok && i < all.v_count; i++) {
         const struct entry *e = &all.v[i];
         struct endpoint_tls tls = defaults;
-        ok = apply_client(a, &tls, &e->client, err) &&
-             sd_files_add_endpoint(a, e->address, e->strict, e->group, list, err);
+        ok = apply_client(arena, &tls, &e->client, err) &&
+             sd_files_add_endpoint(arena, e->address, e->strict, e->group, list, err);
         if (ok)
             list->v[list->n - 1].tls = tls;
     }

@@ -55,8 +55,9 @@ struct sd_files {
  * endpoints in the list. Each setting comes from the endpoint's client_config, or else from
  * default_client_config, or else from `flags`. `notices` may be NULL, and receives the keys that
  * have no effect. Fails if the file cannot be read or is invalid. */
-MUST_CHECK bool sd_files_read_endpoints(const struct sd_files *f, const struct endpoint_tls *flags,
-                                        struct arena *arena, struct endpoint_specs *list,
-                                        struct notices *notices, struct err *err);
+MUST_CHECK bool sd_files_read_endpoints(const struct sd_files *files,
+                                        const struct endpoint_tls *flags, struct arena *arena,
+                                        struct endpoint_specs *list, struct notices *notices,
+                                        struct err *err);
 
 #endif

@@ -9,9 +9,9 @@
 
 #define LOOKUP_TIMEOUT_MS 30000
 
-/* The results of the refresh that is in progress. They replace those in `names` at its end. */
+/* The results of the refresh that is in progress. They replace those in `resolver` at its end. */
 struct found {
-    struct names *names;
+    struct resolver *resolver;
     struct arena *arena;
     struct str origin; /* The address that is being resolved. */
     struct str *distinct;
@@ -55,7 +55,7 @@ static void on_records(void *arg, const struct dns_record *records, size_t count
         lookup->records[lookup->count].name =
             arena_str(lookup->found->arena, records[lookup->count].name);
     }
-    loop_stop(lookup->found->names->loop);
+    loop_stop(lookup->found->resolver->loop);
 }
 
 static void on_addresses(void *arg, const struct addr *addrs, size_t count, const struct err *err)
@@ -66,13 +66,13 @@ static void on_addresses(void *arg, const struct addr *addrs, size_t count, cons
     on_records(arg, records, count, err);
 }
 
-static struct dns *resolver_of(struct names *names)
+static struct dns *dns_of(struct resolver *resolver)
 {
-    if (!names->loop) {
-        names->loop = loop_new("resolver");
-        names->dns = dns_new(names->loop, DNS_POOL_GENERAL);
+    if (!resolver->loop) {
+        resolver->loop = loop_new("resolver");
+        resolver->dns = dns_new(resolver->loop, DNS_POOL_GENERAL);
     }
-    return names->dns;
+    return resolver->dns;
 }
 
 static void add_host_port(struct found *found, struct str host, struct str port)
@@ -86,9 +86,9 @@ static void add_host_port(struct found *found, struct str host, struct str port)
 static bool add_addresses(struct found *found, struct str host, struct str port)
 {
     struct lookup lookup = { .found = found };
-    dns_resolve(resolver_of(found->names), host, 0, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+    dns_resolve(dns_of(found->resolver), host, 0, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
                 on_addresses, &lookup);
-    loop_run(found->names->loop);
+    loop_run(found->resolver->loop);
 
     for (size_t i = 0; i < lookup.count; i++) {
         struct buf ip = { 0 };
@@ -104,9 +104,9 @@ static bool add_addresses(struct found *found, struct str host, struct str port)
 static bool add_services(struct found *found, struct str name, bool resolve_targets)
 {
     struct lookup lookup = { .found = found };
-    dns_query(resolver_of(found->names), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
+    dns_query(dns_of(found->resolver), name, DNS_SRV, mono_add(clock_mono(), LOOKUP_TIMEOUT_MS),
               on_records, &lookup);
-    loop_run(found->names->loop);
+    loop_run(found->resolver->loop);
 
     for (const struct dns_record *record = lookup.records; record < lookup.records + lookup.count;
          record++) {
@@ -119,7 +119,7 @@ static bool add_services(struct found *found, struct str name, bool resolve_targ
 
 /* Adds the results for one address, by the kind of lookup that its prefix names. Returns false
  * if the lookup found nothing. */
-static bool resolve(const struct names *names, struct found *found, struct str address)
+static bool resolve(const struct resolver *resolver, struct found *found, struct str address)
 {
     static const struct {
         struct str scheme;
@@ -134,8 +134,8 @@ static bool resolve(const struct names *names, struct found *found, struct str a
             continue;
         struct str name = str_from(address, schemes[i].scheme.n);
         size_t colon = str_rfind_byte(name, ':');
-        if (names->lookups)
-            counter_add_shared(names->lookups, 1);
+        if (resolver->lookups)
+            counter_add_shared(resolver->lookups, 1);
         if (schemes[i].service)
             return add_services(found, name, schemes[i].addresses);
         return colon != STR_NPOS &&
@@ -147,42 +147,42 @@ static bool resolve(const struct names *names, struct found *found, struct str a
     return true;
 }
 
-static void keep_previous_results(const struct names *names, struct found *found)
+static void keep_previous_results(const struct resolver *resolver, struct found *found)
 {
     log_warn("Failed to resolve address, keeping the previous results",
              LOG_STR("address", found->origin));
-    if (names->failures)
-        counter_add_shared(names->failures, 1);
-    for (size_t i = 0; i < names->results_count; i++)
-        if (str_eq(names->results[i].origin, found->origin))
-            add_result(found, names->results[i].address);
+    if (resolver->failures)
+        counter_add_shared(resolver->failures, 1);
+    for (size_t i = 0; i < resolver->results_count; i++)
+        if (str_eq(resolver->results[i].origin, found->origin))
+            add_result(found, resolver->results[i].address);
 }
 
-void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms)
+void resolver_refresh(struct resolver *resolver, const struct str_list *addresses, int64_t every_ms)
 {
     struct arena fresh;
-    if (names->looked_up.ms && clock_mono().ms - names->looked_up.ms < every_ms)
+    if (resolver->looked_up.ms && clock_mono().ms - resolver->looked_up.ms < every_ms)
         return;
 
     arena_init(&fresh, ARENA_NO_LIMIT);
-    struct found found = { .names = names, .arena = &fresh };
+    struct found found = { .resolver = resolver, .arena = &fresh };
     for (size_t i = 0; i < addresses->n; i++) {
         found.origin = arena_str(&fresh, addresses->v[i]);
-        if (!resolve(names, &found, found.origin))
-            keep_previous_results(names, &found);
+        if (!resolve(resolver, &found, found.origin))
+            keep_previous_results(resolver, &found);
     }
 
-    names->found = (struct str_list){ found.distinct, found.distinct_count };
-    names->results = found.results;
-    names->results_count = found.results_count;
-    arena_deinit(&names->arena);
-    names->arena = fresh;
-    names->looked_up = clock_mono();
+    resolver->found = (struct str_list){ found.distinct, found.distinct_count };
+    resolver->results = found.results;
+    resolver->results_count = found.results_count;
+    arena_deinit(&resolver->arena);
+    resolver->arena = fresh;
+    resolver->looked_up = clock_mono();
 }
 
-void names_deinit(struct names *names)
+void resolver_deinit(struct resolver *resolver)
 {
-    dns_free(names->dns);
-    loop_free(names->loop);
-    arena_deinit(&names->arena);
+    dns_free(resolver->dns);
+    loop_free(resolver->loop);
+    arena_deinit(&resolver->arena);
 }

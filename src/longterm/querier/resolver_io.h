@@ -18,7 +18,7 @@ struct resolved_address {
     struct str address; /* One host:port that it resolved to. */
 };
 
-struct names { /* The results of the last refresh. Zero it before the first use. */
+struct resolver { /* The results of the last refresh. Zero it before the first use. */
     struct arena arena;
     struct str_list found; /* Distinct host:port values, valid until the next refresh. */
 
@@ -27,13 +27,14 @@ struct names { /* The results of the last refresh. Zero it before the first use.
     size_t results_count;
     mono_ms looked_up;
     struct counter *lookups, *failures; /* Borrowed counters; may be NULL. */
-    struct loop *loop; /* The loop and its resolver are created for the first lookup. */
+    struct loop *loop; /* The loop and its DNS client are created for the first lookup. */
     struct dns *dns;
 };
-void names_deinit(struct names *names);
+void resolver_deinit(struct resolver *resolver);
 
 /* Resolves the addresses, unless the last refresh was less than every_ms ago. If a lookup fails,
  * the previous results for that address are kept. */
-void names_refresh(struct names *names, const struct str_list *addresses, int64_t every_ms);
+void resolver_refresh(struct resolver *resolver, const struct str_list *addresses,
+                      int64_t every_ms);
 
 #endif

@@ -50,36 +50,36 @@ static bool check_uuid(struct str value, const char *method, const char *key, st
            err_set(err, ERR_INVALID, "the provided Azure %s %s is invalid", method, key);
 }
 
-static bool check_identity(struct azuread_config *c, struct err *err)
+static bool check_identity(struct azuread_config *config, struct err *err)
 {
-    struct azuread_identity *i = c->managed_identity;
-    if (i)
-        return i->client_id.n == 0 ||
-               check_uuid(i->client_id, "Managed Identity", "client_id", err);
+    struct azuread_identity *identity = config->managed_identity;
+    if (identity)
+        return identity->client_id.n == 0 ||
+               check_uuid(identity->client_id, "Managed Identity", "client_id", err);
 
-    i = c->workload_identity;
-    if (i) {
-        if (i->token_file_path.n == 0)
-            i->token_file_path = STR("/var/run/secrets/azure/tokens/azure-identity-token");
-        return require_field(i->client_id, "Workload Identity", "client_id", err) &&
-               require_field(i->tenant_id, "Workload Identity", "tenant_id", err) &&
-               check_uuid(i->client_id, "Workload Identity", "client_id", err) &&
-               check_uuid(i->tenant_id, "Workload Identity", "tenant_id", err);
+    identity = config->workload_identity;
+    if (identity) {
+        if (identity->token_file_path.n == 0)
+            identity->token_file_path = STR("/var/run/secrets/azure/tokens/azure-identity-token");
+        return require_field(identity->client_id, "Workload Identity", "client_id", err) &&
+               require_field(identity->tenant_id, "Workload Identity", "tenant_id", err) &&
+               check_uuid(identity->client_id, "Workload Identity", "client_id", err) &&
+               check_uuid(identity->tenant_id, "Workload Identity", "tenant_id", err);
     }
 
-    i = c->oauth;
-    if (i)
-        return require_field(i->client_id, "OAuth", "client_id", err) &&
-               require_field(i->client_secret, "OAuth", "client_secret", err) &&
-               require_field(i->tenant_id, "OAuth", "tenant_id", err) &&
-               check_uuid(i->client_id, "OAuth", "client_id", err);
+    identity = config->oauth;
+    if (identity)
+        return require_field(identity->client_id, "OAuth", "client_id", err) &&
+               require_field(identity->client_secret, "OAuth", "client_secret", err) &&
+               require_field(identity->tenant_id, "OAuth", "tenant_id", err) &&
+               check_uuid(identity->client_id, "OAuth", "client_id", err);
 
-    i = c->certificate;
-    if (i)
-        return require_field(i->client_id, "Certificate", "client_id", err) &&
-               require_field(i->tenant_id, "Certificate", "tenant_id", err) &&
-               require_field(i->certificate_path, "Certificate", "certificate_path", err) &&
-               check_uuid(i->client_id, "Certificate", "client_id", err);
+    identity = config->certificate;
+    if (identity)
+        return require_field(identity->client_id, "Certificate", "client_id", err) &&
+               require_field(identity->tenant_id, "Certificate", "tenant_id", err) &&
+               require_field(identity->certificate_path, "Certificate", "certificate_path", err) &&
+               check_uuid(identity->client_id, "Certificate", "client_id", err);
     return true;
 }
 
@@ -92,17 +92,22 @@ static bool scope_is_valid(struct str scope)
     return true;
 }
 
-static bool azuread_check(struct binding *b, void *object, struct err *err)
+static bool azuread_check(struct binding *binding, void *object, struct err *err)
 {
-    struct azuread_config *c = object;
-    (void)b;
-    int methods =
-        !!c->managed_identity + !!c->workload_identity + !!c->oauth + !!c->sdk + !!c->certificate;
+    struct azuread_config *config = object;
+    (void)binding;
+    const struct azuread_identity *const identities[] = { config->managed_identity,
+                                                          config->workload_identity, config->oauth,
+                                                          config->sdk, config->certificate };
+    size_t methods = 0;
+    for (size_t i = 0; i < ARRAY_LEN(identities); i++)
+        if (identities[i])
+            methods++;
 
-    if (c->cloud.n == 0)
-        c->cloud = STR("AzurePublic");
-    if (!str_eq(c->cloud, STR("AzurePublic")) && !str_eq(c->cloud, STR("AzureGovernment")) &&
-        !str_eq(c->cloud, STR("AzureChina")))
+    if (config->cloud.n == 0)
+        config->cloud = STR("AzurePublic");
+    if (!str_eq(config->cloud, STR("AzurePublic")) &&
+        !str_eq(config->cloud, STR("AzureGovernment")) && !str_eq(config->cloud, STR("AzureChina")))
         return err_set(err, ERR_INVALID, "must provide a cloud in the Azure AD config");
 
     if (methods == 0)
@@ -114,8 +119,8 @@ static bool azuread_check(struct binding *b, void *object, struct err *err)
         return err_set(err, ERR_INVALID,
                        "cannot provide multiple authentication methods in the Azure AD config");
 
-    return check_identity(c, err) &&
-           (scope_is_valid(c->scope) ||
+    return check_identity(config, err) &&
+           (scope_is_valid(config->scope) ||
             err_set(err, ERR_INVALID, "the provided scope contains invalid characters"));
 }
 

@@ -125,38 +125,38 @@ static const struct bind write_fields[] = {
     WRITE(BIND_POINTER, google_iam, "Authenticate with Google Cloud tokens.", &google_iam_bind),
 };
 
-static bool check_queue(const struct remote_queue_config *q, struct err *err)
+static bool check_queue(const struct remote_queue_config *queue, struct err *err)
 {
-    if (q->max_shards <= 0)
+    if (queue->max_shards <= 0)
         return err_set(err, ERR_INVALID, "remote write queue max_shards must be positive");
-    if (q->min_shards <= 0)
+    if (queue->min_shards <= 0)
         return err_set(err, ERR_INVALID, "remote write queue min_shards must be positive");
-    if (q->min_shards > q->max_shards)
+    if (queue->min_shards > queue->max_shards)
         return err_set(err, ERR_INVALID,
                        "remote write queue min_shards must not be greater than max_shards");
-    if (q->max_samples_per_send <= 0)
+    if (queue->max_samples_per_send <= 0)
         return err_set(err, ERR_INVALID,
                        "remote write queue max_samples_per_send must be positive");
-    if (q->capacity <= 0)
+    if (queue->capacity <= 0)
         return err_set(err, ERR_INVALID, "remote write queue capacity must be positive");
-    if (q->max_backoff_ms < q->min_backoff_ms)
+    if (queue->max_backoff_ms < queue->min_backoff_ms)
         return err_set(err, ERR_INVALID,
                        "remote write queue max_backoff must not be less than min_backoff");
     return true;
 }
 
-static bool check_single_auth_method(const struct remote_write_config *c, struct err *err)
+static bool check_single_auth_method(const struct remote_write_config *config, struct err *err)
 {
     const struct {
         const void *given;
         const char *name;
     } methods[] = {
-        { c->http.basic_auth, "basic_auth" },
-        { c->http.authorization, "authorization" },
-        { c->http.oauth2, "oauth2" },
-        { c->sigv4, "sigv4" },
-        { c->azuread, "azuread" },
-        { c->google_iam, "google_iam" },
+        { config->http.basic_auth, "basic_auth" },
+        { config->http.authorization, "authorization" },
+        { config->http.oauth2, "oauth2" },
+        { config->sigv4, "sigv4" },
+        { config->azuread, "azuread" },
+        { config->google_iam, "google_iam" },
     };
 
     struct buf given = { 0 };
@@ -178,24 +178,24 @@ static bool check_single_auth_method(const struct remote_write_config *c, struct
     return n <= 1;
 }
 
-static bool write_check(struct binding *b, void *object, struct err *err)
+static bool write_check(struct binding *binding, void *object, struct err *err)
 {
-    struct remote_write_config *c = object;
-    if (c->url.n == 0)
+    struct remote_write_config *config = object;
+    if (config->url.n == 0)
         return err_set(err, ERR_INVALID, "url for remote_write is empty");
-    if (!relabel_rules_check_null(c->relabel, c->relabel_count,
+    if (!relabel_rules_check_null(config->relabel, config->relabel_count,
                                   "empty or null relabeling rule in remote write config", err) ||
-        !check_headers(&c->headers, err))
+        !check_headers(&config->headers, err))
         return false;
 
-    if (!str_eq(c->protobuf_message, STR(REMOTE_WRITE_V1)) &&
-        !str_eq(c->protobuf_message, STR(REMOTE_WRITE_V2)))
+    if (!str_eq(config->protobuf_message, STR(REMOTE_WRITE_V1)) &&
+        !str_eq(config->protobuf_message, STR(REMOTE_WRITE_V2)))
         return err_set(err, ERR_INVALID,
                        "invalid protobuf_message value: unknown type for remote write protobuf "
                        "message %.*s, supported: " REMOTE_WRITE_V1 ", " REMOTE_WRITE_V2,
-                       STR_ARG(c->protobuf_message));
-    return http_client_config_check(b, &c->http, err) && check_queue(&c->queue, err) &&
-           check_single_auth_method(c, err);
+                       STR_ARG(config->protobuf_message));
+    return http_client_config_check(binding, &config->http, err) &&
+           check_queue(&config->queue, err) && check_single_auth_method(config, err);
 }
 
 const struct bind_type remote_write_config_bind =
@@ -213,21 +213,22 @@ static bool register_name(struct map *names, struct str name, const char *what, 
     return true;
 }
 
-bool remote_writes_finish(struct remote_write_config *v, size_t n, enum name_validation names,
-                          struct str base, struct arena *a, struct err *err)
+bool remote_writes_finish(struct remote_write_config *configs, size_t n, enum name_validation names,
+                          struct str base, struct arena *arena, struct err *err)
 {
     struct map seen = { 0 };
     bool ok = true;
 
     for (size_t i = 0; ok && i < n; i++) {
-        struct remote_write_config *c = &v[i];
-        ok = c->is_null ? err_set(err, ERR_INVALID, "empty or null remote write config section")
-                        : register_name(&seen, c->name, "write", err) &&
-                              relabel_rules_finish(c->relabel, c->relabel_count, names, err);
+        struct remote_write_config *config = &configs[i];
+        ok = config->is_null
+                 ? err_set(err, ERR_INVALID, "empty or null remote write config section")
+                 : register_name(&seen, config->name, "write", err) &&
+                       relabel_rules_finish(config->relabel, config->relabel_count, names, err);
         if (!ok)
-            err->line = err->line ? err->line : c->line;
+            err->line = err->line ? err->line : config->line;
         else
-            http_client_config_resolve(&c->http, base, a);
+            http_client_config_resolve(&config->http, base, arena);
     }
 
     map_deinit(&seen);
@@ -255,13 +256,14 @@ static const struct bind read_fields[] = {
          .fallback = "true"),
 };
 
-static bool read_check(struct binding *b, void *object, struct err *err)
+static bool read_check(struct binding *binding, void *object, struct err *err)
 {
-    struct remote_read_config *c = object;
-    if (c->url.n == 0)
+    struct remote_read_config *config = object;
+    if (config->url.n == 0)
         return err_set(err, ERR_INVALID, "url for remote_read is empty");
-    return config_label_set_check(&c->required_matchers, err) && check_headers(&c->headers, err) &&
-           http_client_config_check(b, &c->http, err);
+    return config_label_set_check(&config->required_matchers, err) &&
+           check_headers(&config->headers, err) &&
+           http_client_config_check(binding, &config->http, err);
 }
 
 const struct bind_type remote_read_config_bind =
@@ -269,20 +271,20 @@ const struct bind_type remote_read_config_bind =
               .line_offset = offsetof(struct remote_read_config, line),
               .null_offset = offsetof(struct remote_read_config, is_null));
 
-bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base, struct arena *a,
-                         struct err *err)
+bool remote_reads_finish(struct remote_read_config *configs, size_t n, struct str base,
+                         struct arena *arena, struct err *err)
 {
     struct map seen = { 0 };
     bool ok = true;
 
     for (size_t i = 0; ok && i < n; i++) {
-        struct remote_read_config *c = &v[i];
-        ok = c->is_null ? err_set(err, ERR_INVALID, "empty or null remote read config section")
-                        : register_name(&seen, c->name, "read", err);
+        struct remote_read_config *config = &configs[i];
+        ok = config->is_null ? err_set(err, ERR_INVALID, "empty or null remote read config section")
+                             : register_name(&seen, config->name, "read", err);
         if (!ok)
-            err->line = c->line;
+            err->line = config->line;
         else
-            http_client_config_resolve(&c->http, base, a);
+            http_client_config_resolve(&config->http, base, arena);
     }
 
     map_deinit(&seen);
@@ -351,22 +353,23 @@ static bool check_attribute_names(struct str_list names, const char *use, struct
     return ok;
 }
 
-static bool otlp_check(struct binding *b, void *object, struct err *err)
+static bool otlp_check(struct binding *binding, void *object, struct err *err)
 {
-    struct otlp_config *c = object;
-    bool all = c->promote_all_resource_attributes;
-    if (all && c->promote_resource_attributes.n)
+    struct otlp_config *config = object;
+    bool all = config->promote_all_resource_attributes;
+    if (all && config->promote_resource_attributes.n)
         return err_set(err, ERR_INVALID,
                        "'promote_all_resource_attributes' and 'promote_resource_attributes' cannot "
                        "be configured "
                        "simultaneously");
-    if (!all && c->ignore_resource_attributes.n)
+    if (!all && config->ignore_resource_attributes.n)
         return err_set(err, ERR_INVALID,
                        "'ignore_resource_attributes' cannot be configured unless "
                        "'promote_all_resource_attributes' is true");
 
-    struct str_list *names = all ? &c->ignore_resource_attributes : &c->promote_resource_attributes;
-    *names = trim_names(b->arena, *names);
+    struct str_list *names =
+        all ? &config->ignore_resource_attributes : &config->promote_resource_attributes;
+    *names = trim_names(binding->arena, *names);
     return check_attribute_names(*names, all ? "ignored" : "promoted", err) ||
            err_wrap(err, "invalid '%s_resource_attributes'", all ? "ignore" : "promote");
 }
@@ -374,9 +377,9 @@ static bool otlp_check(struct binding *b, void *object, struct err *err)
 const struct bind_type otlp_config_bind =
     BIND_TYPE(struct otlp_config, otlp_fields, .title = "otlp", .check = otlp_check);
 
-bool otlp_config_finish(struct otlp_config *c, enum name_validation names, struct err *err)
+bool otlp_config_finish(struct otlp_config *config, enum name_validation names, struct err *err)
 {
-    struct str text = c->translation_text;
+    struct str text = config->translation_text;
     size_t i = 0;
     while (text.n && i < ARRAY_LEN(translations) && !str_eq(translations[i], text))
         i++;
@@ -384,7 +387,7 @@ bool otlp_config_finish(struct otlp_config *c, enum name_validation names, struc
         return err_set(err, ERR_INVALID, "unsupported OTLP translation strategy %s",
                        bind_quote(text).text);
 
-    c->translation = (enum otlp_translation)i;
+    config->translation = (enum otlp_translation)i;
     if (names == NAMES_LEGACY && (i == OTLP_UTF8_WITH_SUFFIXES || i == OTLP_NO_TRANSLATION))
         return err_set(err, ERR_INVALID,
                        "OTLP translation strategy %s is not allowed when UTF8 is disabled",

@@ -79,17 +79,17 @@ bool remote_header_is_reserved(struct str name);
 /* Checks that no entry is null and that names are unique, compiles relabeling for the validation
  * scheme `names`, and resolves relative paths against `base`. On failure, err has the line number.
  */
-MUST_CHECK bool remote_writes_finish(struct remote_write_config *v, size_t n,
-                                     enum name_validation names, struct str base, struct arena *a,
-                                     struct err *err);
+MUST_CHECK bool remote_writes_finish(struct remote_write_config *configs, size_t n,
+                                     enum name_validation names, struct str base,
+                                     struct arena *arena, struct err *err);
 
 /* Does the same for remote_read entries, which have no relabeling. */
-MUST_CHECK bool remote_reads_finish(struct remote_read_config *v, size_t n, struct str base,
-                                    struct arena *a, struct err *err);
+MUST_CHECK bool remote_reads_finish(struct remote_read_config *configs, size_t n, struct str base,
+                                    struct arena *arena, struct err *err);
 
 /* Parses the translation strategy. Fails if it is unknown or needs UTF-8 names that `names`
  * forbids. */
-MUST_CHECK bool otlp_config_finish(struct otlp_config *c, enum name_validation names,
+MUST_CHECK bool otlp_config_finish(struct otlp_config *config, enum name_validation names,
                                    struct err *err);
 
 #endif

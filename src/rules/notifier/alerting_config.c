@@ -58,7 +58,7 @@ static bool alertmanager_check(struct binding *b, void *object, struct err *err)
             err, ERR_INVALID,
             "at most one of basic_auth, authorization, oauth2, & sigv4 must be configured");
 
-    return (config->relabel_count || static_targets_check(&config->discovery, err)) &&
+    return (config->relabel_count || target_address_check_static(&config->discovery, err)) &&
            relabel_rules_check_null(config->relabel, config->relabel_count,
                                     "empty or null Alertmanager target relabeling rule", err) &&
            relabel_rules_check_null(config->alert_relabel, config->alert_relabel_count,
