@@ -45,7 +45,7 @@ struct regex {
     struct simple_regex simple;
     bool matches_empty = false;
     bool may_split_rune = false; /* The pattern may contain \B. */
-    bool is_flat_list = false; /* It is anchored, and has no repetition and no inner group. */
+    bool is_flat_list = false;   /* It is anchored, and has no repetition and no inner group. */
     size_t effort = 0;
     int64_t memory_bytes_max = INT64_MAX; /* Lowers the result of memory_limit(). */
     std::once_flag once;
